@@ -152,7 +152,7 @@
   killed-by: { tests: [agent::outages] }
 - name: retired-tunnel-keeps-its-quota
   file: core/src/server/worker/agents.rs
-  find: "self.release(conn, reserved);"
+  find: self.release_quota(conn, reserved);
   replace: ""
   killed-by: { tests: [server::outages] }
 - name: every-stall-causes-a-dial
@@ -376,8 +376,8 @@
   killed-by: { tests: [http1::conformance::expect::client_waiting_for_100_continue_from_a_silent_service_gets_504] }
 - name: request-without-a-call-shares-the-next-request-id
   file: core/src/server/client/mod.rs
-  find: self.salt.wrapping_add(self.requests)
-  replace: self.salt
+  find: self.request_id_salt.wrapping_add(self.requests)
+  replace: self.request_id_salt
   killed-by: { tests: [http1::conformance::requests::every_request_on_a_connection_gets_a_distinct_id] }
 - name: request-aborted-by-a-drain-is-not-logged
   file: core/src/server/worker/count.rs
@@ -565,7 +565,7 @@
   killed-by: { tests: [server::calls] }
 - name: response-from-another-worker-is-lost
   file: core/src/server/worker/dispatch.rs
-  find: ToWorker::CalleeEvent { call, event } => self.callee_event(call, event),
+  find: ToWorker::CalleeEvent { call, event } => self.on_callee_event(call, event),
   replace: "ToWorker::CalleeEvent { .. } => {}"
   killed-by: { tests: [server::calls] }
 - name: a-call-to-a-tunnel-that-is-gone-is-not-answered
@@ -585,8 +585,8 @@
   killed-by: { tests: [server::calls] }
 - name: drain-ignores-its-delay
   file: core/src/server/worker/drain.rs
-  find: Lifecycle::Lingering(now + delay, last)
-  replace: Lifecycle::Lingering(now, last)
+  find: Lifecycle::DrainDelay(now + delay, last)
+  replace: Lifecycle::DrainDelay(now, last)
   killed-by: { tests: [server::drain] }
 - name: drain-does-not-wait-for-agents
   file: core/src/server/worker/drain.rs
@@ -610,13 +610,13 @@
   killed-by: { tests: [server::health] }
 - name: accepted-and-reset-counts-as-a-success
   file: core/src/server/worker/outcome.rs
-  find: self.end(AttemptOutcome::Failure, End::Early)
-  replace: self.end(AttemptOutcome::Success, End::Early)
+  find: self.end(AttemptOutcome::Failure, AttemptEnd::FastFailure)
+  replace: self.end(AttemptOutcome::Success, AttemptEnd::FastFailure)
   killed-by: { tests: [server::early_ends] }
 - name: lost-link-ejects-a-tcp-replica
   file: core/src/server/worker/outcome.rs
-  find: self.end(AttemptOutcome::Unknown, End::Early)
-  replace: self.end(AttemptOutcome::Failure, End::Early)
+  find: self.end(AttemptOutcome::Unknown, AttemptEnd::FastFailure)
+  replace: self.end(AttemptOutcome::Failure, AttemptEnd::FastFailure)
   killed-by: { tests: [server::early_ends] }
 - name: early-ends-attract-calls
   file: core/src/routing/fast_failures.rs
@@ -635,12 +635,12 @@
   killed-by: { tests: [server::drain] }
 - name: drain-does-not-wait-for-every-worker
   file: core/src/server/node/lifecycle.rs
-  find: drain.busy.is_empty()
-  replace: drain.busy.len() < 2
+  find: drain.busy_workers.is_empty()
+  replace: drain.busy_workers.len() < 2
   killed-by: { tests: [server::drain] }
 - name: a-drain-never-ends
   file: core/src/server/worker/drain.rs
-  find: self.send_to_node(ToNode::Idle(self.id));
+  find: self.send_to_node(ToNode::WorkerIdle(self.id));
   replace: ""
   killed-by: { tests: [server::drain] }
 - name: drain-ignores-the-grace-period
@@ -650,13 +650,13 @@
   killed-by: { tests: [server::drain] }
 - name: draining-node-stops-answering-sync-requests
   file: core/src/server/worker/drain.rs
-  find: self.unlisten(&[Port::Proxy, Port::Upstream, Port::Admin]);
-  replace: self.unlisten(&[Port::Proxy, Port::Upstream, Port::Admin, Port::Gossip]);
+  find: self.stop_listening(&[Port::Proxy, Port::Upstream, Port::Admin]);
+  replace: self.stop_listening(&[Port::Proxy, Port::Upstream, Port::Admin, Port::Gossip]);
   killed-by: { tests: [server::gossip_sync] }
 - name: drain-ignores-the-accept-backlog
   file: core/src/server/worker/drain.rs
-  find: self.remainders.is_empty() && !self.listening;
-  replace: self.remainders.is_empty();
+  find: self.unsent_bodies.is_empty() && !self.listening;
+  replace: self.unsent_bodies.is_empty();
   killed-by: { tests: [server::drain] }
 
 # The agent
@@ -816,7 +816,7 @@
   killed-by: { tests: [server::quotas] }
 - name: closed-connection-keeps-its-quota
   file: core/src/server/worker/mod.rs
-  find: self.release(conn, entry.quota_state);
+  find: self.release_quota(conn, entry.quota_state);
   replace: let _ = entry.quota_state;
   killed-by: { tests: [server::quotas] }
 - name: workers-do-not-share-quota-usage
@@ -895,12 +895,12 @@
   killed-by: { tests: [server::link_handshake, server::link_failures] }
 - name: calls-wait-forever-for-a-link
   file: core/src/server/tunnel/outbound.rs
-  find: if self.due.is_some_and(|due| due <= now) {
-  replace: if self.due.is_some_and(|due| due > now) {
+  find: if self.deadline.is_some_and(|due| due <= now) {
+  replace: if self.deadline.is_some_and(|due| due > now) {
   killed-by: { tests: [server::link_failures] }
 - name: the-end-of-a-request-that-waits-for-a-link-is-lost
   file: core/src/server/tunnel/streams.rs
-  find: waiting.tail = Some(event);
+  find: waiting.end_event = Some(event);
   replace: drop(event);
   killed-by: { tests: [server::link_failures] }
 - name: lost-link-is-not-reported-to-the-node
@@ -925,18 +925,18 @@
   killed-by: { tests: [server::fairness] }
 - name: a-node-that-failed-is-not-avoided
   file: core/src/server/worker/links.rs
-  find: let avoided = self.avoided.get(&instance).is_some_and(|avoided| now < avoided.until);
-  replace: let avoided = self.avoided.get(&instance).is_some_and(|avoided| now > avoided.until);
+  find: let avoided = self.backoffs.get(&instance).is_some_and(|avoided| now < avoided.until);
+  replace: let avoided = self.backoffs.get(&instance).is_some_and(|avoided| now > avoided.until);
   killed-by: { tests: [server::link_failures] }
 - name: avoidance-period-does-not-grow
   file: core/src/server/worker/links.rs
-  find: avoided.span.saturating_mul(2)
-  replace: avoided.span
+  find: avoided.delay.saturating_mul(2)
+  replace: avoided.delay
   killed-by: { tests: [server::link_failures] }
 - name: open-link-does-not-end-avoidance
   file: core/src/server/worker/links.rs
-  find: (avoided.until, avoided.up) = (now, Some(now));
-  replace: avoided.up = Some(now);
+  find: (avoided.until, avoided.up_since) = (now, Some(now));
+  replace: avoided.up_since = Some(now);
   killed-by: { tests: [server::link_failures] }
 - name: relayed-bytes-are-not-credited
   file: core/src/proxy/call/mod.rs
@@ -955,8 +955,11 @@
   killed-by: { tests: [server::links] }
 - name: drain-does-not-notify-other-nodes
   file: core/src/server/tunnel/inbound.rs
-  find: (Step::Finish, Stage::Open(_)) => self.stage.handle_rpc_input(now, rpc::Input::Drain),
-  replace: (Step::Finish, Stage::Open(_)) => {}
+  find: |-
+    (ShutdownStep::FinishCalls, Stage::Open(_)) => {
+                    self.stage.handle_rpc_input(now, rpc::Input::Drain)
+                }
+  replace: (ShutdownStep::FinishCalls, Stage::Open(_)) => {}
   killed-by: { tests: [server::link_failures] }
 
 # Gossip
@@ -985,10 +988,10 @@
 - name: stopped-node-keeps-sending
   file: core/src/server/node/mod.rs
   find: |-
-    if self.lifecycle.is_over() {
+    if self.lifecycle.is_stopped() {
                 return None;
   replace: |-
-    if self.lifecycle.is_over() && self.cluster.is_none() {
+    if self.lifecycle.is_stopped() && self.cluster.is_none() {
                 return None;
   killed-by: { tests: [server::join] }
 - name: suspicion-of-a-dead-member-is-not-corrected
@@ -1166,8 +1169,8 @@
 
 - name: link-timeout-ignores-the-round-trip-time
   file: core/src/server/tunnel/outbound.rs
-  find: self.due = Some(since + trips.max(self.config.limits.link_timeout));
-  replace: self.due = Some(since + self.config.limits.link_timeout.min(trips.max(self.config.limits.link_timeout)));
+  find: self.deadline = Some(since + trips.max(self.config.limits.link_timeout));
+  replace: self.deadline = Some(since + self.config.limits.link_timeout.min(trips.max(self.config.limits.link_timeout)));
   killed-by: { tests: [server::link_handshake, server::link_dialing] }
 - name: call-refused-by-another-node-is-not-retried
   file: core/src/proxy/call/mod.rs
@@ -1176,8 +1179,8 @@
   killed-by: { tests: [server::links, server::link_failures] }
 - name: calls-are-routed-to-a-leaving-node
   file: core/src/server/worker/links.rs
-  find: PeerHealth::Alive if self.leaving.contains(&instance) => PeerHealth::Leaving,
-  replace: PeerHealth::Alive if self.leaving.contains(&instance) => PeerHealth::Alive,
+  find: PeerHealth::Alive if self.draining.contains(&instance) => PeerHealth::Leaving,
+  replace: PeerHealth::Alive if self.draining.contains(&instance) => PeerHealth::Alive,
   killed-by: { tests: [server::link_failures] }
 - name: link-to-a-removed-node-stays-open
   file: core/src/server/worker/links.rs
@@ -1238,8 +1241,8 @@
   killed-by: { tests: [agent::redundancy] }
 - name: agents-are-not-notified-of-a-new-node
   file: core/src/server/worker/links.rs
-  find: if self.links.nodes() != before {
-  replace: if self.links.nodes() < before {
+  find: if self.links.node_count() != before {
+  replace: if self.links.node_count() < before {
   killed-by: { simulator: swarm --seeds 0..20 --faults off }
 - name: unreachable-service-is-not-avoided
   file: core/src/routing/choose.rs
@@ -1311,7 +1314,7 @@
   replace: "&& reset == STOP_SENDING && stream.outbound"
   killed-by: { tests: [agent::tcp] }
 - name: tcp-reset-overtakes-data-in-a-relay
-  file: core/src/server/tunnel/held_resets.rs
+  file: core/src/server/tunnel/deferred_resets.rs
   find: "is_by_peer && call"
   replace: "!is_by_peer && call"
   killed-by: { tests: [server::tcp] }
@@ -1352,8 +1355,8 @@
   killed-by: { simulator: run --scenario changing-rules }
 - name: open-connections-keep-the-old-registry
   file: core/src/server/worker/connections.rs
-  find: "self.registry != snapshot.registry.serial"
-  replace: "self.registry > snapshot.registry.serial"
+  find: self.registry_serial != snapshot.registry.serial
+  replace: self.registry_serial > snapshot.registry.serial
   killed-by: { tests: [server::managed_rules] }
 - name: older-entry-nodes-bypass-managed-rules
   file: core/src/server/tunnel/inbound.rs
@@ -1361,7 +1364,7 @@
   replace: "true"
   killed-by: { tests: [server::managed_rules] }
 - name: any-endpoint-proves-a-claim
-  file: core/src/server/domains/site.rs
+  file: core/src/server/domains/cluster_names.rs
   find: owner(it.as_str()) == tenant
   replace: owner(it.as_str()).len() + tenant.len() > 0
   killed-by: { tests: [server::domains] }
@@ -1382,13 +1385,13 @@
   killed-by: { simulator: run --scenario tcp-ways }
 - name: names-from-new-rules-get-no-certificate
   file: core/src/server/acme_client/mod.rs
-  find: new.changes_names(&old)
+  find: new.changes_certificate_names(&old)
   replace: "false"
   killed-by: { simulator: run --scenario certificates }
 - name: a-closed-connection-keeps-its-quota
   file: core/src/server/node/quotas.rs
-  find: self.holdings.release(who);
-  replace: let _ = &self.holdings;
+  find: self.reservations.release(who);
+  replace: let _ = &self.reservations;
   killed-by: { simulator: run --scenario changing-rules }
 
 # ACME
@@ -1511,8 +1514,8 @@
   killed-by: { tests: [server::precedence] }
 - name: private-endpoint-admits-any-user
   file: core/src/server/tunnel/registration.rs
-  find: fields.get(rules::USER_HEADER) == Some(lease.access().user().as_bytes())
-  replace: fields.get(rules::USER_HEADER).is_some() && !lease.is_over()
+  find: fields.get(rules::USER_HEADER) == Some(lease.access().user_digest().as_bytes())
+  replace: fields.get(rules::USER_HEADER).is_some() && !lease.has_ended()
   killed-by: { tests: [server::tcp] }
 - name: wildcard-covers-foreign-subdomains
   file: core/src/server/access.rs
@@ -1585,8 +1588,8 @@
   killed-by: { tests: [server::clocks] }
 - name: doubtful-revocation-is-confirmed
   file: core/src/server/node/revocations/requests.rs
-  find: "clocks.uncovered(&revocation)"
-  replace: "clocks.uncovered(&revocation).filter(|_| false)"
+  find: clocks.uncovered_skew(&revocation)
+  replace: clocks.uncovered_skew(&revocation).filter(|_| false)
   killed-by: { tests: [server::clocks] }
 - name: half-of-the-clocks-is-a-majority
   file: core/src/server/node/clocks.rs
@@ -1612,8 +1615,8 @@
 # Resumable connections
 - name: ticket-reaches-any-agent
   file: core/src/server/tunnel/registration.rs
-  find: "self.origin.listener != Some(ticket.listener)"
-  replace: "self.origin.listener.or(Some(ticket.listener)).is_none()"
+  find: self.origin.listener_digest != Some(ticket.listener)
+  replace: self.origin.listener_digest.or(Some(ticket.listener)).is_none()
   killed-by: { tests: [server::tcp] }
 - name: replica-counts-as-a-successor
   file: core/src/server/tunnel/registration.rs
@@ -1714,8 +1717,8 @@
   killed-by: { tests: [server::usage] }
 - name: workers-do-not-share-bandwidth
   file: core/src/server/bandwidth/scheduler.rs
-  find: bucket.full.max(now) + *used
-  replace: bucket.full.min(now + *used)
+  find: bucket.full_at.max(now) + *used
+  replace: bucket.full_at.min(now + *used)
   killed-by: { tests: [server::bandwidth] }
 - name: reset-overtakes-delayed-data
   file: core/src/server/bandwidth/downloads.rs
@@ -1725,12 +1728,12 @@
 
 # Scopes
 - name: read-only-token-can-make-changes
-  file: core/src/server/admin/intake.rs
-  find: "caller.is_read_only() && self.modifies()"
+  file: core/src/server/admin/incoming_request.rs
+  find: caller.is_read_only() && self.is_mutating()
   replace: "caller.is_read_only() && false"
   killed-by: { tests: [server::scopes] }
 - name: tenant-can-use-every-route
-  file: core/src/server/admin/intake.rs
+  file: core/src/server/admin/incoming_request.rs
   find: "is_tenant && !is_for_tenants(head)"
   replace: "false && !is_for_tenants(head)"
   killed-by: { tests: [server::scopes] }
@@ -1777,7 +1780,7 @@
   replace: "limit * SHARES"
   killed-by: { tests: [server::audit_budget] }
 - name: usage-ignores-the-watermarks
-  file: core/src/server/management/coverage.rs
+  file: core/src/server/management/completeness.rs
   find: "fold(day_at(0), u64::min)"
   replace: "fold(day_at(0), u64::max)"
   killed-by: { tests: [server::usage] }
@@ -1815,7 +1818,7 @@
   killed-by: { tests: [server::management] }
 - name: unchanged-object-is-not-written
   file: core/src/server/management/transaction.rs
-  find: "return self.reaffirm(key, entry);"
+  find: return self.rewrite_unchanged(key, entry);
   replace: "return Ok(());"
   killed-by: { tests: [server::management] }
 - name: new-tenant-inherits-credentials
@@ -1933,8 +1936,8 @@
 # Announcing a close
 - name: refusal-at-a-connection-limit-omits-connection-close
   file: core/src/server/client/http1.rs
-  find: Reuse::Full => self.feed(http1::Input::Drain),
-  replace: "Reuse::Full => { self.answer(); self.feed(http1::Input::Drain) }"
+  find: ConnectionReuse::OverLimit => self.feed(http1::Input::Drain),
+  replace: ConnectionReuse::OverLimit => { self.forward_response(); self.feed(http1::Input::Drain) }
   killed-by: { tests: [server::quotas] }
 - name: refused-handshake-omits-connection-close
   file: core/src/server/tunnel/handshake.rs
@@ -1975,8 +1978,8 @@
   killed-by: { tests: [server::admission] }
 - name: node-queries-are-unlimited
   file: core/src/server/admit.rs
-  find: "self.full.is_some() || self.limit_reached"
-  replace: "self.full.is_some()"
+  find: self.over_limit_reason.is_some() || self.is_query_limit_reached
+  replace: self.over_limit_reason.is_some()
   killed-by: { tests: [server::gossip_sync] }
 - name: browser-can-open-a-tunnel
   file: core/src/server/admit.rs
@@ -1995,7 +1998,7 @@
   killed-by: { tests: [server::drain] }
 - name: full-node-accepts-tunnels
   file: core/src/server/admit.rs
-  find: "self.full.map_or(Ok(answer), Err)"
+  find: self.over_limit_reason.map_or(Ok(answer), Err)
   replace: "Ok(answer)"
   killed-by: { tests: [server::link_handshake] }
 - name: relayed-call-can-name-two-endpoints
@@ -2025,8 +2028,8 @@
   killed-by: { tests: [server::register] }
 - name: full-node-serves-requests
   file: core/src/server/admit/endpoint.rs
-  find: "match self.full {"
-  replace: "match self.full.filter(|_| false) {"
+  find: match self.over_limit_reason {
+  replace: match self.over_limit_reason.filter(|_| false) {
   killed-by: { tests: [server::ways_in] }
 - name: pending-node-serves-requests
   file: core/src/server/admit/endpoint.rs
@@ -2334,8 +2337,8 @@
   killed-by: { tests: [server::ports] }
 - name: released-port-does-not-rest
   file: core/src/server/management/reservations.rs
-  find: "!reservation.used && !tx.node.misses_nodes"
-  replace: "!reservation.used || !tx.node.misses_nodes"
+  find: "!reservation.used && !tx.node.has_unreachable_nodes"
+  replace: "!reservation.used || !tx.node.has_unreachable_nodes"
   killed-by: { tests: [server::ports] }
 - name: tenant-takes-a-port-that-is-not-reserved
   file: core/src/server/management/ports.rs

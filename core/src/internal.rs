@@ -100,7 +100,7 @@ pub mod index {
 pub mod login {
     pub use crate::access::login::{AllowList, Identity};
     pub use crate::server::login::{
-        Failure, Keys, Notice, Provider, Redemption, SECRET_MIN, Settings, callback_url,
+        CodeExchange, Failure, Keys, LoginEvent, Provider, SECRET_MIN, Settings, callback_url,
     };
 }
 
@@ -160,7 +160,7 @@ pub mod server {
     pub use crate::routing::key::{Protocol, RouteKey};
     pub use crate::routing::routes::RouteChange;
     pub use crate::server::directory_entry::DirectoryEntry;
-    pub use crate::server::message::{Enforced, PendingCall, ToNode, ToVerifier, ToWorker};
+    pub use crate::server::message::{EnforcedVersion, PendingCall, ToNode, ToVerifier, ToWorker};
     pub use crate::server::snapshot::Snapshot;
 }
 

@@ -7,7 +7,7 @@ use data_encoding::BASE64URL_NOPAD;
 use pico_core::auth::EndpointPattern;
 use pico_core::endpoints::{Authentication, Rule};
 use pico_core::internal::login::{
-    AllowList, Failure, Identity, Keys, Provider, Redemption, Settings,
+    AllowList, CodeExchange, Failure, Identity, Keys, Provider, Settings,
 };
 use pico_core::routing::PublicUrl;
 
@@ -58,8 +58,8 @@ pub fn authorize(url: &str, user: usize) -> Option<String> {
 }
 
 /// Redeems a code from [`authorize`], if the request has the right nonce and code verifier.
-pub fn redeem(request: &Redemption) -> Result<Identity, Failure> {
-    let challenge = BASE64URL_NOPAD.encode(&sha256(request.verifier.as_bytes()));
+pub fn redeem(request: &CodeExchange) -> Result<Identity, Failure> {
+    let challenge = BASE64URL_NOPAD.encode(&sha256(request.pkce_verifier.as_bytes()));
     let user = request.code.strip_suffix(&format!(".{}.{challenge}", request.nonce));
     let user = user.and_then(|user| user.parse::<usize>().ok()).ok_or(Failure::Rejected)?;
     Ok(Identity {

@@ -245,7 +245,7 @@ impl Setup {
             self.nodes[at].queues.events.push_back(Input::Connected { conn, peer });
         }
         while let Some(message) = self.nodes[at].queues.messages.pop_front() {
-            if let Message::Node(ToNode::Changed(change)) = message {
+            if let Message::Node(ToNode::UpstreamChanged(change)) = message {
                 self.spread(&change.into());
             } else if let Message::Node(ToNode::RateUsage(_, usage)) = message {
                 let receipts =
@@ -255,8 +255,8 @@ impl Setup {
                 let endpoints = vec![EndpointPattern::parse("*").expect("valid endpoint pattern")];
                 let lasts = Duration::from_hours(1);
                 let grant = Grant { endpoints, lasts, ..Grant::default() };
-                let found = Ok(Arc::new(Principal::from_grant(port, grant)));
-                let verified = Message::Worker(ToWorker::Verified { port, token, found });
+                let result = Ok(Arc::new(Principal::from_grant(port, grant)));
+                let verified = Message::Worker(ToWorker::Verified { port, token, result });
                 self.nodes[at].queues.events.push_back(Input::Letter(verified));
             }
         }

@@ -232,7 +232,8 @@ macro_rules! conversions {
                     })*)*
                     (Address::Verifier, Self::Verify { worker, port, token, again }) => {
                         let registry = Some(Arc::default());
-                        let message = ToVerifier::Verify { worker, port, token, again, registry };
+                        let message =
+                            ToVerifier::Verify { worker, port, token, is_recheck: again, registry };
                         Message::Verifier(message)
                     }
                     (Address::Worker(_), Self::Verified { port, token, found }) => {
@@ -240,7 +241,7 @@ macro_rules! conversions {
                             Ok(grant) => Ok(Principal::from_grant(port, (*grant).clone()).into()),
                             Err(reason) => Err(TokenError::from_released(port, reason)),
                         };
-                        Message::Worker(ToWorker::Verified { port, token, found })
+                        Message::Worker(ToWorker::Verified { port, token, result: found })
                     }
                     (Address::Node, Self::Usage(usage)) => {
                         Message::Node(ToNode::Quota(usage.into_request()))
@@ -272,10 +273,12 @@ macro_rules! conversions {
                     Message::Worker(ToWorker::Quota(decision)) => {
                         Self::Ruling(Ruling::from_decision(decision)?)
                     }
-                    Message::Verifier(ToVerifier::Verify { worker, port, token, again, .. }) => {
+                    Message::Verifier(ToVerifier::Verify {
+                        worker, port, token, is_recheck: again, ..
+                    }) => {
                         Self::Verify { worker, port, token, again }
                     }
-                    Message::Worker(ToWorker::Verified { port, token, found }) => {
+                    Message::Worker(ToWorker::Verified { port, token, result: found }) => {
                         let found = match found {
                             Ok(holder) => Ok(holder.to_grant().into()),
                             Err(error) => Err(error.to_released()),
@@ -292,17 +295,17 @@ macro_rules! conversions {
 conversions! {
     Address::Node => Node(ToNode) {
         [Seek = FindUpstream (a)]
-        [Changed = Changed (a)]
-        [Shortcut = Shortcut { endpoint, target: place, holder }]
+        [Changed = UpstreamChanged (a)]
+        [Shortcut = Shortcut { endpoint, target: place, bypassed_node: holder }]
         [LinkLost = LinkLost (a)]
-        [Suspect = Suspect (a)]
-        [Trust = Trust (a)]
-        [Busy = Busy (a)]
+        [Suspect = SuspectTunnel (a)]
+        [Trust = ClearSuspicion (a)]
+        [Busy = TargetBusy (a)]
         [Asked = SyncRequest { worker, conn, bytes }]
         [Revoked = Revoked (a)]
         [Drain = Drain]
         [Draining = Draining (a)]
-        [Quiet = Idle (a)]
+        [Quiet = WorkerIdle (a)]
         [Parted = Closed (a)]
     }
     Address::Worker(_) => Worker(ToWorker) {
@@ -310,14 +313,14 @@ conversions! {
         [Relay = RelayedRequest { to, call, event: word }]
         [Answer = CalleeEvent { call, event: word }]
         [Sought = RetryRouting (a)]
-        [OfferShortcut = OfferShortcut { tunnel, first, wanted }]
+        [OfferShortcut = OfferShortcut { tunnel, entry_node: first, should_open: wanted }]
         [Routes = Routes (a)]
         [Peers = Peers (a)]
         [LinkLost = LinkLost (a)]
-        [Suspect = Suspect (a)]
-        [Trust = Trust (a)]
-        [Busy = Busy (a)]
-        [Shed = Shed (a)]
+        [Suspect = SuspectTunnel (a)]
+        [Trust = ClearSuspicion (a)]
+        [Busy = TargetBusy (a)]
+        [Shed = ShedAgents (a)]
         [Consulted = SyncResponse { to, bytes }]
         [VerifyAgain = VerifyAgain]
         [Revoked = Revoked (a)]

@@ -6,7 +6,7 @@ use crate::basics::machine::Machine as _;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::interface::host::{Action, Input};
-use crate::server::message::{Enforced, Message, ToNode, ToVerifier, ToWorker};
+use crate::server::message::{EnforcedVersion, Message, ToNode, ToVerifier, ToWorker};
 use crate::server::node::Node;
 
 /// Converts a control plane's revocation updates to the released messages.
@@ -46,8 +46,10 @@ impl WholeList {
             }
         }
         for worker in workers {
-            let enforced =
-                Message::Node(ToNode::Enforced(worker, Enforced::Revocations(update.serial)));
+            let enforced = Message::Node(ToNode::Enforced(
+                worker,
+                EnforcedVersion::Revocations(update.serial),
+            ));
             // The node's clock never goes back, so it keeps its current time.
             node.handle(Instant::ZERO, Input::Letter(enforced));
         }

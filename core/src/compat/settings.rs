@@ -91,7 +91,7 @@ impl Settings {
             rebalance: self.rebalance,
             shortcut_requests: self.shortcut_requests,
             rules: self.endpoints.rules(),
-            renderer: Renderer::Released(self.write),
+            renderer: Renderer::Legacy(self.write),
             ..rest
         }
     }

@@ -83,7 +83,7 @@ impl Collector {
                 Some(Job::Status(query)) if writes => {
                     let mut query = StatusQuery::clone(query);
                     query.gather_worker(worker, &Registry::default());
-                    self.open.insert(ask, (query, request.due));
+                    self.open.insert(ask, (query, request.deadline));
                     return inquire(Address::Node, &request);
                 }
                 None if writes => Reason::NotImplemented,
@@ -132,8 +132,8 @@ pub(super) fn from_node(
     else {
         return action.translate(Letter::from_message);
     };
-    if let ToWorker::Gather(query, request) = message {
-        let empty = Message::Node(ToNode::Gathered(query, request.job()?.clone()));
+    if let ToWorker::Query(query, request) = message {
+        let empty = Message::Node(ToNode::QueryResult(query, request.job()?.clone()));
         node.handle(Instant::ZERO, Input::Letter(empty));
         return inquire(Address::Worker(to), &request).filter(|_| to != request.id.0);
     }

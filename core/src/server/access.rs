@@ -53,29 +53,29 @@ impl Access {
     }
 
     /// Withdraws other tenants' names from a credential with plain names.
-    pub(super) fn among(self, registry: &Arc<Registry>) -> Self {
+    pub(super) fn with_registry(self, registry: &Arc<Registry>) -> Self {
         Self { registry: self.principal.plain_names.then(|| Arc::clone(registry)), ..self }
     }
 
     /// Withdraws the access to `revoked`, which is a subset of the connection's current endpoints.
-    pub(super) fn without(self, revoked: Vec<EndpointId>) -> Self {
+    pub(super) fn without_endpoints(self, revoked: Vec<EndpointId>) -> Self {
         Self { revoked: Some(revoked.into()), ..self }
     }
 
-    /// Returns whether [`to`](Self::to) can also decide on endpoints that the connection had not
-    /// requested when it received this access.
+    /// Returns whether [`check_endpoint`](Self::check_endpoint) can also decide on endpoints that
+    /// the connection had not requested when it received this access.
     pub(super) const fn knows_all_endpoints(&self) -> bool {
         self.revoked.is_none()
     }
 
     /// Checks that the token can admit a new request. The repeated verification of a token ignores
     /// its expiry, and a new request can share the result.
-    pub(super) fn unexpired(self, now: Instant) -> Result<Self, Reason> {
-        if self.is_over(now) { Err(Reason::Unauthenticated) } else { Ok(self) }
+    pub(super) fn check_not_expired(self, now: Instant) -> Result<Self, Reason> {
+        if self.has_ended(now) { Err(Reason::Unauthenticated) } else { Ok(self) }
     }
 
     /// Returns whether the token has expired and the leeway for clock skew has passed too.
-    pub(super) fn is_over(&self, now: Instant) -> bool {
+    pub(super) fn has_ended(&self, now: Instant) -> bool {
         self.accepted_until <= now
     }
 
@@ -91,7 +91,7 @@ impl Access {
 
     /// Returns a digest that all tokens with the same issuer and subject share. A token without a
     /// subject is a user of its own.
-    pub(super) fn user(&self) -> String {
+    pub(super) fn user_digest(&self) -> String {
         let Grant { id, subject, name, .. } = self.grant();
         let owner = if name.is_empty() { id } else { subject };
         let (issuer, owner) = (self.grant().realm(), owner.as_ref().map_or("", |it| it.split().0));
@@ -121,7 +121,7 @@ impl Access {
         match stage {
             Stage::Valid => self.expires,
             Stage::Renewing => self.expires + last,
-            Stage::Last | Stage::Over(_) | Stage::Closed => self.accepted_until,
+            Stage::FinalGrace | Stage::Ended(_) | Stage::Closed => self.accepted_until,
         }
     }
 
@@ -141,7 +141,7 @@ impl Access {
     }
 
     /// Checks that the token covers `endpoint`, and fails with `Forbidden` otherwise.
-    pub(super) fn to(self, endpoint: &EndpointId) -> Result<Self, Reason> {
+    pub(super) fn check_endpoint(self, endpoint: &EndpointId) -> Result<Self, Reason> {
         if self.allows(endpoint) { Ok(self) } else { Err(Reason::Forbidden) }
     }
 }
@@ -198,20 +198,20 @@ enum Stage {
     Renewing,
     /// The expired token will be accepted only a little longer. The agent was asked to reconnect a
     /// second time, because it may not have had a new token the first time.
-    Last,
+    FinalGrace,
     /// The token is no longer accepted. Calls in flight may finish until the given time.
-    Over(Instant),
+    Ended(Instant),
     /// The grace period is over, and the tunnel is closed.
     Closed,
 }
 
 /// The action that a tunnel must take as its token expires and then stops being accepted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Due {
+pub(super) enum LeaseAction {
     /// Ask the agent to reconnect.
     Renew,
     /// Stop routing new calls to the tunnel.
-    Leave,
+    StopRouting,
     /// Close the tunnel.
     Close,
 }
@@ -224,7 +224,7 @@ impl Lease {
         let stage = [Stage::Valid, Stage::Renewing]
             .into_iter()
             .find(|stage| access.end_of_stage(*stage) > now);
-        Self { access, stage: stage.unwrap_or(Stage::Last) }
+        Self { access, stage: stage.unwrap_or(Stage::FinalGrace) }
     }
 
     /// Updates the tunnel's permissions and expiry time after its token was verified again.
@@ -244,15 +244,15 @@ impl Lease {
 
     /// Checks the token's expiry, and returns the action that the tunnel must take now, if any.
     /// Once the token is no longer accepted, calls in flight have the duration `grace` to finish.
-    pub(super) fn tick(&mut self, now: Instant, grace: Duration) -> Option<Due> {
+    pub(super) fn tick(&mut self, now: Instant, grace: Duration) -> Option<LeaseAction> {
         if self.deadline()? > now {
             return None;
         }
         let (stage, due) = match self.stage {
-            Stage::Valid => (Stage::Renewing, Due::Renew),
-            Stage::Renewing => (Stage::Last, Due::Renew),
-            Stage::Last => (Stage::Over(now + grace), Due::Leave),
-            Stage::Over(_) => (Stage::Closed, Due::Close),
+            Stage::Valid => (Stage::Renewing, LeaseAction::Renew),
+            Stage::Renewing => (Stage::FinalGrace, LeaseAction::Renew),
+            Stage::FinalGrace => (Stage::Ended(now + grace), LeaseAction::StopRouting),
+            Stage::Ended(_) => (Stage::Closed, LeaseAction::Close),
             Stage::Closed => return None,
         };
         self.stage = stage;
@@ -260,17 +260,17 @@ impl Lease {
     }
 
     /// Returns whether the tunnel remains open only to finish its calls in flight.
-    pub(super) const fn is_over(&self) -> bool {
-        matches!(self.stage, Stage::Over(_))
+    pub(super) const fn has_ended(&self) -> bool {
+        matches!(self.stage, Stage::Ended(_))
     }
 
     /// Returns when the tunnel must next act on the expiry of its token.
     pub(super) fn deadline(&self) -> Option<Instant> {
         match self.stage {
-            Stage::Valid | Stage::Renewing | Stage::Last => {
+            Stage::Valid | Stage::Renewing | Stage::FinalGrace => {
                 Some(self.access.end_of_stage(self.stage)).filter(|at| *at < Instant::NEVER)
             }
-            Stage::Over(until) => Some(until),
+            Stage::Ended(until) => Some(until),
             Stage::Closed => None,
         }
     }
@@ -291,7 +291,7 @@ mod tests {
         Access::new(Instant::ZERO, Arc::new(Principal::new(Role::User, grant)))
     }
 
-    fn play(lease: &mut Lease) -> Vec<(u64, Due)> {
+    fn play(lease: &mut Lease) -> Vec<(u64, LeaseAction)> {
         let mut all = Vec::new();
         while let Some(at) = lease.deadline() {
             let due = lease.tick(at, Duration::from_secs(10)).unwrap();
@@ -304,13 +304,21 @@ mod tests {
     fn tunnel_outlives_its_token_by_the_clock_skew_leeway() {
         let mut lease = Lease::new(Instant::ZERO, access(100));
         assert_eq!(lease.tick(Instant::ZERO, Duration::ZERO), None);
-        let all = [(100, Due::Renew), (150, Due::Renew), (160, Due::Leave), (170, Due::Close)];
+        let all = [
+            (100, LeaseAction::Renew),
+            (150, LeaseAction::Renew),
+            (160, LeaseAction::StopRouting),
+            (170, LeaseAction::Close),
+        ];
         assert_eq!(play(&mut lease), all);
     }
 
     #[test]
     fn token_that_expired_within_the_leeway_gets_a_final_renewal_request() {
         let mut lease = Lease::new(Instant::ZERO, access(0));
-        assert_eq!(play(&mut lease), [(50, Due::Renew), (60, Due::Leave), (70, Due::Close)]);
+        assert_eq!(
+            play(&mut lease),
+            [(50, LeaseAction::Renew), (60, LeaseAction::StopRouting), (70, LeaseAction::Close)]
+        );
     }
 }

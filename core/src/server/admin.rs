@@ -1,10 +1,11 @@
 //! The admin API: health, readiness, metrics, status and revocation (`spec/admin.md`).
 //!
-//! An [`Intake`] finds the route of a request, authorizes the caller and reads the body. The
-//! worker answers probes and static pages itself. Any other [`Request`] waits in its
-//! [`OpenRequests`] for the control plane, which runs it with [`queries::Queries`] or makes a change.
+//! An [`IncomingRequest`] finds the route of a request, authorizes the caller and reads the body.
+//! The worker answers probes and static pages itself. Any other [`Request`] waits in its
+//! [`OpenRequests`] for the control plane, which runs it with [`queries::Queries`] or makes a
+//! change.
 
-mod intake;
+mod incoming_request;
 mod open_requests;
 pub(super) mod queries;
 mod request;
@@ -12,16 +13,16 @@ mod routes;
 mod scopes;
 mod tenant_rates;
 
-pub(super) use intake::{Intake, Next};
+pub(super) use incoming_request::{IncomingRequest, NextStep};
 pub use open_requests::Renderer;
-pub(super) use open_requests::{Asker, OpenRequests};
+pub(super) use open_requests::{OpenRequests, RequestOrigin};
 pub use request::{Caller, Operation, Request, RequestId, Response};
 pub(super) use routes::peer_request;
-pub(super) use tenant_rates::TenantRates;
+pub(super) use tenant_rates::TenantRateLimiter;
 
 use super::admit::Admission;
 use super::check::{Check, Decision};
-use super::connection::{Action, Connection, Inactivity, Role, Step};
+use super::connection::{Action, Connection, Inactivity, Role, ShutdownStep};
 use crate::basics::machine::Machine as _;
 use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
@@ -38,9 +39,9 @@ pub(super) struct AdminConnection {
     actions: VecDeque<Action>,
     clock: Monotonic,
     /// The time of the last socket event.
-    active: Instant,
+    last_active: Instant,
     /// Whether any request on this connection has been answered.
-    answered: bool,
+    has_responded: bool,
     ready: bool,
     state: State,
     unix_time: Option<UnixTime>,
@@ -56,7 +57,7 @@ enum State {
     #[default]
     Idle,
     /// The token is being verified, or the body is being read.
-    Intake(Box<Intake>),
+    Receiving(Box<IncomingRequest>),
     /// The control plane has the request.
     Running,
 }
@@ -68,8 +69,8 @@ impl AdminConnection {
             http: http1::Machine::new(now, Arc::clone(&admission.config.limits)),
             actions: VecDeque::new(),
             clock: Monotonic::starting_at(now),
-            active: now,
-            answered: false,
+            last_active: now,
+            has_responded: false,
             ready,
             state: State::Idle,
             unix_time: None,
@@ -80,16 +81,16 @@ impl AdminConnection {
     }
 
     /// Sets the readiness that `/ready` reports.
-    pub(super) fn ready(&mut self, ready: bool) {
+    pub(super) fn set_ready(&mut self, ready: bool) {
         self.ready = ready;
     }
 
     fn pump(&mut self) {
         while let Some(action) = self.http.poll() {
             match action {
-                http1::Action::Request(request) => self.begin(request),
+                http1::Action::Request(request) => self.begin_request(request),
                 http1::Action::Malformed(reason) => {
-                    self.answer(local_response::error_response(reason, ""))
+                    self.send_reply(local_response::error_response(reason, ""))
                 }
                 http1::Action::Data { bytes, end } => self.add_to_body(&bytes, end),
                 http1::Action::Trailers(_) => self.add_to_body(&[], true),
@@ -101,47 +102,49 @@ impl AdminConnection {
         }
     }
 
-    fn begin(&mut self, request: http1::Request) {
-        let mut intake = Box::new(Intake::new(Port::Admin, request));
+    fn begin_request(&mut self, request: http1::Request) {
+        let mut intake = Box::new(IncomingRequest::new(Port::Admin, request));
         let next = intake.start(&self.admission, self.unix_time);
-        self.state = State::Intake(intake);
+        self.state = State::Receiving(intake);
         self.perform(next);
     }
 
     fn add_to_body(&mut self, bytes: &[u8], end: bool) {
-        if let State::Intake(intake) = &mut self.state
+        if let State::Receiving(intake) = &mut self.state
             && let Some(next) = intake.on_data(bytes, end)
         {
             self.perform(next);
         }
     }
 
-    fn perform(&mut self, next: Next) {
+    fn perform(&mut self, next: NextStep) {
         let now = self.clock.now();
         match next {
-            Next::Verify(token) => {
+            NextStep::Verify(token) => {
                 self.actions.push_back(Action::Check(Check::Token(Port::Admin, token, None)));
             }
-            Next::Read(interim, credit) => {
+            NextStep::Read(interim, credit) => {
                 if let Some(head) = interim {
                     self.http.handle(now, http1::Input::Respond { head, end: false });
                 }
                 self.http.handle(now, http1::Input::Credit(credit));
             }
-            Next::Reply(reply) => self.answer(reply),
-            Next::Ready if self.ready => self.answer(local_response::plain_text(200, "ready\n")),
-            Next::Ready => self.answer(local_response::plain_text(503, "not ready\n")),
-            Next::Page(page) => self.answer(self.renderer.page(page)),
-            Next::Run(request) => {
+            NextStep::Reply(reply) => self.send_reply(reply),
+            NextStep::Ready if self.ready => {
+                self.send_reply(local_response::plain_text(200, "ready\n"))
+            }
+            NextStep::Ready => self.send_reply(local_response::plain_text(503, "not ready\n")),
+            NextStep::Page(page) => self.send_reply(self.renderer.page(page)),
+            NextStep::Run(request) => {
                 self.state = State::Running;
-                self.actions.push_back(Action::Admin(request));
+                self.actions.push_back(Action::AdminRequest(request));
             }
         }
     }
 
-    fn answer(&mut self, (head, bytes): Reply) {
+    fn send_reply(&mut self, (head, bytes): Reply) {
         let now = self.clock.now();
-        (self.answered, self.state) = (true, State::Idle);
+        (self.has_responded, self.state) = (true, State::Idle);
         self.http.handle(now, http1::Input::Respond { head, end: false });
         self.http.handle(now, http1::Input::Data { bytes, end: true });
     }
@@ -156,9 +159,10 @@ impl AdminConnection {
 
 impl Connection for AdminConnection {
     fn inactivity(&self) -> Option<Inactivity> {
-        let stalled = self.http.waits_for_client().then_some(Inactivity::Stalled(self.active));
-        let idle = if self.answered { Inactivity::Idle } else { Inactivity::Silent };
-        let idle = self.http.is_idle().then_some(idle(self.active));
+        let stalled = self.http.waits_for_client().then_some(Inactivity::Stalled(self.last_active));
+        let idle =
+            if self.has_responded { Inactivity::Idle } else { Inactivity::AwaitingFirstRequest };
+        let idle = self.http.is_idle().then_some(idle(self.last_active));
         idle.or(stalled).filter(|_| self.actions.is_empty())
     }
 
@@ -169,9 +173,9 @@ impl Connection for AdminConnection {
         self.close();
     }
 
-    fn event(&mut self, now: Instant, event: Event) {
+    fn on_socket_event(&mut self, now: Instant, event: Event) {
         let now = self.clock.advance(now);
-        self.active = now;
+        self.last_active = now;
         if self.closed {
             return;
         }
@@ -214,13 +218,13 @@ impl Connection for AdminConnection {
         Role::Operator
     }
 
-    fn expire(&mut self, now: Instant) {
+    fn request_reconnect(&mut self, now: Instant) {
         self.http.handle(self.clock.advance(now), http1::Input::Last);
     }
 
-    fn drain(&mut self, now: Instant, step: Step) {
+    fn drain(&mut self, now: Instant, step: ShutdownStep) {
         let now = self.clock.advance(now);
-        if step == Step::Close && !self.closed {
+        if step == ShutdownStep::CloseTunnels && !self.closed {
             self.http.handle(now, http1::Input::Drain);
             self.pump();
         }
@@ -235,10 +239,10 @@ impl Connection for AdminConnection {
         self.http.handle(now, http1::Input::Wall(unix_time));
     }
 
-    fn decided(&mut self, now: Instant, decision: &Decision) {
+    fn on_decision(&mut self, now: Instant, decision: &Decision) {
         self.clock.advance(now);
         if !self.closed
-            && let State::Intake(intake) = &mut self.state
+            && let State::Receiving(intake) = &mut self.state
             && let Some(next) = intake.on_decision(now, decision, self.unix_time)
         {
             self.perform(next);
@@ -246,10 +250,10 @@ impl Connection for AdminConnection {
         }
     }
 
-    fn replied(&mut self, now: Instant, reply: Reply) {
+    fn on_reply(&mut self, now: Instant, reply: Reply) {
         self.clock.advance(now);
         if !self.closed && matches!(self.state, State::Running) {
-            self.answer(reply);
+            self.send_reply(reply);
             self.pump();
         }
     }

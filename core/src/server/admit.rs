@@ -13,7 +13,7 @@ mod tcp;
 use super::config::NodeConfig;
 use super::snapshot::Snapshot;
 use super::status;
-use super::tunnel::{CONSULT_PATH, LINK_PATH};
+use super::tunnel::{LINK_PATH, SYNC_PATH};
 use crate::access::auth::Token;
 use crate::access::rebinding;
 use crate::basics::id::InstanceId;
@@ -30,20 +30,20 @@ use crate::routing::{EndpointId, HEADER, Protocol, RouteKey};
 pub(super) use credentials::Credentials;
 pub(super) use endpoint::{Refusal, check_request};
 use http::Method;
-pub(super) use login::{Visit, Visitor};
-pub(super) use registration::{Admitted, AgentOrigin};
-pub(super) use tcp::{TcpRequest, Way};
+pub(super) use login::{LoginRoute, Visitor};
+pub(super) use registration::{AdmittedRegistration, AgentOrigin};
+pub(super) use tcp::{ConnectMethod, TcpRequest};
 
 /// The per-connection state that determines whether requests are accepted: limits, drain status and
 /// endpoint rules.
 #[derive(Debug)]
 pub(super) struct Admission {
     /// The refusal reason, if this connection exceeds the connection limit or a quota.
-    pub(super) full: Option<Reason>,
+    pub(super) over_limit_reason: Option<Reason>,
     /// Whether the node is draining.
     draining: bool,
     /// Whether the worker has reached its limit of concurrent queries from other nodes.
-    pub(super) limit_reached: bool,
+    pub(super) is_query_limit_reached: bool,
     pub(super) snapshot: Arc<Snapshot>,
     pub(super) config: Arc<NodeConfig>,
 }
@@ -62,9 +62,9 @@ impl Admission {
     /// the connection limit.
     pub(super) fn new(full: bool, config: &Arc<NodeConfig>, snapshot: &Arc<Snapshot>) -> Self {
         Self {
-            full: full.then_some(Reason::Overloaded),
+            over_limit_reason: full.then_some(Reason::Overloaded),
             draining: false,
-            limit_reached: false,
+            is_query_limit_reached: false,
             snapshot: Arc::clone(snapshot),
             config: Arc::clone(config),
         }
@@ -72,7 +72,7 @@ impl Admission {
 
     /// Marks the connection as exceeding the per-address connection quota.
     pub(super) fn mark_over_quota(&mut self) {
-        self.full.get_or_insert(Reason::QuotaExceeded);
+        self.over_limit_reason.get_or_insert(Reason::QuotaExceeded);
     }
 
     /// Marks the node as draining. Returns `true` on the first call only.
@@ -97,7 +97,7 @@ impl Admission {
 
     /// Returns whether the connection exceeds the connection limit or a quota.
     pub(super) const fn is_full(&self) -> bool {
-        self.full.is_some()
+        self.over_limit_reason.is_some()
     }
 
     /// Extracts the bearer token from a request, or returns `None` if `port` requires no token.
@@ -115,25 +115,25 @@ impl Admission {
     }
 
     /// Validates another node's request to open a link. Returns the response that accepts the link.
-    pub(super) fn link(&self, request: &Request) -> Result<ResponseHead, Reason> {
+    pub(super) fn accept_link_upgrade(&self, request: &Request) -> Result<ResponseHead, Reason> {
         if self.is_standalone() || request.head.target() != LINK_PATH.as_bytes() {
             return Err(Reason::NotFound);
         }
         node::read_instance_id(&request.head.fields).ok_or(Reason::BadRequest)?;
-        self.tunnel(request)
+        self.accept_tunnel_upgrade(request)
     }
 
     /// Admits a query from another node, or returns `None` if the request is not a query. A
     /// draining node is still a cluster member, so it keeps answering queries.
     pub(super) fn query(&self, head: &RequestHead) -> Option<Result<PeerQuery, Reason>> {
-        let query = if head.method == Method::POST && head.target() == CONSULT_PATH.as_bytes() {
+        let query = if head.method == Method::POST && head.target() == SYNC_PATH.as_bytes() {
             PeerQuery::Gossip
         } else {
             let target = head.target().strip_prefix(status::PREFIX.as_bytes())?;
             let asks = head.method == Method::GET && target.starts_with(b"/status/");
             PeerQuery::Status(asks.then(|| Bytes::copy_from_slice(target))?)
         };
-        let limit_reached = self.full.is_some() || self.limit_reached;
+        let limit_reached = self.over_limit_reason.is_some() || self.is_query_limit_reached;
         // Nodes address each other by IP address and never send `Origin`, unlike a web page.
         let is_browser = head.fields.get("origin").is_some()
             || self.config.check_gossip_host && !rebinding::is_allowed(head, &[]);
@@ -148,7 +148,7 @@ impl Admission {
     }
 
     /// Validates a WebSocket upgrade request, and returns the response that opens the tunnel.
-    fn tunnel(&self, request: &Request) -> Result<ResponseHead, Reason> {
+    fn accept_tunnel_upgrade(&self, request: &Request) -> Result<ResponseHead, Reason> {
         let fields = &request.head.fields;
         // Reject browsers, which always send `Origin`: a web page could otherwise reach a port that
         // is meant only for a trusted network.
@@ -163,7 +163,7 @@ impl Admission {
         } else if self.draining {
             Err(Reason::Draining)
         } else {
-            self.full.map_or(Ok(answer), Err)
+            self.over_limit_reason.map_or(Ok(answer), Err)
         }
     }
 
@@ -174,7 +174,7 @@ impl Admission {
 }
 
 fn find_token(port: Port, fields: &Fields, known: Option<&Token>) -> Result<Token, Reason> {
-    let own = if port == Port::Proxy { Token::find(fields, TOKEN_FIELD) } else { None };
+    let own = if port == Port::Proxy { Token::find(fields, TOKEN_HEADER) } else { None };
     let text = own.or_else(|| Token::find(fields, "authorization"));
     let text = text.unwrap_or(Err(Reason::Unauthenticated))?;
     let known = known.filter(|known| known.as_bytes() == text);
@@ -183,7 +183,7 @@ fn find_token(port: Port, fields: &Fields, known: Option<&Token>) -> Result<Toke
 
 /// Returns the endpoint of a call forwarded by another node. The endpoint header must appear
 /// exactly once, because the forwarding node adds it itself.
-pub(super) fn relayed_call(head: &RequestHead) -> Result<RouteKey, Reason> {
+pub(super) fn relayed_call_endpoint(head: &RequestHead) -> Result<RouteKey, Reason> {
     let mut values = head.fields.all(HEADER);
     let endpoint = match (values.next(), values.next()) {
         (Some(value), None) => RouteKey::decode(EndpointId::parse(value)?),
@@ -200,7 +200,7 @@ pub(super) fn relayed_call(head: &RequestHead) -> Result<RouteKey, Reason> {
 }
 
 /// Rejects reserved endpoint names.
-pub(super) fn public(endpoint: EndpointId) -> Result<EndpointId, Reason> {
+pub(super) fn reject_reserved(endpoint: EndpointId) -> Result<EndpointId, Reason> {
     if endpoint.is_public() { Ok(endpoint) } else { Err(Reason::InvalidEndpoint) }
 }
 
@@ -211,16 +211,16 @@ pub(super) fn public(endpoint: EndpointId) -> Result<EndpointId, Reason> {
 /// it must be dropped without a response. Admin connections are never dropped, so that operators
 /// can diagnose the overload. If callers have taken all connections, a few agents and nodes are
 /// still served, because otherwise the callers might have no upstream.
-pub(super) fn connection(
+pub(super) fn check_connection_limit(
     others: usize,
     callers: usize,
     port: Port,
     limits: &Limits,
 ) -> Result<bool, Reason> {
     let (answered, served) = match port {
-        Port::Upstream => (RESERVE, RESERVE),
-        Port::Gossip => (RESERVE * 3 / 4, RESERVE * 5 / 8),
-        Port::Proxy | Port::Redirect | Port::Admin => (RESERVE / 2, 0),
+        Port::Upstream => (OVERFLOW_CONNECTIONS, OVERFLOW_CONNECTIONS),
+        Port::Gossip => (OVERFLOW_CONNECTIONS * 3 / 4, OVERFLOW_CONNECTIONS * 5 / 8),
+        Port::Proxy | Port::Redirect | Port::Admin => (OVERFLOW_CONNECTIONS / 2, 0),
     };
     if others >= limits.connections.saturating_add(answered) && port != Port::Admin {
         return Err(Reason::Overloaded);
@@ -230,7 +230,7 @@ pub(super) fn connection(
 
 /// The number of connections above the limit that get an error response instead of being dropped.
 /// Half are reserved for agents and other nodes, and a quarter for agents alone.
-pub(super) const RESERVE: usize = 64;
+pub(super) const OVERFLOW_CONNECTIONS: usize = 64;
 
 /// The header that carries a client's Pico token when `Authorization` is meant for the service.
-const TOKEN_FIELD: &str = "x-pico-authorization";
+const TOKEN_HEADER: &str = "x-pico-authorization";

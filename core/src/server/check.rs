@@ -16,7 +16,7 @@ use crate::basics::time::Instant;
 use crate::interface::host::Port;
 use crate::proxy::local_response::Reply;
 use crate::routing::{EndpointId, RouteKey};
-use crate::server::login::flow::{Binding, Outcome, Start};
+use crate::server::login::flow::{Binding, LoginRequest, Outcome};
 use crate::server::login::session::Session;
 use crate::server::login::site::Site;
 
@@ -26,7 +26,7 @@ pub(super) enum Check {
     /// Count the request with this serial number against this address's rate limit.
     RateLimit(u64, IpAddr),
     /// Respond to the request with this serial number with whether this endpoint has an upstream.
-    Online(u64, EndpointId),
+    EndpointOnline(u64, EndpointId),
     /// Reserve these quota units for a new tunnel of this endpoint.
     TunnelQuota(RouteKey, Vec<Claim>),
     /// Verify this token for this port. The verification counts against the endpoint or address.
@@ -47,7 +47,7 @@ pub(super) enum Check {
 #[derive(Debug)]
 pub(super) enum LoginStep {
     /// Redirect the browser to the provider.
-    Start(Start),
+    Start(LoginRequest),
     /// Redeem the code in this query. The request counts against the client's address.
     Callback(Vec<u8>, Option<IpAddr>),
     /// Exchange the ticket in this query for a session, in a browser with these bindings.
@@ -70,7 +70,7 @@ pub(super) enum Decision {
     /// The response to the step of a login with this serial number.
     Login(u64, Box<Outcome>),
     /// Rules or keys have changed, which can end the requests that depend on a session.
-    ReviewSessions,
+    RecheckSessions,
 }
 
 impl Decision {
@@ -82,7 +82,7 @@ impl Decision {
             | Self::Reply(serial, _)
             | Self::Session(serial, _)
             | Self::Login(serial, _) => Some(*serial),
-            Self::Token(..) | Self::ReviewSessions => None,
+            Self::Token(..) | Self::RecheckSessions => None,
         }
     }
 }

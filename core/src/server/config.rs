@@ -235,7 +235,7 @@ impl NodeConfig {
             build_info: BuildInfo::default(),
             management: false,
             history: None,
-            renderer: Renderer::Released(None),
+            renderer: Renderer::Legacy(None),
             error_page: ErrorPage::default(),
             login: None,
             invites: None,

@@ -1,7 +1,7 @@
 //! The interface between a worker and its connections, independent of their protocol.
 
 use super::admin;
-use super::admit::{Admission, Admitted};
+use super::admit::{Admission, AdmittedRegistration};
 use super::check::{Check, Decision};
 use super::message::{CallId, PendingCall};
 use super::shortcuts;
@@ -32,14 +32,14 @@ pub(super) trait Connection {
     fn start(&mut self, _now: Instant) {}
 
     /// Handles a socket event.
-    fn event(&mut self, now: Instant, event: Event);
+    fn on_socket_event(&mut self, now: Instant, event: Event);
 
     /// Handles the completion of an outgoing connection attempt.
-    fn connected(&mut self, _now: Instant) {}
+    fn on_connected(&mut self, _now: Instant) {}
 
     /// Records that the connection uses TLS, and the client certificate, if any. Called before any
     /// data is delivered.
-    fn negotiated(&mut self, _certificate: Option<Bytes>) {}
+    fn on_tls_established(&mut self, _certificate: Option<Bytes>) {}
 
     /// Fires the timers that have expired.
     fn tick(&mut self, now: Instant);
@@ -73,11 +73,11 @@ pub(super) trait Connection {
     fn role(&self) -> Role;
 
     /// Handles the start of the next step of the node's graceful shutdown.
-    fn drain(&mut self, now: Instant, step: Step);
+    fn drain(&mut self, now: Instant, step: ShutdownStep);
 
     /// Asks the peer to move to a new connection, without interrupting calls in flight. Called when
     /// the connection's encryption keys approach their usage limit, or to shed load.
-    fn expire(&mut self, _now: Instant) {}
+    fn request_reconnect(&mut self, _now: Instant) {}
 
     /// Returns whether the connection is closed and will start no more calls.
     fn is_closed(&self) -> bool;
@@ -91,16 +91,21 @@ pub(super) trait Connection {
     /// Sets the wall-clock time, which is used for the `Date` header of responses.
     fn set_unix_time(&mut self, _now: Instant, _unix_time: UnixTime) {}
 
-    /// Delivers the routing result that [`Action::Begin`] requested, for the call with serial
+    /// Delivers the routing result that [`Action::RouteCall`] requested, for the call with serial
     /// number `serial`. Returns `false` if the caller no longer waits for the call, which must then
     /// not be sent.
-    fn placed(&mut self, _now: Instant, _serial: u64, _placement: Option<RoutingResult>) -> bool {
+    fn on_routed(
+        &mut self,
+        _now: Instant,
+        _serial: u64,
+        _placement: Option<RoutingResult>,
+    ) -> bool {
         false
     }
 
-    /// Takes the place of [`placed`](Self::placed) if a client's call has no upstream because its
-    /// endpoint serves the other of the two protocols, HTTP and TCP.
-    fn wrong_protocol(&mut self, _now: Instant, _serial: u64) {}
+    /// Takes the place of [`on_routed`](Self::on_routed) if a client's call has no upstream because
+    /// its endpoint serves the other of the two protocols, HTTP and TCP.
+    fn on_wrong_protocol(&mut self, _now: Instant, _serial: u64) {}
 
     /// Returns the call with this serial number, if it arrived on this connection and is in flight.
     fn call(&self, _serial: u64) -> Option<&Call> {
@@ -111,18 +116,18 @@ pub(super) trait Connection {
     fn visit_calls(&mut self, _visit: &mut dyn FnMut(&mut Call)) {}
 
     /// Handles a stream event from the callee, for the call with serial number `serial`.
-    fn callee_event(&mut self, _now: Instant, _serial: u64, _event: StreamEvent) {}
+    fn on_callee_event(&mut self, _now: Instant, _serial: u64, _event: StreamEvent) {}
 
-    /// Delivers the response to an admin request ([`Action::Admin`]) or gossip sync request
-    /// ([`Action::Consult`]).
-    fn replied(&mut self, _now: Instant, _reply: Reply) {}
+    /// Delivers the response to an admin request ([`Action::AdminRequest`]) or gossip sync request
+    /// ([`Action::SyncRequest`]).
+    fn on_reply(&mut self, _now: Instant, _reply: Reply) {}
 
     /// Delivers the result of an [`Action::Check`]. A connection also receives a decision if its
-    /// [`Action::Begin`] exceeds a rate limit, and for each of its [`tokens`](Self::tokens).
-    fn decided(&mut self, _now: Instant, _decision: &Decision) {}
+    /// [`Action::RouteCall`] exceeds a rate limit, and for each of its [`tokens`](Self::tokens).
+    fn on_decision(&mut self, _now: Instant, _decision: &Decision) {}
 
     /// Handles a revocation by an operator.
-    fn revoked(&mut self, _now: Instant, _revocation: &Revocation) {}
+    fn on_revocation(&mut self, _now: Instant, _revocation: &Revocation) {}
 
     /// Returns the endpoints for which the connection uses tokens or awaits their verification.
     fn token_endpoints(&self) -> Vec<EndpointId> {
@@ -141,7 +146,7 @@ pub(super) trait Connection {
 
     /// Aborts all calls in flight because the worker is dropping the connection. Returns the
     /// remaining actions, of which the worker uses only those for metrics and logging.
-    fn abandon(&mut self, _now: Instant) -> VecDeque<Action> {
+    fn abort_calls(&mut self, _now: Instant) -> VecDeque<Action> {
         VecDeque::new()
     }
 
@@ -168,7 +173,7 @@ pub(super) enum Inactivity {
     Idle(Instant),
     /// An agent or operator has not sent its first request yet. It gets a short time to do so
     /// before it can be evicted.
-    Silent(Instant),
+    AwaitingFirstRequest(Instant),
     /// All requests are blocked until the peer sends or reads more data.
     Stalled(Instant),
 }
@@ -176,76 +181,76 @@ pub(super) enum Inactivity {
 /// An action that a connection requests from its worker.
 #[derive(Debug)]
 pub(super) enum Action {
-    /// Choose a target for this call, report it with [`Connection::placed`], and start the call
+    /// Choose a target for this call, report it with [`Connection::on_routed`], and start the call
     /// there. The second field is the subject of the caller's token, if tokens are rate limited.
-    Begin(Box<PendingCall>, Option<TokenName>),
-    /// Decide on a suspended request, and deliver the result with [`Connection::decided`].
+    RouteCall(Box<PendingCall>, Option<TokenName>),
+    /// Decide on a suspended request, and deliver the result with [`Connection::on_decision`].
     Check(Check),
     /// Log an event of a login.
-    LogLogin(Box<super::login::Notice>),
+    LogLogin(Box<super::login::LoginEvent>),
     /// Send a stream event of a call to the callee.
-    Ask(Target, CallId, StreamEvent),
+    ToCallee(Target, CallId, StreamEvent),
     /// Send a stream event of a call to the caller.
-    Answer(CallId, StreamEvent),
+    ToCaller(CallId, StreamEvent),
     /// Forward the rest of this call's request body, for which the client no longer waits.
-    Detach(CallId, Box<UnsentBody>),
+    DetachBody(CallId, Box<UnsentBody>),
     /// A proxied call has ended, so the load balancer counts one call fewer in flight at this
     /// target.
-    Leave(Target),
+    ReleaseTarget(Target),
     /// The agent at this target cannot reach its service. Prefer other targets for a while.
-    Avoid(Target),
+    AvoidTarget(Target),
     /// The agent of this tunnel, which serves the endpoint, has reported another state.
     AgentState(RouteKey, AgentState),
     /// Something has happened to an agent that belongs in the history.
     History(Box<super::worker::history::Report>),
     /// Mark this target as congested by a large body, so that load balancing steers other calls
     /// away from it.
-    Busy(Target),
-    /// A request has arrived. A matching [`Ended`](Self::Ended) or [`Relayed`](Self::Relayed)
-    /// follows.
-    Begun,
+    MarkBusy(Target),
+    /// A request has arrived. A matching [`RequestEnded`](Self::RequestEnded) or
+    /// [`RelayedCallEnded`](Self::RelayedCallEnded) follows.
+    RequestStarted,
     /// A client request has ended.
-    Ended(Outcome, Sample),
+    RequestEnded(Outcome, Sample),
     /// A call forwarded by another node has ended.
-    Relayed {
+    RelayedCallEnded {
         /// Whether the response was complete.
-        answered: bool,
+        is_complete: bool,
         /// How often a body of the call ran out of flow-control credit.
         stalls: u64,
     },
-    /// Pass this request to the node, and deliver the response with [`Connection::replied`].
-    Admin(Box<admin::Request>),
+    /// Pass this request to the node, and deliver the response with [`Connection::on_reply`].
+    AdminRequest(Box<admin::Request>),
     /// Pass this gossip sync request to the node, and deliver the response with
-    /// [`Connection::replied`].
-    Consult(Bytes),
+    /// [`Connection::on_reply`].
+    SyncRequest(Bytes),
     /// Convert this client connection into an agent connection: an agent has registered on the
     /// proxy port.
-    Register(Box<Admitted>),
+    RegisterAgent(Box<AdmittedRegistration>),
     /// Convert this client connection into a connection to the TCP endpoint that it has requested.
     ConnectTcp(Box<Request>),
     /// Relay a shortcut between an agent and another node.
     Shortcut(shortcuts::Action),
     /// The tunnel has started serving this endpoint, possibly as a substitute for another node.
-    Serves(RouteKey, Option<InstanceId>),
+    AddUpstream(RouteKey, Option<InstanceId>),
     /// The tunnel no longer accepts calls for this endpoint.
-    Leaves(RouteKey, Reason),
+    RemoveUpstream(RouteKey, Reason),
     /// An agent has tried to register for this routing key, although the node is draining.
-    Returned(RouteKey),
+    AgentReturned(RouteKey),
     /// The agent has not responded in time, so its tunnel may be dead.
-    Silent,
+    TunnelUnresponsive,
     /// The agent has responded after its tunnel was suspected to be dead.
-    Alive,
+    TunnelResponsive,
     /// The tunnel has timed out, and stays open only for its TCP connections and upgraded calls.
-    Retired,
+    TunnelRetired,
     /// The outbound link to this node is open, and the peer has the expected instance ID.
     LinkUp(InstanceId),
     /// The linked node is draining and accepts no new calls.
-    LinkLeaving(InstanceId),
+    LinkDraining(InstanceId),
     /// The outbound link can carry no more calls. Holds the error, unless either side closed the
     /// link on purpose.
     LinkDown(InstanceId, Option<DisconnectReason>),
     /// Log this event about a malformed request, unless there are too many.
-    Malformed(Box<crate::interface::event::Event>),
+    LogMalformed(Box<crate::interface::event::Event>),
     /// Log this event.
     Log(Box<LogEvent>),
     /// Send FIN once the outbox is empty.
@@ -279,7 +284,7 @@ pub(super) enum Role {
     /// A link on which another node forwards calls to this node.
     InboundLink,
     /// A connection on which another node sends a single gossip sync request or status query.
-    Consultation,
+    PeerQuery,
     /// A link on which this node forwards calls to another node.
     OutboundLink,
     /// The connection to another node in a splice, in which this node relays that node's calls to
@@ -290,14 +295,14 @@ pub(super) enum Role {
 /// A step of a node's graceful shutdown. A connection accepted during shutdown receives only the
 /// latest step.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Step {
+pub(super) enum ShutdownStep {
     /// The node will stop. Agents should reconnect elsewhere, and clients should send further
     /// requests elsewhere.
     Announce,
     /// Clients and other nodes finish their calls in flight.
-    Finish,
+    FinishCalls,
     /// No clients or forwarding nodes remain, so the agents' tunnels close.
-    Close,
+    CloseTunnels,
     /// The other nodes have learned that this node has left.
     Leave,
 }

@@ -162,13 +162,13 @@ pub struct Calls {
 
 impl Counters {
     /// Counts the start of a client request.
-    pub(super) fn begin(&mut self) {
+    pub(super) fn count_request_start(&mut self) {
         self.requests.accepted += 1;
         self.requests.in_flight += 1;
     }
 
     /// Counts the end of a client request.
-    pub(super) fn end(&mut self, outcome: &Outcome) {
+    pub(super) fn count_request_end(&mut self, outcome: &Outcome) {
         let requests = &mut self.requests;
         requests.in_flight = requests.in_flight.saturating_sub(1);
         match outcome.reason {
@@ -187,9 +187,9 @@ impl Counters {
 
     /// Adds the counters of another worker.
     pub fn add(&mut self, other: &Self) {
-        self.requests.sum(&other.requests);
-        self.relayed.sum(&other.relayed);
-        self.ports.sum(&other.ports);
+        self.requests.merge(&other.requests);
+        self.relayed.merge(&other.relayed);
+        self.ports.merge(&other.ports);
         self.refused.merge(&other.refused);
         self.tunnels.serving += other.tunnels.serving;
         self.tunnels.ending += other.tunnels.ending;
@@ -197,28 +197,28 @@ impl Counters {
         self.tunnels.splices += other.tunnels.splices;
         self.tunnels.opened += other.tunnels.opened;
         self.tunnels.closed.merge(&other.tunnels.closed);
-        self.links.sum(&other.links);
-        self.calls.sum(&other.calls);
+        self.links.merge(&other.links);
+        self.calls.merge(&other.calls);
         self.unusable_files += other.unusable_files;
     }
 }
 
 impl Requests {
-    fn sum(&mut self, other: &Self) {
+    fn merge(&mut self, other: &Self) {
         self.accepted += other.accepted;
         self.answered += other.answered;
         self.failed.merge(&other.failed);
         self.in_flight += other.in_flight;
         self.statuses.merge(&other.statuses);
-        self.first.sum(&other.first);
-        self.whole.sum(&other.whole);
+        self.first.merge(&other.first);
+        self.whole.merge(&other.whole);
         self.body_in = self.body_in.saturating_add(other.body_in);
         self.body_out = self.body_out.saturating_add(other.body_out);
     }
 }
 
 impl Relayed {
-    fn sum(&mut self, other: &Self) {
+    fn merge(&mut self, other: &Self) {
         self.accepted += other.accepted;
         self.answered += other.answered;
         self.failed += other.failed;
@@ -227,7 +227,7 @@ impl Relayed {
 }
 
 impl PortCounters {
-    fn sum(&mut self, other: &Self) {
+    fn merge(&mut self, other: &Self) {
         self.accepted += other.accepted;
         self.open += other.open;
         self.dropped += other.dropped;
@@ -239,7 +239,7 @@ impl PortCounters {
 
 impl Ports {
     /// Returns the counters of `port`.
-    pub(super) fn of(&mut self, port: Port) -> &mut PortCounters {
+    pub(super) fn for_port(&mut self, port: Port) -> &mut PortCounters {
         match port {
             Port::Proxy | Port::Redirect => &mut self.proxy,
             Port::Upstream => &mut self.upstream,
@@ -260,17 +260,17 @@ impl Ports {
         ]
     }
 
-    fn sum(&mut self, other: &Self) {
-        self.proxy.sum(&other.proxy);
-        self.upstream.sum(&other.upstream);
-        self.admin.sum(&other.admin);
-        self.gossip.sum(&other.gossip);
-        self.link.sum(&other.link);
+    fn merge(&mut self, other: &Self) {
+        self.proxy.merge(&other.proxy);
+        self.upstream.merge(&other.upstream);
+        self.admin.merge(&other.admin);
+        self.gossip.merge(&other.gossip);
+        self.link.merge(&other.link);
     }
 }
 
 impl LinkCounters {
-    fn sum(&mut self, other: &Self) {
+    fn merge(&mut self, other: &Self) {
         self.opened += other.opened;
         self.lost += other.lost;
         self.up += other.up;
@@ -280,7 +280,7 @@ impl LinkCounters {
 }
 
 impl Calls {
-    fn sum(&mut self, other: &Self) {
+    fn merge(&mut self, other: &Self) {
         self.by_tunnel += other.by_tunnel;
         self.by_link += other.by_link;
         self.on_tunnels += other.on_tunnels;
@@ -293,8 +293,8 @@ impl Calls {
 /// A latency histogram with one bucket for each of [`Histogram::BOUNDS`] and an overflow bucket.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Histogram {
-    cells: [u64; BOUNDS.len() + 1],
-    nanos: u64,
+    buckets: [u64; BOUNDS.len() + 1],
+    sum_nanos: u64,
 }
 
 impl Histogram {
@@ -304,33 +304,33 @@ impl Histogram {
     fn add(&mut self, took: Duration) {
         // A linear search is enough, because most durations fall into the first buckets.
         let at = BOUNDS.iter().take_while(|bound| **bound < took).count();
-        if let Some(cell) = self.cells.get_mut(at) {
+        if let Some(cell) = self.buckets.get_mut(at) {
             *cell += 1;
         }
         let nanos = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
-        self.nanos = self.nanos.saturating_add(nanos);
+        self.sum_nanos = self.sum_nanos.saturating_add(nanos);
     }
 
     /// Returns the number of samples.
     pub fn count(&self) -> u64 {
-        self.cells.iter().sum()
+        self.buckets.iter().sum()
     }
 
     /// Returns the sum of all samples.
     pub fn sum_of_times(&self) -> Duration {
-        Duration::from_nanos(self.nanos)
+        Duration::from_nanos(self.sum_nanos)
     }
 
     /// Iterates over the upper bound and count of each bucket. The overflow bucket's bound is
     /// `None`.
     pub fn iter(&self) -> impl Iterator<Item = (Option<Duration>, u64)> {
         let bounds = BOUNDS.into_iter().map(Some).chain([None]);
-        bounds.zip(self.cells)
+        bounds.zip(self.buckets)
     }
 
-    fn sum(&mut self, other: &Self) {
-        self.cells.iter_mut().zip(other.cells).for_each(|(cell, more)| *cell += more);
-        self.nanos = self.nanos.saturating_add(other.nanos);
+    fn merge(&mut self, other: &Self) {
+        self.buckets.iter_mut().zip(other.buckets).for_each(|(cell, more)| *cell += more);
+        self.sum_nanos = self.sum_nanos.saturating_add(other.sum_nanos);
     }
 }
 
@@ -388,13 +388,13 @@ mod tests {
             bytes: (1, 2),
             stalls: 1,
         };
-        one.begin();
-        one.end(&end(None, 200));
-        two.begin();
-        two.begin();
-        two.begin();
-        two.end(&end(Some(Reason::NoUpstream), 502));
-        two.end(&end(Some(Reason::Closed), 502));
+        one.count_request_start();
+        one.count_request_end(&end(None, 200));
+        two.count_request_start();
+        two.count_request_start();
+        two.count_request_start();
+        two.count_request_end(&end(Some(Reason::NoUpstream), 502));
+        two.count_request_end(&end(Some(Reason::Closed), 502));
         one.add(&two);
         let Requests { accepted, answered, failed, in_flight, statuses, .. } = &one.requests;
         assert_eq!((*accepted, *answered, failed.total(), *in_flight), (4, 1, 2, 1));

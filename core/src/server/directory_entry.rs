@@ -23,14 +23,14 @@ pub enum DirectoryEntry {
     /// The state of the node's records (`spec/records.md`).
     Records(Summary, bool),
     /// The node enforces managed objects (`spec/objects.md`).
-    Support(Option<Support>),
+    ObjectSupport(Option<ObjectSupport>),
     /// A revocation, for nodes that predate records (`spec/tokens.md`).
     Revocation(Revocation, bool),
 }
 
 /// What a node that enforces managed objects advertises.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Support {
+pub enum ObjectSupport {
     /// The node has no objects.
     Empty,
     /// The node has objects, which a new node must receive before it admits anybody.
@@ -44,16 +44,18 @@ impl DirectoryEntry {
         let (endpoint, upstreams) = match self {
             Self::Route(key, tunnels) => (key.encode().into_owned(), tunnels),
             Self::Available(key, count) => (
-                name(&[AVAILABLE, key.0.as_str()]),
+                name(&[AVAILABLE_PREFIX, key.0.as_str()]),
                 count.map_or(0, |count| count.saturating_add(1)),
             ),
             Self::Protection(key, level) => {
-                (name(&[PROTECTION, key.0.as_str()]), weight(&LEVELS, level))
+                (name(&[PROTECTION_PREFIX, key.0.as_str()]), weight(&PROTECTION_LEVELS, level))
             }
             Self::Records(Summary { sequence, digest }, is_set) => {
-                (name(&[RECORDS, &format!("{sequence:016x}.{digest:016x}")]), is_set.into())
+                (name(&[RECORDS_PREFIX, &format!("{sequence:016x}.{digest:016x}")]), is_set.into())
             }
-            Self::Support(support) => (name(&[SUPPORT]), weight(&SUPPORTS, support)),
+            Self::ObjectSupport(support) => {
+                (name(&[OBJECT_SUPPORT_KEY]), weight(&SUPPORT_LEVELS, support))
+            }
             Self::Revocation(revocation, is_set) => (revocation.entry(), is_set.into()),
         };
         gossip::Input::Serve { endpoint, upstreams }
@@ -66,17 +68,19 @@ impl DirectoryEntry {
         let after = |prefix| name.strip_prefix(prefix)?.parse().ok().map(ShortKey);
         Some(if key.id.is_public() || key.protocol != Protocol::Http {
             Self::Route(key, weight.into())
-        } else if let Some(key) = after(AVAILABLE) {
+        } else if let Some(key) = after(AVAILABLE_PREFIX) {
             Self::Available(key, u32::from(weight).checked_sub(1))
-        } else if let Some(key) = after(PROTECTION) {
-            Self::Protection(key, index.and_then(|at| LEVELS.get(at).copied()))
-        } else if let Some(summary) = name.strip_prefix(RECORDS) {
+        } else if let Some(key) = after(PROTECTION_PREFIX) {
+            Self::Protection(key, index.and_then(|at| PROTECTION_LEVELS.get(at).copied()))
+        } else if let Some(summary) = name.strip_prefix(RECORDS_PREFIX) {
             let (sequence, digest) = summary.split_once('.')?;
             let hex = |text: &str| u64::from_str_radix(text, 16).ok().filter(|_| text.len() == 16);
             let sequence = hex(sequence).filter(|sequence| *sequence < varint::VALUE_LIMIT)?;
             Self::Records(Summary { sequence, digest: hex(digest)? }, weight > 0)
-        } else if name == SUPPORT {
-            Self::Support(index.map(|at| SUPPORTS.get(at).copied().unwrap_or(Support::InUse)))
+        } else if name == OBJECT_SUPPORT_KEY {
+            Self::ObjectSupport(
+                index.map(|at| SUPPORT_LEVELS.get(at).copied().unwrap_or(ObjectSupport::InUse)),
+            )
         } else {
             Self::Revocation(Revocation::read(&key.id)?, weight > 0)
         })
@@ -88,14 +92,14 @@ fn weight<T: Copy + PartialEq>(all: &[T], value: Option<T>) -> u32 {
     (1..).zip(all).find(|(_, one)| Some(**one) == value).map_or(0, |(weight, _)| weight)
 }
 
-const AVAILABLE: &str = "~up.";
-const PROTECTION: &str = "~pw.";
-const RECORDS: &str = "~records.";
-const SUPPORT: &str = "~objects.1";
+const AVAILABLE_PREFIX: &str = "~up.";
+const PROTECTION_PREFIX: &str = "~pw.";
+const RECORDS_PREFIX: &str = "~records.";
+const OBJECT_SUPPORT_KEY: &str = "~objects.1";
 /// The protections in the order of their weights. The first stands for tunnels on standby.
-const LEVELS: [Protection; 3] =
+const PROTECTION_LEVELS: [Protection; 3] =
     [Protection::Unspecified, Protection::Password, Protection::Exclusive];
-const SUPPORTS: [Support; 2] = [Support::Empty, Support::InUse];
+const SUPPORT_LEVELS: [ObjectSupport; 2] = [ObjectSupport::Empty, ObjectSupport::InUse];
 
 #[cfg(test)]
 mod tests {
@@ -130,9 +134,9 @@ mod tests {
             (protection(Some(Protection::Exclusive)), "~pw.a", 3),
             (Entry::Records(summary, false), records, 0),
             (Entry::Records(summary, true), records, 1),
-            (Entry::Support(None), "~objects.1", 0),
-            (Entry::Support(Some(Support::Empty)), "~objects.1", 1),
-            (Entry::Support(Some(Support::InUse)), "~objects.1", 2),
+            (Entry::ObjectSupport(None), "~objects.1", 0),
+            (Entry::ObjectSupport(Some(ObjectSupport::Empty)), "~objects.1", 1),
+            (Entry::ObjectSupport(Some(ObjectSupport::InUse)), "~objects.1", 2),
             (Entry::Revocation(revocation.clone(), false), revoked, 0),
             (Entry::Revocation(revocation, true), revoked, 1),
         ] {

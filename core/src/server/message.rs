@@ -51,12 +51,12 @@ pub struct CallId {
 
 /// What an agent states about itself that matters to other agents of its endpoint.
 #[derive(Clone, Debug)]
-pub struct Declaration {
+pub struct AgentDeclaration {
     pub(super) key: RouteKey,
     pub(super) protection: Protection,
     pub(super) instance: Option<u64>,
     /// Whether the agent has requested access reports.
-    pub(super) wants_reports: bool,
+    pub(super) wants_access_reports: bool,
 }
 
 /// A call for which an upstream has yet to be chosen.
@@ -104,7 +104,7 @@ pub enum ToNode {
     /// A worker found no upstream for this call, and requests newer routes before failing it.
     FindUpstream(Box<PendingCall>),
     /// A local upstream was added or removed.
-    Changed(RouteChange),
+    UpstreamChanged(RouteChange),
     /// A shortcut was added or removed.
     Shortcut {
         /// The HTTP endpoint that the shortcut serves.
@@ -112,10 +112,10 @@ pub enum ToNode {
         /// The tunnel that is used as a shortcut.
         target: Target,
         /// The node that the shortcut bypasses, or `None` if the shortcut was removed.
-        holder: Option<InstanceId>,
+        bypassed_node: Option<InstanceId>,
     },
     /// What the agent of a tunnel has stated. It precedes the message that adds the tunnel.
-    Declared(Target, Declaration),
+    AgentDeclared(Target, AgentDeclaration),
     /// The agent of a local tunnel was paused or resumed, or the health of its service changed.
     AgentState {
         /// The endpoint that the tunnel serves.
@@ -130,12 +130,13 @@ pub enum ToNode {
     /// A worker failed to connect to this node, or lost its link to it.
     LinkLost(InstanceId),
     /// A worker's tunnel has stopped responding.
-    Suspect(Target),
+    SuspectTunnel(Target),
     /// This tunnel was suspected of being dead, and has now responded or closed.
-    Trust(Target),
+    ClearSuspicion(Target),
     /// Large bodies congest this target.
-    Busy(Target),
-    /// The endpoints of the idle tunnels that a worker has asked to move for [`ToWorker::Shed`].
+    TargetBusy(Target),
+    /// The endpoints of the idle tunnels that a worker has asked to move for
+    /// [`ToWorker::ShedAgents`].
     AskedToMove(Vec<RouteKey>),
     /// An overloaded worker requests permission to move agents. The control plane grants it with
     /// [`ToWorker::MoveAgents`], or does not respond.
@@ -166,17 +167,17 @@ pub enum ToNode {
     /// All public ports of this worker on which it cannot listen.
     PortFailures(WorkerId, BindFailures),
     /// This worker enforces a change of access.
-    Enforced(WorkerId, Enforced),
+    Enforced(WorkerId, EnforcedVersion),
     /// The credential with this key was presented.
     CredentialUsed(String),
     /// The response to [`ToWorker::SurveyCredentials`]: the credentials of a worker's tunnels.
-    CredentialsHeld(BTreeSet<String>),
+    CredentialsInUse(BTreeSet<String>),
     /// From the verifier: the issuers that the token rules name.
     TrustedIssuers(BTreeSet<TokenName>),
     /// The new endpoint rules for the proxy port.
     Rules(Arc<Rules>),
     /// The digest of what a configuration key has loaded, or `None` if it has loaded nothing.
-    Digest(String, Option<String>),
+    ConfigDigest(String, Option<String>),
     /// The new template of the error pages.
     ErrorPage(ErrorPage),
     /// The new settings for browser login.
@@ -198,8 +199,8 @@ pub enum ToNode {
     RateUsage(WorkerId, Vec<(RateKey, Duration)>),
     /// A request to the admin API. The control plane responds with [`ToWorker::AdminResponse`].
     AdminRequest(Arc<Request>),
-    /// The response to the [`ToWorker::Gather`] with this ID.
-    Gathered(u64, Job),
+    /// The response to the [`ToWorker::Query`] with this ID.
+    QueryResult(u64, Job),
     /// Start a graceful shutdown.
     Drain,
     /// The number of calls in flight when a worker started draining.
@@ -207,14 +208,14 @@ pub enum ToNode {
     /// A draining worker has refused a registration for this routing key.
     AgentReturned(RouteKey),
     /// No clients or forwarding nodes remain on this draining worker.
-    Idle(WorkerId),
+    WorkerIdle(WorkerId),
     /// The number of calls that a worker interrupted when it closed its connections for shutdown.
     Closed(u64),
 }
 
 /// What a worker enforces, by serial number.
 #[derive(Clone, Copy, Debug)]
-pub enum Enforced {
+pub enum EnforcedVersion {
     /// The registry with this number.
     Objects(u64),
     /// All revocation updates up to this number.
@@ -226,7 +227,7 @@ pub enum Enforced {
 #[non_exhaustive]
 pub enum ToWorker {
     /// The driver has these facts about the connection that it reports next.
-    Accepting(ConnId, Box<crate::interface::host::ConnectionInfo>),
+    ConnectionInfo(ConnId, Box<crate::interface::host::ConnectionInfo>),
     /// A caller's stream event, for a tunnel of this worker.
     CallerEvent {
         /// The tunnel's connection.
@@ -261,9 +262,9 @@ pub enum ToWorker {
         /// The agent's tunnel.
         tunnel: Target,
         /// The entry node to which the agent should open a direct tunnel.
-        first: InstanceId,
+        entry_node: InstanceId,
         /// Whether the agent should open the shortcut or close it.
-        wanted: bool,
+        should_open: bool,
     },
     /// The new routing table.
     Routes(Arc<Routes>),
@@ -272,15 +273,15 @@ pub enum ToWorker {
     /// A worker failed to connect to this node, or lost its link to it.
     LinkLost(InstanceId),
     /// This tunnel may be dead: ping it, and avoid it until it responds.
-    Suspect(Target),
+    SuspectTunnel(Target),
     /// This tunnel was suspected of being dead, and has now responded or closed.
-    Trust(Target),
+    ClearSuspicion(Target),
     /// Send this report to the tunnel's agent.
     ReportAccess(ConnId, Box<AccessReport>),
     /// Large bodies congest this target, so prefer other targets.
-    Busy(Target),
+    TargetBusy(Target),
     /// Ask this many agents to reconnect, to rebalance the cluster.
-    Shed(u64),
+    ShedAgents(u64),
     /// Ask the agent of this tunnel to reconnect elsewhere.
     AskToMove(ConnId),
     /// Do not ask the current agents to move when the drain starts. The control plane asks them
@@ -307,11 +308,11 @@ pub enum ToWorker {
         /// The token that was checked.
         token: Token,
         /// The token's permissions, or the reason why it was rejected.
-        found: Result<Arc<Principal>, TokenError>,
+        result: Result<Arc<Principal>, TokenError>,
     },
     /// Precedes the [`ToWorker::Verified`] for an agent's token that has a valid signature, but has
     /// expired or was revoked. Holds what the token would otherwise allow.
-    Lapsed(Token, crate::cluster::history::Cause, Arc<Principal>),
+    TokenExpiredOrRevoked(Token, crate::cluster::history::Cause, Arc<Principal>),
     /// From the driver: a TLS handshake has failed.
     HandshakeFailed(Box<crate::interface::host::HandshakeFailure>),
     /// Keys or rules have changed, so all tokens in use must be verified again.
@@ -348,7 +349,7 @@ pub enum ToWorker {
     /// The response to a [`ToNode::AdminRequest`].
     AdminResponse(QueryId, Response),
     /// Requests the worker's part of the query with this ID.
-    Gather(u64, Arc<Request>),
+    Query(u64, Arc<Request>),
     /// The readiness that the admin port reports.
     Ready(bool),
     /// Whether a draining worker must keep serving, because agents are still moving to other nodes.
@@ -377,7 +378,7 @@ pub enum ToVerifier {
         token: Token,
         /// Whether the token was valid before and is being verified again. Its expiry is then no
         /// reason for rejection, and results in a grant without any remaining time.
-        again: bool,
+        is_recheck: bool,
         /// The worker's managed objects, or `None` while the node may lack some.
         registry: Option<Arc<Registry>>,
     },
@@ -398,7 +399,7 @@ impl Message {
     /// Reports, in debug builds, that a driver delivered this message to the wrong machine.
     #[doc(hidden)]
     #[track_caller]
-    pub fn misaddressed(&self) {
+    pub fn report_misaddressed(&self) {
         debug_assert!(false, "delivered to the wrong machine: {self:?}");
     }
 }

@@ -20,12 +20,12 @@ mod counters;
 mod counts;
 pub(crate) mod directory_entry;
 pub(crate) mod domains;
+mod fair_shares;
 pub(crate) mod login;
 pub(crate) mod management;
 pub(crate) mod message;
 pub(crate) mod node;
 mod problems;
-mod shares;
 mod shortcuts;
 pub(crate) mod snapshot;
 #[doc(hidden)]

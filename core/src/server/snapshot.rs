@@ -75,7 +75,7 @@ impl Snapshot {
 
     /// Returns whether workers handle all requests in the same way with either snapshot, apart from
     /// the effects of the registry.
-    pub(super) fn serves_like(&self, other: &Self) -> bool {
+    pub(super) fn is_equivalent_for_workers(&self, other: &Self) -> bool {
         let Self {
             file_rules,
             challenges,
@@ -93,7 +93,7 @@ impl Snapshot {
     }
 
     /// Returns whether other names may need automatic certificates than with `before`.
-    pub(super) fn changes_names(&self, before: &Self) -> bool {
+    pub(super) fn changes_certificate_names(&self, before: &Self) -> bool {
         let (new, old) = (&self.registry, &before.registry);
         // An endpoint's own rule can override the passthrough of its pattern.
         let is_exception = |key| new.passthrough.get(&[owner(key), "-*"].concat()).is_some();

@@ -96,8 +96,8 @@ impl Verifier {
 
     fn receive(&mut self, message: ToVerifier) {
         match message {
-            ToVerifier::Verify { worker, port, token, again, registry } => {
-                self.start_check(TokenCheck::new(worker, port, token, again, registry));
+            ToVerifier::Verify { worker, port, token, is_recheck, registry } => {
+                self.start_check(TokenCheck::new(worker, port, token, is_recheck, registry));
             }
             ToVerifier::TokenChecked(check, Some(claims)) => self.check_claims(*check, &claims),
             ToVerifier::TokenChecked(check, None) => self.refuse(*check),
@@ -228,7 +228,8 @@ impl Verifier {
     /// of those endpoints can explain the refusal.
     pub fn report_former_holder(&mut self, check: &TokenCheck, cause: Cause, holder: Principal) {
         if check.port == Port::Upstream {
-            let message = ToWorker::Lapsed(check.token.clone(), cause, Arc::new(holder));
+            let message =
+                ToWorker::TokenExpiredOrRevoked(check.token.clone(), cause, Arc::new(holder));
             self.actions.push_back(message.send(check.worker));
         }
     }
@@ -236,7 +237,7 @@ impl Verifier {
     /// Sends the result of a check to its worker.
     pub fn respond(&mut self, check: TokenCheck, result: Result<Principal, TokenError>) {
         let TokenCheck { worker, port, token, .. } = check;
-        let message = ToWorker::Verified { port, token, found: result.map(Arc::new) };
+        let message = ToWorker::Verified { port, token, result: result.map(Arc::new) };
         self.actions.push_back(message.send(worker));
     }
 
@@ -260,7 +261,7 @@ impl Machine for Verifier {
         if let Input::Wall(time) = input {
             self.set_unix_time(time.as_unix());
         } else if let Input::Letter(message) = input {
-            let Message::Verifier(message) = message else { return message.misaddressed() };
+            let Message::Verifier(message) = message else { return message.report_misaddressed() };
             self.receive(message);
         }
     }

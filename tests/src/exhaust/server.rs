@@ -145,7 +145,7 @@ impl Server {
     fn act(&mut self, now: Instant, action: Action<Message>) {
         match action {
             Action::Letter { to: Address::Node, letter: message } => {
-                if let Message::Node(ToNode::Changed(change)) = &message {
+                if let Message::Node(ToNode::UpstreamChanged(change)) = &message {
                     if change.weight().is_some() {
                         self.serving.extend(tunnel(change.target()));
                     } else {

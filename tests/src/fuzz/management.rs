@@ -136,8 +136,8 @@ impl Api {
             Message::Worker(_) => self.worker.handle(NOW, Input::Letter(message)),
             Message::Verifier(ToVerifier::Verify { port, token, .. }) => {
                 let grant = Grant { lasts: Duration::MAX, ..Grant::default() };
-                let found = Ok(Arc::new(Principal::new(Role::Operator, grant)));
-                self.deliver(Message::Worker(ToWorker::Verified { port, token, found }));
+                let result = Ok(Arc::new(Principal::new(Role::Operator, grant)));
+                self.deliver(Message::Worker(ToWorker::Verified { port, token, result }));
             }
             Message::Verifier(_) | Message::Driver(_) | _ => {}
         }

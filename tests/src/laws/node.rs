@@ -89,13 +89,13 @@ impl Node {
         let endpoint: EndpointId = name.parse().expect("a valid name");
         self.tunnels.push((endpoint.clone(), target));
         let upstream = Upstream { place: target, weight: 1 };
-        Self::message(ToNode::Changed(Change::Put(endpoint, upstream).into()))
+        Self::message(ToNode::UpstreamChanged(Change::Put(endpoint, upstream).into()))
     }
 
     fn remove_tunnel(&mut self, which: usize) -> Option<Event<Self>> {
         let at = which.checked_rem(self.tunnels.len())?;
         let (endpoint, target) = self.tunnels.remove(at);
-        Some(Self::message(ToNode::Changed(Change::Remove(endpoint, target).into())))
+        Some(Self::message(ToNode::UpstreamChanged(Change::Remove(endpoint, target).into())))
     }
 
     fn seek(&mut self, name: &'static str) -> Event<Self> {
@@ -293,7 +293,7 @@ impl Subject for Node {
             Step::Seek(name) => Some(self.seek(name)),
             Step::Drain => Some(Self::message(ToNode::Drain)),
             Step::Draining(calls) => Some(Self::message(ToNode::Draining(*calls))),
-            Step::Quiet(worker) => Some(Self::message(ToNode::Idle(*worker))),
+            Step::Quiet(worker) => Some(Self::message(ToNode::WorkerIdle(*worker))),
             Step::Parted(cut) => Some(Self::message(ToNode::Closed(*cut))),
             Step::Sleep(span) => Some(Event::Sleep(*span)),
         };

@@ -38,7 +38,7 @@ pub(super) fn draw_reply(choices: &mut Choices) -> Said {
 pub(super) fn reply(request: &Arc<Request>, said: Said) -> ToWorker {
     let report = |report| Response::Report(Box::new(report));
     let response = match said {
-        Said::Gather => return ToWorker::Gather(1, Arc::clone(request)),
+        Said::Gather => return ToWorker::Query(1, Arc::clone(request)),
         Said::Metrics(silent) => {
             let (about, counters) = Default::default();
             let numbers = NodeStatus {
@@ -78,7 +78,7 @@ pub(super) fn inquiry(which: usize, serial: u64) -> ToWorker {
         Query::Gossip,
     ];
     let job = Job::Status(Box::new(StatusQuery::new(queries[which % queries.len()].clone())));
-    ToWorker::Gather(serial, Arc::new(Request::new(Caller::Peer, Operation::Query(job, None))))
+    ToWorker::Query(serial, Arc::new(Request::new(Caller::Peer, Operation::Query(job, None))))
 }
 
 /// Checks that the worker's metrics match its actual request, call and connection counts.

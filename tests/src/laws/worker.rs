@@ -204,7 +204,7 @@ impl Worker {
         match message {
             Message::Node(ToNode::FindUpstream(sought)) => self.sought.push(*sought),
             Message::Node(ToNode::AdminRequest(request)) => self.inquiries.push(request),
-            Message::Node(ToNode::Changed(change)) => self.routes.apply(&change.into()),
+            Message::Node(ToNode::UpstreamChanged(change)) => self.routes.apply(&change.into()),
             Message::Verifier(ToVerifier::Verify { port, token, .. }) => {
                 self.unverified.push((port, token));
             }
@@ -356,7 +356,7 @@ impl Subject for Worker {
                 } else {
                     Err(Reason::Unauthenticated.into())
                 };
-                Self::message(ToWorker::Verified { port, token, found })
+                Self::message(ToWorker::Verified { port, token, result: found })
             }),
             Step::Call(at, end) => self.call(*at, *end),
             Step::Say(at, act) => self.send_event(*at, act),
@@ -370,7 +370,7 @@ impl Subject for Worker {
                 .map(|at| Self::message(operator::reply(&self.inquiries[at], *said))),
             Step::Node(said) => Some(Self::message(match said {
                 Said::Ready(ready) => ToWorker::Ready(*ready),
-                Said::Shed(count) => ToWorker::Shed(*count),
+                Said::Shed(count) => ToWorker::ShedAgents(*count),
                 Said::Overloaded => ToWorker::Overloaded(Instant::ZERO),
                 Said::MoveAgents => ToWorker::MoveAgents(Instant::ZERO),
                 Said::Drain => ToWorker::Drain,

@@ -12,7 +12,7 @@ use core::time::Duration;
 use pico_core::host::{Address, App, Event, Input, Io, Raw};
 use pico_core::id::{ConnId, WorkerId};
 use pico_core::internal::host::Recipient;
-use pico_core::internal::login::{Failure, Redemption};
+use pico_core::internal::login::{CodeExchange, Failure};
 use pico_core::node::{DriverRequest, Message};
 use pico_core::{Rng, Seed};
 
@@ -21,7 +21,7 @@ struct ProviderClient {
     io: Io<Self>,
     rng: Rng,
     /// All requests. The index of each is also the key of its timer.
-    requests: Vec<Redemption>,
+    requests: Vec<CodeExchange>,
 }
 
 impl App for ProviderClient {

@@ -36,7 +36,7 @@ impl App for Resolver {
         let mut answer = DomainRecords::default();
         answer.has_failed = self.rng.below(4) == 0;
         if !answer.has_failed {
-            answer.alias = lookup.cluster.first().cloned();
+            answer.cname = lookup.cluster.first().cloned();
             answer.addresses.push([192, 0, 2, 1].into());
         }
         self.io.actions.push_back(ToNode::DomainLookedUp(lookup.id, answer.into()).send());

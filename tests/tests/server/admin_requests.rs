@@ -55,8 +55,10 @@ fn bodies(rig: &mut Rig) -> Vec<Vec<u8>> {
 #[test]
 fn control_plane_receives_the_caller_identity_with_every_request() {
     let mut rig = rig(&[Port::Admin]);
-    let operator =
-        Caller::Holder(Arc::new(Principal::from_grant(Port::Admin, rig.grant.clone().unwrap())));
+    let operator = Caller::Authenticated(Arc::new(Principal::from_grant(
+        Port::Admin,
+        rig.grant.clone().unwrap(),
+    )));
     for request in [
         "GET /metrics",
         "GET /status/nodes?node=n1",

@@ -527,7 +527,7 @@ fn endpoint_limit_counts_older_tunnels_other_nodes_and_handshakes() {
     let rig = &mut node(0, &[Port::Admin]);
     let older = online(rig, "acme-a", "-");
     let remote = Upstream { place: Target::Node(InstanceId(9)), weight: 1 };
-    let change = ToNode::Changed(Change::Put("acme-b".parse().unwrap(), remote).into());
+    let change = ToNode::UpstreamChanged(Change::Put("acme-b".parse().unwrap(), remote).into());
     rig.write_to(Address::Node, Message::Node(change));
     ok(rig, "PATCH /tenants/acme", r#"{"limits": {"endpoints": 3}}"#);
     handshake(rig, Port::Upstream, "acme", "-");

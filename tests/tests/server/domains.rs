@@ -46,7 +46,7 @@ pub(crate) fn call_as(rig: &mut Rig, tenant: &str, line: &str, body: &str) -> (u
         if let Message::Node(ToNode::AdminRequest(request)) = &mut message {
             let grant = Grant { name: tenant.into(), ..Grant::default() };
             Arc::make_mut(request).caller =
-                Caller::Holder(Principal::new(Role::Tenant, grant).into());
+                Caller::Authenticated(Principal::new(Role::Tenant, grant).into());
         }
         rig.write_to(Address::Node, message);
     }
@@ -81,7 +81,7 @@ fn address(last: u8) -> DomainRecords {
 
 pub(crate) fn alias(target: &str) -> DomainRecords {
     let mut records = address(1);
-    records.alias = Some(target.into());
+    records.cname = Some(target.into());
     records
 }
 
@@ -126,7 +126,7 @@ fn claim_is_proved_only_by_a_record_that_names_an_endpoint_of_its_tenant() {
     let rig = &mut public_node(0);
     let text = |text: &str| {
         let mut records = DomainRecords::default();
-        records.texts.push(text.into());
+        records.txt_records.push(text.into());
         records
     };
     for (answer, expected) in [

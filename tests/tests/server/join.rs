@@ -229,7 +229,7 @@ fn stopped_node_does_not_send_a_pending_sync_request() {
     let (conn, peer) = rig.dialed.pop().unwrap();
     rig.hear(Input::Connected { conn, peer });
     assert!(!rig.node.outbox(conn).unwrap().is_empty());
-    for message in [ToNode::Drain, ToNode::Idle(WorkerId(0)), ToNode::Closed(0)] {
+    for message in [ToNode::Drain, ToNode::WorkerIdle(WorkerId(0)), ToNode::Closed(0)] {
         rig.hear(Input::Letter(Message::Node(message)));
     }
     assert_eq!(rig.node.deadline(), None);

@@ -25,7 +25,7 @@ fn tell(node: &mut ControlPlane, message: Message) -> Vec<Action<Message>> {
 
 fn a_tunnel() -> Message {
     let target = Target::Tunnel { worker: WorkerId(0), conn: ConnIds::new(Side::Accepted).issue() };
-    Message::Node(ToNode::Changed(
+    Message::Node(ToNode::UpstreamChanged(
         Change::Put("web".parse().expect("a name"), Upstream { place: target, weight: 1 }).into(),
     ))
 }
@@ -35,7 +35,7 @@ fn node_emits_no_actions_after_shutdown() {
     let mut node = ControlPlane::new(Instant::ZERO, &NodeConfig::minimal(), &Seed::from_u64(1));
     drain(&mut node);
     tell(&mut node, Message::drain());
-    tell(&mut node, Message::Node(ToNode::Idle(WorkerId(0))));
+    tell(&mut node, Message::Node(ToNode::WorkerIdle(WorkerId(0))));
     // A route change that is still unpublished at shutdown must not be published after `Done`.
     node.handle(Instant::ZERO, Input::Letter(a_tunnel()));
     let last = tell(&mut node, Message::Node(ToNode::Closed(0)));

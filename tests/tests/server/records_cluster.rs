@@ -15,7 +15,7 @@ use pico_core::id::{ConnId, InstanceId, WorkerId};
 use pico_core::internal::admin::Response;
 use pico_core::internal::records::{Kind, Record, Request};
 use pico_core::internal::revocations::Index;
-use pico_core::internal::server::{Enforced, ToNode, ToVerifier, ToWorker};
+use pico_core::internal::server::{EnforcedVersion, ToNode, ToVerifier, ToWorker};
 use pico_core::node::{ControlPlane, Message, NodeConfig};
 use pico_core::server::{Membership, Settings};
 use pico_core::{Instant, Machine as _, Seed, UnixTime};
@@ -129,7 +129,7 @@ impl Net {
                 update.changes.iter().for_each(|change| index.apply(change));
                 self.send(
                     node,
-                    ToNode::Enforced(WorkerId(0), Enforced::Revocations(update.serial)),
+                    ToNode::Enforced(WorkerId(0), EnforcedVersion::Revocations(update.serial)),
                 );
             }
             Action::Letter {

@@ -51,7 +51,9 @@ impl Site {
     fn add(&mut self, endpoints: impl Iterator<Item = String>) {
         let upstream = Upstream { place: self.target(), weight: 1 };
         for endpoint in endpoints {
-            self.tell(ToNode::Changed(Change::Put(endpoint.parse().unwrap(), upstream).into()));
+            self.tell(ToNode::UpstreamChanged(
+                Change::Put(endpoint.parse().unwrap(), upstream).into(),
+            ));
         }
         self.pass(Duration::ZERO);
     }
@@ -330,7 +332,7 @@ fn requests_for_unknown_endpoints_evict_no_real_statistics_or_traces() {
     let mut site = Site::new(&["a", "gone"]);
     site.fail("a", "real");
     let target = site.target();
-    site.tell(ToNode::Changed(Change::Remove("gone".parse().unwrap(), target).into()));
+    site.tell(ToNode::UpstreamChanged(Change::Remove("gone".parse().unwrap(), target).into()));
     site.pass(10 * SECOND);
     site.send("gone", "offline");
     for number in 0..10_500 {
@@ -355,7 +357,7 @@ fn tenant_with_many_endpoints_evicts_no_traces_of_another() {
     let target = site.target();
     for number in 0..100 {
         let name = format!("b-{number}");
-        site.tell(ToNode::Changed(Change::Remove(name.parse().unwrap(), target).into()));
+        site.tell(ToNode::UpstreamChanged(Change::Remove(name.parse().unwrap(), target).into()));
         site.pass(Duration::ZERO);
         (0..100).for_each(|_| site.send(&name, "b"));
     }

@@ -53,7 +53,7 @@ fn exchange(verifier: &mut Verifier, message: Message) -> Message {
 fn present(verifier: &mut Verifier, port: Port) -> TokenCheck {
     let token = Token::new(b"secret");
     let request =
-        ToVerifier::Verify { worker: WorkerId(0), port, token, again: false, registry: None };
+        ToVerifier::Verify { worker: WorkerId(0), port, token, is_recheck: false, registry: None };
     let response = exchange(verifier, Message::Verifier(request));
     assert!(!format!("{response:?}").contains("secret"));
     let Message::Driver(DriverRequest::CheckToken(check)) = response else {
@@ -69,10 +69,10 @@ fn complete(
     claims: Option<TokenClaims>,
 ) -> Result<Role, Reason> {
     let response = exchange(verifier, Message::token_checked(check.into(), claims));
-    let Message::Worker(ToWorker::Verified { found, .. }) = response else {
+    let Message::Worker(ToWorker::Verified { result, .. }) = response else {
         panic!("{response:?}")
     };
-    found.map(|holder| holder.role).map_err(TokenError::reason)
+    result.map(|holder| holder.role).map_err(TokenError::reason)
 }
 
 fn decide(verifier: &mut Verifier, port: Port, claims: TokenClaims) -> Result<Role, Reason> {

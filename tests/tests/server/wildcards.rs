@@ -98,7 +98,7 @@ fn only_the_wildcards_own_alias_proves_a_claim() {
     assert_eq!(missing(&claim), ["*.home.example.org", "_acme-challenge.home.example.org"]);
     assert_eq!(claim["missing_records"][1]["value"], TARGET);
     let lookup = lookups(rig).remove(0);
-    assert!(lookup.host.starts_with("pico-") && lookup.proof.is_none(), "{lookup:?}");
+    assert!(lookup.host.starts_with("pico-") && lookup.proof_name.is_none(), "{lookup:?}");
     for (tenant, is_proved) in [("bob", false), ("acme", true)] {
         call_as(rig, tenant, PUT, &to(tenant));
         resolve(rig, &dns("acme", TARGET));

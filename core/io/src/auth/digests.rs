@@ -19,8 +19,9 @@ impl AuthPort {
         let rules: BTreeSet<_> =
             policy.rules.iter().map(|it| rule_digest(it, &mut known)).collect();
         let rules = self.files.rules.as_ref().map(|_| digest(&json!(rules)));
-        [("keys", keys), ("rules", rules)]
-            .map(|(what, digest)| ToNode::Digest(format!("{}.auth.{what}-file", self.name), digest))
+        [("keys", keys), ("rules", rules)].map(|(what, digest)| {
+            ToNode::ConfigDigest(format!("{}.auth.{what}-file", self.name), digest)
+        })
     }
 }
 

@@ -93,8 +93,8 @@ impl Verifier {
 
     fn receive(&mut self, message: ToVerifier) {
         let now = self.io.clock.now();
-        if let ToVerifier::Verify { worker, port, token, again, registry } = message {
-            let check = TokenCheck::new(worker, port, token, again, registry);
+        if let ToVerifier::Verify { worker, port, token, is_recheck, registry } = message {
+            let check = TokenCheck::new(worker, port, token, is_recheck, registry);
             self.verify(
                 now + KEY_WAIT_TIMEOUT,
                 VerifyRequest { check, presented: now, slot: None },

@@ -1,7 +1,7 @@
 //! Log events about the provider for browser login. No field contains a secret, a code or a token.
 
 use super::event::PROCESS;
-use pico_core::internal::login::{Identity, Notice};
+use pico_core::internal::login::{Identity, LoginEvent};
 
 /// Logs the URL that the operator must register at the provider.
 pub(crate) fn enabled(callback_url: &str) {
@@ -51,9 +51,9 @@ pub(crate) fn groups_unusable(subject: &str, claim: &str, why: &str) {
 }
 
 /// Logs an event that a worker reports.
-pub(crate) fn notice(notice: &Notice) {
+pub(crate) fn notice(notice: &LoginEvent) {
     match notice {
-        Notice::Denied { endpoint, user, entries, by_agent } => tracing::info!(
+        LoginEvent::Denied { endpoint, user, entries, by_agent } => tracing::info!(
             target: PROCESS,
             endpoint = endpoint.as_str(),
             subject = user.subject.as_str(),
@@ -63,7 +63,7 @@ pub(crate) fn notice(notice: &Notice) {
             why = explain_denial(user).as_str(),
             "login denied"
         ),
-        Notice::GroupsDropped(user) => tracing::warn!(
+        LoginEvent::GroupsDropped(user) => tracing::warn!(
             target: PROCESS,
             subject = user.subject.as_str(),
             count = user.groups.len(),
@@ -72,11 +72,11 @@ pub(crate) fn notice(notice: &Notice) {
                 X-Forwarded-Groups-Incomplete; limit the groups that the provider sends",
             "groups do not fit into the session"
         ),
-        Notice::NameTooLong => failed(
+        LoginEvent::NameTooLong => failed(
             "the subject or the email address is longer than 255 bytes",
             "check the claims that the provider sends",
         ),
-        Notice::Refused { error, description } => refused(error, description),
+        LoginEvent::Refused { error, description } => refused(error, description),
     }
 }
 

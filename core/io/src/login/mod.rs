@@ -20,7 +20,7 @@ use crate::sys::thread::lock;
 use crate::transport::tls::ClientTls;
 use aws_lc_rs::digest::{SHA256, digest};
 use metadata::Metadata;
-use pico_core::internal::login::{self, Identity, Redemption, Settings};
+use pico_core::internal::login::{self, CodeExchange, Identity, Settings};
 use requests::Requests;
 use serde_json::Value;
 use std::sync::Mutex;
@@ -143,9 +143,10 @@ impl Provider {
         &self,
         requests: &mut Requests<'_>,
         metadata: &Metadata,
-        redemption: &Redemption,
+        redemption: &CodeExchange,
     ) -> Result<Identity, Error> {
-        let Redemption { code, verifier, nonce, redirect_uri, issuer, .. } = redemption;
+        let CodeExchange { code, pkce_verifier: verifier, nonce, redirect_uri, issuer, .. } =
+            redemption;
         metadata.check_issuer(issuer.as_deref())?;
         let (client_id, secret) = (&self.client_id, &self.secret_file.get().current);
         let request = TokenRequest { client_id, secret, code, verifier, redirect_uri };

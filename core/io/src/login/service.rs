@@ -10,7 +10,7 @@ use crate::log;
 use crate::sys::clock::Clock;
 use crate::sys::platform::Platform;
 use crate::sys::thread::{lock, spawn};
-use pico_core::internal::login::{Failure, Identity, Redemption};
+use pico_core::internal::login::{CodeExchange, Failure, Identity};
 use pico_core::internal::server::{ToNode, ToWorker};
 use pico_core::node::Message;
 use std::io;
@@ -48,7 +48,7 @@ impl Service {
     }
 
     /// Starts to redeem a code. The worker that asked receives the result.
-    pub(crate) fn redeem(&self, redemption: Box<Redemption>) {
+    pub(crate) fn redeem(&self, redemption: Box<CodeExchange>) {
         let (shared, clock) = (Arc::clone(&self.shared), Clock::start());
         let (deadline, worker, id) = (clock.now() + TIMEOUT, redemption.worker, redemption.id);
         let reply = move |shared: &Shared, result: Result<Identity, Error>| {
@@ -110,7 +110,7 @@ impl Shared {
     fn redeem(
         &self,
         client: &mut Client,
-        redemption: &Redemption,
+        redemption: &CodeExchange,
         timeout: Duration,
     ) -> Result<Identity, Error> {
         if timeout.is_zero() {

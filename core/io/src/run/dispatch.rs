@@ -36,7 +36,7 @@ pub(super) fn for_node(
         replies.send_to_workers(Message::Worker(ToWorker::PasswordChecked(result)));
     });
     mailboxes.with_dispatch(move |message| {
-        let Message::Driver(message) = message else { return message.misaddressed() };
+        let Message::Driver(message) = message else { return message.report_misaddressed() };
         match (message, &to) {
             (DriverRequest::Store(batch), Recipients { storage: Some(to), .. }) => to.write(batch),
             (DriverRequest::Acme(message), Recipients { acme: Some(to), .. }) => {
@@ -58,7 +58,7 @@ pub(super) fn for_node(
             (DriverRequest::PassthroughRules(snapshot), _) => {
                 to.passthrough.set_rules(&snapshot.rules)
             }
-            (message, _) => Message::Driver(message).misaddressed(),
+            (message, _) => Message::Driver(message).report_misaddressed(),
         }
     })
 }

@@ -20,10 +20,12 @@ pub(super) fn start(lookup: DomainLookup, mailboxes: Mailboxes<Message>) {
     });
 }
 
-fn look_up(DomainLookup { host, proof, challenge, cluster, .. }: &DomainLookup) -> DomainRecords {
+fn look_up(
+    DomainLookup { host, proof_name, challenge, cluster, .. }: &DomainLookup,
+) -> DomainRecords {
     let (aliases, delegations) =
         (aliases(host), challenge.as_deref().map_or(Some(vec![]), aliases));
-    let texts = proof.as_ref().and_then(|name| {
+    let texts = proof_name.as_ref().and_then(|name| {
         query(name, TYPE::TXT, |record| {
             if let RData::TXT(text) = record.rdata { String::try_from(text).ok() } else { None }
         })
@@ -39,9 +41,9 @@ fn look_up(DomainLookup { host, proof, challenge, cluster, .. }: &DomainLookup) 
     let mut records = DomainRecords::default();
     records.has_failed =
         aliases.is_none() || delegations.is_none() || addresses.is_empty() && !is_missing();
-    records.alias = aliases.into_iter().flatten().next();
+    records.cname = aliases.into_iter().flatten().next();
     records.challenge = delegations.into_iter().flatten().next();
-    records.texts = texts.unwrap_or_default();
+    records.txt_records = texts.unwrap_or_default();
     records.cluster = cluster.flat_map(|name| resolve(name, &hosts_file)).collect();
     records.addresses = addresses;
     records

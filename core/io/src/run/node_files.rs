@@ -120,7 +120,7 @@ fn login_reporter(server: &Server) -> impl FnMut(&Mailboxes<Message>) + use<> {
         let current = digests.current();
         if current != reported {
             for (key, digest) in &current {
-                mailboxes.to_node(ToNode::Digest((*key).into(), digest.clone()));
+                mailboxes.to_node(ToNode::ConfigDigest((*key).into(), digest.clone()));
             }
             reported = current;
         }
@@ -128,12 +128,12 @@ fn login_reporter(server: &Server) -> impl FnMut(&Mailboxes<Message>) + use<> {
 }
 
 fn endpoints_digest(rules: &Rules) -> ToNode {
-    ToNode::Digest("proxy.endpoints-file".into(), rules_digest(rules))
+    ToNode::ConfigDigest("proxy.endpoints-file".into(), rules_digest(rules))
 }
 
 fn cluster_keys_digest(keys: &Keyring) -> ToNode {
     let keys: BTreeSet<_> = keys.iter().map(Key::bytes).collect();
-    ToNode::Digest("cluster.keys".into(), Some(digest(&serde_json::json!(keys))))
+    ToNode::ConfigDigest("cluster.keys".into(), Some(digest(&serde_json::json!(keys))))
 }
 
 /// Lists the certificate files for the status API.

@@ -28,26 +28,26 @@ pub struct AcmeClient {
     /// The names of the ports that serve the certificates.
     ports: Vec<String>,
     snapshot: Arc<Snapshot>,
-    wanted: Vec<CertificateSpec>,
+    specs: Vec<CertificateSpec>,
     /// The hosts that were already reported as unfit for a certificate.
-    skipped: BTreeSet<String>,
+    skipped_hosts: BTreeSet<String>,
     challenges: Vec<Challenge>,
     /// The challenges that the workers may not have received yet. The manager's later actions wait
     /// for them, because those actions make the CA validate.
     unconfirmed: Option<Arc<HttpChallenges>>,
-    join: Join,
+    startup: StartupState,
     reported: Arc<AcmeReport>,
     /// Whether an input may have changed the state since the last report.
     is_report_due: bool,
     /// The confirmations of requested renewals, which follow the next report.
-    receipts: Vec<CertificateUpdate>,
+    renewal_receipts: Vec<CertificateUpdate>,
     unix_time: UnixTime,
     actions: VecDeque<Action>,
 }
 
 /// The client's part in making the node ready.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Join {
+enum StartupState {
     Syncing,
     Installing,
     Done,
@@ -99,14 +99,14 @@ impl AcmeClient {
             names,
             ports,
             snapshot: Arc::clone(node.snapshot()),
-            wanted: Vec::new(),
-            skipped: BTreeSet::new(),
+            specs: Vec::new(),
+            skipped_hosts: BTreeSet::new(),
             challenges: Vec::new(),
             unconfirmed: None,
-            join: Join::Syncing,
+            startup: StartupState::Syncing,
             reported: Arc::default(),
             is_report_due: true,
-            receipts: Vec::new(),
+            renewal_receipts: Vec::new(),
             unix_time,
             actions: VecDeque::new(),
         };
@@ -118,7 +118,7 @@ impl AcmeClient {
         client.update_names(now);
         // The manager orders nothing before the initial sync, so these actions need not wait.
         while let Some(action) = client.manager.poll() {
-            client.translate(action);
+            client.handle_manager_action(action);
         }
         client
     }
@@ -137,8 +137,8 @@ impl AcmeClient {
         match message {
             ToAcme::Record(key, value) => self.handle(now, Input::Record { key, value }),
             ToAcme::Members(members) => {
-                if self.join == Join::Syncing {
-                    self.join = Join::Installing;
+                if self.startup == StartupState::Syncing {
+                    self.startup = StartupState::Installing;
                 }
                 self.handle(now, Input::Members(members));
             }
@@ -147,14 +147,14 @@ impl AcmeClient {
                 let served = new.challenges.as_ref();
                 self.unconfirmed.take_if(|sent| served.is_some_and(|it| Arc::ptr_eq(it, sent)));
                 let old = core::mem::replace(&mut self.snapshot, Arc::clone(&new));
-                if new.changes_names(&old) {
+                if new.changes_certificate_names(&old) {
                     self.update_names(now);
                 }
             }
             ToAcme::Flushed(id, success) => self.handle(now, Input::Flushed { id, success }),
             ToAcme::Renew(id, name) => {
                 self.handle(now, Input::Renew(name.clone()));
-                self.receipts.push(CertificateUpdate::RenewalRequested(id, name));
+                self.renewal_receipts.push(CertificateUpdate::RenewalRequested(id, name));
             }
             ToAcme::WriteFailed(why) => self.actions.push_back(Action::WriteFailed(why)),
         }
@@ -173,7 +173,7 @@ impl AcmeClient {
                 self.report();
                 break;
             };
-            self.translate(action);
+            self.handle_manager_action(action);
         }
         self.actions.pop_front()
     }
@@ -184,14 +184,15 @@ impl AcmeClient {
     }
 
     fn update_names(&mut self, now: Instant) {
-        let (wanted, unfit) = self.names.wanted(&self.snapshot);
-        self.actions.extend(unfit.difference(&self.skipped).cloned().map(Action::HostSkipped));
-        (self.wanted, self.skipped) = (wanted, unfit);
+        let (wanted, unfit) = self.names.certificate_specs(&self.snapshot);
+        self.actions
+            .extend(unfit.difference(&self.skipped_hosts).cloned().map(Action::HostSkipped));
+        (self.specs, self.skipped_hosts) = (wanted, unfit);
         self.serve_challenges();
-        self.handle(now, Input::Wanted(self.wanted.clone()));
+        self.handle(now, Input::Wanted(self.specs.clone()));
     }
 
-    fn translate(&mut self, action: acme::Action) {
+    fn handle_manager_action(&mut self, action: acme::Action) {
         self.actions.push_back(match action {
             acme::Action::Request { id, request } => Action::Request(id, request),
             acme::Action::Command { id, present, name, value } => {
@@ -211,8 +212,8 @@ impl AcmeClient {
     }
 
     fn serve_challenges(&mut self) {
-        let mut http = HttpChallenges::new(self.wanted.iter().map(|wanted| &*wanted.name));
-        let by_dns = self.wanted.iter().filter(|wanted| wanted.method == ChallengeType::Dns01);
+        let mut http = HttpChallenges::new(self.specs.iter().map(|wanted| &*wanted.name));
+        let by_dns = self.specs.iter().filter(|wanted| wanted.method == ChallengeType::Dns01);
         let names = by_dns.map(|wanted| &wanted.name).chain(&self.names.domains);
         let mut zones = Zones::new(names.map(String::as_str), self.names.name_server.as_deref());
         for challenge in &self.challenges {
@@ -235,7 +236,7 @@ impl AcmeClient {
                 rows,
                 issued: counters.issued,
                 failed: counters.failed,
-                skipped: self.skipped.clone(),
+                skipped: self.skipped_hosts.clone(),
             };
             if report != *self.reported {
                 self.reported = Arc::new(report);
@@ -243,9 +244,9 @@ impl AcmeClient {
                 self.actions.push_back(Action::ToNode(update));
             }
         }
-        self.actions.extend(self.receipts.drain(..).map(Action::ToNode));
-        if self.join == Join::Installing {
-            self.join = Join::Done;
+        self.actions.extend(self.renewal_receipts.drain(..).map(Action::ToNode));
+        if self.startup == StartupState::Installing {
+            self.startup = StartupState::Done;
             self.actions.push_back(Action::ToNode(CertificateUpdate::Installed));
         }
     }

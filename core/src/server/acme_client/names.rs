@@ -23,7 +23,10 @@ pub struct Names {
 impl Names {
     /// Returns `acme.domains` and the exact custom domains that no other certificate covers,
     /// and separately those of the hosts for which the CA would issue no certificate.
-    pub(super) fn wanted(&self, snapshot: &Snapshot) -> (Vec<CertificateSpec>, BTreeSet<String>) {
+    pub(super) fn certificate_specs(
+        &self,
+        snapshot: &Snapshot,
+    ) -> (Vec<CertificateSpec>, BTreeSet<String>) {
         let files = snapshot.certificate_files.iter();
         let files = files.filter(|file| file.ports.iter().any(|port| port == "proxy"));
         let covered: BTreeSet<&str> =
@@ -42,12 +45,12 @@ impl Names {
             certificate_name(host).is_ok() && !(self.has_public_ca && is_private(host))
         });
         let names = self.domains.iter().cloned().chain(fit);
-        (names.map(|name| self.describe(name, &snapshot.registry)).collect(), unfit)
+        (names.map(|name| self.spec_for(name, &snapshot.registry)).collect(), unfit)
     }
 
     /// Prefers HTTP, which requires nothing from the owner of a domain but an address record.
     /// Custom domains do not fall back to DNS, which their owners have probably not delegated.
-    fn describe(&self, name: String, registry: &Registry) -> CertificateSpec {
+    fn spec_for(&self, name: String, registry: &Registry) -> CertificateSpec {
         let is_own =
             self.domains.iter().any(|own| *own == name || own.strip_prefix("*.") == Some(&name));
         let (method, fallback) = if self.has_http_port && !name.starts_with("*.") {

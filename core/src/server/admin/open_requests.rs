@@ -9,35 +9,35 @@ use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::proxy::local_response::{self, Reply};
 use crate::server::cluster_query::Job;
-use crate::server::shares::Shares;
+use crate::server::fair_shares::FairShares;
 use crate::server::status::report::{AdminPage, Render};
 use crate::server::status::{Query, Write};
 
 /// The connections that wait for a [`Response`], each with its timeout.
 #[derive(Default, Debug)]
 pub(in crate::server) struct OpenRequests {
-    open: SortedMap<QueryId, Open>,
+    open: SortedMap<QueryId, OpenRequest>,
     opened: u64,
     /// The slots of the tenants, which are separate from those of operators.
-    tenants: Shares<String, TENANT_REQUESTS_MAX>,
+    tenants: FairShares<String, TENANT_REQUESTS_MAX>,
 }
 
 /// A connection and, on the proxy port, the serial number of its request.
-pub(in crate::server) type Asker = (ConnId, Option<u64>);
+pub(in crate::server) type RequestOrigin = (ConnId, Option<u64>);
 
 #[derive(Debug)]
-pub(in crate::server) struct Open {
-    pub(in crate::server) asker: Asker,
+pub(in crate::server) struct OpenRequest {
+    pub(in crate::server) origin: RequestOrigin,
     pub(in crate::server) tenant: Option<String>,
-    due: Instant,
+    deadline: Instant,
 }
 
 impl OpenRequests {
-    /// Gives a request from `asker` its ID and timeout. Fails if too many requests are open.
+    /// Gives a request from `origin` its ID and timeout. Fails if too many requests are open.
     pub(in crate::server) fn open(
         &mut self,
         now: Instant,
-        (worker, asker): (WorkerId, Asker),
+        (worker, origin): (WorkerId, RequestOrigin),
         request: &mut Request,
         limits: &Limits,
     ) -> Result<(), Reason> {
@@ -55,13 +55,13 @@ impl OpenRequests {
         let wait = if is_local { limits.status_timeout } else { limits.status_remote_timeout };
         self.opened += 1;
         request.id = (worker, QueryId(self.opened));
-        request.due = now + limits.status_timeout + wait;
-        self.open.insert(request.id.1, Open { asker, tenant, due: request.due });
+        request.deadline = now + limits.status_timeout + wait;
+        self.open.insert(request.id.1, OpenRequest { origin, tenant, deadline: request.deadline });
         Ok(())
     }
 
     /// Removes and returns a request, unless the request has timed out.
-    pub(in crate::server) fn close(&mut self, ask: QueryId) -> Option<Open> {
+    pub(in crate::server) fn close(&mut self, ask: QueryId) -> Option<OpenRequest> {
         let open = self.open.remove(&ask)?;
         if let Some(name) = &open.tenant {
             self.tenants.release(name);
@@ -71,11 +71,11 @@ impl OpenRequests {
 
     /// Returns a request that has timed out.
     pub(in crate::server) fn overdue(&self, now: Instant) -> Option<QueryId> {
-        self.open.iter().find(|(_, open)| open.due <= now).map(|(ask, _)| *ask)
+        self.open.iter().find(|(_, open)| open.deadline <= now).map(|(ask, _)| *ask)
     }
 
     pub(in crate::server) fn deadline(&self) -> Option<Instant> {
-        self.open.values().map(|open| open.due).min()
+        self.open.values().map(|open| open.deadline).min()
     }
 }
 
@@ -86,15 +86,15 @@ pub enum Renderer {
     Detailed(Render),
     /// The [`Settings::write`](crate::server::Settings::write) of the released worker, which
     /// receives only the released fields.
-    Released(Option<Write>),
+    Legacy(Option<Write>),
 }
 
 impl Renderer {
     pub(in crate::server) fn page(self, page: AdminPage<'_>) -> Reply {
         match self {
             Self::Detailed(render) => local_response::page(&render(page)),
-            Self::Released(Some(write)) => local_response::page(&page.render_released(write)),
-            Self::Released(None) => local_response::error_response(Reason::NotFound, ""),
+            Self::Legacy(Some(write)) => local_response::page(&page.render_released(write)),
+            Self::Legacy(None) => local_response::error_response(Reason::NotFound, ""),
         }
     }
 

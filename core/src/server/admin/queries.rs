@@ -9,8 +9,8 @@ use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::cluster::api::MissingReason;
 use crate::cluster::gossip::State;
-use crate::server::cluster_query::response::Missing;
-use crate::server::cluster_query::{ClusterJob, Job, Refusal};
+use crate::server::cluster_query::response::MissingNodes;
+use crate::server::cluster_query::{ClusterJob, Job, QueryError};
 use crate::server::config::NodeConfig;
 use crate::server::node::revocations::Edit;
 use crate::server::status::query::WorkerCounters;
@@ -36,11 +36,11 @@ pub(in crate::server) type Member = (String, InstanceId, SocketAddr, State);
 pub(in crate::server) enum Input {
     /// Starts a query in a cluster with these other members.
     Start(Arc<Request>, Vec<Member>),
-    /// The result of an [`Action::AskWorker`].
+    /// The result of an [`Action::QueryWorker`].
     WorkerPart(u64, Job),
-    /// The result of an [`Action::AskNode`].
+    /// The result of an [`Action::QueryNode`].
     NodePart(u64, Job),
-    /// The result of an [`Action::AskPeer`], with the name of the node.
+    /// The result of an [`Action::QueryPeer`], with the name of the node.
     PeerPart(u64, String, Result<(u16, Bytes), Reason>),
 }
 
@@ -48,19 +48,19 @@ pub(in crate::server) enum Input {
 #[derive(Debug)]
 pub(in crate::server) enum Action {
     /// Request a worker's part.
-    AskWorker(WorkerId, u64, Arc<Request>),
+    QueryWorker(WorkerId, u64, Arc<Request>),
     /// Add the control plane's part to the merged parts of the workers, before the next tick.
-    AskNode(u64, Arc<Request>, Job),
+    QueryNode(u64, Arc<Request>, Job),
     /// Request another node's part. The result must always follow.
-    AskPeer {
+    QueryPeer {
         query: u64,
         node: String,
         addr: SocketAddr,
         target: String,
-        due: Instant,
+        deadline: Instant,
     },
     /// Build and send the response to a cluster-wide query.
-    Finish(Arc<Request>, ClusterJob, Missing),
+    Finish(Arc<Request>, ClusterJob, MissingNodes),
     /// Apply a revocation whose effect the workers have reported.
     Revoke(Arc<Request>, Edit),
     Respond(RequestId, Response),
@@ -71,20 +71,20 @@ pub(in crate::server) enum Action {
 struct Query {
     request: Arc<Request>,
     job: Job,
-    local: Local,
+    local: LocalProgress,
     /// The nodes that have not been asked yet.
-    queued: VecDeque<Member>,
+    queued_nodes: VecDeque<Member>,
     /// The nodes that have been asked and have not responded.
-    asked: BTreeMap<String, Member>,
+    awaited_nodes: BTreeMap<String, Member>,
     /// For each node that lacks the query, the index of the fallback that it is asked instead.
     fallbacks: BTreeMap<String, usize>,
-    missing: Missing,
-    due: Instant,
+    missing: MissingNodes,
+    deadline: Instant,
 }
 
 /// The progress of this node's own part.
 #[derive(Debug)]
-enum Local {
+enum LocalProgress {
     /// Holds the parts so far, the number of workers that have not replied, and their timeout.
     Workers(Job, u16, Instant),
     Node,
@@ -112,19 +112,19 @@ impl Queries {
         }
         self.started += 1;
         let (id, limits) = (self.started, &self.config.limits);
-        let workers = if is_local && job.asks_workers() { self.workers } else { 0 };
-        let ask = |worker| Action::AskWorker(WorkerId(worker), id, Arc::clone(&request));
+        let workers = if is_local && job.queries_workers() { self.workers } else { 0 };
+        let ask = |worker| Action::QueryWorker(WorkerId(worker), id, Arc::clone(&request));
         self.actions.extend((0..workers).map(ask));
-        let local = Local::Workers(job.clone(), workers, now + limits.status_timeout);
+        let local = LocalProgress::Workers(job.clone(), workers, now + limits.status_timeout);
         let dead = members.extract_if(.., |(.., state)| !state.is_live());
         let query = Query {
             job: job.clone(),
-            local: if is_local { local } else { Local::Done },
+            local: if is_local { local } else { LocalProgress::Done },
             missing: dead.map(|(name, ..)| (name, MissingReason::Dead)).collect(),
-            queued: members.into(),
-            asked: BTreeMap::new(),
+            queued_nodes: members.into(),
+            awaited_nodes: BTreeMap::new(),
             fallbacks: BTreeMap::new(),
-            due: now + limits.status_remote_timeout,
+            deadline: now + limits.status_remote_timeout,
             request,
         };
         self.open.insert(id, query);
@@ -142,43 +142,56 @@ impl Queries {
     }
 
     fn refuse(&mut self, id: RequestId, reason: Reason) {
-        self.actions.push_back(Action::Respond(id, Refusal::from(reason).response().into()));
+        self.actions.push_back(Action::Respond(id, QueryError::from(reason).response().into()));
     }
 
     /// Sends the requests that a query is ready for. Returns whether the query is still waiting.
     fn advance(&mut self, now: Instant, id: u64, query: &mut Query) -> bool {
-        match core::mem::replace(&mut query.local, Local::Node) {
-            Local::Workers(job, silent, due) if silent == 0 || due <= now => {
+        match core::mem::replace(&mut query.local, LocalProgress::Node) {
+            LocalProgress::Workers(job, silent, due) if silent == 0 || due <= now => {
                 let node = (silent > 0).then(|| self.config.node_id.clone());
                 query.missing.extend(node.map(|node| (node, MissingReason::Partial)));
-                self.actions.push_back(Action::AskNode(id, Arc::clone(&query.request), job));
+                self.actions.push_back(Action::QueryNode(id, Arc::clone(&query.request), job));
             }
-            local @ (Local::Workers(..) | Local::Node | Local::Done) => query.local = local,
+            local @ (LocalProgress::Workers(..) | LocalProgress::Node | LocalProgress::Done) => {
+                query.local = local
+            }
         }
-        let is_complete = query.queued.is_empty() && query.asked.is_empty();
-        if matches!(query.local, Local::Done) && (is_complete || query.due <= now) {
+        let is_complete = query.queued_nodes.is_empty() && query.awaited_nodes.is_empty();
+        if matches!(query.local, LocalProgress::Done) && (is_complete || query.deadline <= now) {
             return false;
         }
         let reserved = query.request.charged_tenant().map_or(0, |_| REQUESTS_MAX / 2);
         while self.requests + reserved < REQUESTS_MAX
-            && query.asked.len() < REQUESTS_PER_QUERY
-            && let Some((node, instance, addr, state)) = query.queued.pop_front()
+            && query.awaited_nodes.len() < REQUESTS_PER_QUERY
+            && let Some((node, instance, addr, state)) = query.queued_nodes.pop_front()
         {
             // A node that has probably failed must not delay every query by the full timeout.
             let soon = now + self.config.limits.status_timeout;
-            let due = if state == State::Suspect { soon.min(query.due) } else { query.due };
-            query.asked.insert(node.clone(), (node.clone(), instance, addr, state));
+            let due =
+                if state == State::Suspect { soon.min(query.deadline) } else { query.deadline };
+            query.awaited_nodes.insert(node.clone(), (node.clone(), instance, addr, state));
             self.requests += 1;
             let fallback = query.fallbacks.get(&node).and_then(|at| query.job.fallback_target(*at));
             let target = fallback.unwrap_or_else(|| query.job.peer_target());
-            self.actions.push_back(Action::AskPeer { query: id, node, addr, target, due });
+            self.actions.push_back(Action::QueryPeer {
+                query: id,
+                node,
+                addr,
+                target,
+                deadline: due,
+            });
         }
         true
     }
 
-    fn finish(&mut self, Query { request, job, queued, asked, mut missing, .. }: Query) {
-        missing.extend(asked.into_keys().map(|node| (node, MissingReason::Timeout)));
-        missing.extend(queued.into_iter().map(|(node, ..)| (node, MissingReason::Overloaded)));
+    fn finish(
+        &mut self,
+        Query { request, job, queued_nodes, awaited_nodes, mut missing, .. }: Query,
+    ) {
+        missing.extend(awaited_nodes.into_keys().map(|node| (node, MissingReason::Timeout)));
+        missing
+            .extend(queued_nodes.into_iter().map(|(node, ..)| (node, MissingReason::Overloaded)));
         self.actions.push_back(match job {
             Job::Cluster(job) => Action::Finish(request, job, missing),
             Job::Status(status) if let Some(edit) = status.edit() => Action::Revoke(request, edit),
@@ -193,7 +206,7 @@ impl Queries {
 impl Query {
     /// Merges another node's part, or records why it is missing.
     fn add_peer_part(&mut self, node: String, result: Result<(u16, Bytes), Reason>) {
-        let Some(member) = self.asked.remove(&node) else {
+        let Some(member) = self.awaited_nodes.remove(&node) else {
             return debug_assert!(false, "{node} was not asked");
         };
         let fallback = self.fallbacks.remove(&node);
@@ -213,14 +226,14 @@ impl Query {
         };
         if let Some(next) = next.filter(|next| self.job.fallback_target(*next).is_some()) {
             self.fallbacks.insert(node, next);
-            self.queued.push_back(member);
+            self.queued_nodes.push_back(member);
         } else {
             self.missing.extend(absence.map(|absence| (node, absence)));
         }
     }
 
     fn add_node_part(&mut self, part: Job) {
-        self.local = Local::Done;
+        self.local = LocalProgress::Done;
         if self.job.is_cluster_wide() && !self.request.is_from_peer() {
             self.job.merge(part);
         } else {
@@ -239,7 +252,7 @@ impl Machine for Queries {
             Input::Start(request, members) => self.start(now, request, members),
             Input::WorkerPart(id, part) => {
                 let local = self.open.get_mut(&id).map(|query| &mut query.local);
-                if let Some(Local::Workers(job, silent, _)) = local {
+                if let Some(LocalProgress::Workers(job, silent, _)) = local {
                     job.merge(part);
                     *silent = silent.saturating_sub(1);
                 }
@@ -270,8 +283,8 @@ impl Machine for Queries {
 
     fn deadline(&self) -> Option<Instant> {
         let due = |query: &Query| match query.local {
-            Local::Workers(.., due) => due,
-            Local::Node | Local::Done => query.due,
+            LocalProgress::Workers(.., due) => due,
+            LocalProgress::Node | LocalProgress::Done => query.deadline,
         };
         self.open.values().map(due).min()
     }

@@ -26,9 +26,9 @@ pub struct Request {
     /// The request body. It is empty for GET and HEAD.
     pub body: Bytes,
     /// When the request reached this node, in Unix seconds.
-    pub unix: u64,
+    pub received_at: u64,
     /// When the worker stops waiting for the response.
-    pub due: Instant,
+    pub deadline: Instant,
 }
 
 /// The sender of a request.
@@ -37,7 +37,7 @@ pub enum Caller {
     /// A client of an admin port that requires no token.
     Anonymous,
     /// The holder of an admin token, or of a credential whose scope is `read` or `manage`.
-    Holder(Arc<Principal>),
+    Authenticated(Arc<Principal>),
     /// Another node, which receives only this node's data.
     Peer,
 }
@@ -75,7 +75,7 @@ impl Caller {
     }
 
     pub(in crate::server) const fn principal(&self) -> Option<&Arc<Principal>> {
-        if let Self::Holder(principal) = self { Some(principal) } else { None }
+        if let Self::Authenticated(principal) = self { Some(principal) } else { None }
     }
 }
 
@@ -83,7 +83,7 @@ impl Request {
     /// Creates a request without a body. The worker sets the ID and the times.
     pub fn new(caller: Caller, operation: Operation) -> Self {
         let (id, body) = ((WorkerId(0), QueryId(0)), Bytes::new());
-        Self { id, caller, operation, body, unix: 0, due: Instant::ZERO }
+        Self { id, caller, operation, body, received_at: 0, deadline: Instant::ZERO }
     }
 
     /// Returns the query, without any parts, if the request is one.

@@ -40,63 +40,67 @@ const ROUTES: &[(&str, &str, Parser)] = &[
     ("GET", "/ready", |_| Ok(Route::Ready)),
     ("GET", "/whoami", |_| Ok(Route::WhoAmI)),
     ("GET", "/metrics", |to| Ok(metrics(to))),
-    ("GET", "/status/nodes", |to| list(to, Query::Nodes, is_node)),
-    ("GET", "/status/endpoints", |to| list(to, Query::Endpoints, is_endpoint)),
-    ("GET", "/status/endpoints/*", |to| status(to, |_| Ok(Query::Endpoint(to.rest.parse()?)))),
-    ("GET", "/status/tunnels", |to| list(to, Query::Tunnels, |key| tunnel_key(key).is_some())),
+    ("GET", "/status/nodes", |to| parse_list(to, Query::Nodes, is_node)),
+    ("GET", "/status/endpoints", |to| parse_list(to, Query::Endpoints, is_endpoint)),
+    ("GET", "/status/endpoints/*", |to| {
+        status(to, |_| Ok(Query::Endpoint(to.wildcard_suffix.parse()?)))
+    }),
+    ("GET", "/status/tunnels", |to| {
+        parse_list(to, Query::Tunnels, |key| tunnel_key(key).is_some())
+    }),
     ("GET", "/status/gossip", |to| status(to, |_| Ok(Query::Gossip))),
-    ("GET", "/status/revocations", |to| list(to, Query::Revocations, is_revocation)),
+    ("GET", "/status/revocations", |to| parse_list(to, Query::Revocations, is_revocation)),
     ("GET", "/status/problems", cluster::<Problems>),
     ("GET", "/status/cluster", cluster::<overview::Overview>),
-    ("GET", "/status/certificates", cluster::<certificates::Certificates>),
-    ("GET", "/status/agents", cluster::<history::Agents>),
-    ("GET", "/status/offline", cluster::<history::Offline>),
-    ("GET", "/status/history", cluster::<history::Unattributed>),
-    ("GET", "/status/history/*", cluster::<history::Endpoint>),
-    ("GET", "/status/traffic", cluster::<traffic::Summary>),
-    ("GET", "/status/traffic/endpoints", cluster::<traffic::List>),
-    ("GET", "/status/traffic/endpoints/*", cluster::<traffic::Detail>),
-    ("GET", "/status/failures", cluster::<traffic::Failures>),
-    ("GET", "/status/requests/*", cluster::<traffic::Explain>),
-    ("POST", "/certificates/renew", renew),
-    ("POST", "/revocations", |to| revoke(to, Revoked::Endpoint)),
-    ("DELETE", "/revocations", |to| revoke(to, Revoked::Endpoint)),
-    ("POST", "/disconnect", |to| revoke(to, Revoked::Tunnels)),
-    ("GET", "/status/audit", |to| manage(to, audit::list)),
-    ("GET", "/usage", |to| manage(to, usage::list)),
+    ("GET", "/status/certificates", cluster::<certificates::CertificatesQuery>),
+    ("GET", "/status/agents", cluster::<history::AgentsQuery>),
+    ("GET", "/status/offline", cluster::<history::OfflineQuery>),
+    ("GET", "/status/history", cluster::<history::UnattributedQuery>),
+    ("GET", "/status/history/*", cluster::<history::EndpointQuery>),
+    ("GET", "/status/traffic", cluster::<traffic::SummaryQuery>),
+    ("GET", "/status/traffic/endpoints", cluster::<traffic::ListQuery>),
+    ("GET", "/status/traffic/endpoints/*", cluster::<traffic::DetailQuery>),
+    ("GET", "/status/failures", cluster::<traffic::FailuresQuery>),
+    ("GET", "/status/requests/*", cluster::<traffic::RequestTraceQuery>),
+    ("POST", "/certificates/renew", parse_renewal),
+    ("POST", "/revocations", |to| parse_revocation(to, Revoked::Endpoint)),
+    ("DELETE", "/revocations", |to| parse_revocation(to, Revoked::Endpoint)),
+    ("POST", "/disconnect", |to| parse_revocation(to, Revoked::Tunnels)),
+    ("GET", "/status/audit", |to| parse_management(to, audit::list)),
+    ("GET", "/usage", |to| parse_management(to, usage::list)),
     ("GET", "/usage.csv", usage_csv),
-    ("GET", "/credentials", |to| manage(to, credentials::list)),
-    ("GET", "/tenants", |to| manage(to, tenants::list)),
-    ("GET", "/tenants/{}", |to| manage(to, tenants::get)),
-    ("PUT", "/tenants/{}", |to| manage(to, tenants::put)),
-    ("PATCH", "/tenants/{}", |to| manage(to, tenants::put)),
-    ("DELETE", "/tenants/{}", |to| manage(to, tenants::delete)),
-    ("GET", "/tenants/{}/credentials", |to| manage(to, credentials::list)),
-    ("POST", "/tenants/{}/credentials", |to| manage(to, credentials::create)),
-    ("GET", "/tenants/{}/credentials/{}", |to| manage(to, credentials::get)),
-    ("PATCH", "/tenants/{}/credentials/{}", |to| manage(to, credentials::patch)),
-    ("DELETE", "/tenants/{}/credentials/{}", |to| manage(to, credentials::delete)),
-    ("GET", "/rules", |to| manage(to, rules::list)),
-    ("GET", "/rules/{}", |to| manage(to, rules::get)),
-    ("PUT", "/rules/{}", |to| manage(to, rules::put)),
-    ("PATCH", "/rules/{}", |to| manage(to, rules::put)),
-    ("DELETE", "/rules/{}", |to| manage(to, rules::delete)),
-    ("GET", "/domains", |to| manage(to, domains::list)),
-    ("GET", "/domains/{}", |to| manage(to, domains::get)),
-    ("PUT", "/domains/{}", |to| manage(to, domains::put)),
-    ("PATCH", "/domains/{}", |to| manage(to, domains::put)),
-    ("DELETE", "/domains/{}", |to| manage(to, domains::delete)),
-    ("GET", "/ports", |to| manage(to, ports::list)),
-    ("POST", "/ports", |to| manage(to, ports::create)),
-    ("GET", "/ports/{}", |to| manage(to, ports::get)),
-    ("PUT", "/ports/{}", |to| manage(to, ports::put)),
-    ("PATCH", "/ports/{}", |to| manage(to, ports::put)),
-    ("DELETE", "/ports/{}", |to| manage(to, ports::delete)),
-    ("POST", "/backup", |to| manage(to, backup::export)),
-    ("POST", "/restore", |to| manage(to, restore::merge)),
+    ("GET", "/credentials", |to| parse_management(to, credentials::list)),
+    ("GET", "/tenants", |to| parse_management(to, tenants::list)),
+    ("GET", "/tenants/{}", |to| parse_management(to, tenants::get)),
+    ("PUT", "/tenants/{}", |to| parse_management(to, tenants::put)),
+    ("PATCH", "/tenants/{}", |to| parse_management(to, tenants::put)),
+    ("DELETE", "/tenants/{}", |to| parse_management(to, tenants::delete)),
+    ("GET", "/tenants/{}/credentials", |to| parse_management(to, credentials::list)),
+    ("POST", "/tenants/{}/credentials", |to| parse_management(to, credentials::create)),
+    ("GET", "/tenants/{}/credentials/{}", |to| parse_management(to, credentials::get)),
+    ("PATCH", "/tenants/{}/credentials/{}", |to| parse_management(to, credentials::patch)),
+    ("DELETE", "/tenants/{}/credentials/{}", |to| parse_management(to, credentials::delete)),
+    ("GET", "/rules", |to| parse_management(to, rules::list)),
+    ("GET", "/rules/{}", |to| parse_management(to, rules::get)),
+    ("PUT", "/rules/{}", |to| parse_management(to, rules::put)),
+    ("PATCH", "/rules/{}", |to| parse_management(to, rules::put)),
+    ("DELETE", "/rules/{}", |to| parse_management(to, rules::delete)),
+    ("GET", "/domains", |to| parse_management(to, domains::list)),
+    ("GET", "/domains/{}", |to| parse_management(to, domains::get)),
+    ("PUT", "/domains/{}", |to| parse_management(to, domains::put)),
+    ("PATCH", "/domains/{}", |to| parse_management(to, domains::put)),
+    ("DELETE", "/domains/{}", |to| parse_management(to, domains::delete)),
+    ("GET", "/ports", |to| parse_management(to, ports::list)),
+    ("POST", "/ports", |to| parse_management(to, ports::create)),
+    ("GET", "/ports/{}", |to| parse_management(to, ports::get)),
+    ("PUT", "/ports/{}", |to| parse_management(to, ports::put)),
+    ("PATCH", "/ports/{}", |to| parse_management(to, ports::put)),
+    ("DELETE", "/ports/{}", |to| parse_management(to, ports::delete)),
+    ("POST", "/backup", |to| parse_management(to, backup::export)),
+    ("POST", "/restore", |to| parse_management(to, restore::merge)),
 ];
 
-type Parser = fn(&Target<'_>) -> Result<Route, Reason>;
+type Parser = fn(&RouteMatch<'_>) -> Result<Route, Reason>;
 
 /// How to respond to a request. The first three variants expose no node data, and need no token.
 #[derive(Debug)]
@@ -113,14 +117,14 @@ pub(super) enum Route {
 }
 
 /// The input of a route's parser.
-struct Target<'a> {
+struct RouteMatch<'a> {
     head: &'a RequestHead,
     /// The path and the query string.
     text: &'a str,
     /// The part of the path that `*` has matched.
-    rest: &'a str,
+    wildcard_suffix: &'a str,
     /// The segments that `{}` has matched.
-    names: Vec<&'a str>,
+    path_params: Vec<&'a str>,
     query: &'a str,
     unix_time: Option<UnixTime>,
     /// Whether tenants may use the route. A query then has the parameter `tenant`.
@@ -154,15 +158,27 @@ pub(super) fn is_for_tenants(head: &RequestHead) -> bool {
 fn matches(
     head: &RequestHead,
     unix_time: Option<UnixTime>,
-) -> impl Iterator<Item = (&'static str, Parser, Target<'_>)> {
+) -> impl Iterator<Item = (&'static str, Parser, RouteMatch<'_>)> {
     let text = core::str::from_utf8(head.target()).unwrap_or_default();
     let (path, query) = text.split_once('?').unwrap_or((text, ""));
     ROUTES.iter().filter_map(move |&(method, pattern, parse)| {
         let rest = pattern.strip_suffix('*').and_then(|prefix| path.strip_prefix(prefix));
         let found = rest.map(|rest| (rest, Vec::new()));
-        let (rest, names) = found.or_else(|| Some(("", match_segments(pattern, path)?)))?;
+        let (rest, path_params) = found.or_else(|| Some(("", match_segments(pattern, path)?)))?;
         let for_tenants = allows_tenants(method, pattern);
-        Some((method, parse, Target { head, text, rest, names, query, unix_time, for_tenants }))
+        Some((
+            method,
+            parse,
+            RouteMatch {
+                head,
+                text,
+                wildcard_suffix: rest,
+                path_params,
+                query,
+                unix_time,
+                for_tenants,
+            },
+        ))
     })
 }
 
@@ -206,8 +222,8 @@ pub(in crate::server) fn peer_request(target: &[u8]) -> Result<Request, Reply> {
 }
 
 #[expect(clippy::unnecessary_wraps, reason = "all parsers have one signature")]
-fn cluster<Q: ClusterQuery>(target: &Target<'_>) -> Result<Route, Reason> {
-    Ok(match ClusterJob::parse::<Q>(target.text, target.rest, target.for_tenants) {
+fn cluster<Q: ClusterQuery>(target: &RouteMatch<'_>) -> Result<Route, Reason> {
+    Ok(match ClusterJob::parse::<Q>(target.text, target.wildcard_suffix, target.for_tenants) {
         Ok(operation) => Route::Run(operation),
         Err(refusal) => {
             let (status, json) = refusal.response();
@@ -216,24 +232,24 @@ fn cluster<Q: ClusterQuery>(target: &Target<'_>) -> Result<Route, Reason> {
     })
 }
 
-fn manage(target: &Target<'_>, handler: Handler) -> Result<Route, Reason> {
-    let names: Option<_> = target.names.iter().map(|name| percent_decoded(name)).collect();
+fn parse_management(target: &RouteMatch<'_>, handler: Handler) -> Result<Route, Reason> {
+    let names: Option<_> = target.path_params.iter().map(|name| percent_decoded(name)).collect();
     let command = Command::new(handler, target.head, names.ok_or(Reason::NotFound)?, target.query);
     Ok(Route::Run(Operation::Manage(Box::new(command))))
 }
 
 /// Generated clients parse only one media type for each operation, so CSV also has its own path.
-fn usage_csv(target: &Target<'_>) -> Result<Route, Reason> {
+fn usage_csv(target: &RouteMatch<'_>) -> Result<Route, Reason> {
     let mut head = target.head.clone();
     head.fields.set(b"accept", b"text/csv");
-    manage(&Target { head: &head, names: Vec::new(), ..*target }, usage::list)
+    parse_management(&RouteMatch { head: &head, path_params: Vec::new(), ..*target }, usage::list)
 }
 
 fn run(query: StatusQuery, node: Option<String>) -> Route {
     Route::Run(Operation::Query(Job::Status(Box::new(query)), node))
 }
 
-fn metrics(target: &Target<'_>) -> Route {
+fn metrics(target: &RouteMatch<'_>) -> Route {
     let mut query = StatusQuery::new(Query::Metrics);
     query.format = negotiate_format(target.head);
     run(query, None)
@@ -241,7 +257,7 @@ fn metrics(target: &Target<'_>) -> Route {
 
 /// Parses a query that the `node` parameter can forward to another node.
 fn status(
-    target: &Target<'_>,
+    target: &RouteMatch<'_>,
     parse: impl FnOnce(&mut Parameters) -> Result<Query, Reason>,
 ) -> Result<Route, Reason> {
     let mut parameters = Parameters::read(target.query)?;
@@ -258,13 +274,13 @@ fn status(
 }
 
 /// Parses a query for one page of a list.
-fn list(
-    target: &Target<'_>,
+fn parse_list(
+    target: &RouteMatch<'_>,
     query: fn(Paging) -> Query,
     is_cursor: fn(&str) -> bool,
 ) -> Result<Route, Reason> {
     status(target, |parameters| {
-        let paging = Paging { after: parameters.take("after"), limit: parameters.limit()? };
+        let paging = Paging { after: parameters.take("after"), limit: parameters.take_limit()? };
         let is_valid = paging.after.as_deref().is_none_or(is_cursor);
         if is_valid { Ok(query(paging)) } else { Err(Reason::InvalidQuery) }
     })
@@ -282,19 +298,20 @@ fn is_revocation(text: &str) -> bool {
     Revocation::from_key(text.as_bytes()).is_some() || is_endpoint(text)
 }
 
-fn renew(target: &Target<'_>) -> Result<Route, Reason> {
+fn parse_renewal(target: &RouteMatch<'_>) -> Result<Route, Reason> {
     let mut parameters = Parameters::read(target.query)?;
-    let name = parameters.convert("name", |name| certificate_name(name).ok())?;
+    let name = parameters.take_with("name", |name| certificate_name(name).ok())?;
     parameters.finish()?;
     Ok(Route::Run(Operation::Renew(name.ok_or(Reason::InvalidQuery)?)))
 }
 
 /// Parses a request to add or remove a revocation. `endpoint` is the meaning of that parameter.
-fn revoke(target: &Target<'_>, endpoint: Revoked) -> Result<Route, Reason> {
+fn parse_revocation(target: &RouteMatch<'_>, endpoint: Revoked) -> Result<Route, Reason> {
     let (removes, disconnects) =
         (target.head.method == Method::DELETE, endpoint == Revoked::Tunnels);
     let (mut names, mut issuer) = (Vec::new(), None);
-    let mut lasts = if disconnects { DISCONNECTED } else { REVOKED };
+    let mut lasts =
+        if disconnects { DISCONNECT_RETENTION_SECONDS } else { REVOCATION_RETENTION_SECONDS };
     for (key, value) in Parameters::read(target.query)?.into_pairs() {
         match key.as_str() {
             _ if contains_jwt(&value) || contains_invite(&value) => {
@@ -337,9 +354,9 @@ fn revoke(target: &Target<'_>, endpoint: Revoked) -> Result<Route, Reason> {
 
 /// The default retention of a revocation, in seconds. It is ten years, because the lifetime of the
 /// revoked tokens is unknown.
-const REVOKED: u32 = 10 * 366 * 24 * 60 * 60;
+const REVOCATION_RETENTION_SECONDS: u32 = 10 * 366 * 24 * 60 * 60;
 /// The retention of a disconnect request, in seconds: long enough for gossip to reach all nodes.
-const DISCONNECTED: u32 = 60;
+const DISCONNECT_RETENTION_SECONDS: u32 = 60;
 /// The error message for a token in place of a name. It must not repeat the token.
 const TOKEN_AS_NAME: &str = "nothing was changed, because a parameter contains a token or an \
     invite instead of a name: pass the ID that pico token show prints, or use pico revoke token";
@@ -458,15 +475,30 @@ mod tests {
         let removal = asked(Method::DELETE, "/revocations?token=a&issuer=b", "");
         assert_eq!(removal, Ok(Parsed::Unrevoke(Revoked::Token, scoped.clone())));
         for (target, expected) in [
-            ("/revocations?issuer=b&token=a", revoke(Revoked::Token, scoped, REVOKED, false)),
-            ("/revocations?token=a&issuer=*", revoke(Revoked::Token, name, REVOKED, false)),
+            (
+                "/revocations?issuer=b&token=a",
+                revoke(Revoked::Token, scoped, REVOCATION_RETENTION_SECONDS, false),
+            ),
+            (
+                "/revocations?token=a&issuer=*",
+                revoke(Revoked::Token, name, REVOCATION_RETENTION_SECONDS, false),
+            ),
             ("/revocations?endpoint=a&issuer=b", Err(Reason::InvalidQuery)),
             ("/revocations?token=eyJhbGciOiJIUzI1NiJ9.e30.c2ln", Ok(Parsed::TokenAsName)),
             ("/revocations?subject=Bearer+eyJhbGciOiJIUzI1NiJ9.e3", Ok(Parsed::TokenAsName)),
-            ("/revocations?subject=a%3Ab", ended(Revoked::Subject, "a:b", REVOKED)),
+            (
+                "/revocations?subject=a%3Ab",
+                ended(Revoked::Subject, "a:b", REVOCATION_RETENTION_SECONDS),
+            ),
             ("/revocations?token=X&lasts=60", ended(Revoked::Token, "X", 60)),
-            ("/revocations?endpoint=Shop", ended(Revoked::Endpoint, "shop", REVOKED)),
-            ("/disconnect?endpoint=shop", ended(Revoked::Tunnels, "shop", DISCONNECTED)),
+            (
+                "/revocations?endpoint=Shop",
+                ended(Revoked::Endpoint, "shop", REVOCATION_RETENTION_SECONDS),
+            ),
+            (
+                "/disconnect?endpoint=shop",
+                ended(Revoked::Tunnels, "shop", DISCONNECT_RETENTION_SECONDS),
+            ),
             ("/revocations", Err(Reason::InvalidQuery)),
             ("/revocations?subject=", Err(Reason::InvalidQuery)),
             ("/revocations?subject=a&token=b", Err(Reason::InvalidQuery)),

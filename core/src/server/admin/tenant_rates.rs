@@ -7,20 +7,20 @@ use crate::basics::time::Instant;
 
 /// A token bucket for each recently active tenant, stored as the time at which it is full (GCRA).
 #[derive(Default, Debug)]
-pub(in crate::server) struct TenantRates {
-    full: SortedMap<String, Instant>,
+pub(in crate::server) struct TenantRateLimiter {
+    full_at: SortedMap<String, Instant>,
     next_sweep: Instant,
 }
 
-impl TenantRates {
+impl TenantRateLimiter {
     /// Counts a request, and returns whether it is allowed. Only tenants have a limit.
-    pub(in crate::server) fn take(&mut self, now: Instant, request: &Request) -> bool {
+    pub(in crate::server) fn try_acquire(&mut self, now: Instant, request: &Request) -> bool {
         let Some(name) = request.caller.tenant() else { return true };
         if self.next_sweep <= now {
             self.next_sweep = now + BURST;
-            self.full.retain(|_, full| *full > now);
+            self.full_at.retain(|_, full| *full > now);
         }
-        let full = self.full.entry(name.into()).or_insert(now);
+        let full = self.full_at.entry(name.into()).or_insert(now);
         let next = now.max(*full) + if request.job().is_some() { QUERY_COST } else { OTHER_COST };
         let is_allowed = next <= now + BURST;
         if is_allowed {

@@ -1,6 +1,6 @@
 //! Extracts the credentials that a client must present for an endpoint (`spec/access.md`).
 
-use super::{Admission, Refusal, TOKEN_FIELD, find_token};
+use super::{Admission, Refusal, TOKEN_HEADER, find_token};
 use crate::access::auth::Token;
 use crate::access::endpoints::passwords::PasswordCheck;
 use crate::access::endpoints::rule::strip_override_headers;
@@ -58,7 +58,7 @@ impl Admission {
         };
         // The node's password must not reach the agent.
         if matches!(rule.authentication, Authentication::Basic(_)) {
-            head.fields.retain(|name, _| !name.eq_ignore_ascii_case(TOKEN_FIELD.as_bytes()));
+            head.fields.retain(|name, _| !name.eq_ignore_ascii_case(TOKEN_HEADER.as_bytes()));
         }
         credentials
     }
@@ -89,7 +89,7 @@ impl Admission {
         if matches!(required, Credentials::NotRequired)
             && self.config.token_ports.contains(&Port::Upstream)
             && let Some(Ok(token)) =
-                [TOKEN_FIELD, AUTHORIZATION].iter().find_map(|it| Token::find(fields, it))
+                [TOKEN_HEADER, AUTHORIZATION].iter().find_map(|it| Token::find(fields, it))
         {
             return Ok(Credentials::Optional(Token::new(token)));
         }
@@ -124,7 +124,7 @@ impl Admission {
                 // The verifier has the keys of the upstream port if the proxy port has none.
                 let can_verify = self.config.token_ports.iter().any(|port| *port != Port::Admin);
                 Ok(match find_token(Port::Proxy, fields, known).ok().filter(|_| can_verify) {
-                    Some(token) if fields.get(TOKEN_FIELD).is_some() => Credentials::Token(token),
+                    Some(token) if fields.get(TOKEN_HEADER).is_some() => Credentials::Token(token),
                     token => Credentials::Login(token),
                 })
             }
@@ -135,8 +135,8 @@ impl Admission {
 
 /// Looks up the Basic credentials, and removes `Authorization` unless it is meant for the service.
 fn take_password(rule: &Rule, users: &Users, fields: &mut Fields) -> Lookup {
-    let is_own = fields.get(TOKEN_FIELD).is_some();
-    let text = basic_credentials(fields, if is_own { TOKEN_FIELD } else { AUTHORIZATION });
+    let is_own = fields.get(TOKEN_HEADER).is_some();
+    let text = basic_credentials(fields, if is_own { TOKEN_HEADER } else { AUTHORIZATION });
     if !is_own {
         fields.retain(|name, _| !name.eq_ignore_ascii_case(AUTHORIZATION.as_bytes()));
     }
@@ -153,7 +153,7 @@ fn use_proxy_credentials(fields: &mut Fields, wants_password: bool) {
     let value = password.map_or_else(|| value.to_vec(), |token| [b"Bearer ", token].concat());
     // A repeated header or a malformed token is invalid, like an empty value.
     let is_valid = fields.all(NAME).nth(1).is_none() && valid_value(&value);
-    fields.set(TOKEN_FIELD.as_bytes(), if is_valid { value.trim_ascii() } else { b"" });
+    fields.set(TOKEN_HEADER.as_bytes(), if is_valid { value.trim_ascii() } else { b"" });
 }
 
 const AUTHORIZATION: &str = "authorization";

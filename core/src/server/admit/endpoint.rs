@@ -17,7 +17,7 @@ use core::net::IpAddr;
 pub(in crate::server) enum Refusal {
     /// The response has the reason's usual message.
     Plain(Reason),
-    Explained(Reason, &'static str),
+    WithMessage(Reason, &'static str),
     Quota(Limit),
     /// The endpoint's rule does not admit the request, and the log names the rule.
     ByRule(RuleRejection),
@@ -26,7 +26,10 @@ pub(in crate::server) enum Refusal {
 impl Admission {
     /// Returns the node's own response if the request is for the ACME challenge path of a name with
     /// an automatic certificate.
-    pub(in crate::server) fn challenge(&self, head: &RequestHead) -> Option<Result<Reply, Reason>> {
+    pub(in crate::server) fn acme_challenge_response(
+        &self,
+        head: &RequestHead,
+    ) -> Option<Result<Reply, Reason>> {
         let public = self.config.public_url.as_ref();
         // A service behind TLS passthrough needs a certificate of its own.
         let is_exempt = |host: &str| self.snapshot.rules.select_passthrough(public, host).is_some();
@@ -52,7 +55,7 @@ impl Admission {
 
     /// Checks that the connection is within the connection limit and its address's quota.
     pub(in crate::server) const fn check_capacity(&self) -> Result<(), Refusal> {
-        match self.full {
+        match self.over_limit_reason {
             None => Ok(()),
             Some(Reason::QuotaExceeded) => {
                 Err(Refusal::Quota(Limit::Node(Quota::ClientConnections)))
@@ -68,9 +71,9 @@ impl Admission {
         is_tcp: bool,
     ) -> Result<(), Refusal> {
         if self.snapshot.registry.is_pending {
-            Err(Refusal::Explained(Reason::Overloaded, NOT_READY))
+            Err(Refusal::WithMessage(Reason::Overloaded, NOT_READY))
         } else if self.snapshot.registry.is_endpoint_suspended(endpoint) {
-            Err(Refusal::Explained(Reason::Forbidden, SUSPENDED))
+            Err(Refusal::WithMessage(Reason::Forbidden, SUSPENDED_MESSAGE))
         } else if !is_tcp && self.snapshot.rules.is_passthrough(endpoint) {
             // This precedes the rule's checks, because a client repeats the request only after 421.
             Err(Refusal::Plain(Reason::Misdirected))
@@ -129,4 +132,4 @@ pub(in crate::server) fn check_request(
 
 const NOT_READY: &str =
     "this node has not received the cluster's access rules yet; retry the request";
-const SUSPENDED: &str = "the server's operator has suspended this endpoint";
+const SUSPENDED_MESSAGE: &str = "the server's operator has suspended this endpoint";

@@ -8,20 +8,20 @@ use crate::proxy::error_page::{is_cross_site_frame, is_navigation};
 use crate::routing::{EndpointId, PublicUrl, host_name, host_of};
 use crate::server::check::LoginStep;
 use crate::server::login::flow::{
-    self, CALLBACK_PATH, FINISH_PATH, LOGIN_PATH, LOGOUT_PATH, Start,
+    self, CALLBACK_PATH, FINISH_PATH, LOGIN_PATH, LOGOUT_PATH, LoginRequest,
 };
 use crate::server::login::session::Session;
 use crate::server::login::site::{Site, can_redirect};
-use crate::server::login::target::Target;
+use crate::server::login::target::ReturnTarget;
 use crate::server::login::{Error, KeyId};
 
 /// A request's part in a login.
 #[derive(Debug)]
-pub(in crate::server) enum Visit {
+pub(in crate::server) enum LoginRoute {
     /// The request is a step that the worker performs.
     Step(Box<LoginStep>),
     /// The request is for a path of the node, and gets this response.
-    Answer(Box<flow::Outcome>),
+    Respond(Box<flow::Outcome>),
     /// The request is for the service.
     Service(Box<Visitor>),
 }
@@ -36,21 +36,21 @@ pub(in crate::server) struct Visitor {
     /// Whether the session was ignored, because another origin has caused the request.
     pub(in crate::server) is_foreign: bool,
     /// The login to start if one is needed, or `None` if the request cannot be redirected.
-    pub(in crate::server) start: Option<Start>,
+    pub(in crate::server) start: Option<LoginRequest>,
     /// Where a login from an error page ends. `None` unless the request is a navigation that can
     /// use a session.
-    pub(in crate::server) page: Option<Target>,
+    pub(in crate::server) return_target: Option<ReturnTarget>,
 }
 
 impl Admission {
     /// Classifies a request on a node with login, and removes the node's cookies from it. Returns
     /// `None` for a request that has no session and cannot get one.
     #[inline(never)]
-    pub(in crate::server) fn visit(
+    pub(in crate::server) fn classify_login(
         &self,
         head: &mut RequestHead,
         endpoint: Option<&EndpointId>,
-    ) -> Option<Visit> {
+    ) -> Option<LoginRoute> {
         let target = head.target();
         let may_be_reserved = target.starts_with(b"/pico/") || !target.starts_with(b"/");
         let has_cookie = cookie::is_present(&head.fields);
@@ -59,32 +59,44 @@ impl Admission {
         }
         let visit = self.config.public_url.as_ref().and_then(|public| {
             let hosts = &self.snapshot.rules.hosts;
-            let site = endpoint.and_then(|endpoint| Site::of(head, endpoint, public, hosts));
-            reserved(head, public, site.as_ref()).or_else(|| self.visitor(head, site))
+            let site =
+                endpoint.and_then(|endpoint| Site::from_request(head, endpoint, public, hosts));
+            route_reserved_path(head, public, site.as_ref()).or_else(|| self.visitor(head, site))
         });
         cookie::strip_request(&mut head.fields);
         visit
     }
 
-    fn visitor(&self, head: &RequestHead, site: Option<Site>) -> Option<Visit> {
+    fn visitor(&self, head: &RequestHead, site: Option<Site>) -> Option<LoginRoute> {
         let keys = &self.snapshot.login.as_ref()?.keys;
         let session = site.as_ref().and_then(|site| Session::read(&head.fields, site, keys));
         let is_foreign = session.is_some() && site.as_ref().is_some_and(|it| it.is_foreign(head));
         let session = session.filter(|_| !is_foreign).map(|(key, it)| (key, Arc::new(it)));
         let page = site.as_ref().filter(|it| is_navigation(&head.fields) && !it.is_foreign(head));
-        let page = page.map(|it| Target::of_navigation(head, it));
+        let page = page.map(|it| ReturnTarget::from_navigation(head, it));
         let start = site.as_ref().filter(|_| !is_foreign && can_redirect(head));
-        let start = start.map(|it| Start::new(it.clone(), Target::of_navigation(head, it), head));
-        Some(Visit::Service(Box::new(Visitor { site, session, is_foreign, start, page })))
+        let start = start
+            .map(|it| LoginRequest::new(it.clone(), ReturnTarget::from_navigation(head, it), head));
+        Some(LoginRoute::Service(Box::new(Visitor {
+            site,
+            session,
+            is_foreign,
+            start,
+            return_target: page,
+        })))
     }
 }
 
 /// Handles the paths that belong to the node.
-fn reserved(head: &RequestHead, public: &PublicUrl, site: Option<&Site>) -> Option<Visit> {
+fn route_reserved_path(
+    head: &RequestHead,
+    public: &PublicUrl,
+    site: Option<&Site>,
+) -> Option<LoginRoute> {
     let mut parts = flow::origin_form(head).splitn(2, |byte| *byte == b'?');
     let path = core::str::from_utf8(parts.next()?).ok()?;
     let query = parts.next().unwrap_or_default();
-    let answer = |reply: Result<_, Error>| Some(Visit::Answer(Box::new(reply.into())));
+    let answer = |reply: Result<_, Error>| Some(LoginRoute::Respond(Box::new(reply.into())));
     let step = match (path, site) {
         (CALLBACK_PATH, _) => {
             let host = host_name(host_of(head).ok()?)?;
@@ -96,21 +108,22 @@ fn reserved(head: &RequestHead, public: &PublicUrl, site: Option<&Site>) -> Opti
             return answer(Err(Error::ForeignOrigin));
         }
         (LOGIN_PATH, Some(site)) => {
-            let mut start = Start::new(site.clone(), Target::requested(head, query, site), head);
-            start.chooses_account = true;
+            let mut start =
+                LoginRequest::new(site.clone(), ReturnTarget::requested(head, query, site), head);
+            start.prompts_for_account = true;
             LoginStep::Start(start)
         }
         (FINISH_PATH, Some(site)) => {
             let bindings = flow::bindings(&head.fields, site);
             if bindings.is_empty() && is_cross_site_frame(&head.fields) {
-                return answer(Err(Error::Framed));
+                return answer(Err(Error::InsideFrame));
             }
             LoginStep::Finish(site.clone(), query.to_vec(), bindings)
         }
         (LOGOUT_PATH, Some(site)) => {
-            return answer(Ok(flow::log_out(site, &Target::requested(head, query, site))));
+            return answer(Ok(flow::log_out(site, &ReturnTarget::requested(head, query, site))));
         }
         _ => return None,
     };
-    Some(Visit::Step(Box::new(step)))
+    Some(LoginRoute::Step(Box::new(step)))
 }

@@ -21,10 +21,10 @@ use core::time::Duration;
 
 /// An agent registration that has passed admission.
 #[derive(Debug)]
-pub(in crate::server) struct Admitted {
+pub(in crate::server) struct AdmittedRegistration {
     pub(in crate::server) key: RouteKey,
     /// The handshake response that opens the tunnel.
-    pub(in crate::server) answer: ResponseHead,
+    pub(in crate::server) response: ResponseHead,
     /// The agent's token and its permissions, if the port requires a token.
     pub(in crate::server) token: Option<(Token, Access)>,
     /// The shortcut that the agent has been granted, if any.
@@ -38,16 +38,16 @@ pub(in crate::server) struct AgentOrigin {
     /// The agent's address, which a trusted proxy may have supplied.
     pub(in crate::server) address: IpAddr,
     pub(in crate::server) on_proxy_port: bool,
-    pub(in crate::server) introduction: AgentReport,
+    pub(in crate::server) agent_report: AgentReport,
     /// Whether the tunnel accepts only calls from the user of the agent's token.
     pub(in crate::server) private: bool,
     /// The digest of the listener's key, which the tickets of its TCP connections name.
-    pub(in crate::server) listener: Option<Digest>,
+    pub(in crate::server) listener_digest: Option<Digest>,
     /// How long the agent had been running when it registered.
     pub(in crate::server) uptime: Option<Duration>,
     pub(in crate::server) protection: Protection,
     /// Whether the agent has requested access reports.
-    pub(in crate::server) wants_reports: bool,
+    pub(in crate::server) wants_access_reports: bool,
 }
 
 impl Admission {
@@ -65,48 +65,48 @@ impl Admission {
     }
 
     /// Validates an agent's registration request. The token is checked separately.
-    pub(in crate::server) fn registration(
+    pub(in crate::server) fn validate_registration(
         &self,
         request: &Request,
         port: Port,
         peer: IpAddr,
-    ) -> Result<Admitted, Reason> {
+    ) -> Result<AdmittedRegistration, Reason> {
         let (key, is_private) = registered_endpoint(&request.head)?;
         if is_private && !self.config.token_ports.contains(&Port::Upstream) {
             return Err(Reason::InvalidEndpoint);
         }
-        let mut answer = self.tunnel(request)?;
+        let mut response = self.accept_tunnel_upgrade(request)?;
         if !self.is_standalone() {
-            node::push_instance_id(&mut answer.fields, self.config.instance_id);
+            node::push_instance_id(&mut response.fields, self.config.instance_id);
         }
-        let shortcut = shortcuts::granted(&self.config, &request.head.fields);
+        let shortcut = shortcuts::granted_shortcut(&self.config, &request.head.fields);
         let shortcut = shortcut.filter(|_| key.protocol == Protocol::Http);
         if let Some(shortcut) = shortcut {
-            shortcut.push(&mut answer.fields);
+            shortcut.push(&mut response.fields);
         }
-        let wants_reports = shortcut.is_none()
+        let wants_access_reports = shortcut.is_none()
             && request.head.fields.get(protection::ACCESS_REPORTS_HEADER).is_some();
-        if wants_reports {
-            answer.fields.push(protection::ACCESS_REPORTS_HEADER.as_bytes(), b"1");
+        if wants_access_reports {
+            response.fields.push(protection::ACCESS_REPORTS_HEADER.as_bytes(), b"1");
         }
         if self.snapshot.login.is_some() {
-            crate::access::login::wire::announce_support(&mut answer.fields);
+            crate::access::login::wire::announce_support(&mut response.fields);
         }
         let origin = AgentOrigin {
             address: self.config.client_address(peer, &request.head.fields).unwrap_or(peer),
             on_proxy_port: port == Port::Proxy,
-            introduction: AgentReport::read(&request.head.fields),
+            agent_report: AgentReport::read(&request.head.fields),
             private: is_private,
-            listener: Secret::read(&request.head.fields).map(Secret::digest),
+            listener_digest: Secret::read(&request.head.fields).map(Secret::digest),
             uptime: DurationHeader::Uptime.read(&request.head.fields),
             protection: match (is_private, key.protocol) {
                 (true, _) => Protection::Exclusive,
                 (false, Protocol::Tcp | Protocol::Udp) => Protection::Unspecified,
                 (false, Protocol::Http) => Protection::read(&request.head.fields),
             },
-            wants_reports,
+            wants_access_reports,
         };
-        Ok(Admitted { key, answer, token: None, shortcut, origin })
+        Ok(AdmittedRegistration { key, response, token: None, shortcut, origin })
     }
 }
 

@@ -15,21 +15,21 @@ use http::Method;
 /// A client's request for a connection to a TCP endpoint.
 #[derive(Debug)]
 pub(in crate::server) struct TcpRequest {
-    pub(in crate::server) way: Way,
+    pub(in crate::server) method: ConnectMethod,
     pub(in crate::server) transport: TransportProtocol,
     /// The endpoint, or the reason why the request is invalid.
     pub(in crate::server) endpoint: Result<EndpointId, Reason>,
     /// The head that carries the client's credentials. A direct connection has no headers.
     pub(in crate::server) head: RequestHead,
     /// The response that accepts a WebSocket.
-    pub(in crate::server) accept: Option<Box<ResponseHead>>,
+    pub(in crate::server) accept_response: Option<Box<ResponseHead>>,
     /// The forwarder's request for a resumable connection.
     pub(in crate::server) resumption: Option<handshake::Request>,
 }
 
 /// How a client reaches a TCP endpoint.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(in crate::server) enum Way {
+pub(in crate::server) enum ConnectMethod {
     /// Without HTTP: on a fixed port, or by TLS passthrough.
     Direct,
     Connect,
@@ -41,17 +41,17 @@ impl TcpRequest {
     pub(in crate::server) fn direct(transport: TransportProtocol, endpoint: EndpointId) -> Self {
         let head = RequestHead::new(Method::CONNECT, endpoint.as_str().as_bytes(), Fields::new());
         Self {
-            way: Way::Direct,
+            method: ConnectMethod::Direct,
             transport,
-            endpoint: valid(endpoint),
+            endpoint: validate_endpoint(endpoint),
             head,
-            accept: None,
+            accept_response: None,
             resumption: None,
         }
     }
 }
 
-impl Way {
+impl ConnectMethod {
     /// Returns the name that the access log shows.
     pub(in crate::server) const fn name(self) -> &'static str {
         match self {
@@ -76,17 +76,17 @@ impl Admission {
     }
 
     /// Validates a request for which [`is_tcp_request`](Self::is_tcp_request) is true.
-    pub(in crate::server) fn tcp_request(&self, request: Request) -> TcpRequest {
+    pub(in crate::server) fn validate_tcp_request(&self, request: Request) -> TcpRequest {
         if request.head.method == Method::CONNECT {
             let (hosts, public) = (&self.snapshot.rules.hosts, self.config.public_url.as_ref());
             let endpoint = endpoint_by_authority(hosts, public, request.head.target());
-            let (way, endpoint) = (Way::Connect, endpoint.and_then(valid));
+            let (method, endpoint) = (ConnectMethod::Connect, endpoint.and_then(validate_endpoint));
             return TcpRequest {
-                way,
+                method,
                 transport: TransportProtocol::Tcp,
                 endpoint,
                 head: request.head,
-                accept: None,
+                accept_response: None,
                 resumption: None,
             };
         }
@@ -99,16 +99,18 @@ impl Admission {
         };
         let path = path.strip_suffix(suffix.as_bytes()).unwrap_or_default();
         let endpoint = EndpointId::parse(path.get(tcp::PATH.len()..).unwrap_or_default());
-        let (endpoint, accept) = match accept_websocket(&request) {
-            Ok(accept) => (endpoint.and_then(valid), Some(Box::new(accept))),
+        let (endpoint, accept_response) = match accept_websocket(&request) {
+            Ok(accept_response) => {
+                (endpoint.and_then(validate_endpoint), Some(Box::new(accept_response)))
+            }
             Err(reason) => (Err(reason), None),
         };
         TcpRequest {
-            way: Way::WebSocket,
+            method: ConnectMethod::WebSocket,
             transport: TransportProtocol::Tcp,
             endpoint,
             head: request.head,
-            accept,
+            accept_response,
             resumption,
         }
     }
@@ -127,6 +129,6 @@ fn accept_websocket(request: &Request) -> Result<ResponseHead, Reason> {
 }
 
 /// Rejects an ID that no TCP endpoint can have.
-fn valid(endpoint: EndpointId) -> Result<EndpointId, Reason> {
+fn validate_endpoint(endpoint: EndpointId) -> Result<EndpointId, Reason> {
     RouteKey::new(Protocol::Tcp, endpoint).map(|key| key.id)
 }

@@ -3,7 +3,7 @@
 //! Delaying credit would not limit responses that fit into their initial window.
 
 use super::scheduler::Scheduler;
-use super::{Context, Released};
+use super::{Context, ReleasedEvents};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::sorted_map::SortedMap;
@@ -41,7 +41,7 @@ impl Downloads {
         cx: Context<'_>,
         (call, bytes, end): (CallId, BytesMut, bool),
         limit: impl FnOnce() -> Option<(&'a str, u64)>,
-        out: &mut Released,
+        out: &mut ReleasedEvents,
     ) -> Option<StreamEvent> {
         let length = bytes.len();
         if let Some(download) = self.calls.get_mut(&call) {
@@ -55,7 +55,7 @@ impl Downloads {
             body.push(bytes, end);
             let ticket = self.scheduler.enqueue(cx, &tenant, call);
             self.calls.insert(call, Download { tenant, ticket, body, length, reset: None });
-            self.release(cx, out);
+            self.release_due(cx, out);
         } else {
             return Some(StreamEvent::Data { bytes, end });
         }
@@ -95,11 +95,11 @@ impl Downloads {
     }
 
     /// Runs the turns that are due.
-    pub(super) fn release(&mut self, cx: Context<'_>, out: &mut Released) {
-        while let Some(mut turn) = self.scheduler.next_turn(cx) {
+    pub(super) fn release_due(&mut self, cx: Context<'_>, out: &mut ReleasedEvents) {
+        while let Some(mut turn) = self.scheduler.next_round(cx) {
             while let Some(call) = self.scheduler.next_call(cx.now, &mut turn) {
                 let download = self.calls.get_mut(&call).expect("removal cancels the ticket");
-                let count = turn.slice.min(download.length);
+                let count = turn.slice_bytes.min(download.length);
                 self.scheduler.charge(cx.now, &download.tenant, count, turn.rate);
                 download.length -= count;
                 download.body.add_credit(count);

@@ -22,7 +22,7 @@ use uploads::Uploads;
 pub(super) struct Shaper {
     downloads: Downloads,
     uploads: Uploads,
-    released: Released,
+    released: ReleasedEvents,
 }
 
 /// The bandwidth that one worker has used, by tenant, as the time that a bucket needs to refill it.
@@ -33,7 +33,7 @@ pub struct Report {
 }
 
 /// The delayed events that are now due for delivery to their callers.
-type Released = VecDeque<(CallId, StreamEvent)>;
+type ReleasedEvents = VecDeque<(CallId, StreamEvent)>;
 
 /// The current time and limits.
 #[derive(Clone, Copy)]
@@ -45,7 +45,7 @@ pub(super) struct Context<'a> {
 impl Shaper {
     pub(super) fn new(workers: u16) -> Self {
         let (downloads, uploads) = (Downloads::new(workers), Uploads::new(workers));
-        Self { downloads, uploads, released: Released::new() }
+        Self { downloads, uploads, released: ReleasedEvents::new() }
     }
 
     /// Returns a callee's event, unless the event is delayed. `tenant` returns the owner of the
@@ -95,8 +95,8 @@ impl Shaper {
     }
 
     pub(super) fn tick(&mut self, cx: Context<'_>) {
-        self.downloads.release(cx, &mut self.released);
-        self.uploads.release(cx, &mut self.released);
+        self.downloads.release_due(cx, &mut self.released);
+        self.uploads.release_due(cx, &mut self.released);
     }
 
     /// Returns the next event to deliver. Deliver all events before the next one from a callee.

@@ -18,7 +18,7 @@ use crate::server::message::CallId;
 #[derive(Default, Debug)]
 pub(super) struct Scheduler {
     buckets: SortedMap<Arc<str>, Bucket>,
-    turns: SortedSet<(Instant, Arc<str>)>,
+    rounds: SortedSet<(Instant, Arc<str>)>,
     /// The usage that the other workers must learn of.
     pub(super) report: Vec<(Arc<str>, Duration)>,
     last_ticket: u64,
@@ -30,23 +30,23 @@ pub(super) struct Scheduler {
 
 #[derive(Default, Debug)]
 struct Bucket {
-    full: Instant,
+    full_at: Instant,
     unreported: Duration,
     /// The waiting calls, by ticket.
     queue: SortedMap<u64, CallId>,
     /// Whether a turn is scheduled or in progress.
-    has_turn: bool,
+    is_scheduled: bool,
 }
 
 /// A turn in progress. Call [`Scheduler::next_call`] until it returns `None`.
-pub(super) struct Turn {
+pub(super) struct SchedulingRound {
     tenant: Arc<str>,
     /// The limit in bytes per second.
     pub(super) rate: u64,
     /// The number of bytes that a call may transfer before the next call is served.
-    pub(super) slice: usize,
+    pub(super) slice_bytes: usize,
     /// The number of calls that are still served even if the bucket is empty.
-    guaranteed: u64,
+    guaranteed_calls: u64,
 }
 
 impl Scheduler {
@@ -65,8 +65,8 @@ impl Scheduler {
         rate: u64,
     ) -> bool {
         let Some(bucket) = self.buckets.get_mut(tenant) else { return false };
-        let cost = cost(bytes, rate);
-        let fits = bucket.queue.is_empty() && bucket.full.max(now) + cost <= now + BURST;
+        let cost = refill_time(bytes, rate);
+        let fits = bucket.queue.is_empty() && bucket.full_at.max(now) + cost <= now + BURST;
         if fits && let Some(used) = bucket.charge(now, cost, self.quantum) {
             self.report.push((tenant.into(), used));
         }
@@ -76,7 +76,8 @@ impl Scheduler {
     /// Takes `bytes` from a tenant's bucket, which may leave a debt.
     pub(super) fn charge(&mut self, now: Instant, tenant: &Arc<str>, bytes: usize, rate: u64) {
         let quantum = self.quantum;
-        if let Some(used) = self.bucket(now, tenant).charge(now, cost(bytes, rate), quantum) {
+        if let Some(used) = self.bucket(now, tenant).charge(now, refill_time(bytes, rate), quantum)
+        {
             self.report.push((Arc::clone(tenant), used));
         }
     }
@@ -84,7 +85,7 @@ impl Scheduler {
     pub(super) fn on_report(&mut self, now: Instant, report: &[(Arc<str>, Duration)]) {
         for (tenant, used) in report {
             let bucket = self.bucket(now, tenant);
-            bucket.full = bucket.full.max(now) + *used;
+            bucket.full_at = bucket.full_at.max(now) + *used;
         }
     }
 
@@ -94,8 +95,8 @@ impl Scheduler {
         let ticket = self.last_ticket;
         let bucket = self.bucket(cx.now, tenant);
         bucket.queue.insert(ticket, call);
-        if !core::mem::replace(&mut bucket.has_turn, true) {
-            let full = bucket.full;
+        if !core::mem::replace(&mut bucket.is_scheduled, true) {
+            let full = bucket.full_at;
             self.schedule(cx.now, tenant, full, cx.rate(tenant).unwrap_or(UNLIMITED));
         }
         ticket
@@ -108,44 +109,49 @@ impl Scheduler {
     }
 
     /// Starts a turn that is due.
-    pub(super) fn next_turn(&mut self, cx: Context<'_>) -> Option<Turn> {
+    pub(super) fn next_round(&mut self, cx: Context<'_>) -> Option<SchedulingRound> {
         self.deadline().filter(|due| *due <= cx.now)?;
-        let (_, tenant) = self.turns.pop_first()?;
+        let (_, tenant) = self.rounds.pop_first()?;
         let rate = cx.rate(&tenant).unwrap_or(UNLIMITED);
         let calls = to_u64(self.bucket(cx.now, &tenant).queue.len()).max(1);
         let bytes = (rate.saturating_mul(self.quantum.subsec_micros().into()) / 1_000_000).max(1);
         let slice = (bytes / calls).max(min_slice(rate)).min(bytes);
-        Some(Turn { tenant, rate, slice: to_usize(slice), guaranteed: bytes / slice })
+        Some(SchedulingRound {
+            tenant,
+            rate,
+            slice_bytes: to_usize(slice),
+            guaranteed_calls: bytes / slice,
+        })
     }
 
     /// Removes the next call to serve from the queue, or ends the turn.
-    pub(super) fn next_call(&mut self, now: Instant, turn: &mut Turn) -> Option<CallId> {
+    pub(super) fn next_call(&mut self, now: Instant, turn: &mut SchedulingRound) -> Option<CallId> {
         let bucket = self.buckets.get_mut(&turn.tenant)?;
-        bucket.has_turn = !bucket.queue.is_empty();
-        if bucket.has_turn && turn.guaranteed == 0 && bucket.full >= now + BURST {
-            let full = bucket.full;
+        bucket.is_scheduled = !bucket.queue.is_empty();
+        if bucket.is_scheduled && turn.guaranteed_calls == 0 && bucket.full_at >= now + BURST {
+            let full = bucket.full_at;
             self.schedule(now, &turn.tenant, full, turn.rate);
             return None;
         }
-        turn.guaranteed = turn.guaranteed.saturating_sub(1);
+        turn.guaranteed_calls = turn.guaranteed_calls.saturating_sub(1);
         bucket.queue.pop_first().map(|(_, call)| call)
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
-        self.turns.first().map(|(due, _)| *due)
+        self.rounds.first().map(|(due, _)| *due)
     }
 
     /// Schedules a turn for when the bucket holds a quantum again.
     fn schedule(&mut self, now: Instant, tenant: &Arc<str>, full: Instant, rate: u64) {
         // A turn transfers at least one byte, which exceeds a quantum at very low rates.
-        let longest = WAIT_MAX.max(cost(2, rate) * self.workers);
+        let longest = WAIT_MAX.max(refill_time(2, rate) * self.workers);
         let wait = (full + self.quantum).since(now + BURST).min(longest);
-        self.turns.insert((now + wait, Arc::clone(tenant)));
+        self.rounds.insert((now + wait, Arc::clone(tenant)));
     }
 
     fn bucket(&mut self, now: Instant, tenant: &Arc<str>) -> &mut Bucket {
         if self.buckets.len() >= self.sweep_at {
-            self.buckets.retain(|_, bucket| bucket.has_turn || bucket.full > now);
+            self.buckets.retain(|_, bucket| bucket.is_scheduled || bucket.full_at > now);
             self.sweep_at = self.buckets.len() * 2 + IDLE_BUCKETS;
         }
         self.buckets.entry(Arc::clone(tenant)).or_default()
@@ -155,7 +161,7 @@ impl Scheduler {
 impl Bucket {
     /// Returns the unreported usage once it amounts to half a quantum.
     fn charge(&mut self, now: Instant, cost: Duration, quantum: Duration) -> Option<Duration> {
-        self.full = self.full.max(now) + cost;
+        self.full_at = self.full_at.max(now) + cost;
         self.unreported += cost;
         (self.unreported >= quantum / 2).then(|| core::mem::take(&mut self.unreported))
     }
@@ -168,7 +174,7 @@ pub(super) fn min_slice(rate: u64) -> u64 {
 }
 
 /// Returns the time in which a bucket refills `bytes`.
-fn cost(bytes: usize, rate: u64) -> Duration {
+fn refill_time(bytes: usize, rate: u64) -> Duration {
     Duration::from_nanos(to_u64(bytes).saturating_mul(1_000_000_000) / rate.max(1))
 }
 

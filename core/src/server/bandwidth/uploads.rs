@@ -3,7 +3,7 @@
 //! The data stays with the client. It is charged when it arrives, so idle connections cost nothing.
 
 use super::scheduler::{Scheduler, min_slice};
-use super::{Context, Released};
+use super::{Context, ReleasedEvents};
 use crate::basics::prelude::*;
 use crate::basics::varint::to_usize;
 use crate::protocols::rpc::StreamEvent;
@@ -22,10 +22,10 @@ struct Upload {
     tenant: Arc<str>,
     ticket: Option<u64>,
     /// The callee's credit that the client has not received yet.
-    withheld: usize,
+    withheld_credit: usize,
     /// The credit that the client has received under the limit `rate`, and not used yet. Only this
     /// credit is charged: a large window from before a low limit would cause hours of debt.
-    unused: usize,
+    unused_credit: usize,
     rate: u64,
     last_slice: usize,
 }
@@ -41,7 +41,7 @@ impl Uploads {
         cx: Context<'_>,
         (call, count): (CallId, usize),
         limit: impl FnOnce() -> Option<(&'a str, u64)>,
-        out: &mut Released,
+        out: &mut ReleasedEvents,
     ) -> Option<StreamEvent> {
         let upload = match self.calls.entry(call) {
             Entry::Occupied(entry) => entry.into_mut(),
@@ -50,9 +50,9 @@ impl Uploads {
                 entry.insert(Upload { tenant: tenant.into(), rate, ..Upload::default() })
             }
         };
-        upload.withheld = upload.withheld.saturating_add(count);
+        upload.withheld_credit = upload.withheld_credit.saturating_add(count);
         upload.request_slice(cx, call, &mut self.scheduler);
-        self.release(cx, out);
+        self.release_due(cx, out);
         None
     }
 
@@ -61,17 +61,17 @@ impl Uploads {
         &mut self,
         cx: Context<'_>,
         (call, length, end): (CallId, usize, bool),
-        out: &mut Released,
+        out: &mut ReleasedEvents,
     ) {
         let Some(upload) = self.calls.get_mut(&call) else { return };
-        let count = length.min(upload.unused);
-        upload.unused -= count;
+        let count = length.min(upload.unused_credit);
+        upload.unused_credit -= count;
         self.scheduler.charge(cx.now, &upload.tenant, count, upload.rate);
         if end {
             return self.remove(call);
         }
         upload.request_slice(cx, call, &mut self.scheduler);
-        self.release(cx, out);
+        self.release_due(cx, out);
     }
 
     pub(super) fn remove(&mut self, call: CallId) {
@@ -81,18 +81,18 @@ impl Uploads {
     }
 
     /// Runs the turns that are due.
-    pub(super) fn release(&mut self, cx: Context<'_>, out: &mut Released) {
-        while let Some(mut turn) = self.scheduler.next_turn(cx) {
+    pub(super) fn release_due(&mut self, cx: Context<'_>, out: &mut ReleasedEvents) {
+        while let Some(mut turn) = self.scheduler.next_round(cx) {
             while let Some(call) = self.scheduler.next_call(cx.now, &mut turn) {
                 let upload = self.calls.get_mut(&call).expect("removal cancels the ticket");
                 if core::mem::replace(&mut upload.rate, turn.rate) != turn.rate {
-                    upload.unused = 0;
+                    upload.unused_credit = 0;
                 }
                 // Slices start small and grow, because many idle clients could use theirs at once.
                 let grown = upload.last_slice.saturating_mul(4).max(to_usize(min_slice(turn.rate)));
-                let count = turn.slice.min(grown).min(upload.withheld);
-                upload.withheld -= count;
-                upload.unused = upload.unused.saturating_add(count);
+                let count = turn.slice_bytes.min(grown).min(upload.withheld_credit);
+                upload.withheld_credit -= count;
+                upload.unused_credit = upload.unused_credit.saturating_add(count);
                 (upload.ticket, upload.last_slice) = (None, count);
                 out.push_back((call, StreamEvent::Credit(count)));
             }
@@ -103,7 +103,10 @@ impl Uploads {
 impl Upload {
     /// Queues the call once the client has used half of its last slice.
     fn request_slice(&mut self, cx: Context<'_>, call: CallId, scheduler: &mut Scheduler) {
-        if self.ticket.is_none() && self.withheld > 0 && self.unused <= self.last_slice / 2 {
+        if self.ticket.is_none()
+            && self.withheld_credit > 0
+            && self.unused_credit <= self.last_slice / 2
+        {
             self.ticket = Some(scheduler.enqueue(cx, &self.tenant, call));
         }
     }

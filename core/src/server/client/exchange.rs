@@ -19,11 +19,11 @@ use crate::basics::time::Instant;
 use crate::interface::log_event::LogEvent;
 use crate::proxy::call::{Call, Caller, Record, ResponseProgress};
 use crate::routing::RouteKey;
-use crate::server::admit::Admitted;
+use crate::server::admit::AdmittedRegistration;
 use crate::server::connection::Action;
-use admission::Suspended;
-pub(super) use classify::Reuse;
-use local::Page;
+use admission::SuspendedRequest;
+pub(super) use classify::ConnectionReuse;
+use local::ErrorPageState;
 pub(super) use tokens::PresentedToken;
 
 /// Handles one client request at a time, and owns the call that proxies it.
@@ -39,10 +39,10 @@ pub(super) struct Exchange {
     /// Whether the connection uses HTTP/2.
     http2: bool,
     /// The verified token of the previous request. It applies only to a request that presents it.
-    pub(super) known: Option<Box<PresentedToken>>,
+    pub(super) cached_token: Option<Box<PresentedToken>>,
     /// An accepted agent registration, stored until the worker converts this client connection into
     /// an agent connection.
-    pub(super) registration: Option<Box<Admitted>>,
+    pub(super) registration: Option<Box<AdmittedRegistration>>,
 }
 
 /// All state of one request. It is dropped when the request [finishes](Exchange::finish).
@@ -58,11 +58,11 @@ struct InFlight {
     /// Whether the request is a CORS preflight that needs no credentials.
     is_exempt_preflight: bool,
     /// Whether an error response is an HTML page.
-    page: Page,
+    error_page: ErrorPageState,
     /// What the response must declare in `Vary`.
     vary: Vary,
     /// The request, while it waits for a decision.
-    suspended: Option<Box<Suspended>>,
+    suspended: Option<Box<SuspendedRequest>>,
     token: Option<Box<PresentedToken>>,
     /// The request's session, or its means to get one.
     login: Option<Box<login::Login>>,
@@ -82,7 +82,7 @@ impl Exchange {
     }
 
     /// Records the routing key and path of the request for the traffic statistics.
-    fn describe(&mut self, key: Option<RouteKey>, target: &[u8]) {
+    fn record_route(&mut self, key: Option<RouteKey>, target: &[u8]) {
         if let Some(call) = &mut self.request.call {
             call.stats.endpoint = key;
             call.stats.path.set(target);
@@ -95,14 +95,14 @@ impl Exchange {
     }
 
     /// Creates and counts the call for a new request, which may be malformed.
-    fn open(&mut self, client: &mut Client, end: bool, upgrade: bool, mut record: Record) {
+    fn open_call(&mut self, client: &mut Client, end: bool, upgrade: bool, mut record: Record) {
         record.http2 = self.http2;
         let limits = &client.config.limits;
         let caller = Caller::Client(limits.response_timeout);
         self.request.call =
             Some(Box::new(Call::new(caller, end, upgrade, limits.replay_bytes, record)));
         client.requests += 1;
-        client.actions.push_back(Action::Begun);
+        client.actions.push_back(Action::RequestStarted);
     }
 
     /// Returns the current call if it has this serial number.
@@ -147,7 +147,7 @@ impl Exchange {
 
     /// Aborts the request because the client has disconnected or is too slow, or because the node
     /// is shutting down.
-    pub(super) fn give_up(&mut self, client: &mut Client, reason: Reason) {
+    pub(super) fn abort(&mut self, client: &mut Client, reason: Reason) {
         if let Some(call) = &mut self.request.call
             && call.record.reason.is_none()
         {
@@ -166,15 +166,15 @@ impl Exchange {
         {
             self.finish(client);
         } else {
-            self.give_up(client, Reason::Canceled);
+            self.abort(client, Reason::Canceled);
         }
     }
 
     /// Ends the request, and counts and logs it.
     pub(super) fn finish(&mut self, client: &mut Client) {
-        let InFlight { call, page, token, .. } = core::mem::take(&mut self.request);
-        client.pages -= u8::from(page == Page::Sending);
-        self.known = token.filter(|token| token.is_current());
+        let InFlight { call, error_page, token, .. } = core::mem::take(&mut self.request);
+        client.pending_error_pages -= u8::from(error_page == ErrorPageState::Sending);
+        self.cached_token = token.filter(|token| token.is_current());
         let Some(mut call) = call else { return };
         if call.record.reason.is_none()
             && let Some(remainder) = call.take_unsent_body()
@@ -188,7 +188,7 @@ impl Exchange {
         let outcome = call.record.outcome(now, call.stalls());
         client.idle_since = now;
         let sample = call.sample_end(now, client.admission.config.slow_request);
-        client.actions.push_back(Action::Ended(outcome, sample));
+        client.actions.push_back(Action::RequestEnded(outcome, sample));
         if client.config.log_requests {
             client
                 .actions

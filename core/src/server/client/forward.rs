@@ -53,7 +53,7 @@ pub(super) fn request(head: &mut RequestHead, context: &RequestContext<'_>) {
         fields.push(b"X-Real-IP", format!("{real}").as_bytes());
     }
     if context.config.forward_client_cert {
-        client_cert(fields, context);
+        forward_client_cert(fields, context);
     }
     if context.version == Version::HTTP_10 {
         // `Expect` is ignored in HTTP/1.0, but would take effect once forwarded as HTTP/1.1 (RFC
@@ -66,11 +66,14 @@ pub(super) fn request(head: &mut RequestHead, context: &RequestContext<'_>) {
         // Some services send less content or disable compression when a request has a `Via` header.
         fields.push(b"CDN-Loop", CDN_LOOP_ID);
     }
-    proxied.others.iter().for_each(|line| fields.add(*line));
+    proxied.other_headers.iter().for_each(|line| fields.add(*line));
     match client.filter(|_| context.only_client) {
         Some(client) => fields.push(b"X-Forwarded-For", client.as_bytes()),
         None => {
-            fields.push_parts(b"X-Forwarded-For", &[&proxied.chain, context.address.as_bytes()]);
+            fields.push_parts(
+                b"X-Forwarded-For",
+                &[&proxied.forwarded_for, context.address.as_bytes()],
+            );
         }
     }
     fields
@@ -83,7 +86,7 @@ pub(super) fn request(head: &mut RequestHead, context: &RequestContext<'_>) {
 
 /// Forwards the client certificate in `Client-Cert`, and removes any such headers that the client
 /// sent itself (RFC 9440). A trusted proxy's headers are kept, but only in their standard spelling.
-fn client_cert(fields: &mut Fields, context: &RequestContext<'_>) {
+fn forward_client_cert(fields: &mut Fields, context: &RequestContext<'_>) {
     let is_untrusted = |name: &[u8]| {
         [&b"client-cert"[..], b"client-cert-chain"].iter().any(|other| {
             rules::normalizes_to(name, other)
@@ -100,14 +103,14 @@ fn client_cert(fields: &mut Fields, context: &RequestContext<'_>) {
 #[derive(Default)]
 struct ProxyHeaders {
     /// The `X-Forwarded-For` values, each followed by a comma and a space.
-    chain: Vec<u8>,
+    forwarded_for: Vec<u8>,
     /// The scheme that the client used.
     scheme: Option<Vec<u8>>,
     /// The host that the client requested.
     host: Option<Vec<u8>>,
     /// The remaining headers, such as `X-Forwarded-User`, `X-Forwarded-Prefix` and
     /// `X-Forwarded-Port`.
-    others: Vec<Line>,
+    other_headers: Vec<Line>,
 }
 
 impl ProxyHeaders {
@@ -118,32 +121,37 @@ impl ProxyHeaders {
     /// spellings are read, because only those are known to come from the proxy. Of several schemes
     /// or hosts the last one is used, because earlier ones may come from the client.
     fn read(fields: &Fields) -> Self {
-        let mut chain = Vec::new();
+        let mut forwarded_for = Vec::new();
         for part in fields.all("x-forwarded-for").filter(|part| !part.is_empty()) {
-            chain.extend_from_slice(part);
-            chain.extend_from_slice(b", ");
+            forwarded_for.extend_from_slice(part);
+            forwarded_for.extend_from_slice(b", ");
         }
         let last = |name| fields.all(name).flat_map(elements).last();
-        let scheme = last("x-forwarded-proto").filter(|scheme| valid_scheme(scheme));
+        let scheme = last("x-forwarded-proto").filter(|scheme| is_valid_scheme(scheme));
         let host = last("x-forwarded-host").filter(|host| is_valid_authority(host));
         let others = fields.lines().filter(|(name, _)| {
-            let start = name.get(..OTHERS.len());
+            let start = name.get(..FORWARDED_PREFIX.len());
             let known = [&b"x-forwarded-for"[..], b"x-forwarded-proto", b"x-forwarded-host"];
-            start.is_some_and(|start| start.eq_ignore_ascii_case(OTHERS))
+            start.is_some_and(|start| start.eq_ignore_ascii_case(FORWARDED_PREFIX))
                 && !known.iter().any(|known| rules::normalizes_to(name, known))
         });
         let others = others.map(|(_, line)| line).collect();
-        Self { chain, scheme: scheme.map(<[u8]>::to_vec), host: host.map(<[u8]>::to_vec), others }
+        Self {
+            forwarded_for,
+            scheme: scheme.map(<[u8]>::to_vec),
+            host: host.map(<[u8]>::to_vec),
+            other_headers: others,
+        }
     }
 }
 
-const OTHERS: &[u8] = b"x-forwarded-";
+const FORWARDED_PREFIX: &[u8] = b"x-forwarded-";
 
 /// Pico's identifier in the `CDN-Loop` header (RFC 8586).
 pub(super) const CDN_LOOP_ID: &[u8] = b"pico";
 
 /// Returns whether `scheme` is a syntactically valid URI scheme (RFC 3986, section 3.1).
-fn valid_scheme(scheme: &[u8]) -> bool {
+fn is_valid_scheme(scheme: &[u8]) -> bool {
     let first = scheme.first().is_some_and(u8::is_ascii_alphabetic);
     first && scheme.iter().all(|b| b.is_ascii_alphanumeric() || b"+-.".contains(b))
 }

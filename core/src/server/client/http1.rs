@@ -1,8 +1,8 @@
 //! HTTP/1 client connections, which handle one request at a time.
 
 use super::Client;
-use super::chunked_offer::ChunkedOffer;
-use super::exchange::{Exchange, Reuse};
+use super::chunked_upgrade::ChunkedUpgrade;
+use super::exchange::{ConnectionReuse, Exchange};
 use super::http2::Http2Connection;
 use super::tcp::TcpConnection;
 use crate::access::auth::{Revocation, Token};
@@ -21,7 +21,7 @@ use crate::proxy::call::{Call, RoutingResult};
 use crate::routing::EndpointId;
 use crate::server::admit::Admission;
 use crate::server::check::Decision;
-use crate::server::connection::{Action, Connection, Inactivity, Role, Step};
+use crate::server::connection::{Action, Connection, Inactivity, Role, ShutdownStep};
 
 /// An HTTP/1 client connection.
 #[derive(Debug)]
@@ -29,13 +29,13 @@ pub(in crate::server) struct Http1Connection {
     http: http1::Machine,
     exchange: Exchange,
     /// An upgrade request whose chunked body is being buffered before its exchange starts.
-    offer: Option<Box<ChunkedOffer>>,
+    chunked_upgrade: Option<Box<ChunkedUpgrade>>,
     /// A request for a TCP endpoint, stored until the worker converts the connection.
     tcp_request: Option<Box<http1::Request>>,
     client: Client,
     /// The number of bytes of the HTTP/2 preface received so far, or `None` once HTTP/2 is ruled
     /// out.
-    preface: Option<usize>,
+    preface_bytes: Option<usize>,
     /// Whether an upgraded connection has lost its callee, and closes once its output is written.
     is_orphaned: bool,
     closed: bool,
@@ -46,18 +46,18 @@ impl Http1Connection {
     pub(in crate::server) fn new(client: Client) -> Self {
         let limits = Arc::clone(&client.config.limits);
         let mut http = http1::Machine::new(client.clock.now(), limits);
-        if client.redirect.is_none() {
+        if client.redirect_port.is_none() {
             http.accept_connect();
         }
-        let preface = client.config.http2.then_some(0);
-        let (exchange, offer, tcp_request) = (Exchange::default(), None, None);
+        let preface_bytes = client.config.http2.then_some(0);
+        let (exchange, chunked_upgrade, tcp_request) = (Exchange::default(), None, None);
         Self {
             http,
             exchange,
-            offer,
+            chunked_upgrade,
             tcp_request,
             client,
-            preface,
+            preface_bytes,
             is_orphaned: false,
             closed: false,
         }
@@ -66,12 +66,14 @@ impl Http1Connection {
     /// Returns whether `event` completes the first line of the HTTP/2 preface. Call this for each
     /// event before delivering it.
     pub(in crate::server) fn begins_http2(&mut self, event: &Event) -> bool {
-        let (Some(so_far), Event::Received(bytes)) = (self.preface, event) else { return false };
+        let (Some(so_far), Event::Received(bytes)) = (self.preface_bytes, event) else {
+            return false;
+        };
         let rest = PREFACE_LINE.get(so_far..).unwrap_or_default();
         let same = rest.iter().zip(bytes).take_while(|(known, byte)| known == byte).count();
         let begins = same == rest.len();
         if !begins {
-            self.preface = (same == bytes.len()).then_some(so_far + same);
+            self.preface_bytes = (same == bytes.len()).then_some(so_far + same);
         }
         begins
     }
@@ -79,13 +81,13 @@ impl Http1Connection {
     /// Converts the connection to HTTP/2. The event that [completed the
     /// preface](Self::begins_http2) must then be delivered to the new connection.
     pub(in crate::server) fn into_http2(self, seed: Seed) -> Http2Connection {
-        let begun = PREFACE_LINE.get(..self.preface.unwrap_or_default()).unwrap_or_default();
+        let begun = PREFACE_LINE.get(..self.preface_bytes.unwrap_or_default()).unwrap_or_default();
         Http2Connection::new(self.client, seed, begun)
     }
 
     /// Converts the connection after [`Action::ConnectTcp`].
     pub(in crate::server) fn into_tcp(self, request: http1::Request) -> TcpConnection {
-        TcpConnection::after_request(self.client, self.exchange, self.http, request)
+        TcpConnection::from_http1(self.client, self.exchange, self.http, request)
     }
 
     fn feed(&mut self, input: http1::Input) {
@@ -96,52 +98,53 @@ impl Http1Connection {
     /// neither has any.
     fn pump(&mut self) {
         loop {
-            self.answer();
+            self.forward_response();
             // Stop parsing HTTP after an agent's registration or a request for a TCP endpoint: any
             // further bytes belong to the tunnel or the TCP connection.
             if self.exchange.registration.is_some() || self.tcp_request.is_some() {
                 return;
             }
             let Some(action) = self.http.poll() else { return };
-            if self.offer.is_some() {
+            if self.chunked_upgrade.is_some() {
                 if let http1::Action::Data { bytes, end } = action {
-                    self.gather(bytes, end);
+                    self.buffer_upgrade_body(bytes, end);
                     continue;
                 }
-                self.begin_offer(false);
+                self.begin_chunked_upgrade(false);
             }
             let (exchange, client) = (&mut self.exchange, &mut self.client);
             match action {
-                http1::Action::Request(request) => self.requested(request),
-                http1::Action::Malformed(reason) => exchange.malformed(client, reason),
+                http1::Action::Request(request) => self.on_request(request),
+                http1::Action::Malformed(reason) => exchange.on_malformed(client, reason),
                 http1::Action::Data { bytes, end } => {
-                    exchange.caller_event(client, StreamEvent::Data { bytes, end });
+                    exchange.on_caller_event(client, StreamEvent::Data { bytes, end });
                 }
                 http1::Action::Trailers(fields) => {
-                    exchange.caller_event(client, StreamEvent::Trailers(fields));
+                    exchange.on_caller_event(client, StreamEvent::Trailers(fields));
                 }
                 http1::Action::Taken(count) => exchange.on_written(client, count),
                 http1::Action::Finished => exchange.finish(client),
-                http1::Action::Canceled(reason) => exchange.give_up(client, reason),
+                http1::Action::Canceled(reason) => exchange.abort(client, reason),
                 http1::Action::Finish => client.actions.push_back(Action::Finish),
                 http1::Action::Closed(_) => self.close(),
             }
         }
     }
 
-    fn requested(&mut self, request: http1::Request) {
+    fn on_request(&mut self, request: http1::Request) {
         let (exchange, client) = (&mut self.exchange, &mut self.client);
-        if client.redirect.is_none() && client.admission.is_registration(&request.head) {
+        if client.redirect_port.is_none() && client.admission.is_registration(&request.head) {
             exchange.register(client, &request);
             if client.admission.is_full() {
                 self.feed(http1::Input::Last);
             }
-        } else if client.redirect.is_none() && client.admission.is_tcp_request(&request.head) {
+        } else if client.redirect_port.is_none() && client.admission.is_tcp_request(&request.head) {
             self.tcp_request = Some(Box::new(request));
-        } else if ChunkedOffer::is(&request) {
+        } else if ChunkedUpgrade::applies_to(&request) {
             let limits = &client.config.limits;
             let more_than_fits = limits.replay_bytes.saturating_add(1);
-            self.offer = Some(Box::new(ChunkedOffer::new(client.clock.now(), request, limits)));
+            self.chunked_upgrade =
+                Some(Box::new(ChunkedUpgrade::new(client.clock.now(), request, limits)));
             self.feed(http1::Input::Credit(more_than_fits));
         } else {
             self.begin(request);
@@ -149,36 +152,37 @@ impl Http1Connection {
     }
 
     /// Buffers part of the chunked body of an upgrade request.
-    fn gather(&mut self, bytes: BytesMut, end: bool) {
-        let Some(offer) = &mut self.offer else { return };
+    fn buffer_upgrade_body(&mut self, bytes: BytesMut, end: bool) {
+        let Some(offer) = &mut self.chunked_upgrade else { return };
         offer.body.unsplit(bytes);
         if offer.body.len() > self.client.config.limits.replay_bytes {
-            self.begin_offer(end);
+            self.begin_chunked_upgrade(end);
         } else if end {
             offer.complete();
             self.http.offer_upgrade();
-            self.begin_offer(false);
+            self.begin_chunked_upgrade(false);
         }
     }
 
     /// Starts proxying an upgrade request whose chunked body was being buffered, and forwards the
     /// buffered data. `end` is set if no more data follows.
-    fn begin_offer(&mut self, end: bool) {
-        let Some(offer) = self.offer.take() else { return };
+    fn begin_chunked_upgrade(&mut self, end: bool) {
+        let Some(offer) = self.chunked_upgrade.take() else { return };
         self.begin(offer.request);
-        self.exchange.caller_event(&mut self.client, StreamEvent::Data { bytes: offer.body, end });
+        self.exchange
+            .on_caller_event(&mut self.client, StreamEvent::Data { bytes: offer.body, end });
     }
 
     fn begin(&mut self, request: http1::Request) {
         match self.exchange.begin(&mut self.client, request) {
-            Reuse::Allowed => {}
-            Reuse::Last => self.feed(http1::Input::Last),
-            Reuse::Full => self.feed(http1::Input::Drain),
+            ConnectionReuse::Allowed => {}
+            ConnectionReuse::Last => self.feed(http1::Input::Last),
+            ConnectionReuse::OverLimit => self.feed(http1::Input::Drain),
         }
     }
 
     /// Passes the current request's response and flow-control events to the HTTP/1 state machine.
-    fn answer(&mut self) {
+    fn forward_response(&mut self) {
         self.http.set_duplex(self.client.clock.now(), self.exchange.is_duplex());
         while let Some(event) = self.exchange.poll(&mut self.client) {
             let input = match event {
@@ -206,14 +210,14 @@ impl Http1Connection {
 
     /// Takes the peer address and the HTTP state machine, so that an agent connection can take over
     /// the socket.
-    pub(in crate::server) fn leave(&mut self) -> (SocketAddr, http1::Machine) {
+    pub(in crate::server) fn take_parts(&mut self) -> (SocketAddr, http1::Machine) {
         let limits = Arc::clone(&self.client.config.limits);
         let new = http1::Machine::new(self.client.clock.now(), limits);
         (self.client.peer, core::mem::replace(&mut self.http, new))
     }
 
     fn close(&mut self) {
-        self.begin_offer(false);
+        self.begin_chunked_upgrade(false);
         self.exchange.close(&mut self.client);
         if !self.closed {
             self.closed = true;
@@ -235,14 +239,14 @@ impl Connection for Http1Connection {
         if self.http.is_idle() {
             self.client.actions.push_back(Action::Finish);
         }
-        self.begin_offer(false);
-        self.exchange.give_up(&mut self.client, Reason::Overloaded);
+        self.begin_chunked_upgrade(false);
+        self.exchange.abort(&mut self.client, Reason::Overloaded);
         self.feed(http1::Input::Lost);
         self.pump();
     }
 
-    fn event(&mut self, now: Instant, event: Event) {
-        self.client.active = self.client.clock.advance(now);
+    fn on_socket_event(&mut self, now: Instant, event: Event) {
+        self.client.last_active = self.client.clock.advance(now);
         if self.closed {
             return;
         }
@@ -253,7 +257,7 @@ impl Connection for Http1Connection {
         self.pump();
     }
 
-    fn negotiated(&mut self, certificate: Option<Bytes>) {
+    fn on_tls_established(&mut self, certificate: Option<Bytes>) {
         self.client.scheme = "https";
         self.client.certificate = certificate.filter(|_| self.client.config.forward_client_cert);
     }
@@ -263,8 +267,8 @@ impl Connection for Http1Connection {
         if self.closed {
             return;
         }
-        if self.offer.as_ref().is_some_and(|offer| offer.until <= now) {
-            self.begin_offer(false);
+        if self.chunked_upgrade.as_ref().is_some_and(|offer| offer.deadline <= now) {
+            self.begin_chunked_upgrade(false);
         }
         self.http.tick(now);
         self.pump();
@@ -274,7 +278,7 @@ impl Connection for Http1Connection {
 
     fn poll(&mut self) -> Option<Action> {
         if self.client.actions.is_empty() && self.exchange.registration.is_some() && !self.closed {
-            return self.exchange.registration.take().map(Action::Register);
+            return self.exchange.registration.take().map(Action::RegisterAgent);
         }
         if self.client.actions.is_empty() && self.tcp_request.is_some() && !self.closed {
             return self.tcp_request.take().map(Action::ConnectTcp);
@@ -283,7 +287,8 @@ impl Connection for Http1Connection {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        let call = self.exchange.deadline().or_else(|| Some(self.offer.as_ref()?.until));
+        let call =
+            self.exchange.deadline().or_else(|| Some(self.chunked_upgrade.as_ref()?.deadline));
         call.into_iter().chain(self.http.deadline()).min().filter(|_| !self.closed)
     }
 
@@ -295,26 +300,26 @@ impl Connection for Http1Connection {
         self.http.read_capacity()
     }
 
-    fn expire(&mut self, now: Instant) {
+    fn request_reconnect(&mut self, now: Instant) {
         self.client.clock.advance(now);
         self.feed(http1::Input::Last);
     }
 
-    fn drain(&mut self, now: Instant, step: Step) {
+    fn drain(&mut self, now: Instant, step: ShutdownStep) {
         self.client.clock.advance(now);
         if self.closed {
             return;
         }
         match step {
-            Step::Announce => {
-                self.client.leaving = true;
+            ShutdownStep::Announce => {
+                self.client.is_draining = true;
                 self.feed(http1::Input::Last);
             }
-            Step::Finish | Step::Close => {
+            ShutdownStep::FinishCalls | ShutdownStep::CloseTunnels => {
                 self.client.admission.drain();
                 self.feed(http1::Input::Drain);
             }
-            Step::Leave => {}
+            ShutdownStep::Leave => {}
         }
         self.pump();
     }
@@ -331,30 +336,30 @@ impl Connection for Http1Connection {
         self.feed(http1::Input::Wall(unix_time));
     }
 
-    fn placed(&mut self, now: Instant, serial: u64, placement: Option<RoutingResult>) -> bool {
+    fn on_routed(&mut self, now: Instant, serial: u64, placement: Option<RoutingResult>) -> bool {
         self.client.clock.advance(now);
-        let goes = !self.closed && self.exchange.placed(&mut self.client, serial, placement);
+        let goes = !self.closed && self.exchange.on_routed(&mut self.client, serial, placement);
         self.pump();
         goes
     }
 
-    fn wrong_protocol(&mut self, now: Instant, serial: u64) {
+    fn on_wrong_protocol(&mut self, now: Instant, serial: u64) {
         self.client.clock.advance(now);
-        self.exchange.wrong_protocol(&mut self.client, serial);
+        self.exchange.refuse_wrong_protocol(&mut self.client, serial);
         self.pump();
     }
 
-    fn callee_event(&mut self, now: Instant, serial: u64, event: StreamEvent) {
-        self.client.active = self.client.clock.advance(now);
+    fn on_callee_event(&mut self, now: Instant, serial: u64, event: StreamEvent) {
+        self.client.last_active = self.client.clock.advance(now);
         self.client.update_detached(serial, &event);
         if !self.closed {
             let full = self.http.outbox().len() > self.client.config.limits.outbox_bytes;
-            self.exchange.callee_event(&mut self.client, serial, event, full);
+            self.exchange.on_callee_event(&mut self.client, serial, event, full);
             self.pump();
         }
     }
 
-    fn decided(&mut self, now: Instant, decision: &Decision) {
+    fn on_decision(&mut self, now: Instant, decision: &Decision) {
         self.client.clock.advance(now);
         if !self.closed {
             self.exchange.resume(&mut self.client, decision);
@@ -362,10 +367,10 @@ impl Connection for Http1Connection {
         }
     }
 
-    fn revoked(&mut self, now: Instant, revocation: &Revocation) {
+    fn on_revocation(&mut self, now: Instant, revocation: &Revocation) {
         self.client.clock.advance(now);
         if !self.closed {
-            self.exchange.revoked(&mut self.client, revocation);
+            self.exchange.on_revocation(&mut self.client, revocation);
             self.pump();
         }
     }

@@ -42,7 +42,7 @@ impl AwaitedBodies {
         if fields.has_token("expect", "100-continue") || fields.get("trailer").is_some() {
             return Some(request);
         }
-        self.requests.insert(stream, (request, now + WAIT));
+        self.requests.insert(stream, (request, now + BODY_TIMEOUT));
         None
     }
 
@@ -87,4 +87,4 @@ fn with_body(mut request: Request, body: Buffered) -> Request {
 
 /// The maximum time to wait for a body. It covers a delayed TCP acknowledgment or a long round trip
 /// between the headers and the body, and is the delay with which a streaming request starts.
-pub(super) const WAIT: Duration = Duration::from_millis(250);
+pub(super) const BODY_TIMEOUT: Duration = Duration::from_millis(250);

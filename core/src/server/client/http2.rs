@@ -1,7 +1,7 @@
 //! HTTP/2 client connections, which handle one request per stream.
 
 use super::Client;
-use super::exchange::{Exchange, PresentedToken, Reuse};
+use super::exchange::{ConnectionReuse, Exchange, PresentedToken};
 use super::http1_form::{self, AwaitedBodies};
 use crate::access::auth::{Revocation, Token};
 use crate::basics::machine::{Machine as _, next_action};
@@ -22,7 +22,7 @@ use crate::proxy::call::{Call, RoutingResult};
 use crate::routing::EndpointId;
 use crate::server::admit::Admission;
 use crate::server::check::Decision;
-use crate::server::connection::{Action, Connection, Inactivity, Role, Step};
+use crate::server::connection::{Action, Connection, Inactivity, Role, ShutdownStep};
 
 /// An HTTP/2 client connection.
 #[derive(Debug)]
@@ -31,13 +31,13 @@ pub(in crate::server) struct Http2Connection {
     /// The requests in flight.
     streams: SortedMap<StreamId, Exchange>,
     /// The requests that have not started because they are waiting for their bodies.
-    awaited: AwaitedBodies,
+    awaiting_body: AwaitedBodies,
     /// The token of the last finished request, cached because most clients present the same token
     /// on every request.
-    known: Option<Box<PresentedToken>>,
+    cached_token: Option<Box<PresentedToken>>,
     client: Client,
     /// The latest time to send GOAWAY, if one is scheduled.
-    goaway_by: Option<Instant>,
+    goaway_deadline: Option<Instant>,
     closed: bool,
 }
 
@@ -46,9 +46,16 @@ impl Http2Connection {
     pub(super) fn new(client: Client, seed: Seed, begun: &[u8]) -> Self {
         let limits = Arc::clone(&client.config.limits);
         let http = http2::Machine::new(client.clock.now(), limits, seed);
-        let (streams, awaited) = (SortedMap::new(), AwaitedBodies::default());
-        let mut new =
-            Self { http, streams, awaited, known: None, client, goaway_by: None, closed: false };
+        let (streams, awaiting_body) = (SortedMap::new(), AwaitedBodies::default());
+        let mut new = Self {
+            http,
+            streams,
+            awaiting_body,
+            cached_token: None,
+            client,
+            goaway_deadline: None,
+            closed: false,
+        };
         if !begun.is_empty() {
             new.feed(http2::Input::Received(begun.into()));
         }
@@ -68,43 +75,45 @@ impl Http2Connection {
             match action {
                 http2::Action::Request(stream, request) => {
                     let now = self.client.clock.now();
-                    if let Some(request) = self.awaited.convert(now, stream, request) {
+                    if let Some(request) = self.awaiting_body.convert(now, stream, request) {
                         self.begin(stream, request);
                     }
                 }
                 http2::Action::Malformed(stream, reason) => {
                     self.begin_awaited(stream, Buffered::Streamed);
                     let grpc = self.http.is_grpc(stream);
-                    self.streams.entry(stream).or_insert_with(|| exchange(stream).with_grpc(grpc));
-                    self.with(stream, |one, client| one.malformed(client, reason));
+                    self.streams
+                        .entry(stream)
+                        .or_insert_with(|| new_exchange(stream).with_grpc(grpc));
+                    self.with_exchange(stream, |one, client| one.on_malformed(client, reason));
                 }
                 http2::Action::Data { stream, bytes, end } => {
                     // A waiting request has no credit, so this can only be the end of an empty body.
                     self.begin_awaited(stream, Buffered::Whole(0));
-                    self.with(stream, |one, client| {
-                        one.caller_event(client, StreamEvent::Data { bytes, end });
+                    self.with_exchange(stream, |one, client| {
+                        one.on_caller_event(client, StreamEvent::Data { bytes, end });
                     });
                 }
                 http2::Action::Trailers(stream, fields) => {
                     self.begin_awaited(stream, Buffered::Streamed);
-                    self.with(stream, |one, client| {
-                        one.caller_event(client, StreamEvent::Trailers(fields));
+                    self.with_exchange(stream, |one, client| {
+                        one.on_caller_event(client, StreamEvent::Trailers(fields));
                     });
                 }
                 http2::Action::Taken(stream, count) => {
-                    self.with(stream, |one, client| one.on_written(client, count));
+                    self.with_exchange(stream, |one, client| one.on_written(client, count));
                 }
                 http2::Action::Finished(stream) => {
                     if let Some(mut exchange) = self.streams.remove(&stream) {
                         exchange.finish(&mut self.client);
-                        self.known = exchange.known.or(self.known.take());
+                        self.cached_token = exchange.cached_token.or(self.cached_token.take());
                     }
                 }
                 http2::Action::Canceled(stream, reason) => {
                     // Start the request only so that it is counted and logged.
                     self.begin_awaited(stream, Buffered::Streamed);
                     if let Some(mut exchange) = self.streams.remove(&stream) {
-                        exchange.give_up(&mut self.client, reason);
+                        exchange.abort(&mut self.client, reason);
                     }
                     self.feed(http2::Input::Abort(stream));
                 }
@@ -115,20 +124,20 @@ impl Http2Connection {
     }
 
     fn begin(&mut self, stream: StreamId, request: Request) {
-        let mut new = exchange(stream);
-        new.known.clone_from(&self.known);
+        let mut new = new_exchange(stream);
+        new.cached_token.clone_from(&self.cached_token);
         self.streams.insert(stream, new);
-        let mut reuse = Reuse::Allowed;
-        self.with(stream, |one, client| reuse = one.begin(client, request));
-        if reuse == Reuse::Full {
+        let mut reuse = ConnectionReuse::Allowed;
+        self.with_exchange(stream, |one, client| reuse = one.begin(client, request));
+        if reuse == ConnectionReuse::OverLimit {
             self.feed(http2::Input::Drain);
         }
-        self.plan_goaway();
+        self.schedule_goaway();
     }
 
     /// Starts a request if it has been waiting for its body.
     fn begin_awaited(&mut self, stream: StreamId, body: Buffered) {
-        if let Some(request) = self.awaited.take(stream, body) {
+        if let Some(request) = self.awaiting_body.take(stream, body) {
             self.begin(stream, request);
         }
     }
@@ -137,8 +146,8 @@ impl Http2Connection {
     /// beyond `until`.
     fn begin_ready(&mut self, until: Instant) {
         self.pump();
-        if self.awaited.len() > 0 {
-            for (id, request) in self.awaited.take_ready(until, |id| self.http.buffered(id)) {
+        if self.awaiting_body.len() > 0 {
+            for (id, request) in self.awaiting_body.take_ready(until, |id| self.http.buffered(id)) {
                 self.begin(id, request);
             }
             self.pump();
@@ -146,36 +155,36 @@ impl Http2Connection {
     }
 
     /// Logs and counts a request that the state machine has reset as malformed.
-    fn report(&mut self, Violation { stream, cause, header, request }: Violation) {
+    fn report_malformed(&mut self, Violation { stream, cause, header, request }: Violation) {
         if let Some((method, path)) = request {
-            exchange(stream).record_reset(&mut self.client, method, path);
+            new_exchange(stream).record_reset(&mut self.client, method, path);
         }
         let peer = self.client.peer;
         let event = event::Event::MalformedRequest { peer, cause, header, suppressed: 0 };
-        self.client.actions.push_back(Action::Malformed(Box::new(event)));
+        self.client.actions.push_back(Action::LogMalformed(Box::new(event)));
     }
 
     /// Schedules GOAWAY if the node is shutting down. GOAWAY is postponed until the client has sent
     /// at least one request, so that a new connection is not wasted.
-    fn plan_goaway(&mut self) {
-        if self.client.requests > 0 && core::mem::take(&mut self.client.leaving) {
+    fn schedule_goaway(&mut self) {
+        if self.client.requests > 0 && core::mem::take(&mut self.client.is_draining) {
             let patience = self.client.config.limits.linger_timeout;
-            self.goaway_by = Some(self.client.clock.now() + patience);
+            self.goaway_deadline = Some(self.client.clock.now() + patience);
         }
     }
 
     /// Returns when to send GOAWAY: preferably while the client is idle, because browsers fail the
     /// requests that they were about to send when it arrives.
     fn goaway_due(&self) -> Option<Instant> {
-        let latest = self.goaway_by?;
+        let latest = self.goaway_deadline?;
         let pause = self.client.idle_since + self.client.config.limits.linger_timeout / 8;
-        let is_idle = self.streams.is_empty() && self.awaited.len() == 0;
+        let is_idle = self.streams.is_empty() && self.awaiting_body.len() == 0;
         Some(if is_idle { latest.min(pause) } else { latest })
     }
 
     /// Runs the closure `act` on the request handler of one stream, and sends the resulting output
     /// to the client.
-    fn with(&mut self, stream: StreamId, act: impl FnOnce(&mut Exchange, &mut Client)) {
+    fn with_exchange(&mut self, stream: StreamId, act: impl FnOnce(&mut Exchange, &mut Client)) {
         let Some(exchange) = self.streams.get_mut(&stream) else { return };
         let now = self.client.clock.now();
         let client = &mut self.client;
@@ -207,15 +216,15 @@ impl Http2Connection {
 
     /// Runs the closure `act` on the request handler of every stream, and sends the resulting
     /// output to the client.
-    fn with_all(&mut self, mut act: impl FnMut(&mut Exchange, &mut Client)) {
+    fn with_all_exchanges(&mut self, mut act: impl FnMut(&mut Exchange, &mut Client)) {
         let all: Vec<StreamId> = self.streams.keys().copied().collect();
         for stream in all {
-            self.with(stream, &mut act);
+            self.with_exchange(stream, &mut act);
         }
     }
 
     fn close(&mut self) {
-        self.awaited = AwaitedBodies::default();
+        self.awaiting_body = AwaitedBodies::default();
         for (_, mut exchange) in core::mem::take(&mut self.streams) {
             exchange.close(&mut self.client);
         }
@@ -238,14 +247,14 @@ impl Connection for Http2Connection {
             self.client.actions.push_back(Action::Finish);
         }
         for (_, mut exchange) in core::mem::take(&mut self.streams) {
-            exchange.give_up(&mut self.client, Reason::Overloaded);
+            exchange.abort(&mut self.client, Reason::Overloaded);
         }
         self.feed(http2::Input::Lost);
         self.pump();
     }
 
-    fn event(&mut self, now: Instant, event: Event) {
-        self.client.active = self.client.clock.advance(now);
+    fn on_socket_event(&mut self, now: Instant, event: Event) {
+        self.client.last_active = self.client.clock.advance(now);
         if self.closed {
             return;
         }
@@ -254,9 +263,9 @@ impl Connection for Http2Connection {
         }
         self.feed(event.into());
         for violation in self.http.take_violations() {
-            self.report(violation);
+            self.report_malformed(violation);
         }
-        self.begin_ready(self.client.active);
+        self.begin_ready(self.client.last_active);
     }
 
     fn tick(&mut self, now: Instant) {
@@ -272,11 +281,11 @@ impl Connection for Http2Connection {
         let late: Vec<StreamId> = self.streams.iter().filter_map(late).collect();
         for stream in late {
             let owes = self.http.owes_body(stream);
-            self.with(stream, |one, client| one.tick(client, owes));
+            self.with_exchange(stream, |one, client| one.tick(client, owes));
         }
         self.pump();
         if self.goaway_due().is_some_and(|due| due <= now) {
-            self.goaway_by = None;
+            self.goaway_deadline = None;
             self.feed(http2::Input::Drain);
             self.pump();
         }
@@ -287,15 +296,15 @@ impl Connection for Http2Connection {
     }
 
     fn tokens(&mut self) -> Vec<(Port, Token)> {
-        self.known = None;
+        self.cached_token = None;
         let used: SortedSet<_> = self.streams.values_mut().filter_map(Exchange::token).collect();
         used.into_iter().collect()
     }
 
-    fn revoked(&mut self, now: Instant, revocation: &Revocation) {
+    fn on_revocation(&mut self, now: Instant, revocation: &Revocation) {
         self.client.clock.advance(now);
-        self.known = None;
-        self.with_all(|one, client| one.revoked(client, revocation));
+        self.cached_token = None;
+        self.with_all_exchanges(|one, client| one.on_revocation(client, revocation));
         self.pump();
     }
 
@@ -309,7 +318,7 @@ impl Connection for Http2Connection {
 
     fn deadline(&self) -> Option<Instant> {
         let calls = self.streams.values().filter_map(Exchange::deadline);
-        let others = [self.http.deadline(), self.awaited.deadline(), self.goaway_due()];
+        let others = [self.http.deadline(), self.awaiting_body.deadline(), self.goaway_due()];
         calls.chain(others.into_iter().flatten()).min().filter(|_| !self.closed)
     }
 
@@ -325,31 +334,31 @@ impl Connection for Http2Connection {
         Role::Client
     }
 
-    fn expire(&mut self, now: Instant) {
+    fn request_reconnect(&mut self, now: Instant) {
         self.client.clock.advance(now);
         self.feed(http2::Input::Drain);
         self.pump();
     }
 
-    fn drain(&mut self, now: Instant, step: Step) {
+    fn drain(&mut self, now: Instant, step: ShutdownStep) {
         self.client.clock.advance(now);
         if self.closed {
             return;
         }
         match step {
-            Step::Announce => {
-                self.client.leaving = true;
-                self.plan_goaway();
+            ShutdownStep::Announce => {
+                self.client.is_draining = true;
+                self.schedule_goaway();
                 self.tick(now);
             }
-            Step::Finish | Step::Close => {
+            ShutdownStep::FinishCalls | ShutdownStep::CloseTunnels => {
                 // These requests arrived in time, so they must not be refused.
-                self.begin_ready(self.client.clock.now() + http1_form::WAIT);
+                self.begin_ready(self.client.clock.now() + http1_form::BODY_TIMEOUT);
                 self.client.admission.drain();
                 self.feed(http2::Input::Drain);
                 self.pump();
             }
-            Step::Leave => {}
+            ShutdownStep::Leave => {}
         }
     }
 
@@ -365,17 +374,21 @@ impl Connection for Http2Connection {
         self.feed(http2::Input::Wall(unix_time));
     }
 
-    fn placed(&mut self, now: Instant, serial: u64, placement: Option<RoutingResult>) -> bool {
+    fn on_routed(&mut self, now: Instant, serial: u64, placement: Option<RoutingResult>) -> bool {
         self.client.clock.advance(now);
         let mut goes = false;
-        self.with(stream_of(serial), |one, client| goes = one.placed(client, serial, placement));
+        self.with_exchange(stream_of(serial), |one, client| {
+            goes = one.on_routed(client, serial, placement)
+        });
         self.pump();
         goes
     }
 
-    fn wrong_protocol(&mut self, now: Instant, serial: u64) {
+    fn on_wrong_protocol(&mut self, now: Instant, serial: u64) {
         self.client.clock.advance(now);
-        self.with(stream_of(serial), |one, client| one.wrong_protocol(client, serial));
+        self.with_exchange(stream_of(serial), |one, client| {
+            one.refuse_wrong_protocol(client, serial)
+        });
         self.pump();
     }
 
@@ -387,28 +400,30 @@ impl Connection for Http2Connection {
         self.streams.values_mut().filter_map(Exchange::call_mut).for_each(visit);
     }
 
-    fn callee_event(&mut self, now: Instant, serial: u64, event: StreamEvent) {
-        self.client.active = self.client.clock.advance(now);
+    fn on_callee_event(&mut self, now: Instant, serial: u64, event: StreamEvent) {
+        self.client.last_active = self.client.clock.advance(now);
         self.client.update_detached(serial, &event);
         let full = self.http.outbox().len() > self.client.config.limits.outbox_bytes;
-        self.with(stream_of(serial), |one, client| one.callee_event(client, serial, event, full));
+        self.with_exchange(stream_of(serial), |one, client| {
+            one.on_callee_event(client, serial, event, full)
+        });
         self.pump();
     }
 
-    fn decided(&mut self, now: Instant, decision: &Decision) {
+    fn on_decision(&mut self, now: Instant, decision: &Decision) {
         self.client.clock.advance(now);
         match decision.serial() {
             Some(serial) => {
-                self.with(stream_of(serial), |one, client| one.resume(client, decision));
+                self.with_exchange(stream_of(serial), |one, client| one.resume(client, decision));
             }
-            None => self.with_all(|one, client| one.resume(client, decision)),
+            None => self.with_all_exchanges(|one, client| one.resume(client, decision)),
         }
         self.pump();
     }
 
-    fn abandon(&mut self, _now: Instant) -> VecDeque<Action> {
+    fn abort_calls(&mut self, _now: Instant) -> VecDeque<Action> {
         for (_, mut exchange) in core::mem::take(&mut self.streams) {
-            exchange.give_up(&mut self.client, Reason::Draining);
+            exchange.abort(&mut self.client, Reason::Draining);
         }
         core::mem::take(&mut self.client.actions)
     }
@@ -420,15 +435,15 @@ impl Connection for Http2Connection {
 
 /// Creates the request handler for a stream. The stream ID is stored in the high bits of the serial
 /// numbers of its calls.
-fn exchange(stream: StreamId) -> Exchange {
-    Exchange::with_serial(u64::from(stream) << ATTEMPTS)
+fn new_exchange(stream: StreamId) -> Exchange {
+    Exchange::with_serial(u64::from(stream) << ATTEMPT_BITS)
 }
 
 /// Extracts the HTTP/2 stream ID from the high bits of a call's serial number.
 fn stream_of(serial: u64) -> StreamId {
-    StreamId::try_from(serial >> ATTEMPTS).unwrap_or_default()
+    StreamId::try_from(serial >> ATTEMPT_BITS).unwrap_or_default()
 }
 
 /// The number of low bits in a call's serial number that count retries. The remaining bits hold the
 /// HTTP/2 stream ID.
-const ATTEMPTS: u32 = 8;
+const ATTEMPT_BITS: u32 = 8;

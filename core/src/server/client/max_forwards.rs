@@ -15,7 +15,7 @@ use http::{Method, Version};
 ///
 /// [`Reason::BadRequest`] if the header is repeated or is not a number. [`Reason::LoopDetected`] if
 /// the request, with any method, has passed through Pico too often.
-pub(super) fn count(
+pub(super) fn decrement(
     head: &mut RequestHead,
     version: Version,
     node: &str,
@@ -98,7 +98,7 @@ mod tests {
         let method = Method::from_bytes(method.as_bytes()).unwrap();
         let mut head = RequestHead::new(method, b"/a?b", fields);
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        Ok(match count(&mut head, Version::HTTP_11, "x")? {
+        Ok(match decrement(&mut head, Version::HTTP_11, "x")? {
             Some((_, body)) => Err(text(&body)),
             None => Ok(head.fields.all("max-forwards").map(text).collect()),
         })
@@ -130,7 +130,7 @@ mod tests {
             fields.push(name.as_bytes(), first.as_bytes());
             (1..times).for_each(|_| fields.push(name.as_bytes(), again.as_bytes()));
             let mut head = RequestHead::new(Method::GET, b"/", fields);
-            count(&mut head, Version::HTTP_11, "node-1").map(|_| ())
+            decrement(&mut head, Version::HTTP_11, "node-1").map(|_| ())
         };
         for (name, first, again) in [
             ("CDN-Loop", "other, pico; v=1", "pico"),

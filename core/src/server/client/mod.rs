@@ -28,8 +28,8 @@ macro_rules! delegate_to_exchange {
             self.exchange.token().into_iter().collect()
         }
 
-        fn abandon(&mut self, _now: Instant) -> VecDeque<Action> {
-            self.exchange.give_up(&mut self.client, Reason::Draining);
+        fn abort_calls(&mut self, _now: Instant) -> VecDeque<Action> {
+            self.exchange.abort(&mut self.client, Reason::Draining);
             core::mem::take(&mut self.client.actions)
         }
 
@@ -39,7 +39,7 @@ macro_rules! delegate_to_exchange {
     };
 }
 
-mod chunked_offer;
+mod chunked_upgrade;
 mod exchange;
 mod forward;
 pub(super) mod http1;
@@ -66,7 +66,7 @@ use crate::server::message::CallId;
 #[derive(Debug)]
 pub(super) struct Client {
     clock: Monotonic,
-    me: (WorkerId, ConnId),
+    id: (WorkerId, ConnId),
     peer: SocketAddr,
     /// The address to which the peer connected, if it is known.
     pub(super) local: Option<SocketAddr>,
@@ -80,23 +80,23 @@ pub(super) struct Client {
     requests: u64,
     /// A random value that makes this connection's request IDs differ from those of other
     /// connections.
-    salt: u64,
+    request_id_salt: u64,
     admission: Admission,
     /// The HTTPS port to redirect all requests to, if the client connected to the redirect port.
-    pub(super) redirect: Option<u16>,
+    pub(super) redirect_port: Option<u16>,
     /// Whether the client has used connection-bound authentication (NTLM or Negotiate) on this
     /// connection.
     connection_auth: bool,
     /// Whether the node is shutting down. HTTP/2 clears this flag once it has scheduled GOAWAY.
-    leaving: bool,
+    is_draining: bool,
     /// Whether a request has left a [`UnsentBody`], which may still be in the action queue.
     has_detached: bool,
     /// The number of error pages that wait to be sent.
-    pages: u8,
+    pending_error_pages: u8,
     /// When the last request ended, or when the connection was accepted.
     idle_since: Instant,
     /// The time of the last socket event or of the last stream event from a callee.
-    active: Instant,
+    last_active: Instant,
     /// The pending actions of the call that is being processed.
     call_actions: VecDeque<call::Action>,
     actions: VecDeque<Action>,
@@ -107,30 +107,30 @@ impl Client {
     /// Creates the state for a newly connected client.
     pub(super) fn new(
         now: Instant,
-        me: (WorkerId, ConnId),
+        id: (WorkerId, ConnId),
         peer: SocketAddr,
-        salt: u64,
+        request_id_salt: u64,
         admission: Admission,
     ) -> Self {
         Self {
             clock: Monotonic::starting_at(now),
-            me,
+            id,
             peer,
             local: None,
             address: peer.ip().to_canonical().to_string().into(),
             scheme: "http",
             certificate: None,
             requests: 0,
-            salt,
+            request_id_salt,
             config: Arc::clone(&admission.config),
             admission,
-            redirect: None,
+            redirect_port: None,
             connection_auth: false,
-            leaving: false,
+            is_draining: false,
             has_detached: false,
-            pages: 0,
+            pending_error_pages: 0,
             idle_since: now,
-            active: now,
+            last_active: now,
             call_actions: VecDeque::new(),
             actions: VecDeque::new(),
         }
@@ -140,13 +140,13 @@ impl Client {
     /// the connection limit. `idle` means that no request is in flight. `waits` means that all
     /// requests are blocked on the client.
     fn inactivity(&self, idle: bool, waits: bool) -> Option<Inactivity> {
-        let stalled = waits.then_some(Inactivity::Stalled(self.active));
+        let stalled = waits.then_some(Inactivity::Stalled(self.last_active));
         let idle = idle.then_some(Inactivity::Idle(self.idle_since));
         idle.or(stalled).filter(|_| self.actions.is_empty())
     }
 
     /// Creates the log and metrics record for a request whose head has just arrived.
-    fn record(&self, head: &RequestHead) -> Record {
+    fn new_record(&self, head: &RequestHead) -> Record {
         let id = forward::request_id(&head.fields, self.next_salt());
         let mut record = Record::new(self.clock.now(), id, Some(head.method.clone()));
         if self.config.log_requests {
@@ -159,18 +159,18 @@ impl Client {
 
     /// Returns the value from which the next request ID is generated. It differs for each request.
     const fn next_salt(&self) -> u64 {
-        self.salt.wrapping_add(self.requests)
+        self.request_id_salt.wrapping_add(self.requests)
     }
 
     /// Builds the node-wide call ID from this connection's ID and the call's serial number.
-    const fn call(&self, serial: u64) -> CallId {
-        CallId { worker: self.me.0, conn: self.me.1, serial }
+    const fn call_id(&self, serial: u64) -> CallId {
+        CallId { worker: self.id.0, conn: self.id.1, serial }
     }
 
     /// Passes the rest of a finished request's body to the worker.
     fn detach(&mut self, serial: u64, remainder: UnsentBody) {
         self.has_detached = true;
-        self.actions.push_back(Action::Detach(self.call(serial), Box::new(remainder)));
+        self.actions.push_back(Action::DetachBody(self.call_id(serial), Box::new(remainder)));
     }
 
     /// Applies a callee's stream event to a remainder that the worker has not taken over yet.
@@ -179,7 +179,7 @@ impl Client {
             return;
         }
         for action in &mut self.actions {
-            if let Action::Detach(call, remainder) = action
+            if let Action::DetachBody(call, remainder) = action
                 && call.serial == serial
             {
                 remainder.on_callee_event(event);
@@ -189,13 +189,13 @@ impl Client {
 
     /// Converts an action requested by a call into an action for the worker, and queues it. Actions
     /// that do not involve the worker are ignored.
-    fn carry_out(&mut self, serial: u64, action: call::Action) {
-        let call = self.call(serial);
+    fn perform_call_action(&mut self, serial: u64, action: call::Action) {
+        let call = self.call_id(serial);
         self.actions.push_back(match action {
-            call::Action::ToCallee(target, event) => Action::Ask(target, call, event),
-            call::Action::ReleaseTarget(target) => Action::Leave(target),
-            call::Action::AvoidTarget(target) => Action::Avoid(target),
-            call::Action::MarkBusy(target) => Action::Busy(target),
+            call::Action::ToCallee(target, event) => Action::ToCallee(target, call, event),
+            call::Action::ReleaseTarget(target) => Action::ReleaseTarget(target),
+            call::Action::AvoidTarget(target) => Action::AvoidTarget(target),
+            call::Action::MarkBusy(target) => Action::MarkBusy(target),
             // The worker is not involved: `Exchange` handles routing and output to the client.
             // `Over` is unused, because a client's call ends only when its response has been sent.
             call::Action::Route { .. }

@@ -28,9 +28,9 @@ use crate::protocols::tcp::{self, Stream};
 use crate::protocols::{resume, ws};
 use crate::proxy::call::{Call, RoutingResult};
 use crate::routing::EndpointId;
-use crate::server::admit::{Admission, Way};
+use crate::server::admit::{Admission, ConnectMethod};
 use crate::server::check::Decision;
-use crate::server::connection::{Action, Connection, Role, Step};
+use crate::server::connection::{Action, Connection, Role, ShutdownStep};
 use http::StatusCode;
 use resumption::Resumption;
 use stage::Stage;
@@ -41,14 +41,14 @@ pub(in crate::server) struct TcpConnection {
     stream: Stream,
     exchange: Exchange,
     client: Client,
-    way: Way,
+    method: ConnectMethod,
     transport: TransportProtocol,
     stage: Stage,
     /// The TLS negotiation with a PostgreSQL service, until the service has answered.
     postgres: Option<Negotiation>,
     resumption: Resumption,
     /// Whether the node has stopped listening, so that a resumable connection must move.
-    must_move: bool,
+    must_migrate: bool,
     unix_time: Option<UnixTime>,
 }
 
@@ -65,12 +65,12 @@ impl TcpConnection {
         let stage = Stage::direct(&client, endpoint, info);
         let postgres = info.is_postgres.then(Negotiation::default);
         let transport = if info.is_udp { TransportProtocol::Udp } else { TransportProtocol::Tcp };
-        let this = Self::new(client, Exchange::default(), stream, Way::Direct, stage);
+        let this = Self::new(client, Exchange::default(), stream, ConnectMethod::Direct, stage);
         Self { transport, postgres, ..this }
     }
 
     /// Takes over an HTTP/1 connection on which `request` asks for a TCP endpoint.
-    pub(super) fn after_request(
+    pub(super) fn from_http1(
         client: Client,
         exchange: Exchange,
         http: http1::Machine,
@@ -82,9 +82,9 @@ impl TcpConnection {
         if let Some(event) = end {
             stream.on_socket_event(client.clock.now(), event);
         }
-        let request = client.admission.tcp_request(request);
+        let request = client.admission.validate_tcp_request(request);
         let resumption = request.resumption.map_or(Resumption::Off, |_| Resumption::Requested);
-        let (way, stage) = (request.way, Stage::New(Box::new(request)));
+        let (way, stage) = (request.method, Stage::New(Box::new(request)));
         Self { resumption, ..Self::new(client, exchange, stream, way, stage) }
     }
 
@@ -92,7 +92,7 @@ impl TcpConnection {
         client: Client,
         exchange: Exchange,
         stream: Stream,
-        way: Way,
+        method: ConnectMethod,
         stage: Stage,
     ) -> Self {
         let resumption = Resumption::Off;
@@ -100,38 +100,41 @@ impl TcpConnection {
             stream,
             exchange,
             client,
-            way,
+            method,
             transport: TransportProtocol::Tcp,
             stage,
             postgres: None,
             resumption,
-            must_move: false,
+            must_migrate: false,
             unix_time: None,
         }
     }
 
     /// Returns whether the client would take a FIN for the end of the service's data.
     pub(in crate::server) const fn is_raw(&self) -> bool {
-        matches!((self.way, &self.stage), (Way::Direct, _) | (Way::Connect, Stage::Established))
+        matches!(
+            (self.method, &self.stage),
+            (ConnectMethod::Direct, _) | (ConnectMethod::Connect, Stage::Established)
+        )
     }
 
     /// Starts the admission and the call of a connection that has not started yet.
     fn begin(&mut self, now: Instant) {
-        let (Stage::New(mut request) | Stage::Screening(mut request, _)) =
+        let (Stage::New(mut request) | Stage::DetectingHealthCheck(mut request, _)) =
             core::mem::replace(&mut self.stage, Stage::Closed)
         else {
             return debug_assert!(false, "a connection has one call");
         };
-        self.stage = Stage::Connecting(request.accept.take());
+        self.stage = Stage::Connecting(request.accept_response.take());
         if self.transport == TransportProtocol::Udp {
             // The first datagrams follow the request at once, which saves a round trip.
             self.stream.open(now);
         }
-        self.with(now, |exchange, client| exchange.begin_tcp(client, *request));
+        self.with_exchange(now, |exchange, client| exchange.begin_tcp(client, *request));
     }
 
     /// Runs `act` on the exchange, and processes the resulting output.
-    fn with(&mut self, now: Instant, act: impl FnOnce(&mut Exchange, &mut Client)) {
+    fn with_exchange(&mut self, now: Instant, act: impl FnOnce(&mut Exchange, &mut Client)) {
         self.client.clock.advance(now);
         if !self.is_closed() {
             act(&mut self.exchange, &mut self.client);
@@ -151,7 +154,7 @@ impl TcpConnection {
                 Some(tcp::Action::Data { bytes, end }) => self.receive_data(now, bytes, end),
                 Some(tcp::Action::Written(count)) => {
                     if !matches!(self.resumption, Resumption::Granted(_)) {
-                        client.active = now;
+                        client.last_active = now;
                     }
                     exchange.on_written(client, count);
                 }
@@ -171,9 +174,9 @@ impl TcpConnection {
     fn receive_data(&mut self, now: Instant, bytes: BytesMut, end: bool) {
         let records = self.resumption.scan_caller(&bytes).map(|summary| (bytes.len(), summary));
         if records.is_none_or(|(_, summary)| summary.is_active) {
-            self.client.active = now;
+            self.client.last_active = now;
         }
-        self.exchange.caller_event(&mut self.client, StreamEvent::Data { bytes, end });
+        self.exchange.on_caller_event(&mut self.client, StreamEvent::Data { bytes, end });
         if let Some((call, (length, summary))) = self.exchange.call_mut().zip(records) {
             call.count_caller_records(length, summary);
         }
@@ -186,7 +189,7 @@ impl TcpConnection {
             ResumeReason::Departed.to_wire()
         });
         let reason = if reason == Reason::ConnectionLost { Reason::Canceled } else { reason };
-        self.exchange.give_up(&mut self.client, reason);
+        self.exchange.abort(&mut self.client, reason);
     }
 
     /// Resets a call for a resumable connection with `reason`, instead of the usual `Canceled`,
@@ -199,8 +202,8 @@ impl TcpConnection {
 
     /// Makes the forwarder resume its connection through another node, or ends a UDP flow, if this
     /// node is stopping.
-    fn move_if_draining(&mut self) {
-        let can_move = self.must_move && !self.resumption.is_pinned();
+    fn migrate_if_draining(&mut self) {
+        let can_move = self.must_migrate && !self.resumption.is_pinned();
         if can_move
             && (self.transport == TransportProtocol::Udp
                 || self.reset_resumable(ResumeReason::Moved.to_wire()))
@@ -224,13 +227,13 @@ impl TcpConnection {
                     return self.abort(Reason::BadResponse);
                 }
                 self.establish(now, grant);
-                self.move_if_draining();
+                self.migrate_if_draining();
             }
             StreamEvent::Reset(reset)
                 if reset.reason == Reason::ServiceReset
                     || self.exchange.call_mut().is_some_and(|call| call.outlives_callee(reset)) =>
             {
-                self.exchange.give_up(&mut self.client, reset.reason);
+                self.exchange.abort(&mut self.client, reset.reason);
                 self.stream.reset(now, reset.reason);
             }
             StreamEvent::Reset(reset) => self.abort(reset.reason),
@@ -254,7 +257,7 @@ impl TcpConnection {
         {
             call.count_callee_records(now, bytes.len(), summary);
             if summary.is_active {
-                self.client.active = now;
+                self.client.last_active = now;
             }
         }
         let Some(negotiation) = self.postgres.take_if(|_| end || !bytes.is_empty()) else {
@@ -277,7 +280,7 @@ impl TcpConnection {
         else {
             return debug_assert!(false, "a call has one final response");
         };
-        self.client.active = now;
+        self.client.last_active = now;
         if let Some(negotiation) = &mut self.postgres {
             negotiation.deadline = Some(now + self.client.config.limits.handshake_timeout);
         }
@@ -289,7 +292,7 @@ impl TcpConnection {
             // A server does not mask its frames, so the seed is not used.
             return self.stream.open_websocket(now, ws::Role::Server, &Seed::from_u64(0));
         }
-        if self.way == Way::Connect {
+        if self.method == ConnectMethod::Connect {
             let head = ResponseHead::new(StatusCode::OK, b"Connection established", Fields::new());
             self.write_head(&head, b"");
         }
@@ -298,8 +301,8 @@ impl TcpConnection {
 
     /// Writes the head of an error response, or resets a connection that does not use HTTP.
     fn write_refusal(&mut self, now: Instant, mut head: ResponseHead) {
-        match (self.way, head.status) {
-            (Way::Direct, status) => {
+        match (self.method, head.status) {
+            (ConnectMethod::Direct, status) => {
                 // The client sees only a reset, so the operator needs a hint without an access log.
                 if status == StatusCode::UNAUTHORIZED {
                     let (peer, reason) = (self.client.peer, Reason::Unauthenticated);
@@ -309,13 +312,13 @@ impl TcpConnection {
                 }
                 return self.stream.abort(now, Reason::Canceled);
             }
-            (Way::Connect, StatusCode::UNAUTHORIZED) => {
+            (ConnectMethod::Connect, StatusCode::UNAUTHORIZED) => {
                 let status = StatusCode::PROXY_AUTHENTICATION_REQUIRED;
                 head = ResponseHead::new(status, b"Proxy Authentication Required", head.fields);
                 head.fields.retain(|name, _| name != b"www-authenticate");
                 head.fields.push(b"proxy-authenticate", b"Basic realm=\"pico\", charset=\"UTF-8\"");
             }
-            (Way::Connect | Way::WebSocket, _) => {}
+            (ConnectMethod::Connect | ConnectMethod::WebSocket, _) => {}
         }
         self.write_head(&head, b"Connection: close\r\n");
     }
@@ -330,7 +333,7 @@ impl TcpConnection {
 
     /// Resets the connection at both ends.
     fn abort(&mut self, reason: Reason) {
-        self.exchange.give_up(&mut self.client, reason);
+        self.exchange.abort(&mut self.client, reason);
         self.stream.abort(self.client.clock.now(), self.resumption.close_reason(reason));
     }
 
@@ -346,7 +349,7 @@ impl TcpConnection {
             TransportProtocol::Udp => config.udp_idle_timeout,
         };
         let is_open = matches!(self.stage, Stage::Established) && self.stream.is_active();
-        is_open.then(|| self.client.active + timeout)
+        is_open.then(|| self.client.last_active + timeout)
     }
 }
 
@@ -360,8 +363,8 @@ impl Connection for TcpConnection {
         }
     }
 
-    fn event(&mut self, now: Instant, event: Event) {
-        if matches!(self.stage, Stage::Screening(..)) {
+    fn on_socket_event(&mut self, now: Instant, event: Event) {
+        if matches!(self.stage, Stage::DetectingHealthCheck(..)) {
             match event {
                 Event::Received(_) => self.begin(now),
                 // Answer with FIN, because a reset could fail the check.
@@ -375,7 +378,7 @@ impl Connection for TcpConnection {
 
     fn tick(&mut self, now: Instant) {
         let now = self.client.clock.advance(now);
-        if self.stage.screening_deadline().is_some_and(|due| due <= now) {
+        if self.stage.health_check_deadline().is_some_and(|due| due <= now) {
             self.begin(now);
         }
         if self.idle_deadline().is_some_and(|due| due <= now) {
@@ -385,7 +388,7 @@ impl Connection for TcpConnection {
             self.abort(Reason::UpstreamTimeout);
         }
         self.stream.tick(now);
-        self.with(now, |exchange, client| exchange.tick(client, false));
+        self.with_exchange(now, |exchange, client| exchange.tick(client, false));
     }
 
     fn poll(&mut self) -> Option<Action> {
@@ -393,8 +396,11 @@ impl Connection for TcpConnection {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        let own =
-            self.stage.screening_deadline().or(self.idle_deadline()).or(self.exchange.deadline());
+        let own = self
+            .stage
+            .health_check_deadline()
+            .or(self.idle_deadline())
+            .or(self.exchange.deadline());
         own.into_iter().chain(self.postgres_deadline()).chain(self.stream.deadline()).min()
     }
 
@@ -406,20 +412,20 @@ impl Connection for TcpConnection {
         self.stream.read_capacity()
     }
 
-    fn drain(&mut self, now: Instant, step: Step) {
+    fn drain(&mut self, now: Instant, step: ShutdownStep) {
         self.client.clock.advance(now);
-        if matches!(step, Step::Finish | Step::Close) {
-            self.must_move = true;
-            self.move_if_draining();
+        if matches!(step, ShutdownStep::FinishCalls | ShutdownStep::CloseTunnels) {
+            self.must_migrate = true;
+            self.migrate_if_draining();
             self.pump();
         }
         match step {
-            Step::Finish => _ = self.client.admission.drain(),
-            Step::Close => {
+            ShutdownStep::FinishCalls => _ = self.client.admission.drain(),
+            ShutdownStep::CloseTunnels => {
                 self.abort(Reason::Draining);
                 self.pump();
             }
-            Step::Announce | Step::Leave => {}
+            ShutdownStep::Announce | ShutdownStep::Leave => {}
         }
     }
 
@@ -435,25 +441,29 @@ impl Connection for TcpConnection {
         self.unix_time = Some(unix_time);
     }
 
-    fn placed(&mut self, now: Instant, serial: u64, placement: Option<RoutingResult>) -> bool {
+    fn on_routed(&mut self, now: Instant, serial: u64, placement: Option<RoutingResult>) -> bool {
         let mut goes = false;
-        self.with(now, |exchange, client| goes = exchange.placed(client, serial, placement));
+        self.with_exchange(now, |exchange, client| {
+            goes = exchange.on_routed(client, serial, placement)
+        });
         goes
     }
 
-    fn wrong_protocol(&mut self, now: Instant, serial: u64) {
-        self.with(now, |exchange, client| exchange.wrong_protocol(client, serial));
+    fn on_wrong_protocol(&mut self, now: Instant, serial: u64) {
+        self.with_exchange(now, |exchange, client| exchange.refuse_wrong_protocol(client, serial));
     }
 
-    fn callee_event(&mut self, now: Instant, serial: u64, event: StreamEvent) {
-        self.with(now, |exchange, client| exchange.tcp_callee_event(client, serial, event));
+    fn on_callee_event(&mut self, now: Instant, serial: u64, event: StreamEvent) {
+        self.with_exchange(now, |exchange, client| {
+            exchange.on_tcp_callee_event(client, serial, event)
+        });
     }
 
-    fn decided(&mut self, now: Instant, decision: &Decision) {
-        self.with(now, |exchange, client| exchange.resume(client, decision));
+    fn on_decision(&mut self, now: Instant, decision: &Decision) {
+        self.with_exchange(now, |exchange, client| exchange.resume(client, decision));
     }
 
-    fn revoked(&mut self, now: Instant, revocation: &Revocation) {
-        self.with(now, |exchange, client| exchange.revoked(client, revocation));
+    fn on_revocation(&mut self, now: Instant, revocation: &Revocation) {
+        self.with_exchange(now, |exchange, client| exchange.on_revocation(client, revocation));
     }
 }

@@ -19,7 +19,7 @@ pub(super) enum Vary {
 
 impl Vary {
     /// Classifies a request as it was received, before its headers are rewritten.
-    pub(super) fn of(head: &RequestHead, config: &NodeConfig) -> Self {
+    pub(super) fn from_request(head: &RequestHead, config: &NodeConfig) -> Self {
         if config.selects_by_header(&head.fields) {
             Self::Header
         } else if let Ok(Some(absolute)) = head.absolute()

@@ -1,6 +1,6 @@
 //! `/status/certificates`: the certificates of all nodes, from files and from ACME.
 
-use super::{ClusterQuery, Context, Parameters, Refusal};
+use super::{ClusterQuery, Context, Parameters, QueryError};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::server::certificates::{Entry, Page, STATES};
@@ -10,7 +10,7 @@ use serde::Serialize;
 
 /// The query for one page of certificates. Certificates with the same name share a page.
 #[derive(Clone, Debug)]
-pub(in crate::server) struct Certificates {
+pub(in crate::server) struct CertificatesQuery {
     /// The maximum number of names.
     limit: usize,
     after: Option<String>,
@@ -18,20 +18,20 @@ pub(in crate::server) struct Certificates {
     state: Option<String>,
 }
 
-impl ClusterQuery for Certificates {
-    const ASKS_WORKERS: bool = false;
+impl ClusterQuery for CertificatesQuery {
+    const QUERIES_WORKERS: bool = false;
 
     /// Holds one name more than a page, which shows that another page follows.
     type Part = BTreeMap<String, Vec<Entry>>;
 
-    fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, Refusal> {
+    fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
         let state = parameters.take("state");
         if state.as_deref().is_some_and(|state| !STATES.contains(&state)) {
             let why = "parameter state: expected pending, valid, failing or expired";
-            return Err(Refusal::new(Reason::InvalidQuery, why));
+            return Err(QueryError::new(Reason::InvalidQuery, why));
         }
         let (after, name) = (parameters.take("after"), parameters.take("name"));
-        Ok(Self { limit: parameters.limit()?, after, name, state })
+        Ok(Self { limit: parameters.take_limit()?, after, name, state })
     }
 
     fn gather_node(&self, node: &Node, cx: &Context<'_>, part: &mut Self::Part) {
@@ -55,7 +55,7 @@ impl ClusterQuery for Certificates {
         _node: &Node,
         _cx: &Context<'_>,
         mut part: Self::Part,
-    ) -> Result<impl Serialize, Refusal> {
+    ) -> Result<impl Serialize, QueryError> {
         let has_more = part.len() > self.limit && part.pop_last().is_some();
         let next = part.keys().next_back().filter(|_| has_more).cloned();
         let mut certificates: Vec<Entry> = part.into_values().flatten().collect();
@@ -64,7 +64,7 @@ impl ClusterQuery for Certificates {
     }
 }
 
-impl Certificates {
+impl CertificatesQuery {
     fn add(&self, part: &mut BTreeMap<String, Vec<Entry>>, entry: Entry) {
         let variants = part.entry(entry.row.name.clone()).or_default();
         if let Some(same) = variants.iter_mut().find(|known| known.row == entry.row) {

@@ -3,7 +3,7 @@
 //! The history is replicated, so the other nodes contribute nothing. They are asked only so that
 //! the response names those whose latest entries may be missing.
 
-use super::{ClusterQuery, Context, Parameters, Refusal};
+use super::{ClusterQuery, Context, Parameters, QueryError};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::cluster::history::Cause;
@@ -15,73 +15,73 @@ use serde::Serialize;
 
 /// The query for the history of one endpoint.
 #[derive(Clone, Debug)]
-pub(in crate::server) struct Endpoint(EndpointId, Window);
+pub(in crate::server) struct EndpointQuery(EndpointId, Window);
 
 /// The query for the events that belong to no endpoint.
 #[derive(Clone, Debug)]
-pub(in crate::server) struct Unattributed(Window);
+pub(in crate::server) struct UnattributedQuery(Window);
 
 /// The query for the offline endpoints.
 #[derive(Clone, Debug)]
-pub(in crate::server) struct Offline(OfflineFilter, Window);
+pub(in crate::server) struct OfflineQuery(OfflineFilter, Window);
 
 /// The query for the connected agents.
 #[derive(Clone, Debug)]
-pub(in crate::server) struct Agents(AgentFilter, usize);
+pub(in crate::server) struct AgentsQuery(AgentFilter, usize);
 
-impl ClusterQuery for Endpoint {
-    const ASKS_WORKERS: bool = false;
+impl ClusterQuery for EndpointQuery {
+    const QUERIES_WORKERS: bool = false;
     type Part = ();
 
-    fn parse(rest: &str, parameters: &mut Parameters) -> Result<Self, Refusal> {
-        Ok(Self(rest.parse()?, window(parameters)?))
+    fn parse(rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
+        Ok(Self(rest.parse()?, parse_window(parameters)?))
     }
 
     fn merge(&self, (): &mut (), (): ()) {}
 
-    fn finish(&self, node: &Node, cx: &Context<'_>, (): ()) -> Result<impl Serialize, Refusal> {
-        cx.require(&RouteKey::decode(self.0.clone()))?;
+    fn finish(&self, node: &Node, cx: &Context<'_>, (): ()) -> Result<impl Serialize, QueryError> {
+        cx.require_endpoint(&RouteKey::decode(self.0.clone()))?;
         Ok(history(node, cx)?.endpoint(cx.now, &self.0, self.1))
     }
 }
 
-impl ClusterQuery for Unattributed {
-    const ASKS_WORKERS: bool = false;
+impl ClusterQuery for UnattributedQuery {
+    const QUERIES_WORKERS: bool = false;
     type Part = ();
 
-    fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, Refusal> {
-        window(parameters).map(Self)
+    fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
+        parse_window(parameters).map(Self)
     }
 
     fn merge(&self, (): &mut (), (): ()) {}
 
-    fn finish(&self, node: &Node, cx: &Context<'_>, (): ()) -> Result<impl Serialize, Refusal> {
+    fn finish(&self, node: &Node, cx: &Context<'_>, (): ()) -> Result<impl Serialize, QueryError> {
         Ok(history(node, cx)?.unattributed(cx.now, self.0))
     }
 }
 
-impl ClusterQuery for Offline {
-    const ASKS_WORKERS: bool = false;
+impl ClusterQuery for OfflineQuery {
+    const QUERIES_WORKERS: bool = false;
     type Part = ();
 
-    fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, Refusal> {
-        let reason = parameters.convert("reason", Cause::from_name)?;
+    fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
+        let reason = parameters.take_with("reason", Cause::from_name)?;
         let filter = OfflineFilter { search: parameters.take("search"), reason };
-        Ok(Self(filter, window(parameters)?))
+        Ok(Self(filter, parse_window(parameters)?))
     }
 
     fn merge(&self, (): &mut (), (): ()) {}
 
-    fn finish(&self, node: &Node, cx: &Context<'_>, (): ()) -> Result<impl Serialize, Refusal> {
+    fn finish(&self, node: &Node, cx: &Context<'_>, (): ()) -> Result<impl Serialize, QueryError> {
         Ok(history(node, cx)?.offline(cx.now, &self.0, self.1))
     }
 }
 
-impl ClusterQuery for Agents {
-    const ASKS_WORKERS: bool = false;
+impl ClusterQuery for AgentsQuery {
+    const QUERIES_WORKERS: bool = false;
     type Part = ();
 
-    fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, Refusal> {
+    fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
         let network = |text: &str| {
             let address = || text.parse().ok().map(|it: IpAddr| IpNet::from(it.to_canonical()));
             text.parse().ok().or_else(address)
@@ -92,39 +92,39 @@ impl ClusterQuery for Agents {
             endpoint: parameters.parse("endpoint")?,
             subject: parameters.take("subject"),
             version: parameters.take("version"),
-            network: parameters.convert("address", network)?,
+            network: parameters.take_with("address", network)?,
             search: parameters.take("search"),
             outdated: parameters.parse("outdated")?,
             expiring: parameters.parse("expiring")?,
             expires_within: parameters.parse("expires_within")?.map(Duration::from_secs),
-            state: parameters.convert("state", state)?,
-            after: parameters.convert("after", AgentFilter::parse_cursor)?,
+            state: parameters.take_with("state", state)?,
+            after: parameters.take_with("after", AgentFilter::parse_cursor)?,
         };
-        Ok(Self(filter, limit(parameters)?))
+        Ok(Self(filter, parse_limit(parameters)?))
     }
 
     fn merge(&self, (): &mut (), (): ()) {}
 
-    fn finish(&self, node: &Node, cx: &Context<'_>, (): ()) -> Result<impl Serialize, Refusal> {
+    fn finish(&self, node: &Node, cx: &Context<'_>, (): ()) -> Result<impl Serialize, QueryError> {
         Ok(history(node, cx)?.agents(cx.now, &self.0, self.1))
     }
 }
 
-fn history<'a>(node: &'a Node, cx: &Context<'a>) -> Result<View<'a>, Refusal> {
+fn history<'a>(node: &'a Node, cx: &Context<'a>) -> Result<View<'a>, QueryError> {
     let message = "this node keeps no history, because history.retention is 0";
     let view = node.history().map(|history| history.view(cx.tenant()));
-    view.ok_or_else(|| Refusal::new(Reason::NotImplemented, message))
+    view.ok_or_else(|| QueryError::new(Reason::NotImplemented, message))
 }
 
-fn window(parameters: &mut Parameters) -> Result<Window, Refusal> {
+fn parse_window(parameters: &mut Parameters) -> Result<Window, QueryError> {
     let since = parameters.parse("since")?.map(Duration::from_secs);
-    Ok(Window { since, after: parameters.parse("after")?, limit: limit(parameters)? })
+    Ok(Window { since, after: parameters.parse("after")?, limit: parse_limit(parameters)? })
 }
 
 /// Takes the page size, and refuses the parameter `node`, which would have no effect.
-fn limit(parameters: &mut Parameters) -> Result<usize, Refusal> {
+fn parse_limit(parameters: &mut Parameters) -> Result<usize, QueryError> {
     if parameters.take("node").is_some() {
-        return Err(Refusal::new(Reason::InvalidQuery, "unknown parameter node"));
+        return Err(QueryError::new(Reason::InvalidQuery, "unknown parameter node"));
     }
-    parameters.limit()
+    parameters.take_limit()
 }

@@ -1,7 +1,7 @@
 //! A query of any type, together with the parts of its result.
 
-use super::response::{self, Json, Missing, NodePart};
-use super::{ClusterQuery, Context, PART_PREFIX, Parameters, Refusal, percent_decoded};
+use super::response::{self, JsonResponse, MissingNodes, NodePart};
+use super::{ClusterQuery, Context, PART_PREFIX, Parameters, QueryError, percent_decoded};
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -59,10 +59,10 @@ impl Job {
         self.tenant() == Some(name)
     }
 
-    pub(in crate::server) fn asks_workers(&self) -> bool {
+    pub(in crate::server) fn queries_workers(&self) -> bool {
         match self {
             Self::Status(status) => status.query.concerns_workers(),
-            Self::Cluster(job) => job.query.asks_workers(),
+            Self::Cluster(job) => job.query.queries_workers(),
         }
     }
 
@@ -112,10 +112,10 @@ impl ClusterJob {
         target: &str,
         rest: &str,
         has_tenant_filter: bool,
-    ) -> Result<Operation, Refusal> {
+    ) -> Result<Operation, QueryError> {
         // The target is sent on to other nodes.
         if !target.bytes().all(|byte| byte.is_ascii_graphic()) {
-            return Err(Refusal::new(Reason::InvalidQuery, "the query must be percent-encoded"));
+            return Err(QueryError::new(Reason::InvalidQuery, "the query must be percent-encoded"));
         }
         let mut parameters = Parameters::read(target.split_once('?').unwrap_or_default().1)?;
         let rest = percent_decoded(rest).ok_or(Reason::InvalidQuery)?;
@@ -145,7 +145,7 @@ fn with_tenant(target: &str, tenant: Option<&str>) -> String {
 /// Erases the type of a [`ClusterQuery`] and its part.
 pub(in crate::server) trait AnyQuery: Any + Debug + Send + Sync {
     fn clone_box(&self) -> Box<dyn AnyQuery>;
-    fn asks_workers(&self) -> bool;
+    fn queries_workers(&self) -> bool;
     fn fallback(&self, index: usize) -> Option<&'static str>;
     fn gather_worker(&mut self, worker: &Worker, cx: &Context<'_>);
     fn gather_node(&mut self, node: &Node, cx: &Context<'_>);
@@ -158,7 +158,12 @@ pub(in crate::server) trait AnyQuery: Any + Debug + Send + Sync {
         json: &[u8],
     ) -> Result<(), MissingReason>;
     /// Returns the whole result for an operator, or this node's part for another node.
-    fn finish(self: Box<Self>, node: &Node, cx: &Context<'_>, missing: &Missing) -> Json;
+    fn finish(
+        self: Box<Self>,
+        node: &Node,
+        cx: &Context<'_>,
+        missing: &MissingNodes,
+    ) -> JsonResponse;
 }
 
 impl<Q: ClusterQuery> AnyQuery for (Q, Q::Part) {
@@ -166,8 +171,8 @@ impl<Q: ClusterQuery> AnyQuery for (Q, Q::Part) {
         Box::new(self.clone())
     }
 
-    fn asks_workers(&self) -> bool {
-        Q::ASKS_WORKERS
+    fn queries_workers(&self) -> bool {
+        Q::QUERIES_WORKERS
     }
 
     fn fallback(&self, index: usize) -> Option<&'static str> {
@@ -208,16 +213,21 @@ impl<Q: ClusterQuery> AnyQuery for (Q, Q::Part) {
         if other.complete { Ok(()) } else { Err(MissingReason::Partial) }
     }
 
-    fn finish(self: Box<Self>, node: &Node, cx: &Context<'_>, missing: &Missing) -> Json {
+    fn finish(
+        self: Box<Self>,
+        node: &Node,
+        cx: &Context<'_>,
+        missing: &MissingNodes,
+    ) -> JsonResponse {
         let (query, part) = *self;
         if cx.request.is_from_peer() {
             let instance = node.gossip().map(|gossip| gossip.me().boot.0);
-            return response::to_peer(&NodePart {
+            return response::peer_response(&NodePart {
                 boot: instance,
                 complete: missing.is_empty(),
                 part,
             });
         }
-        response::to_operator(cx, missing, query.finish(node, cx, part))
+        response::operator_response(cx, missing, query.finish(node, cx, part))
     }
 }

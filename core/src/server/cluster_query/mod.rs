@@ -16,7 +16,7 @@ pub(super) mod response;
 pub use job::{ClusterJob, Job};
 pub use parameters::Parameters;
 pub(super) use parameters::percent_decoded;
-pub(super) use response::Refusal;
+pub(super) use response::QueryError;
 
 use super::admin::Request;
 use super::node::Node;
@@ -33,7 +33,7 @@ use serde::de::DeserializeOwned;
 /// A status query that all nodes contribute to.
 pub(super) trait ClusterQuery: Clone + Debug + Send + Sync + 'static {
     /// Whether to wait for the workers, which first report their traffic and then their part.
-    const ASKS_WORKERS: bool = true;
+    const QUERIES_WORKERS: bool = true;
 
     /// The queries whose parts are requested in turn from an older node that lacks this query.
     const FALLBACKS: &[&str] = &[];
@@ -44,7 +44,7 @@ pub(super) trait ClusterQuery: Clone + Debug + Send + Sync + 'static {
 
     /// Parses a request. `rest` is the percent-decoded path after the route's prefix. The request
     /// is refused if any parameter other than `node` remains in `parameters`.
-    fn parse(rest: &str, parameters: &mut Parameters) -> Result<Self, Refusal>;
+    fn parse(rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError>;
 
     /// Returns one worker's part.
     fn gather_worker(&self, _worker: &Worker, _cx: &Context<'_>) -> Self::Part {
@@ -69,7 +69,7 @@ pub(super) trait ClusterQuery: Clone + Debug + Send + Sync + 'static {
         node: &Node,
         cx: &Context<'_>,
         part: Self::Part,
-    ) -> Result<impl Serialize, Refusal>;
+    ) -> Result<impl Serialize, QueryError>;
 }
 
 /// The time and place at which a query is evaluated, and the request for it.
@@ -89,11 +89,14 @@ impl<'a> Context<'a> {
     }
 
     /// Fails unless the query covers this endpoint, whether or not the endpoint exists.
-    pub(super) fn require(&self, key: &RouteKey) -> Result<(), Refusal> {
+    pub(super) fn require_endpoint(&self, key: &RouteKey) -> Result<(), QueryError> {
         let Some(name) = self.tenant().name.filter(|_| !self.tenant().includes(&key.id)) else {
             return Ok(());
         };
-        Err(Refusal::new(Reason::Forbidden, format!("this query covers only {name} and {name}-*")))
+        Err(QueryError::new(
+            Reason::Forbidden,
+            format!("this query covers only {name} and {name}-*"),
+        ))
     }
 }
 

@@ -1,6 +1,6 @@
 //! `/status/cluster`: the health of each node, as that node reports it.
 
-use super::{ClusterQuery, Context, Parameters, Refusal};
+use super::{ClusterQuery, Context, Parameters, QueryError};
 use crate::basics::prelude::*;
 use crate::cluster::gossip::State;
 use crate::server::node::Node;
@@ -69,8 +69,8 @@ impl Overview {
 impl ClusterQuery for Overview {
     type Part = BTreeMap<String, Health>;
 
-    fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, Refusal> {
-        Ok(Self { limit: parameters.limit()? })
+    fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
+        Ok(Self { limit: parameters.take_limit()? })
     }
 
     fn gather_worker(&self, worker: &Worker, cx: &Context<'_>) -> Self::Part {
@@ -118,8 +118,8 @@ impl ClusterQuery for Overview {
         node: &Node,
         _cx: &Context<'_>,
         mut part: Self::Part,
-    ) -> Result<impl Serialize, Refusal> {
-        let mut members = node.nodes(&Paging { after: None, limit: usize::MAX }).items;
+    ) -> Result<impl Serialize, QueryError> {
+        let mut members = node.node_rows(&Paging { after: None, limit: usize::MAX }).items;
         let total = members.len();
         // Nodes that left are kept for a day, and must not displace the others.
         members.sort_by_key(|member| member.state == State::Left);

@@ -1,6 +1,6 @@
 //! The parser for query strings.
 
-use super::Refusal;
+use super::QueryError;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::varint::{to_u64, to_usize};
@@ -17,7 +17,7 @@ pub struct Parameters(BTreeMap<String, String>);
 
 impl Parameters {
     /// Parses a query string of the admin API, in which every name has one value.
-    pub(in crate::server) fn read(text: &str) -> Result<Self, Refusal> {
+    pub(in crate::server) fn read(text: &str) -> Result<Self, QueryError> {
         let mut all = BTreeMap::new();
         for (name, value) in pairs(text) {
             let value = value.ok_or(Reason::InvalidQuery)?;
@@ -52,56 +52,59 @@ impl Parameters {
     pub(in crate::server) fn parse<T: FromStr>(
         &mut self,
         name: &str,
-    ) -> Result<Option<T>, Refusal> {
-        self.convert(name, |value| value.parse().ok())
+    ) -> Result<Option<T>, QueryError> {
+        self.take_with(name, |value| value.parse().ok())
     }
 
     /// Removes a parameter and converts its value. `None` from `convert` rejects the value.
-    pub(in crate::server) fn convert<T>(
+    pub(in crate::server) fn take_with<T>(
         &mut self,
         name: &str,
         convert: impl Fn(&str) -> Option<T>,
-    ) -> Result<Option<T>, Refusal> {
+    ) -> Result<Option<T>, QueryError> {
         let invalid = || refusal("invalid value of", name);
         self.take(name).map(|value| convert(&value).ok_or_else(invalid)).transpose()
     }
 
     /// Removes a parameter whose value must be in `range`.
-    pub(in crate::server) fn number(
+    pub(in crate::server) fn take_number(
         &mut self,
         name: &str,
         range: RangeInclusive<u64>,
-    ) -> Result<Option<u64>, Refusal> {
+    ) -> Result<Option<u64>, QueryError> {
         let value = self.parse(name)?;
         if value.is_none_or(|value| range.contains(&value)) {
             return Ok(value);
         }
         let (min, max) = range.into_inner();
         let message = format!("parameter {name} must be between {min} and {max}");
-        Err(Refusal { message, ..refusal("invalid", name) })
+        Err(QueryError { message, ..refusal("invalid", name) })
     }
 
     /// Removes the `limit` parameter and returns the page size.
-    pub(in crate::server) fn limit(&mut self) -> Result<usize, Refusal> {
-        Ok(self.number("limit", 1..=to_u64(Paging::MOST))?.map_or(Paging::USUAL, to_usize))
+    pub(in crate::server) fn take_limit(&mut self) -> Result<usize, QueryError> {
+        Ok(self.take_number("limit", 1..=to_u64(Paging::MOST))?.map_or(Paging::USUAL, to_usize))
     }
 
     /// Removes the `node` parameter.
-    pub(in crate::server) fn node(&mut self) -> Result<Option<String>, Refusal> {
-        self.convert("node", |name| NodeId::parse(name.as_bytes()).ok().map(|_| name.into()))
+    pub(in crate::server) fn node(&mut self) -> Result<Option<String>, QueryError> {
+        self.take_with("node", |name| NodeId::parse(name.as_bytes()).ok().map(|_| name.into()))
     }
 
     /// Removes the `tenant` parameter, if the route has one.
-    pub(in crate::server) fn tenant(&mut self, is_known: bool) -> Result<Option<String>, Refusal> {
+    pub(in crate::server) fn tenant(
+        &mut self,
+        is_known: bool,
+    ) -> Result<Option<String>, QueryError> {
         let parse = |value: &str| {
             let name = value.strip_suffix(crate::routing::PLAIN_SUFFIX).unwrap_or(value);
             tenant_name(name).ok().map(|_| value.into())
         };
-        if is_known { self.convert("tenant", parse) } else { Ok(None) }
+        if is_known { self.take_with("tenant", parse) } else { Ok(None) }
     }
 
     /// Refuses the request if a parameter has not been taken.
-    pub(in crate::server) fn finish(self) -> Result<(), Refusal> {
+    pub(in crate::server) fn finish(self) -> Result<(), QueryError> {
         self.0.keys().next().map_or(Ok(()), |name| Err(refusal("unknown", name)))
     }
 }
@@ -118,9 +121,9 @@ pub(in crate::server) fn percent_decoded(value: &str) -> Option<String> {
     percent_decode_str(value).decode_utf8().ok().filter(|_| is_valid).map(String::from)
 }
 
-fn refusal(problem: &str, name: &str) -> Refusal {
+fn refusal(problem: &str, name: &str) -> QueryError {
     let message = format!("{problem} parameter {name:.32}");
-    Refusal { reason: Reason::InvalidQuery, message, parameter: Some(format!("{name:.32}")) }
+    QueryError { reason: Reason::InvalidQuery, message, parameter: Some(format!("{name:.32}")) }
 }
 
 #[cfg(test)]

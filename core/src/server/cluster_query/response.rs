@@ -9,14 +9,14 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 /// An HTTP status code and a JSON body.
-pub(in crate::server) type Json = (u16, Bytes);
+pub(in crate::server) type JsonResponse = (u16, Bytes);
 
 /// The nodes whose part is missing from a result, by name.
-pub(in crate::server) type Missing = SortedMap<String, MissingReason>;
+pub(in crate::server) type MissingNodes = SortedMap<String, MissingReason>;
 
 /// The error response to a query.
 #[derive(Debug)]
-pub(in crate::server) struct Refusal {
+pub(in crate::server) struct QueryError {
     pub(in crate::server) reason: Reason,
     pub(in crate::server) message: String,
     /// The query parameter that is invalid.
@@ -43,13 +43,13 @@ impl<T: DeserializeOwned> NodePart<T> {
     }
 }
 
-impl Refusal {
+impl QueryError {
     pub(in crate::server) fn new(reason: Reason, message: impl Into<String>) -> Self {
         Self { reason, message: message.into(), parameter: None }
     }
 
     /// Returns the response in the format of `spec/errors.md`.
-    pub(in crate::server) fn response(&self) -> Json {
+    pub(in crate::server) fn response(&self) -> JsonResponse {
         pretty(self.reason.codes().status, &self.fields())
     }
 
@@ -59,13 +59,13 @@ impl Refusal {
     }
 }
 
-impl From<Refusal> for Reason {
-    fn from(refusal: Refusal) -> Self {
+impl From<QueryError> for Reason {
+    fn from(refusal: QueryError) -> Self {
         refusal.reason
     }
 }
 
-impl From<Reason> for Refusal {
+impl From<Reason> for QueryError {
     fn from(reason: Reason) -> Self {
         Self::new(reason, reason.to_string())
     }
@@ -73,12 +73,12 @@ impl From<Reason> for Refusal {
 
 /// Builds the response to an operator. An error also lists the missing nodes, because they may
 /// hold what was not found.
-pub(super) fn to_operator(
+pub(super) fn operator_response(
     cx: &Context<'_>,
-    missing: &Missing,
-    result: Result<impl Serialize, Refusal>,
-) -> Json {
-    let (node, time, complete) = (cx.node.into(), cx.request.unix, missing.is_empty());
+    missing: &MissingNodes,
+    result: Result<impl Serialize, QueryError>,
+) -> JsonResponse {
+    let (node, time, complete) = (cx.node.into(), cx.request.received_at, missing.is_empty());
     let missing = missing.clone().into_iter().map(|(node, reason)| MissingNode { node, reason });
     let missing = missing.collect();
     match result {
@@ -91,17 +91,17 @@ pub(super) fn to_operator(
 }
 
 /// Builds the response to another node.
-pub(super) fn to_peer(part: &NodePart<impl Serialize>) -> Json {
+pub(super) fn peer_response(part: &NodePart<impl Serialize>) -> JsonResponse {
     match serde_json::to_vec(part) {
         Ok(json) if json.len() <= PART_MAX_BYTES => (200, json.into()),
-        Ok(_) | Err(_) => Refusal::from(Reason::Internal).response(),
+        Ok(_) | Err(_) => QueryError::from(Reason::Internal).response(),
     }
 }
 
-fn pretty(status: u16, value: &impl Serialize) -> Json {
+fn pretty(status: u16, value: &impl Serialize) -> JsonResponse {
     let json = serde_json::to_vec_pretty(value);
     debug_assert!(json.is_ok(), "a result must serialize as a JSON object");
-    let Ok(mut json) = json else { return Refusal::from(Reason::Internal).response() };
+    let Ok(mut json) = json else { return QueryError::from(Reason::Internal).response() };
     json.push(b'\n');
     (status, json.into())
 }

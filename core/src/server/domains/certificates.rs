@@ -11,22 +11,22 @@ pub(in crate::server) struct Certificates {
     /// `None` if the node has no ACME client.
     report: Option<Arc<AcmeReport>>,
     /// The names that have just received a certificate, and when all nodes should have it.
-    spreading: SortedMap<String, Instant>,
+    propagating: SortedMap<String, Instant>,
 }
 
 /// The state of the certificate for one name.
-pub(super) enum Coverage<'a> {
+pub(super) enum CertificateStatus<'a> {
     Valid,
     Pending,
     /// The CA issues no certificate for such a name.
-    Unfit,
+    Ineligible,
     /// The last order has failed, or the certificate has expired.
     Failed(&'a Row),
 }
 
 impl Certificates {
     pub(super) fn new(has_client: bool) -> Self {
-        Self { report: has_client.then(Arc::default), spreading: SortedMap::new() }
+        Self { report: has_client.then(Arc::default), propagating: SortedMap::new() }
     }
 
     /// Iterates over the names for which `report` has a new failure.
@@ -43,13 +43,13 @@ impl Certificates {
 
     /// Applies a new report. `is_shared` means that other nodes may still lack its certificates.
     pub(super) fn update(&mut self, now: Instant, report: &Arc<AcmeReport>, is_shared: bool) {
-        self.spreading.retain(|_, until| *until > now);
+        self.propagating.retain(|_, until| *until > now);
         let old = self.report.replace(Arc::clone(report));
         let Some(old) = old.filter(|_| is_shared) else { return };
         let is_issued = |row: &&Row| row.not_after.is_some();
         for row in report.rows.iter().filter(is_issued) {
             if !find(&old, &row.name).as_ref().is_some_and(is_issued) {
-                self.spreading.insert(row.name.clone(), now + SPREAD_TIME);
+                self.propagating.insert(row.name.clone(), now + PROPAGATION_TIME);
             }
         }
     }
@@ -60,13 +60,13 @@ impl Certificates {
 
     /// Returns the state for `host` at a monotonic and a Unix time. Without an ACME client,
     /// certificates are the operator's concern, and count as valid.
-    pub(super) fn coverage<'a>(
+    pub(super) fn status<'a>(
         &'a self,
         host: &str,
         files: &'a [Row],
         (now, unix): (Instant, u64),
-    ) -> Coverage<'a> {
-        let Some(report) = &self.report else { return Coverage::Valid };
+    ) -> CertificateStatus<'a> {
+        let Some(report) = &self.report else { return CertificateStatus::Valid };
         let wildcard = host.split_once('.').map(|(_, domain)| format!("*.{domain}"));
         let names = || [host].into_iter().chain(wildcard.as_deref());
         let files = files.iter().filter(|file| {
@@ -74,13 +74,15 @@ impl Certificates {
                 && names().any(|name| file.names.iter().any(|own| own == name))
         });
         let rows = names().filter_map(|name| find(report, name)).chain(files);
-        let is_spreading = |row: &Row| self.spreading.get(&row.name).is_some_and(|at| *at > now);
+        let is_spreading = |row: &Row| self.propagating.get(&row.name).is_some_and(|at| *at > now);
         match rows.max_by_key(|row| row.not_after) {
-            Some(row) if is_spreading(row) => Coverage::Pending,
-            Some(row) if row.not_after.is_some_and(|end| end >= unix) => Coverage::Valid,
-            Some(row) if row.failures > 0 || row.not_after.is_some() => Coverage::Failed(row),
-            None if report.skipped.contains(host) => Coverage::Unfit,
-            Some(_) | None => Coverage::Pending,
+            Some(row) if is_spreading(row) => CertificateStatus::Pending,
+            Some(row) if row.not_after.is_some_and(|end| end >= unix) => CertificateStatus::Valid,
+            Some(row) if row.failures > 0 || row.not_after.is_some() => {
+                CertificateStatus::Failed(row)
+            }
+            None if report.skipped.contains(host) => CertificateStatus::Ineligible,
+            Some(_) | None => CertificateStatus::Pending,
         }
     }
 }
@@ -90,4 +92,4 @@ fn find<'a>(report: &'a AcmeReport, name: &str) -> Option<&'a Row> {
 }
 
 /// The time in which a record reaches all nodes.
-const SPREAD_TIME: Duration = Duration::from_secs(2);
+const PROPAGATION_TIME: Duration = Duration::from_secs(2);

@@ -1,8 +1,8 @@
 //! Requests DNS lookups, and stores the proofs and results that they find.
 
 use super::certificates::Certificates;
-use super::schedule::{FIRST, OLDER, SETTLED, Schedule};
-use super::site::{Site, proof_name};
+use super::cluster_names::{ClusterNames, proof_name};
+use super::schedule::{INITIAL_INTERVAL, RECENT_INTERVAL_LIMIT, Schedule, VERIFIED_INTERVAL};
 use super::{Answer, Lookup};
 use crate::basics::prelude::*;
 use crate::basics::seed::{Rng, Seed};
@@ -17,7 +17,7 @@ use crate::server::config::NodeConfig;
 /// A node's checks of the managed domains.
 #[derive(Debug)]
 pub(in crate::server) struct Checker {
-    pub(in crate::server) site: Site,
+    pub(in crate::server) cluster_names: ClusterNames,
     pub(super) certificates: Certificates,
     schedule: Schedule,
     rng: Rng,
@@ -26,7 +26,7 @@ pub(in crate::server) struct Checker {
 impl Checker {
     pub(in crate::server) fn new(config: &NodeConfig, seed: &Seed) -> Self {
         Self {
-            site: Site::new(config),
+            cluster_names: ClusterNames::new(config),
             certificates: Certificates::new(config.acme),
             schedule: Schedule::default(),
             rng: seed.fork("domains").into_rng(),
@@ -36,7 +36,7 @@ impl Checker {
     /// Checks a domain or claim as soon as possible, and restarts its backoff.
     pub(in crate::server) fn check_now(&mut self, now: Instant, key: &str, endpoint: &EndpointId) {
         if self.can_check(key, endpoint) {
-            self.schedule.set(key, owner(endpoint.as_str()), now, FIRST);
+            self.schedule.set(key, owner(endpoint.as_str()), now, INITIAL_INTERVAL);
         }
     }
 
@@ -67,7 +67,7 @@ impl Checker {
         records: &records::Machine,
     ) -> Option<Lookup> {
         while let Some(key) = index.domains.take_changed() {
-            self.plan(now, &key, index, records);
+            self.reschedule(now, &key, index, records);
         }
         let stretch = u32::try_from(peers / CHECKING_NODES + 1).unwrap_or(1);
         let (id, key) = self.schedule.start(now, stretch)?;
@@ -76,12 +76,18 @@ impl Checker {
         let needs_text =
             index.domains.routing_entry_key(host) != Some(&key) && !host.starts_with('*');
         let proof = needs_text.then(|| proof_name(host));
-        let challenge = self.site.challenge_record(host).map(|(name, _)| name);
+        let challenge = self.cluster_names.challenge_record(host).map(|(name, _)| name);
         // Only a wildcard record answers for a random label.
         let sample = |parent| format!("pico-{:08x}.{parent}", self.rng.next_u32());
         let host = host.strip_prefix("*.").map_or_else(|| host.into(), sample);
-        let cluster = index.domains.endpoint(&key).map(|it| self.site.targets(it));
-        Some(Lookup { id, host, proof, challenge, cluster: cluster.unwrap_or_default() })
+        let cluster = index.domains.endpoint(&key).map(|it| self.cluster_names.targets(it));
+        Some(Lookup {
+            id,
+            host,
+            proof_name: proof,
+            challenge,
+            cluster: cluster.unwrap_or_default(),
+        })
     }
 
     /// Handles the result of a lookup. `writer` is this node's ID in version vectors.
@@ -98,21 +104,21 @@ impl Checker {
         let Some(endpoint) = index.domains.endpoint(&key) else { return };
         let (host, _) = split_key(&key);
         if index.domains.routing_entry_key(host) != Some(&key) {
-            if !self.prove(&key, answer, &index.domains, (records, writer)) {
+            if !self.verify_claim(&key, answer, &index.domains, (records, writer)) {
                 return;
             }
             DnsStatus::forget(records, host);
         }
-        let is_reached = self.site.is_reached(answer);
+        let is_reached = self.cluster_names.resolves_to_cluster(answer);
         store(records, host, is_reached);
-        if let Some((_, target)) = self.site.challenge_record(host) {
+        if let Some((_, target)) = self.cluster_names.challenge_record(host) {
             let is_found =
                 answer.challenge.as_ref().is_some_and(|it| it.eq_ignore_ascii_case(&target));
             let is_known = is_found || !answer.has_failed;
             store(records, &challenge_subject(host), is_known.then_some(is_found));
         }
         if is_reached == Some(true) && self.has_all_records(records, host) {
-            self.settle(now, &key, endpoint);
+            self.schedule_routine_check(now, &key, endpoint);
         }
     }
 
@@ -121,7 +127,7 @@ impl Checker {
     }
 
     /// Adapts the schedule to the current state of a domain or claim.
-    fn plan(&mut self, now: Instant, key: &str, index: &Index, records: &records::Machine) {
+    fn reschedule(&mut self, now: Instant, key: &str, index: &Index, records: &records::Machine) {
         let endpoint = index.domains.endpoint(key).filter(|it| self.can_check(key, it));
         let Some(endpoint) = endpoint else { return self.schedule.remove(key) };
         let (host, interval) = (split_key(key).0, self.schedule.interval(key));
@@ -129,17 +135,18 @@ impl Checker {
         {
             // A check that is already planned settles the domain when it succeeds.
             if interval.is_none() {
-                self.settle(now, key, endpoint);
+                self.schedule_routine_check(now, key, endpoint);
             }
-        } else if interval.is_none_or(|interval| interval == SETTLED) {
+        } else if interval.is_none_or(|interval| interval == VERIFIED_INTERVAL) {
             // The domains that a starting node receives are not new.
-            let interval = if index.registry().is_pending { OLDER } else { FIRST };
-            self.schedule.set(key, owner(endpoint.as_str()), now + FIRST, interval);
+            let interval =
+                if index.registry().is_pending { RECENT_INTERVAL_LIMIT } else { INITIAL_INTERVAL };
+            self.schedule.set(key, owner(endpoint.as_str()), now + INITIAL_INTERVAL, interval);
         }
     }
 
     fn has_all_records(&self, records: &records::Machine, host: &str) -> bool {
-        let challenge = self.site.challenge_record(host).map(|_| challenge_subject(host));
+        let challenge = self.cluster_names.challenge_record(host).map(|_| challenge_subject(host));
         [host]
             .into_iter()
             .chain(challenge.as_deref())
@@ -147,16 +154,17 @@ impl Checker {
     }
 
     fn can_check(&self, key: &str, endpoint: &EndpointId) -> bool {
-        split_key(key).1.is_some() || !self.site.targets(endpoint).is_empty()
+        split_key(key).1.is_some() || !self.cluster_names.targets(endpoint).is_empty()
     }
 
-    fn settle(&mut self, now: Instant, key: &str, endpoint: &EndpointId) {
-        let delay = SETTLED / 2 + Duration::from_secs(self.rng.below(SETTLED.as_secs()));
-        self.schedule.set(key, owner(endpoint.as_str()), now + delay, SETTLED);
+    fn schedule_routine_check(&mut self, now: Instant, key: &str, endpoint: &EndpointId) {
+        let delay = VERIFIED_INTERVAL / 2
+            + Duration::from_secs(self.rng.below(VERIFIED_INTERVAL.as_secs()));
+        self.schedule.set(key, owner(endpoint.as_str()), now + delay, VERIFIED_INTERVAL);
     }
 
     /// Updates a claim that does not hold its name, and returns whether it now does.
-    fn prove(
+    fn verify_claim(
         &self,
         key: &str,
         answer: &Answer,
@@ -168,7 +176,7 @@ impl Checker {
         let Some(Domain { claim: Some(claim), endpoint, .. }) = &mut entry.object else {
             return false;
         };
-        if !self.site.proves(answer, tenant, endpoint) {
+        if !self.cluster_names.proves_ownership(answer, tenant, endpoint) {
             return false;
         }
         let blocked = domains.routing_entry_key(host).is_some();

@@ -5,12 +5,12 @@
 
 mod certificates;
 mod checker;
+mod cluster_names;
 mod schedule;
-mod site;
 mod status;
 
 pub(super) use checker::Checker;
-pub(super) use status::Standing;
+pub(super) use status::DomainState;
 
 use crate::basics::prelude::*;
 
@@ -24,7 +24,7 @@ pub struct Lookup {
     /// The name whose addresses and CNAME record are needed.
     pub host: String,
     /// The name whose TXT records are needed, if the domain requires a proof.
-    pub proof: Option<String>,
+    pub proof_name: Option<String>,
     /// The name whose CNAME record is needed, if the domain is a wildcard.
     pub challenge: Option<String>,
     /// The cluster's own names, whose addresses are needed if `host` has any.
@@ -36,11 +36,11 @@ pub struct Lookup {
 #[non_exhaustive]
 pub struct Answer {
     /// The target of the host's own CNAME record, without following it further.
-    pub alias: Option<String>,
+    pub cname: Option<String>,
     /// The host's addresses.
     pub addresses: Vec<IpAddr>,
-    /// The TXT records of [`Lookup::proof`].
-    pub texts: Vec<String>,
+    /// The TXT records of [`Lookup::proof_name`].
+    pub txt_records: Vec<String>,
     /// The target of the CNAME record of [`Lookup::challenge`].
     pub challenge: Option<String>,
     /// The addresses of [`Lookup::cluster`].

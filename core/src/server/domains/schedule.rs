@@ -9,7 +9,7 @@ use crate::basics::time::Instant;
 /// each group (round robin), so that no backlog delays another tenant's new domain.
 #[derive(Default, Debug)]
 pub(super) struct Schedule {
-    plans: SortedMap<Key, Plan>,
+    plans: SortedMap<Key, ScheduledCheck>,
     waiting: SortedSet<(Instant, Key)>,
     recent: Queue,
     older: Queue,
@@ -27,9 +27,9 @@ type Key = Arc<str>;
 type Owner = Arc<str>;
 
 #[derive(Debug)]
-struct Plan {
+struct ScheduledCheck {
     owner: Owner,
-    due: Instant,
+    deadline: Instant,
     /// The time from the next check to the one after it.
     interval: Duration,
 }
@@ -39,22 +39,25 @@ struct Plan {
 struct Queue {
     checks: SortedSet<(Owner, Instant, Key)>,
     /// The owner of the last check that was started.
-    last: Owner,
+    last_owner: Owner,
 }
 
 impl Schedule {
     /// Plans the next check of `key`, and the interval that follows that check.
-    pub(super) fn set(&mut self, key: &str, owner: &str, due: Instant, interval: Duration) {
+    pub(super) fn set(&mut self, key: &str, owner: &str, deadline: Instant, interval: Duration) {
         self.remove(key);
         let key = Key::from(key);
-        self.waiting.insert((due, Arc::clone(&key)));
-        self.plans.insert(key, Plan { owner: owner.into(), due, interval });
+        self.waiting.insert((deadline, Arc::clone(&key)));
+        self.plans.insert(key, ScheduledCheck { owner: owner.into(), deadline, interval });
     }
 
     pub(super) fn remove(&mut self, key: &str) {
-        let Some((key, Plan { owner, due, .. })) = self.plans.remove_entry(key) else { return };
-        self.waiting.remove(&(due, Arc::clone(&key)));
-        let check = (owner, due, key);
+        let Some((key, ScheduledCheck { owner, deadline, .. })) = self.plans.remove_entry(key)
+        else {
+            return;
+        };
+        self.waiting.remove(&(deadline, Arc::clone(&key)));
+        let check = (owner, deadline, key);
         self.recent.checks.remove(&check);
         self.older.checks.remove(&check);
     }
@@ -65,8 +68,9 @@ impl Schedule {
         self.running.retain(|_, (timeout, ..)| *timeout > now);
         while self.waiting.first().is_some_and(|(due, _)| *due <= now) {
             let (due, key) = self.waiting.pop_first()?;
-            let Plan { owner, interval, .. } = self.plans.get(&key)?;
-            let queue = if *interval < OLDER { &mut self.recent } else { &mut self.older };
+            let ScheduledCheck { owner, interval, .. } = self.plans.get(&key)?;
+            let queue =
+                if *interval < RECENT_INTERVAL_LIMIT { &mut self.recent } else { &mut self.older };
             queue.checks.insert((Arc::clone(owner), due, key));
         }
         if now < self.allowed_at {
@@ -74,13 +78,15 @@ impl Schedule {
         }
         let (owner, _, key) = self.next()?.clone();
         let interval = self.interval(&key)?;
-        let queue = if interval < OLDER { &mut self.recent } else { &mut self.older };
-        queue.last = Arc::clone(&owner);
+        let queue =
+            if interval < RECENT_INTERVAL_LIMIT { &mut self.recent } else { &mut self.older };
+        queue.last_owner = Arc::clone(&owner);
         let longer = (interval * 5 / 4).min(PENDING_MAX).max(interval);
-        let stretch = if interval < OLDER { 1 } else { stretch };
+        let stretch = if interval < RECENT_INTERVAL_LIMIT { 1 } else { stretch };
         self.set(&key, &owner, now + interval * stretch, longer);
-        self.full_at = self.full_at.max(now) + SPACING;
-        self.allowed_at = now + self.full_at.since(now).saturating_sub(SPACING * (BURST - 1));
+        self.full_at = self.full_at.max(now) + LOOKUP_SPACING;
+        self.allowed_at =
+            now + self.full_at.since(now).saturating_sub(LOOKUP_SPACING * (BURST - 1));
         self.last_id += 1;
         self.running.insert(self.last_id, (now + TIMEOUT, owner, Arc::clone(&key)));
         Some((self.last_id, key))
@@ -112,7 +118,8 @@ impl Schedule {
         }
         let mut queues = queues.into_iter().filter(|(_, most)| self.running.len() < *most);
         queues.find_map(|(queue, _)| {
-            let turns = core::iter::successors(queue.after(&queue.last), |it| queue.after(&it.0));
+            let turns =
+                core::iter::successors(queue.after(&queue.last_owner), |it| queue.after(&it.0));
             turns.take(self.running.len() / PER_OWNER_MAX + 1).find(|it| !is_busy(&it.0))
         })
     }
@@ -128,15 +135,15 @@ impl Queue {
 }
 
 /// The first interval between the checks of a domain that lacks a record.
-pub(super) const FIRST: Duration = Duration::from_secs(2);
+pub(super) const INITIAL_INTERVAL: Duration = Duration::from_secs(2);
 /// The interval between DNS checks from which a domain no longer counts as recent. The backoff
 /// reaches this interval after a minute.
-pub(super) const OLDER: Duration = Duration::from_secs(15);
+pub(super) const RECENT_INTERVAL_LIMIT: Duration = Duration::from_secs(15);
 const PENDING_MAX: Duration = Duration::from_mins(15);
 /// The interval between the checks of a domain that leads to the cluster.
-pub(super) const SETTLED: Duration = Duration::from_hours(6);
+pub(super) const VERIFIED_INTERVAL: Duration = Duration::from_hours(6);
 /// The average time between two lookups, after a burst.
-const SPACING: Duration = Duration::from_millis(50);
+const LOOKUP_SPACING: Duration = Duration::from_millis(50);
 const BURST: u32 = 20;
 const RUNNING_MAX: usize = 16;
 const PER_OWNER_MAX: usize = 2;

@@ -1,8 +1,8 @@
 //! The status of a domain, and what its owner has to do next.
 
 use super::Checker;
-use super::certificates::Coverage;
-use super::site::proof_name;
+use super::certificates::CertificateStatus;
+use super::cluster_names::proof_name;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::cluster::api::management::{DnsRecord, Domain};
@@ -14,7 +14,7 @@ use crate::server::snapshot::Snapshot;
 
 /// What the records state about a domain or claim.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::server) enum Standing {
+pub(in crate::server) enum DomainState {
     Unproven,
     /// DNS has the proof, but the domain already has another owner.
     Blocked,
@@ -30,44 +30,48 @@ impl Checker {
     pub(in crate::server) fn status(
         &self,
         (host, endpoint): (&str, &EndpointId),
-        standing: Standing,
+        standing: DomainState,
         snapshot: &Snapshot,
         (now, request): (Instant, &Request),
     ) -> Domain {
         let in_file = snapshot.rules.hosts.find_in_file(host);
         let has_file =
             snapshot.certificate_files.iter().any(|it| it.names.iter().any(|it| it == host));
-        let is_certified =
-            has_file || self.site.certifies(host) || snapshot.rules.is_passthrough(endpoint);
-        let delegation = self.site.challenge_record(host).filter(|_| !is_certified);
+        let is_certified = has_file
+            || self.cluster_names.has_acme_domain(host)
+            || snapshot.rules.is_passthrough(endpoint);
+        let delegation = self.cluster_names.challenge_record(host).filter(|_| !is_certified);
         let delegation = delegation.map(|(name, target)| record(&name, "CNAME", &target));
         let (reach, challenge) = match standing {
-            Standing::Unproven => return self.unproven(host, endpoint).requiring(delegation),
-            Standing::Blocked => return status(FAILED, BLOCKED),
-            Standing::Assigned { name, challenge } => (name, challenge),
+            DomainState::Unproven => {
+                return self.unproven_status(host, endpoint).with_challenge_record(delegation);
+            }
+            DomainState::Blocked => return status(FAILED, BLOCKED_MESSAGE),
+            DomainState::Assigned { name, challenge } => (name, challenge),
         };
         if in_file.is_some_and(|holder| holder != endpoint) {
-            return status(FAILED, OVERRIDDEN);
+            return status(FAILED, OVERRIDDEN_MESSAGE);
         }
         let missing = delegation.clone().filter(|_| challenge != DnsStatus::Verified);
-        let target = self.site.targets(endpoint).into_iter().next();
+        let target = self.cluster_names.targets(endpoint).into_iter().next();
         // The challenge record stops the server's own wildcard record from matching these names.
         if let Some((parent, public)) =
-            host.strip_prefix("*.").zip(self.site.public_domain_of(host))
+            host.strip_prefix("*.").zip(self.cluster_names.public_domain_of(host))
             && (missing.is_some() || reach != DnsStatus::Verified)
         {
-            let mut domain = unreached(host, public, reach);
+            let mut domain = unverified_status(host, public, reach);
             domain.message =
                 format!("{host} and {parent} need CNAME records that point to {public}");
             domain.missing_records.push(record(parent, "CNAME", public));
-            return domain.requiring(missing);
+            return domain.with_challenge_record(missing);
         }
         if let Some(target) = target.filter(|_| reach != DnsStatus::Verified) {
-            return unreached(host, &target, reach).requiring(missing);
+            return unverified_status(host, &target, reach).with_challenge_record(missing);
         }
         if missing.is_some() {
             let state = if challenge == DnsStatus::Lost { FAILED } else { PENDING };
-            return status(state, &format!("{host} leads to this server")).requiring(missing);
+            return status(state, &format!("{host} leads to this server"))
+                .with_challenge_record(missing);
         }
         if host.starts_with('*') && !is_certified && delegation.is_none() {
             let has_client = self.certificates.has_client();
@@ -80,19 +84,30 @@ impl Checker {
         if snapshot.rules.is_passthrough(endpoint) {
             return status(ACTIVE, "the domain is ready, and the service provides its certificate");
         }
-        match self.certificates.coverage(host, &snapshot.certificate_files, (now, request.unix)) {
-            Coverage::Valid => status(ACTIVE, "the domain is ready"),
-            Coverage::Pending if reach == DnsStatus::NeverVerified && in_file.is_none() => {
+        match self.certificates.status(
+            host,
+            &snapshot.certificate_files,
+            (now, request.received_at),
+        ) {
+            CertificateStatus::Valid => status(ACTIVE, "the domain is ready"),
+            CertificateStatus::Pending
+                if reach == DnsStatus::NeverVerified && in_file.is_none() =>
+            {
                 status(FAILED, NO_TARGET)
             }
-            Coverage::Pending => status(PENDING, "the certificate is being issued"),
-            Coverage::Unfit => status(FAILED, "the CA issues certificates only for public names"),
-            Coverage::Failed(row) => status(FAILED, &failure(row, request, delegation.is_some())),
+            CertificateStatus::Pending => status(PENDING, "the certificate is being issued"),
+            CertificateStatus::Ineligible => {
+                status(FAILED, "the CA issues certificates only for public names")
+            }
+            CertificateStatus::Failed(row) => {
+                status(FAILED, &failure(row, request, delegation.is_some()))
+            }
         }
     }
 
-    fn unproven(&self, host: &str, endpoint: &EndpointId) -> Domain {
-        let alias = self.site.host_of(endpoint).map(|target| record(host, "CNAME", &target));
+    fn unproven_status(&self, host: &str, endpoint: &EndpointId) -> Domain {
+        let alias =
+            self.cluster_names.host_of(endpoint).map(|target| record(host, "CNAME", &target));
         if host.starts_with('*') {
             let Some(alias) = alias else { return status(PENDING, NO_PROOF) };
             let why = format!(
@@ -117,7 +132,7 @@ impl Checker {
 
 impl Domain {
     /// Adds the challenge record that a wildcard lacks.
-    fn requiring(mut self, challenge: Option<DnsRecord>) -> Self {
+    fn with_challenge_record(mut self, challenge: Option<DnsRecord>) -> Self {
         let Some(record) = challenge else { return self };
         let parent = record.name.trim_start_matches("_acme-challenge.");
         // RFC 4592, section 2.2.2.
@@ -131,7 +146,7 @@ impl Domain {
     }
 }
 
-fn unreached(host: &str, target: &str, reach: DnsStatus) -> Domain {
+fn unverified_status(host: &str, target: &str, reach: DnsStatus) -> Domain {
     let (state, finding) = if reach == DnsStatus::Lost {
         (FAILED, "no longer leads to this server")
     } else {
@@ -183,8 +198,9 @@ const ACTIVE: &str = "active";
 const PENDING: &str = "pending";
 const FAILED: &str = "failed";
 
-const BLOCKED: &str = "DNS has the proof, but only the server's operator can assign this name";
-const OVERRIDDEN: &str =
+const BLOCKED_MESSAGE: &str =
+    "DNS has the proof, but only the server's operator can assign this name";
+const OVERRIDDEN_MESSAGE: &str =
     "this domain has no effect, because a host in the server's endpoints file takes precedence";
 const NO_TARGET: &str = "no certificate is ordered, because the server has no host name to compare \
     the DNS records with; its operator must set proxy.public-url";

@@ -18,7 +18,7 @@ pub(crate) enum Error {
     )]
     FormNotSubmitted,
     #[error("this site requires a login, which does not work in a frame on another site")]
-    Framed,
+    InsideFrame,
     #[error("this endpoint requires a login, but the server has no login provider")]
     NotConfigured,
     #[error("this endpoint requires a login, which works only at its public URL or custom domain")]
@@ -81,7 +81,7 @@ impl Error {
         match self {
             Self::Required
             | Self::FormNotSubmitted
-            | Self::Framed
+            | Self::InsideFrame
             | Self::WrongHost
             | Self::SessionEnded
             | Self::CodeRejected
@@ -103,7 +103,7 @@ impl Error {
     /// Returns the title of the error page, and the label of its link to a new login, if that helps.
     pub(crate) const fn page(&self) -> (&'static str, Option<&'static str>) {
         match self {
-            Self::Framed => ("Login required", Some("Open in a new tab")),
+            Self::InsideFrame => ("Login required", Some("Open in a new tab")),
             Self::Required | Self::FormNotSubmitted | Self::SessionEnded => {
                 ("Login required", Some("Log in"))
             }

@@ -10,7 +10,7 @@ use crate::basics::varint::{self, Cursor};
 use data_encoding::BASE64URL_NOPAD;
 
 /// Shortens the parts, so that the extension leaves room for a few groups.
-pub(super) fn limit(user: &mut Identity) {
+pub(super) fn truncate(user: &mut Identity) {
     user.github_login.take_if(|name| name.len() > TEXT_MAX);
     for text in [&mut user.label, &mut user.unverified_email].into_iter().flatten() {
         while text.len() > TEXT_MAX {

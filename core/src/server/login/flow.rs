@@ -4,8 +4,8 @@
 use super::keys::random;
 use super::session::{AgentGroups, Session};
 use super::site::Site;
-use super::target::Target;
-use super::{Error, Notice, Redemption, Settings};
+use super::target::ReturnTarget;
+use super::{CodeExchange, Error, LoginEvent, Settings};
 use crate::access::auth::index::Index;
 use crate::access::login::cookie::Cookie;
 use crate::access::login::{AllowList, Identity, query};
@@ -24,30 +24,30 @@ use subtle::ConstantTimeEq as _;
 /// Performs one step of a login.
 pub(crate) struct Flow<'a> {
     pub(crate) settings: &'a Settings,
-    pub(crate) public: &'a PublicUrl,
+    pub(crate) public_url: &'a PublicUrl,
     /// The current time, in Unix seconds.
     pub(crate) now: u64,
     pub(crate) rng: &'a mut Rng,
     /// What the step reports to the log.
-    pub(crate) notice: Option<Notice>,
+    pub(crate) log_event: Option<LoginEvent>,
 }
 
 /// A browser that needs a login.
 #[derive(Clone, Debug)]
-pub(crate) struct Start {
+pub(crate) struct LoginRequest {
     site: Site,
-    target: Target,
-    obstacle: Option<Obstacle>,
+    target: ReturnTarget,
+    cookie_blocker: Option<CookieBlocker>,
     /// The browser's binding, which the logins in all its tabs share.
     binding: Option<Binding>,
     pub(crate) groups: AgentGroups,
     /// Whether the provider should offer a choice of accounts.
-    pub(crate) chooses_account: bool,
+    pub(crate) prompts_for_account: bool,
 }
 
 /// Why the browser would not return a binding cookie that is set now.
 #[derive(Clone, Copy, Debug)]
-enum Obstacle {
+enum CookieBlocker {
     /// Browsers keep separate cookies for a host name with a trailing dot.
     TrailingDot,
     CrossSiteFrame,
@@ -56,11 +56,11 @@ enum Obstacle {
 /// The content of the `state` parameter.
 pub(crate) struct Attempt {
     pub(crate) site: Site,
-    target: Target,
+    target: ReturnTarget,
     binding: Binding,
     groups: AgentGroups,
     started: u64,
-    verifier: [u8; 32],
+    pkce_verifier: [u8; 32],
     nonce: [u8; 16],
 }
 
@@ -72,37 +72,39 @@ pub(crate) type Binding = [u8; 16];
 pub(crate) struct Outcome {
     pub(crate) reply: Result<Reply, Error>,
     /// The URL at which the user can start again after an error.
-    pub(crate) retry: Option<String>,
+    pub(crate) retry_url: Option<String>,
     /// The user's name for the access log, once it is known.
     pub(crate) user: Option<String>,
 }
 
 impl Flow<'_> {
     /// Redirects a browser to the provider.
-    pub(crate) fn start(&mut self, start: Start) -> Outcome {
+    pub(crate) fn start(&mut self, start: LoginRequest) -> Outcome {
         let Some(provider) = &self.settings.provider else {
             return Err(Error::ProviderUnavailable).into();
         };
-        let Start { site, target, obstacle, binding, groups, chooses_account } = start;
-        match obstacle {
-            Some(Obstacle::TrailingDot) if chooses_account => {
+        let LoginRequest { site, target, cookie_blocker, binding, groups, prompts_for_account } =
+            start;
+        match cookie_blocker {
+            Some(CookieBlocker::TrailingDot) if prompts_for_account => {
                 return Ok(redirect(&target.login_url(&site.origin))).into();
             }
-            Some(Obstacle::TrailingDot) => return Ok(redirect(&target.url(&site))).into(),
-            Some(Obstacle::CrossSiteFrame) => {
-                return Outcome::failure(Error::Framed, &site, &target);
+            Some(CookieBlocker::TrailingDot) => return Ok(redirect(&target.url(&site))).into(),
+            Some(CookieBlocker::CrossSiteFrame) => {
+                return Outcome::failure(Error::InsideFrame, &site, &target);
             }
             None => {}
         }
         let binding = binding.unwrap_or_else(|| random(self.rng));
-        let (verifier, nonce) = (random(self.rng), random(self.rng));
-        let attempt = Attempt { site, target, binding, groups, started: self.now, verifier, nonce };
-        let challenge = (self.settings.sha256)(BASE64URL_NOPAD.encode(&verifier).as_bytes());
+        let (pkce_verifier, nonce) = (random(self.rng), random(self.rng));
+        let attempt =
+            Attempt { site, target, binding, groups, started: self.now, pkce_verifier, nonce };
+        let challenge = (self.settings.sha256)(BASE64URL_NOPAD.encode(&pkce_verifier).as_bytes());
         let [challenge, nonce, binding] =
             [&challenge[..], &nonce, &binding].map(|bytes| BASE64URL_NOPAD.encode(bytes));
-        let state = self.settings.keys.seal(self.rng, STATE, &attempt.encode());
-        let callback = callback_url(self.public);
-        let prompt = provider.account_prompt.as_deref().filter(|_| chooses_account);
+        let state = self.settings.keys.seal(self.rng, STATE_PURPOSE, &attempt.encode());
+        let callback = callback_url(self.public_url);
+        let prompt = provider.account_prompt.as_deref().filter(|_| prompts_for_account);
         let parameters = [
             ("response_type", "code"),
             ("client_id", &self.settings.client_id),
@@ -128,13 +130,14 @@ impl Flow<'_> {
         &mut self,
         query: &[u8],
         (worker, id): (WorkerId, u64),
-    ) -> Result<(Attempt, Redemption), Box<Outcome>> {
+    ) -> Result<(Attempt, CodeExchange), Box<Outcome>> {
         let state = query::single_value(query, "state");
-        let opened = state.and_then(|state| self.settings.keys.open(STATE, state.as_bytes()));
+        let opened =
+            state.and_then(|state| self.settings.keys.open(STATE_PURPOSE, state.as_bytes()));
         let attempt = opened.and_then(|(_, bytes)| Attempt::decode(&mut Cursor::new(&bytes)));
         let attempt = attempt.ok_or_else(|| Outcome::from(Err(Error::InvalidState)))?;
         if let Some(mut code) = query::all_values(query, "error").next() {
-            self.notice = Some(Notice::refused(query));
+            self.log_event = Some(LoginEvent::refused(query));
             // Anyone can choose this text, so it must not be able to hold a message.
             if code.len() > 40
                 || !code.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_')
@@ -151,14 +154,14 @@ impl Flow<'_> {
         let code =
             query::single_value(query, "code").filter(|code| !code.is_empty() && has_one_issuer);
         let Some(code) = code else { return Err(attempt.fail(Error::InvalidState).into()) };
-        let redemption = Redemption {
+        let redemption = CodeExchange {
             worker,
             id,
             code,
             issuer: query::single_value(query, "iss"),
-            verifier: BASE64URL_NOPAD.encode(&attempt.verifier),
+            pkce_verifier: BASE64URL_NOPAD.encode(&attempt.pkce_verifier),
             nonce: BASE64URL_NOPAD.encode(&attempt.nonce),
-            redirect_uri: callback_url(self.public),
+            redirect_uri: callback_url(self.public_url),
         };
         Ok((attempt, redemption))
     }
@@ -171,14 +174,19 @@ impl Flow<'_> {
         rule: Option<&AllowList>,
     ) -> Outcome {
         let Some(session) = Session::new(user.clone(), self.now, rule, &attempt.groups) else {
-            self.notice = Some(Notice::NameTooLong);
+            self.log_event = Some(LoginEvent::NameTooLong);
             return attempt.fail(Error::InvalidResponse);
         };
-        self.notice = session.user.are_groups_truncated.then(|| Notice::GroupsDropped(user.into()));
+        self.log_event =
+            session.user.are_groups_truncated.then(|| LoginEvent::GroupsDropped(user.into()));
         let mut bytes = attempt.binding.to_vec();
         attempt.target.encode(&mut bytes);
         session.encode(&mut bytes);
-        let ticket = self.settings.keys.seal(self.rng, &attempt.site.context(TICKET), &bytes);
+        let ticket = self.settings.keys.seal(
+            self.rng,
+            &attempt.site.associated_data(TICKET_PURPOSE),
+            &bytes,
+        );
         let reply = redirect(&format!("{}{FINISH_PATH}?ticket={ticket}", attempt.site.origin));
         Outcome { user: Some(session.user.name().into()), ..Ok(reply).into() }
     }
@@ -191,7 +199,7 @@ impl Flow<'_> {
         bindings: &[Binding],
         revocations: &Index,
     ) -> Outcome {
-        let Some((binding, target, session)) = self.open_ticket(site, query) else {
+        let Some((binding, target, session)) = self.decrypt_ticket(site, query) else {
             return Err(Error::InvalidState).into();
         };
         let mut reply = redirect(&target.url(site));
@@ -213,39 +221,44 @@ impl Flow<'_> {
         };
         Outcome {
             user: Some(session.user.name().into()),
-            retry: Some(target.login_url("")),
+            retry_url: Some(target.login_url("")),
             ..reply.into()
         }
     }
 
-    fn open_ticket(&self, site: &Site, query: &[u8]) -> Option<(Binding, Target, Session)> {
+    fn decrypt_ticket(
+        &self,
+        site: &Site,
+        query: &[u8],
+    ) -> Option<(Binding, ReturnTarget, Session)> {
         let ticket = query::single_value(query, "ticket")?;
-        let (_, bytes) = self.settings.keys.open(&site.context(TICKET), ticket.as_bytes())?;
+        let (_, bytes) =
+            self.settings.keys.open(&site.associated_data(TICKET_PURPOSE), ticket.as_bytes())?;
         let from = &mut Cursor::new(&bytes);
-        Some((from.read_array().ok()?, Target::decode(from)?, Session::decode(from)?))
+        Some((from.read_array().ok()?, ReturnTarget::decode(from)?, Session::decode(from)?))
     }
 }
 
-impl Start {
+impl LoginRequest {
     /// Describes a login after which the browser returns to `target`.
-    pub(crate) fn new(site: Site, target: Target, head: &RequestHead) -> Self {
+    pub(crate) fn new(site: Site, target: ReturnTarget, head: &RequestHead) -> Self {
         let binding = bindings(&head.fields, &site).first().copied();
         let host = host_of(head).ok().and_then(|host| host.split(|byte| *byte == b':').next());
-        let obstacle = if host.is_some_and(|name| name.ends_with(b".")) {
-            Some(Obstacle::TrailingDot)
+        let cookie_blocker = if host.is_some_and(|name| name.ends_with(b".")) {
+            Some(CookieBlocker::TrailingDot)
         } else {
             // The site's own frames also count as cross-site once they return from the provider.
             (binding.is_none() && is_cross_site_frame(&head.fields))
-                .then_some(Obstacle::CrossSiteFrame)
+                .then_some(CookieBlocker::CrossSiteFrame)
         };
         let groups = AgentGroups::default();
-        Self { site, target, obstacle, binding, groups, chooses_account: false }
+        Self { site, target, cookie_blocker, binding, groups, prompts_for_account: false }
     }
 }
 
 impl Outcome {
-    fn failure(error: Error, site: &Site, target: &Target) -> Self {
-        Self { retry: Some(target.login_url(&site.origin)), ..Err(error).into() }
+    fn failure(error: Error, site: &Site, target: &ReturnTarget) -> Self {
+        Self { retry_url: Some(target.login_url(&site.origin)), ..Err(error).into() }
     }
 }
 
@@ -256,7 +269,7 @@ impl Attempt {
     }
 
     fn encode(&self) -> Vec<u8> {
-        let mut out = [&self.binding[..], &self.verifier, &self.nonce].concat();
+        let mut out = [&self.binding[..], &self.pkce_verifier, &self.nonce].concat();
         varint::put(&mut out, self.started);
         self.site.encode(&mut out);
         self.target.encode(&mut out);
@@ -267,11 +280,11 @@ impl Attempt {
     fn decode(from: &mut Cursor<'_>) -> Option<Self> {
         Some(Self {
             binding: from.read_array().ok()?,
-            verifier: from.read_array().ok()?,
+            pkce_verifier: from.read_array().ok()?,
             nonce: from.read_array().ok()?,
             started: from.read_varint().ok()?,
             site: Site::decode(from)?,
-            target: Target::decode(from)?,
+            target: ReturnTarget::decode(from)?,
             groups: AgentGroups(from.text().ok()?.to_vec()),
         })
     }
@@ -286,7 +299,7 @@ impl core::fmt::Debug for Attempt {
 
 impl From<Result<Reply, Error>> for Outcome {
     fn from(reply: Result<Reply, Error>) -> Self {
-        Self { reply, retry: None, user: None }
+        Self { reply, retry_url: None, user: None }
     }
 }
 
@@ -302,7 +315,7 @@ pub(crate) fn bindings(fields: &Fields, site: &Site) -> Vec<Binding> {
 }
 
 /// Deletes the cookies of a site. A redirect would log the user in again at once.
-pub(crate) fn log_out(site: &Site, target: &Target) -> Reply {
+pub(crate) fn log_out(site: &Site, target: &ReturnTarget) -> Reply {
     let page = include_str!("logged_out.html").replace(LOGIN_PATH, &target.login_url(""));
     let mut reply = local_response::ok(b"text/html; charset=utf-8", page.as_bytes());
     reply.0.fields.push(b"cache-control", b"no-store");
@@ -337,8 +350,8 @@ pub(crate) const FINISH_PATH: &str = "/pico/v1/login/finish";
 pub(crate) const LOGOUT_PATH: &str = "/pico/v1/logout";
 
 /// The purposes in the associated data. A new format needs a new purpose.
-const STATE: &str = "state-1";
-const TICKET: &str = "ticket-1";
+const STATE_PURPOSE: &str = "state-1";
+const TICKET_PURPOSE: &str = "ticket-1";
 /// How long a user can take at the provider.
 const ATTEMPT_SECONDS: u64 = 3_600;
 /// How long a ticket is valid. This covers one redirect, and the skew between two nodes' clocks.

@@ -20,7 +20,7 @@ pub(crate) struct Session {
     issued: u64,
     /// If groups were dropped for lack of room: the digests of the groups that were preferred, for
     /// the rule and for the agent.
-    preferred: Option<[[u8; 8]; 2]>,
+    preferred_groups: Option<[[u8; 8]; 2]>,
 }
 
 /// The hashes of the groups that an agent admits. They only decide which groups a session keeps, so
@@ -43,7 +43,7 @@ impl Session {
         if !is_name(&user.subject) || !user.email.iter().all(is_name) {
             return None;
         }
-        extension::limit(&mut user);
+        extension::truncate(&mut user);
         // The extension first uses the room that the subject and the address leave.
         let spare = 2 * NAME_MAX - user.subject.len() - user.email.as_ref().map_or(0, String::len);
         let extension = extension::encode(&user).map_or(0, |text| text.len() + 2);
@@ -68,14 +68,15 @@ impl Session {
             });
         }
         user.are_groups_truncated = user.groups.len() < count;
-        let preferred = user.are_groups_truncated.then(|| [rule_digest(rule), agent.digest()]);
-        Some(Self { user, issued, preferred })
+        let preferred_groups =
+            user.are_groups_truncated.then(|| [rule_digest(rule), agent.digest()]);
+        Some(Self { user, issued, preferred_groups })
     }
 
     /// Returns the session in a request's cookie, which may have expired, and the ID of its key.
     pub(crate) fn read(fields: &Fields, site: &Site, keys: &Keys) -> Option<(KeyId, Self)> {
         let sessions = Cookie::Session.values(fields, site.is_secure()).filter_map(|text| {
-            let (key, bytes) = keys.open(&site.context(PURPOSE), text)?;
+            let (key, bytes) = keys.open(&site.associated_data(PURPOSE), text)?;
             Some((key, Self::decode(&mut Cursor::new(&bytes))?))
         });
         sessions.max_by_key(|(_, session)| session.issued)
@@ -85,7 +86,7 @@ impl Session {
     pub(super) fn write(&self, fields: &mut Fields, site: &Site, login: &Settings, rng: &mut Rng) {
         let mut bytes = Vec::new();
         self.encode(&mut bytes);
-        let value = login.keys.seal(rng, &site.context(PURPOSE), &bytes);
+        let value = login.keys.seal(rng, &site.associated_data(PURPOSE), &bytes);
         Cookie::Session.set(fields, site.is_secure(), &value, login.lifetime.as_secs());
     }
 
@@ -101,17 +102,17 @@ impl Session {
 
     /// Returns whether the session may have dropped a group that `rule` admits.
     pub(crate) fn may_lack_groups_of_rule(&self, rule: &AllowList) -> bool {
-        self.preferred.is_some_and(|[then, _]| then != rule_digest(Some(rule)))
+        self.preferred_groups.is_some_and(|[then, _]| then != rule_digest(Some(rule)))
             && rule.groups().next().is_some()
     }
 
     /// Returns whether the session may have dropped a group that an agent admits.
     pub(crate) fn may_lack_groups_of_agent(&self, agent: &AgentGroups) -> bool {
-        self.preferred.is_some_and(|[_, then]| then != agent.digest()) && !agent.0.is_empty()
+        self.preferred_groups.is_some_and(|[_, then]| then != agent.digest()) && !agent.0.is_empty()
     }
 
     /// Iterates over the names by which `pico revoke subject` can end the session.
-    pub(crate) fn names(&self) -> impl Iterator<Item = TokenName> {
+    pub(crate) fn subject_names(&self) -> impl Iterator<Item = TokenName> {
         [&self.user.subject]
             .into_iter()
             .chain(self.user.emails())
@@ -123,19 +124,25 @@ impl Session {
     pub(crate) fn is_revoked(&self, index: &Index, site: &Site, issuer: &str, now: u64) -> bool {
         !index.all().is_empty()
             && self
-                .targets(site, issuer)
+                .revocation_targets(site, issuer)
                 .any(|(of, name)| index.revokes(of, &name, self.issued, now))
     }
 
     /// Returns whether `revocation` applies to the session.
     pub(crate) fn is_revoked_by(&self, revocation: &Revocation, site: &Site, issuer: &str) -> bool {
         self.issued <= u64::from(revocation.at)
-            && self.targets(site, issuer).any(|it| it.0 == revocation.of && it.1 == revocation.name)
+            && self
+                .revocation_targets(site, issuer)
+                .any(|it| it.0 == revocation.of && it.1 == revocation.name)
     }
 
-    fn targets(&self, site: &Site, issuer: &str) -> impl Iterator<Item = (Revoked, TokenName)> {
+    fn revocation_targets(
+        &self,
+        site: &Site,
+        issuer: &str,
+    ) -> impl Iterator<Item = (Revoked, TokenName)> {
         let issuer = TokenName::new(issuer);
-        let subjects = self.names().flat_map(move |name| [name.with_issuer(&issuer), name]);
+        let subjects = self.subject_names().flat_map(move |name| [name.with_issuer(&issuer), name]);
         let endpoint = (Revoked::Endpoint, TokenName::new(site.endpoint.as_str()));
         subjects.map(|name| (Revoked::Subject, name)).chain([endpoint])
     }
@@ -144,8 +151,8 @@ impl Session {
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         let Identity { subject, email, groups, are_groups_omitted, .. } = &self.user;
         varint::put(out, self.issued);
-        out.extend([u8::from(*are_groups_omitted), u8::from(self.preferred.is_some())]);
-        out.extend(self.preferred.iter().flatten().flatten());
+        out.extend([u8::from(*are_groups_omitted), u8::from(self.preferred_groups.is_some())]);
+        out.extend(self.preferred_groups.iter().flatten().flatten());
         varint::put_length_prefixed(out, subject.as_bytes());
         varint::put_length_prefixed(out, email.as_deref().unwrap_or_default().as_bytes());
         for group in groups.iter().chain(&extension::encode(&self.user)) {
@@ -155,7 +162,7 @@ impl Session {
 
     pub(super) fn decode(from: &mut Cursor<'_>) -> Option<Self> {
         let (issued, are_groups_omitted) = (from.read_varint().ok()?, from.read_bool().ok()?);
-        let preferred = if from.read_bool().ok()? {
+        let preferred_groups = if from.read_bool().ok()? {
             Some([from.read_array().ok()?, from.read_array().ok()?])
         } else {
             None
@@ -170,10 +177,10 @@ impl Session {
             email,
             groups,
             are_groups_omitted,
-            are_groups_truncated: preferred.is_some(),
+            are_groups_truncated: preferred_groups.is_some(),
             ..Identity::default()
         })?;
-        Some(Self { user, issued, preferred })
+        Some(Self { user, issued, preferred_groups })
     }
 }
 

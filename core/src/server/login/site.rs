@@ -21,7 +21,7 @@ impl Site {
     ///
     /// A client can also select an endpoint with a header, or with the first label of any host. A
     /// ticket must never be sent to such a host, which can belong to anyone.
-    pub(crate) fn of(
+    pub(crate) fn from_request(
         head: &RequestHead,
         endpoint: &EndpointId,
         public: &PublicUrl,
@@ -64,7 +64,7 @@ impl Site {
     }
 
     /// Returns the associated data that binds a value with this purpose to the site.
-    pub(super) fn context(&self, purpose: &str) -> String {
+    pub(super) fn associated_data(&self, purpose: &str) -> String {
         format!("{purpose} {} {}", self.origin, self.endpoint)
     }
 

@@ -10,17 +10,17 @@ use crate::protocols::head::RequestHead;
 
 /// A path and query. It starts with a slash, so appending it to an origin cannot change the host.
 #[derive(Clone, Debug)]
-pub(crate) struct Target(String);
+pub(crate) struct ReturnTarget(String);
 
-impl Target {
+impl ReturnTarget {
     /// Returns the page that a navigation loads or, for a form, the page that contains the form.
-    pub(crate) fn of_navigation(head: &RequestHead, site: &Site) -> Self {
+    pub(crate) fn from_navigation(head: &RequestHead, site: &Site) -> Self {
         if can_redirect(head) { Self::new(origin_form(head)) } else { Self::referrer(head, site) }
     }
 
     /// Returns the page that a request to log in or out names, or else the page that it comes from.
     pub(crate) fn requested(head: &RequestHead, query: &[u8], site: &Site) -> Self {
-        query::single_value(query, PARAMETER)
+        query::single_value(query, RETURN_PARAMETER)
             .map_or_else(|| Self::referrer(head, site), |it| Self::new(it.as_bytes()))
     }
 
@@ -45,7 +45,7 @@ impl Target {
     pub(crate) fn login_url(&self, origin: &str) -> String {
         match self.0.as_str() {
             "/" => format!("{origin}{LOGIN_PATH}"),
-            page => format!("{origin}{LOGIN_PATH}?{}", query::encode([(PARAMETER, page)])),
+            page => format!("{origin}{LOGIN_PATH}?{}", query::encode([(RETURN_PARAMETER, page)])),
         }
     }
 
@@ -58,6 +58,6 @@ impl Target {
     }
 }
 
-const PARAMETER: &str = "return";
+const RETURN_PARAMETER: &str = "return";
 /// The target travels in `state`, and providers limit the length of their URLs.
 const LENGTH_MAX: usize = 1_024;

@@ -8,12 +8,14 @@ use crate::cluster::records::{self, Kind, Record};
 
 /// Lists the recent changes, newest first.
 pub(in crate::server) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error> {
-    let listing = tx.listing()?;
+    let listing = tx.page_request()?;
     let all = tx.records.iter(Kind::AUDIT).filter(|record| {
         let owner = record.key_text().rsplit('/').next();
         listing.tenant.as_deref().is_none_or(|name| owner == Some(name))
     });
-    let read = |record: &Record| visible(tx, serde_json::from_slice(record.value.as_ref()?).ok()?);
+    let read = |record: &Record| {
+        redact_for_caller(tx, serde_json::from_slice(record.value.as_ref()?).ok()?)
+    };
     if tx.tenant().is_none() {
         let after = listing.after.as_str();
         let older = all.rev().filter(|it| after.is_empty() || it.key_text() < after);
@@ -40,7 +42,7 @@ fn position_of(record: &Record) -> Option<u64> {
 }
 
 /// Hides from a tenant the changes of an earlier tenant with its name, and the operators' names.
-fn visible(tx: &Transaction<'_>, mut change: AuditEntry) -> Option<AuditEntry> {
+fn redact_for_caller(tx: &Transaction<'_>, mut change: AuditEntry) -> Option<AuditEntry> {
     let Some(name) = tx.tenant() else { return Some(change) };
     if change.role != "tenant" {
         (change.actor, change.token_id) = Default::default();

@@ -1,6 +1,6 @@
 //! Exports a cluster's records, page by page (`spec/backups.md`).
 
-use super::coverage::Coverage;
+use super::completeness::Completeness;
 use super::{Body, Error, Output, Transaction};
 use crate::basics::prelude::*;
 use crate::basics::seed::fnv1a;
@@ -18,7 +18,7 @@ pub(in crate::server) fn export(tx: &mut Transaction<'_>) -> Result<Output, Erro
     body.finish(&[])?;
     let cursor = HEXLOWER.decode(after.as_bytes());
     let cursor = cursor.map_err(|_| Error::invalid("after", format!("expected {expected}")))?;
-    let gaps = Coverage::of(tx).gaps;
+    let gaps = Completeness::of(tx).gaps;
     let is_empty = |kind: Kind| kind == Kind::AUDIT || tx.records.iter(kind).all(is_bookkeeping);
     if let Some((_, why)) = gaps.first().filter(|_| KINDS.into_iter().all(is_empty)) {
         let message = format!("the backup would be empty, and {why}; back up another node");
@@ -38,7 +38,7 @@ pub(in crate::server) fn export(tx: &mut Transaction<'_>) -> Result<Output, Erro
             break;
         }
     }
-    tx.change = after.is_empty().then(|| change("create", "backup".into()));
+    tx.audit_entry = after.is_empty().then(|| change("create", "backup".into()));
     let (records, checksum) = (BASE64.encode(&bytes), checksum(&bytes));
     let mut output = Output::new(&BackupPage { format: FORMAT, count, records, checksum, next });
     for (code, why) in gaps {

@@ -73,7 +73,7 @@ impl Body {
 
     /// Removes a field that is one string or a list of strings. An empty list is the error `empty`,
     /// because treating it as absent would silently remove a restriction.
-    pub(super) fn list_or(
+    pub(super) fn take_list_or(
         &mut self,
         name: &'static str,
         empty: &str,
@@ -88,7 +88,11 @@ impl Body {
     }
 
     /// Removes a field that is a number from 1 to `max`.
-    pub(super) fn positive(&mut self, name: &'static str, max: u64) -> Result<Option<u64>, Error> {
+    pub(super) fn take_positive(
+        &mut self,
+        name: &'static str,
+        max: u64,
+    ) -> Result<Option<u64>, Error> {
         let expected = format!("a whole number from 1 to {max}");
         match self.take(name, &expected)? {
             Some(number) if number == 0 || number > max => Err(self.invalid(name, &expected)),
@@ -97,12 +101,12 @@ impl Body {
     }
 
     /// Removes a field that is an object with known fields.
-    pub(super) fn nested(&mut self, name: &'static str) -> Result<Self, Error> {
+    pub(super) fn take_object(&mut self, name: &'static str) -> Result<Self, Error> {
         Ok(Self::new(self.take(name, "an object")?.unwrap_or_default(), format!("{name}.")))
     }
 
     /// Removes a field that repeats a part of the path, as it does in a response.
-    pub(super) fn repeated(&mut self, name: &str, value: &str) -> Result<(), Error> {
+    pub(super) fn take_path_field(&mut self, name: &str, value: &str) -> Result<(), Error> {
         match self.fields.remove(name) {
             Some(given) if given != value => {
                 Err(self.invalid(name, "the same name as in the path"))
@@ -113,7 +117,7 @@ impl Body {
 
     /// Fails if a field remains, other than the `read_only` fields that responses contain.
     pub(super) fn finish(self, read_only: &[&str]) -> Result<(), Error> {
-        let is_known = |name: &str| read_only.contains(&name) || COMMON.contains(&name);
+        let is_known = |name: &str| read_only.contains(&name) || READ_ONLY_FIELDS.contains(&name);
         let Some(name) = self.fields.keys().find(|name| !is_known(name)) else { return Ok(()) };
         let why = format!("unknown field; expected {}", self.expected.join(", "));
         Err(Error::invalid(&(self.path + name), why))
@@ -148,5 +152,5 @@ fn merge_patch(target: &mut Map<String, Value>, key: String, patch: Value) {
 }
 
 /// The read-only fields of all objects.
-const COMMON: [&str; 5] = ["created", "updated", "etag", "warnings", "warning_codes"];
+const READ_ONLY_FIELDS: [&str; 5] = ["created", "updated", "etag", "warnings", "warning_codes"];
 const BODY_MAX_BYTES: usize = 64 << 10;

@@ -1,7 +1,7 @@
 //! The routes under `/tenants/NAME/credentials`.
 
 use super::filter::Filter;
-use super::transaction::{RECORDS_MAX, common, default_endpoints};
+use super::transaction::{RECORDS_MAX, common_fields, default_endpoints};
 use super::{Body, Error, Output, Transaction, last_use, tenants};
 use crate::access::auth::{EndpointPattern, Revoked};
 use crate::basics::prelude::*;
@@ -16,7 +16,7 @@ use serde_json::json;
 
 /// Lists the credentials of the tenant in the path, or of all tenants if the path has none.
 pub(in crate::server) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error> {
-    let named = tx.command.names.first().map(|_| tenant(tx)).transpose()?;
+    let named = tx.command.path_params.first().map(|_| tenant(tx)).transpose()?;
     let filter = Filter::parse(tx, tx.parameters()?, &["active", "expired", "revoked"])?;
     let prefix = |name: Option<&str>| name.map(credential_prefix).unwrap_or_default();
     // The cursors omit the tenant that the path names.
@@ -27,29 +27,29 @@ pub(in crate::server) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error>
     let cursors = all.filter_map(|it| it.key_text().strip_prefix(base.as_str()));
     Ok(filter.page("credentials", cursors, |cursor| {
         let key = format!("{base}{cursor}");
-        view(tx, &key, Entry::read(tx.records, &key)).ok().map(|it| (it.state.clone(), json!(it)))
+        to_api(tx, &key, Entry::read(tx.records, &key)).ok().map(|it| (it.state.clone(), json!(it)))
     }))
 }
 
 pub(in crate::server) fn get(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     let (key, entry) = find(tx)?;
-    Ok(Output::new(&view(tx, &key, entry)?))
+    Ok(Output::new(&to_api(tx, &key, entry)?))
 }
 
 pub(in crate::server) fn create(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     let name = tenant(tx)?;
     let mut credential = parse(tx, &name)?;
     let requested = credential.expires;
-    inherit(tx, &mut credential)?;
+    inherit_restrictions(tx, &mut credential)?;
     let is_shortened = credential.expires != requested;
     let generation = tx.epoch(&name);
     let id = new_id(tx, &name)?;
     let key = credential_prefix(&name) + &id;
     let obsolete = require_capacity(tx, &name)?;
-    let token = token::generate((&name, &id), &credential, tx.request.unix, tx.rng);
+    let token = token::generate((&name, &id), &credential, tx.request.received_at, tx.rng);
     credential.hash = token::hash(token.as_bytes());
     let mut entry = Entry { generation, ..Entry::read(tx.records, &key) };
-    tx.check_conditions(&entry)?;
+    tx.check_preconditions(&entry)?;
     tx.save((&key, &name), &mut entry, Some(credential))?;
     if let Some(old) = obsolete {
         last_use::erase(tx.records, &old);
@@ -58,33 +58,33 @@ pub(in crate::server) fn create(tx: &mut Transaction<'_>) -> Result<Output, Erro
     let host = String::from_utf8_lossy(tx.command.head.fields.get("host").unwrap_or_default());
     let invite = tx.node.invites.map(|invites| invites.write(&token, &host));
     let mut output =
-        Output::new(&api::Credential { token: Some(token), invite, ..view(tx, &key, entry)? });
+        Output::new(&api::Credential { token: Some(token), invite, ..to_api(tx, &key, entry)? });
     if !tx.node.config.token_ports.contains(&Port::Upstream) {
         output.warn("port_open", OPEN_PORT);
     }
     if is_shortened {
-        output.warn("expiry_capped", SHORTENED);
+        output.warn("expiry_capped", SHORTENED_MESSAGE);
     }
     Ok(output.created(true))
 }
 
 pub(in crate::server) fn patch(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     let (key, mut entry) = find(tx)?;
-    let current = entry.object.clone().ok_or_else(|| missing(&key))?;
-    tx.check_conditions(&entry)?;
+    let current = entry.object.clone().ok_or_else(|| not_found(&key))?;
+    tx.check_preconditions(&entry)?;
     let mut body = Body::parse(&tx.request.body)?;
     if let Some(field) = ["scope", "endpoints", "plain_names"].iter().find(|it| body.has(it)) {
         return Err(Error::invalid(field, "is part of the token; create a new credential instead"));
     }
     let keeps_description = !body.has("description");
     let sets_expiry = body.has("expires") || body.has("lifetime") && !body.is_null("lifetime");
-    let (description, requested) = (description(&mut body)?, expiry(tx, &mut body)?);
+    let (description, requested) = (parse_description(&mut body)?, parse_expiry(tx, &mut body)?);
     body.finish(&[])?;
     let description = if keeps_description { current.description.clone() } else { description };
     let requested = if sets_expiry { requested } else { current.expires };
-    let expires = extend(tx, &view(tx, &key, entry.clone())?, requested)?;
+    let expires = extended_expiry(tx, &to_api(tx, &key, entry.clone())?, requested)?;
     tx.save((&key, tx.name(0)), &mut entry, Some(Credential { expires, description, ..current }))?;
-    let mut output = Output::new(&view(tx, &key, entry)?);
+    let mut output = Output::new(&to_api(tx, &key, entry)?);
     if expires != requested {
         output.warn("expiry_capped", "the caller's own expiry has limited the extension");
     }
@@ -93,7 +93,7 @@ pub(in crate::server) fn patch(tx: &mut Transaction<'_>) -> Result<Output, Error
 
 pub(in crate::server) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     let (key, mut entry) = find(tx)?;
-    tx.check_conditions(&entry)?;
+    tx.check_preconditions(&entry)?;
     // No concurrent change can replace a higher generation.
     entry.generation = entry.generation.saturating_add(1);
     tx.save((&key, tx.name(0)), &mut entry, None)?;
@@ -112,11 +112,11 @@ pub(in crate::server) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Erro
 
 /// Iterates over the IDs of the unexpired credentials that the credential `id` has created.
 fn children<'a>(tx: &'a Transaction<'_>, name: &str, id: &'a str) -> impl Iterator<Item = &'a str> {
-    let (registry, unix) = (tx.registry(), tx.request.unix);
+    let (registry, unix) = (tx.registry(), tx.request.received_at);
     tx.records.with_prefix(Kind::CREDENTIAL, credential_prefix(name), "").filter_map(
         move |record| {
             let key = record.key_text();
-            registry.credentials.get(key).filter(|it| end(it.expires) > unix)?;
+            registry.credentials.get(key).filter(|it| comparable_expiry(it.expires) > unix)?;
             let creator = Entry::<Credential>::decode(record)?.object?.created_by?;
             key.rsplit('/').next().filter(|_| creator.role == "tenant" && creator.token_id == id)
         },
@@ -128,9 +128,10 @@ fn children<'a>(tx: &'a Transaction<'_>, name: &str, id: &'a str) -> impl Iterat
 fn require_capacity(tx: &Transaction<'_>, name: &str) -> Result<Option<String>, Error> {
     let all = tx.records.with_prefix(Kind::CREDENTIAL, credential_prefix(name), "");
     let keys = all.take_while(|_| tx.tenant().is_some()).filter(|it| it.expires == NEVER_EXPIRES);
-    let end_of = |key: &str| tx.registry().credentials.get(key).map(|it| end(it.expires));
+    let end_of =
+        |key: &str| tx.registry().credentials.get(key).map(|it| comparable_expiry(it.expires));
     let all: Vec<_> = keys.map(|it| (end_of(it.key_text()), it.key_text())).collect();
-    let unix = tx.request.unix;
+    let unix = tx.request.received_at;
     let is_old = |at: Option<u64>| at.is_some_and(|at| at.saturating_add(RETENTION) <= unix);
     let recent = all.iter().filter(|it| !is_old(it.0));
     tx.require_capacity("credentials", recent.map(|it| it.0.is_some_and(|at| at > unix)))?;
@@ -139,14 +140,14 @@ fn require_capacity(tx: &Transaction<'_>, name: &str) -> Result<Option<String>, 
 }
 
 /// Returns the expiry that a credential gets if the caller asks for `requested`.
-fn extend(
+fn extended_expiry(
     tx: &Transaction<'_>,
     current: &api::Credential,
     requested: Option<u64>,
 ) -> Result<Option<u64>, Error> {
     if requested == current.expires {
         return Ok(requested);
-    } else if end(requested) < end(current.expires) {
+    } else if comparable_expiry(requested) < comparable_expiry(current.expires) {
         return Err(Error::invalid(
             "expires",
             "can only become later; delete the credential to end it",
@@ -157,12 +158,16 @@ fn extend(
         let why =
             "nothing was changed: a node older than 0.1.4 would close the credential's tunnels";
         return Err(Error::new(409, "unsupported_node", why));
-    } else if end(current.expires) <= tx.request.unix {
+    } else if comparable_expiry(current.expires) <= tx.request.received_at {
         require_capacity(tx, &current.tenant)?;
     }
     let mut capped = Credential { expires: requested, ..Credential::default() };
-    inherit(tx, &mut capped)?;
-    Ok(if end(capped.expires) > end(current.expires) { capped.expires } else { current.expires })
+    inherit_restrictions(tx, &mut capped)?;
+    Ok(if comparable_expiry(capped.expires) > comparable_expiry(current.expires) {
+        capped.expires
+    } else {
+        current.expires
+    })
 }
 
 /// Finds a lapsed revocation. `pico revoke` of 0.1.3 ends one when the token expires.
@@ -171,7 +176,7 @@ fn was_revoked(tx: &Transaction<'_>, id: &str) -> bool {
 }
 
 /// Returns an expiry in a form that can be compared.
-fn end(expires: Option<u64>) -> u64 {
+fn comparable_expiry(expires: Option<u64>) -> u64 {
     expires.unwrap_or(u64::MAX)
 }
 
@@ -192,17 +197,17 @@ fn new_id(tx: &mut Transaction<'_>, name: &str) -> Result<String, Error> {
             "this Idempotency-Key has already created the credential {id}, whose token cannot be \
              shown again; if the token was lost, delete the credential and use a new key"
         );
-        return Err(Error::conflict(why).with("id", id));
+        return Err(Error::conflict(why).with_detail("id", id));
     }
     // An unreachable node may have run the same request, and a merge would keep only one token.
-    let suffix = if tx.node.misses_nodes { 1 + random % 0xffff } else { 0 };
+    let suffix = if tx.node.has_unreachable_nodes { 1 + random % 0xffff } else { 0 };
     Ok(format!("{:016x}", id ^ suffix))
 }
 
 /// Returns the name of the tenant in the path, which must exist.
 fn tenant(tx: &Transaction<'_>) -> Result<String, Error> {
-    let name = tenants::named(tx)?;
-    tx.registry().tenant(&name).ok_or_else(|| tenants::missing(&name))?;
+    let name = tenants::name_from_path(tx)?;
+    tx.registry().tenant(&name).ok_or_else(|| tenants::not_found(&name))?;
     Ok(name)
 }
 
@@ -213,7 +218,7 @@ fn find(tx: &Transaction<'_>) -> Result<(String, Entry<Credential>), Error> {
         return Err(Error::invalid("id", "expected the credential's ID, which has 16 hex digits"));
     }
     let key = credential_prefix(&name) + id;
-    tx.records.record(Kind::CREDENTIAL, key.as_bytes()).ok_or_else(|| missing(&key))?;
+    tx.records.record(Kind::CREDENTIAL, key.as_bytes()).ok_or_else(|| not_found(&key))?;
     let mut entry = Entry::read(tx.records, &key);
     entry.object.take_if(|_| tx.registry().credentials.get(&key).is_none());
     Ok((key, entry))
@@ -221,12 +226,12 @@ fn find(tx: &Transaction<'_>) -> Result<(String, Entry<Credential>), Error> {
 
 fn parse(tx: &Transaction<'_>, name: &str) -> Result<Credential, Error> {
     let mut body = Body::parse(&tx.request.body)?;
-    let description = description(&mut body)?;
+    let description = parse_description(&mut body)?;
     let scope = body.take("scope", "connect, read or manage")?.unwrap_or_default();
     let given =
-        body.list_or("endpoints", "expected at least one item; omit the field to allow all")?;
+        body.take_list_or("endpoints", "expected at least one item; omit the field to allow all")?;
     let plain_names = body.take("plain_names", "true or false")?.unwrap_or(false);
-    let expires = expiry(tx, &mut body)?;
+    let expires = parse_expiry(tx, &mut body)?;
     body.finish(&[])?;
     if plain_names && !tx.has_plain_names() {
         tx.require_operator()?;
@@ -253,8 +258,8 @@ fn parse(tx: &Transaction<'_>, name: &str) -> Result<Credential, Error> {
     })
 }
 
-fn expiry(tx: &Transaction<'_>, body: &mut Body) -> Result<Option<u64>, Error> {
-    let (lifetime, unix) = (body.positive("lifetime", LIFETIME_MAX)?, tx.request.unix);
+fn parse_expiry(tx: &Transaction<'_>, body: &mut Body) -> Result<Option<u64>, Error> {
+    let (lifetime, unix) = (body.take_positive("lifetime", LIFETIME_MAX)?, tx.request.received_at);
     let expires = match (body.take::<u64>("expires", "a time in Unix seconds")?, lifetime) {
         (Some(_), Some(_)) => Err("cannot be combined with lifetime"),
         (Some(at), None) if at <= unix || at > unix + LIFETIME_MAX => {
@@ -266,10 +271,10 @@ fn expiry(tx: &Transaction<'_>, body: &mut Body) -> Result<Option<u64>, Error> {
 }
 
 /// Keeps a tenant from escaping an expiry or a revocation by creating another credential.
-fn inherit(tx: &Transaction<'_>, credential: &mut Credential) -> Result<(), Error> {
+fn inherit_restrictions(tx: &Transaction<'_>, credential: &mut Credential) -> Result<(), Error> {
     let key = tx.request.caller.principal().and_then(|it| it.credential_key());
     let Some(key) = key else { return Ok(()) };
-    let parent = tx.registry().credentials.get(&key).ok_or_else(|| missing(&key))?;
+    let parent = tx.registry().credentials.get(&key).ok_or_else(|| not_found(&key))?;
     credential.expires = credential.expires.into_iter().chain(parent.expires).min();
     credential.issued = Some(parent.issued);
     Ok(())
@@ -290,10 +295,10 @@ fn endpoints(
     if given.len() > ENDPOINTS_MAX {
         return Err(format!("expected at most {ENDPOINTS_MAX} items; use a pattern with *"));
     }
-    given.iter().map(|text| Ok(tx.within_tenant(name, text)?.as_str().into())).collect()
+    given.iter().map(|text| Ok(tx.parse_tenant_pattern(name, text)?.as_str().into())).collect()
 }
 
-fn description(body: &mut Body) -> Result<String, Error> {
+fn parse_description(body: &mut Body) -> Result<String, Error> {
     let text: String = body.take("description", "a string")?.unwrap_or_default();
     if text.chars().count() > DESCRIPTION_MAX {
         let why = format!("expected at most {DESCRIPTION_MAX} characters");
@@ -302,18 +307,19 @@ fn description(body: &mut Body) -> Result<String, Error> {
     Ok(text)
 }
 
-fn missing(key: &str) -> Error {
+fn not_found(key: &str) -> Error {
     Error::not_found(Credential::NAME, key)
 }
 
-fn view(
+fn to_api(
     tx: &Transaction<'_>,
     key: &str,
     entry: Entry<Credential>,
 ) -> Result<api::Credential, Error> {
-    let (mut common, (tenant, id)) = (common(&entry), key.split_once('/').unwrap_or_default());
+    let (mut common, (tenant, id)) =
+        (common_fields(&entry), key.split_once('/').unwrap_or_default());
     let created = entry.created;
-    let credential = entry.object.ok_or_else(|| missing(key))?;
+    let credential = entry.object.ok_or_else(|| not_found(key))?;
     let scope = credential.effective_scope();
     let Credential { endpoints, plain_names, expires, description, issued, mut created_by, .. } =
         credential;
@@ -326,14 +332,15 @@ fn view(
     common.warnings.add("unsupported_node", is_unknown.then_some(UNKNOWN_SCOPE));
     let is_ignored = plain_names && has_older_node(tx);
     common.warnings.add("unsupported_node", is_ignored.then_some(UNKNOWN_NAMES));
-    let foreign = endpoints.iter().filter_map(|it| tx.within_tenant(tenant, it).err());
+    let foreign = endpoints.iter().filter_map(|it| tx.parse_tenant_pattern(tenant, it).err());
     common.warnings.add(
         "endpoint_not_owned",
         foreign.map(|why| why + ", so the credential does not allow it"),
     );
-    let (index, issued, now) = (tx.node.revocations, issued.unwrap_or(created), tx.request.unix);
+    let (index, issued, now) =
+        (tx.node.revocations, issued.unwrap_or(created), tx.request.received_at);
     let revoked = grants::is_revoked(index, tenant, id, issued, now);
-    common.warnings.add("revoked", revoked.then_some(REVOKED));
+    common.warnings.add("revoked", revoked.then_some(REVOKED_MESSAGE));
     for name in index.endpoints_with_prefix(tenant) {
         let is_allowed =
             |id| endpoints.iter().flat_map(|it| EndpointPattern::parse(it)).any(|it| it.fits(&id));
@@ -345,8 +352,8 @@ fn view(
         }
     }
     let nodes = (tx.node.config.instance_id, tx.node.peers);
-    let last_used = last_use::read(tx.records, key, nodes, tx.request.unix);
-    let state = if end(expires) <= now { "expired" } else { "active" };
+    let last_used = last_use::read(tx.records, key, nodes, tx.request.received_at);
+    let state = if comparable_expiry(expires) <= now { "expired" } else { "active" };
     let state = if revoked { "revoked" } else { state }.into();
     let rest = api::Credential {
         plain_names,
@@ -362,8 +369,9 @@ fn view(
 
 const OPEN_PORT: &str = "the upstream port requires no tokens, so anybody can register this \
     tenant's endpoints, and deleting the credential closes no tunnel; set upstream.auth.keys-file";
-const SHORTENED: &str = "this credential expires together with the credential that created it";
-const REVOKED: &str =
+const SHORTENED_MESSAGE: &str =
+    "this credential expires together with the credential that created it";
+const REVOKED_MESSAGE: &str =
     "this credential is revoked; the operator can see why with pico status revocations";
 const UNKNOWN_SCOPE: &str = "nodes older than 0.1.4 refuse credentials with the scope read";
 const UNKNOWN_NAMES: &str = "nodes older than 0.1.4 refuse the plain names of this credential";

@@ -4,7 +4,7 @@
 //! another tenant's domains.
 
 use super::filter::Filter;
-use super::transaction::common;
+use super::transaction::common_fields;
 use super::{Error, Output, Transaction};
 use crate::basics::prelude::*;
 use crate::basics::unix_time::UnixTime;
@@ -16,7 +16,7 @@ use crate::cluster::management::domain::{
 use crate::cluster::management::{Domain, Entry, owner};
 use crate::cluster::records::{Kind, NEVER_EXPIRES};
 use crate::routing::EndpointId;
-use crate::server::domains::Standing;
+use crate::server::domains::DomainState;
 use serde_json::json;
 
 pub(in crate::server) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error> {
@@ -30,27 +30,27 @@ pub(in crate::server) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error>
     };
     let keys = keys.filter(|key| is_visible(tx, key));
     Ok(filter
-        .page("domains", keys, |key| view(tx, key).ok().map(|it| (it.status.clone(), json!(it)))))
+        .page("domains", keys, |key| to_api(tx, key).ok().map(|it| (it.status.clone(), json!(it)))))
 }
 
 pub(in crate::server) fn get(tx: &mut Transaction<'_>) -> Result<Output, Error> {
-    let host = named(tx)?;
-    let key = visible(tx, &host).first().copied().ok_or_else(|| missing(&host))?;
-    Ok(Output::new(&view(tx, key)?))
+    let host = host_from_path(tx)?;
+    let key = visible_keys(tx, &host).first().copied().ok_or_else(|| not_found(&host))?;
+    Ok(Output::new(&to_api(tx, key)?))
 }
 
 /// Handles PUT and PATCH.
 pub(in crate::server) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> {
-    let (host, domains) = (named(tx)?, &tx.index.domains);
-    let (keys, holder) = (visible(tx, &host), domains.routing_entry_key(&host));
+    let (host, domains) = (host_from_path(tx)?, &tx.index.domains);
+    let (keys, holder) = (visible_keys(tx, &host), domains.routing_entry_key(&host));
     // A claim without a proof must not keep the operator from creating the domain.
     let is_edit = tx.is_patch() || tx.has_if_match();
     let current = if is_edit || tx.tenant().is_some() { keys.first().copied() } else { holder };
     if current.is_none() && tx.is_patch() {
-        return Err(missing(&host));
+        return Err(not_found(&host));
     }
     let new_key = own_key(tx, &host);
-    tx.check_conditions(&read(tx, current.unwrap_or(&new_key)))?;
+    tx.check_preconditions(&read(tx, current.unwrap_or(&new_key)))?;
     let endpoint = parse(tx, &host, current.and_then(|key| domains.endpoint(key)))?;
     if current.is_none() {
         require_claimable(tx, &host)?;
@@ -76,7 +76,7 @@ pub(in crate::server) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> 
         DnsStatus::forget(tx.records, &host);
     }
     tx.domains.check_now(tx.node.now, key, &endpoint);
-    let mut output = Output::new(&view(tx, key)?).created(current.is_none());
+    let mut output = Output::new(&to_api(tx, key)?).created(current.is_none());
     if tx.tenant().is_none() {
         warn_about_owner(tx, &mut output, &host, endpoint.as_str());
     }
@@ -100,8 +100,8 @@ fn warn_about_owner(tx: &Transaction<'_>, output: &mut Output, host: &str, endpo
 }
 
 pub(in crate::server) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Error> {
-    let host = named(tx)?;
-    let (keys, own) = (visible(tx, &host), own_key(tx, &host));
+    let host = host_from_path(tx)?;
+    let (keys, own) = (visible_keys(tx, &host), own_key(tx, &host));
     let is_known = tx
         .records
         .record(Kind::DOMAIN, own.as_bytes())
@@ -110,9 +110,9 @@ pub(in crate::server) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Erro
     let was_claimed = tx.tenant().is_none() && claims.next().is_some();
     drop(claims);
     if keys.is_empty() && !is_known && !was_claimed {
-        return Err(missing(&host));
+        return Err(not_found(&host));
     }
-    tx.check_conditions(&read(tx, keys.first().copied().unwrap_or(&own)))?;
+    tx.check_preconditions(&read(tx, keys.first().copied().unwrap_or(&own)))?;
     // The last change is the one in the audit log.
     for key in keys.iter().rev() {
         let endpoint = tx.index.domains.endpoint(key).map_or("", EndpointId::as_str);
@@ -144,7 +144,7 @@ pub(super) fn erase(tx: &mut Transaction<'_>, tenant: &str) {
 }
 
 /// Returns the host name in the path, in lowercase and without a trailing dot.
-fn named(tx: &Transaction<'_>) -> Result<String, Error> {
+fn host_from_path(tx: &Transaction<'_>) -> Result<String, Error> {
     certificate_name(tx.name(0)).map_err(|why| Error::invalid("name", why))
 }
 
@@ -154,7 +154,7 @@ fn own_key(tx: &Transaction<'_>, host: &str) -> String {
 }
 
 /// Returns the keys of the domain and the claims that the caller may see, with the holder first.
-fn visible<'a>(tx: &Transaction<'a>, host: &str) -> Vec<&'a str> {
+fn visible_keys<'a>(tx: &Transaction<'a>, host: &str) -> Vec<&'a str> {
     let domains = &tx.index.domains;
     let mut keys: Vec<_> = domains.keys_for_host(host).filter(|key| is_visible(tx, key)).collect();
     let holder = domains.routing_entry_key(host);
@@ -180,7 +180,7 @@ fn parse(
     current: Option<&EndpointId>,
 ) -> Result<EndpointId, Error> {
     let mut body = tx.body(&json!({ "endpoint": current.map(EndpointId::as_str) }))?;
-    body.repeated("name", host)?;
+    body.take_path_field("name", host)?;
     let expected = "an endpoint ID such as acme-api";
     let text: Option<String> = body.take("endpoint", expected)?;
     body.finish(&["verified", "status", "message", "missing_records"])?;
@@ -195,7 +195,9 @@ fn require_claimable(tx: &Transaction<'_>, host: &str) -> Result<(), Error> {
     let Some(tenant) = tx.tenant() else { return Ok(()) };
     let is_in_file = tx.node.snapshot.rules.hosts.find_in_file(host).is_some();
     // In a CONNECT request, a single label is the ID of an endpoint.
-    if is_in_file || tx.domains.site.contains(host) || !host.trim_start_matches("*.").contains('.')
+    if is_in_file
+        || tx.domains.cluster_names.contains(host)
+        || !host.trim_start_matches("*.").contains('.')
     {
         return Err(Error::invalid("name", "only the server's operator can assign this name"));
     }
@@ -240,33 +242,33 @@ fn save(
     domain: Option<Domain>,
 ) -> Result<(), Error> {
     tx.save((key, endpoint), &mut entry, domain)?;
-    if let Some(change) = &mut tx.change {
+    if let Some(change) = &mut tx.audit_entry {
         change.object = format!("domain {}", split_key(key).0);
         change.fields.retain(|field| field == "endpoint");
     }
     Ok(())
 }
 
-fn missing(host: &str) -> Error {
+fn not_found(host: &str) -> Error {
     Error::not_found("domain", host)
 }
 
-fn view(tx: &Transaction<'_>, key: &str) -> Result<api::Domain, Error> {
+fn to_api(tx: &Transaction<'_>, key: &str) -> Result<api::Domain, Error> {
     let (host, entry) = (split_key(key).0, read(tx, key));
-    let common = common(&entry);
-    let Domain { endpoint, claim, .. } = entry.object.ok_or_else(|| missing(host))?;
-    let id = endpoint.parse().map_err(|_| missing(host))?;
+    let common = common_fields(&entry);
+    let Domain { endpoint, claim, .. } = entry.object.ok_or_else(|| not_found(host))?;
+    let id = endpoint.parse().map_err(|_| not_found(host))?;
     let holder = tx.index.domains.routing_entry_key(host);
     let standing = match claim.filter(|_| holder != Some(key)) {
-        None => Standing::Assigned {
+        None => DomainState::Assigned {
             name: DnsStatus::read(tx.records, host),
             challenge: DnsStatus::read(tx.records, &challenge_subject(host)),
         },
-        Some(it) if holder.is_some() && (it.blocked || it.proven.is_some()) => Standing::Blocked,
-        Some(_) => Standing::Unproven,
+        Some(it) if holder.is_some() && (it.blocked || it.proven.is_some()) => DomainState::Blocked,
+        Some(_) => DomainState::Unproven,
     };
     let status =
         tx.domains.status((host, &id), standing, tx.node.snapshot, (tx.node.now, tx.request));
-    let verified = matches!(standing, Standing::Assigned { .. });
+    let verified = matches!(standing, DomainState::Assigned { .. });
     Ok(api::Domain { name: host.into(), endpoint, verified, common, ..status })
 }

@@ -1,6 +1,6 @@
 //! Filters and pages the lists of objects.
 
-use super::transaction::Listing;
+use super::transaction::PageRequest;
 use super::{Error, Output, Transaction};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 /// The parameters of a request for a list of objects.
 pub(super) struct Filter {
-    pub(super) listing: Listing,
+    pub(super) listing: PageRequest,
     prefix: String,
     state: Option<String>,
 }
@@ -25,9 +25,9 @@ impl Filter {
         let state = parameters.take("state");
         if state.as_deref().is_some_and(|it| !states.contains(&it)) {
             let why = format!("parameter state must be one of [{}]", states.join(", "));
-            return Err(Error::of(Reason::InvalidQuery, why).with("field", "state"));
+            return Err(Error::from_reason(Reason::InvalidQuery, why).with_detail("field", "state"));
         }
-        Ok(Self { listing: tx.listing_from(parameters)?, prefix, state })
+        Ok(Self { listing: tx.page_request_from(parameters)?, prefix, state })
     }
 
     /// Builds a page from the sorted keys that follow the cursor. `view` returns the state and the

@@ -16,10 +16,10 @@ use serde::{Deserialize, Serialize};
 #[derive(Default, Debug)]
 pub(in crate::server) struct LastUse {
     /// The credentials of this node's tunnels, at the last complete survey.
-    held: BTreeSet<String>,
+    in_use: BTreeSet<String>,
     /// The results of the current survey, and the number of workers that have not responded.
-    surveyed: BTreeSet<String>,
-    awaited: usize,
+    survey_results: BTreeSet<String>,
+    pending_workers: usize,
     /// The credentials whose records need a check, each with the seconds since its last known use.
     unchecked: BTreeMap<String, u64>,
     survey_due: Option<Instant>,
@@ -43,14 +43,16 @@ impl LastUse {
     }
 
     /// Handles one worker's response to a survey.
-    pub(in crate::server) fn on_held(&mut self, now: Instant, keys: BTreeSet<String>) {
-        self.surveyed.extend(keys);
-        self.awaited = self.awaited.saturating_sub(1);
-        if self.awaited == 0 {
-            for key in core::mem::replace(&mut self.held, core::mem::take(&mut self.surveyed)) {
+    pub(in crate::server) fn on_in_use(&mut self, now: Instant, keys: BTreeSet<String>) {
+        self.survey_results.extend(keys);
+        self.pending_workers = self.pending_workers.saturating_sub(1);
+        if self.pending_workers == 0 {
+            for key in
+                core::mem::replace(&mut self.in_use, core::mem::take(&mut self.survey_results))
+            {
                 self.unchecked.entry(key).or_insert(SURVEY_SECONDS);
             }
-            self.unchecked.extend(self.held.iter().map(|key| (key.clone(), 0)));
+            self.unchecked.extend(self.in_use.iter().map(|key| (key.clone(), 0)));
             self.schedule(now);
         }
     }
@@ -58,7 +60,7 @@ impl LastUse {
     /// Returns whether the workers must be surveyed now.
     pub(in crate::server) fn start_survey(&mut self, now: Instant, workers: u16) -> bool {
         let is_due = self.survey_due.take_if(|due| *due <= now).is_some();
-        self.awaited += if is_due { workers.into() } else { 0 };
+        self.pending_workers += if is_due { workers.into() } else { 0 };
         is_due
     }
 
@@ -75,7 +77,7 @@ impl LastUse {
         }
         let (InstanceId(me), unix) = (nodes.0, records.unix_time().as_unix());
         for (key, age) in core::iter::from_fn(|| self.unchecked.pop_first()).take(BATCH_MAX) {
-            let holder = self.held.contains(&key).then_some(me);
+            let holder = self.in_use.contains(&key).then_some(me);
             let new = Stored { time: unix.saturating_sub(age), holder };
             let old = Stored::read(records, &key, nodes).unwrap_or_default();
             let elapsed = new.time.abs_diff(old.time);

@@ -20,7 +20,7 @@ use crate::routing;
 use crate::server::admin::{Request, RequestId, Response};
 use crate::server::certificates::AcmeReport;
 use crate::server::config::NodeConfig;
-use crate::server::directory_entry::Support;
+use crate::server::directory_entry::ObjectSupport;
 use crate::server::domains::{Answer, Checker, Lookup};
 use crate::server::snapshot::Snapshot;
 
@@ -31,7 +31,7 @@ pub(in crate::server) struct Management {
     domains: Checker,
     pub(in crate::server) peers: Peers,
     /// What gossip advertises, once it does.
-    advertised: Option<Support>,
+    advertised: Option<ObjectSupport>,
     has_objects: bool,
     /// Whether the node has had a complete copy of the objects, from storage or from the cluster.
     has_copy: bool,
@@ -39,7 +39,7 @@ pub(in crate::server) struct Management {
     deferred: VecDeque<(Instant, Arc<Request>)>,
     rng: Rng,
     /// This node's ID in version vectors.
-    writer: u32,
+    writer_id: u32,
     actions: VecDeque<Action>,
 }
 
@@ -56,7 +56,7 @@ pub(in crate::server) struct Context<'a> {
     /// The lowest version of Pico that a live node reports.
     pub(in crate::server) oldest_version: Option<[u32; 3]>,
     /// Whether an unreachable node may have changes that this node lacks.
-    pub(in crate::server) misses_nodes: bool,
+    pub(in crate::server) has_unreachable_nodes: bool,
     pub(in crate::server) is_joining: bool,
     /// Whether the node should be part of a cluster, but reaches no other node.
     pub(in crate::server) is_isolated: bool,
@@ -65,7 +65,7 @@ pub(in crate::server) struct Context<'a> {
     /// The seconds by which the clock of a token's issuer may be ahead, judging by the other nodes.
     pub(in crate::server) clock_lead: u32,
     /// Whether the nodes' clocks disagree.
-    pub(in crate::server) has_skew: bool,
+    pub(in crate::server) has_clock_skew: bool,
     pub(in crate::server) invites: Option<&'a dyn InviteWriter>,
 }
 
@@ -73,7 +73,7 @@ pub(in crate::server) struct Context<'a> {
 #[derive(Debug)]
 pub(in crate::server) enum Action {
     Respond(RequestId, Response),
-    Advertise(Support),
+    Advertise(ObjectSupport),
     Event(Event),
 }
 
@@ -92,7 +92,7 @@ impl Management {
             has_copy: has_objects,
             deferred: VecDeque::new(),
             rng: seed.fork_at("credentials", instance).into_rng(),
-            writer: seed.fork_at("writer", instance).into_rng().next_u32(),
+            writer_id: seed.fork_at("writer", instance).into_rng().next_u32(),
             actions: VecDeque::new(),
         }
     }
@@ -114,28 +114,28 @@ impl Management {
             domains: &mut self.domains,
             peers: &self.peers,
             rng: &mut self.rng,
-            writer: self.writer,
+            writer_id: self.writer_id,
             written: Vec::new(),
-            change: None,
+            audit_entry: None,
         };
         let result = if node.is_joining || tx.registry().is_pending {
             Err(Error::new(503, "not_ready", NOT_READY).transient())
         } else {
             tx.require_access().and_then(|()| (command.handler)(&mut tx))
         };
-        let Transaction { mut written, mut change, .. } = tx;
+        let Transaction { mut written, mut audit_entry, .. } = tx;
         // A restore can fail after it has changed records.
-        if let Some(change) = change.take_if(|_| result.is_err()) {
-            self.audit(request, node.config, change, records);
+        if let Some(audit_entry) = audit_entry.take_if(|_| result.is_err()) {
+            self.audit(request, node.config, audit_entry, records);
         }
         let response = match result {
-            Err(error) if error.is_transient && node.now + RESPONSE_MARGIN < request.due => {
+            Err(error) if error.is_transient && node.now + RESPONSE_MARGIN < request.deadline => {
                 self.deferred.push_back((node.now + RETRY_INTERVAL, Arc::clone(request)));
                 return None;
             }
-            Err(error) if node.misses_nodes && error.may_be_stale() => {
+            Err(error) if node.has_unreachable_nodes && error.may_be_stale() => {
                 let mut output = Output::from(error);
-                output.warn("nodes_unreachable", STALE);
+                output.warn("nodes_unreachable", STALE_MESSAGE);
                 output.into()
             }
             Err(error) => error.into(),
@@ -143,11 +143,13 @@ impl Management {
             // A repeated request waits too, because the first one may not have been stored.
             Ok(mut output) => {
                 self.has_copy |= !written.is_empty();
-                written.extend(change.and_then(|it| self.audit(request, node.config, it, records)));
+                written.extend(
+                    audit_entry.and_then(|it| self.audit(request, node.config, it, records)),
+                );
                 if written.iter().any(|it| it.kind.is_object())
                     && node.oldest_version.is_some_and(|it| it < WRITE_LOCK_SINCE)
                 {
-                    output.warn("unsupported_node", UNORDERED);
+                    output.warn("unsupported_node", UNORDERED_MESSAGE);
                 }
                 if request.caller.tenant().is_none() {
                     if !records.has_storage() {
@@ -173,13 +175,13 @@ impl Management {
         mut change: AuditEntry,
         records: &mut records::Machine,
     ) -> Option<Record> {
-        (change.time, change.node) = (request.unix, config.node_id.clone());
+        (change.time, change.node) = (request.received_at, config.node_id.clone());
         change.role = request.caller.tenant().map_or("operator", |_| "tenant").into();
         if let Some(grant) = request.caller.principal().map(|it| &it.grant) {
             change.actor.clone_from(&grant.name);
             change.token_id.extend(grant.id.as_ref().map(|id| id.without_issuer().text()));
         }
-        let record = audit::append(records, self.writer, &change);
+        let record = audit::append(records, self.writer_id, &change);
         let AuditEntry { role, actor, token_id, action, object, fields, .. } = change;
         let event = Event::Changed { role, actor, token_id, action, object, fields };
         self.actions.push_back(Action::Event(event));
@@ -204,7 +206,7 @@ impl Management {
         let write = |key: String| {
             let mut entry = Entry::<Credential>::read(records, &key);
             entry.object.as_mut()?.issued = Some(at);
-            entry.seen.advance(self.writer);
+            entry.seen.advance(self.writer_id);
             let expires = records.record(Kind::CREDENTIAL, key.as_bytes())?.expires;
             records.put(Kind::CREDENTIAL, key.as_bytes(), &entry.encode(), expires).ok()?;
             records.record(Kind::CREDENTIAL, key.as_bytes()).cloned()
@@ -235,7 +237,7 @@ impl Management {
         answer: (u64, &Answer),
         records: &mut records::Machine,
     ) {
-        self.domains.on_answer(now, answer, &self.index, (records, self.writer));
+        self.domains.on_answer(now, answer, &self.index, (records, self.writer_id));
     }
 
     /// Handles a report of the ACME client, and whether other nodes may still lack its certificates.
@@ -253,17 +255,22 @@ impl Management {
     }
 
     /// Decides whether the node may admit anybody.
-    pub(in crate::server) fn review(&mut self, is_joining: bool, records: &records::Machine) {
+    pub(in crate::server) fn update_readiness(
+        &mut self,
+        is_joining: bool,
+        records: &records::Machine,
+    ) {
         let mut lacks_copy = false;
         if !self.has_copy {
-            let is_used = self.peers.any(Support::InUse);
+            let is_used = self.peers.any(ObjectSupport::InUse);
             // A peer's summary of its records can arrive after its advertisement.
-            let is_known = if is_used { self.has_objects } else { self.peers.any(Support::Empty) };
+            let is_known =
+                if is_used { self.has_objects } else { self.peers.any(ObjectSupport::Empty) };
             self.has_copy = is_known && !is_joining && records.is_synced();
             lacks_copy = is_used && !self.has_copy;
         }
         self.index.set_pending(lacks_copy || is_joining && self.has_objects);
-        let support = if self.has_objects { Support::InUse } else { Support::Empty };
+        let support = if self.has_objects { ObjectSupport::InUse } else { ObjectSupport::Empty };
         if records.shares_secrets() && self.advertised.replace(support) != Some(support) {
             self.actions.push_back(Action::Advertise(support));
         }
@@ -293,6 +300,7 @@ const RESPONSE_MARGIN: Duration = Duration::from_secs(4);
 
 const NOT_READY: &str = "this node has not received the cluster's objects yet; retry the request";
 const NOT_DURABLE: &str = "this node has no state-dir, so objects are lost when all nodes stop";
-const STALE: &str = "some nodes were unreachable, and may have a later version of this object";
-const UNORDERED: &str =
+const STALE_MESSAGE: &str =
+    "some nodes were unreachable, and may have a later version of this object";
+const UNORDERED_MESSAGE: &str =
     "a simultaneous change on a node older than 0.1.4 can replace this one; upgrade all nodes";

@@ -6,7 +6,7 @@
 pub(super) mod audit;
 pub(crate) mod backup;
 mod body;
-mod coverage;
+mod completeness;
 pub(super) mod credentials;
 pub(super) mod domains;
 mod filter;
@@ -23,7 +23,7 @@ mod transaction;
 pub(super) mod usage;
 mod users;
 
-pub(super) use coverage::Reachability;
+pub(super) use completeness::Reachability;
 pub(super) use last_use::LastUse;
 pub(super) use machine::{Action, Context, Management};
 
@@ -39,7 +39,7 @@ pub struct Command {
     handler: Handler,
     head: RequestHead,
     /// The percent-decoded path segments that the route's `{}` have matched.
-    names: Vec<String>,
+    path_params: Vec<String>,
     query: String,
 }
 
@@ -50,12 +50,12 @@ impl Command {
     pub(super) fn new(
         handler: Handler,
         head: &RequestHead,
-        names: Vec<String>,
+        path_params: Vec<String>,
         query: &str,
     ) -> Self {
         let mut head = head.clone();
         head.fields.retain(|name, _| HEADERS.iter().any(|it| name.eq_ignore_ascii_case(it)));
-        Self { handler, head, names, query: query.into() }
+        Self { handler, head, path_params, query: query.into() }
     }
 
     pub(super) fn is_read(&self) -> bool {
@@ -75,4 +75,4 @@ const HEADERS: [&[u8]; 5] = [b"accept", b"host", b"idempotency-key", b"if-match"
 /// The first version whose nodes acquire the write lock to change objects.
 pub(super) const WRITE_LOCK_SINCE: [u32; 3] = [0, 1, 4];
 /// The first version with public ports and wildcard domains.
-pub(super) const PORTS_SINCE: [u32; 3] = [0, 1, 4];
+pub(super) const PORTS_MIN_VERSION: [u32; 3] = [0, 1, 4];

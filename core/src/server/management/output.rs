@@ -4,7 +4,7 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::proxy::local_response::{self, Reply};
 use crate::server::admin::Response;
-use crate::server::cluster_query::Refusal;
+use crate::server::cluster_query::QueryError;
 use core::fmt::Display;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
@@ -74,25 +74,25 @@ impl Error {
     /// Reports an invalid field of the body, or an invalid name in the path.
     pub(super) fn invalid(field: &str, why: impl Display) -> Self {
         let field = format!("{field:.64}");
-        Self::new(400, "invalid_field", format!("{field}: {why}")).with("field", &field)
+        Self::new(400, "invalid_field", format!("{field}: {why}")).with_detail("field", &field)
     }
 
     /// Adds a key to the response, so that programs need not parse the message.
-    pub(super) fn with(mut self, key: &'static str, value: &str) -> Self {
+    pub(super) fn with_detail(mut self, key: &'static str, value: &str) -> Self {
         self.details.push((key, value.into()));
         self
     }
 
     /// Reports an object that does not exist, or that the caller must not see.
     pub(super) fn not_found(what: &str, name: &str) -> Self {
-        Self::of(Reason::NotFound, format!("there is no {what} {name}"))
+        Self::from_reason(Reason::NotFound, format!("there is no {what} {name}"))
     }
 
     pub(super) fn conflict(message: impl Into<String>) -> Self {
         Self::new(409, "conflict", message)
     }
 
-    pub(in crate::server) fn of(reason: Reason, message: impl Into<String>) -> Self {
+    pub(in crate::server) fn from_reason(reason: Reason, message: impl Into<String>) -> Self {
         Self::new(reason.codes().status, reason.codes().code, message)
     }
 
@@ -106,10 +106,10 @@ impl Error {
     }
 }
 
-impl From<Refusal> for Error {
-    fn from(refusal: Refusal) -> Self {
+impl From<QueryError> for Error {
+    fn from(refusal: QueryError) -> Self {
         let details = refusal.parameter.into_iter().map(|name| ("field", name)).collect();
-        Self { details, ..Self::of(refusal.reason, refusal.message) }
+        Self { details, ..Self::from_reason(refusal.reason, refusal.message) }
     }
 }
 

@@ -3,14 +3,14 @@
 use crate::basics::id::InstanceId;
 use crate::basics::sorted_map::SortedMap;
 use crate::routing;
-use crate::server::directory_entry::Support;
+use crate::server::directory_entry::ObjectSupport;
 
 /// The advertisements of the live nodes.
 #[derive(Default, Debug)]
-pub(in crate::server) struct Peers(SortedMap<InstanceId, Support>);
+pub(in crate::server) struct Peers(SortedMap<InstanceId, ObjectSupport>);
 
 impl Peers {
-    pub(in crate::server) fn update(&mut self, node: InstanceId, support: Option<Support>) {
+    pub(in crate::server) fn update(&mut self, node: InstanceId, support: Option<ObjectSupport>) {
         self.0.set(node, support);
     }
 
@@ -26,7 +26,7 @@ impl Peers {
         self.0.contains_key(&node)
     }
 
-    pub(super) fn any(&self, support: Support) -> bool {
+    pub(super) fn any(&self, support: ObjectSupport) -> bool {
         self.0.values().any(|own| *own == support)
     }
 }

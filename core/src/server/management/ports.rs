@@ -1,7 +1,7 @@
 //! The routes under `/ports` (`spec/ports.md`).
 
 use super::filter::Filter;
-use super::transaction::common;
+use super::transaction::common_fields;
 use super::{Body, Error, Output, Transaction, reservations};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -32,22 +32,22 @@ pub(in crate::server) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error>
     let keys =
         tx.records.iter_after(Kind::PORT, filter.listing.after.as_bytes()).map(Record::key_text);
     Ok(filter.page("ports", keys.filter(|key| key.parse().is_ok_and(is_listed)), |key| {
-        let port = view(tx, key.parse().ok()?, Entry::read(tx.records, key));
+        let port = to_api(tx, key.parse().ok()?, Entry::read(tx.records, key));
         Some((port.status.clone(), json!(port)))
     }))
 }
 
 pub(in crate::server) fn get(tx: &mut Transaction<'_>) -> Result<Output, Error> {
-    let number = named(tx)?;
-    is_assigned(tx, number).then_some(()).ok_or_else(|| missing(number))?;
-    Ok(Output::new(&view(tx, number, read(tx, number))))
+    let number = port_from_path(tx)?;
+    is_assigned(tx, number).then_some(()).ok_or_else(|| not_found(number))?;
+    Ok(Output::new(&to_api(tx, number, read(tx, number))))
 }
 
 /// Gives an endpoint a port for some protocols, unless it has one. Takes nothing from any endpoint.
 pub(in crate::server) fn create(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     tx.parameters()?.finish()?;
     let mut body = tx.body(&())?;
-    let given = body.positive("port", u16::MAX.into())?.and_then(|it| u16::try_from(it).ok());
+    let given = body.take_positive("port", u16::MAX.into())?.and_then(|it| u16::try_from(it).ok());
     let mut assignment = Assignment::parse(tx, body)?;
     let number = given.map_or_else(|| choose(tx, &assignment.target), Ok)?;
     let (target, current) = (&mut assignment.target, current_target(tx, number));
@@ -69,15 +69,15 @@ pub(in crate::server) fn create(tx: &mut Transaction<'_>) -> Result<Output, Erro
 
 /// Handles PUT and PATCH.
 pub(in crate::server) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> {
-    let number = named(tx)?;
+    let number = port_from_path(tx)?;
     let current = current_target(tx, number);
     if current.is_none() && tx.is_patch() {
-        return Err(missing(number));
+        return Err(not_found(number));
     }
-    check_conditions(tx, number)?;
+    check_preconditions(tx, number)?;
     let fields = current.map(|it| json!({ "endpoint": it.endpoint, "protocols": names(it) }));
     let mut body = tx.body(&fields)?;
-    if body.positive("port", u16::MAX.into())?.is_some_and(|it| it != u64::from(number)) {
+    if body.take_positive("port", u16::MAX.into())?.is_some_and(|it| it != u64::from(number)) {
         return Err(Error::invalid("port", "expected the same number as in the path"));
     }
     let assignment = Assignment::parse(tx, body)?;
@@ -85,13 +85,13 @@ pub(in crate::server) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> 
 }
 
 pub(in crate::server) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Error> {
-    let number = named(tx)?;
+    let number = port_from_path(tx)?;
     let (mut entry, own) = (read(tx, number), reservation(tx, number));
     let is_known = tx.tenant().is_none() && entry.updated > 0 && own.is_none();
     if !is_known && !own.is_some_and(|it| it.used) {
-        return Err(missing(number));
+        return Err(not_found(number));
     }
-    check_conditions(tx, number)?;
+    check_preconditions(tx, number)?;
     if is_assigned(tx, number) {
         let rest = own.cloned().and_then(Reservation::without_target);
         save(tx, number, &mut entry, rest, "delete")?;
@@ -127,13 +127,13 @@ impl Assignment {
     fn parse(tx: &Transaction<'_>, mut body: Body) -> Result<Self, Error> {
         let expected = "the ID of a TCP or UDP endpoint, such as acme-db";
         let text: Option<String> = body.take("endpoint", expected)?;
-        let protocols = body.list_or("protocols", PROTOCOLS)?;
+        let protocols = body.take_list_or("protocols", INVALID_PROTOCOLS_MESSAGE)?;
         let force = body.take("force", "true or false")?.unwrap_or(false);
         body.finish(&["tenant", "urls", "status", "message"])?;
         let key = text.and_then(|it| RouteKey::new(Protocol::Tcp, it.parse().ok()?).ok());
         let key = key.ok_or_else(|| Error::invalid("endpoint", format!("expected {expected}")))?;
         if protocols.iter().any(|it| it != "tcp" && it != "udp") {
-            return Err(Error::invalid("protocols", PROTOCOLS));
+            return Err(Error::invalid("protocols", INVALID_PROTOCOLS_MESSAGE));
         }
         tx.require_owner(key.id.as_str())?;
         if force {
@@ -154,7 +154,7 @@ fn choose(tx: &mut Transaction<'_>, target: &Target) -> Result<u16, Error> {
     if let Some((number, _)) = open.min_by_key(|(_, it)| lacks(it)) {
         return Ok(number);
     }
-    let (range, tenant) = (reservations::range(tx)?, holder(tx, target));
+    let (range, tenant) = (reservations::port_range(tx)?, owning_tenant(tx, target));
     let own: Vec<_> =
         tenant.iter().flat_map(|it| tx.index.ports.reserved_for(it, tx.registry())).collect();
     let mut idle: Vec<_> =
@@ -165,14 +165,14 @@ fn choose(tx: &mut Transaction<'_>, target: &Target) -> Result<u16, Error> {
     }
     let choices = match (tx.tenant(), own.len()) {
         _ if !idle.is_empty() => idle.iter().map(|(number, _)| *number).collect(),
-        (None, _) => reservations::free(tx)?,
+        (None, _) => reservations::free_ports(tx)?,
         (Some(name), count) => {
             let cause = if count == 0 {
                 format!("{name} has no public ports; ")
             } else {
                 format!("{name} has no idle public port; delete one with pico port delete, or ")
             };
-            let more = count + BLOCK;
+            let more = count + SUGGESTED_PORT_COUNT;
             let why = format!(
                 "{cause}ask the server's operator to run: pico tenant set {name} --ports {more}"
             );
@@ -180,14 +180,18 @@ fn choose(tx: &mut Transaction<'_>, target: &Target) -> Result<u16, Error> {
         }
     };
     // An unreachable node would choose the lowest number too.
-    let at = if tx.node.misses_nodes { to_usize(tx.rng.below(to_u64(choices.len()))) } else { 0 };
+    let at = if tx.node.has_unreachable_nodes {
+        to_usize(tx.rng.below(to_u64(choices.len())))
+    } else {
+        0
+    };
     Ok(*choices.get(at).expect("there is a choice"))
 }
 
 fn assign(tx: &mut Transaction<'_>, number: u16, assignment: Assignment) -> Result<Output, Error> {
     let (Assignment { target, force }, old) = (assignment, current_target(tx, number));
     if old != Some(&target) {
-        let range = reservations::range(tx)?;
+        let range = reservations::port_range(tx)?;
         if tx.tenant().is_none() && !range.contains(&number) {
             let why =
                 format!("expected a number within proxy.ports, which is {}", format_ranges(range));
@@ -195,7 +199,7 @@ fn assign(tx: &mut Transaction<'_>, number: u16, assignment: Assignment) -> Resu
         }
         tx.require_upgrade("public ports")?;
     }
-    let (tenant, mut entry) = (holder(tx, &target), read(tx, number));
+    let (tenant, mut entry) = (owning_tenant(tx, &target), read(tx, number));
     // A name without a tenant can belong to anybody, so only its own port is certain to be its own.
     let is_same = tenant.is_none() && old.is_some_and(|it| it.endpoint == target.endpoint);
     let kept =
@@ -215,7 +219,7 @@ fn assign(tx: &mut Transaction<'_>, number: u16, assignment: Assignment) -> Resu
         conflict: false,
     });
     save(tx, number, &mut entry, Some(port), if old.is_some() { "update" } else { "create" })?;
-    Ok(Output::new(&view(tx, number, entry)).created(old.is_none()))
+    Ok(Output::new(&to_api(tx, number, entry)).created(old.is_none()))
 }
 
 /// Fails unless the caller may give a port to another holder. The error reveals nothing to a tenant.
@@ -228,10 +232,10 @@ fn require_available(tx: &Transaction<'_>, number: u16, force: bool) -> Result<(
             "port {number} is not reserved for {name}, who has {own}; only the server's operator \
              can assign it, with pico port add"
         );
-        return Err(Error::of(Reason::Forbidden, why));
+        return Err(Error::from_reason(Reason::Forbidden, why));
     }
     let state = match reservation(tx, number) {
-        _ if force || ports.is_free(number, registry, tx.request.unix) => return Ok(()),
+        _ if force || ports.is_free(number, registry, tx.request.received_at) => return Ok(()),
         Some(Reservation { tenant: Some(name), .. }) => {
             format!("is reserved for the tenant {name}")
         }
@@ -258,7 +262,7 @@ fn save(
     });
     let tenant = if port.is_some() { new.0 } else { old.0 };
     tx.save((&key(number), tenant.as_deref().unwrap_or_default()), entry, port)?;
-    if let Some(change) = &mut tx.change {
+    if let Some(change) = &mut tx.audit_entry {
         let differs = |(a, b): (Target, Target)| {
             [("endpoint", a.endpoint != b.endpoint), ("protocols", names(&a) != names(&b))]
         };
@@ -270,13 +274,13 @@ fn save(
     Ok(())
 }
 
-fn named(tx: &Transaction<'_>) -> Result<u16, Error> {
+fn port_from_path(tx: &Transaction<'_>) -> Result<u16, Error> {
     let number = tx.name(0).parse().ok().filter(|it| *it > 0);
     number.ok_or_else(|| Error::invalid("port", "expected a number from 1 to 65535"))
 }
 
 /// Returns the tenant who would hold a new port for `target`.
-fn holder(tx: &Transaction<'_>, target: &Target) -> Option<String> {
+fn owning_tenant(tx: &Transaction<'_>, target: &Target) -> Option<String> {
     let owner = || Some(String::from(&*tx.registry().tenant_of(&target.endpoint)?));
     tx.tenant().map(String::from).or_else(owner)
 }
@@ -295,13 +299,13 @@ fn current_target<'a>(tx: &Transaction<'a>, number: u16) -> Option<&'a Target> {
 fn is_assigned(tx: &Transaction<'_>, number: u16) -> bool {
     let is_visible = tx.tenant().is_none() || reservation(tx, number).is_some();
     current_target(tx, number).is_some()
-        || is_visible && tx.index.ports.has_conflict(number, tx.registry(), tx.request.unix)
+        || is_visible && tx.index.ports.has_conflict(number, tx.registry(), tx.request.received_at)
 }
 
-fn check_conditions(tx: &Transaction<'_>, number: u16) -> Result<(), Error> {
+fn check_preconditions(tx: &Transaction<'_>, number: u16) -> Result<(), Error> {
     let mut entry = read(tx, number);
     entry.object.take_if(|_| !is_assigned(tx, number));
-    tx.check_conditions(&entry)
+    tx.check_preconditions(&entry)
 }
 
 fn read(tx: &Transaction<'_>, number: u16) -> Entry<PublicPort> {
@@ -312,14 +316,14 @@ fn names(target: &Target) -> Vec<String> {
     target.protocols().map(|it| it.name().into()).collect()
 }
 
-fn missing(number: u16) -> Error {
+fn not_found(number: u16) -> Error {
     Error::not_found("port", &number.to_string())
 }
 
-fn view(tx: &Transaction<'_>, port: u16, entry: Entry<PublicPort>) -> api::Port {
-    let mut view = api::Port { port, common: common(&entry), ..api::Port::default() };
+fn to_api(tx: &Transaction<'_>, port: u16, entry: Entry<PublicPort>) -> api::Port {
+    let mut view = api::Port { port, common: common_fields(&entry), ..api::Port::default() };
     view.tenant = reservation(tx, port).and_then(|it| it.tenant.clone());
-    let mut problem = Some(CONTESTED.into());
+    let mut problem = Some(CONFLICT_MESSAGE.into());
     if let Some(PublicPort::Reserved(reservation)) = entry.object
         && let Some(target) = &reservation.target
         && let Ok(id) = target.endpoint.parse::<EndpointId>()
@@ -327,7 +331,7 @@ fn view(tx: &Transaction<'_>, port: u16, entry: Entry<PublicPort>) -> api::Port 
         let (public, keys) = (tx.node.config.public_url.as_ref(), RouteKey::for_all_protocols(&id));
         let keys = keys.iter().filter(|key| target.protocols().any(|it| it == key.protocol));
         view.urls = keys.map(|key| port_url(public, key, port)).collect();
-        problem = obstacle(tx, port, &reservation, &id);
+        problem = unreachable_reason(tx, port, &reservation, &id);
         (view.protocols, view.endpoint) = (names(target), Some(target.endpoint.clone()));
         view.tenant = reservation.tenant;
     }
@@ -337,7 +341,7 @@ fn view(tx: &Transaction<'_>, port: u16, entry: Entry<PublicPort>) -> api::Port 
 }
 
 /// Returns why some or all clients of a port do not reach its endpoint.
-fn obstacle(
+fn unreachable_reason(
     tx: &Transaction<'_>,
     number: u16,
     port: &Reservation,
@@ -372,7 +376,7 @@ fn failure<'a>(
 }
 
 /// The number of further ports that an error suggests.
-const BLOCK: usize = 16;
-const PROTOCOLS: &str = "expected tcp, udp or both";
-const CONTESTED: &str = "the port is closed, because the sides of a partition gave it to different \
-    endpoints or tenants; assign it again, or delete it";
+const SUGGESTED_PORT_COUNT: usize = 16;
+const INVALID_PROTOCOLS_MESSAGE: &str = "expected tcp, udp or both";
+const CONFLICT_MESSAGE: &str = "the port is closed, because the sides of a partition gave it to \
+    different endpoints or tenants; assign it again, or delete it";

@@ -15,21 +15,21 @@ pub(super) struct Resize {
     /// The tenant's ports after the change.
     pub(super) numbers: BTreeSet<u16>,
     writes: Vec<(u16, Option<PublicPort>)>,
-    wanted: usize,
+    requested_count: usize,
 }
 
 impl Resize {
-    /// Plans to leave the tenant `name` with `wanted` ports, or with as many as it has.
+    /// Plans to leave the tenant `name` with `requested_count` ports, or with as many as it has.
     pub(super) fn plan(
         tx: &mut Transaction<'_>,
         name: &str,
-        wanted: Option<usize>,
+        requested_count: Option<usize>,
     ) -> Result<Self, Error> {
         let own: Vec<_> = tx.index.ports.reserved_for(name, tx.registry()).collect();
         let mut numbers: BTreeSet<_> = own.iter().map(|(number, _)| *number).collect();
-        let (wanted, mut writes) = (wanted.unwrap_or(own.len()), Vec::new());
-        if wanted > own.len() {
-            if wanted > TENANT_MAX {
+        let (requested_count, mut writes) = (requested_count.unwrap_or(own.len()), Vec::new());
+        if requested_count > own.len() {
+            if requested_count > TENANT_MAX {
                 return Err(Error::invalid("ports", format!("expected at most {TENANT_MAX}")));
             }
             let (tenant, epoch) = (Some(name.into()), tx.epoch(name));
@@ -42,22 +42,26 @@ impl Resize {
                 conflict: false,
             });
             writes.extend(
-                block(tx, wanted - own.len())?.into_iter().map(|it| (it, Some(port.clone()))),
+                choose_free_ports(tx, requested_count - own.len())?
+                    .into_iter()
+                    .map(|it| (it, Some(port.clone()))),
             );
             numbers.extend(writes.iter().map(|(number, _)| *number));
         }
         let mut idle: Vec<_> = own.iter().rev().filter(|(_, it)| it.target.is_none()).collect();
         idle.sort_by_key(|(_, it)| it.used);
-        for (number, reservation) in idle.into_iter().take(own.len().saturating_sub(wanted)) {
+        for (number, reservation) in
+            idle.into_iter().take(own.len().saturating_sub(requested_count))
+        {
             writes.push((*number, released(tx, reservation)));
             numbers.remove(number);
         }
-        if numbers.len() > wanted {
+        if numbers.len() > requested_count {
             let why =
                 format!("{} ports of {name} have an endpoint; delete some first", numbers.len());
-            return Err(Error::conflict(why).with("field", "ports"));
+            return Err(Error::conflict(why).with_detail("field", "ports"));
         }
-        Ok(Self { numbers, writes, wanted })
+        Ok(Self { numbers, writes, requested_count })
     }
 
     pub(super) const fn is_change(&self) -> bool {
@@ -70,11 +74,11 @@ impl Resize {
 
     /// Warns if the tenant gets fewer ports than requested.
     pub(super) fn warn(&self, output: &mut Output) {
-        if self.numbers.len() < self.wanted {
+        if self.numbers.len() < self.requested_count {
             let text = format!(
-                "the tenant has {} of {} ports, because {FULL}",
+                "the tenant has {} of {} ports, because {FULL_MESSAGE}",
                 self.numbers.len(),
-                self.wanted
+                self.requested_count
             );
             output.warn("ports_exhausted", &text);
         }
@@ -89,22 +93,23 @@ pub(super) fn erase(tx: &mut Transaction<'_>, name: &str) {
 }
 
 /// Returns the numbers of `proxy.ports`, or an error if public ports are not enabled.
-pub(super) fn range(tx: &Transaction<'_>) -> Result<core::ops::RangeInclusive<u16>, Error> {
+pub(super) fn port_range(tx: &Transaction<'_>) -> Result<core::ops::RangeInclusive<u16>, Error> {
     let range = tx.node.config.public_ports.as_ref().map(|it| it.numbers.clone());
-    range.ok_or_else(|| Error::new(409, "ports_disabled", DISABLED))
+    range.ok_or_else(|| Error::new(409, "ports_disabled", DISABLED_MESSAGE))
 }
 
 /// Returns the free ports, of which there is at least one.
-pub(super) fn free(tx: &Transaction<'_>) -> Result<Vec<u16>, Error> {
-    let is_free = |number: &u16| tx.index.ports.is_free(*number, tx.registry(), tx.request.unix);
-    let all: Vec<_> = range(tx)?.filter(is_free).collect();
-    if all.is_empty() { Err(Error::new(409, "limit_reached", FULL)) } else { Ok(all) }
+pub(super) fn free_ports(tx: &Transaction<'_>) -> Result<Vec<u16>, Error> {
+    let is_free =
+        |number: &u16| tx.index.ports.is_free(*number, tx.registry(), tx.request.received_at);
+    let all: Vec<_> = port_range(tx)?.filter(is_free).collect();
+    if all.is_empty() { Err(Error::new(409, "limit_reached", FULL_MESSAGE)) } else { Ok(all) }
 }
 
 /// Chooses up to `count` free ports. They are consecutive if possible, because games need
 /// neighboring numbers, and random, so that the sides of a partition rarely choose the same.
-fn block(tx: &mut Transaction<'_>, count: usize) -> Result<Vec<u16>, Error> {
-    let (first, mut free) = (*range(tx)?.start(), free(tx)?);
+fn choose_free_ports(tx: &mut Transaction<'_>, count: usize) -> Result<Vec<u16>, Error> {
+    let (first, mut free) = (*port_range(tx)?.start(), free_ports(tx)?);
     tx.require_upgrade("public ports")?;
     let is_run =
         |it: &&[u16]| it.first().zip(it.last()).is_some_and(|(a, b)| usize::from(b - a) < count);
@@ -124,7 +129,7 @@ fn block(tx: &mut Transaction<'_>, count: usize) -> Result<Vec<u16>, Error> {
 
 /// A released port need not rest if no node, not even an unreachable one, can have opened it.
 fn released(tx: &Transaction<'_>, reservation: &Reservation) -> Option<PublicPort> {
-    (!reservation.used && !tx.node.misses_nodes).then_some(PublicPort::Free)
+    (!reservation.used && !tx.node.has_unreachable_nodes).then_some(PublicPort::Free)
 }
 
 fn write(tx: &mut Transaction<'_>, number: u16, port: Option<PublicPort>) -> Result<(), Error> {
@@ -135,7 +140,7 @@ fn write(tx: &mut Transaction<'_>, number: u16, port: Option<PublicPort>) -> Res
 /// The number of ports of one tenant, whose records fit into one push.
 const TENANT_MAX: usize = 256;
 
-const DISABLED: &str = "this server has no public ports; its operator must set proxy.ports on all \
-    nodes, as in 20000-29999, restart them, and open that range in the firewall";
-const FULL: &str = "all public ports are reserved or resting; the server's operator must widen \
-    proxy.ports, or release a tenant's idle ports with pico tenant set NAME --ports NUMBER";
+const DISABLED_MESSAGE: &str = "this server has no public ports; its operator must set proxy.ports \
+    on all nodes, as in 20000-29999, restart them, and open that range in the firewall";
+const FULL_MESSAGE: &str = "all public ports are reserved or resting; the server's operator must \
+    widen proxy.ports, or release a tenant's idle ports with pico tenant set NAME --ports NUMBER";

@@ -22,7 +22,7 @@ struct Restore<'t, 'a> {
     /// The objects that were created after the backup, under a name that the backup also has.
     kept: Vec<String>,
     /// The tenants among those that also exist in the backup.
-    joined: Vec<String>,
+    merged_tenants: Vec<String>,
     /// The existing objects that the backup has changed or deleted.
     changed: Vec<String>,
 }
@@ -41,8 +41,8 @@ pub(in crate::server) fn merge(tx: &mut Transaction<'_>) -> Result<Output, Error
     } else if records.iter().any(|record| record.kind.is_object()) {
         tx.require_support()?;
     }
-    let (counts, kept, joined, changed) = Default::default();
-    let mut restore = Restore { tx, counts, kept, joined, changed };
+    let (counts, kept, merged_tenants, changed) = Default::default();
+    let mut restore = Restore { tx, counts, kept, merged_tenants, changed };
     let result = records.iter().try_for_each(|record| match record.kind {
         Kind::TENANT => restore.merge_tenant(record),
         Kind::CREDENTIAL => restore.merge_object::<Credential>(record),
@@ -61,7 +61,7 @@ impl Restore<'_, '_> {
         let mut own = Entry::<Tenant>::read(self.tx.records, name);
         let is_kept = own.is_recreation_of(&saved);
         if is_kept && saved.object.is_some() && saved.generation >= own.generation {
-            self.joined.push(name.into());
+            self.merged_tenants.push(name.into());
             // The backup's credentials must not escape their suspension.
             if saved.object.as_ref().is_some_and(|it| it.suspended)
                 && let Some(tenant) = own.object.as_mut().filter(|it| !it.suspended)
@@ -116,7 +116,7 @@ impl Restore<'_, '_> {
                 }),
             }?;
         }
-        pages.iter().try_for_each(|page| self.adopt(page).map(drop))
+        pages.iter().try_for_each(|page| self.import_record(page).map(drop))
     }
 
     fn move_object<T: Object>(
@@ -140,7 +140,7 @@ impl Restore<'_, '_> {
         record: &Record,
         mut entry: Entry<T>,
     ) -> Result<(), WriteError> {
-        entry.seen.advance(self.tx.writer);
+        entry.seen.advance(self.tx.writer_id);
         self.tx.records.put(T::KIND, &record.key, &entry.encode(), record.expires)?;
         self.tx.written.extend(self.tx.records.record(T::KIND, &record.key).cloned());
         Ok(())
@@ -208,7 +208,7 @@ impl Restore<'_, '_> {
         let own = self.tx.records.record(record.kind, &record.key);
         let is_present = own.is_some_and(|own| own.value == record.value);
         // The nodes that wrote the watermarks in a backup of version 0.1.3 may no longer exist.
-        if !usage::Watermark::is_in(record) && self.adopt(record)? {
+        if !usage::Watermark::is_in(record) && self.import_record(record)? {
             self.counts.restored += 1;
         } else if is_present || is_bookkeeping(record) {
             self.counts.unchanged += 1;
@@ -219,7 +219,7 @@ impl Restore<'_, '_> {
     }
 
     /// Merges a record as if another node had sent it. Returns whether that has changed the value.
-    fn adopt(&mut self, record: &Record) -> Result<bool, WriteError> {
+    fn import_record(&mut self, record: &Record) -> Result<bool, WriteError> {
         let Transaction { records, written, .. } = &mut *self.tx;
         let before = records.record(record.kind, &record.key).map(|it| it.value.clone());
         records.adopt(record.clone())?;
@@ -230,20 +230,20 @@ impl Restore<'_, '_> {
     }
 
     fn finish(self, result: Result<(), WriteError>) -> Result<Output, Error> {
-        let Self { tx, mut counts, kept, joined, changed } = self;
+        let Self { tx, mut counts, kept, merged_tenants, changed } = self;
         let done = format!("{} records", counts.restored);
         if let Err(why) = result {
-            tx.change = Some(change("restore", format!("{done}, then failed")));
+            tx.audit_entry = Some(change("restore", format!("{done}, then failed")));
             let message = format!("{why}; {done} of this page were restored");
             return Err(Error::new(409, "limit_reached", message));
         }
-        tx.change = (!tx.written.is_empty()).then(|| change("restore", done));
+        tx.audit_entry = (!tx.written.is_empty()).then(|| change("restore", done));
         counts.superseded += kept.len();
         let mut output = Output::new(&counts);
         for (code, text, names) in [
-            ("objects_kept", KEPT, kept),
-            ("tenants_joined", JOINED, joined),
-            ("objects_changed", CHANGED, changed),
+            ("objects_kept", KEPT_OBJECTS_MESSAGE, kept),
+            ("tenants_joined", MERGED_TENANTS_MESSAGE, merged_tenants),
+            ("objects_changed", CHANGED_OBJECTS_MESSAGE, changed),
         ] {
             if !names.is_empty() {
                 output.warn(code, &format!("{text}: {}", names.join(", ")));
@@ -253,7 +253,8 @@ impl Restore<'_, '_> {
     }
 }
 
-const KEPT: &str = "these objects were created after the backup, and keep their config";
-const JOINED: &str = "these new tenants also get the credentials, rules, domains, ports and usage of \
-    the backup's tenant with their name; check that each is the same customer";
-const CHANGED: &str = "the backup has changed or deleted these existing objects";
+const KEPT_OBJECTS_MESSAGE: &str =
+    "these objects were created after the backup, and keep their config";
+const MERGED_TENANTS_MESSAGE: &str = "these new tenants also get the credentials, rules, domains, \
+    ports and usage of the backup's tenant with their name; check that each is the same customer";
+const CHANGED_OBJECTS_MESSAGE: &str = "the backup has changed or deleted these existing objects";

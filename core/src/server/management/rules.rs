@@ -1,7 +1,7 @@
 //! The routes under `/rules`.
 
 use super::filter::Filter;
-use super::transaction::{common, fields};
+use super::transaction::{common_fields, fields};
 use super::{Body, Error, Output, Transaction, users};
 use crate::access::auth::EndpointPattern;
 use crate::access::endpoints::keys::{AccessMode, KEYS, Key, RuleKeys};
@@ -23,26 +23,26 @@ pub(in crate::server) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error>
     Ok(filter.page("rules", keys, |key| {
         let entry = read(tx, key);
         let state = if entry.object.as_ref()?.conflict { "conflict" } else { "active" };
-        let rule = view(tx, key, entry).ok()?;
+        let rule = to_api(tx, key, entry).ok()?;
         let state = if rule.get("overridden")?.as_bool()? { "overridden" } else { state };
         Some((state.into(), rule.into()))
     }))
 }
 
 pub(in crate::server) fn get(tx: &mut Transaction<'_>) -> Result<Output, Error> {
-    let key = named(tx)?;
-    Ok(Output::new(&view(tx, key.as_str(), read(tx, key.as_str()))?))
+    let key = endpoint_from_path(tx)?;
+    Ok(Output::new(&to_api(tx, key.as_str(), read(tx, key.as_str()))?))
 }
 
 /// Handles PUT and PATCH.
 pub(in crate::server) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> {
-    let pattern = named(tx)?;
+    let pattern = endpoint_from_path(tx)?;
     let key = pattern.as_str();
     let mut entry = read(tx, key);
     if let Some(id) = tx.node.config.endpoint_at(key).filter(|_| entry.object.is_none()) {
         return Err(Error::invalid("endpoint", format!("expected {id}, not its host name")));
     }
-    tx.check_conditions(&entry)?;
+    tx.check_preconditions(&entry)?;
     let current = tx.is_patch().then(|| patch_target(tx, key, &entry)).transpose()?;
     let mut body = tx.body(&current)?;
     if let Some(field) = body.null_field().filter(|_| !tx.is_patch()) {
@@ -51,7 +51,7 @@ pub(in crate::server) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> 
     if tx.request.body.trim_ascii().is_empty() {
         return Err(Error::invalid("body", "expected a JSON object with the keys of the rule"));
     }
-    body.repeated("endpoint", key)?;
+    body.take_path_field("endpoint", key)?;
     let known = entry.object.as_ref().map(|it| it.users.clone()).unwrap_or_default();
     let (users, omitted) = users::take(&mut body, &known, tx.is_patch())?;
     let mut rule = parse(body, users, entry.object.as_ref())?;
@@ -59,8 +59,9 @@ pub(in crate::server) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> 
     let valid = rule.validate(pattern.clone(), !rule.users.is_empty(), requires_tokens);
     valid.map_err(|invalid| Error::invalid(invalid.key, invalid.message))?;
     // A node closes an endpoint whose rule has an unknown key.
-    let is_unknown =
-        |key: &&Key| tx.node.oldest_version.is_some_and(|it| it.max(FIRST) < key.since_version);
+    let is_unknown = |key: &&Key| {
+        tx.node.oldest_version.is_some_and(|it| it.max(RULES_MIN_VERSION) < key.since_version)
+    };
     if let Some(key) = KEYS.iter().filter(is_unknown).find(|key| key.is_set(&rule)) {
         let why = format!("nothing was changed: a node is too old for {}; upgrade it", key.name);
         return Err(Error::new(409, "unsupported_node", why));
@@ -75,7 +76,7 @@ pub(in crate::server) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> 
     }
     let dropped = dropped_keys(tx, entry.object.as_ref(), &rule)?;
     tx.save((key, key), &mut entry, Some(rule))?;
-    let mut output = Output::new(&view(tx, key, entry)?).created(is_new);
+    let mut output = Output::new(&to_api(tx, key, entry)?).created(is_new);
     if is_new {
         tx.warn_if_unowned(&mut output, key);
     } else if tx.is_patch() || !tx.has_if_match() {
@@ -94,16 +95,16 @@ pub(in crate::server) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> 
 }
 
 pub(in crate::server) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Error> {
-    let pattern = named(tx)?;
+    let pattern = endpoint_from_path(tx)?;
     let key = pattern.as_str();
-    tx.records.record(Kind::RULE, key.as_bytes()).ok_or_else(|| missing(key))?;
+    tx.records.record(Kind::RULE, key.as_bytes()).ok_or_else(|| not_found(key))?;
     let mut entry = read(tx, key);
-    tx.check_conditions(&entry)?;
+    tx.check_preconditions(&entry)?;
     tx.save((key, key), &mut entry, None).map(|()| Output::deleted())
 }
 
 /// Returns the endpoint in the path, if the caller may manage it.
-fn named(tx: &Transaction<'_>) -> Result<EndpointPattern, Error> {
+fn endpoint_from_path(tx: &Transaction<'_>) -> Result<EndpointPattern, Error> {
     let pattern = EndpointPattern::parse(tx.name(0)).ok().filter(|it| {
         let text = it.as_str();
         !text.starts_with('~') && (it.is_single() || text.strip_suffix("-*") == Some(owner(text)))
@@ -139,7 +140,7 @@ fn parse(
     for key in KEYS {
         let stored = stored.get(key.name).and_then(Value::as_array);
         let items = match key.placeholder() {
-            Some(_) => body.list_or(key.name, key.empty_list_error())?,
+            Some(_) => body.take_list_or(key.name, key.empty_list_error())?,
             None => Vec::from_iter(
                 body.take(key.name, "true or false")?.map(|it: bool| format!("{it}")),
             ),
@@ -161,7 +162,7 @@ fn patch_target(
     key: &str,
     entry: &Entry<RuleKeys>,
 ) -> Result<Map<String, Value>, Error> {
-    let (mut current, patch) = (view(tx, key, entry.clone())?, Body::parse(&tx.request.body)?);
+    let (mut current, patch) = (to_api(tx, key, entry.clone())?, Body::parse(&tx.request.body)?);
     if ["users", "allow"].into_iter().any(|it| patch.is_null(it) && current.contains_key(it)) {
         current.remove("access");
     }
@@ -179,29 +180,29 @@ fn dropped_keys(
     Ok(old.filter(|key| key != "conflict" && !new.contains_key(key) && !given.has(key)).collect())
 }
 
-fn missing(key: &str) -> Error {
+fn not_found(key: &str) -> Error {
     Error::not_found("rule for", key)
 }
 
 /// Returns the fields of a rule in a response, which names its users without their hashes.
-fn view(
+fn to_api(
     tx: &Transaction<'_>,
     key: &str,
     entry: Entry<RuleKeys>,
 ) -> Result<Map<String, Value>, Error> {
-    let mut common = common(&entry);
-    let mut rule = entry.object.ok_or_else(|| missing(key))?;
+    let mut common = common_fields(&entry);
+    let mut rule = entry.object.ok_or_else(|| not_found(key))?;
     let requires_tokens = tx.node.config.token_ports.contains(&Port::Proxy);
     let (pattern, rules) = (EndpointPattern::parse(key).ok(), &tx.node.snapshot.rules);
     let active = pattern.and_then(|it| rule.compile(it, requires_tokens).ok());
     let overridden =
         rules.find_file_rule(key).is_some() && !active.as_ref().is_some_and(|it| it.is_ban);
-    common.warnings.add("rule_overridden", overridden.then_some(OVERRIDDEN));
+    common.warnings.add("rule_overridden", overridden.then_some(OVERRIDDEN_MESSAGE));
     common.warnings.add("rule_gap", active.filter(|_| !overridden).and_then(|it| rules.gaps(&it)));
     let lacks_provider = rule.access == Some(AccessMode::Login) && tx.node.snapshot.login.is_none();
     common.warnings.add("no_login_provider", lacks_provider.then_some(NO_PROVIDER));
     common.warnings.add("suspicious_value", KEYS.iter().flat_map(|key| key.warnings(&mut rule)));
-    common.warnings.add("concurrent_change", rule.conflict.then_some(CONFLICT));
+    common.warnings.add("concurrent_change", rule.conflict.then_some(CONFLICT_MESSAGE));
     let mut all =
         fields(&json!({ "endpoint": key, "overridden": overridden, "passthrough": false }));
     all.extend(
@@ -212,9 +213,9 @@ fn view(
 }
 
 /// The first version with managed rules. Every change is refused while an earlier one is live.
-const FIRST: [u32; 3] = [0, 1, 3];
-const OVERRIDDEN: &str =
+const RULES_MIN_VERSION: [u32; 3] = [0, 1, 3];
+const OVERRIDDEN_MESSAGE: &str =
     "this rule has no effect, because a rule in the server's endpoints file takes precedence";
 const NO_PROVIDER: &str = "nobody can log in, because the server has no login provider; its operator must set login.issuer";
-const CONFLICT: &str = "this rule was changed on two nodes at the same time, and now allows only \
-    what both versions allow; set it again";
+const CONFLICT_MESSAGE: &str = "this rule was changed on two nodes at the same time, and now \
+    allows only what both versions allow; set it again";

@@ -2,7 +2,7 @@
 
 use super::filter::Filter;
 use super::reservations::{self, Resize};
-use super::transaction::common;
+use super::transaction::common_fields;
 use super::{Error, Output, Transaction, last_use};
 use crate::access::endpoints::keys::RuleKeys;
 use crate::basics::prelude::*;
@@ -19,7 +19,7 @@ use serde_json::{Map, Value, json};
 pub(in crate::server) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     let mut parameters = tx.parameters()?;
     let pair = |it: &str| it.split_once('=').map(|(key, it)| [key, it].map(String::from));
-    let wanted = parameters.convert("metadata", pair)?;
+    let wanted = parameters.take_with("metadata", pair)?;
     let filter = Filter::parse(tx, parameters, &["active", "suspended"])?;
     let listing = &filter.listing;
     let only = listing.tenant.as_deref();
@@ -27,7 +27,7 @@ pub(in crate::server) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error>
     let all = all.take_while(|record| only.is_none_or(|name| name == record.key_text()));
     let keys = all.map(Record::key_text).filter(|name| tx.registry().tenant(name).is_some());
     Ok(filter.page("tenants", keys, |name| {
-        let mut tenant = stored_view(tx, name).ok()?;
+        let mut tenant = stored_to_api(tx, name).ok()?;
         if let Some([key, text]) = &wanted {
             let value = tenant.metadata.get(key)?;
             (value.as_str().map_or_else(|| format!("{value}"), String::from) == *text)
@@ -43,32 +43,32 @@ pub(in crate::server) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error>
 }
 
 pub(in crate::server) fn get(tx: &mut Transaction<'_>) -> Result<Output, Error> {
-    let name = named(tx)?;
-    Ok(Output::new(&stored_view(tx, &name)?))
+    let name = name_from_path(tx)?;
+    Ok(Output::new(&stored_to_api(tx, &name)?))
 }
 
 /// Handles PUT and PATCH.
 pub(in crate::server) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     tx.require_operator()?;
-    let name = named(tx)?;
+    let name = name_from_path(tx)?;
     let mut entry = Entry::<Tenant>::read(tx.records, &name);
     let is_new = entry.object.is_none();
     if is_new && tx.is_patch() {
-        return Err(missing(&name));
+        return Err(not_found(&name));
     }
-    tx.check_conditions(&entry)?;
+    tx.check_preconditions(&entry)?;
     let mut body = tx.body(&entry.object)?;
-    body.repeated("name", &name)?;
+    body.take_path_field("name", &name)?;
     // Repeating the request that created a tenant must not lift a later suspension.
     let suspended = body.take("suspended", "true or false")?;
     let suspended = suspended.or(entry.object.as_ref().map(|it| it.suspended)).unwrap_or(false);
     let metadata: Map<_, _> = body.take("metadata", "an object")?.unwrap_or_default();
-    let mut given = body.nested("limits")?;
+    let mut given = body.take_object("limits")?;
     let limits = TenantLimits {
-        endpoints: given.positive("endpoints", COUNT_MAX)?,
-        tunnels: given.positive("tunnels", COUNT_MAX)?,
-        requests: given.positive("requests", COUNT_MAX)?,
-        bandwidth: given.positive("bandwidth", BANDWIDTH_MAX)?,
+        endpoints: given.take_positive("endpoints", COUNT_MAX)?,
+        tunnels: given.take_positive("tunnels", COUNT_MAX)?,
+        requests: given.take_positive("requests", COUNT_MAX)?,
+        bandwidth: given.take_positive("bandwidth", BANDWIDTH_MAX)?,
     };
     let ports = body.take("ports", "a whole number")?;
     given.finish(&[]).and(body.finish(&["port_ranges"]))?;
@@ -90,10 +90,10 @@ pub(in crate::server) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> 
         // The ports have records of their own, but belong to the tenant's version.
         let tenant = entry.object.clone();
         tx.write(&name, &mut entry, tenant, NEVER_EXPIRES)?;
-        let change = tx.describe("update", format!("tenant {name}"), &name);
-        tx.change.get_or_insert(change).fields.push("ports".into());
+        let change = tx.new_audit_entry("update", format!("tenant {name}"), &name);
+        tx.audit_entry.get_or_insert(change).fields.push("ports".into());
     }
-    let mut output = Output::new(&view(tx, &name, entry, &ports.numbers)?).created(is_new);
+    let mut output = Output::new(&to_api(tx, &name, entry, &ports.numbers)?).created(is_new);
     ports.warn(&mut output);
     if takes_names {
         let text = format!(
@@ -114,10 +114,10 @@ pub(in crate::server) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> 
         output.warn("plain_name_taken", &text);
     }
     if !is_new && !tx.is_patch() && !tx.has_if_match() {
-        output.warn("already_exists", REPLACED);
+        output.warn("already_exists", REPLACED_MESSAGE);
     }
     if is_rounded {
-        output.warn("number_rounded", ROUNDED);
+        output.warn("number_rounded", ROUNDED_MESSAGE);
     }
     Ok(output)
 }
@@ -144,10 +144,10 @@ fn contains(value: &Value, depth: usize, test: fn(&Value, usize) -> bool) -> boo
 
 pub(in crate::server) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     tx.require_operator()?;
-    let name = named(tx)?;
-    tx.registry().tenants.get(&name).ok_or_else(|| missing(&name))?;
+    let name = name_from_path(tx)?;
+    tx.registry().tenants.get(&name).ok_or_else(|| not_found(&name))?;
     let mut entry = Entry::<Tenant>::read(tx.records, &name);
-    tx.check_conditions(&entry)?;
+    tx.check_preconditions(&entry)?;
     let mut output = Output::deleted();
     if !usage::by_day(tx.records, tx.registry(), &name, ("", "~")).is_empty() {
         output.warn("usage_deleted", "the tenant's usage was deleted too, also for final periods");
@@ -155,7 +155,7 @@ pub(in crate::server) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Erro
     if entry.object.is_some() {
         entry.generation = entry.generation.saturating_add(1);
         // Signed tokens up to this time are void, so it must not depend on this node's clock alone.
-        entry.deleted = entry.deleted.max(tx.request.unix + u64::from(tx.node.clock_lead));
+        entry.deleted = entry.deleted.max(tx.request.received_at + u64::from(tx.node.clock_lead));
         tx.save((&name, &name), &mut entry, None)?;
         // The new epoch has voided the tenant's objects. The following writes only erase their data.
         let credentials = tx.records.with_prefix(Kind::CREDENTIAL, credential_prefix(&name), "");
@@ -172,19 +172,19 @@ pub(in crate::server) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Erro
         tx.written.retain(|it| [Kind::TENANT, Kind::DOMAIN, Kind::PORT].contains(&it.kind));
         tx.written.truncate(PUSHED_MAX);
     }
-    if tx.node.has_skew {
-        output.warn("clock_skew", SKEW);
+    if tx.node.has_clock_skew {
+        output.warn("clock_skew", CLOCK_SKEW_MESSAGE);
     }
     Ok(output)
 }
 
 /// Returns the tenant's name from the path, if the caller may see that tenant.
-pub(super) fn named(tx: &Transaction<'_>) -> Result<String, Error> {
+pub(super) fn name_from_path(tx: &Transaction<'_>) -> Result<String, Error> {
     let name = tenant_name(tx.name(0)).map_err(|why| Error::invalid("name", why))?;
     tx.require_owner(&name).map(|()| name)
 }
 
-pub(super) fn missing(name: &str) -> Error {
+pub(super) fn not_found(name: &str) -> Error {
     Error::not_found(Tenant::NAME, name)
 }
 
@@ -200,31 +200,32 @@ pub(super) fn erase<T: Object>(tx: &mut Transaction<'_>, keys: &[String], genera
     }
 }
 
-fn stored_view(tx: &Transaction<'_>, name: &str) -> Result<api::Tenant, Error> {
+fn stored_to_api(tx: &Transaction<'_>, name: &str) -> Result<api::Tenant, Error> {
     let ports =
         tx.index.ports.reserved_for(name, tx.registry()).map(|(number, _)| number).collect();
-    view(tx, name, Entry::read(tx.records, name), &ports)
+    to_api(tx, name, Entry::read(tx.records, name), &ports)
 }
 
-fn view(
+fn to_api(
     tx: &Transaction<'_>,
     name: &str,
     entry: Entry<Tenant>,
     ports: &BTreeSet<u16>,
 ) -> Result<api::Tenant, Error> {
-    let common = common(&entry);
-    let Tenant { suspended, limits, metadata } = entry.object.ok_or_else(|| missing(name))?;
+    let common = common_fields(&entry);
+    let Tenant { suspended, limits, metadata } = entry.object.ok_or_else(|| not_found(name))?;
     let metadata = if tx.tenant().is_none() { metadata } else { Map::new() };
     let (ports, port_ranges) =
         (!ports.is_empty()).then(|| (ports.len(), format_ranges(ports.clone()))).unzip();
     Ok(api::Tenant { name: name.into(), suspended, limits, metadata, ports, port_ranges, common })
 }
 
-const SKEW: &str = "the nodes' clocks differ, so the deletion may miss recently signed tokens; \
-    synchronize the clocks, and revoke such tokens";
-const REPLACED: &str = "this tenant already existed, and its limits and metadata were replaced; \
-    send If-None-Match: * to create a tenant, and use PATCH to change one";
-const ROUNDED: &str = "metadata has a number that exceeds 64 bits and was rounded; send a string";
+const CLOCK_SKEW_MESSAGE: &str = "the nodes' clocks differ, so the deletion may miss recently \
+    signed tokens; synchronize the clocks, and revoke such tokens";
+const REPLACED_MESSAGE: &str = "this tenant already existed, and its limits and metadata were \
+    replaced; send If-None-Match: * to create a tenant, and use PATCH to change one";
+const ROUNDED_MESSAGE: &str =
+    "metadata has a number that exceeds 64 bits and was rounded; send a string";
 /// The nesting of metadata with which a list stays within the 128 levels that the commands parse.
 const DEPTH_MAX: usize = 100;
 const COUNT_MAX: u64 = 1_000_000_000;

@@ -1,7 +1,7 @@
 //! One request's view of the objects, and its writes.
 
 use super::peers::Peers;
-use super::{Body, Command, Context, Error, Output, PORTS_SINCE};
+use super::{Body, Command, Context, Error, Output, PORTS_MIN_VERSION};
 use crate::access::auth::EndpointPattern;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -32,15 +32,15 @@ pub(in crate::server) struct Transaction<'a> {
     pub(super) peers: &'a Peers,
     pub(super) rng: &'a mut Rng,
     /// This node's ID in version vectors.
-    pub(super) writer: u32,
+    pub(super) writer_id: u32,
     /// The records to send to the other nodes.
     pub(super) written: Vec<Record>,
     /// The entry for the audit log, once something has changed.
-    pub(super) change: Option<AuditEntry>,
+    pub(super) audit_entry: Option<AuditEntry>,
 }
 
 /// The parameters of a request for one page of a list.
-pub(super) struct Listing {
+pub(super) struct PageRequest {
     pub(super) after: String,
     pub(super) limit: usize,
     /// The tenant to which the list is restricted.
@@ -50,7 +50,7 @@ pub(super) struct Listing {
 impl<'a> Transaction<'a> {
     /// Returns a name from the request's path.
     pub(super) fn name(&self, position: usize) -> &'a str {
-        self.command.names.get(position).map_or("", String::as_str)
+        self.command.path_params.get(position).map_or("", String::as_str)
     }
 
     pub(super) fn registry(&self) -> &'a Registry {
@@ -95,9 +95,9 @@ impl<'a> Transaction<'a> {
     /// was queued or deferred.
     pub(super) fn require_access(&self) -> Result<(), Error> {
         let Some(holder) = self.request.caller.principal() else { return Ok(()) };
-        grants::restrict(self.registry(), Port::Admin, Arc::clone(holder), self.request.unix)
+        grants::restrict(self.registry(), Port::Admin, Arc::clone(holder), self.request.received_at)
             .map(drop)
-            .map_err(|reason| Error::of(reason, "the credential is no longer valid"))
+            .map_err(|reason| Error::from_reason(reason, "the credential is no longer valid"))
     }
 
     /// Fails if the caller is a tenant who does not own `endpoint`. Without plain names, the error
@@ -107,13 +107,17 @@ impl<'a> Transaction<'a> {
         if self.has_plain_names() && self.registry().is_plain(endpoint) {
             return Ok(());
         }
-        self.within_tenant(name, endpoint)
+        self.parse_tenant_pattern(name, endpoint)
             .map(drop)
-            .map_err(|why| Error::of(Reason::Forbidden, why))
+            .map_err(|why| Error::from_reason(Reason::Forbidden, why))
     }
 
     /// Parses an endpoint ID or pattern, if the tenant `name` may use all endpoints that it matches.
-    pub(super) fn within_tenant(&self, name: &str, text: &str) -> Result<EndpointPattern, String> {
+    pub(super) fn parse_tenant_pattern(
+        &self,
+        name: &str,
+        text: &str,
+    ) -> Result<EndpointPattern, String> {
         let own: Vec<_> =
             default_endpoints(name).iter().flat_map(|it| EndpointPattern::parse(it)).collect();
         let pattern = EndpointPattern::parse(text).ok().filter(|it| it.is_within(&own, false));
@@ -130,7 +134,8 @@ impl<'a> Transaction<'a> {
     }
 
     pub(super) fn require_operator(&self) -> Result<(), Error> {
-        let refusal = || Error::of(Reason::Forbidden, "only the server's operator can do this");
+        let refusal =
+            || Error::from_reason(Reason::Forbidden, "only the server's operator can do this");
         self.tenant().map_or(Ok(()), |_| Err(refusal()))
     }
 
@@ -152,7 +157,7 @@ impl<'a> Transaction<'a> {
 
     /// Returns whether a live node predates public ports and wildcard domains.
     pub(super) fn has_older_node(&self) -> bool {
-        self.node.oldest_version.is_some_and(|it| it < PORTS_SINCE)
+        self.node.oldest_version.is_some_and(|it| it < PORTS_MIN_VERSION)
     }
 
     /// Fails unless all nodes support `feature`, which is public ports or wildcard domains.
@@ -191,9 +196,9 @@ impl<'a> Transaction<'a> {
 
     /// Evaluates `If-Match` and `If-None-Match` (RFC 9110, section 13.1). Also refuses a query
     /// string, whose parameters the caller would expect to have an effect.
-    pub(super) fn check_conditions<T: Object>(&self, entry: &Entry<T>) -> Result<(), Error> {
+    pub(super) fn check_preconditions<T: Object>(&self, entry: &Entry<T>) -> Result<(), Error> {
         Parameters::read(&self.command.query)?.finish()?;
-        let current = entry.object.as_ref().map(|_| common(entry).etag);
+        let current = entry.object.as_ref().map(|_| common_fields(entry).etag);
         let matches = |name| {
             let value = String::from_utf8_lossy(self.command.head.fields.get(name)?);
             // A proxy that compresses responses weakens their tags, which still name one version.
@@ -216,24 +221,29 @@ impl<'a> Transaction<'a> {
     }
 
     /// Parses the parameters of a list. A tenant's lists contain only its own objects.
-    pub(super) fn listing(&self) -> Result<Listing, Error> {
-        self.listing_from(self.parameters()?)
+    pub(super) fn page_request(&self) -> Result<PageRequest, Error> {
+        self.page_request_from(self.parameters()?)
     }
 
     pub(super) fn parameters(&self) -> Result<Parameters, Error> {
         Ok(Parameters::read(&self.command.query)?)
     }
 
-    /// Like [`Self::listing`], for a list that has taken its own parameters.
-    pub(super) fn listing_from(&self, mut parameters: Parameters) -> Result<Listing, Error> {
-        let (after, limit) = (parameters.take("after").unwrap_or_default(), parameters.limit()?);
-        let tenant =
-            parameters.convert("tenant", |it| crate::cluster::management::tenant_name(it).ok())?;
+    /// Like [`Self::page_request`], for a list that has taken its own parameters.
+    pub(super) fn page_request_from(
+        &self,
+        mut parameters: Parameters,
+    ) -> Result<PageRequest, Error> {
+        let (after, limit) =
+            (parameters.take("after").unwrap_or_default(), parameters.take_limit()?);
+        let tenant = parameters
+            .take_with("tenant", |it| crate::cluster::management::tenant_name(it).ok())?;
         parameters.finish()?;
         if let Some((own, name)) = self.tenant().zip(tenant.as_ref()) {
-            self.within_tenant(own, name).map_err(|why| Error::of(Reason::Forbidden, why))?;
+            self.parse_tenant_pattern(own, name)
+                .map_err(|why| Error::from_reason(Reason::Forbidden, why))?;
         }
-        Ok(Listing { after, limit, tenant: tenant.or_else(|| self.tenant().map(String::from)) })
+        Ok(PageRequest { after, limit, tenant: tenant.or_else(|| self.tenant().map(String::from)) })
     }
 
     /// Sets or deletes the object of `entry`, which `endpoint` assigns to a tenant, and records the
@@ -245,7 +255,7 @@ impl<'a> Transaction<'a> {
         object: Option<T>,
     ) -> Result<(), Error> {
         if entry.object == object {
-            return self.reaffirm(key, entry);
+            return self.rewrite_unchanged(key, entry);
         }
         let (old, new) = (fields(&entry.object), fields(&object));
         let (action, names) = match (&entry.object, &object) {
@@ -255,13 +265,18 @@ impl<'a> Transaction<'a> {
         };
         self.write(key, entry, object, NEVER_EXPIRES)?;
         let fields = names.into_iter().filter(|it| old.get(*it) != new.get(*it)).cloned().collect();
-        let change = self.describe(action, format!("{} {key}", T::NAME), endpoint);
-        self.change = Some(AuditEntry { fields, ..change });
+        let change = self.new_audit_entry(action, format!("{} {key}", T::NAME), endpoint);
+        self.audit_entry = Some(AuditEntry { fields, ..change });
         Ok(())
     }
 
     /// Returns the audit log's entry for a change of an object that belongs to `endpoint`.
-    pub(super) fn describe(&self, action: &str, object: String, endpoint: &str) -> AuditEntry {
+    pub(super) fn new_audit_entry(
+        &self,
+        action: &str,
+        object: String,
+        endpoint: &str,
+    ) -> AuditEntry {
         let (tenant, epoch) = (Some(owner(endpoint).into()), self.epoch(endpoint));
         AuditEntry { action: action.into(), object, tenant, epoch, ..AuditEntry::default() }
     }
@@ -274,7 +289,7 @@ impl<'a> Transaction<'a> {
         object: Option<T>,
         expires: UnixTime,
     ) -> Result<(), Error> {
-        let unix = self.request.unix;
+        let unix = self.request.received_at;
         if object.is_none() {
             entry.deleted = entry.deleted.max(unix);
         } else if entry.object.is_none() {
@@ -286,11 +301,15 @@ impl<'a> Transaction<'a> {
 
     /// Writes an unchanged tenant or rule again. Another node may have granted access that this
     /// request removes, and only a new version takes part in the merge.
-    fn reaffirm<T: Object>(&mut self, key: &str, entry: &mut Entry<T>) -> Result<(), Error> {
+    fn rewrite_unchanged<T: Object>(
+        &mut self,
+        key: &str,
+        entry: &mut Entry<T>,
+    ) -> Result<(), Error> {
         if ![Kind::TENANT, Kind::RULE].contains(&T::KIND) {
             return Ok(());
         }
-        entry.etag = Some(common(entry).etag);
+        entry.etag = Some(common_fields(entry).etag);
         self.store(key, entry, NEVER_EXPIRES)
     }
 
@@ -300,7 +319,7 @@ impl<'a> Transaction<'a> {
         entry: &mut Entry<T>,
         expires: UnixTime,
     ) -> Result<(), Error> {
-        entry.seen.advance(self.writer);
+        entry.seen.advance(self.writer_id);
         let value = entry.encode();
         // Deeply nested metadata can exceed the parser's depth limit once it is part of an entry.
         if value.len() > OBJECT_MAX_BYTES || serde_json::from_slice::<Value>(&value).is_err() {
@@ -320,7 +339,7 @@ pub(super) fn default_endpoints(tenant: &str) -> [String; 2] {
     [format!("{tenant}-*"), tenant.into()]
 }
 
-impl Listing {
+impl PageRequest {
     /// Builds a page from the items that follow [`Self::after`], each with its cursor.
     pub(super) fn page<K: Serialize, T: Serialize>(
         &self,
@@ -333,7 +352,7 @@ impl Listing {
 }
 
 /// Returns the fields that all objects have in responses.
-pub(super) fn common<T: Object>(entry: &Entry<T>) -> CommonFields {
+pub(super) fn common_fields<T: Object>(entry: &Entry<T>) -> CommonFields {
     // The tag must not depend on the object, which can contain hashes of passwords.
     let version = format!("{}", json!([entry.generation, entry.seen]));
     let etag = entry.etag.clone().unwrap_or_else(|| format!("{:016x}", fnv1a(version.as_bytes())));

@@ -1,6 +1,6 @@
 //! `GET /usage` (`spec/usage.md`).
 
-use super::coverage::Coverage;
+use super::completeness::Completeness;
 use super::{Error, Output, Transaction};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -33,7 +33,7 @@ struct Query {
 
 pub(in crate::server) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     let query = Query::parse(tx)?;
-    let Coverage { open_day, mut gaps } = Coverage::of(tx);
+    let Completeness { open_day, mut gaps } = Completeness::of(tx);
     let (year, month, day) = UnixTime::from_unix(open_day * usage::DAY_SECONDS).date();
     let final_before = format!("{year:04}-{month:02}-{day:02}");
     if query.to < final_before {
@@ -65,9 +65,9 @@ pub(in crate::server) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error>
     }
     if next.is_some() && query.limit.is_none() {
         let why = format!("the result exceeds {CSV_ROWS_MAX} rows; set from and to, or limit");
-        return Err(Error::of(Reason::InvalidQuery, why));
+        return Err(Error::from_reason(Reason::InvalidQuery, why));
     }
-    let mut reply = csv(&rows, &tx.command.query, next);
+    let mut reply = csv_response(&rows, &tx.command.query, next);
     reply.0.fields.push(b"x-pico-final-before", final_before.as_bytes());
     if !gaps.is_empty() {
         let codes: Vec<_> = gaps.iter().map(|(code, _)| *code).collect();
@@ -80,30 +80,33 @@ impl Query {
     fn parse(tx: &Transaction<'_>) -> Result<Self, Error> {
         let mut parameters = Parameters::read(&tx.command.query)?;
         let mut choice = |name, [no, yes]: [&str; 2]| {
-            parameters.convert(name, |it| (it == no || it == yes).then_some(it == yes))
+            parameters.take_with(name, |it| (it == no || it == yes).then_some(it == yes))
         };
         let is_monthly = choice("period", ["day", "month"])?.unwrap_or(false);
         let requires_final = choice("final", ["false", "true"])?.unwrap_or(false);
         let is_csv = choice("format", ["json", "csv"])?.unwrap_or_else(|| {
             quality(&tx.command.head, "text/csv") > quality(&tx.command.head, "application/json")
         });
-        let tenant = parameters.convert("tenant", |it| tenant_name(it).ok())?;
-        let from = parameters.convert("from", |it| date(it, "01"))?.unwrap_or_default();
-        let to = parameters.convert("to", |it| date(it, "31"))?;
+        let tenant = parameters.take_with("tenant", |it| tenant_name(it).ok())?;
+        let from = parameters.take_with("from", |it| parse_date(it, "01"))?.unwrap_or_default();
+        let to = parameters.take_with("to", |it| parse_date(it, "31"))?;
         if requires_final && to.is_none() {
-            return Err(Error::of(Reason::InvalidQuery, "parameter final requires to"));
+            return Err(Error::from_reason(Reason::InvalidQuery, "parameter final requires to"));
         }
         let to = to.unwrap_or_else(|| "9999-12-31".into());
         let cursor = |it: &str| it.split_once('/').map(|(name, at)| (name.into(), at.into()));
-        let after = parameters.convert("after", cursor)?.unwrap_or_default();
-        let limit = parameters.number("limit", 1..=to_u64(Paging::MOST))?.map(to_usize);
+        let after = parameters.take_with("after", cursor)?.unwrap_or_default();
+        let limit = parameters.take_number("limit", 1..=to_u64(Paging::MOST))?.map(to_usize);
         parameters.finish()?;
         if from > to {
-            return Err(Error::of(Reason::InvalidQuery, "parameter from must not be after to"));
+            return Err(Error::from_reason(
+                Reason::InvalidQuery,
+                "parameter from must not be after to",
+            ));
         }
         tenant.iter().try_for_each(|name| tx.require_owner(name))?;
         let tenant = tx.tenant().map(String::from).or(tenant);
-        let from = from.max(usage::oldest_month(UnixTime::from_unix(tx.request.unix)));
+        let from = from.max(usage::oldest_month(UnixTime::from_unix(tx.request.received_at)));
         Ok(Self { tenant, is_monthly, from, to, after, limit, is_csv, requires_final })
     }
 
@@ -129,7 +132,7 @@ impl Query {
 }
 
 /// Validates `YYYY-MM-DD`, or completes `YYYY-MM` with `day`.
-fn date(text: &str, day: &str) -> Option<String> {
+fn parse_date(text: &str, day: &str) -> Option<String> {
     let is_date =
         |it: &str| it.len() == 10 && it.parse::<Date>().is_ok_and(|date| format!("{date}") == it);
     if is_date(text) {
@@ -138,7 +141,7 @@ fn date(text: &str, day: &str) -> Option<String> {
     is_date(&format!("{text}-01")).then(|| format!("{text}-{day}"))
 }
 
-fn csv(rows: &[Usage], query: &str, next: Option<String>) -> Reply {
+fn csv_response(rows: &[Usage], query: &str, next: Option<String>) -> Reply {
     let mut text = format!("{}\r\n", Usage::CSV_HEADER);
     text.extend(rows.iter().map(|row| row.to_csv() + "\r\n"));
     let mut reply = local_response::json(200, text.as_bytes());

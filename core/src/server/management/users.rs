@@ -12,7 +12,7 @@ type Users = BTreeMap<String, String>;
 /// The forms of a field with users.
 #[derive(Deserialize)]
 #[serde(untagged)]
-enum Given {
+enum UsersInput {
     /// Null removes a user.
     Map(BTreeMap<String, Option<String>>),
     /// An item is `NAME:PASSWORD`, or only the name of a user who keeps the current password.
@@ -26,8 +26,8 @@ pub(super) fn take(
     current: &Users,
     is_patch: bool,
 ) -> Result<(Option<Users>, Vec<String>), Error> {
-    let given: Option<Given> = body.take("users", EXPECTED)?;
-    let removes = matches!(&given, Some(Given::Map(all)) if all.values().any(Option::is_none));
+    let given: Option<UsersInput> = body.take("users", EXPECTED)?;
+    let removes = matches!(&given, Some(UsersInput::Map(all)) if all.values().any(Option::is_none));
     let start = || if is_patch && removes { current.clone() } else { Users::new() };
     let users = given.map(|it| apply(start(), it, current)).transpose();
     let mut users = users.map_err(|why| Error::invalid("users", why))?;
@@ -41,10 +41,10 @@ pub(super) fn take(
 }
 
 /// Applies a field to `users`. No error quotes the input, which can be a password.
-fn apply(mut users: Users, given: Given, current: &Users) -> Result<Users, String> {
+fn apply(mut users: Users, given: UsersInput, current: &Users) -> Result<Users, String> {
     let mut lines = Vec::new();
     match given {
-        Given::Map(all) => {
+        UsersInput::Map(all) => {
             for (name, password) in all {
                 if name.contains(':') {
                     return Err("a name cannot contain a colon".into());
@@ -55,7 +55,7 @@ fn apply(mut users: Users, given: Given, current: &Users) -> Result<Users, Strin
                 }
             }
         }
-        Given::List(all) => {
+        UsersInput::List(all) => {
             let line = |it: String| if it.contains(':') { clean_user(&it) } else { it };
             lines.extend(all.into_iter().map(line));
         }

@@ -43,10 +43,10 @@ pub enum ToDriver {
     Acme(ToAcme),
     /// Redeem a code at the login provider, and respond with [`ToWorker::CodeRedeemed`].
     #[doc(hidden)]
-    RedeemCode(Box<login::Redemption>),
+    RedeemCode(Box<login::CodeExchange>),
     /// Log an event of a login.
     #[doc(hidden)]
-    LogLogin(Box<login::Notice>),
+    LogLogin(Box<login::LoginEvent>),
     /// Send this request to the webhook's receiver, and report the result to the history.
     #[doc(hidden)]
     Webhook(Box<Delivery>),

@@ -10,14 +10,14 @@ use crate::routing::PeerHealth;
 use crate::server::acme_client::{CertificateUpdate, ToAcme};
 use crate::server::admin::{RequestId, Response};
 use crate::server::certificates::{AcmeReport, RenewalReceipt, Row};
-use crate::server::cluster_query::Refusal;
+use crate::server::cluster_query::QueryError;
 use crate::server::message::{Message, ToDriver};
 
 /// The control plane's view of the ACME client.
 #[derive(Default, Debug)]
 pub(super) struct Acme {
     pub(super) report: Arc<AcmeReport>,
-    client: Client,
+    client: ClientState,
     members: Vec<String>,
     /// The ID of the flush in progress, and the sequence number that it waits for.
     flush: Option<(u64, u64)>,
@@ -26,11 +26,11 @@ pub(super) struct Acme {
 }
 
 /// The control plane's queue of actions.
-type Out = VecDeque<Action<Message>>;
+type ActionQueue = VecDeque<Action<Message>>;
 
 /// The state of the ACME client.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-enum Client {
+enum ClientState {
     #[default]
     Disabled,
     /// The initial sync is in progress, so the records may be incomplete.
@@ -42,7 +42,7 @@ enum Client {
 
 impl Acme {
     pub(super) fn new(is_enabled: bool) -> Self {
-        let client = if is_enabled { Client::Joining } else { Client::Disabled };
+        let client = if is_enabled { ClientState::Joining } else { ClientState::Disabled };
         Self { client, ..Self::default() }
     }
 
@@ -52,21 +52,26 @@ impl Acme {
         &mut self,
         me: &str,
         cluster: Option<&Cluster>,
-        out: &mut Out,
+        out: &mut ActionQueue,
     ) -> bool {
-        if self.client == Client::Joining {
-            self.client = Client::Installing;
+        if self.client == ClientState::Joining {
+            self.client = ClientState::Installing;
             if cluster.is_some_and(Cluster::is_missing_peers) {
                 self.send(ToAcme::JoinFailed, out);
             }
             self.report_members(me, cluster, out);
         }
-        self.client == Client::Installing
+        self.client == ClientState::Installing
     }
 
     /// Sends the live nodes to the ACME client if they have changed.
-    pub(super) fn report_members(&mut self, me: &str, cluster: Option<&Cluster>, out: &mut Out) {
-        if matches!(self.client, Client::Disabled | Client::Joining) {
+    pub(super) fn report_members(
+        &mut self,
+        me: &str,
+        cluster: Option<&Cluster>,
+        out: &mut ActionQueue,
+    ) {
+        if matches!(self.client, ClientState::Disabled | ClientState::Joining) {
             return;
         }
         let peers = cluster.iter().flat_map(|cluster| cluster.peers.values());
@@ -81,7 +86,7 @@ impl Acme {
     }
 
     /// Reports the result of the flush in progress, if storage has finished its write.
-    pub(super) fn confirm_flush(&mut self, records: &records::Machine, out: &mut Out) {
+    pub(super) fn confirm_flush(&mut self, records: &records::Machine, out: &mut ActionQueue) {
         if let Some((id, sequence)) = self.flush
             && let Some(is_stored) = records.is_stored(sequence)
         {
@@ -90,8 +95,8 @@ impl Acme {
         }
     }
 
-    pub(super) fn send(&self, message: ToAcme, out: &mut Out) {
-        if self.client != Client::Disabled {
+    pub(super) fn send(&self, message: ToAcme, out: &mut ActionQueue) {
+        if self.client != ClientState::Disabled {
             out.push_back(ToDriver::Acme(message).send());
         }
     }
@@ -127,12 +132,12 @@ impl Node {
                 self.respond(id, Response::Json(200, json.into()));
             }
             CertificateUpdate::Installed => {
-                self.acme.client = Client::Running;
-                self.ready();
+                self.acme.client = ClientState::Running;
+                self.mark_ready();
             }
             CertificateUpdate::Acme(report) => {
                 self.acme.report = report;
-                self.review_domain_certificates();
+                self.update_domain_certificates();
             }
             CertificateUpdate::Challenges(challenges) => {
                 self.publish(|snapshot| snapshot.challenges = Some(challenges));
@@ -145,25 +150,25 @@ impl Node {
     pub(super) fn renew_certificate(&mut self, id: RequestId, name: &str) {
         let is_managed = |name: &str| self.acme.report.rows.iter().any(|row| row.name == name);
         let refusal = match self.acme.client {
-            Client::Running if is_managed(name) => {
+            ClientState::Running if is_managed(name) => {
                 return self.acme.send(ToAcme::Renew(id, name.into()), &mut self.actions);
             }
-            Client::Running => {
+            ClientState::Running => {
                 let wildcard = name.split_once('.').map(|(_, domain)| format!("*.{domain}"));
                 let hint = wildcard.filter(|wildcard| is_managed(wildcard)).map_or_else(
                     || "see pico status certificates".into(),
                     |wildcard| format!("renew '{wildcard}', which covers it"),
                 );
                 let why = format!("no automatic certificate has the name {name}; {hint}");
-                Refusal::new(Reason::NotFound, why)
+                QueryError::new(Reason::NotFound, why)
             }
-            Client::Disabled => {
+            ClientState::Disabled => {
                 let why = "this node has no automatic certificates; set acme.domains";
-                Refusal::new(Reason::NotFound, why)
+                QueryError::new(Reason::NotFound, why)
             }
-            Client::Joining | Client::Installing => {
+            ClientState::Joining | ClientState::Installing => {
                 let why = "this node is still joining the cluster; retry when it is ready";
-                Refusal::new(Reason::Overloaded, why)
+                QueryError::new(Reason::Overloaded, why)
             }
         };
         self.respond(id, refusal.response().into());

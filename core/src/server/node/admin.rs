@@ -33,7 +33,9 @@ impl Node {
                     members.map(|it| (it.id.as_str().into(), it.boot, it.addr, it.state)).collect();
                 self.send_to_queries(Input::Start(request, members));
             }
-            Operation::Manage(command) if command.is_read() => self.manage(&request, true),
+            Operation::Manage(command) if command.is_read() => {
+                self.run_management_request(&request, true)
+            }
             Operation::Manage(_) => self.write_lock.enqueue(self.clock.now(), request),
             Operation::Renew(name) => {
                 self.audit(&request, "renew", format!("certificate {name}"));
@@ -55,16 +57,16 @@ impl Node {
     pub(super) fn pump_queries(&mut self) {
         while let Some(action) = self.queries.poll() {
             match action {
-                Action::AskWorker(worker, query, request) => {
-                    self.send_to_worker(worker, ToWorker::Gather(query, request));
+                Action::QueryWorker(worker, query, request) => {
+                    self.send_to_worker(worker, ToWorker::Query(query, request));
                 }
-                Action::AskNode(query, request, mut job) => {
+                Action::QueryNode(query, request, mut job) => {
                     job.gather_node(self, &self.query_context(&request));
                     self.queries.handle(self.clock.now(), Input::NodePart(query, job));
                 }
-                Action::AskPeer { query, node, addr, target, due } => {
+                Action::QueryPeer { query, node, addr, target, deadline } => {
                     if let Some(cluster) = &mut self.cluster {
-                        cluster.dial(Purpose::Part(query, node, target), addr, due);
+                        cluster.dial(Purpose::QueryPart(query, node, target), addr, deadline);
                         self.actions.append(&mut cluster.actions);
                     }
                 }

@@ -16,68 +16,68 @@ use crate::server::config::Rebalance;
 /// Gossip rounds upstream counts down. This node's own count is rounded in the same way, so that
 /// the counts are comparable.
 #[derive(Debug)]
-pub(super) struct Balance {
+pub(super) struct Rebalancer {
     settings: Rebalance,
-    own: u64,
-    others: SortedMap<InstanceId, u64>,
+    local_upstreams: u64,
+    peer_upstreams: SortedMap<InstanceId, u64>,
     /// The number of tunnels on each worker.
     tunnels: Vec<u64>,
     /// Recent batches of upstreams that were asked to move and may still be moving.
-    leaving: VecDeque<MoveRequest>,
+    pending_moves: VecDeque<MoveRequest>,
     /// The low-water mark of this node's upstream count since it exceeded its fair share. A new low
     /// shows that asking agents to move has an effect.
-    fewest: u64,
+    low_water_mark: u64,
     /// The number of agents asked to move without lowering the upstream count of this node. If
     /// agents keep reconnecting to this node, asking more of them is pointless.
-    ineffective: u64,
+    ineffective_moves: u64,
     /// The high-water mark of the upstreams on the nodes that are far below their share. In a large
     /// cluster, it shows an effect that this node's own count hides, because agents also move here.
-    filled: u64,
+    underloaded_high_water_mark: u64,
     peers: SortedSet<InstanceId>,
     /// When another node last joined the cluster.
-    joined: Option<Instant>,
-    next: Option<Instant>,
+    last_join_at: Option<Instant>,
+    next_check: Option<Instant>,
     rng: Rng,
 }
 
 /// A batch of upstreams that were asked to move.
 #[derive(Clone, Copy, Debug)]
 struct MoveRequest {
-    when: Instant,
+    requested_at: Instant,
     count: u64,
     /// The node's lowest upstream count so far, recorded when this batch was asked to move. A lower
     /// count later shows that the agents did move.
-    fewest: u64,
+    low_water_mark: u64,
 }
 
 /// The upstreams that should move to other nodes.
 #[derive(PartialEq, Eq, Debug)]
 pub(super) struct Surplus {
     /// The number of agents that each worker asks to move, indexed by worker ID.
-    pub(super) workers: Vec<u64>,
+    pub(super) moves_per_worker: Vec<u64>,
     /// The number of upstreams that this node holds.
-    pub(super) held: u64,
+    pub(super) local_upstreams: u64,
     /// This node's fair share of the cluster's upstreams.
-    pub(super) share: u64,
+    pub(super) fair_share: u64,
     /// Whether this batch starts a rebalancing round, because no earlier batch is still moving.
-    pub(super) begins: bool,
+    pub(super) starts_round: bool,
 }
 
-impl Balance {
+impl Rebalancer {
     /// Creates a rebalancer with no upstreams.
     pub(super) fn new(settings: Rebalance, workers: u16, rng: Rng) -> Self {
         Self {
             settings,
-            own: 0,
-            others: SortedMap::new(),
+            local_upstreams: 0,
+            peer_upstreams: SortedMap::new(),
             tunnels: alloc::vec![0; usize::from(workers)],
-            leaving: VecDeque::new(),
-            fewest: u64::MAX,
-            ineffective: 0,
-            filled: 0,
+            pending_moves: VecDeque::new(),
+            low_water_mark: u64::MAX,
+            ineffective_moves: 0,
+            underloaded_high_water_mark: 0,
             peers: SortedSet::new(),
-            joined: None,
-            next: None,
+            last_join_at: None,
+            next_check: None,
             rng,
         }
     }
@@ -90,23 +90,24 @@ impl Balance {
         // tunnels for the endpoint. Called before and after the change.
         let count = |routes: &Routes| {
             let upstreams = routes.upstreams(endpoint);
-            (weight(upstreams, target), local(upstreams))
+            (weight(upstreams, target), count_local(upstreams))
         };
         let (before, own_before) = count(routes);
         routes.update(change);
         let (after, own_after) = count(routes);
         match target {
             Target::Tunnel { worker, .. } => {
-                self.own = (self.own + rounded(own_after)).saturating_sub(rounded(own_before));
+                self.local_upstreams = (self.local_upstreams + advertised_weight(own_after))
+                    .saturating_sub(advertised_weight(own_before));
                 if let Some(tunnels) = self.tunnels.get_mut(usize::from(worker.0)) {
                     *tunnels = (*tunnels + after.min(1)).saturating_sub(before.min(1));
                 }
             }
             Target::Node(instance) => {
-                let held = self.others.entry(instance).or_default();
+                let held = self.peer_upstreams.entry(instance).or_default();
                 *held = (*held + after).saturating_sub(before);
                 if *held == 0 {
-                    self.others.remove(&instance);
+                    self.peer_upstreams.remove(&instance);
                 }
             }
         }
@@ -116,27 +117,27 @@ impl Balance {
     /// able to reach it.
     pub(super) fn set_peers(&mut self, now: Instant, peers: SortedSet<InstanceId>) {
         if !peers.iter().all(|peer| self.peers.contains(peer)) {
-            self.joined = Some(now);
-            self.next = self.next.map(|next| next.min(now + CHECK_INTERVAL));
+            self.last_join_at = Some(now);
+            self.next_check = self.next_check.map(|next| next.min(now + CHECK_INTERVAL));
             self.reset_progress();
             // Agents that were asked earlier could not move to the new node, so their batches must
             // not count as ineffective.
-            self.leaving.iter_mut().for_each(|asked| asked.fewest = u64::MAX);
+            self.pending_moves.iter_mut().for_each(|asked| asked.low_water_mark = u64::MAX);
         }
         self.peers = peers;
     }
 
     /// Returns the time of the next balance check.
     pub(super) fn deadline(&self) -> Option<Instant> {
-        self.next
+        self.next_check
     }
 
     /// Schedules periodic balance checks while this node holds enough upstreams to need them, and
     /// cancels the checks otherwise.
     pub(super) fn schedule_check(&mut self, now: Instant) {
         let Some(threshold) = self.settings.threshold_permille else { return };
-        let can = self.own >= self.settings.least && threshold > 0;
-        self.next = can.then(|| self.next.unwrap_or(now + CHECK_INTERVAL));
+        let can = self.local_upstreams >= self.settings.least && threshold > 0;
+        self.next_check = can.then(|| self.next_check.unwrap_or(now + CHECK_INTERVAL));
     }
 
     /// Runs the balance check if it is due, and returns the upstreams that should move. `others`
@@ -146,59 +147,73 @@ impl Balance {
         now: Instant,
         others: impl Iterator<Item = InstanceId>,
     ) -> Option<Surplus> {
-        if self.next.is_none_or(|next| now < next) {
+        if self.next_check.is_none_or(|next| now < next) {
             return None;
         }
-        self.next = Some(now + CHECK_INTERVAL);
-        let held: Vec<_> =
-            others.map(|instance| self.others.get(&instance).copied().unwrap_or(0)).collect();
-        let (nodes, all) =
-            held.iter().fold((1, self.own), |(nodes, all), held| (nodes + 1, all + held));
-        let share = all.div_ceil(nodes);
-        let margin = permille(share, self.settings.threshold_permille?);
+        self.next_check = Some(now + CHECK_INTERVAL);
+        let held: Vec<_> = others
+            .map(|instance| self.peer_upstreams.get(&instance).copied().unwrap_or(0))
+            .collect();
+        let (nodes, all) = held
+            .iter()
+            .fold((1, self.local_upstreams), |(nodes, all), held| (nodes + 1, all + held));
+        let fair_share = all.div_ceil(nodes);
+        let margin = permille(fair_share, self.settings.threshold_permille?);
         // Among six or more nodes, an empty one puts no other above the default threshold. So allow
         // only the deficit that two nodes at the threshold cause, however many nodes there are.
-        let starved = held.into_iter().filter(|held| nodes > 3 && held + 2 * margin < share);
+        let starved = held.into_iter().filter(|held| nodes > 3 && held + 2 * margin < fair_share);
         let starved = starved.reduce(|sum, held| sum + held);
-        let most = (share + if starved.is_some() { 0 } else { margin }).max(self.settings.least);
-        let too_many = nodes > 1 && self.own > most;
+        let most =
+            (fair_share + if starved.is_some() { 0 } else { margin }).max(self.settings.least);
+        let too_many = nodes > 1 && self.local_upstreams > most;
         if !too_many && starved.is_none() {
             self.reset_progress();
-        } else if self.own < self.fewest {
-            (self.fewest, self.ineffective) = (self.own, 0);
+        } else if self.local_upstreams < self.low_water_mark {
+            (self.low_water_mark, self.ineffective_moves) = (self.local_upstreams, 0);
         }
-        if let Some(filled) = starved.filter(|filled| *filled > self.filled) {
-            (self.filled, self.ineffective) = (filled, 0);
+        if let Some(filled) = starved.filter(|filled| *filled > self.underloaded_high_water_mark) {
+            (self.underloaded_high_water_mark, self.ineffective_moves) = (filled, 0);
         }
-        let gone = |asked: &mut MoveRequest| asked.when + MOVE_TIMEOUT <= now;
-        while let Some(asked) = self.leaving.pop_front_if(gone) {
+        let gone = |asked: &mut MoveRequest| asked.requested_at + MOVE_TIMEOUT <= now;
+        while let Some(asked) = self.pending_moves.pop_front_if(gone) {
             // Count the batch as ineffective unless this node's upstream count has reached a new
             // low since its agents were asked to move.
-            self.ineffective += if self.fewest < asked.fewest { 0 } else { asked.count };
+            self.ineffective_moves +=
+                if self.low_water_mark < asked.low_water_mark { 0 } else { asked.count };
         }
         if !too_many {
             return None;
         }
-        if self.ineffective >= INEFFECTIVE_MAX {
+        if self.ineffective_moves >= INEFFECTIVE_MAX {
             self.reset_progress();
             // A new node may not be in DNS or in the load balancer yet.
-            let pause = self.joined.map_or(PAUSE, |at| now.since(at).clamp(PAUSE_MIN, PAUSE));
-            self.next = Some(now + pause);
+            let pause = self.last_join_at.map_or(PAUSE, |at| now.since(at).clamp(PAUSE_MIN, PAUSE));
+            self.next_check = Some(now + pause);
             return None;
         }
-        let moving: u64 = self.leaving.iter().map(|asked| asked.count).sum();
-        let surplus = self.own.saturating_sub(moving).saturating_sub(most);
-        let count = surplus.min(permille(self.own, self.settings.rate_permille).max(1));
+        let moving: u64 = self.pending_moves.iter().map(|asked| asked.count).sum();
+        let surplus = self.local_upstreams.saturating_sub(moving).saturating_sub(most);
+        let count = surplus.min(permille(self.local_upstreams, self.settings.rate_permille).max(1));
         if count == 0 {
             return None;
         }
-        let begins = self.leaving.is_empty();
-        self.leaving.push_back(MoveRequest { when: now, count, fewest: self.fewest });
-        Some(Surplus { workers: self.distribute(count), held: self.own, share, begins })
+        let starts_round = self.pending_moves.is_empty();
+        self.pending_moves.push_back(MoveRequest {
+            requested_at: now,
+            count,
+            low_water_mark: self.low_water_mark,
+        });
+        Some(Surplus {
+            moves_per_worker: self.distribute(count),
+            local_upstreams: self.local_upstreams,
+            fair_share,
+            starts_round,
+        })
     }
 
     const fn reset_progress(&mut self) {
-        (self.fewest, self.filled, self.ineffective) = (u64::MAX, 0, 0);
+        (self.low_water_mark, self.underloaded_high_water_mark, self.ineffective_moves) =
+            (u64::MAX, 0, 0);
     }
 
     /// Distributes `count` moves over the workers in proportion to their tunnels, by sampling
@@ -224,7 +239,7 @@ impl Balance {
 }
 
 /// Returns how many of an endpoint's upstreams are tunnels of this node.
-pub(super) fn local(upstreams: &[Upstream]) -> u32 {
+pub(super) fn count_local(upstreams: &[Upstream]) -> u32 {
     let own = upstreams.iter().filter(|upstream| !upstream.place.is_remote()).count();
     u32::try_from(own).unwrap_or(u32::MAX)
 }
@@ -236,7 +251,7 @@ fn weight(upstreams: &[Upstream], target: Target) -> u64 {
 }
 
 /// Rounds an upstream count down to the weight that gossip advertises for it.
-fn rounded(upstreams: u32) -> u64 {
+fn advertised_weight(upstreams: u32) -> u64 {
     u64::from(weight_of(upstreams))
 }
 

@@ -9,11 +9,11 @@ use crate::interface::event::{Event, Events};
 /// The clocks of the cluster at one moment. All offsets are seconds ahead of this node's clock.
 #[derive(Debug)]
 pub(in crate::server) struct Clocks<'a> {
-    me: &'a str,
+    local_name: &'a str,
     /// The offset and the name of each node, including this one, in ascending order.
     offsets: Vec<(i64, &'a str)>,
     /// The median offset, if more than half of the clocks agree with it.
-    majority: Option<i64>,
+    majority_offset: Option<i64>,
 }
 
 /// A clock that differs from the others.
@@ -28,32 +28,36 @@ pub(in crate::server) struct Skew<'a> {
 
 /// Reports when the skew of a clock starts and ends.
 #[derive(Default, Debug)]
-pub(super) struct SkewLog(BTreeMap<String, Episode>);
+pub(super) struct SkewLog(BTreeMap<String, SkewPeriod>);
 
 #[derive(Debug)]
-struct Episode {
-    first: Instant,
-    last: Instant,
+struct SkewPeriod {
+    first_seen: Instant,
+    last_seen: Instant,
 }
 
 impl<'a> Clocks<'a> {
-    pub(super) fn new(now: Instant, me: &'a str, gossip: Option<&'a gossip::Machine>) -> Self {
+    pub(super) fn new(
+        now: Instant,
+        local_name: &'a str,
+        gossip: Option<&'a gossip::Machine>,
+    ) -> Self {
         let others = gossip.into_iter().flat_map(|gossip| gossip.clock_offsets(now));
         let others = others.map(|(member, offset)| (offset, member.id.as_str()));
-        let mut offsets: Vec<_> = others.chain([(0, me)]).collect();
+        let mut offsets: Vec<_> = others.chain([(0, local_name)]).collect();
         offsets.sort_unstable();
         let half = offsets.len() / 2;
         let median = offsets.get(half).map_or(0, |(offset, _)| *offset);
         let agreeing = offsets.iter().filter(|(offset, _)| !is_skew(offset - median)).count();
-        Self { me, offsets, majority: (agreeing > half).then_some(median) }
+        Self { local_name, offsets, majority_offset: (agreeing > half).then_some(median) }
     }
 
     /// Iterates over the clocks that differ from the majority or, without one, from this node's.
     pub(in crate::server) fn skews(&self) -> impl Iterator<Item = Skew<'a>> {
-        let reference = self.majority.is_none().then_some(self.me);
+        let reference = self.majority_offset.is_none().then_some(self.local_name);
         let all = self.offsets.iter().map(move |&(offset, node)| Skew {
             node,
-            seconds: offset - self.majority.unwrap_or(0),
+            seconds: offset - self.majority_offset.unwrap_or(0),
             reference,
         });
         all.filter(|skew| is_skew(skew.seconds))
@@ -62,17 +66,17 @@ impl<'a> Clocks<'a> {
     /// Returns how far this node is ahead of the majority or, without one, of the farthest clock.
     pub(super) fn own_skew(&self) -> i64 {
         let farthest = self.offsets.iter().map(|(offset, _)| *offset).max_by_key(|it| it.abs());
-        -self.majority.or(farthest).filter(|offset| is_skew(*offset)).unwrap_or(0)
+        -self.majority_offset.or(farthest).filter(|offset| is_skew(*offset)).unwrap_or(0)
     }
 
     /// Returns the seconds to add to this node's clock if a majority shows that it is wrong.
     pub(super) fn correction(&self) -> i64 {
-        self.majority.filter(|offset| is_skew(*offset)).unwrap_or(0)
+        self.majority_offset.filter(|offset| is_skew(*offset)).unwrap_or(0)
     }
 
     /// Moves the times of a new revocation forward, so that it covers the tokens that were issued
     /// by the other nodes' clocks, and no node considers it expired too early.
-    pub(super) fn postdate(&self, revocation: &Revocation) -> Revocation {
+    pub(super) fn adjust_revocation_time(&self, revocation: &Revocation) -> Revocation {
         let shift = if depends_on_time(revocation) { self.plausible_lead() } else { 0 };
         let at = revocation.at.saturating_add(shift);
         let until = revocation.until.saturating_add(self.lead(i64::MAX));
@@ -85,8 +89,8 @@ impl<'a> Clocks<'a> {
     }
 
     /// Returns a clock that may be right, although it is too far ahead for `revocation` to cover.
-    pub(super) fn uncovered(&self, revocation: &Revocation) -> Option<Skew<'a>> {
-        let is_in_doubt = self.majority.is_none() && depends_on_time(revocation);
+    pub(super) fn uncovered_skew(&self, revocation: &Revocation) -> Option<Skew<'a>> {
+        let is_in_doubt = self.majority_offset.is_none() && depends_on_time(revocation);
         self.skews().find(|skew| is_in_doubt && skew.seconds > self.plausible_offset())
     }
 
@@ -124,15 +128,16 @@ impl SkewLog {
     /// Compares the clocks with the previous call, which was about a second earlier.
     pub(super) fn update(&mut self, now: Instant, clocks: &Clocks<'_>, events: &mut Events) {
         for Skew { node, seconds, reference } in clocks.skews() {
-            let episode = self.0.entry(node.into()).or_insert(Episode { first: now, last: now });
+            let episode =
+                self.0.entry(node.into()).or_insert(SkewPeriod { first_seen: now, last_seen: now });
             let was_reported = episode.is_reported();
-            episode.last = now;
+            episode.last_seen = now;
             if episode.is_reported() && !was_reported {
                 let (node, reference) = (node.into(), reference.map(String::from));
                 events.push(Event::ClockSkew { node, seconds, reference });
             }
         }
-        for (node, episode) in self.0.extract_if(.., |_, it| now.since(it.last) >= END_AFTER) {
+        for (node, episode) in self.0.extract_if(.., |_, it| now.since(it.last_seen) >= END_AFTER) {
             if episode.is_reported() {
                 events.push(Event::ClockSkewEnded { node });
             }
@@ -140,9 +145,9 @@ impl SkewLog {
     }
 }
 
-impl Episode {
+impl SkewPeriod {
     fn is_reported(&self) -> bool {
-        self.last.since(self.first) >= REPORT_AFTER
+        self.last_seen.since(self.first_seen) >= REPORT_AFTER
     }
 }
 

@@ -43,9 +43,9 @@ pub(super) struct Cluster {
     ids: ConnIds,
     /// The worker and connection on which each pending gossip sync request arrived.
     sync_requests: SortedMap<QueryId, (WorkerId, ConnId)>,
-    asks: u64,
+    last_request_id: u64,
     /// The results of requests to other nodes, waiting to be returned from `pump`.
-    pulled: Vec<Event>,
+    pending_events: Vec<Event>,
     /// Whether any other node has advertised records.
     peers_have_records: bool,
     /// Set while only the records are missing from the initial sync. Holds whether the gossip part
@@ -56,8 +56,8 @@ pub(super) struct Cluster {
     /// From when a lack of peers is a failure. It is `None` after a peer has left gracefully.
     expects_peers: Option<Instant>,
     seeds: Seeds,
-    abort: bool,
-    consult: Duration,
+    abort_if_join_fails: bool,
+    sync_timeout: Duration,
     /// Actions for the driver. The control plane drains this queue after each call.
     pub(super) actions: VecDeque<Action<Message>>,
     limits: Arc<Limits>,
@@ -67,7 +67,7 @@ pub(super) struct Cluster {
 #[derive(Debug)]
 pub(super) enum Event {
     /// Another node's directory has changed.
-    Entry(InstanceId, DirectoryEntry),
+    DirectoryChanged(InstanceId, DirectoryEntry),
     /// An input for the node's records.
     Records(records::Input),
     /// The response body for a request for the write lock, unless the request failed.
@@ -77,11 +77,11 @@ pub(super) enum Event {
     /// Whether the node at this address has received a part of the usage.
     HandedOver(SocketAddr, bool),
     /// The result of asking the named node for its part of a cluster-wide query.
-    Part(u64, String, Result<(u16, Bytes), Reason>),
+    QueryPart(u64, String, Result<(u16, Bytes), Reason>),
     /// The response to a request that was forwarded to another node.
     Forwarded(RequestId, Response),
     /// The state of another node has changed.
-    Member(gossip::Member),
+    MemberChanged(gossip::Member),
     /// The initial sync is over, so the node may become ready.
     Ready,
     /// Another process uses this node's ID.
@@ -100,7 +100,7 @@ impl Cluster {
         seed: &Seed,
     ) -> Self {
         let Membership { gossip, join, abort } = membership;
-        let consult = gossip.pace.consult;
+        let sync_timeout = gossip.pace.consult;
         let join_deadline = now + gossip.pace.catch_up;
         let mut gossip = Gossip::new(now, gossip, seed);
         if join.is_empty() {
@@ -113,15 +113,15 @@ impl Cluster {
             requests: ConnMap::new(),
             ids: ConnIds::new(Side::Dialed),
             sync_requests: SortedMap::new(),
-            asks: 0,
-            pulled: Vec::new(),
+            last_request_id: 0,
+            pending_events: Vec::new(),
             peers_have_records: false,
             awaiting_records: None,
             join_deadline,
             expects_peers: Some(join_deadline.min(now + WARN_MIN)),
             seeds,
-            abort,
-            consult,
+            abort_if_join_fails: abort,
+            sync_timeout,
             actions: VecDeque::new(),
             limits,
         }
@@ -141,8 +141,8 @@ impl Cluster {
         by: (WorkerId, ConnId),
         bytes: Bytes,
     ) {
-        self.asks += 1;
-        let ask = QueryId(self.asks);
+        self.last_request_id += 1;
+        let ask = QueryId(self.last_request_id);
         self.sync_requests.insert(ask, by);
         self.gossip.handle(now, gossip::Input::Asked { ask, bytes });
     }
@@ -168,7 +168,7 @@ impl Cluster {
     pub(super) fn pull(&mut self, now: Instant, request: records::Request) -> bool {
         let Some(peer) = self.peers.get(&request.to) else { return false };
         let purpose = Purpose::Records(request.to, request.encode());
-        self.dial(purpose, peer.addr, now + self.consult);
+        self.dial(purpose, peer.addr, now + self.sync_timeout);
         true
     }
 
@@ -190,23 +190,25 @@ impl Cluster {
                 self.gossip.handle(now, gossip::Input::Datagram { from, bytes });
             }
             Input::Resolved { ask, result } => {
-                if let Some(seeds) = self.seeds.resolved(now, ask, result) {
+                if let Some(seeds) = self.seeds.on_resolved(now, ask, result) {
                     self.gossip.handle(now, gossip::Input::Seeds(seeds));
                 }
             }
             Input::Connected { conn, .. } => {
                 if let Some(request) = self.requests.get_mut(conn) {
-                    request.connected(now, &self.limits);
+                    request.on_connected(now, &self.limits);
                 }
             }
             Input::Received { conn, bytes } => {
-                self.socket(now, conn, client::Input::Received(bytes));
+                self.on_socket_event(now, conn, client::Input::Received(bytes));
             }
-            Input::Eof { conn } => self.socket(now, conn, client::Input::Eof),
-            Input::Sent { conn, count } => self.socket(now, conn, client::Input::Sent(count)),
-            Input::Truncated { conn } => self.socket(now, conn, client::Input::Lost),
+            Input::Eof { conn } => self.on_socket_event(now, conn, client::Input::Eof),
+            Input::Sent { conn, count } => {
+                self.on_socket_event(now, conn, client::Input::Sent(count))
+            }
+            Input::Truncated { conn } => self.on_socket_event(now, conn, client::Input::Lost),
             Input::Lost { conn, fault } | Input::Unreachable { conn, fault } => {
-                self.lost(now, conn, fault);
+                self.on_connection_lost(now, conn, fault);
             }
             Input::Letter(_)
             | Input::Accepted { .. }
@@ -217,24 +219,24 @@ impl Cluster {
         }
     }
 
-    fn socket(&mut self, now: Instant, conn: ConnId, input: client::Input) {
+    fn on_socket_event(&mut self, now: Instant, conn: ConnId, input: client::Input) {
         if let Some(request) = self.requests.get_mut(conn) {
-            request.socket(now, input);
+            request.on_socket_event(now, input);
         }
     }
 
     /// Handles a connection that was lost or could not be established.
-    fn lost(&mut self, now: Instant, conn: ConnId, fault: Fault) {
+    fn on_connection_lost(&mut self, now: Instant, conn: ConnId, fault: Fault) {
         // Treat a reset as a peer that is not part of this cluster: a node with different keys or a
         // different cluster name resets the connection during the handshake.
         let is_foreign = fault == Fault::Reset;
         let missing = if is_foreign { JoinError::Other } else { JoinError::Silent(fault) };
-        self.complete(now, conn, Err(Reason::NodeUnreachable), missing);
+        self.complete_request(now, conn, Err(Reason::NodeUnreachable), missing);
     }
 
     /// Completes a request to another node with its response or error. If a gossip sync request
     /// failed, `missing` is stored as the cause, for the warning about unreachable seed nodes.
-    fn complete(
+    fn complete_request(
         &mut self,
         now: Instant,
         conn: ConnId,
@@ -252,15 +254,21 @@ impl Cluster {
                 self.gossip.handle(now, gossip::Input::Answered { ask, answer: body });
             }
             Purpose::Records(peer, _) => {
-                self.pulled.push(Event::Records(records::Input::Pulled(peer, body)));
+                self.pending_events.push(Event::Records(records::Input::Pulled(peer, body)));
             }
-            Purpose::WriteLock(request, _) => self.pulled.push(Event::WriteLock(request, body)),
-            Purpose::Push(id, _) => self.pulled.push(Event::Pushed(id, body)),
-            Purpose::Handover(to, _) => self.pulled.push(Event::HandedOver(to, body.is_some())),
-            Purpose::Part(query, node, _) => self.pulled.push(Event::Part(query, node, answer)),
+            Purpose::WriteLock(request, _) => {
+                self.pending_events.push(Event::WriteLock(request, body))
+            }
+            Purpose::Push(id, _) => self.pending_events.push(Event::Pushed(id, body)),
+            Purpose::UsageHandover(to, _) => {
+                self.pending_events.push(Event::HandedOver(to, body.is_some()))
+            }
+            Purpose::QueryPart(query, node, _) => {
+                self.pending_events.push(Event::QueryPart(query, node, answer))
+            }
             Purpose::Status(id, _) => {
                 let response = answer.map_or_else(Response::Error, Response::from);
-                self.pulled.push(Event::Forwarded(id, response));
+                self.pending_events.push(Event::Forwarded(id, response));
             }
         }
     }
@@ -277,9 +285,15 @@ impl Cluster {
         let alone = self.peers.is_empty() && me.state == State::Alive;
         let log_events = self.seeds.warn(now, alone, me.addr);
         self.actions.extend(log_events.into_iter().map(Action::Note));
-        while let Some((host, port)) = self.seeds.next(now, QueryId(self.asks + 1)) {
-            self.asks += 1;
-            self.actions.push_back(Action::Resolve { ask: QueryId(self.asks), host, port });
+        while let Some((host, port)) =
+            self.seeds.next_lookup(now, QueryId(self.last_request_id + 1))
+        {
+            self.last_request_id += 1;
+            self.actions.push_back(Action::Resolve {
+                ask: QueryId(self.last_request_id),
+                host,
+                port,
+            });
         }
     }
 
@@ -288,14 +302,14 @@ impl Cluster {
     pub(super) fn pump(&mut self, now: Instant) -> Vec<Event> {
         self.poll_seeds(now);
         self.pump_requests(now);
-        let mut events = core::mem::take(&mut self.pulled);
+        let mut events = core::mem::take(&mut self.pending_events);
         while let Some(action) = self.gossip.poll() {
             match action {
                 gossip::Action::Datagram { to, bytes } => {
                     self.actions.push_back(Action::Datagram { to, bytes });
                 }
                 gossip::Action::Consult { ask, addr, bytes, .. } => {
-                    let due = now + self.consult;
+                    let due = now + self.sync_timeout;
                     self.dial(Purpose::Gossip(ask, bytes), addr, due);
                 }
                 gossip::Action::Answer { ask, bytes } => {
@@ -305,24 +319,26 @@ impl Cluster {
                     }
                 }
                 gossip::Action::Member { member, before } => {
-                    self.member(&member, before.is_some_and(State::is_live));
+                    self.on_member_changed(&member, before.is_some_and(State::is_live));
                     self.expects_peers = (member.state != State::Left).then_some(now);
                     if !member.state.is_live() {
                         events.push(Event::Records(records::Input::PeerGone(member.boot)));
                     }
-                    events.push(Event::Member(member));
+                    events.push(Event::MemberChanged(member));
                 }
                 gossip::Action::Serves { boot: instance, changes } => {
                     for entry in changes.into_iter().filter_map(DirectoryEntry::decode) {
                         self.peers_have_records |=
                             matches!(entry, DirectoryEntry::Records(_, true));
-                        events.push(Event::Entry(instance, entry));
+                        events.push(Event::DirectoryChanged(instance, entry));
                     }
                 }
                 gossip::Action::Ready { complete } if self.peers_have_records => {
                     self.awaiting_records = Some(complete);
                 }
-                gossip::Action::Ready { complete } => events.push(self.ready(complete)),
+                gossip::Action::Ready { complete } => {
+                    events.push(self.on_initial_sync_done(complete))
+                }
                 gossip::Action::Missed { addr, why } => self.seeds.record_failure(addr, why.into()),
                 gossip::Action::Unopened(peer) => {
                     let why = HandshakeError::Datagram;
@@ -346,7 +362,7 @@ impl Cluster {
     ) -> Option<Event> {
         let is_over = |_: &mut bool| records.is_synced() || self.join_deadline <= now;
         let complete = self.awaiting_records.take_if(is_over)?;
-        Some(self.ready(complete && records.is_synced()))
+        Some(self.on_initial_sync_done(complete && records.is_synced()))
     }
 
     /// Returns whether this node is alone although its seeds may name another node.
@@ -363,8 +379,8 @@ impl Cluster {
     }
 
     /// Handles the end of the initial sync, which has either completed or timed out.
-    fn ready(&mut self, complete: bool) -> Event {
-        if self.abort && self.peers.is_empty() && !self.seeds.is_empty() {
+    fn on_initial_sync_done(&mut self, complete: bool) -> Event {
+        if self.abort_if_join_fails && self.peers.is_empty() && !self.seeds.is_empty() {
             let why = self.seeds.failure_log_events(self.gossip.me().addr).into_iter();
             self.actions.extend(why.chain([LogEvent::Deserted]).map(Action::Note));
             return Event::JoinFailed;
@@ -380,7 +396,7 @@ impl Cluster {
         Event::Ready
     }
 
-    fn member(&mut self, member: &gossip::Member, known: bool) {
+    fn on_member_changed(&mut self, member: &gossip::Member, known: bool) {
         let id = || String::from(member.id.as_str());
         let standing = match member.state {
             State::Alive => PeerHealth::Alive,
@@ -410,7 +426,7 @@ impl Cluster {
         for conn in self.requests.ids().collect::<Vec<_>>() {
             while let Some(request) = self.requests.get_mut(conn) {
                 match request.pump(now) {
-                    Progress::On => {
+                    Progress::Pending => {
                         let mut interest = request.interest;
                         interest.update(
                             conn,
@@ -422,10 +438,10 @@ impl Cluster {
                         break;
                     }
                     Progress::Finish => self.actions.push_back(Action::Finish(conn)),
-                    Progress::Over(answer) => {
-                        let missing = request.missing();
+                    Progress::Done(answer) => {
+                        let missing = request.join_error();
                         self.actions.push_back(Action::Close(conn));
-                        self.complete(now, conn, answer, missing);
+                        self.complete_request(now, conn, answer, missing);
                     }
                 }
             }

@@ -3,7 +3,7 @@
 
 use super::Node;
 use super::peer_request::Purpose;
-use super::revocations::Requested;
+use super::revocations::AppliedEdit;
 use crate::access::auth::Revocation;
 use crate::basics::id::{ConnId, WorkerId};
 use crate::basics::prelude::*;
@@ -13,7 +13,7 @@ use crate::cluster::records::{self, Push, Record};
 use crate::routing::{Peer, PeerHealth};
 use crate::server::admin::{Request, RequestId};
 use crate::server::management::{Error, Output, Reachability, WRITE_LOCK_SINCE, ports};
-use crate::server::message::{Enforced, ToWorker};
+use crate::server::message::{EnforcedVersion, ToWorker};
 
 /// The changes that have been made, and whose responses wait.
 #[derive(Debug)]
@@ -30,7 +30,7 @@ pub(super) struct Confirmations {
 #[derive(Debug)]
 pub(super) enum Outcome {
     Object(Output),
-    Revocation(Requested),
+    Revocation(AppliedEdit),
 }
 
 #[derive(Debug)]
@@ -38,11 +38,11 @@ struct Pending {
     outcome: Outcome,
     /// What the workers must enforce, and the sequence number that storage must reach. Both are
     /// known once the records have reported the change.
-    goal: Option<(Serials, u64)>,
-    pushes: usize,
+    required_versions: Option<(Serials, u64)>,
+    pending_pushes: usize,
     /// Whether another node has not acknowledged the change.
     is_partial: bool,
-    due: Instant,
+    deadline: Instant,
 }
 
 #[derive(Clone, Copy, Default, Debug)]
@@ -57,11 +57,11 @@ impl Confirmations {
         Self { pending: BTreeMap::new(), enforced, receipts: VecDeque::new() }
     }
 
-    pub(super) fn acknowledge(&mut self, worker: WorkerId, enforced: Enforced) {
+    pub(super) fn acknowledge(&mut self, worker: WorkerId, enforced: EnforcedVersion) {
         let serials = self.enforced.entry(worker).or_default();
         match enforced {
-            Enforced::Objects(serial) => serials.objects = serial,
-            Enforced::Revocations(serial) => serials.revocations = serial,
+            EnforcedVersion::Objects(serial) => serials.objects = serial,
+            EnforcedVersion::Revocations(serial) => serials.revocations = serial,
         }
     }
 
@@ -77,7 +77,7 @@ impl Confirmations {
     /// Handles the end of a push to another node.
     pub(super) fn on_pushed(&mut self, request: RequestId, success: bool) {
         if let Some(change) = self.pending.get_mut(&request) {
-            change.pushes -= 1;
+            change.pending_pushes -= 1;
             change.is_partial |= !success;
         }
     }
@@ -85,10 +85,10 @@ impl Confirmations {
     /// Makes the requests for the same name also wait for `extension`, which has a later time.
     pub(super) fn extend(&mut self, extension: &Revocation) {
         for change in self.pending.values_mut() {
-            if let Outcome::Revocation(Requested::Add(added, _)) = &mut change.outcome
+            if let Outcome::Revocation(AppliedEdit::Add(added, _)) = &mut change.outcome
                 && (added.of, &added.normalized().name) == (extension.of, &extension.name)
             {
-                (added.at, change.goal) = (added.at.max(extension.at), None);
+                (added.at, change.required_versions) = (added.at.max(extension.at), None);
             }
         }
     }
@@ -101,10 +101,12 @@ impl Confirmations {
         records: &records::Machine,
     ) -> Option<(RequestId, Pending, bool)> {
         let (id, is_stored) = self.pending.iter_mut().find_map(|(id, change)| {
-            let goal = change.goal.get_or_insert_with(|| (latest, records.summary().sequence));
+            let goal = change
+                .required_versions
+                .get_or_insert_with(|| (latest, records.summary().sequence));
             let Serials { objects, revocations } = goal.0;
             let covers = |it: &Serials| it.objects >= objects && it.revocations >= revocations;
-            let is_in_effect = change.pushes == 0 && self.enforced.values().all(covers);
+            let is_in_effect = change.pending_pushes == 0 && self.enforced.values().all(covers);
             Some((*id, records.is_stored(goal.1).filter(|_| is_in_effect)?))
         })?;
         Some((id, self.pending.remove(&id)?, is_stored))
@@ -113,13 +115,13 @@ impl Confirmations {
 
 impl Node {
     /// Returns whether a node may be running beyond a partition: it neither responds nor has left.
-    pub(super) fn misses_nodes(&self) -> bool {
+    pub(super) fn has_unreachable_nodes(&self) -> bool {
         !self.join_failures().is_empty()
             || Reachability::new(self.gossip()).is_partial(&self.records)
     }
 
     /// Pushes the `written` records to the other nodes, and waits for the change to take effect.
-    pub(super) fn await_effect(
+    pub(super) fn replicate_and_wait(
         &mut self,
         request: &Request,
         outcome: Outcome,
@@ -130,7 +132,13 @@ impl Node {
         // The advertisement of a node that has just joined can arrive after the node is ready.
         let all_support = self.oldest_version().is_some_and(|it| it >= WRITE_LOCK_SINCE);
         let now = self.clock.now();
-        let mut change = Pending { outcome, goal: None, pushes: 0, is_partial, due: request.due };
+        let mut change = Pending {
+            outcome,
+            required_versions: None,
+            pending_pushes: 0,
+            is_partial,
+            deadline: request.deadline,
+        };
         if let (Some(cluster), Some(management)) = (&mut self.cluster, &self.management)
             && !written.is_empty()
             && self.records.shares_secrets()
@@ -141,7 +149,7 @@ impl Node {
                 .iter()
                 .filter(|(node, _)| all_support || management.peers.supports(**node));
             let peers: Vec<_> = peers.filter(|it| !is_suspect(it.1)).map(|it| it.1.addr).collect();
-            change.pushes = peers.len();
+            change.pending_pushes = peers.len();
             for addr in peers {
                 cluster.dial(Purpose::Push(request.id, body.clone()), addr, now + PUSH_TIMEOUT);
             }
@@ -149,7 +157,7 @@ impl Node {
         }
         self.records.retry_storage();
         // Workers limit their open requests, so this bounds the map even if the disk hangs.
-        self.confirmations.pending.retain(|_, change| change.due > now);
+        self.confirmations.pending.retain(|_, change| change.deadline > now);
         self.confirmations.pending.insert(request.id, change);
     }
 
@@ -162,12 +170,12 @@ impl Node {
         let objects = self.management.as_ref().map_or(0, |it| it.registry().serial);
         let latest = Serials { objects, revocations: self.revocations.serial() };
         while let Some((id, change, is_stored)) = self.confirmations.pop(latest, &self.records) {
-            let warning = change.is_partial.then_some(PARTIAL);
+            let warning = change.is_partial.then_some(PARTIAL_MESSAGE);
             let response = match change.outcome {
-                _ if !is_stored => Error::of(Reason::Internal, NOT_STORED).into(),
+                _ if !is_stored => Error::from_reason(Reason::Internal, NOT_STORED).into(),
                 Outcome::Object(mut output) => {
                     if change.is_partial && !output.has_warning("nodes_unreachable") {
-                        output.warn("nodes_unreachable", PARTIAL);
+                        output.warn("nodes_unreachable", PARTIAL_MESSAGE);
                     }
                     ports::add_failure(&mut output, self.unavailable_ports());
                     output.into()
@@ -184,5 +192,5 @@ const PUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 const NOT_STORED: &str = "the change is in effect, but this node could not store it, so a restart \
     may undo it; check the node's log and state directory, and repeat the request";
-const PARTIAL: &str = "some nodes were unreachable, and apply this change once they reconnect; \
-    if they have changed the same object, the merge can lose a part of either change";
+const PARTIAL_MESSAGE: &str = "some nodes were unreachable, and apply this change once they \
+    reconnect; if they have changed the same object, the merge can lose a part of either change";

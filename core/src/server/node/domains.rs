@@ -22,7 +22,7 @@ impl Node {
     }
 
     /// Updates the status of domains after a report of the ACME client.
-    pub(super) fn review_domain_certificates(&mut self) {
+    pub(super) fn update_domain_certificates(&mut self) {
         let is_shared = self.other_nodes() > 0 && !matches!(self.lifecycle, Lifecycle::Joining);
         if let Some(management) = &mut self.management {
             management.on_certificates(self.clock.now(), (&self.acme.report, is_shared));

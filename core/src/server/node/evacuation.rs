@@ -4,7 +4,7 @@
 //! versions. A route change costs a few lookups. Only a change of the live nodes visits every
 //! endpoint.
 
-use super::balance::local;
+use super::balance::count_local;
 use super::move_pacer::MovePacer;
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
@@ -21,51 +21,52 @@ pub(super) struct Evacuation {
     /// The endpoints that have had a tunnel to this node during the drain.
     endpoints: SortedMap<RouteKey, Peak>,
     /// The endpoints that still depend on this node.
-    dependent: SortedSet<RouteKey>,
+    dependent_endpoints: SortedSet<RouteKey>,
     /// The number of endpoints that have stopped depending on this node.
-    moved: usize,
+    moved_count: usize,
     /// The other nodes whose tunnels replace this node's.
-    alive: SortedSet<InstanceId>,
+    live_peers: SortedSet<InstanceId>,
     /// Whether another node stays. A suspected node counts, because it may only be busy.
     has_destination: bool,
-    /// When `dependent` last changed or an endpoint gained a tunnel on another node.
-    progress: Instant,
-    /// How often the agents of each dependent endpoint have dialed this node since `progress`.
-    returns: SortedMap<RouteKey, u32>,
-    /// The number of endpoints in `returns` whose agents seem to reach no other node.
-    pinned: usize,
+    /// When `dependent_endpoints` last changed or an endpoint gained a tunnel on another node.
+    last_progress_at: Instant,
+    /// How often the agents of each dependent endpoint have dialed this node since
+    /// `last_progress_at`.
+    redial_counts: SortedMap<RouteKey, u32>,
+    /// The number of endpoints in `redial_counts` whose agents seem to reach no other node.
+    pinned_count: usize,
     /// The latest end of the wait.
-    limit: Instant,
+    hard_deadline: Instant,
     /// Present until all agents have been asked to move, if there are many.
     pacer: Option<MovePacer>,
     /// When the wait was last logged.
-    logged: Option<Instant>,
+    last_logged_at: Option<Instant>,
     /// While the node waits, the time of the next review.
-    due: Option<Instant>,
+    next_check: Option<Instant>,
 }
 
 /// The agents that a draining node asks to move.
 pub(super) enum Move {
     Endpoint(RouteKey),
     /// All that have not been asked yet.
-    Rest,
+    Remaining,
 }
 
 /// The highest numbers of tunnels that an endpoint has had during the drain.
 #[derive(Default, Debug)]
 struct Peak {
-    here: u32,
-    elsewhere: u32,
+    local: u32,
+    remote: u32,
 }
 
 impl Evacuation {
     pub(super) fn new(now: Instant, config: &NodeConfig, routes: &Routes, peers: &Peers) -> Self {
         // Leave a part of the grace period for the requests that arrive last.
-        let limit = now + config.grace_period / 10 * 9;
-        let mut evacuation = Self { progress: now, limit, ..Self::default() };
+        let hard_deadline = now + config.grace_period / 10 * 9;
+        let mut evacuation = Self { last_progress_at: now, hard_deadline, ..Self::default() };
         evacuation.set_peers(now, routes, peers);
         routes.entries().for_each(|(endpoint, _)| evacuation.update(now, routes, endpoint));
-        evacuation.pacer = MovePacer::new(&evacuation.dependent);
+        evacuation.pacer = MovePacer::new(&evacuation.dependent_endpoints);
         evacuation
     }
 
@@ -74,8 +75,8 @@ impl Evacuation {
         self.has_destination = peers.values().any(|peer| peer.standing != PeerHealth::Leaving);
         let alive = peers.iter().filter(|(_, peer)| peer.standing == PeerHealth::Alive);
         let alive: SortedSet<_> = alive.map(|(instance, _)| *instance).collect();
-        if alive != self.alive {
-            self.alive = alive;
+        if alive != self.live_peers {
+            self.live_peers = alive;
             for endpoint in self.endpoints.keys().cloned().collect::<Vec<_>>() {
                 self.update(now, routes, &endpoint);
             }
@@ -85,24 +86,24 @@ impl Evacuation {
     /// Handles a change of an endpoint's routes.
     pub(super) fn update(&mut self, now: Instant, routes: &Routes, endpoint: &RouteKey) {
         let (upstreams, available) = (routes.upstreams(endpoint), routes.availability(endpoint));
-        let here = local(upstreams);
+        let here = count_local(upstreams);
         if here == 0 && !self.endpoints.contains_key(endpoint) {
             return;
         }
         let stays = |one: &&Upstream| {
             matches!(one.place, Target::Node(instance)
-                if self.alive.contains(&instance))
+                if self.live_peers.contains(&instance))
         };
         let elsewhere = upstreams.iter().filter(stays).map(|one| available.tunnels(*one));
         let elsewhere = elsewhere.fold(0, u32::saturating_add);
         let peak = self.endpoints.entry(endpoint.clone()).or_default();
         // Redundant tunnels count as progress too, because the others may be queued behind them.
-        let mut is_progress = elsewhere > peak.elsewhere;
-        *peak = Peak { here: peak.here.max(here), elsewhere: peak.elsewhere.max(elsewhere) };
-        if here > 0 && elsewhere < peak.here {
-            is_progress |= self.dependent.insert(endpoint.clone());
-        } else if self.dependent.remove(endpoint) {
-            (is_progress, self.moved) = (true, self.moved + 1);
+        let mut is_progress = elsewhere > peak.remote;
+        *peak = Peak { local: peak.local.max(here), remote: peak.remote.max(elsewhere) };
+        if here > 0 && elsewhere < peak.local {
+            is_progress |= self.dependent_endpoints.insert(endpoint.clone());
+        } else if self.dependent_endpoints.remove(endpoint) {
+            (is_progress, self.moved_count) = (true, self.moved_count + 1);
             if let Some(pacer) = &mut self.pacer {
                 pacer.on_answer(now, endpoint);
             }
@@ -115,7 +116,7 @@ impl Evacuation {
     /// Handles the removal of a local tunnel. For an endpoint with many agents, this is the only
     /// sign of most moves, because gossip rounds the numbers of tunnels.
     pub(super) fn on_tunnel_closed(&mut self, now: Instant, endpoint: &RouteKey) {
-        if self.dependent.contains(endpoint) {
+        if self.dependent_endpoints.contains(endpoint) {
             self.record_progress(now);
         }
     }
@@ -125,11 +126,11 @@ impl Evacuation {
         if let Some(pacer) = &mut self.pacer {
             pacer.on_answer(now, &endpoint);
         }
-        if self.dependent.contains(&endpoint) {
-            let enough = local(routes.upstreams(&endpoint)).saturating_mul(RETURNS_MAX);
-            let returns = self.returns.entry(endpoint).or_default();
+        if self.dependent_endpoints.contains(&endpoint) {
+            let enough = count_local(routes.upstreams(&endpoint)).saturating_mul(REDIALS_MAX);
+            let returns = self.redial_counts.entry(endpoint).or_default();
             *returns = returns.saturating_add(1);
-            self.pinned += usize::from(*returns == enough);
+            self.pinned_count += usize::from(*returns == enough);
         }
     }
 
@@ -142,69 +143,75 @@ impl Evacuation {
     pub(super) fn next_move(&mut self, now: Instant) -> Option<Move> {
         let is_late = self.timeout().0 <= now + LAST_CALL;
         let pacer = self.pacer.as_mut()?;
-        if let Some(endpoint) = pacer.next(now, &self.dependent) {
+        if let Some(endpoint) = pacer.next(now, &self.dependent_endpoints) {
             return Some(Move::Endpoint(endpoint));
         }
-        self.pacer.take_if(|pacer| is_late || pacer.is_finished()).map(|_| Move::Rest)
+        self.pacer.take_if(|pacer| is_late || pacer.is_finished()).map(|_| Move::Remaining)
     }
 
     /// Decides whether the node must keep serving. Returns the decision if it has changed.
-    pub(super) fn review(&mut self, now: Instant, events: &mut Events) -> Option<bool> {
-        let (waited, (until, _)) = (self.due.is_some(), self.timeout());
-        let waits = !self.dependent.is_empty() && now < until;
-        if waits && self.logged.is_none_or(|logged| logged + LOG_INTERVAL <= now) {
-            self.logged = Some(now);
-            let (endpoints, examples) = (self.dependent.len(), self.examples());
+    pub(super) fn evaluate(&mut self, now: Instant, events: &mut Events) -> Option<bool> {
+        let (waited, (until, _)) = (self.next_check.is_some(), self.timeout());
+        let waits = !self.dependent_endpoints.is_empty() && now < until;
+        if waits && self.last_logged_at.is_none_or(|logged| logged + LOG_INTERVAL <= now) {
+            self.last_logged_at = Some(now);
+            let (endpoints, examples) = (self.dependent_endpoints.len(), self.sample_endpoints());
             events.push(Event::AwaitingAgents { endpoints, examples });
         }
-        self.due = self.logged.filter(|_| waits).map(|logged| until.min(logged + LOG_INTERVAL));
+        self.next_check =
+            self.last_logged_at.filter(|_| waits).map(|logged| until.min(logged + LOG_INTERVAL));
         if self.is_paced() {
-            self.due = self.due.min(Some(now + PACING_INTERVAL));
+            self.next_check = self.next_check.min(Some(now + PACING_INTERVAL));
         }
         (waits != waited).then_some(waits)
     }
 
     /// Returns the outcome when the node closes its tunnels, unless the node has never waited.
     pub(super) fn finish(self) -> Option<Event> {
-        self.logged?;
-        Some(if self.dependent.is_empty() {
-            Event::AgentsMoved { endpoints: self.moved }
+        self.last_logged_at?;
+        Some(if self.dependent_endpoints.is_empty() {
+            Event::AgentsMoved { endpoints: self.moved_count }
         } else {
-            let (endpoints, examples) = (self.dependent.len(), self.examples());
+            let (endpoints, examples) = (self.dependent_endpoints.len(), self.sample_endpoints());
             Event::AgentsStranded { endpoints, examples, cause: self.timeout().1 }
         })
     }
 
     pub(super) const fn deadline(&self) -> Option<Instant> {
-        self.due
+        self.next_check
     }
 
     fn record_progress(&mut self, now: Instant) {
-        (self.progress, self.pinned) = (now, 0);
-        self.returns.clear();
+        (self.last_progress_at, self.pinned_count) = (now, 0);
+        self.redial_counts.clear();
     }
 
     /// Returns when and why the node gives up if there is no further progress.
     fn timeout(&self) -> (Instant, StrandedCause) {
         let (patience, cause) = if !self.has_destination {
             (Duration::ZERO, StrandedCause::NoOtherNode)
-        } else if self.pinned >= self.dependent.len() {
+        } else if self.pinned_count >= self.dependent_endpoints.len() {
             (PINNED_TIMEOUT, StrandedCause::SameNode)
         } else {
-            let backlog = u32::try_from(self.moved.min(self.dependent.len())).unwrap_or(u32::MAX);
+            let backlog = u32::try_from(self.moved_count.min(self.dependent_endpoints.len()))
+                .unwrap_or(u32::MAX);
             (STALL_TIMEOUT + STALL_PER_ENDPOINT * backlog, StrandedCause::NoProgress)
         };
-        let until = self.progress + patience;
-        if until < self.limit { (until, cause) } else { (self.limit, StrandedCause::GracePeriod) }
+        let until = self.last_progress_at + patience;
+        if until < self.hard_deadline {
+            (until, cause)
+        } else {
+            (self.hard_deadline, StrandedCause::GracePeriod)
+        }
     }
 
-    fn examples(&self) -> Vec<EndpointId> {
-        self.dependent.iter().take(EXAMPLES_MAX).map(|key| key.id.clone()).collect()
+    fn sample_endpoints(&self) -> Vec<EndpointId> {
+        self.dependent_endpoints.iter().take(EXAMPLES_MAX).map(|key| key.id.clone()).collect()
     }
 }
 
 /// The number of refused attempts per tunnel after which an agent seems to reach only this node.
-const RETURNS_MAX: u32 = 3;
+const REDIALS_MAX: u32 = 3;
 /// How long the node waits without progress if all remaining agents keep returning to it.
 const PINNED_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the node waits without progress otherwise. It lets an agent's handshake at an

@@ -22,7 +22,7 @@ pub(super) struct Health {
     /// reports nothing once it has no more calls for the endpoint.
     ejected: SortedMap<(RouteKey, Target), Instant>,
     /// When expired ejections were last removed.
-    pruned: Option<Instant>,
+    last_pruned_at: Option<Instant>,
     /// The total number of ejections.
     ejections: u64,
 }
@@ -46,7 +46,7 @@ impl Node {
         if is_available != before.is_none() {
             let count = (!is_available).then_some(0);
             self.routes.set_available(&ShortKey::of(endpoint), target, count);
-            self.changed = true;
+            self.has_route_changes = true;
             self.advertise_availability(endpoint);
         }
     }
@@ -70,8 +70,8 @@ impl Node {
     /// Handles a worker's report that an ejection has started, continues or has ended.
     pub(super) fn record_ejection(&mut self, Ejection { endpoint, target, cause }: Ejection) {
         let (now, key) = (self.clock.now(), (endpoint.clone(), target));
-        if self.health.pruned.is_none_or(|last| last + EJECTION_LIFETIME <= now) {
-            self.health.pruned = Some(now);
+        if self.health.last_pruned_at.is_none_or(|last| last + EJECTION_LIFETIME <= now) {
+            self.health.last_pruned_at = Some(now);
             self.health.ejected.retain(|_, until| now < *until);
         }
         let is_routed = self.routes.upstreams(&endpoint).iter().any(|one| one.place == target)

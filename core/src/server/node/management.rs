@@ -13,7 +13,7 @@ use crate::cluster::records::{Input, Kind, Page, Push, WriteLockRequest};
 use crate::routing::Peers;
 use crate::server::admin::{Operation, Request, RequestId, Response};
 use crate::server::directory_entry::DirectoryEntry;
-use crate::server::management::{Action, Context, Management, PORTS_SINCE, WRITE_LOCK_SINCE};
+use crate::server::management::{Action, Context, Management, PORTS_MIN_VERSION, WRITE_LOCK_SINCE};
 use crate::server::message::ToWorker;
 
 impl Node {
@@ -32,7 +32,7 @@ impl Node {
         let members = others.map(|it| (it.boot, can_grant(it).then_some(it.addr))).collect();
         while let Some(action) = self.write_lock.poll(self.clock.now(), &members) {
             match action {
-                write_lock::Action::Ask(addr, mut request, due) => {
+                write_lock::Action::SendRequest(addr, mut request, due) => {
                     request.after_sequence =
                         request.after_sequence.max(self.records.cursor(request.to));
                     if let Some(cluster) = &mut self.cluster {
@@ -50,7 +50,7 @@ impl Node {
                 }
                 write_lock::Action::Run { changes, is_granted } => {
                     for change in &changes {
-                        self.manage(change, is_granted);
+                        self.run_management_request(change, is_granted);
                     }
                 }
             }
@@ -69,12 +69,13 @@ impl Node {
 
     /// Runs a request. `is_granted` is false for a change for which a node has not granted the
     /// write lock.
-    pub(super) fn manage(&mut self, request: &Arc<Request>, is_granted: bool) {
+    pub(super) fn run_management_request(&mut self, request: &Arc<Request>, is_granted: bool) {
         let Operation::Manage(command) = &request.operation else { return };
-        let misses_nodes = !is_granted || self.misses_nodes();
+        let has_unreachable_nodes = !is_granted || self.has_unreachable_nodes();
         let (is_isolated, none) = (!self.join_failures().is_empty(), Peers::new());
         let (clocks, oldest_version) = (self.clocks(), self.oldest_version());
-        let (clock_lead, has_skew) = (clocks.plausible_lead(), clocks.skews().next().is_some());
+        let (clock_lead, has_clock_skew) =
+            (clocks.plausible_lead(), clocks.skews().next().is_some());
         let Some(management) = &mut self.management else {
             return self.respond(request.id, Response::Error(Reason::NotFound));
         };
@@ -89,16 +90,21 @@ impl Node {
             is_joining: matches!(self.lifecycle, Lifecycle::Joining),
             oldest_version,
             is_isolated,
-            misses_nodes,
-            is_usage_full: self.ledger.is_full(),
+            has_unreachable_nodes,
+            is_usage_full: self.usage_ledger.is_full(),
             clock_lead,
-            has_skew,
+            has_clock_skew,
             invites: self.config.invites.as_deref(),
         };
         if let Some((output, written)) =
             management.run((request, command), &node, &mut self.records)
         {
-            self.await_effect(request, Outcome::Object(output), written, misses_nodes);
+            self.replicate_and_wait(
+                request,
+                Outcome::Object(output),
+                written,
+                has_unreachable_nodes,
+            );
         }
         self.pump_records();
     }
@@ -111,7 +117,7 @@ impl Node {
     /// Iterates over the names of the live nodes that predate public ports and wildcard domains.
     pub(in crate::server) fn older_nodes(&self) -> impl Iterator<Item = &str> {
         let all = self.gossip().into_iter().flat_map(gossip::Machine::members);
-        all.filter(|it| it.state.is_live() && version(it).is_some_and(|it| it < PORTS_SINCE))
+        all.filter(|it| it.state.is_live() && version(it).is_some_and(|it| it < PORTS_MIN_VERSION))
             .map(|it| it.id.as_str())
     }
 
@@ -131,12 +137,12 @@ impl Node {
     }
 
     pub(super) fn tick_last_use(&mut self, now: Instant) {
-        if self.last_use.start_survey(now, self.workers) {
+        if self.credential_last_use.start_survey(now, self.workers) {
             self.broadcast(&ToWorker::SurveyCredentials);
         }
         let none = Peers::new();
         let nodes = (self.config.instance_id, self.cluster.as_ref().map_or(&none, |it| &it.peers));
-        self.last_use.write(now, nodes, &self.snapshot.registry, &mut self.records);
+        self.credential_last_use.write(now, nodes, &self.snapshot.registry, &mut self.records);
     }
 
     /// Merges the records that another node has pushed. The workers receive the change, and open
@@ -176,13 +182,13 @@ impl Node {
     pub(super) fn pump_management(&mut self) {
         self.start_domain_lookups();
         let Some(management) = &mut self.management else { return };
-        management.review(matches!(self.lifecycle, Lifecycle::Joining), &self.records);
+        management.update_readiness(matches!(self.lifecycle, Lifecycle::Joining), &self.records);
         self.publish_registry();
         while let Some(action) = self.management.as_mut().and_then(Management::poll) {
             match action {
                 Action::Respond(id, response) => self.respond(id, response),
                 Action::Advertise(support) => {
-                    self.advertise(DirectoryEntry::Support(Some(support)));
+                    self.advertise(DirectoryEntry::ObjectSupport(Some(support)));
                     self.pump();
                 }
                 Action::Event(event) => self.events.push(event),

@@ -46,7 +46,7 @@ mod write_lock;
 
 pub use cluster::Membership;
 
-use super::admin::TenantRates;
+use super::admin::TenantRateLimiter;
 use super::admin::queries::{self, Queries};
 use super::config::NodeConfig;
 use super::directory_entry::DirectoryEntry;
@@ -70,7 +70,7 @@ use crate::interface::event::{self, Events};
 use crate::interface::host::{Action, Host, Input};
 use crate::interface::log_event::LogEvent;
 use crate::routing::{RouteChange, RouteKey, Routes, Target};
-use balance::Balance;
+use balance::Rebalancer;
 use clocks::{Clocks, SkewLog};
 use cluster::{Cluster, Event};
 use evacuation::Evacuation;
@@ -95,31 +95,31 @@ pub struct Node {
     workers: u16,
     snapshot: Arc<Snapshot>,
     /// For metrics: when a certificate's renewal is overdue, by port name.
-    renew_by: BTreeMap<&'static str, u64>,
+    renewal_deadlines: BTreeMap<&'static str, u64>,
     /// The digests of the settings that all nodes should share.
-    pub(super) digests: super::problems::Digests,
+    pub(super) config_digests: super::problems::Digests,
     acme: acme::Acme,
     routes: Routes,
-    balance: Balance,
+    rebalancer: Rebalancer,
     move_retries: MoveRetries,
     /// The earliest time at which an overloaded worker may move agents again.
     move_agents_after: Instant,
     /// Whether `routes` has changed since it was last sent to the workers.
-    changed: bool,
+    has_route_changes: bool,
     /// Calls for which a worker found no upstream. Each call is handed back to its worker once the
     /// latest routes have been sent.
-    replies: VecDeque<Action<Message>>,
+    unrouted_calls: VecDeque<Action<Message>>,
     /// Calls that are held because an upstream for them may appear soon.
-    pending: PendingCalls,
+    pending_calls: PendingCalls,
     /// Tunnels that may be dead and have not yet answered a ping.
-    suspected: SortedSet<Target>,
+    suspected_tunnels: SortedSet<Target>,
     precedence: Precedence,
     health: Health,
     traffic: crate::proxy::traffic::Store,
-    ledger: Ledger,
-    handover: usage::Handover,
+    usage_ledger: Ledger,
+    usage_handover: usage::Handover,
     /// The latency from which a request is slow.
-    pub(super) slow_request: core::time::Duration,
+    pub(super) slow_request_threshold: core::time::Duration,
     records: records::Machine,
     history: Option<Box<History>>,
     revocations: Revocations,
@@ -129,8 +129,8 @@ pub struct Node {
     /// The public ports on which each worker cannot listen.
     port_failures: BTreeMap<WorkerId, BindFailures>,
     queries: Queries,
-    last_use: LastUse,
-    api_rates: TenantRates,
+    credential_last_use: LastUse,
+    api_rates: TenantRateLimiter,
     quotas: Quotas,
     lifecycle: Lifecycle,
     /// The agents' moves to other nodes, while a member of a cluster drains.
@@ -165,23 +165,25 @@ impl Node {
         let mut node = Self {
             workers,
             snapshot: Snapshot::initial(config),
-            renew_by: BTreeMap::new(),
-            digests: BTreeMap::new(),
+            renewal_deadlines: BTreeMap::new(),
+            config_digests: BTreeMap::new(),
             acme: acme::Acme::new(config.acme),
             routes: Routes::new(),
-            balance: Balance::new(config.rebalance, workers, seed.fork("balance").into_rng()),
+            rebalancer: Rebalancer::new(config.rebalance, workers, seed.fork("balance").into_rng()),
             move_retries: MoveRetries::default(),
             move_agents_after: Instant::ZERO,
-            changed: false,
-            replies: VecDeque::new(),
-            pending: PendingCalls::default(),
-            suspected: SortedSet::new(),
+            has_route_changes: false,
+            unrouted_calls: VecDeque::new(),
+            pending_calls: PendingCalls::default(),
+            suspected_tunnels: SortedSet::new(),
             precedence: Precedence::default(),
             health: Health::default(),
             traffic: crate::proxy::traffic::Store::default(),
-            ledger: Ledger::new(seed.fork_at("usage", config.instance_id.0).into_rng().next_u32()),
-            handover: usage::Handover::default(),
-            slow_request: config.slow_request,
+            usage_ledger: Ledger::new(
+                seed.fork_at("usage", config.instance_id.0).into_rng().next_u32(),
+            ),
+            usage_handover: usage::Handover::default(),
+            slow_request_threshold: config.slow_request,
             records: records::Machine::new(records),
             history: config.history.clone().map(history),
             write_lock: write_lock::WriteLock::new(records.instance),
@@ -190,8 +192,8 @@ impl Node {
             management: config.management.then(|| Management::new(config, seed)),
             port_failures: BTreeMap::new(),
             queries: Queries::new(workers, Arc::clone(&shared)),
-            last_use: LastUse::default(),
-            api_rates: TenantRates::default(),
+            credential_last_use: LastUse::default(),
+            api_rates: TenantRateLimiter::default(),
             quotas: Quotas::new(Arc::clone(&shared)),
             lifecycle: Lifecycle::Joining,
             evacuation: None,
@@ -213,7 +215,7 @@ impl Node {
             }
         }
         if node.cluster.is_none() {
-            node.ready();
+            node.mark_ready();
         }
         node
     }
@@ -252,15 +254,19 @@ impl Node {
 
     fn receive(&mut self, now: Instant, message: ToNode) {
         match message {
-            ToNode::Changed(change) => self.on_upstream(&change, Self::change),
-            ToNode::Declared(target, declaration) => self.precedence.declare(target, declaration),
-            ToNode::Shortcut { endpoint, target, holder } => {
+            ToNode::UpstreamChanged(change) => {
+                self.on_upstream(&change, Self::on_local_upstream_changed)
+            }
+            ToNode::AgentDeclared(target, declaration) => {
+                self.precedence.declare(target, declaration)
+            }
+            ToNode::Shortcut { endpoint, target, bypassed_node } => {
                 let endpoint = RouteKey::http(endpoint);
                 self.forget_health(&endpoint, target);
-                self.routes.set_shortcut(endpoint.clone(), target, holder);
-                self.review_shortcut(&endpoint, target, holder.is_some());
-                self.trust(target);
-                self.changed = true;
+                self.routes.set_shortcut(endpoint.clone(), target, bypassed_node);
+                self.update_shortcut_precedence(&endpoint, target, bypassed_node.is_some());
+                self.clear_suspicion(target);
+                self.has_route_changes = true;
             }
             ToNode::AgentState { endpoint, target, state } => {
                 self.on_agent_state(&endpoint, target, state);
@@ -274,20 +280,22 @@ impl Node {
                 self.on_sync_request(worker, conn, bytes);
             }
             ToNode::AdminRequest(request) => self.admit_admin_request(request),
-            ToNode::Gathered(id, job) => self.send_to_queries(queries::Input::WorkerPart(id, job)),
-            ToNode::CertificateRenewal(port, 0) => _ = self.renew_by.remove(port),
-            ToNode::CertificateRenewal(port, at) => _ = self.renew_by.insert(port, at),
+            ToNode::QueryResult(id, job) => {
+                self.send_to_queries(queries::Input::WorkerPart(id, job))
+            }
+            ToNode::CertificateRenewal(port, 0) => _ = self.renewal_deadlines.remove(port),
+            ToNode::CertificateRenewal(port, at) => _ = self.renewal_deadlines.insert(port, at),
             ToNode::Certificates(update) => self.update_certificates(update),
             ToNode::DomainLookedUp(id, answer) => self.finish_domain_lookup(id, &answer),
             // Programs that use the released API send the same rules once per worker.
             ToNode::Rules(rules) if Arc::ptr_eq(&rules, &self.snapshot.file_rules) => {}
             ToNode::Rules(rules) => {
                 self.publish(|snapshot| snapshot.set_file_rules(rules));
-                self.review_all_endpoints();
+                self.update_all_precedence();
             }
             ToNode::ErrorPage(page) => self.publish(|snapshot| snapshot.error_page = page),
             ToNode::Login(login) => self.publish(|snapshot| snapshot.login = Some(login)),
-            ToNode::Digest(key, digest) => _ = self.digests.insert(key, digest),
+            ToNode::ConfigDigest(key, digest) => _ = self.config_digests.insert(key, digest),
             ToNode::Drain => self.drain(),
             ToNode::Draining(calls) => {
                 let total = self.lifecycle.count_calls(calls).map(to_usize);
@@ -298,21 +306,24 @@ impl Node {
                     evacuation.on_agent_returned(now, &self.routes, endpoint);
                 }
             }
-            ToNode::Idle(worker) => {
-                if self.lifecycle.worker_idle(worker) {
+            ToNode::WorkerIdle(worker) => {
+                if self.lifecycle.on_worker_idle(worker) {
                     self.close_all();
                 }
             }
             ToNode::Closed(cut) => {
-                self.lifecycle.worker_closed(cut).into_iter().for_each(|all| self.end(all));
+                self.lifecycle
+                    .on_worker_closed(cut)
+                    .into_iter()
+                    .for_each(|all| self.leave_cluster(all));
             }
             ToNode::FindUpstream(call) => self.find_upstream(call),
-            ToNode::Suspect(target) => self.suspect(target),
-            ToNode::Trust(target) => {
-                self.trust(target);
-                self.settle_claims();
+            ToNode::SuspectTunnel(target) => self.suspect_tunnel(target),
+            ToNode::ClearSuspicion(target) => {
+                self.clear_suspicion(target);
+                self.resolve_deferred_claims();
             }
-            ToNode::Busy(target) => self.broadcast(&ToWorker::Busy(target)),
+            ToNode::TargetBusy(target) => self.broadcast(&ToWorker::TargetBusy(target)),
             ToNode::AskedToMove(endpoints) => self.move_retries.extend(now, endpoints),
             ToNode::MoveAgents { worker, since } => {
                 if now >= self.move_agents_after {
@@ -327,8 +338,8 @@ impl Node {
             ToNode::PortFailures(worker, failures) => self.on_port_failures(worker, failures),
             ToNode::Enforced(worker, enforced) => self.confirmations.acknowledge(worker, enforced),
             ToNode::TrustedIssuers(all) => self.send_to_revocations(RevocationsInput::Issuers(all)),
-            ToNode::CredentialUsed(key) => self.last_use.on_used(now, key),
-            ToNode::CredentialsHeld(keys) => self.last_use.on_held(now, keys),
+            ToNode::CredentialUsed(key) => self.credential_last_use.on_used(now, key),
+            ToNode::CredentialsInUse(keys) => self.credential_last_use.on_in_use(now, keys),
             ToNode::ClusterKeys(keys) => {
                 if let Some(cluster) = &mut self.cluster {
                     cluster.gossip.set_keys(keys);
@@ -346,7 +357,7 @@ impl Node {
         }
     }
 
-    fn ready(&mut self) {
+    fn mark_ready(&mut self) {
         // The ACME client must have the domains before it confirms their certificates.
         self.publish_registry();
         let (me, cluster) = (&self.config.node_id, self.cluster.as_ref());
@@ -376,9 +387,9 @@ impl Node {
         let Some(cluster) = &mut self.cluster else { return };
         let events = cluster.pump(self.clock.now());
         self.actions.append(&mut cluster.actions);
-        if events.iter().any(|event| matches!(event, Event::Member(_))) {
+        if events.iter().any(|event| matches!(event, Event::MemberChanged(_))) {
             let peers = Arc::new(cluster.peers.clone());
-            self.balance.set_peers(self.clock.now(), peers.keys().copied().collect());
+            self.rebalancer.set_peers(self.clock.now(), peers.keys().copied().collect());
             if let Some(evacuation) = &mut self.evacuation {
                 evacuation.set_peers(self.clock.now(), &self.routes, &peers);
             }
@@ -390,7 +401,7 @@ impl Node {
             self.handle_event(event);
         }
         let Some(cluster) = &mut self.cluster else { return };
-        if !self.lifecycle.is_over()
+        if !self.lifecycle.is_stopped()
             && let Some(event) = cluster.finish_join(self.clock.now(), &self.records)
         {
             self.actions.append(&mut cluster.actions);
@@ -400,24 +411,24 @@ impl Node {
 
     fn handle_event(&mut self, event: Event) {
         match event {
-            Event::Entry(node, entry) => self.handle_entry(node, entry),
+            Event::DirectoryChanged(node, entry) => self.handle_entry(node, entry),
             Event::Records(input) => self.send_to_records(input),
             Event::WriteLock(request, body) => self.on_write_lock_response(request, body),
             Event::Pushed(request, body) => self.on_push_response(request, body),
             Event::HandedOver(to, success) => self.continue_handover(to, success),
-            Event::Part(id, node, result) => {
+            Event::QueryPart(id, node, result) => {
                 self.send_to_queries(queries::Input::PeerPart(id, node, result));
             }
             Event::Forwarded(id, response) => self.respond(id, response),
-            Event::Member(member) => self.report_member(&member),
-            Event::Ready => self.ready(),
+            Event::MemberChanged(member) => self.report_member(&member),
+            Event::Ready => self.mark_ready(),
             // A duplicate node ID normally stops the node immediately. A draining node is about to
             // exit anyway, so let its calls finish.
             Event::DuplicateId if matches!(self.lifecycle, Lifecycle::Draining(_)) => {}
             Event::DuplicateId | Event::JoinFailed => self.close_all(),
             Event::Left => {
                 if let Lifecycle::Leaving(cut) = self.lifecycle {
-                    self.over(cut);
+                    self.finish_shutdown(cut);
                 }
             }
         }
@@ -429,17 +440,17 @@ impl Node {
         match entry {
             DirectoryEntry::Route(key, tunnels) => {
                 let change = RouteChange { key, target, weight: (tunnels > 0).then_some(tunnels) };
-                self.on_upstream(&change, Self::change_elsewhere);
+                self.on_upstream(&change, Self::on_remote_upstream_changed);
             }
             DirectoryEntry::Available(key, count) => {
                 self.routes.set_available(&key, target, count);
-                self.changed = true;
+                self.has_route_changes = true;
             }
             DirectoryEntry::Protection(key, level) => self.on_protection(key, node, level),
             DirectoryEntry::Records(summary, true) => {
                 self.send_to_records(records::Input::Advertised(node, summary));
             }
-            DirectoryEntry::Support(support) => {
+            DirectoryEntry::ObjectSupport(support) => {
                 self.management.iter_mut().for_each(|it| it.peers.update(node, support));
             }
             // A stand-in would widen its revocation to all issuers.
@@ -468,7 +479,7 @@ impl Machine for Node {
 
     fn handle(&mut self, now: Instant, input: Input<Message>) {
         let now = self.clock.advance(now);
-        if self.lifecycle.is_over() {
+        if self.lifecycle.is_stopped() {
             return;
         }
         if let Input::Wall(unix_time) = input {
@@ -484,7 +495,7 @@ impl Machine for Node {
             let unix = unix_time.as_unix().saturating_add_signed(self.clocks().correction());
             self.send_to_revocations(RevocationsInput::Time(unix));
         } else if let Input::Letter(message) = input {
-            let Message::Node(message) = message else { return message.misaddressed() };
+            let Message::Node(message) = message else { return message.report_misaddressed() };
             self.receive(now, message);
         } else if let Some(cluster) = &mut self.cluster {
             cluster.handle(now, input);
@@ -497,11 +508,11 @@ impl Machine for Node {
         // suspension.
         let due = self.gossip().and_then(Machine::deadline);
         let now = self.clock.advance(now);
-        self.pending.tick(now, due);
+        self.pending_calls.tick(now, due);
         self.traffic.tick(now);
         if self.lifecycle.deadline().is_some_and(|until| until <= now) {
             if let Lifecycle::Closing(_, cut, _) = self.lifecycle {
-                self.end(cut);
+                self.leave_cluster(cut);
             } else {
                 self.close_all();
             }
@@ -510,7 +521,7 @@ impl Machine for Node {
             cluster.tick(now);
         }
         // Finish the work that was due now, so that `deadline` does not return a time in the past.
-        if !self.lifecycle.is_over() {
+        if !self.lifecycle.is_stopped() {
             self.queries.tick(now);
             self.pump_queries();
             self.tick_management();
@@ -520,28 +531,28 @@ impl Machine for Node {
             self.records.tick(now);
             self.pump_records();
             self.pump();
-            self.settle_claims();
+            self.resolve_deferred_claims();
         }
         self.rebalance();
-        self.review_evacuation();
-        self.release();
+        self.advance_evacuation();
+        self.release_pending_calls();
     }
 
     fn poll(&mut self) -> Option<Action<Message>> {
-        if self.actions.is_empty() && !self.lifecycle.is_over() {
+        if self.actions.is_empty() && !self.lifecycle.is_stopped() {
             self.pump();
         }
-        if !self.lifecycle.is_over() {
+        if !self.lifecycle.is_stopped() {
             self.pump_write_lock();
             self.pump_management();
             self.confirm_changes();
         }
         // `Done` must be the last action that the driver receives.
-        if !self.lifecycle.is_over() {
+        if !self.lifecycle.is_stopped() {
             self.publish_routes();
             self.publish_revocations();
-            self.review_evacuation();
-            self.actions.append(&mut self.replies);
+            self.advance_evacuation();
+            self.actions.append(&mut self.unrouted_calls);
         }
         self.actions.pop_front()
     }
@@ -552,19 +563,19 @@ impl Machine for Node {
         let parts = [
             self.lifecycle.deadline(),
             self.evacuation.as_ref().and_then(Evacuation::deadline),
-            self.pending.deadline(),
+            self.pending_calls.deadline(),
             self.quotas.deadline(),
-            self.last_use.deadline(),
+            self.credential_last_use.deadline(),
             self.records.deadline(),
             self.queries.deadline(),
             self.management.as_ref().and_then(Management::deadline),
             self.history().and_then(Machine::deadline),
             self.traffic.deadline(),
-            self.ledger.deadline(),
+            self.usage_ledger.deadline(),
             cluster.and_then(Cluster::deadline),
-            self.balance.deadline().filter(|_| balances),
+            self.rebalancer.deadline().filter(|_| balances),
         ];
-        parts.into_iter().flatten().min().filter(|_| !self.lifecycle.is_over())
+        parts.into_iter().flatten().min().filter(|_| !self.lifecycle.is_stopped())
     }
 }
 
@@ -572,7 +583,7 @@ impl Host for Node {
     type Letter = Message;
 
     fn outbox(&self, conn: ConnId) -> Option<&Outbox> {
-        if self.lifecycle.is_over() {
+        if self.lifecycle.is_stopped() {
             return None;
         }
         self.cluster.as_ref()?.outbox(conn)

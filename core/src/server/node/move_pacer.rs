@@ -13,7 +13,7 @@ use crate::routing::RouteKey;
 #[derive(Default, Debug)]
 pub(super) struct MovePacer {
     waiting: SortedSet<RouteKey>,
-    asked: SortedSet<RouteKey>,
+    in_flight: SortedSet<RouteKey>,
     /// When each request stops occupying the window, oldest first.
     timeouts: VecDeque<(Instant, RouteKey)>,
     /// When each recent answer stops widening the window, oldest first.
@@ -29,7 +29,7 @@ impl MovePacer {
 
     /// Records that an endpoint has moved, or that its agent has returned to this node.
     pub(super) fn on_answer(&mut self, now: Instant, endpoint: &RouteKey) {
-        if self.asked.remove(endpoint) {
+        if self.in_flight.remove(endpoint) {
             self.answers.push_back(now + TARGET_DELAY);
         }
     }
@@ -42,14 +42,14 @@ impl MovePacer {
     ) -> Option<RouteKey> {
         while self.answers.pop_front_if(|until| *until <= now).is_some() {}
         while let Some((_, endpoint)) = self.timeouts.pop_front_if(|(until, _)| *until <= now) {
-            self.asked.remove(&endpoint);
+            self.in_flight.remove(&endpoint);
         }
-        if self.asked.len() >= WINDOW_MIN + self.answers.len() {
+        if self.in_flight.len() >= WINDOW_MIN + self.answers.len() {
             return None;
         }
         let endpoint =
             core::iter::from_fn(|| self.waiting.pop_first()).find(|one| dependent.contains(one))?;
-        self.asked.insert(endpoint.clone());
+        self.in_flight.insert(endpoint.clone());
         self.timeouts.push_back((now + TIMEOUT, endpoint.clone()));
         Some(endpoint)
     }

@@ -22,7 +22,7 @@ impl MoveRetries {
     }
 
     /// Returns `true` if a new tunnel of `endpoint` must be asked to move.
-    pub(super) fn take(&mut self, now: Instant, endpoint: &RouteKey) -> bool {
+    pub(super) fn should_retry(&mut self, now: Instant, endpoint: &RouteKey) -> bool {
         let request = self.0.get_mut(endpoint).filter(|(until, left)| now < *until && *left > 0);
         request.map(|(_, left)| *left -= 1).is_some()
     }

@@ -14,7 +14,7 @@ use crate::interface::log_event::JoinError;
 use crate::protocols::head::{Fields, RequestHead};
 use crate::protocols::http1::client;
 use crate::server::admin::RequestId;
-use crate::server::tunnel::CONSULT_PATH;
+use crate::server::tunnel::SYNC_PATH;
 use http::Method;
 
 /// An HTTP request to another node, on a dedicated connection.
@@ -25,11 +25,11 @@ pub(super) struct PeerRequest {
     pub(super) addr: SocketAddr,
     /// The HTTP client, once the connection is established.
     http: Option<client::Machine>,
-    answer: BytesMut,
+    response_body: BytesMut,
     /// The response's status code, once its head has arrived.
     status: Option<u16>,
     /// When the request times out.
-    due: Instant,
+    deadline: Instant,
 }
 
 /// The content of a request to another node, and the recipient of the response.
@@ -44,11 +44,11 @@ pub(super) enum Purpose {
     /// The records that a request to the management API has written.
     Push(RequestId, Bytes),
     /// The usage records that a stopping node sends to this address.
-    Handover(SocketAddr, Bytes),
+    UsageHandover(SocketAddr, Bytes),
     /// An operator's status query: its ID and its request target.
     Status(RequestId, String),
     /// A request for a part of a cluster-wide query: its number, the node and the request target.
-    Part(u64, String, String),
+    QueryPart(u64, String, String),
 }
 
 /// The result of advancing a request to another node: still waiting, ready to send FIN, or
@@ -56,27 +56,27 @@ pub(super) enum Purpose {
 #[derive(Debug)]
 pub(super) enum Progress {
     /// The request is waiting for socket I/O.
-    On,
+    Pending,
     /// Send FIN once the outbox is empty.
     Finish,
     /// The request has finished, with either a status code and body or an error.
-    Over(Result<(u16, Bytes), Reason>),
+    Done(Result<(u16, Bytes), Reason>),
 }
 
 impl PeerRequest {
-    pub(super) fn new(purpose: Purpose, addr: SocketAddr, due: Instant) -> Self {
+    pub(super) fn new(purpose: Purpose, addr: SocketAddr, deadline: Instant) -> Self {
         Self {
             purpose,
             interest: Interest::default(),
             addr,
             http: None,
-            answer: BytesMut::new(),
+            response_body: BytesMut::new(),
             status: None,
-            due,
+            deadline,
         }
     }
 
-    pub(super) fn connected(&mut self, now: Instant, limits: &Arc<Limits>) {
+    pub(super) fn on_connected(&mut self, now: Instant, limits: &Arc<Limits>) {
         let mut http = client::Machine::new(now, Arc::clone(limits));
         let mut fields = Fields::with_capacity(3, 96);
         fields.push(b"host", format!("{}", self.addr).as_bytes());
@@ -85,16 +85,16 @@ impl PeerRequest {
             | Purpose::Records(_, query)
             | Purpose::WriteLock(_, query)
             | Purpose::Push(_, query)
-            | Purpose::Handover(_, query) => {
+            | Purpose::UsageHandover(_, query) => {
                 fields.push(b"content-type", b"application/octet-stream");
                 fields.push(b"content-length", format!("{}", query.len()).as_bytes());
-                let head = RequestHead::new(Method::POST, CONSULT_PATH.as_bytes(), fields);
+                let head = RequestHead::new(Method::POST, SYNC_PATH.as_bytes(), fields);
                 http.handle(now, client::Input::Request { head, end: false, upgrade: false });
                 let bytes = BytesMut::from(&query[..]);
                 http.handle(now, client::Input::Data { bytes, end: true });
                 CONSULT_MAX
             }
-            Purpose::Status(.., target) | Purpose::Part(.., target) => {
+            Purpose::Status(.., target) | Purpose::QueryPart(.., target) => {
                 let head = RequestHead::new(Method::GET, target.as_bytes(), fields);
                 http.handle(now, client::Input::Request { head, end: true, upgrade: false });
                 STATUS_MAX
@@ -104,7 +104,7 @@ impl PeerRequest {
         self.http = Some(http);
     }
 
-    pub(super) fn socket(&mut self, now: Instant, input: client::Input) {
+    pub(super) fn on_socket_event(&mut self, now: Instant, input: client::Input) {
         if let Some(http) = &mut self.http {
             http.handle(now, input);
         }
@@ -116,43 +116,43 @@ impl PeerRequest {
         }
     }
 
-    /// Advances the request to another node. Call this repeatedly until it returns `Progress::On`,
-    /// which means that the request is waiting for socket I/O.
+    /// Advances the request to another node. Call this repeatedly until it returns
+    /// `Progress::Pending`, which means that the request is waiting for socket I/O.
     pub(super) fn pump(&mut self, now: Instant) -> Progress {
-        if self.due <= now {
-            return Progress::Over(Err(Reason::NodeTimeout));
+        if self.deadline <= now {
+            return Progress::Done(Err(Reason::NodeTimeout));
         }
-        let Some(http) = &mut self.http else { return Progress::On };
+        let Some(http) = &mut self.http else { return Progress::Pending };
         while let Some(action) = http.poll() {
             match action {
                 client::Action::Response { head, end } => {
                     self.status = Some(head.status.as_u16());
                     if end && !head.status.is_informational() {
-                        return Progress::Over(Err(Reason::NodeUnreachable));
+                        return Progress::Done(Err(Reason::NodeUnreachable));
                     }
                 }
                 client::Action::Data { bytes, end } => {
-                    self.answer.extend_from_slice(&bytes);
+                    self.response_body.extend_from_slice(&bytes);
                     if end {
-                        let answer = core::mem::take(&mut self.answer).freeze();
+                        let answer = core::mem::take(&mut self.response_body).freeze();
                         let status = self.status.unwrap_or_default();
-                        return Progress::Over(Ok((status, answer)));
+                        return Progress::Done(Ok((status, answer)));
                     }
                 }
                 client::Action::Finish => return Progress::Finish,
                 client::Action::Trailers(_)
                 | client::Action::Failed { .. }
                 | client::Action::Closed(_)
-                | client::Action::Idle => return Progress::Over(Err(Reason::NodeUnreachable)),
+                | client::Action::Idle => return Progress::Done(Err(Reason::NodeUnreachable)),
                 client::Action::Taken(_) => {}
             }
         }
-        Progress::On
+        Progress::Pending
     }
 
     /// Returns why the request failed to reach a node of this cluster: either some other server
     /// responded, or the request timed out.
-    pub(super) const fn missing(&self) -> JoinError {
+    pub(super) const fn join_error(&self) -> JoinError {
         if self.status.is_some() { JoinError::Other } else { JoinError::Silent(Fault::TimedOut) }
     }
 
@@ -166,7 +166,7 @@ impl PeerRequest {
 
     pub(super) fn deadline(&self) -> Instant {
         let http = self.http.as_ref().and_then(client::Machine::deadline);
-        http.map_or(self.due, |at| at.min(self.due))
+        http.map_or(self.deadline, |at| at.min(self.deadline))
     }
 }
 
@@ -187,30 +187,30 @@ mod tests {
         let due = now + core::time::Duration::from_secs(1);
         let purpose = Purpose::Status((WorkerId(0), QueryId(1)), "/status/tunnels".into());
         let mut request = PeerRequest::new(purpose, ([127, 0, 0, 1], 1).into(), due);
-        request.connected(now, &Arc::default());
+        request.on_connected(now, &Arc::default());
         let out = request.outbox().map_or(0, Outbox::len);
-        request.socket(now, client::Input::Sent(out));
+        request.on_socket_event(now, client::Input::Sent(out));
         let head = format!("HTTP/1.1 200 OK\r\ncontent-length: {bytes}\r\n\r\n");
-        request.socket(now, client::Input::Received(BytesMut::from(head.as_bytes())));
+        request.on_socket_event(now, client::Input::Received(BytesMut::from(head.as_bytes())));
         let body = vec![b'x'; bytes];
         let mut left = &body[..];
         loop {
             match request.pump(now) {
-                Progress::On => {}
-                over @ (Progress::Finish | Progress::Over(_)) => return over,
+                Progress::Pending => {}
+                over @ (Progress::Finish | Progress::Done(_)) => return over,
             }
             let (piece, rest) = left.split_at(request.read_capacity().min(left.len()));
             if piece.is_empty() {
-                return Progress::On;
+                return Progress::Pending;
             }
-            request.socket(now, client::Input::Received(BytesMut::from(piece)));
+            request.on_socket_event(now, client::Input::Received(BytesMut::from(piece)));
             left = rest;
         }
     }
 
     #[test]
     fn peer_status_response_may_be_large_but_is_bounded() {
-        let whole = |progress| matches!(progress, Progress::Over(Ok((200, _))));
+        let whole = |progress| matches!(progress, Progress::Done(Ok((200, _))));
         assert!(whole(receive(3_500_000)));
         assert!(!whole(receive(STATUS_MAX + (1 << 18))), "the response size must be limited");
     }

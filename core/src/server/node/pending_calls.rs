@@ -10,28 +10,28 @@ use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::routing::{Failure, RouteChange, RouteKey, Routes};
+use crate::server::fair_shares::FairShares;
 use crate::server::message::{PendingCall, ToWorker};
-use crate::server::shares::Shares;
 
 /// The calls that are waiting for their endpoint to get an upstream, and the state that determines
 /// how long each may wait.
 #[derive(Default, Debug)]
 pub(super) struct PendingCalls {
     calls: VecDeque<HeldCall>,
-    shares: Shares<Option<RouteKey>, CALLS_EACH>,
+    shares: FairShares<Option<RouteKey>, CALLS_PER_ENDPOINT>,
     /// Endpoints that recently lost their last upstream, and when.
-    gone: SortedMap<RouteKey, Instant>,
+    recently_offline: SortedMap<RouteKey, Instant>,
     /// When expired entries were last removed from the map of endpoints that lost their last
     /// upstream.
-    pruned: Option<Instant>,
+    last_pruned_at: Option<Instant>,
     /// The time until which the routes may be out of date because the process was suspended and
     /// missed gossip.
-    catching_up: Option<Instant>,
+    routes_stale_until: Option<Instant>,
 }
 
 #[derive(Debug)]
 struct HeldCall {
-    until: Instant,
+    deadline: Instant,
     call: Box<PendingCall>,
     /// The endpoint whose share the call uses. Endpoints that have not been served recently all use
     /// the share `None`, because a client can make up any number of names.
@@ -54,57 +54,61 @@ impl PendingCalls {
         // Just after this process resumes from a suspension, a call may have failed even though the
         // other node is healthy, so try that node again.
         let known = !routes.upstreams(&call.endpoint).is_empty();
-        let again = known && self.catching_up.is_some() && call.tried.is_some();
+        let again = known && self.routes_stale_until.is_some() && call.tried.is_some();
         let all_stale = call.tried.is_some_and(|tried| tried.failure == Failure::Stale);
         if served && !again && !all_stale {
             return Err(call);
         }
-        let exists = known || self.gone.contains_key(&call.endpoint);
+        let exists = known || self.recently_offline.contains_key(&call.endpoint);
         let share = exists.then(|| call.endpoint.clone());
         if !self.shares.acquire_for(&share, share.as_ref().map(|key| key.id.tenant_name())) {
             return Err(call);
         }
         // Wait for the agent to reconnect only if the routing table has no other upstream. If it
         // has one, the worker's routes were merely out of date, and no further update will arrive.
-        let gone = self.gone.get(&call.endpoint).copied().or((all_stale && !served).then_some(now));
+        let gone = self
+            .recently_offline
+            .get(&call.endpoint)
+            .copied()
+            .or((all_stale && !served).then_some(now));
         let gone = gone.map(|since| since + RECONNECT_WINDOW);
-        let others = [gone, self.catching_up].into_iter().flatten().filter(|_| !again);
-        let until = others.fold(now + GOSSIP_DELAY, Instant::max);
-        let target = self.calls.iter().position(|other| other.until > until);
-        let held = HeldCall { until, call, share, all_stale };
+        let others = [gone, self.routes_stale_until].into_iter().flatten().filter(|_| !again);
+        let deadline = others.fold(now + GOSSIP_DELAY, Instant::max);
+        let target = self.calls.iter().position(|other| other.deadline > deadline);
+        let held = HeldCall { deadline, call, share, all_stale };
         self.calls.insert(target.unwrap_or(self.calls.len()), held);
         Ok(())
     }
 
     /// Handles a route change, which may add an upstream to an endpoint or remove its last one.
-    pub(super) fn changed(&mut self, now: Instant, change: &RouteChange, routes: &Routes) {
+    pub(super) fn on_route_changed(&mut self, now: Instant, change: &RouteChange, routes: &Routes) {
         let endpoint = &change.key;
         if change.weight.is_some() {
             let calls = self.calls.iter_mut().filter(|held| held.call.endpoint == *endpoint);
             calls.for_each(|held| held.all_stale = false);
         }
         if !routes.upstreams(endpoint).is_empty() {
-            self.gone.remove(endpoint);
-        } else if self.gone.len() < GONE_MAX {
-            self.gone.insert(endpoint.clone(), now);
+            self.recently_offline.remove(endpoint);
+        } else if self.recently_offline.len() < RECENTLY_OFFLINE_MAX {
+            self.recently_offline.insert(endpoint.clone(), now);
             // The endpoint has lost its last upstream. Forget where its held calls failed and
             // extend their wait, because the agent may reconnect at the same target.
-            for HeldCall { until, call, .. } in &mut self.calls {
+            for HeldCall { deadline, call, .. } in &mut self.calls {
                 if call.endpoint == *endpoint && call.tried.take().is_some() {
-                    *until = (now + RECONNECT_WINDOW).max(*until);
+                    *deadline = (now + RECONNECT_WINDOW).max(*deadline);
                 }
             }
-            self.calls.make_contiguous().sort_by_key(|held| held.until);
+            self.calls.make_contiguous().sort_by_key(|held| held.deadline);
         }
     }
 
     /// Removes and returns the calls that now have an upstream or have timed out.
     pub(super) fn take_ready(&mut self, now: Instant, routes: &Routes) -> Vec<PendingCall> {
         let mut over = Vec::new();
-        let catching_up = self.catching_up.is_some();
-        self.calls.retain_mut(|HeldCall { until, call, share, all_stale }| {
+        let catching_up = self.routes_stale_until.is_some();
+        self.calls.retain_mut(|HeldCall { deadline, call, share, all_stale }| {
             let doubts = *all_stale || call.tried.is_some() && catching_up;
-            let stays = *until > now && (doubts || !is_served(call, routes));
+            let stays = *deadline > now && (doubts || !is_served(call, routes));
             if !stays {
                 self.shares.release_for(share, share.as_ref().map(|key| key.id.tenant_name()));
                 let tried = call.tried.filter(|_| !catching_up);
@@ -118,19 +122,19 @@ impl PendingCalls {
     /// Removes expired state, and detects whether the process was suspended. A suspension is
     /// assumed if `now` is long after the timer's deadline, `due`.
     pub(super) fn tick(&mut self, now: Instant, due: Option<Instant>) {
-        if due.is_some_and(|due| now > due + SUSPENDED) {
-            self.catching_up = Some(now + CATCHING_UP);
+        if due.is_some_and(|due| now > due + SUSPEND_THRESHOLD) {
+            self.routes_stale_until = Some(now + CATCH_UP_PERIOD);
         }
-        self.catching_up = self.catching_up.filter(|until| *until > now);
-        if self.pruned.is_none_or(|last| now.since(last) > RECONNECT_WINDOW) {
-            self.pruned = Some(now);
-            self.gone.retain(|_, since| *since + RECONNECT_WINDOW > now);
+        self.routes_stale_until = self.routes_stale_until.filter(|until| *until > now);
+        if self.last_pruned_at.is_none_or(|last| now.since(last) > RECONNECT_WINDOW) {
+            self.last_pruned_at = Some(now);
+            self.recently_offline.retain(|_, since| *since + RECONNECT_WINDOW > now);
         }
     }
 
     /// Returns the earliest time at which a call stops waiting for an upstream.
     pub(super) fn deadline(&self) -> Option<Instant> {
-        self.calls.front().map(|held| held.until)
+        self.calls.front().map(|held| held.deadline)
     }
 }
 
@@ -139,23 +143,26 @@ impl Node {
     /// the node's current routes, either immediately or after waiting for a route update.
     pub(super) fn find_upstream(&mut self, call: Box<PendingCall>) {
         let alone = self.cluster.as_ref().is_none_or(|cluster| cluster.peers.is_empty());
-        let held =
-            if alone { Err(call) } else { self.pending.hold(self.clock.now(), call, &self.routes) };
+        let held = if alone {
+            Err(call)
+        } else {
+            self.pending_calls.hold(self.clock.now(), call, &self.routes)
+        };
         if let Err(call) = held {
             self.return_to_worker(call);
         }
     }
 
     /// Returns to their workers the held calls that have an upstream or have timed out.
-    pub(super) fn release(&mut self) {
-        for call in self.pending.take_ready(self.clock.now(), &self.routes) {
+    pub(super) fn release_pending_calls(&mut self) {
+        for call in self.pending_calls.take_ready(self.clock.now(), &self.routes) {
             self.return_to_worker(Box::new(call));
         }
     }
 
     fn return_to_worker(&mut self, call: Box<PendingCall>) {
         let worker = call.call.worker;
-        self.replies.push_back(ToWorker::RetryRouting(call).send(worker));
+        self.unrouted_calls.push_back(ToWorker::RetryRouting(call).send(worker));
     }
 }
 
@@ -171,14 +178,14 @@ const GOSSIP_DELAY: Duration = Duration::from_millis(250);
 /// How long an agent may take to reconnect through another node.
 const RECONNECT_WINDOW: Duration = Duration::from_secs(2);
 /// A timer that fires this late indicates a suspended process, not merely a busy machine.
-const SUSPENDED: Duration = Duration::from_secs(2);
+const SUSPEND_THRESHOLD: Duration = Duration::from_secs(2);
 /// How long a node needs to catch up on gossip after a suspension.
-const CATCHING_UP: Duration = Duration::from_secs(4);
+const CATCH_UP_PERIOD: Duration = Duration::from_secs(4);
 /// The maximum number of calls that may wait for an upstream of one endpoint. Further calls are
 /// handed back to their workers immediately.
-const CALLS_EACH: usize = 1_024;
+const CALLS_PER_ENDPOINT: usize = 1_024;
 /// The maximum number of endpoints remembered as having recently lost their last upstream.
-const GONE_MAX: usize = 65_536;
+const RECENTLY_OFFLINE_MAX: usize = 65_536;
 
 #[cfg(test)]
 mod tests {
@@ -198,7 +205,7 @@ mod tests {
                 target: Target::Node(InstanceId(1)),
                 weight: None,
             };
-            pending.changed(Instant::ZERO, &left, &routes);
+            pending.on_route_changed(Instant::ZERO, &left, &routes);
         }
         let conn = ConnIds::new(Side::Accepted).issue();
         let hold = |pending: &mut PendingCalls, name: &str| {
@@ -213,10 +220,13 @@ mod tests {
         };
         let made_up = (0..5_000).filter(|at| hold(&mut pending, &alloc::format!("x{at}"))).count();
         let greedy = (0..5_000).filter(|_| hold(&mut pending, "greedy")).count();
-        assert_eq!((made_up, greedy), (CALLS_EACH, CALLS_EACH / 2));
+        assert_eq!((made_up, greedy), (CALLS_PER_ENDPOINT, CALLS_PER_ENDPOINT / 2));
         assert!((0..100).all(|_| hold(&mut pending, "modest")));
         pending.take_ready(Instant::ZERO + RECONNECT_WINDOW, &routes);
-        assert!((0..CALLS_EACH).all(|_| hold(&mut pending, "greedy")), "the slots are free again");
+        assert!(
+            (0..CALLS_PER_ENDPOINT).all(|_| hold(&mut pending, "greedy")),
+            "the slots are free again"
+        );
     }
 
     #[test]
@@ -242,7 +252,8 @@ mod tests {
             assert_eq!(held, failure == Failure::Stale);
             assert_eq!(waits.take_ready(Instant::ZERO, &both).len(), 0);
             // After a suspension, the call is retried at the same target.
-            let (mut woken, late) = (PendingCalls::default(), Instant::ZERO + SUSPENDED * 2);
+            let (mut woken, late) =
+                (PendingCalls::default(), Instant::ZERO + SUSPEND_THRESHOLD * 2);
             woken.tick(late, Some(Instant::ZERO));
             assert!(woken.hold(late, Box::new(call.clone()), &routes).is_ok());
             assert_eq!(woken.take_ready(late + GOSSIP_DELAY, &routes)[0].tried, None);
@@ -252,11 +263,11 @@ mod tests {
             assert_eq!(pending.deadline(), Some(Instant::ZERO + patience));
             let leaves = RouteChange { weight: None, ..serves(first) };
             routes.update(&leaves);
-            pending.changed(Instant::ZERO, &leaves, &routes);
+            pending.on_route_changed(Instant::ZERO, &leaves, &routes);
             assert_eq!(pending.deadline(), Some(Instant::ZERO + RECONNECT_WINDOW));
             let comes = serves(if failure == Failure::Stale { first } else { second });
             routes.update(&comes);
-            pending.changed(Instant::ZERO, &comes, &routes);
+            pending.on_route_changed(Instant::ZERO, &comes, &routes);
             assert_eq!(pending.take_ready(Instant::ZERO, &routes).len(), 1);
         }
     }

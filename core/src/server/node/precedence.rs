@@ -12,13 +12,13 @@ use crate::interface::host::Port;
 use crate::protocols::protection::{AccessReport, NODES_MAX, Protection, Restriction};
 use crate::routing::{EndpointId, Protocol, RouteChange, RouteKey, Routes, ShortKey, Target};
 use crate::server::directory_entry::DirectoryEntry;
-use crate::server::message::{Declaration, ToWorker};
+use crate::server::message::{AgentDeclaration, ToWorker};
 
 /// The protection of the cluster's agents, and the targets that are on standby as a result.
 #[derive(Default, Debug)]
 pub(super) struct Precedence {
     /// The local tunnels whose agents have stated anything, each with its latest report.
-    tunnels: SortedMap<Target, (Declaration, Option<AccessReport>)>,
+    tunnels: SortedMap<Target, (AgentDeclaration, Option<AccessReport>)>,
     /// The routing keys for which `tunnels` has an upstream.
     keys: SortedSet<RouteKey>,
     /// The directory entries of the other nodes.
@@ -40,7 +40,7 @@ enum RouteRole {
 }
 
 impl Precedence {
-    pub(super) fn declare(&mut self, target: Target, declaration: Declaration) {
+    pub(super) fn declare(&mut self, target: Target, declaration: AgentDeclaration) {
         self.tunnels.insert(target, (declaration, None));
     }
 
@@ -119,17 +119,22 @@ impl Node {
             let report = AccessReport { shared: true, ..AccessReport::default() };
             self.report_access(key, &[*target], report);
         } else {
-            self.review_precedence(key);
+            self.update_precedence(key);
         }
     }
 
     /// Reviews an endpoint after one of its shortcuts has opened or closed.
-    pub(super) fn review_shortcut(&mut self, key: &RouteKey, target: Target, is_open: bool) {
+    pub(super) fn update_shortcut_precedence(
+        &mut self,
+        key: &RouteKey,
+        target: Target,
+        is_open: bool,
+    ) {
         if !is_open {
             self.precedence.end_standby(key, target);
             self.precedence.tunnels.remove(&target);
         }
-        self.review_precedence(key);
+        self.update_precedence(key);
     }
 
     /// Handles a change of another node's directory entry.
@@ -141,19 +146,19 @@ impl Node {
     ) {
         self.precedence.nodes.set((key.clone(), node), level);
         let long = self.precedence.long_keys.get(&key).cloned();
-        self.review_precedence(&long.unwrap_or_else(|| RouteKey::decode(key.0)));
+        self.update_precedence(&long.unwrap_or_else(|| RouteKey::decode(key.0)));
     }
 
     /// Updates the agents' reports after the endpoint rules have changed.
-    pub(super) fn review_all_endpoints(&mut self) {
+    pub(super) fn update_all_precedence(&mut self) {
         let keys = self.precedence.tunnels.values().map(|(agent, _)| agent.key.clone());
         for key in keys.collect::<SortedSet<_>>() {
-            self.review_precedence(&key);
+            self.update_precedence(&key);
         }
     }
 
     /// Updates the agents' reports after the managed rule for an ID or for `NAME-*` has changed.
-    pub(super) fn review_endpoints_of(&mut self, rule: &str) {
+    pub(super) fn update_precedence_of(&mut self, rule: &str) {
         let prefix = rule.strip_suffix('*');
         let Ok(id) = prefix.unwrap_or(rule).parse::<EndpointId>() else { return };
         for first in RouteKey::for_all_protocols(&id).into_iter().rev() {
@@ -162,14 +167,14 @@ impl Node {
                 key.protocol == first.protocol && (key.id == id || has_prefix)
             });
             for key in keys.cloned().collect::<Vec<_>>() {
-                self.review_precedence(&key);
+                self.update_precedence(&key);
             }
         }
     }
 
     /// Moves an endpoint's targets to or from standby. Workers receive the routes only afterward,
     /// so they never see a new target that has to yield.
-    fn review_precedence(&mut self, key: &RouteKey) {
+    fn update_precedence(&mut self, key: &RouteKey) {
         let targets = self.precedence.targets(key, &self.routes);
         let shortened = ShortKey::of(key);
         if targets.is_empty() {
@@ -224,7 +229,7 @@ impl Node {
                 weight: (!standby).then_some(weight),
             },
             RouteRole::Shortcut(holder) => {
-                self.changed = true;
+                self.has_route_changes = true;
                 return self.routes.set_shortcut(
                     key.clone(),
                     call_target,
@@ -233,9 +238,9 @@ impl Node {
             }
         };
         if call_target.is_remote() {
-            self.route(&change);
+            self.apply_route_change(&change);
         } else {
-            self.change(&change);
+            self.on_local_upstream_changed(&change);
         }
     }
 
@@ -260,7 +265,7 @@ impl Node {
             report.standby = self.precedence.is_standby(key, target);
             if let Target::Tunnel { worker, conn } = target
                 && let Some((agent, sent)) = self.precedence.tunnels.get_mut(&target)
-                && agent.wants_reports
+                && agent.wants_access_reports
                 && sent.as_ref() != Some(&report)
             {
                 *sent = Some(report.clone());
@@ -288,7 +293,7 @@ impl Node {
 
     /// Iterates over the endpoints whose directory entry reports a protection that some of this
     /// node's serving agents lack.
-    pub(in crate::server) fn partly_open(&self) -> impl Iterator<Item = &RouteKey> {
+    pub(in crate::server) fn partly_protected_endpoints(&self) -> impl Iterator<Item = &RouteKey> {
         self.precedence.advertised.keys().filter(|key| {
             let mut local = self.routes.upstreams(key).iter().filter(|it| !it.place.is_remote());
             local.any(|it| !self.is_protected(key, it.place))

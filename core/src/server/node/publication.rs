@@ -15,7 +15,9 @@ impl Node {
         self.broadcast(&ToWorker::Snapshot(Arc::clone(&snapshot)));
         self.actions.push_back(ToDriver::PassthroughRules(Arc::clone(&snapshot)).send());
         // Each message makes the ACME client visit all certificates.
-        if snapshot.registry.serial == before.registry.serial || snapshot.changes_names(&before) {
+        if snapshot.registry.serial == before.registry.serial
+            || snapshot.changes_certificate_names(&before)
+        {
             self.acme.send(ToAcme::Snapshot(snapshot), &mut self.actions);
         }
     }
@@ -33,11 +35,11 @@ impl Node {
                 self.broadcast(&ToWorker::Ready(!registry.is_pending));
             }
             for rule in registry.rules.changes_since(&before.rules) {
-                self.review_endpoints_of(rule);
+                self.update_precedence_of(rule);
             }
             for key in registry.ports.changes_since(&before.ports) {
                 for port in registry.ports.get(key).into_iter().chain(before.ports.get(key)) {
-                    self.review_endpoints_of(port.endpoint.as_str());
+                    self.update_precedence_of(port.endpoint.as_str());
                 }
             }
         }
@@ -45,8 +47,8 @@ impl Node {
 
     /// Sends the routing table to the workers, if it has changed.
     pub(super) fn publish_routes(&mut self) {
-        if core::mem::take(&mut self.changed) {
-            self.release();
+        if core::mem::take(&mut self.has_route_changes) {
+            self.release_pending_calls();
             self.broadcast(&ToWorker::Routes(Arc::new(self.routes.clone())));
         }
     }

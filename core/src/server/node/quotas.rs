@@ -21,7 +21,7 @@ use crate::server::message::{Message, ToWorker};
 #[derive(Debug)]
 pub(super) struct Quotas {
     /// The quota units, such as connections and tunnels, that are currently reserved.
-    holdings: Holdings,
+    reservations: Holdings,
     /// The counts for the limits of tenants, once such a limit has applied to a tunnel.
     tenants: Option<TenantQuotas>,
     pending: VecDeque<PendingClaim>,
@@ -37,16 +37,16 @@ type Holder = (WorkerId, ConnId);
 #[derive(Debug)]
 struct PendingClaim {
     endpoint: RouteKey,
-    who: Holder,
+    holder: Holder,
     claims: Vec<Claim>,
     /// The deadline for the older tunnels to answer a ping.
-    until: Instant,
+    deadline: Instant,
 }
 
 impl Quotas {
     pub(super) fn new(config: Arc<NodeConfig>) -> Self {
         Self {
-            holdings: Holdings::default(),
+            reservations: Holdings::default(),
             tenants: None,
             pending: VecDeque::new(),
             rates: Rates::default(),
@@ -65,11 +65,11 @@ impl Quotas {
     ) -> Result<(), LimitExceeded> {
         let limits = key.and_then(|key| registry.tunnel_limits(key.id.tenant_name()));
         let Some((key, limits)) = key.zip(limits) else {
-            return self.holdings.claim(who, claims, &self.config.quotas);
+            return self.reservations.claim(who, claims, &self.config.quotas);
         };
         let tenants = self.tenants.get_or_insert_with(|| TenantQuotas::new(routes));
         tenants.check(key, limits)?;
-        self.holdings.claim(who, claims, &self.config.quotas)?;
+        self.reservations.claim(who, claims, &self.config.quotas)?;
         tenants.reserve(key, target_of(who));
         Ok(())
     }
@@ -79,26 +79,31 @@ impl Quotas {
     }
 
     /// Decides on a refused tunnel again once the endpoint's older tunnels have been pinged.
-    fn defer(&mut self, now: Instant, endpoint: RouteKey, who: Holder, claims: Vec<Claim>) {
-        self.pending.push_back(PendingClaim { endpoint, who, claims, until: now + PING_TIMEOUT });
+    fn defer(&mut self, now: Instant, endpoint: RouteKey, holder: Holder, claims: Vec<Claim>) {
+        self.pending.push_back(PendingClaim {
+            endpoint,
+            holder,
+            claims,
+            deadline: now + PING_TIMEOUT,
+        });
     }
 
     /// Releases everything that a closed connection has reserved or requested.
     fn release(&mut self, who: Holder) {
-        self.holdings.release(who);
+        self.reservations.release(who);
         self.tenants.iter_mut().for_each(|it| it.release(target_of(who)));
-        self.pending.retain(|pending| pending.who != who);
+        self.pending.retain(|pending| pending.holder != who);
     }
 
     /// Counts a tunnel again that has answered its ping late.
     pub(super) fn resume_counting(&mut self, who: Holder) {
-        self.holdings.resume_counting(who);
+        self.reservations.resume_counting(who);
         self.tenants.iter_mut().for_each(|it| it.resume_counting(target_of(who)));
     }
 
     /// Returns the deferred decisions that are due, because the older tunnels have all responded or
     /// closed, or the ping has timed out. `suspected` holds the tunnels that have not responded.
-    fn settle(
+    fn resolve_deferred(
         &mut self,
         now: Instant,
         routes: &Routes,
@@ -113,7 +118,7 @@ impl Quotas {
                 Target::Tunnel { worker, conn } => Some((worker, conn)),
                 Target::Node(_) => None,
             });
-            if silent.clone().next().is_some() && pending.until > now {
+            if silent.clone().next().is_some() && pending.deadline > now {
                 self.pending.push_back(pending);
                 continue;
             }
@@ -122,8 +127,8 @@ impl Quotas {
                     .clone()
                     .for_each(|who| tenants.stop_counting(&pending.endpoint, target_of(who)));
             }
-            silent.for_each(|who| self.holdings.stop_counting(who));
-            let PendingClaim { who, claims, endpoint, .. } = pending;
+            silent.for_each(|who| self.reservations.stop_counting(who));
+            let PendingClaim { holder: who, claims, endpoint, .. } = pending;
             let result = self.claim(who, Some(&endpoint), claims, routes, registry);
             decisions.push(ToWorker::Quota(QuotaDecision::Reservation(who.1, result)).send(who.0));
         }
@@ -136,12 +141,12 @@ impl Quotas {
 
     /// Returns the number of units of a quota that are reserved.
     pub(super) fn reserved(&self, quota: Quota) -> u32 {
-        self.holdings.total(quota)
+        self.reservations.total(quota)
     }
 
     /// Returns the earliest deadline of a deferred decision.
     pub(super) fn deadline(&self) -> Option<Instant> {
-        self.pending.front().map(|pending| pending.until)
+        self.pending.front().map(|pending| pending.deadline)
     }
 }
 
@@ -176,7 +181,7 @@ impl Node {
                     && exceeded.limit() != Limit::Node(Quota::AgentConnections)
                     && let Some(route) = route
                     && self.quotas.can_defer()
-                    && self.suspect_others(&route, target_of(who))
+                    && self.suspect_other_tunnels(&route, target_of(who))
                 {
                     return self.quotas.defer(now, route, who, claims);
                 }
@@ -185,15 +190,19 @@ impl Node {
             }
             QuotaRequest::Release { worker, conn } => {
                 self.quotas.release((worker, conn));
-                self.settle_claims();
+                self.resolve_deferred_claims();
             }
         }
     }
 
-    pub(super) fn settle_claims(&mut self) {
+    pub(super) fn resolve_deferred_claims(&mut self) {
         let registry = &self.snapshot.registry;
-        let decisions =
-            self.quotas.settle(self.clock.now(), &self.routes, registry, &self.suspected);
+        let decisions = self.quotas.resolve_deferred(
+            self.clock.now(),
+            &self.routes,
+            registry,
+            &self.suspected_tunnels,
+        );
         self.actions.extend(decisions);
     }
 }

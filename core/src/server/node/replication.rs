@@ -49,13 +49,13 @@ impl Node {
                 }
                 Action::Changed(record) if record.kind.is_object() => {
                     self.management.iter_mut().for_each(|it| it.on_record(&record, &self.records));
-                    self.erase_void_usage(&record);
+                    self.erase_deleted_tenant_usage(&record);
                     if self.port_failure_record() == Some(&record) {
                         self.write_port_failures();
                     }
                 }
                 Action::Changed(record) if record.kind == Kind::USAGE => {
-                    self.erase_void_usage(&record);
+                    self.erase_deleted_tenant_usage(&record);
                 }
                 Action::Advertise { old, new } => {
                     if let Some(old) = old {

@@ -32,11 +32,12 @@ impl Node {
         tenant: TenantFilter<'_>,
     ) -> (ControlPlaneData, u16) {
         let part = match query {
-            Query::Metrics => {
-                ControlPlaneData::Metrics(Box::new(self.numbers()), Some(Box::new(self.metrics())))
-            }
-            Query::Gossip => ControlPlaneData::Gossip(Box::new(self.numbers())),
-            Query::Nodes(paging) => ControlPlaneData::Nodes(self.nodes(paging)),
+            Query::Metrics => ControlPlaneData::Metrics(
+                Box::new(self.node_status()),
+                Some(Box::new(self.metrics())),
+            ),
+            Query::Gossip => ControlPlaneData::Gossip(Box::new(self.node_status())),
+            Query::Nodes(paging) => ControlPlaneData::Nodes(self.node_rows(paging)),
             Query::Endpoints(paging) => ControlPlaneData::Endpoints(self.endpoints(paging, tenant)),
             Query::Endpoint(id) => {
                 let mut keys = [RouteKey::decode(id.clone())]
@@ -59,7 +60,7 @@ impl Node {
             storage_failing: self.records.is_failing(),
             clock_skew: self.clocks().own_skew(),
             isolated: !self.join_failures().is_empty(),
-            renew_by: self.renew_by.clone(),
+            renew_by: self.renewal_deadlines.clone(),
             acme: self.acme.report.clone(),
             health: self.health_metrics(),
             fixed_ports: Vec::new(),
@@ -93,7 +94,7 @@ impl Node {
         self.cluster.as_ref()?.peers.get(&instance)
     }
 
-    fn numbers(&self) -> NodeStatus {
+    fn node_status(&self) -> NodeStatus {
         let gossip = self.gossip().map(|gossip| GossipStatus {
             cluster: gossip.cluster().into(),
             me: gossip.me().clone(),
@@ -114,14 +115,14 @@ impl Node {
 
     /// Adds the control plane's values to the health that the workers have reported.
     pub(in crate::server) fn report_health(&self, health: &mut Health) {
-        let NodeStatus { ready, draining, .. } = self.numbers();
+        let NodeStatus { ready, draining, .. } = self.node_status();
         (health.ready, health.draining) = (ready, draining);
         health.started = self.config.build_info.started_ms / 1_000;
         health.workers = self.workers;
         health.join_failures = self.join_failures();
         health.storage_failing = self.records.is_failing();
         for certificate in &mut health.certificates {
-            certificate.renew_by = self.renew_by.get(certificate.port.as_str()).copied();
+            certificate.renew_by = self.renewal_deadlines.get(certificate.port.as_str()).copied();
         }
     }
 
@@ -130,7 +131,7 @@ impl Node {
         own.map_or(self.routes.len(), crate::cluster::gossip::directory::Replica::endpoints)
     }
 
-    pub(in crate::server) fn nodes(&self, paging: &Paging) -> Listing<NodeEntry> {
+    pub(in crate::server) fn node_rows(&self, paging: &Paging) -> Listing<NodeEntry> {
         let me = self.config.node_id.as_str();
         let others = self.gossip().into_iter().flat_map(crate::cluster::gossip::Machine::views);
         let others = others.map(|view| (view.member.id.as_str(), Some(view)));
@@ -189,7 +190,7 @@ impl Node {
 
     fn endpoints(&self, paging: &Paging, tenant: TenantFilter<'_>) -> Listing<EndpointEntry> {
         let after = paging.after.as_deref().and_then(|after| after.parse().ok());
-        let row = |key| self.row(key).0;
+        let row = |key| self.endpoint_row(key).0;
         let cursor = |row: &EndpointEntry| row.endpoint.encode().to_string();
         if tenant.is_all() {
             let rows = self.routes.entries_after(after.as_ref()).map(|(key, _)| row(key));
@@ -205,7 +206,7 @@ impl Node {
 
     fn endpoint(&self, endpoint: &RouteKey) -> Option<EndpointDetail> {
         self.routes.upstreams(endpoint).first()?;
-        let (summary, mut targets) = self.row(endpoint);
+        let (summary, mut targets) = self.endpoint_row(endpoint);
         targets.truncate(TARGETS_SHOWN);
         Some(EndpointDetail { summary, targets, fixed_ports: Vec::new() })
     }
@@ -217,7 +218,10 @@ impl Node {
 
     /// Summarizes the nodes that serve an endpoint: this node first, then the others sorted by
     /// name.
-    pub(in crate::server) fn row(&self, endpoint: &RouteKey) -> (EndpointEntry, Vec<TargetEntry>) {
+    pub(in crate::server) fn endpoint_row(
+        &self,
+        endpoint: &RouteKey,
+    ) -> (EndpointEntry, Vec<TargetEntry>) {
         let mut targets = Vec::new();
         let mut local = TargetEntry {
             node: self.config.node_id.clone(),

@@ -12,7 +12,7 @@ use crate::interface::log_event::{JoinError, LogEvent};
 /// The names in `cluster.join` and the addresses that they resolve to.
 #[derive(Default, Debug)]
 pub(super) struct Seeds {
-    names: Vec<Name>,
+    names: Vec<SeedName>,
     /// The most recent failure for each seed address.
     failures: SortedMap<SocketAddr, JoinError>,
     /// While no other node has been found: the time of the next warning, and the current backoff.
@@ -20,24 +20,25 @@ pub(super) struct Seeds {
 }
 
 #[derive(Default, Debug)]
-struct Name {
+struct SeedName {
     host: String,
     port: u16,
-    found: Vec<SocketAddr>,
+    addresses: Vec<SocketAddr>,
     /// The error of the last DNS lookup, if it failed.
-    fault: Option<Fault>,
+    lookup_error: Option<Fault>,
     /// The time of the next DNS lookup, which starts even if the last one has no result yet.
-    due: Instant,
+    next_lookup_at: Instant,
     /// The IDs of the lookups since the last result. Any of them may answer, so that a resolver
     /// that is slower than [`LOOKUP_TIMEOUT`] still works.
-    asks: Vec<QueryId>,
+    lookup_ids: Vec<QueryId>,
     /// The number of consecutive failed lookups.
     failures: u32,
 }
 
 impl Seeds {
     pub(super) fn new(now: Instant, join: Vec<(String, u16)>) -> Self {
-        let name = |(host, port)| Name { host, port, due: now, ..Name::default() };
+        let name =
+            |(host, port)| SeedName { host, port, next_lookup_at: now, ..SeedName::default() };
         Self { names: join.into_iter().map(name).collect(), ..Self::default() }
     }
 
@@ -48,48 +49,48 @@ impl Seeds {
 
     /// Returns the host and port of a seed whose DNS lookup is due, and records `ask` as the ID of
     /// that lookup.
-    pub(super) fn next(&mut self, now: Instant, ask: QueryId) -> Option<(String, u16)> {
-        let name = self.names.iter_mut().find(|name| name.due <= now)?;
-        if !name.asks.is_empty() {
-            name.fault = Some(Fault::TimedOut);
+    pub(super) fn next_lookup(&mut self, now: Instant, ask: QueryId) -> Option<(String, u16)> {
+        let name = self.names.iter_mut().find(|name| name.next_lookup_at <= now)?;
+        if !name.lookup_ids.is_empty() {
+            name.lookup_error = Some(Fault::TimedOut);
         }
-        name.asks.truncate(LOOKUPS_MAX - 1);
-        name.asks.insert(0, ask);
-        name.due = now + LOOKUP_TIMEOUT;
+        name.lookup_ids.truncate(LOOKUPS_MAX - 1);
+        name.lookup_ids.insert(0, ask);
+        name.next_lookup_at = now + LOOKUP_TIMEOUT;
         Some((name.host.clone(), name.port))
     }
 
     /// Handles the result of a DNS lookup. On success, returns the addresses of all seeds.
-    pub(super) fn resolved(
+    pub(super) fn on_resolved(
         &mut self,
         now: Instant,
         ask: QueryId,
         result: Result<Vec<SocketAddr>, Fault>,
     ) -> Option<Vec<SocketAddr>> {
-        let name = self.names.iter_mut().find(|name| name.asks.contains(&ask))?;
-        name.asks.clear();
+        let name = self.names.iter_mut().find(|name| name.lookup_ids.contains(&ask))?;
+        name.lookup_ids.clear();
         match result {
             Ok(found) if !found.is_empty() => {
-                (name.found, name.fault) = (found, None);
-                (name.due, name.failures) = (now + LOOKUP_INTERVAL, 0);
+                (name.addresses, name.lookup_error) = (found, None);
+                (name.next_lookup_at, name.failures) = (now + LOOKUP_INTERVAL, 0);
             }
             // After a failed lookup, keep the previous addresses.
             Ok(_) | Err(_) => {
-                name.fault = Some(result.err().unwrap_or(Fault::NoSuchHost));
-                name.due = now + BACKOFF.delay(name.failures);
+                name.lookup_error = Some(result.err().unwrap_or(Fault::NoSuchHost));
+                name.next_lookup_at = now + BACKOFF.delay(name.failures);
                 name.failures = name.failures.saturating_add(1);
                 return None;
             }
         }
         let all: Vec<SocketAddr> =
-            self.names.iter().flat_map(|name| &name.found).copied().collect();
+            self.names.iter().flat_map(|name| &name.addresses).copied().collect();
         self.failures.retain(|addr, _| all.contains(addr));
         Some(all)
     }
 
     /// Records that no member of this cluster responded at `addr`.
     pub(super) fn record_failure(&mut self, addr: SocketAddr, why: JoinError) {
-        if self.names.iter().any(|name| name.found.contains(&addr)) {
+        if self.names.iter().any(|name| name.addresses.contains(&addr)) {
             self.failures.insert(addr, why);
         }
     }
@@ -116,7 +117,7 @@ impl Seeds {
 
     /// Returns whether any seed resolves, or may resolve, to another node.
     pub(super) fn may_reach_other_node(&self, me: SocketAddr) -> bool {
-        self.names.iter().any(|name| self.missing(name, me) != JoinError::Oneself)
+        self.names.iter().any(|name| self.join_error(name, me) != JoinError::Oneself)
     }
 
     /// Returns one log event per seed that explains why no node was found there.
@@ -127,23 +128,23 @@ impl Seeds {
     /// Iterates over the entries of `cluster.join`, each with the reason why joining it failed.
     pub(super) fn failures(&self, me: SocketAddr) -> impl Iterator<Item = (String, JoinError)> {
         self.names.iter().map(move |name| {
-            let Name { host, port, .. } = name;
+            let SeedName { host, port, .. } = name;
             let seed = match port {
                 0 => host.clone(),
                 _ if host.contains(':') => format!("[{host}]:{port}"),
                 _ => format!("{host}:{port}"),
             };
-            (seed, self.missing(name, me))
+            (seed, self.join_error(name, me))
         })
     }
 
-    fn missing(&self, name: &Name, me: SocketAddr) -> JoinError {
-        if let (Some(fault), true) = (name.fault, name.found.is_empty()) {
+    fn join_error(&self, name: &SeedName, me: SocketAddr) -> JoinError {
+        if let (Some(fault), true) = (name.lookup_error, name.addresses.is_empty()) {
             return JoinError::Name(fault);
         }
         let is_own =
             |addr: &SocketAddr| *addr == me || self.failures.get(addr) == Some(&JoinError::Oneself);
-        let (own, others): (Vec<_>, Vec<_>) = name.found.iter().copied().partition(is_own);
+        let (own, others): (Vec<_>, Vec<_>) = name.addresses.iter().copied().partition(is_own);
         // A name with one address of each IP version, such as localhost, is one host.
         let is_dual_stack = matches!((&own[..], &others[..]), ([own], [other])
             if own.is_ipv4() != other.is_ipv4() && own.port() == other.port());
@@ -160,7 +161,7 @@ impl Seeds {
 
     /// Returns the time of the next DNS lookup or warning.
     pub(super) fn deadline(&self) -> Option<Instant> {
-        let names = self.names.iter().map(|name| name.due);
+        let names = self.names.iter().map(|name| name.next_lookup_at);
         names.chain(self.warning.map(|(due, _)| due)).min()
     }
 }

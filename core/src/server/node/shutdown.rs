@@ -22,14 +22,14 @@ impl Node {
             if self.evacuation.as_ref().is_some_and(Evacuation::is_paced) {
                 self.broadcast(&ToWorker::DeferMoves);
             }
-            self.review_evacuation();
+            self.advance_evacuation();
             self.broadcast(&ToWorker::Drain);
         }
     }
 
     /// Asks a draining node's next agents to move, and notifies the workers if the node starts or
     /// stops waiting for agents.
-    pub(super) fn review_evacuation(&mut self) {
+    pub(super) fn advance_evacuation(&mut self) {
         while let Some(next) =
             self.evacuation.as_mut().and_then(|it| it.next_move(self.clock.now()))
         {
@@ -44,7 +44,7 @@ impl Node {
             }
         }
         if let Some(evacuation) = &mut self.evacuation
-            && let Some(waits) = evacuation.review(self.clock.now(), &mut self.events)
+            && let Some(waits) = evacuation.evaluate(self.clock.now(), &mut self.events)
         {
             self.broadcast(&ToWorker::AwaitAgents(waits));
         }
@@ -62,22 +62,22 @@ impl Node {
 
     /// Starts the last step of shutdown: announcing the departure. Other nodes keep sending sync
     /// requests until they have learned of it.
-    pub(super) fn end(&mut self, cut: u64) {
+    pub(super) fn leave_cluster(&mut self, cut: u64) {
         self.send_to_history(HistoryInput::Stop);
         if self.cluster.is_some() {
             self.lifecycle = Lifecycle::Leaving(cut);
             self.hand_over_and_leave();
         } else {
-            self.over(cut);
+            self.finish_shutdown(cut);
         }
     }
 
-    pub(super) fn over(&mut self, cut: u64) {
-        self.ledger.flush(&self.snapshot.registry, &mut self.records);
+    pub(super) fn finish_shutdown(&mut self, cut: u64) {
+        self.usage_ledger.flush(&self.snapshot.registry, &mut self.records);
         self.actions.extend(self.records.final_batch().map(|last| ToDriver::Store(last).send()));
         self.broadcast(&ToWorker::Stop);
         self.actions.push_back(Action::Note(LogEvent::Drained { cut: to_usize(cut) }));
         self.actions.push_back(Action::Done);
-        self.lifecycle = Lifecycle::Over;
+        self.lifecycle = Lifecycle::Stopped;
     }
 }

@@ -11,14 +11,14 @@ impl Node {
     ///
     /// The agent may have changed networks, which leaves its old sockets open. Suspect tunnels are
     /// pinged, and avoided until they respond.
-    pub(super) fn suspect_others(&mut self, endpoint: &RouteKey, new: Target) -> bool {
+    pub(super) fn suspect_other_tunnels(&mut self, endpoint: &RouteKey, new: Target) -> bool {
         let others = self.routes.upstreams(endpoint).iter().map(|upstream| upstream.place);
         let others: Vec<Target> = others
             .filter(|target| !target.is_remote() && *target != new)
             .take(SUSPECTED_MAX)
             .collect();
         for target in &others {
-            self.suspect(*target);
+            self.suspect_tunnel(*target);
         }
         !others.is_empty()
     }
@@ -27,21 +27,21 @@ impl Node {
     /// upstream was added or removed may have left a substitute behind.
     pub(super) fn suspect_substitutes(&mut self, endpoint: &RouteKey) {
         for (target, _) in self.routes.substitutes(endpoint).to_vec() {
-            self.suspect(target);
+            self.suspect_tunnel(target);
         }
     }
 
     /// Makes the workers ping a tunnel and avoid it until it responds.
-    pub(super) fn suspect(&mut self, target: Target) {
-        if self.suspected.insert(target) {
-            self.broadcast(&ToWorker::Suspect(target));
+    pub(super) fn suspect_tunnel(&mut self, target: Target) {
+        if self.suspected_tunnels.insert(target) {
+            self.broadcast(&ToWorker::SuspectTunnel(target));
         }
     }
 
     /// Notifies the workers that a tunnel suspected of being dead has responded or closed.
-    pub(super) fn trust(&mut self, target: Target) {
-        if self.suspected.remove(&target) {
-            self.broadcast(&ToWorker::Trust(target));
+    pub(super) fn clear_suspicion(&mut self, target: Target) {
+        if self.suspected_tunnels.remove(&target) {
+            self.broadcast(&ToWorker::ClearSuspicion(target));
         }
         if let Target::Tunnel { worker, conn } = target {
             self.quotas.resume_counting((worker, conn));

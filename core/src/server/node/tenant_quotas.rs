@@ -19,7 +19,7 @@ pub(super) struct TenantQuotas {
     /// The tunnels that count from their handshake until they close, even without a route.
     reserved: SortedMap<Target, RouteKey>,
     /// The unresponsive tunnels, which do not count.
-    silent: SortedMap<Target, RouteKey>,
+    unresponsive: SortedMap<Target, RouteKey>,
 }
 
 #[derive(Clone, Copy, Default, Debug)]
@@ -60,11 +60,11 @@ impl TenantQuotas {
 
     pub(super) fn stop_counting(&mut self, key: &RouteKey, target: Target) {
         self.remove(key, target);
-        self.silent.insert(target, key.clone());
+        self.unresponsive.insert(target, key.clone());
     }
 
     pub(super) fn resume_counting(&mut self, target: Target) {
-        if let Some(key) = self.silent.remove(&target) {
+        if let Some(key) = self.unresponsive.remove(&target) {
             self.add(&key, target);
         }
     }
@@ -94,7 +94,7 @@ impl TenantQuotas {
     }
 
     fn remove(&mut self, key: &RouteKey, target: Target) {
-        self.silent.remove(&target);
+        self.unresponsive.remove(&target);
         if self.counted.remove(&(key.clone(), Some(target))) {
             let is_last = !self.is_online(key);
             let totals =

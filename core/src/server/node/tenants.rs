@@ -13,10 +13,11 @@ use crate::server::admin::{Request, Response};
 impl Node {
     /// Handles a request from a worker, unless it exceeds its tenant's rate limit.
     pub(super) fn admit_admin_request(&mut self, request: Arc<Request>) {
-        if self.api_rates.take(self.clock.now(), &request) {
+        if self.api_rates.try_acquire(self.clock.now(), &request) {
             return self.handle_admin_request(request);
         }
-        let reply = local_response::error_with_message(Reason::QuotaExceeded, &TOO_MANY, "");
+        let reply =
+            local_response::error_with_message(Reason::QuotaExceeded, &RATE_LIMITED_MESSAGE, "");
         self.respond(request.id, Response::Http(Box::new(reply)));
     }
 
@@ -44,4 +45,5 @@ impl Node {
     }
 }
 
-const TOO_MANY: &str = "this tenant has exceeded the rate limit of the API; retry later";
+const RATE_LIMITED_MESSAGE: &str =
+    "this tenant has exceeded the rate limit of the API; retry later";

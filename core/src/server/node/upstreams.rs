@@ -10,24 +10,24 @@ use crate::server::message::ToWorker;
 
 impl Node {
     /// Handles the addition or removal of a local upstream.
-    pub(super) fn change(&mut self, change: &RouteChange) {
+    pub(super) fn on_local_upstream_changed(&mut self, change: &RouteChange) {
         let RouteChange { ref key, target, weight } = *change;
         if weight.is_some() {
-            self.suspect_others(key, target);
+            self.suspect_other_tunnels(key, target);
             self.suspect_substitutes(key);
             if let Target::Tunnel { worker, conn } = target
-                && self.move_retries.take(self.clock.now(), key)
+                && self.move_retries.should_retry(self.clock.now(), key)
             {
                 self.send_to_worker(worker, ToWorker::AskToMove(conn));
             }
         } else {
-            self.trust(target);
+            self.clear_suspicion(target);
             if let Some(evacuation) = &mut self.evacuation {
                 evacuation.on_tunnel_closed(self.clock.now(), key);
             }
         }
-        self.route(change);
-        let upstreams = balance::local(self.routes.upstreams(key));
+        self.apply_route_change(change);
+        let upstreams = balance::count_local(self.routes.upstreams(key));
         self.advertise(DirectoryEntry::Route(key.clone(), upstreams));
         if !self.routes.availability(key).is_complete() {
             self.advertise_availability(key);
@@ -35,18 +35,18 @@ impl Node {
     }
 
     /// Handles the addition or removal of another node's upstream.
-    pub(super) fn change_elsewhere(&mut self, change: &RouteChange) {
+    pub(super) fn on_remote_upstream_changed(&mut self, change: &RouteChange) {
         let RouteChange { ref key, target, weight } = *change;
         self.suspect_substitutes(key);
         let mut known = self.routes.upstreams(key).iter();
         if weight.is_some_and(|new| !known.any(|old| old.place == target && old.weight >= new)) {
-            self.suspect_others(key, target);
+            self.suspect_other_tunnels(key, target);
         }
-        self.route(change);
+        self.apply_route_change(change);
     }
 
-    pub(super) fn route(&mut self, change: &RouteChange) {
-        self.balance.apply(&mut self.routes, change);
+    pub(super) fn apply_route_change(&mut self, change: &RouteChange) {
+        self.rebalancer.apply(&mut self.routes, change);
         self.quotas.on_route(change);
         let RouteChange { ref key, target, weight } = *change;
         self.report_route(key);
@@ -57,23 +57,23 @@ impl Node {
             self.forget_health(key, target);
             self.traffic.on_upstream_removed(key, &self.routes);
         }
-        self.pending.changed(self.clock.now(), change, &self.routes);
-        self.balance.schedule_check(self.clock.now());
-        self.changed = true;
+        self.pending_calls.on_route_changed(self.clock.now(), change, &self.routes);
+        self.rebalancer.schedule_check(self.clock.now());
+        self.has_route_changes = true;
     }
 
     /// Asks agents to move if this node holds well over its share of the upstreams.
     pub(super) fn rebalance(&mut self) {
         let (Some(cluster), Lifecycle::Serving) = (&self.cluster, &self.lifecycle) else { return };
         let peers = cluster.healthy_peers();
-        let Some(surplus) = self.balance.check_balance(self.clock.now(), peers) else { return };
-        if surplus.begins {
-            let (held, share) = (surplus.held, surplus.share);
+        let Some(surplus) = self.rebalancer.check_balance(self.clock.now(), peers) else { return };
+        if surplus.starts_round {
+            let (held, share) = (surplus.local_upstreams, surplus.fair_share);
             self.actions.push_back(Action::Note(LogEvent::Rebalancing { held, share }));
         }
-        let workers = (0..self.workers).map(WorkerId).zip(surplus.workers);
+        let workers = (0..self.workers).map(WorkerId).zip(surplus.moves_per_worker);
         for (worker, count) in workers.filter(|(_, count)| *count > 0) {
-            self.send_to_worker(worker, ToWorker::Shed(count));
+            self.send_to_worker(worker, ToWorker::ShedAgents(count));
         }
     }
 }

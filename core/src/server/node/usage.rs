@@ -18,14 +18,14 @@ pub(super) struct Handover {
     records: Vec<Record>,
     /// The number of records sent to each node that has a push in flight.
     sent: SortedMap<SocketAddr, usize>,
-    until: Instant,
+    deadline: Instant,
     has_started: bool,
 }
 
 impl Handover {
     /// Returns the next push for a node, unless the transfer to that node is over.
-    fn next(&mut self, now: Instant, to: SocketAddr, success: bool) -> Option<Bytes> {
-        let sent = self.sent.remove(&to).filter(|_| success && now < self.until)?;
+    fn next_push(&mut self, now: Instant, to: SocketAddr, success: bool) -> Option<Bytes> {
+        let sent = self.sent.remove(&to).filter(|_| success && now < self.deadline)?;
         let mut cost = 0;
         let rest = self.records.get(sent..).filter(|rest| !rest.is_empty())?;
         let page = rest.iter().take_while(|record| {
@@ -52,13 +52,13 @@ impl Node {
 
     /// Returns whether this node has usage that does not fit into the records.
     pub(in crate::server) const fn is_usage_full(&self) -> bool {
-        self.ledger.is_full()
+        self.usage_ledger.is_full()
     }
 
     pub(super) fn count_traffic(&mut self, now: Instant, batch: Batch) {
-        self.ledger.add(now, self.records.unix_time(), &batch, &self.snapshot.registry);
+        self.usage_ledger.add(now, self.records.unix_time(), &batch, &self.snapshot.registry);
         self.traffic.add(now, batch, &self.routes);
-        if self.ledger.deadline().is_some() {
+        if self.usage_ledger.deadline().is_some() {
             self.tick_usage(now);
             self.pump_records();
         }
@@ -67,12 +67,12 @@ impl Node {
     /// Writes the usage that is due. The caller must then pump the records.
     pub(super) fn tick_usage(&mut self, now: Instant) {
         let peers = self.cluster.as_ref().map_or(0, |cluster| cluster.peers.len());
-        let was_full = self.ledger.is_full();
-        self.ledger.tick(now, peers, &self.snapshot.registry, &mut self.records);
-        if self.ledger.is_full() && !was_full {
+        let was_full = self.usage_ledger.is_full();
+        self.usage_ledger.tick(now, peers, &self.snapshot.registry, &mut self.records);
+        if self.usage_ledger.is_full() && !was_full {
             self.events.push(Event::UsageFull);
         }
-        if let Some(watermark) = self.watermark().filter(|_| !self.handover.has_started) {
+        if let Some(watermark) = self.watermark().filter(|_| !self.usage_handover.has_started) {
             watermark.write(&mut self.records);
         }
     }
@@ -83,12 +83,12 @@ impl Node {
         let is_needed = self.records.shares_secrets()
             && kinds.iter().any(|it| self.records.iter(*it).next().is_some());
         let me = self.gossip().filter(|_| is_needed)?.me();
-        let day = self.ledger.open_day(self.records.unix_time());
+        let day = self.usage_ledger.open_day(self.records.unix_time());
         Some(Watermark { node: me.id.as_str().into(), address: me.addr.to_string(), day })
     }
 
     /// Erases the usage that is void after a change of this record.
-    pub(super) fn erase_void_usage(&mut self, changed: &Record) {
+    pub(super) fn erase_deleted_tenant_usage(&mut self, changed: &Record) {
         if let Some(management) = &self.management {
             usage::erase_deleted_tenant(changed, management.registry(), &mut self.records);
         }
@@ -97,8 +97,9 @@ impl Node {
     /// Pushes the latest usage to other nodes, which might not pull it in time, and then leaves the
     /// cluster. That includes other nodes' usage, which they may just have handed over.
     pub(super) fn hand_over_and_leave(&mut self) {
-        let count = self.ledger.flush(&self.snapshot.registry, &mut self.records) + RECENT_RECORDS;
-        self.handover.has_started = true;
+        let count =
+            self.usage_ledger.flush(&self.snapshot.registry, &mut self.records) + RECENT_RECORDS;
+        self.usage_handover.has_started = true;
         if let Some(watermark) = self.watermark() {
             watermark.delete(&mut self.records);
         }
@@ -115,10 +116,10 @@ impl Node {
         let latest = self.records.newest_first(Kind::USAGE).take(count).cloned();
         // A watermark must not arrive before the usage that it covers.
         let (watermarks, pages): (Vec<_>, Vec<_>) = latest.partition(Watermark::is_in);
-        self.handover = Handover {
+        self.usage_handover = Handover {
             records: [pages, watermarks].concat(),
             sent: recipients.iter().map(|to| (*to, 0)).collect(),
-            until: self.clock.now() + HANDOVER_TIMEOUT,
+            deadline: self.clock.now() + HANDOVER_TIMEOUT,
             has_started: true,
         };
         for to in recipients {
@@ -130,12 +131,12 @@ impl Node {
     pub(super) fn continue_handover(&mut self, to: SocketAddr, success: bool) {
         let now = self.clock.now();
         if let Some((body, cluster)) =
-            self.handover.next(now, to, success).zip(self.cluster.as_mut())
+            self.usage_handover.next_push(now, to, success).zip(self.cluster.as_mut())
         {
-            let due = self.handover.until.min(now + PUSH_TIMEOUT);
-            cluster.dial(Purpose::Handover(to, body), to, due);
+            let due = self.usage_handover.deadline.min(now + PUSH_TIMEOUT);
+            cluster.dial(Purpose::UsageHandover(to, body), to, due);
             self.actions.append(&mut cluster.actions);
-        } else if self.handover.sent.is_empty() {
+        } else if self.usage_handover.sent.is_empty() {
             self.send_to_gossip(gossip::Input::Leave);
         }
     }

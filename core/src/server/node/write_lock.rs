@@ -16,11 +16,11 @@ use crate::server::admin::Request;
 /// The changes that wait for the write lock on this node, and the other nodes' requests for it.
 #[derive(Debug)]
 pub(super) struct WriteLock {
-    me: InstanceId,
+    local_instance: InstanceId,
     /// The highest ticket that this node has taken or received, which is a Lamport clock.
     ticket: u64,
     round: Option<Round>,
-    held: Vec<Held>,
+    deferred_requests: Vec<DeferredRequest>,
     /// The sequence number of each node up to which its responses have delivered all objects.
     cursors: SortedMap<InstanceId, u64>,
 }
@@ -32,7 +32,7 @@ pub(super) type Members = SortedMap<InstanceId, Option<SocketAddr>>;
 #[derive(Debug)]
 pub(super) enum Action {
     /// Send this request, and report its result with [`WriteLock::on_response`] by the given time.
-    Ask(SocketAddr, WriteLockRequest, Instant),
+    SendRequest(SocketAddr, WriteLockRequest, Instant),
     /// Respond to another node's request.
     Grant((WorkerId, ConnId), WriteLockRequest),
     /// Run the changes before the next call of [`WriteLock::poll`]. `is_granted` is false if a node
@@ -44,37 +44,43 @@ pub(super) enum Action {
 #[derive(Debug)]
 struct Round {
     ticket: u64,
-    due: Instant,
+    deadline: Instant,
     changes: Vec<Arc<Request>>,
-    asked: SortedMap<InstanceId, Answer>,
+    responses: SortedMap<InstanceId, ResponseState>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Answer {
-    Awaited,
+enum ResponseState {
+    Pending,
     Granted,
     Failed,
 }
 
 /// Another node's request that has no response yet.
 #[derive(Debug)]
-struct Held {
+struct DeferredRequest {
     conn: (WorkerId, ConnId),
     request: WriteLockRequest,
-    due: Instant,
+    deadline: Instant,
 }
 
 impl WriteLock {
-    pub(super) const fn new(me: InstanceId) -> Self {
-        Self { me, ticket: 0, round: None, held: Vec::new(), cursors: SortedMap::new() }
+    pub(super) const fn new(local_instance: InstanceId) -> Self {
+        Self {
+            local_instance,
+            ticket: 0,
+            round: None,
+            deferred_requests: Vec::new(),
+            cursors: SortedMap::new(),
+        }
     }
 
     /// Queues a change. The workers' limit on open requests bounds the queue.
     pub(super) fn enqueue(&mut self, now: Instant, change: Arc<Request>) {
         let round = self.round.get_or_insert_with(|| {
             self.ticket = (self.ticket + 1).min(varint::VALUE_LIMIT - 1);
-            let (ticket, due) = (self.ticket, now + TIMEOUT);
-            Round { ticket, due, changes: Vec::new(), asked: SortedMap::new() }
+            let (ticket, deadline) = (self.ticket, now + TIMEOUT);
+            Round { ticket, deadline, changes: Vec::new(), responses: SortedMap::new() }
         });
         round.changes.push(change);
     }
@@ -86,77 +92,80 @@ impl WriteLock {
         request: WriteLockRequest,
     ) {
         self.ticket = self.ticket.max(request.ticket);
-        if self.held.len() < HELD_MAX {
-            self.held.push(Held { conn, request, due: now + TIMEOUT });
+        if self.deferred_requests.len() < DEFERRED_MAX {
+            self.deferred_requests.push(DeferredRequest { conn, request, deadline: now + TIMEOUT });
         }
     }
 
-    /// Handles the result of an [`Action::Ask`]. The caller merges the page's records.
+    /// Handles the result of an [`Action::SendRequest`]. The caller merges the page's records.
     pub(super) fn on_response(&mut self, request: WriteLockRequest, page: Option<&Page>) {
         if let Some(page) = page {
             self.cursors.insert(request.to, page.up_to_sequence);
         }
         if let Some(round) = self.round.as_mut().filter(|it| it.ticket == request.ticket) {
             // A node with further pages is asked again.
-            let answer = page.map_or(Some(Answer::Failed), |it| it.last.then_some(Answer::Granted));
-            round.asked.set(request.to, answer);
+            let answer = page.map_or(Some(ResponseState::Failed), |it| {
+                it.last.then_some(ResponseState::Granted)
+            });
+            round.responses.set(request.to, answer);
         }
     }
 
     pub(super) fn poll(&mut self, now: Instant, members: &Members) -> Option<Action> {
         // If this process was suspended, the others have stopped waiting and may have made changes.
-        if let Some(round) = self.round.take_if(|it| now >= it.due + SUSPENSION_MIN) {
+        if let Some(round) = self.round.take_if(|it| now >= it.deadline + SUSPENSION_MIN) {
             round
                 .changes
                 .into_iter()
-                .filter(|it| it.due > now)
+                .filter(|it| it.deadline > now)
                 .for_each(|it| self.enqueue(now, it));
         }
         self.advance_round(now, members).or_else(|| self.grant(now, members))
     }
 
     pub(super) const fn is_idle(&self) -> bool {
-        self.round.is_none() && self.held.is_empty()
+        self.round.is_none() && self.deferred_requests.is_empty()
     }
 
     fn advance_round(&mut self, now: Instant, members: &Members) -> Option<Action> {
         let round = self.round.as_mut()?;
-        let in_time = now < round.due;
+        let in_time = now < round.deadline;
         let (mut is_granted, mut is_over) = (in_time, true);
         for (to, addr) in members.iter().filter_map(|(node, addr)| Some((*node, (*addr)?))) {
-            match round.asked.get(&to) {
+            match round.responses.get(&to) {
                 None if in_time => {
-                    round.asked.insert(to, Answer::Awaited);
+                    round.responses.insert(to, ResponseState::Pending);
                     let after_sequence = self.cursors.get(&to).copied().unwrap_or(0);
                     let request = WriteLockRequest {
-                        from: self.me,
+                        from: self.local_instance,
                         ticket: round.ticket,
                         to,
                         after_sequence,
                     };
-                    return Some(Action::Ask(addr, request, round.due));
+                    return Some(Action::SendRequest(addr, request, round.deadline));
                 }
-                Some(Answer::Awaited) => is_over = false,
-                Some(Answer::Granted) => {}
-                Some(Answer::Failed) | None => is_granted = false,
+                Some(ResponseState::Pending) => is_over = false,
+                Some(ResponseState::Granted) => {}
+                Some(ResponseState::Failed) | None => is_granted = false,
             }
         }
         let mut changes = self.round.take_if(|_| is_over)?.changes;
-        changes.retain(|it| it.due > now);
+        changes.retain(|it| it.deadline > now);
         self.cursors.retain(|node, _| members.contains_key(node));
         Some(Action::Run { changes, is_granted })
     }
 
     fn grant(&mut self, now: Instant, members: &Members) -> Option<Action> {
-        self.held.retain(|it| it.due > now);
-        let own = self.round.as_ref().map(|it| (it.ticket, self.me));
+        self.deferred_requests.retain(|it| it.deadline > now);
+        let own = self.round.as_ref().map(|it| (it.ticket, self.local_instance));
         // This node would not ask a node that it does not know yet, so both could have the write
         // lock.
-        let is_due = |Held { request, .. }: &Held| {
+        let is_due = |DeferredRequest { request, .. }: &DeferredRequest| {
             members.contains_key(&request.from)
                 && own.is_none_or(|own| (request.ticket, request.from) < own)
         };
-        let Held { conn, request, .. } = self.held.remove(self.held.iter().position(is_due)?);
+        let DeferredRequest { conn, request, .. } =
+            self.deferred_requests.remove(self.deferred_requests.iter().position(is_due)?);
         Some(Action::Grant(conn, request))
     }
 }
@@ -166,4 +175,4 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// The delay in handling a timeout from which the process counts as having been suspended.
 const SUSPENSION_MIN: Duration = Duration::from_millis(250);
 /// The maximum number of held requests. Each node has only one in flight.
-const HELD_MAX: usize = 8_192;
+const DEFERRED_MAX: usize = 8_192;

@@ -8,8 +8,8 @@ use crate::cluster::api::problems::{AffectedResource, Problem};
 use crate::cluster::history::view::{AgentFilter, View, Window};
 
 /// Adds the addresses of recently refused connections that belong to no endpoint.
-pub(super) fn refused(list: &mut List, history: &View<'_>, now: Instant) {
-    let window = Window { since: Some(REFUSED_FOR), ..Window::default() };
+pub(super) fn check_refused(list: &mut List, history: &View<'_>, now: Instant) {
+    let window = Window { since: Some(REFUSAL_WINDOW), ..Window::default() };
     let mut seen = BTreeSet::new();
     for UnattributedEvent { item, mut endpoints, endpoints_total, .. } in
         history.unattributed(now, window).items
@@ -20,13 +20,13 @@ pub(super) fn refused(list: &mut List, history: &View<'_>, now: Instant) {
             let problem = Problem::warning("refused", item.message).reason(cause.name());
             let mut affected = AffectedResource::new("address", &address.to_string());
             affected.possible_endpoint = endpoints.pop().filter(|_| endpoints_total == 1);
-            list.add(problem.hint(cause.hint()).at(item.last_ms), affected);
+            list.add(problem.with_hint(cause.hint()).with_time(item.last_ms), affected);
         }
     }
 }
 
 /// Adds the agents whose token is expiring, and those that are outdated.
-pub(super) fn connected(list: &mut List, history: &View<'_>, now: Instant, limit: usize) {
+pub(super) fn check_connected(list: &mut List, history: &View<'_>, now: Instant, limit: usize) {
     let mut add = |problem, page: &Page<Agent>| {
         let names = page.items.iter().filter_map(|agent| agent.endpoints.first());
         list.add_all(
@@ -38,15 +38,15 @@ pub(super) fn connected(list: &mut List, history: &View<'_>, now: Instant, limit
     let filter = AgentFilter { expiring: Some(true), ..AgentFilter::default() };
     let found = history.agents(now, &filter, limit);
     let problem = Problem::warning("token_expiring", "the agent's token expires soon")
-        .hint("give the agent a new token")
-        .at(found.page.items.iter().filter_map(|agent| agent.token_expires_ms).min());
+        .with_hint("give the agent a new token")
+        .with_time(found.page.items.iter().filter_map(|agent| agent.token_expires_ms).min());
     add(problem, &found.page);
     if found.outdated > 0 {
         let filter = AgentFilter { outdated: Some(true), ..AgentFilter::default() };
         let problem = Problem::warning("outdated", "the agent is older than this node");
-        add(problem.hint("upgrade the agent"), &history.agents(now, &filter, limit).page);
+        add(problem.with_hint("upgrade the agent"), &history.agents(now, &filter, limit).page);
     }
 }
 
 /// How long a refused connection is listed.
-const REFUSED_FOR: Duration = Duration::from_mins(15);
+const REFUSAL_WINDOW: Duration = Duration::from_mins(15);

@@ -13,19 +13,19 @@ pub(in crate::server) type Digests = BTreeMap<String, Option<String>>;
 pub(super) fn settings(list: &mut List, nodes: &BTreeMap<String, Digests>) {
     for (key, contents) in FILES {
         let digests = nodes.iter().map(|(name, all)| (name, all.get(key).and_then(Option::as_ref)));
-        compare(list, (key, contents, COPY), &digests.collect::<Vec<_>>());
+        check_digests(list, (key, contents, SAME_CONTENT_HINT), &digests.collect::<Vec<_>>());
     }
     // Any other key is compared only among the nodes that report it, which older versions do not.
     let others: BTreeSet<_> = nodes.values().flat_map(BTreeMap::keys).map(String::as_str).collect();
     let others = others.into_iter().filter(|key| FILES.iter().all(|(file, _)| file != key));
     for key in others.take(OTHER_KEYS_MAX) {
         let digests = nodes.iter().filter_map(|(name, all)| Some((name, all.get(key)?.as_ref())));
-        compare(list, (key, "settings", ALIGN), &digests.collect::<Vec<_>>());
+        check_digests(list, (key, "settings", SAME_VALUE_HINT), &digests.collect::<Vec<_>>());
     }
 }
 
 /// Adds the nodes whose digest differs from the majority's or, without a majority, all nodes.
-fn compare(
+fn check_digests(
     list: &mut List,
     (key, contents, hint): (&str, &str, &'static str),
     nodes: &[(&String, Option<&String>)],
@@ -39,19 +39,19 @@ fn compare(
         groups.values().filter(|it| it.len() <= nodes.len() / 2).flatten().collect();
     odd.sort();
     let message = format!("the {contents} differ between nodes ({key})");
-    let mut problem = Problem::warning("config_differs", message).hint(hint);
+    let mut problem = Problem::warning("config_differs", message).with_hint(hint);
     problem.reason = Some(String::from(key).into());
     list.add_all(problem, odd.len(), odd.iter().map(|name| AffectedResource::new("node", name)));
 }
 
 /// Adds the live nodes that do not enforce this node's managed objects.
-pub(super) fn objects(list: &mut List, node: &Node) {
+pub(super) fn check_object_support(list: &mut List, node: &Node) {
     let registry = &node.snapshot().registry;
     let problem = Problem::error(
         "objects_not_enforced",
         "the node predates public ports and wildcard domains",
     )
-    .hint("upgrade the node to 0.1.4 or later");
+    .with_hint("upgrade the node to 0.1.4 or later");
     for name in node.older_nodes().filter(|_| registry.ports.len() + registry.wildcards.len() > 0) {
         list.add(problem.clone(), AffectedResource::new("node", name));
     }
@@ -60,7 +60,7 @@ pub(super) fn objects(list: &mut List, node: &Node) {
     }
     let message = "the node does not enforce tenants, credentials, rules and domains";
     let problem = Problem::error("objects_not_enforced", message)
-        .hint("upgrade the node to 0.1.3 or later, and set cluster.keys-file on all nodes");
+        .with_hint("upgrade the node to 0.1.3 or later, and set cluster.keys-file on all nodes");
     for name in node.unsupported_nodes() {
         list.add(problem.clone(), AffectedResource::new("node", name));
     }
@@ -79,5 +79,6 @@ const FILES: [(&str, &str); 8] = [
 ];
 /// Bounds the problems that the keys from other nodes can cause.
 const OTHER_KEYS_MAX: usize = 256;
-const ALIGN: &str = "give all nodes the same value or, for a file, the same contents";
-const COPY: &str = "give all nodes the same contents, also in the files that this one names";
+const SAME_VALUE_HINT: &str = "give all nodes the same value or, for a file, the same contents";
+const SAME_CONTENT_HINT: &str =
+    "give all nodes the same contents, also in the files that this one names";

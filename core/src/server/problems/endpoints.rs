@@ -8,15 +8,15 @@ use crate::proxy::traffic::{Diagnosis, State};
 use crate::routing::RouteKey;
 use crate::server::cluster_query::Context;
 use crate::server::node::Node;
-use crate::server::traffic::Part;
+use crate::server::traffic::TrafficPart;
 
 /// Adds the problems of all endpoints, and returns the number of lost endpoints.
-pub(super) fn find(list: &mut List, node: &Node, cx: &Context<'_>, traffic: &Part) -> usize {
+pub(super) fn find(list: &mut List, node: &Node, cx: &Context<'_>, traffic: &TrafficPart) -> usize {
     let history = node.history().map(|history| history.view(cx.tenant()));
     let mut losses =
-        history.as_ref().map(|it| it.lost_endpoints(cx.now, LOST_FOR)).unwrap_or_default();
+        history.as_ref().map(|it| it.lost_endpoints(cx.now, LOST_WINDOW)).unwrap_or_default();
     let lost: BTreeSet<_> = losses.iter().map(|loss| loss.endpoint.as_str()).collect();
-    add_losses(list, &mut losses);
+    add_lost_endpoints(list, &mut losses);
     let mut count = lost.len();
     let mut groups: BTreeMap<_, (Diagnosis, Vec<RouteKey>)> = BTreeMap::new();
     traffic.diagnose(node.routes(), cx, |key, state, activity, diagnosis| {
@@ -62,7 +62,7 @@ fn as_hint(remedy: &str) -> String {
     remedy.trim_end_matches('.').split(". ").map(clause).collect::<Vec<_>>().join("; ")
 }
 
-fn add_losses(list: &mut List, losses: &mut [LostEndpoint<'_>]) {
+fn add_lost_endpoints(list: &mut List, losses: &mut [LostEndpoint<'_>]) {
     let mut by_owner: BTreeMap<u64, usize> = BTreeMap::new();
     for loss in &*losses {
         *by_owner.entry(loss.owner).or_default() += 1;
@@ -80,8 +80,8 @@ fn add_losses(list: &mut List, losses: &mut [LostEndpoint<'_>]) {
         let latest = refusal.unwrap_or(cause);
         let problem = Problem::error("offline", message)
             .reason(latest.name())
-            .hint(latest.hint().or(cause.hint()))
-            .at(group.iter().map(|loss| loss.offline_since).max());
+            .with_hint(latest.hint().or(cause.hint()))
+            .with_time(group.iter().map(|loss| loss.offline_since).max());
         let affected =
             group.iter().map(|loss| AffectedResource::new("endpoint", loss.endpoint.as_str()));
         list.add_all(problem, group.len(), affected);
@@ -90,4 +90,4 @@ fn add_losses(list: &mut List, losses: &mut [LostEndpoint<'_>]) {
 
 const STOPPED: &str = "stopped";
 /// How long an endpoint is listed after its loss or its latest refusal.
-const LOST_FOR: Duration = Duration::from_hours(24);
+const LOST_WINDOW: Duration = Duration::from_hours(24);

@@ -61,11 +61,11 @@ impl Problem {
         Self { reason: Some(code.into()), ..self }
     }
 
-    pub(super) fn hint(self, hint: impl Into<Option<&'static str>>) -> Self {
+    pub(super) fn with_hint(self, hint: impl Into<Option<&'static str>>) -> Self {
         Self { hint: hint.into().map(Into::into), ..self }
     }
 
-    pub(super) fn at(self, time_ms: impl Into<Option<u64>>) -> Self {
+    pub(super) fn with_time(self, time_ms: impl Into<Option<u64>>) -> Self {
         Self { time_ms: time_ms.into(), ..self }
     }
 }

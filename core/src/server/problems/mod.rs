@@ -11,7 +11,7 @@ pub(super) use drift::Digests;
 
 use super::cluster_query::overview::{Health, Overview};
 use super::cluster_query::response::NodePart;
-use super::cluster_query::{ClusterQuery, Context, Parameters, Refusal};
+use super::cluster_query::{ClusterQuery, Context, Parameters, QueryError};
 use super::node::Node;
 use super::status::Paging;
 use super::traffic;
@@ -20,7 +20,7 @@ use crate::basics::prelude::*;
 use crate::basics::varint::{to_u64, to_usize};
 use crate::cluster::api::problems as api;
 use list::List;
-use nodes::Renewal;
+use nodes::FailedRenewal;
 use serde::{Deserialize, Serialize};
 
 /// The query for the problems of the cluster.
@@ -35,11 +35,11 @@ pub(super) struct Problems {
 #[serde(default)]
 pub(super) struct Part {
     health: BTreeMap<String, Health>,
-    traffic: traffic::Part,
+    traffic: traffic::TrafficPart,
     /// The nodes that cannot store their usage.
     usage_full: BTreeSet<String>,
     /// The failing automatic certificates, by name.
-    renewals: BTreeMap<String, Renewal>,
+    renewals: BTreeMap<String, FailedRenewal>,
     /// The digests of each node's settings.
     digests: BTreeMap<String, Digests>,
 }
@@ -49,8 +49,8 @@ impl ClusterQuery for Problems {
 
     type Part = Part;
 
-    fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, Refusal> {
-        let limit = parameters.number("limit", 1..=to_u64(Paging::MOST))?;
+    fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
+        let limit = parameters.take_number("limit", 1..=to_u64(Paging::MOST))?;
         Ok(Self { limit: limit.map_or(NAMES_DEFAULT, to_usize) })
     }
 
@@ -62,14 +62,15 @@ impl ClusterQuery for Problems {
     }
 
     fn gather_node(&self, node: &Node, cx: &Context<'_>, part: &mut Part) {
-        part.traffic = traffic::Part::worst(node, cx);
+        part.traffic = traffic::TrafficPart::worst_endpoints(node, cx);
         if !cx.tenant().is_all() {
             return;
         }
         Overview::ALL.gather_node(node, cx, &mut part.health);
         part.usage_full.extend(node.is_usage_full().then(|| cx.node.into()));
-        part.renewals = node.certificates().filter_map(Renewal::of).take(RENEWALS_MAX).collect();
-        part.digests.insert(cx.node.into(), node.digests.clone());
+        part.renewals =
+            node.certificates().filter_map(FailedRenewal::from_row).take(RENEWALS_MAX).collect();
+        part.digests.insert(cx.node.into(), node.config_digests.clone());
     }
 
     fn read_fallback(query: &str, json: &[u8]) -> Option<NodePart<Part>> {
@@ -90,37 +91,42 @@ impl ClusterQuery for Problems {
         part.digests.extend(other.digests.into_iter().take(1));
     }
 
-    fn finish(&self, node: &Node, cx: &Context<'_>, part: Part) -> Result<impl Serialize, Refusal> {
-        let (mut list, unix) = (List::new(self.limit), cx.request.unix);
+    fn finish(
+        &self,
+        node: &Node,
+        cx: &Context<'_>,
+        part: Part,
+    ) -> Result<impl Serialize, QueryError> {
+        let (mut list, unix) = (List::new(self.limit), cx.request.received_at);
         if !cx.tenant().is_all() {
-            return Ok(self.complete(list, node, cx, &part.traffic));
+            return Ok(self.add_endpoint_and_agent_problems(list, node, cx, &part.traffic));
         }
-        nodes::membership(&mut list, node, cx);
+        nodes::check_membership(&mut list, node, cx);
         for (name, health) in &part.health {
-            nodes::health(&mut list, name, health, unix);
+            nodes::check_health(&mut list, name, health, unix);
         }
-        nodes::usage_full(&mut list, &part.usage_full);
-        nodes::renewals(&mut list, &part.renewals, unix);
+        nodes::check_usage_storage(&mut list, &part.usage_full);
+        nodes::check_renewals(&mut list, &part.renewals, unix);
         drift::settings(&mut list, &part.digests);
-        drift::objects(&mut list, node);
+        drift::check_object_support(&mut list, node);
         ports::find(&mut list, node, unix);
-        Ok(self.complete(list, node, cx, &part.traffic))
+        Ok(self.add_endpoint_and_agent_problems(list, node, cx, &part.traffic))
     }
 }
 
 impl Problems {
     /// Adds the problems of endpoints and agents, which are the only ones that a tenant sees.
-    fn complete(
+    fn add_endpoint_and_agent_problems(
         &self,
         mut list: List,
         node: &Node,
         cx: &Context<'_>,
-        traffic: &traffic::Part,
+        traffic: &traffic::TrafficPart,
     ) -> api::Problems {
         let lost_endpoints = endpoints::find(&mut list, node, cx, traffic);
         if let Some(history) = &node.history().map(|history| history.view(cx.tenant())) {
-            agents::refused(&mut list, history, cx.now);
-            agents::connected(&mut list, history, cx.now, self.limit);
+            agents::check_refused(&mut list, history, cx.now);
+            agents::check_connected(&mut list, history, cx.now, self.limit);
         }
         api::Problems { lost_endpoints, problems: list.finish() }
     }

@@ -13,13 +13,13 @@ use serde::{Deserialize, Serialize};
 /// An automatic certificate whose last order failed.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Renewal {
+pub(super) struct FailedRenewal {
     error: String,
     not_after: Option<u64>,
 }
 
-impl Renewal {
-    pub(super) fn of(row: &Row) -> Option<(String, Self)> {
+impl FailedRenewal {
+    pub(super) fn from_row(row: &Row) -> Option<(String, Self)> {
         let is_failing = row.source == "acme" && matches!(&*row.state, "failing" | "expired");
         let error = row.last_error.as_ref().filter(|_| is_failing)?.clone();
         Some((row.name.clone(), Self { error, not_after: row.not_after }))
@@ -27,26 +27,29 @@ impl Renewal {
 }
 
 /// Adds the problems that this node observes through gossip.
-pub(super) fn membership(list: &mut List, node: &Node, cx: &Context<'_>) {
+pub(super) fn check_membership(list: &mut List, node: &Node, cx: &Context<'_>) {
     for View { member, since, .. } in node.gossip().into_iter().flat_map(gossip::Machine::views) {
         let problem = match member.state {
             State::Dead => {
                 Problem::error("node_dead", "the node stopped responding without leaving")
-                    .hint("restart the node, or check its network")
+                    .with_hint("restart the node, or check its network")
             }
             State::Suspect => {
                 Problem::warning("node_suspect", "the node does not respond to probes")
-                    .hint("check the node's load and its network")
+                    .with_hint("check the node's load and its network")
             }
             State::Alive | State::Leaving | State::Left => continue,
         };
-        let since = cx.request.unix.saturating_sub(cx.now.since(since).as_secs());
-        list.add(problem.at(since * 1_000), AffectedResource::new("node", member.id.as_str()));
+        let since = cx.request.received_at.saturating_sub(cx.now.since(since).as_secs());
+        list.add(
+            problem.with_time(since * 1_000),
+            AffectedResource::new("node", member.id.as_str()),
+        );
     }
     for skew in node.clocks().skews() {
         let problem = Problem::warning("clock_skew", skew.describe())
             .error_if(skew.seconds.unsigned_abs() > crate::access::auth::index::CLOCK_SKEW)
-            .hint("synchronize the clocks with NTP, because tokens depend on the time");
+            .with_hint("synchronize the clocks with NTP, because tokens depend on the time");
         // Without a majority, either clock may be the wrong one.
         for name in [skew.node].into_iter().chain(skew.reference) {
             list.add(problem.clone(), AffectedResource::new("node", name));
@@ -55,9 +58,10 @@ pub(super) fn membership(list: &mut List, node: &Node, cx: &Context<'_>) {
 }
 
 /// Adds the problems that the node `name` reports about itself.
-pub(super) fn health(list: &mut List, name: &str, health: &Health, unix: u64) {
-    let mut add =
-        |problem: Problem, hint| list.add(problem.hint(hint), AffectedResource::new("node", name));
+pub(super) fn check_health(list: &mut List, name: &str, health: &Health, unix: u64) {
+    let mut add = |problem: Problem, hint| {
+        list.add(problem.with_hint(hint), AffectedResource::new("node", name))
+    };
     if !health.join_failures.is_empty() {
         let message = format!(
             "the node cannot join the cluster, so it lacks the other nodes' endpoints and recent \
@@ -81,24 +85,24 @@ pub(super) fn health(list: &mut List, name: &str, health: &Health, unix: u64) {
             let state = if *expires <= unix { "has expired" } else { "expires soon" };
             let message = format!("a certificate of the {port} port {state}");
             let problem = Problem::warning("certificate", message).error_if(*expires <= unix);
-            add(problem.at(expires.saturating_mul(1_000)), "renew the certificate");
+            add(problem.with_time(expires.saturating_mul(1_000)), "renew the certificate");
         }
     }
 }
 
 /// Adds the nodes that cannot store the usage of tenants.
-pub(super) fn usage_full(list: &mut List, nodes: &BTreeSet<String>) {
+pub(super) fn check_usage_storage(list: &mut List, nodes: &BTreeSet<String>) {
     for name in nodes {
         let problem = Problem::error("usage_full", "the storage for the usage of tenants is full")
-            .hint("delete unused tenants; new usage is lost if the node stops before then");
+            .with_hint("delete unused tenants; new usage is lost if the node stops before then");
         list.add(problem, AffectedResource::new("node", name));
     }
 }
 
 /// Adds the automatic certificates that cannot be obtained.
-pub(super) fn renewals(list: &mut List, all: &BTreeMap<String, Renewal>, unix: u64) {
+pub(super) fn check_renewals(list: &mut List, all: &BTreeMap<String, FailedRenewal>, unix: u64) {
     let errors: BTreeSet<_> = all.values().map(|renewal| &renewal.error).collect();
-    for (name, Renewal { error, not_after }) in all {
+    for (name, FailedRenewal { error, not_after }) in all {
         let verb = if not_after.is_some() { "renewed" } else { "issued" };
         let mut message = format!("the certificate cannot be {verb}");
         if errors.len() <= ERRORS_MAX {
@@ -106,7 +110,7 @@ pub(super) fn renewals(list: &mut List, all: &BTreeMap<String, Renewal>, unix: u
         }
         let problem = Problem::warning("renewal_failing", message)
             .error_if(not_after.is_none_or(|end| end <= unix))
-            .hint("Pico keeps retrying; see pico status certificates");
+            .with_hint("Pico keeps retrying; see pico status certificates");
         list.add(problem, AffectedResource::new("certificate", name));
     }
 }

@@ -12,15 +12,17 @@ pub(super) fn find(list: &mut List, node: &Node, unix: u64) {
         let numbers = format_ranges(numbers.iter().copied());
         let message =
             format!("the node cannot listen on the public ports {numbers:.200}: {cause:.200}");
-        let problem = Problem::error("port_unavailable", message)
-            .hint("stop the program that uses the port, and give all nodes the same proxy.ports");
+        let problem = Problem::error("port_unavailable", message).with_hint(
+            "stop the program that uses the port, and give all nodes the same proxy.ports",
+        );
         list.add(problem, AffectedResource::new("node", name));
     }
     let Some(ports) = node.ports() else { return };
     let message =
         "the sides of a partition gave the port to different endpoints or tenants, so it is closed";
-    let problem = Problem::error("port_contested", message)
-        .hint("assign or delete the port with pico port; pico tenant list shows who lacks ports");
+    let problem = Problem::error("port_contested", message).with_hint(
+        "assign or delete the port with pico port; pico tenant list shows who lacks ports",
+    );
     for number in ports.numbers().filter(|it| ports.has_conflict(*it, node.registry(), unix)) {
         list.add(problem.clone(), AffectedResource::new("port", &number.to_string()));
     }

@@ -7,7 +7,7 @@
 
 pub(super) mod splice;
 
-use super::admit::Admitted;
+use super::admit::AdmittedRegistration;
 use super::config::NodeConfig;
 use crate::access::quotas::Quota;
 use crate::basics::id::{ConnId, InstanceId};
@@ -26,11 +26,11 @@ use crate::routing::{RouteKey, Target};
 #[derive(Debug)]
 pub(super) enum Action {
     /// Relay this agent connection byte for byte to the entry node that the agent requested.
-    Splice(Box<Admitted>),
+    Splice(Box<AdmittedRegistration>),
     /// Convert this connection into an agent connection: another node relays a shortcut on it.
     AcceptSplice(Box<Request>),
     /// Send this message to the other connection of a splice.
-    Pass(ConnId, splice::Passed),
+    Relay(ConnId, splice::SpliceMessage),
 }
 
 impl From<Action> for super::connection::Action {
@@ -88,7 +88,7 @@ fn is_enabled(config: &NodeConfig) -> bool {
 
 /// Returns the shortcut that a handshake requests, if it ends at this node or this node may splice
 /// it through.
-pub(super) fn granted(config: &NodeConfig, headers: &Fields) -> Option<ShortcutHeader> {
+pub(super) fn granted_shortcut(config: &NodeConfig, headers: &Fields) -> Option<ShortcutHeader> {
     let (asked, me) = (ShortcutHeader::read(headers)?, config.instance_id);
     let is_match = asked.entry_node == me || asked.owning_node == me && asked.allows_splice;
     (is_match && is_enabled(config)).then_some(asked)
@@ -96,11 +96,11 @@ pub(super) fn granted(config: &NodeConfig, headers: &Fields) -> Option<ShortcutH
 
 /// Returns whether a handshake on the gossip port opens a spliced shortcut to this node.
 pub(super) fn is_splice(config: &NodeConfig, headers: &Fields) -> bool {
-    granted(config, headers).is_some_and(|asked| asked.entry_node == config.instance_id)
+    granted_shortcut(config, headers).is_some_and(|asked| asked.entry_node == config.instance_id)
 }
 
 /// Announces in a link's handshake that this node accepts shortcuts, if it does.
-pub(super) fn announce(config: &NodeConfig, headers: &mut Fields) {
+pub(super) fn announce_support(config: &NodeConfig, headers: &mut Fields) {
     if is_enabled(config) {
         headers.push(ACCEPTS_SHORTCUTS.as_bytes(), b"1");
     }

@@ -10,14 +10,14 @@ use crate::basics::time::Instant;
 use crate::interface::host::Event;
 use crate::protocols::tunnel::shortcut::ShortcutHeader;
 use crate::protocols::tunnel::{ClientHandshake, HandshakeEvent};
-use crate::server::connection::{Action, Connection, Role, Step};
+use crate::server::connection::{Action, Connection, Role, ShutdownStep};
 use bytes::{Buf as _, BytesMut};
 
 /// One half of a splice, which is a pair of connections that relay each other's bytes. One half
 /// faces the agent, and the other faces the entry node.
 #[derive(Debug)]
 pub(in crate::server) struct SpliceHalf {
-    other: ConnId,
+    paired_conn: ConnId,
     role: Role,
     stage: Stage,
     /// Bytes that the paired connection received, waiting to be written to this connection's
@@ -31,10 +31,10 @@ pub(in crate::server) struct SpliceHalf {
     sent: usize,
     /// Whether FIN has been received on this connection (first) and on the paired connection
     /// (second).
-    ended: (bool, bool),
+    fin_received: (bool, bool),
     /// When the connection times out. While neither direction has ended, any data received extends
     /// this deadline.
-    due: Instant,
+    deadline: Instant,
     since: Instant,
     /// The time until the peer's first data, used as an estimate of the round-trip time.
     round_trip: Option<Duration>,
@@ -55,7 +55,7 @@ enum Stage {
 /// A message between the two paired connections of a splice: data, flow-control credit or end of
 /// stream.
 #[derive(Debug)]
-pub(in crate::server) enum Passed {
+pub(in crate::server) enum SpliceMessage {
     /// Bytes to send to the peer.
     Data(BytesMut),
     /// Flow-control credit: this many bytes from the recipient of this message have been written to
@@ -68,21 +68,21 @@ pub(in crate::server) enum Passed {
 impl SpliceHalf {
     /// Creates the half of a splice that is connected to the agent. `outbox` holds the response to
     /// the agent's handshake.
-    pub(in crate::server) fn of_agent(
+    pub(in crate::server) fn for_agent(
         now: Instant,
-        other: ConnId,
+        paired_conn: ConnId,
         outbox: Outbox,
         limits: Arc<Limits>,
     ) -> Self {
         Self {
-            other,
+            paired_conn,
             role: Role::Agent,
             stage: Stage::Open,
             outbox,
             in_flight: 0,
             sent: 0,
-            ended: (false, false),
-            due: now + limits.handshake_timeout,
+            fin_received: (false, false),
+            deadline: now + limits.handshake_timeout,
             since: now,
             round_trip: None,
             actions: VecDeque::new(),
@@ -92,27 +92,27 @@ impl SpliceHalf {
 
     /// Creates the half of a splice that connects to the entry node. The connection is still being
     /// dialed.
-    pub(in crate::server) fn to_node(
+    pub(in crate::server) fn for_node(
         now: Instant,
         other: ConnId,
         handshake: ClientHandshake,
         limits: Arc<Limits>,
     ) -> Self {
         let stage = Stage::Connecting(Box::new(handshake));
-        Self { role: Role::Splice, stage, ..Self::of_agent(now, other, Outbox::new(), limits) }
+        Self { role: Role::Splice, stage, ..Self::for_agent(now, other, Outbox::new(), limits) }
     }
 
     /// Handles data, flow-control credit or end of stream from the paired connection.
-    pub(in crate::server) fn passed(&mut self, now: Instant, passed: Passed) {
+    pub(in crate::server) fn on_splice_message(&mut self, now: Instant, passed: SpliceMessage) {
         match passed {
-            Passed::Data(bytes) => self.outbox.push(bytes),
-            Passed::Credit(count) => self.in_flight = self.in_flight.saturating_sub(count),
-            Passed::End if matches!(self.stage, Stage::Open) => {
-                self.ended.1 = true;
-                self.due = self.due.min(now + self.limits.linger_timeout);
+            SpliceMessage::Data(bytes) => self.outbox.push(bytes),
+            SpliceMessage::Credit(count) => self.in_flight = self.in_flight.saturating_sub(count),
+            SpliceMessage::End if matches!(self.stage, Stage::Open) => {
+                self.fin_received.1 = true;
+                self.deadline = self.deadline.min(now + self.limits.linger_timeout);
                 self.actions.push_back(Action::Finish);
             }
-            Passed::End => self.close(),
+            SpliceMessage::End => self.close(),
         }
     }
 
@@ -127,19 +127,19 @@ impl SpliceHalf {
 
     /// Notifies the paired connection that no more data follows. Repeated calls do nothing.
     fn end(&mut self) {
-        if !core::mem::replace(&mut self.ended.0, true) {
-            self.pass(Passed::End);
+        if !core::mem::replace(&mut self.fin_received.0, true) {
+            self.send_to_pair(SpliceMessage::End);
         }
     }
 
-    fn pass(&mut self, passed: Passed) {
-        self.actions.push_back(super::Action::Pass(self.other, passed).into());
+    fn send_to_pair(&mut self, passed: SpliceMessage) {
+        self.actions.push_back(super::Action::Relay(self.paired_conn, passed).into());
     }
 
     /// Handles the entry node's handshake response. Relaying starts only if that node confirms that
     /// it accepts the connection as an agent's tunnel. Otherwise it could interpret the agent's
     /// bytes as requests on its gossip port.
-    fn answered(&mut self, now: Instant, event: &HandshakeEvent) {
+    fn on_handshake_response(&mut self, now: Instant, event: &HandshakeEvent) {
         if let HandshakeEvent::Agreed(head) = event
             && ShortcutHeader::read(&head.fields).is_some()
             && let Stage::Upgrading(handshake) = core::mem::replace(&mut self.stage, Stage::Open)
@@ -147,7 +147,7 @@ impl SpliceHalf {
             let (early, mut unsent) = handshake.into_raw();
             unsent.append(&mut self.outbox);
             self.outbox = unsent;
-            self.event(now, Event::Received(early));
+            self.on_socket_event(now, Event::Received(early));
         } else {
             self.close();
         }
@@ -155,46 +155,46 @@ impl SpliceHalf {
 }
 
 impl Connection for SpliceHalf {
-    fn event(&mut self, now: Instant, event: Event) {
+    fn on_socket_event(&mut self, now: Instant, event: Event) {
         match (&mut self.stage, event) {
             (Stage::Connecting(_) | Stage::Closed, _) | (_, Event::Lost(_)) => self.close(),
             (Stage::Upgrading(handshake), event) => {
                 handshake.handle(now, event.into());
                 if let Some(event) = handshake.poll(now) {
-                    self.answered(now, &event);
+                    self.on_handshake_response(now, &event);
                 }
             }
             (Stage::Open, Event::Received(bytes)) if bytes.is_empty() => {}
             (Stage::Open, Event::Received(bytes)) => {
                 self.round_trip.get_or_insert_with(|| now.since(self.since));
-                if self.ended == (false, false) {
+                if self.fin_received == (false, false) {
                     let heartbeats = self.limits.heartbeat.saturating_mul(SILENT_HEARTBEATS);
-                    self.due = now + heartbeats.max(SILENCE_MIN);
+                    self.deadline = now + heartbeats.max(SILENCE_MIN);
                 }
                 self.in_flight = self.in_flight.saturating_add(bytes.len());
-                self.pass(Passed::Data(bytes));
+                self.send_to_pair(SpliceMessage::Data(bytes));
             }
             (Stage::Open, Event::Sent(count)) => {
                 self.outbox.advance(count);
-                if self.ended != (false, false) {
-                    self.due = now + self.limits.linger_timeout;
+                if self.fin_received != (false, false) {
+                    self.deadline = now + self.limits.linger_timeout;
                 }
                 self.sent = self.sent.saturating_add(count);
                 if self.sent >= self.limits.outbox_bytes / 2 {
                     let sent = core::mem::take(&mut self.sent);
-                    self.pass(Passed::Credit(sent));
+                    self.send_to_pair(SpliceMessage::Credit(sent));
                 }
             }
             // Treat a truncated stream like a clean EOF. The agent and the entry node detect
             // truncation themselves from the tunnel's framing.
             (Stage::Open, Event::Eof | Event::Truncated) => {
-                self.due = self.due.min(now + self.limits.linger_timeout);
+                self.deadline = self.deadline.min(now + self.limits.linger_timeout);
                 self.end();
             }
         }
     }
 
-    fn connected(&mut self, _now: Instant) {
+    fn on_connected(&mut self, _now: Instant) {
         self.stage = match core::mem::replace(&mut self.stage, Stage::Closed) {
             Stage::Connecting(handshake) => Stage::Upgrading(handshake),
             other @ (Stage::Upgrading(_) | Stage::Open | Stage::Closed) => other,
@@ -202,20 +202,20 @@ impl Connection for SpliceHalf {
     }
 
     fn tick(&mut self, now: Instant) {
-        if self.due <= now {
+        if self.deadline <= now {
             self.close();
         }
     }
 
     fn poll(&mut self) -> Option<Action> {
-        if self.ended == (true, true) && self.outbox.is_empty() {
+        if self.fin_received == (true, true) && self.outbox.is_empty() {
             self.close();
         }
         next_action(&mut self.actions, false)
     }
 
     fn deadline(&self) -> Option<Instant> {
-        (!self.is_closed()).then_some(self.due)
+        (!self.is_closed()).then_some(self.deadline)
     }
 
     fn outbox(&self) -> Option<&Outbox> {
@@ -242,8 +242,8 @@ impl Connection for SpliceHalf {
         self.role
     }
 
-    fn drain(&mut self, _now: Instant, step: Step) {
-        if step == Step::Close {
+    fn drain(&mut self, _now: Instant, step: ShutdownStep) {
+        if step == ShutdownStep::CloseTunnels {
             self.close();
         }
     }

@@ -1,20 +1,20 @@
 //! `/status/traffic/endpoints/<id>`: the traffic and time series of one endpoint.
 
 use super::json::Writer;
-use super::part::Part;
-use super::{choice, window};
+use super::part::TrafficPart;
+use super::{parse_choice, parse_window};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::cluster::api::traffic as api;
 use crate::proxy::traffic::STEPS;
 use crate::routing::{EndpointId, Protocol, RouteKey};
-use crate::server::cluster_query::{ClusterQuery, Context, Parameters, Refusal};
+use crate::server::cluster_query::{ClusterQuery, Context, Parameters, QueryError};
 use crate::server::node::Node;
 use serde::Serialize;
 
 /// The query for one endpoint.
 #[derive(Clone, Debug)]
-pub(in crate::server) struct Detail {
+pub(in crate::server) struct DetailQuery {
     window: u64,
     /// The routing key that the request names.
     key: RouteKey,
@@ -25,25 +25,26 @@ pub(in crate::server) struct Detail {
 /// The parts for a query's key and for its fallbacks. Version 0.1.3 exchanges only the first two.
 #[derive(Clone, Default, Debug, Serialize, serde::Deserialize)]
 pub(in crate::server) struct Parts(
-    Part,
-    Part,
-    #[serde(default, skip_serializing_if = "is_unused")] Part,
+    TrafficPart,
+    TrafficPart,
+    #[serde(default, skip_serializing_if = "is_unused")] TrafficPart,
 );
 
-fn is_unused(part: &Part) -> bool {
+fn is_unused(part: &TrafficPart) -> bool {
     part.series.is_empty()
 }
 
-impl ClusterQuery for Detail {
+impl ClusterQuery for DetailQuery {
     type Part = Parts;
 
-    fn parse(rest: &str, parameters: &mut Parameters) -> Result<Self, Refusal> {
+    fn parse(rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
         let id = rest.parse().ok().filter(EndpointId::is_public).ok_or(Reason::InvalidEndpoint)?;
-        let protocol = choice(parameters, "protocol", &Protocol::ALL.map(|it| (it.name(), it)))?;
+        let protocol =
+            parse_choice(parameters, "protocol", &Protocol::ALL.map(|it| (it.name(), it)))?;
         let others = [Protocol::Tcp, Protocol::Udp].into_iter().filter(|_| protocol.is_none());
         let fallback = others.flat_map(|it| RouteKey::new(it, id.clone())).collect();
         let key = RouteKey::new(protocol.unwrap_or(Protocol::Http), id)?;
-        Ok(Self { window: window(parameters)?, key, fallback })
+        Ok(Self { window: parse_window(parameters)?, key, fallback })
     }
 
     fn gather_node(&self, node: &Node, cx: &Context<'_>, Parts(first, second, third): &mut Parts) {
@@ -64,8 +65,13 @@ impl ClusterQuery for Detail {
         parts.2.add(other.2);
     }
 
-    fn finish(&self, node: &Node, cx: &Context<'_>, all: Parts) -> Result<impl Serialize, Refusal> {
-        cx.require(&self.key)?;
+    fn finish(
+        &self,
+        node: &Node,
+        cx: &Context<'_>,
+        all: Parts,
+    ) -> Result<impl Serialize, QueryError> {
+        cx.require_endpoint(&self.key)?;
         let mut choices =
             [&self.key].into_iter().chain(&self.fallback).zip([&all.0, &all.1, &all.2]);
         let online = choices.clone().find(|(key, _)| !node.routes().upstreams(key).is_empty());
@@ -76,7 +82,7 @@ impl ClusterQuery for Detail {
             let message = format!(
                 "endpoint {name} has no agent, and no traffic in the last {minutes} minutes"
             );
-            return Err(Refusal::new(Reason::NotFound, message));
+            return Err(QueryError::new(Reason::NotFound, message));
         };
         let writer = Writer::new(node, cx, self.window, part);
         let (row, series) = (writer.row(key), writer.series());

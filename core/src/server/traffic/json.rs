@@ -1,6 +1,6 @@
 //! Builds the JSON objects that the traffic queries share.
 
-use super::part::{Part, count_upstreams};
+use super::part::{TrafficPart, count_upstreams};
 use crate::basics::prelude::*;
 use crate::cluster::api::traffic::{Point, Row, Totals, Traffic};
 use crate::proxy::traffic::{Activity, Counts, STEP_SECONDS, STEPS, SparseCounts};
@@ -11,17 +11,28 @@ use crate::server::node::Node;
 /// Builds the objects of one response.
 pub(super) struct Writer<'a> {
     node: &'a Node,
-    part: &'a Part,
+    part: &'a TrafficPart,
     /// The number of complete steps in the window.
     window: u64,
     /// How much of the current step has passed.
     elapsed: Duration,
-    unix: u64,
+    unix_time: u64,
 }
 
 impl<'a> Writer<'a> {
-    pub(super) fn new(node: &'a Node, cx: &Context<'_>, window: u64, part: &'a Part) -> Self {
-        Self { node, part, window, elapsed: node.traffic().elapsed(cx.now), unix: cx.request.unix }
+    pub(super) fn new(
+        node: &'a Node,
+        cx: &Context<'_>,
+        window: u64,
+        part: &'a TrafficPart,
+    ) -> Self {
+        Self {
+            node,
+            part,
+            window,
+            elapsed: node.traffic().elapsed(cx.now),
+            unix_time: cx.request.received_at,
+        }
     }
 
     pub(super) fn window_seconds(&self) -> f64 {
@@ -32,7 +43,7 @@ impl<'a> Writer<'a> {
         let (routes, none) = (self.node.routes(), Activity::default());
         let activity = self.part.endpoints.get(endpoint.encode().as_str()).unwrap_or(&none);
         let (upstreams, available) = count_upstreams(routes, endpoint, routes.upstreams(endpoint));
-        let (listed, _) = self.node.row(endpoint);
+        let (listed, _) = self.node.endpoint_row(endpoint);
         let is_partly_open = self.part.partly_open.contains(endpoint.encode().as_str());
         let state = activity.state(upstreams, available);
         let diagnosis = activity.diagnose(state, self.part.slow);
@@ -74,7 +85,7 @@ impl<'a> Writer<'a> {
     pub(super) fn series(&self) -> Vec<Point> {
         // Steps start within a few seconds of a multiple of their length. Rounding keeps their
         // times the same from one query to the next.
-        let start = self.unix.saturating_sub(self.elapsed.as_secs());
+        let start = self.unix_time.saturating_sub(self.elapsed.as_secs());
         let current = start.saturating_add(STEP_SECONDS / 2) / STEP_SECONDS;
         let point = |age: u64| {
             let counts = u8::try_from(age).ok().and_then(|age| self.part.series.get(&age));

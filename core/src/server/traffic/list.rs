@@ -1,13 +1,13 @@
 //! `/status/traffic/endpoints`: searches, sorts and pages the endpoints with their traffic.
 
 use super::json::Writer;
-use super::part::{Part, Ranked, Ranking, capacity, matches};
-use super::{by_name, choice, page, window};
+use super::part::{RankedEndpoint, Ranking, TrafficPart, capacity, matches};
+use super::{compare_by_name, page, parse_choice, parse_window};
 use crate::basics::prelude::*;
 use crate::cluster::api::traffic as api;
 use crate::proxy::traffic::{SortKey, State};
 use crate::routing::RouteKey;
-use crate::server::cluster_query::{ClusterQuery, Context, Parameters, Refusal};
+use crate::server::cluster_query::{ClusterQuery, Context, Parameters, QueryError};
 use crate::server::node::Node;
 use core::cmp::Ordering;
 use core::ops::RangeInclusive;
@@ -15,32 +15,32 @@ use serde::Serialize;
 
 /// The query for one page of endpoints.
 #[derive(Clone, Debug)]
-pub(in crate::server) struct List {
+pub(in crate::server) struct ListQuery {
     window: u64,
     search: String,
     states: Option<RangeInclusive<State>>,
     /// The order of the list, or `None` to sort by name.
-    rank: Option<SortKey>,
+    sort_key: Option<SortKey>,
     ascending: bool,
     offset: usize,
     limit: usize,
 }
 
-impl List {
+impl ListQuery {
     /// Returns whether the routing table alone determines the page.
     const fn ignores_traffic(&self) -> bool {
-        self.rank.is_none() && self.states.is_none()
+        self.sort_key.is_none() && self.states.is_none()
     }
 
     fn by_name(&self, one: &RouteKey, other: &RouteKey) -> Ordering {
-        if self.ascending { by_name(one, other) } else { by_name(other, one) }
+        if self.ascending { compare_by_name(one, other) } else { compare_by_name(other, one) }
     }
 }
 
-impl ClusterQuery for List {
-    type Part = Part;
+impl ClusterQuery for ListQuery {
+    type Part = TrafficPart;
 
-    fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, Refusal> {
+    fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
         let mut states: Vec<_> = State::ALL.map(|state| (state.name(), state..=state)).into();
         states.push(("attention", State::Slow..=State::Offline));
         let ranks = [
@@ -51,23 +51,23 @@ impl ClusterQuery for List {
             ("latency", Some(SortKey::Latency)),
             ("bytes", Some(SortKey::Bytes)),
         ];
-        let rank = choice(parameters, "sort", &ranks)?.flatten();
-        let ascending = choice(parameters, "order", &[("asc", true), ("desc", false)])?;
+        let sort_key = parse_choice(parameters, "sort", &ranks)?.flatten();
+        let ascending = parse_choice(parameters, "order", &[("asc", true), ("desc", false)])?;
         Ok(Self {
-            window: window(parameters)?,
+            window: parse_window(parameters)?,
             search: parameters.take("search").unwrap_or_default().trim().to_ascii_lowercase(),
-            states: choice(parameters, "state", &states)?,
-            rank,
-            ascending: ascending.unwrap_or(rank.is_none()),
+            states: parse_choice(parameters, "state", &states)?,
+            sort_key,
+            ascending: ascending.unwrap_or(sort_key.is_none()),
             offset: parameters.parse("offset")?.unwrap_or(0),
-            limit: parameters.limit()?,
+            limit: parameters.take_limit()?,
         })
     }
 
-    fn gather_node(&self, node: &Node, cx: &Context<'_>, part: &mut Part) {
+    fn gather_node(&self, node: &Node, cx: &Context<'_>, part: &mut TrafficPart) {
         part.describe_node(node, |it| cx.tenant().includes(&it.id) && matches(it, &self.search));
         let wants_problems = self.states.as_ref().is_some_and(|states| *states.start() > State::Ok);
-        let (rank, ascending) = match self.rank {
+        let (rank, ascending) = match self.sort_key {
             Some(rank) if !wants_problems => (rank, self.ascending),
             Some(_) | None => (SortKey::State, !wants_problems),
         };
@@ -86,25 +86,31 @@ impl ClusterQuery for List {
         }
     }
 
-    fn merge(&self, part: &mut Part, other: Part) {
+    fn merge(&self, part: &mut TrafficPart, other: TrafficPart) {
         part.add(other);
     }
 
-    fn finish(&self, node: &Node, cx: &Context<'_>, part: Part) -> Result<impl Serialize, Refusal> {
+    fn finish(
+        &self,
+        node: &Node,
+        cx: &Context<'_>,
+        part: TrafficPart,
+    ) -> Result<impl Serialize, QueryError> {
         let writer = Writer::new(node, cx, self.window, &part);
         let ranking = Ranking::new(&part, node.routes());
         // If nodes have left out endpoints, an endpoint without a report may not be idle.
-        let is_certain = |one: &Ranked<'_>| match (part.truncated, self.ignores_traffic()) {
+        let is_certain = |one: &RankedEndpoint<'_>| match (part.truncated, self.ignores_traffic()) {
             (false, _) => true,
             (true, true) => one.state != State::Offline,
             (true, false) => one.state != State::Idle,
         };
-        let is_wanted =
-            |one: &Ranked<'_>| self.states.as_ref().is_none_or(|all| all.contains(&one.state));
+        let is_wanted = |one: &RankedEndpoint<'_>| {
+            self.states.as_ref().is_none_or(|all| all.contains(&one.state))
+        };
         let all = ranking.endpoints(node.routes(), cx.tenant(), &self.search);
         let mut all: Vec<_> = all.filter(is_certain).filter(is_wanted).collect();
         let total = all.len();
-        let listed = page(&mut all, self.offset, self.limit, |one, other| match self.rank {
+        let listed = page(&mut all, self.offset, self.limit, |one, other| match self.sort_key {
             Some(rank) => one.compare(other, rank, self.ascending),
             None => self.by_name(one.endpoint, other.endpoint),
         });

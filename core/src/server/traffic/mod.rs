@@ -7,13 +7,13 @@ mod part;
 mod requests;
 mod summary;
 
-pub(super) use detail::Detail;
-pub(super) use list::List;
-pub(super) use part::Part;
-pub(super) use requests::{Explain, Failures};
-pub(super) use summary::Summary;
+pub(super) use detail::DetailQuery;
+pub(super) use list::ListQuery;
+pub(super) use part::TrafficPart;
+pub(super) use requests::{FailuresQuery, RequestTraceQuery};
+pub(super) use summary::SummaryQuery;
 
-use super::cluster_query::{Parameters, Refusal};
+use super::cluster_query::{Parameters, QueryError};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::proxy::traffic::{STEP_SECONDS, STEPS};
@@ -21,28 +21,28 @@ use crate::routing::RouteKey;
 use core::cmp::Ordering;
 
 /// Takes the `window` parameter, and returns it as a number of steps.
-fn window(parameters: &mut Parameters) -> Result<u64, Refusal> {
-    let seconds = parameters.number("window", STEP_SECONDS..=STEPS * STEP_SECONDS)?;
+fn parse_window(parameters: &mut Parameters) -> Result<u64, QueryError> {
+    let seconds = parameters.take_number("window", STEP_SECONDS..=STEPS * STEP_SECONDS)?;
     Ok(seconds.unwrap_or(WINDOW_DEFAULT_SECONDS).div_ceil(STEP_SECONDS))
 }
 
 /// Takes a parameter whose value must be one of the names in `choices`.
-fn choice<T: Clone>(
+fn parse_choice<T: Clone>(
     parameters: &mut Parameters,
     name: &str,
     choices: &[(&str, T)],
-) -> Result<Option<T>, Refusal> {
+) -> Result<Option<T>, QueryError> {
     let Some(value) = parameters.take(name) else { return Ok(None) };
     if let Some((_, chosen)) = choices.iter().find(|(choice, _)| *choice == value) {
         return Ok(Some(chosen.clone()));
     }
     let names: alloc::vec::Vec<&str> = choices.iter().map(|(choice, _)| *choice).collect();
     let message = format!("parameter {name} must be one of {}", names.join(", "));
-    Err(Refusal::new(Reason::InvalidQuery, message))
+    Err(QueryError::new(Reason::InvalidQuery, message))
 }
 
 /// Orders routing keys by endpoint ID.
-fn by_name(one: &RouteKey, other: &RouteKey) -> Ordering {
+fn compare_by_name(one: &RouteKey, other: &RouteKey) -> Ordering {
     (&one.id, one.protocol).cmp(&(&other.id, other.protocol))
 }
 

@@ -1,6 +1,6 @@
 //! A node's part of a traffic query, and the ranking of the merged parts.
 
-use super::{WINDOW_DEFAULT_SECONDS, by_name, page};
+use super::{WINDOW_DEFAULT_SECONDS, compare_by_name, page};
 use crate::basics::prelude::*;
 use crate::basics::varint::{to_u64, to_usize};
 use crate::proxy::traffic::{Activity, Diagnosis, STEP_SECONDS, SortKey, SparseCounts, State};
@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 /// The traffic at one node, or the sum for several.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(in crate::server) struct Part {
+pub(in crate::server) struct TrafficPart {
     /// The traffic by encoded routing key.
     pub(super) endpoints: BTreeMap<String, Activity>,
     /// Whether a node has left out endpoints with traffic.
@@ -32,7 +32,7 @@ pub(in crate::server) struct Part {
 
 /// An endpoint with the values by which it can be ranked.
 #[derive(Clone, Copy)]
-pub(super) struct Ranked<'a> {
+pub(super) struct RankedEndpoint<'a> {
     pub(super) endpoint: &'a RouteKey,
     pub(super) state: State,
     /// `None` if no node has reported any traffic.
@@ -50,18 +50,19 @@ struct Values {
     bytes: u64,
 }
 
-impl Part {
+impl TrafficPart {
     /// Adds what a node contributes to the rows of endpoints apart from its traffic.
     pub(super) fn describe_node(&mut self, node: &Node, is_wanted: impl Fn(&RouteKey) -> bool) {
-        self.slow = node.slow_request;
-        let keys = node.partly_open().filter(|key| is_wanted(key)).take(capacity(node));
+        self.slow = node.slow_request_threshold;
+        let keys =
+            node.partly_protected_endpoints().filter(|key| is_wanted(key)).take(capacity(node));
         self.partly_open = keys.map(|key| key.encode().as_str().into()).collect();
     }
 
     /// Returns a node's recent traffic for the endpoints that are most likely to have a problem.
-    pub(in crate::server) fn worst(node: &Node, cx: &Context<'_>) -> Self {
+    pub(in crate::server) fn worst_endpoints(node: &Node, cx: &Context<'_>) -> Self {
         let window = WINDOW_DEFAULT_SECONDS / STEP_SECONDS;
-        let mut part = Self { slow: node.slow_request, ..Self::default() };
+        let mut part = Self { slow: node.slow_request_threshold, ..Self::default() };
         let all = part.candidates(node, cx, (window, ""), SortKey::State).into_iter();
         // Requests for endpoints that have shut down must not displace those for online endpoints.
         let (offline, online): (Vec<_>, Vec<_>) =
@@ -154,7 +155,7 @@ impl Part {
 }
 
 impl Ranking {
-    pub(super) fn new(part: &Part, routes: &Routes) -> Self {
+    pub(super) fn new(part: &TrafficPart, routes: &Routes) -> Self {
         let values = |(endpoint, activity): (&String, &Activity)| {
             let endpoint: RouteKey = endpoint.parse().ok()?;
             let (upstreams, available) =
@@ -178,23 +179,26 @@ impl Ranking {
         routes: &'a Routes,
         tenant: TenantFilter<'a>,
         search: &'a str,
-    ) -> impl Iterator<Item = Ranked<'a>> {
+    ) -> impl Iterator<Item = RankedEndpoint<'a>> {
         let is_wanted = move |key: &RouteKey| tenant.includes(&key.id) && matches(key, search);
         let quiet = routes.entries().filter(move |(key, _)| is_wanted(key));
         let quiet =
             quiet.filter(|(key, _)| !self.0.contains_key(*key)).map(|(endpoint, targets)| {
                 let (upstreams, available) = count_upstreams(routes, endpoint, targets);
                 let state = Activity::default().state(upstreams, available);
-                Ranked { endpoint, state, values: None }
+                RankedEndpoint { endpoint, state, values: None }
             });
         let active = self.0.iter().filter(move |(key, _)| is_wanted(key));
-        let active =
-            active.map(|(endpoint, one)| Ranked { endpoint, state: one.state, values: Some(one) });
+        let active = active.map(|(endpoint, one)| RankedEndpoint {
+            endpoint,
+            state: one.state,
+            values: Some(one),
+        });
         quiet.chain(active)
     }
 }
 
-impl Ranked<'_> {
+impl RankedEndpoint<'_> {
     pub(super) const fn has_traffic(&self) -> bool {
         self.values.is_some()
     }
@@ -215,7 +219,7 @@ impl Ranked<'_> {
             (Some(one), Some(other)) if ascending => one.cmp(&other),
             (one, other) => other.cmp(&one),
         };
-        by_value.then_with(|| by_name(self.endpoint, other.endpoint))
+        by_value.then_with(|| compare_by_name(self.endpoint, other.endpoint))
     }
 }
 

@@ -8,28 +8,28 @@ use crate::basics::varint::to_usize;
 use crate::cluster::api::traffic::{Hop, Request, Requests};
 use crate::proxy::traffic::{Attempt, Trace};
 use crate::routing::{EndpointId, Protocol, Target};
-use crate::server::cluster_query::{ClusterQuery, Context, Parameters, Refusal};
+use crate::server::cluster_query::{ClusterQuery, Context, Parameters, QueryError};
 use crate::server::node::Node;
 use serde::Serialize;
 
 /// The query for the latest traces of one endpoint, or of all.
 #[derive(Clone, Debug)]
-pub(in crate::server) struct Failures {
+pub(in crate::server) struct FailuresQuery {
     endpoint: Option<EndpointId>,
     limit: usize,
 }
 
 /// The query for the traces with one request ID. Clients can choose and reuse IDs.
 #[derive(Clone, Debug)]
-pub(in crate::server) struct Explain {
+pub(in crate::server) struct RequestTraceQuery {
     id: String,
 }
 
-impl ClusterQuery for Failures {
+impl ClusterQuery for FailuresQuery {
     type Part = Requests;
 
-    fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, Refusal> {
-        let limit = to_usize(parameters.number("limit", 1..=100)?.unwrap_or(20));
+    fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
+        let limit = to_usize(parameters.take_number("limit", 1..=100)?.unwrap_or(20));
         Ok(Self { endpoint: parameters.parse("endpoint")?, limit })
     }
 
@@ -44,17 +44,25 @@ impl ClusterQuery for Failures {
         part.add(other, self.limit);
     }
 
-    fn finish(&self, _: &Node, _: &Context<'_>, part: Requests) -> Result<impl Serialize, Refusal> {
+    fn finish(
+        &self,
+        _: &Node,
+        _: &Context<'_>,
+        part: Requests,
+    ) -> Result<impl Serialize, QueryError> {
         Ok(part)
     }
 }
 
-impl ClusterQuery for Explain {
+impl ClusterQuery for RequestTraceQuery {
     type Part = Requests;
 
-    fn parse(rest: &str, _parameters: &mut Parameters) -> Result<Self, Refusal> {
+    fn parse(rest: &str, _parameters: &mut Parameters) -> Result<Self, QueryError> {
         if !(1..=128).contains(&rest.len()) {
-            return Err(Refusal::new(Reason::InvalidQuery, "a request ID has 1 to 128 characters"));
+            return Err(QueryError::new(
+                Reason::InvalidQuery,
+                "a request ID has 1 to 128 characters",
+            ));
         }
         Ok(Self { id: rest.into() })
     }
@@ -67,7 +75,12 @@ impl ClusterQuery for Explain {
         part.add(other, SAME_ID_MAX);
     }
 
-    fn finish(&self, _: &Node, _: &Context<'_>, part: Requests) -> Result<impl Serialize, Refusal> {
+    fn finish(
+        &self,
+        _: &Node,
+        _: &Context<'_>,
+        part: Requests,
+    ) -> Result<impl Serialize, QueryError> {
         Ok(part)
     }
 }
@@ -132,7 +145,7 @@ impl Request {
         Self {
             id: trace.id.clone(),
             node: cx.node.into(),
-            at: cx.request.unix.saturating_sub(age.as_secs()),
+            at: cx.request.received_at.saturating_sub(age.as_secs()),
             age_ms: millis(age),
             endpoint: trace.endpoint.as_ref().map(|key| key.id.as_str().into()),
             protocol: protocol.name().into(),

@@ -1,33 +1,33 @@
 //! `/status/traffic`: the traffic of the whole cluster, and the endpoints that stand out.
 
 use super::json::{Writer, millis};
-use super::part::{Part, Ranked, Ranking, capacity};
-use super::{page, window};
+use super::part::{RankedEndpoint, Ranking, TrafficPart, capacity};
+use super::{page, parse_window};
 use crate::basics::prelude::*;
 use crate::basics::varint::to_usize;
 use crate::cluster::api::traffic as api;
 use crate::proxy::traffic::{SortKey, State};
-use crate::server::cluster_query::{ClusterQuery, Context, Parameters, Refusal};
+use crate::server::cluster_query::{ClusterQuery, Context, Parameters, QueryError};
 use crate::server::node::Node;
 use serde::Serialize;
 
 /// The query for the cluster's traffic.
 #[derive(Clone, Debug)]
-pub(in crate::server) struct Summary {
+pub(in crate::server) struct SummaryQuery {
     window: u64,
     /// The maximum length of each list.
     limit: usize,
 }
 
-impl ClusterQuery for Summary {
-    type Part = Part;
+impl ClusterQuery for SummaryQuery {
+    type Part = TrafficPart;
 
-    fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, Refusal> {
-        let limit = to_usize(parameters.number("limit", 1..=50)?.unwrap_or(10));
-        Ok(Self { window: window(parameters)?, limit })
+    fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
+        let limit = to_usize(parameters.take_number("limit", 1..=50)?.unwrap_or(10));
+        Ok(Self { window: parse_window(parameters)?, limit })
     }
 
-    fn gather_node(&self, node: &Node, cx: &Context<'_>, part: &mut Part) {
+    fn gather_node(&self, node: &Node, cx: &Context<'_>, part: &mut TrafficPart) {
         let (store, window) = (node.traffic(), self.window);
         part.describe_node(node, |key| cx.tenant().includes(&key.id));
         (part.total, part.series) = store.total(cx.tenant(), cx.now, window);
@@ -45,15 +45,20 @@ impl ClusterQuery for Summary {
         }
     }
 
-    fn merge(&self, part: &mut Part, other: Part) {
+    fn merge(&self, part: &mut TrafficPart, other: TrafficPart) {
         part.add(other);
     }
 
-    fn finish(&self, node: &Node, cx: &Context<'_>, part: Part) -> Result<impl Serialize, Refusal> {
+    fn finish(
+        &self,
+        node: &Node,
+        cx: &Context<'_>,
+        part: TrafficPart,
+    ) -> Result<impl Serialize, QueryError> {
         let writer = Writer::new(node, cx, self.window, &part);
         let ranking = Ranking::new(&part, node.routes());
         let all = ranking.endpoints(node.routes(), cx.tenant(), "");
-        let notable: Vec<Ranked<'_>> = all.filter(|one| one.state != State::Idle).collect();
+        let notable: Vec<RankedEndpoint<'_>> = all.filter(|one| one.state != State::Idle).collect();
         let count = |state| notable.iter().filter(|one| one.state == state).count();
         let endpoints = node.count_endpoints(cx.tenant()) + count(State::Offline);
         let quiet = endpoints.saturating_sub(notable.len());
@@ -64,7 +69,7 @@ impl ClusterQuery for Summary {
         states.extend(State::ALL.map(|one| (one.name().into(), count(one))));
         states.insert(State::Ok.name().into(), count(State::Ok) + unreported);
         states.insert(State::Idle.name().into(), quiet - unreported);
-        let top = |rank, is_listed: &dyn Fn(&Ranked<'_>) -> bool| {
+        let top = |rank, is_listed: &dyn Fn(&RankedEndpoint<'_>) -> bool| {
             let mut listed: Vec<_> = notable.iter().filter(|one| is_listed(one)).collect();
             let top =
                 page(&mut listed, 0, self.limit, |one, other| one.compare(other, rank, false));

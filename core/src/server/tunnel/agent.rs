@@ -8,7 +8,7 @@ mod opening;
 
 use super::handshake::ServerHandshake;
 use super::registration::{Registration, ReportedState};
-use super::streams::{Streams, decline};
+use super::streams::{Streams, refusal_reset};
 use crate::access::auth::principal::TokenError;
 use crate::access::auth::{Revocation, Token};
 use crate::access::quotas::Owner;
@@ -27,10 +27,10 @@ use crate::protocols::protection::{AccessReport, Protection};
 use crate::protocols::rpc;
 use crate::protocols::tunnel::{self, outage_grace::OutageGrace, stage::Stage};
 use crate::routing::{AgentState, EndpointId, RouteKey};
-use crate::server::admit::{Admission, Admitted};
+use crate::server::admit::{Admission, AdmittedRegistration};
 use crate::server::check::Decision;
-use crate::server::connection::{Action, Connection, Inactivity, Role, Step};
-use crate::server::message::{CallId, Declaration};
+use crate::server::connection::{Action, Connection, Inactivity, Role, ShutdownStep};
+use crate::server::message::{AgentDeclaration, CallId};
 use crate::server::status::ShortcutKind;
 use crate::server::status::entries::{TunnelEntry, TunnelHealth};
 
@@ -39,11 +39,11 @@ use crate::server::status::entries::{TunnelEntry, TunnelHealth};
 pub(in crate::server) struct AgentConnection {
     stage: Stage<ServerHandshake, CallId>,
     /// The registration that is waiting for token verification or a quota decision.
-    waiting: Option<Box<Waiting>>,
+    pending_check: Option<Box<PendingCheck>>,
     /// The tunnel's registration, once the handshake has been accepted.
     registration: Option<Box<Registration>>,
     streams: Streams,
-    pub(in crate::server) hold: OutageGrace,
+    pub(in crate::server) outage_grace: OutageGrace,
     actions: VecDeque<Action>,
     clock: Monotonic,
     peer: SocketAddr,
@@ -55,11 +55,11 @@ pub(in crate::server) struct AgentConnection {
 
 /// The decision that an agent's registration is waiting for.
 #[derive(Debug)]
-enum Waiting {
+enum PendingCheck {
     /// The verifier is checking this token.
-    Token(Admitted, Token),
+    Token(AdmittedRegistration, Token),
     /// The control plane is checking the token and endpoint quotas.
-    Quotas(Admitted),
+    Quotas(AdmittedRegistration),
 }
 
 impl AgentConnection {
@@ -72,10 +72,10 @@ impl AgentConnection {
     ) -> Self {
         Self {
             stage: Stage::Opening(ServerHandshake::new(now, &admission.config.limits)),
-            waiting: None,
+            pending_check: None,
             registration: None,
             streams: Streams::default(),
-            hold: OutageGrace::default(),
+            outage_grace: OutageGrace::default(),
             actions: VecDeque::new(),
             clock: Monotonic::starting_at(now),
             peer,
@@ -91,17 +91,17 @@ impl AgentConnection {
         &mut self,
         now: Instant,
         http: http1::Machine,
-        admitted: Admitted,
+        admitted: AdmittedRegistration,
     ) {
         let limits = Arc::clone(&self.admission.config.limits);
-        self.stage = Stage::Opening(ServerHandshake::of(now, http, limits));
-        self.claim(now, admitted);
+        self.stage = Stage::Opening(ServerHandshake::from_http(now, http, limits));
+        self.claim_quota(now, admitted);
     }
 
     /// Returns whether the agent can be asked to reconnect elsewhere: it is serving and has not
     /// been asked before.
     pub(in crate::server) fn can_move(&self) -> bool {
-        self.registration.as_ref().is_some_and(|one| one.serves && !one.asked_to_move)
+        self.registration.as_ref().is_some_and(|one| one.is_serving && !one.asked_to_move)
     }
 
     /// Asks the agent to reconnect elsewhere. The tunnel keeps serving until the agent has done so.
@@ -130,7 +130,7 @@ impl AgentConnection {
 
     /// Returns whether the tunnel accepts calls.
     pub(in crate::server) fn is_serving(&self) -> bool {
-        self.registration.as_ref().is_some_and(|one| one.serves)
+        self.registration.as_ref().is_some_and(|one| one.is_serving)
     }
 
     /// Returns whether the tunnel is registered for `endpoint`, even if it no longer accepts calls.
@@ -142,7 +142,7 @@ impl AgentConnection {
     pub(in crate::server) fn disconnect(&mut self, now: Instant) {
         self.set_cause(Cause::Disconnected);
         self.stage.close(now, Reason::Closed);
-        self.leave(Reason::Closed);
+        self.stop_serving(Reason::Closed);
     }
 
     /// Sends the agent a frame that belongs to no call, if the tunnel is open.
@@ -158,14 +158,14 @@ impl AgentConnection {
     }
 
     /// Returns what the agent has stated in its handshake, if anything.
-    pub(in crate::server) fn declaration(&self) -> Option<Declaration> {
+    pub(in crate::server) fn declaration(&self) -> Option<AgentDeclaration> {
         let Registration { key, origin, .. } = self.registration.as_deref()?;
-        (origin.wants_reports || origin.protection != Protection::Unspecified).then(|| {
-            Declaration {
+        (origin.wants_access_reports || origin.protection != Protection::Unspecified).then(|| {
+            AgentDeclaration {
                 key: key.clone(),
                 protection: origin.protection,
-                instance: origin.introduction.instance,
-                wants_reports: origin.wants_reports,
+                instance: origin.agent_report.instance,
+                wants_access_reports: origin.wants_access_reports,
             }
         })
     }
@@ -175,13 +175,13 @@ impl AgentConnection {
     }
 
     /// Returns the node for which this tunnel substitutes, or `None` if it is a regular tunnel.
-    pub(in crate::server) fn holder(&self) -> Option<InstanceId> {
-        self.registration.as_ref()?.holder
+    pub(in crate::server) fn bypassed_node(&self) -> Option<InstanceId> {
+        self.registration.as_ref()?.bypassed_node
     }
 
     /// Returns the node that relays this tunnel's bytes, if any.
     pub(in crate::server) fn spliced_by(&self) -> Option<InstanceId> {
-        self.holder().filter(|_| self.kind == ShortcutKind::Spliced)
+        self.bypassed_node().filter(|_| self.kind == ShortcutKind::Spliced)
     }
 
     /// Returns whether the tunnel's token expires soon and has not been replaced.
@@ -191,10 +191,10 @@ impl AgentConnection {
     }
 
     /// Marks the tunnel as possibly dead and pings the agent, which may have changed networks.
-    pub(in crate::server) fn suspect(&mut self, now: Instant) {
+    pub(in crate::server) fn mark_suspected(&mut self, now: Instant) {
         if let Some(registration) = &mut self.registration {
             let due = now + registration.ping_timeout();
-            registration.suspected = Some(due);
+            registration.suspicion_deadline = Some(due);
             self.streams.cap_deadlines(due);
             self.stage.handle_rpc_input(now, rpc::Input::Ping);
         }
@@ -203,12 +203,16 @@ impl AgentConnection {
     /// Returns whether the tunnel is suspected of being dead and the agent has not yet answered the
     /// ping.
     fn is_suspected(&self) -> bool {
-        self.registration.as_ref().is_some_and(|one| one.suspected.is_some())
+        self.registration.as_ref().is_some_and(|one| one.suspicion_deadline.is_some())
     }
 
     /// Returns the tunnel's entry for the status API, if the tunnel is open and has completed its
     /// hello.
-    pub(in crate::server) fn row(&self, id: (WorkerId, u64), now: Instant) -> Option<TunnelEntry> {
+    pub(in crate::server) fn status_row(
+        &self,
+        id: (WorkerId, u64),
+        now: Instant,
+    ) -> Option<TunnelEntry> {
         let (Stage::Open(tunnel), Some(registration)) = (&self.stage, &self.registration) else {
             return None;
         };
@@ -219,9 +223,9 @@ impl AgentConnection {
             subject: registration.subject().into(),
             paused: registration.paused,
             health: TunnelHealth::default(),
-            shortcut: registration.holder.map(|_| self.kind),
+            shortcut: registration.bypassed_node.map(|_| self.kind),
             agent: registration.agent.clone()?,
-            age: now - registration.since,
+            age: now - registration.serving_since,
             rtt: registration.rtt,
             calls: tunnel.calls(),
         })
@@ -243,8 +247,8 @@ impl AgentConnection {
                         word: mut event,
                     }) => {
                         self.streams.attribute_reset(stream, &mut event, tunnel, &self.admission);
-                        self.streams.callee_event(stream, &event);
-                        return Some(Action::Answer(call, event));
+                        self.streams.on_callee_event(stream, &event);
+                        return Some(Action::ToCaller(call, event));
                     }
                     tunnel::Action::Rpc(action) => self.handle_rpc(now, action),
                     tunnel::Action::Finish => self.actions.push_back(Action::Finish),
@@ -252,7 +256,8 @@ impl AgentConnection {
                 }
             }
             self.report_state(now);
-            if !self.actions.is_empty() || !(self.admit(now) || self.close_if_expired_and_idle(now))
+            if !self.actions.is_empty()
+                || !(self.start_queued_calls(now) || self.close_if_expired_and_idle(now))
             {
                 return None;
             }
@@ -267,7 +272,7 @@ impl AgentConnection {
             Stage::Open(tunnel) if !tunnel.is_peer_healthy() => AgentState::Unhealthy,
             Stage::Open(_) | Stage::Opening(_) | Stage::Closed => AgentState::Available,
         };
-        if !registration.serves {
+        if !registration.is_serving {
             registration.reported = ReportedState::default();
         } else if registration.reported.update(now, state) {
             self.actions.push_back(Action::AgentState(registration.key.clone(), state));
@@ -280,15 +285,15 @@ impl AgentConnection {
         match action {
             rpc::Action::RoundTrip(rtt) => {
                 registration.rtt = Some(rtt);
-                self.hold.on_round_trip(now, rtt);
+                self.outage_grace.on_round_trip(now, rtt);
             }
             rpc::Action::Ready(agent) => {
-                registration.serves = true;
-                registration.since = now;
+                registration.is_serving = true;
+                registration.serving_since = now;
                 registration.agent = Some(agent);
                 let (endpoint, event) =
                     (registration.key.clone(), registration.log_event(self.peer));
-                self.actions.push_back(Action::Serves(endpoint, registration.holder));
+                self.actions.push_back(Action::AddUpstream(endpoint, registration.bypassed_node));
                 self.actions.push_back(Action::log(event));
                 self.report_opened();
                 if self.admission.is_draining() {
@@ -296,7 +301,7 @@ impl AgentConnection {
                 }
             }
             rpc::Action::Token(token) => {
-                let lasts = registration.lease.as_deref().is_some_and(|(_, one)| !one.is_over());
+                let lasts = registration.lease.as_deref().is_some_and(|(_, one)| !one.has_ended());
                 if lasts && registration.replacement_token.is_none() {
                     registration.replacement_token = Some(Box::new(token.clone()));
                     let owner = Owner::Endpoint(registration.key.id.clone());
@@ -304,9 +309,11 @@ impl AgentConnection {
                 }
             }
             rpc::Action::Paused(paused) => registration.paused = paused,
-            rpc::Action::PeerDrains => self.leave(Reason::Draining),
+            rpc::Action::PeerDrains => self.stop_serving(Reason::Draining),
             // Agents only receive calls, so decline a call that the agent starts.
-            rpc::Action::Opened { stream, .. } => self.stage.handle_rpc_input(now, decline(stream)),
+            rpc::Action::Opened { stream, .. } => {
+                self.stage.handle_rpc_input(now, refusal_reset(stream))
+            }
             rpc::Action::Said { .. }
             | rpc::Action::Drained
             | rpc::Action::Nodes(_)
@@ -318,20 +325,20 @@ impl AgentConnection {
 
     /// Stops serving the endpoint on this tunnel, and resets the queued calls so that they are
     /// retried elsewhere.
-    fn leave(&mut self, reason: Reason) {
-        self.streams.give_up().for_each(|call| self.bounce(call, Reason::Draining));
+    fn stop_serving(&mut self, reason: Reason) {
+        self.streams.take_queued().for_each(|call| self.reset_unstarted(call, Reason::Draining));
         if let Some(registration) = &mut self.registration
-            && core::mem::take(&mut registration.serves)
+            && core::mem::take(&mut registration.is_serving)
         {
             let endpoint = registration.key.clone();
-            self.actions.push_back(Action::Leaves(endpoint, reason));
+            self.actions.push_back(Action::RemoveUpstream(endpoint, reason));
             self.report_closed(reason);
         }
     }
 
     /// Stops serving, and reports the end of the tunnel once.
     fn unregister(&mut self, reason: Reason) {
-        self.leave(reason);
+        self.stop_serving(reason);
         // Do not log a tunnel that never served: its agent closed it because it already has a
         // tunnel to this node.
         if let Some(registration) = &mut self.registration
@@ -354,39 +361,40 @@ impl AgentConnection {
 impl Connection for AgentConnection {
     delegate_to_stage!();
 
-    fn event(&mut self, now: Instant, event: Event) {
+    fn on_socket_event(&mut self, now: Instant, event: Event) {
         let now = self.clock.advance(now);
         if matches!((&self.stage, &event), (Stage::Opening(_), Event::Lost(_))) {
             return self.close(Reason::ConnectionLost);
         }
         if let (Some(registration), Event::Received(_)) = (&mut self.registration, &event) {
-            registration.awaited = None;
-            self.actions.extend(registration.suspected.take().map(|_| Action::Alive));
+            registration.response_deadline = None;
+            self.actions
+                .extend(registration.suspicion_deadline.take().map(|_| Action::TunnelResponsive));
         }
         if matches!(event, Event::Lost(Fault::TimedOut | Fault::Unreachable)) {
             self.set_cause(Cause::NetworkLost);
         }
         self.stage.on_socket_event(now, event);
-        self.open(now);
+        self.poll_handshake(now);
     }
 
     fn tick(&mut self, now: Instant) {
         let now = self.clock.advance(now);
         if let Stage::Open(tunnel) = &mut self.stage
-            && self.hold.tick(now, tunnel, self.admission.is_draining())
+            && self.outage_grace.tick(now, tunnel, self.admission.is_draining())
         {
             self.unregister(Reason::HeartbeatTimeout);
-            self.actions.push_back(Action::Retired);
+            self.actions.push_back(Action::TunnelRetired);
         }
         self.stage.tick(now);
-        let unreachable = self.is_suspected() && self.holder().is_none();
+        let unreachable = self.is_suspected() && self.bypassed_node().is_none();
         let reason = if unreachable { Reason::ServiceUnreachable } else { Reason::StreamLimit };
         while let Some(call) = self.streams.pop_expired(now) {
-            self.bounce(call, reason);
+            self.reset_unstarted(call, reason);
         }
         self.tick_lease(now);
         self.report_state(now);
-        self.open(now);
+        self.poll_handshake(now);
     }
 
     fn poll(&mut self) -> Option<Action> {
@@ -427,29 +435,29 @@ impl Connection for AgentConnection {
         self.close(Reason::Overloaded);
     }
 
-    fn expire(&mut self, now: Instant) {
+    fn request_reconnect(&mut self, now: Instant) {
         let now = self.clock.advance(now);
         if self.can_move() {
             self.ask_to_move(now);
         }
     }
 
-    fn drain(&mut self, now: Instant, step: Step) {
+    fn drain(&mut self, now: Instant, step: ShutdownStep) {
         let now = self.clock.advance(now);
         match (step, &mut self.stage) {
-            (Step::Announce | Step::Finish, _) => {
+            (ShutdownStep::Announce | ShutdownStep::FinishCalls, _) => {
                 if self.admission.drain() {
                     self.ask_to_move(now);
                 }
             }
-            (Step::Close, Stage::Opening(handshake)) => handshake.close(now),
-            (Step::Close, _) => self.stage.close(now, Reason::Draining),
-            (Step::Leave, _) => {}
+            (ShutdownStep::CloseTunnels, Stage::Opening(handshake)) => handshake.close(now),
+            (ShutdownStep::CloseTunnels, _) => self.stage.close(now, Reason::Draining),
+            (ShutdownStep::Leave, _) => {}
         }
-        self.open(now);
+        self.poll_handshake(now);
     }
 
-    fn decided(&mut self, now: Instant, decision: &Decision) {
+    fn on_decision(&mut self, now: Instant, decision: &Decision) {
         let now = self.clock.advance(now);
         match decision {
             Decision::Token(at, access) => {
@@ -457,18 +465,18 @@ impl Connection for AgentConnection {
             }
             Decision::Quota(_, result) => self.handle_quota(now, *result),
             Decision::Password(..) => debug_assert!(false, "an agent presents no password"),
-            Decision::Session(..) | Decision::Login(..) | Decision::ReviewSessions => {
+            Decision::Session(..) | Decision::Login(..) | Decision::RecheckSessions => {
                 debug_assert!(false, "an agent does not log in");
             }
             Decision::Reply(..) => debug_assert!(false, "an agent does not call the API"),
         }
-        self.open(now);
+        self.poll_handshake(now);
     }
 
-    fn revoked(&mut self, now: Instant, revocation: &Revocation) {
+    fn on_revocation(&mut self, now: Instant, revocation: &Revocation) {
         let now = self.clock.advance(now);
         self.handle_revocation(now, revocation);
-        self.open(now);
+        self.poll_handshake(now);
     }
 
     fn admission(&mut self) -> Option<&mut Admission> {
@@ -476,8 +484,8 @@ impl Connection for AgentConnection {
     }
 
     fn token_endpoints(&self) -> Vec<EndpointId> {
-        let waiting = self.waiting.as_deref().map(|waiting| match waiting {
-            Waiting::Token(admitted, _) | Waiting::Quotas(admitted) => &admitted.key.id,
+        let waiting = self.pending_check.as_deref().map(|waiting| match waiting {
+            PendingCheck::Token(admitted, _) | PendingCheck::Quotas(admitted) => &admitted.key.id,
         });
         let registered = self.registration.as_ref().map(|one| &one.key.id);
         waiting.or(registered).cloned().into_iter().collect()

@@ -30,8 +30,8 @@ pub(super) struct ServerHandshake {
     /// Another node's query, and the part of its body received so far.
     query: Option<Box<(PeerQuery, BytesMut)>>,
     /// The deadline for answering a query. Set only on connections that have sent one.
-    due: Option<Instant>,
-    since: Instant,
+    deadline: Option<Instant>,
+    accepted_at: Instant,
     /// The limits of the handshake, and of the tunnel that it opens.
     pub(super) limits: Arc<Limits>,
 }
@@ -40,12 +40,12 @@ pub(super) struct ServerHandshake {
 #[derive(Debug)]
 pub(super) enum Event {
     /// A request head has arrived.
-    Requested(http1::Request),
+    Request(http1::Request),
     /// The request is malformed, and the connection must [refuse](ServerHandshake::refuse) it.
     Malformed(Reason),
     /// A complete query from another node has arrived, and the connection must
     /// [reply](ServerHandshake::reply) to it.
-    Asked(PeerQuery, Bytes),
+    PeerQuery(PeerQuery, Bytes),
     /// Send FIN once the outbox is empty.
     Finish,
     /// The connection has closed.
@@ -55,24 +55,24 @@ pub(super) enum Event {
 impl ServerHandshake {
     /// Creates the handshake for a newly accepted connection.
     pub(super) fn new(now: Instant, limits: &Arc<Limits>) -> Self {
-        Self::of(now, http1::Machine::new(now, Arc::clone(limits)), Arc::clone(limits))
+        Self::from_http(now, http1::Machine::new(now, Arc::clone(limits)), Arc::clone(limits))
     }
 
     /// Creates the handshake from the HTTP state machine of an existing connection.
-    pub(super) fn of(now: Instant, http: http1::Machine, limits: Arc<Limits>) -> Self {
-        Self { http: Box::new(http), query: None, due: None, since: now, limits }
+    pub(super) fn from_http(now: Instant, http: http1::Machine, limits: Arc<Limits>) -> Self {
+        Self { http: Box::new(http), query: None, deadline: None, accepted_at: now, limits }
     }
 
     /// If no request is in progress, reports the connection as inactive since it was accepted. That
     /// makes it a candidate for eviction.
     pub(super) fn inactivity(&self) -> Option<Inactivity> {
-        self.http.is_idle().then_some(Inactivity::Silent(self.since))
+        self.http.is_idle().then_some(Inactivity::AwaitingFirstRequest(self.accepted_at))
     }
 
     /// Returns whether another node has started a query on this connection, even if it has already
     /// been answered.
     pub(super) const fn has_query(&self) -> bool {
-        self.due.is_some()
+        self.deadline.is_some()
     }
 
     /// Sets the wall-clock time.
@@ -87,14 +87,14 @@ impl ServerHandshake {
 
     /// Returns the next event of the handshake.
     pub(super) fn poll(&mut self, now: Instant) -> Option<Event> {
-        if self.due.is_some_and(|due| due <= now) {
+        if self.deadline.is_some_and(|due| due <= now) {
             // The query has timed out, so close the connection. The peer has either given up or is
             // deliberately slow in order to block other queries.
             return Some(Event::Closed);
         }
         loop {
             match self.http.poll()? {
-                http1::Action::Request(request) => return Some(Event::Requested(request)),
+                http1::Action::Request(request) => return Some(Event::Request(request)),
                 http1::Action::Malformed(reason) => return Some(Event::Malformed(reason)),
                 http1::Action::Data { bytes, end } if self.query.is_some() => {
                     if let Some(event) = self.buffer_query(&bytes, end) {
@@ -119,7 +119,7 @@ impl ServerHandshake {
     /// Accepts the current request as a query from another node, and starts reading its body.
     /// Returns the query immediately if the request has no body.
     pub(super) fn read(&mut self, now: Instant, query: PeerQuery, end: bool) -> Option<PeerQuery> {
-        self.due = Some(now + self.limits.consult_timeout);
+        self.deadline = Some(now + self.limits.consult_timeout);
         if end {
             return Some(query);
         }
@@ -138,7 +138,7 @@ impl ServerHandshake {
             return Some(Event::Malformed(Reason::BadRequest));
         }
         let (query, bytes) = *self.query.take_if(|_| end)?;
-        Some(Event::Asked(query, bytes.freeze()))
+        Some(Event::PeerQuery(query, bytes.freeze()))
     }
 
     /// Sends a response with `Connection: close`, and then closes the connection.
@@ -193,7 +193,7 @@ impl Handshake for ServerHandshake {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        self.http.deadline().into_iter().chain(self.due).min()
+        self.http.deadline().into_iter().chain(self.deadline).min()
     }
 
     fn outbox(&self) -> Option<&Outbox> {

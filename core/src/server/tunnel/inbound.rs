@@ -1,8 +1,8 @@
 //! Inbound links from other nodes. Their calls go to local tunnels and are never forwarded again.
 
 use super::agent::AgentConnection;
+use super::deferred_resets::{DeferredResets, Sender};
 use super::handshake::{self, ServerHandshake};
-use super::held_resets::{HeldResets, Sender};
 use crate::basics::id::{ConnId, InstanceId, StreamId, WorkerId};
 use crate::basics::machine::{Machine as _, next_action};
 use crate::basics::prelude::*;
@@ -23,7 +23,7 @@ use crate::proxy::call::{self, Call, Caller, Record, RoutingResult};
 use crate::proxy::local_response::{self, Reply};
 use crate::server::admin;
 use crate::server::admit::{self, Admission, PeerQuery};
-use crate::server::connection::{Action, Connection, Role, Step};
+use crate::server::connection::{Action, Connection, Role, ShutdownStep};
 use crate::server::message::{CallId, PendingCall};
 use crate::server::shortcuts::{self, AGENT_ADDRESS};
 
@@ -35,12 +35,12 @@ pub(in crate::server) struct InboundLink {
     /// waits for the agent's credit. Such calls do not count against the link, because they occupy
     /// streams of their endpoint's tunnels, which limits their number.
     calls: StreamMap<Box<Call>>,
-    resets: HeldResets,
+    resets: DeferredResets,
     /// The pending actions of the call that is being processed.
     call_actions: VecDeque<call::Action>,
     actions: VecDeque<Action>,
     clock: Monotonic,
-    me: (WorkerId, ConnId),
+    id: (WorkerId, ConnId),
     peer: SocketAddr,
     seed: Seed,
     admission: Admission,
@@ -49,7 +49,7 @@ pub(in crate::server) struct InboundLink {
     /// Whether the peer applies the managed rules to the calls that it forwards.
     peer_enforces_objects: bool,
     /// Whether the node has stopped listening, so that resumable connections must move.
-    must_move: bool,
+    must_migrate: bool,
     /// The other node, if agents may be offered shortcuts to it.
     pub(in crate::server) entry_node: Option<InstanceId>,
 }
@@ -58,7 +58,7 @@ impl InboundLink {
     /// Creates the state for a newly accepted connection.
     pub(in crate::server) fn new(
         now: Instant,
-        me: (WorkerId, ConnId),
+        id: (WorkerId, ConnId),
         peer: SocketAddr,
         seed: Seed,
         admission: Admission,
@@ -66,17 +66,17 @@ impl InboundLink {
         Self {
             stage: Stage::Opening(ServerHandshake::new(now, &admission.config.limits)),
             calls: StreamMap::default(),
-            resets: HeldResets::new(),
+            resets: DeferredResets::new(),
             call_actions: VecDeque::new(),
             actions: VecDeque::new(),
             clock: Monotonic::starting_at(now),
-            me,
+            id,
             peer,
             seed,
             admission,
             drained: false,
             peer_enforces_objects: false,
-            must_move: false,
+            must_migrate: false,
             entry_node: None,
         }
     }
@@ -84,7 +84,7 @@ impl InboundLink {
     /// Sets whether the worker is at its limit of concurrent queries, so that a new query is
     /// refused.
     pub(in crate::server) const fn set_query_limit_reached(&mut self, limit_reached: bool) {
-        self.admission.limit_reached = limit_reached;
+        self.admission.is_query_limit_reached = limit_reached;
     }
 
     /// Converts this connection into an agent connection. With `request`, the other node asks to
@@ -105,12 +105,14 @@ impl InboundLink {
     }
 
     /// Processes the events of the handshake.
-    fn open(&mut self, now: Instant) {
+    fn poll_handshake(&mut self, now: Instant) {
         while let Stage::Opening(handshake) = &mut self.stage {
             match handshake.poll(now) {
-                Some(handshake::Event::Requested(request)) => self.requested(now, request),
+                Some(handshake::Event::Request(request)) => self.on_request(now, request),
                 Some(handshake::Event::Malformed(reason)) => self.refuse(now, reason),
-                Some(handshake::Event::Asked(query, bytes)) => self.inquire(query, bytes),
+                Some(handshake::Event::PeerQuery(query, bytes)) => {
+                    self.handle_peer_query(query, bytes)
+                }
                 Some(handshake::Event::Finish) => self.actions.push_back(Action::Finish),
                 Some(handshake::Event::Closed) => self.close(now),
                 None => return,
@@ -118,21 +120,21 @@ impl InboundLink {
         }
     }
 
-    fn requested(&mut self, now: Instant, request: Request) {
+    fn on_request(&mut self, now: Instant, request: Request) {
         match self.admission.query(&request.head) {
             Some(Ok(query)) => {
                 if let Stage::Opening(handshake) = &mut self.stage
                     && let Some(query) = handshake.read(now, query, request.end)
                 {
-                    self.inquire(query, Bytes::new());
+                    self.handle_peer_query(query, Bytes::new());
                 }
             }
             Some(Err(reason)) => self.refuse(now, reason),
             None if shortcuts::is_splice(&self.admission.config, &request.head.fields) => {
                 self.actions.push_back(shortcuts::Action::AcceptSplice(Box::new(request)).into());
             }
-            None => match self.admission.link(&request) {
-                Ok(answer) => self.link(now, &request.head.fields, answer),
+            None => match self.admission.accept_link_upgrade(&request) {
+                Ok(answer) => self.accept_link(now, &request.head.fields, answer),
                 Err(reason) => self.refuse(now, reason),
             },
         }
@@ -152,19 +154,19 @@ impl InboundLink {
     }
 
     /// Handles a gossip sync request or status query from the peer.
-    fn inquire(&mut self, query: PeerQuery, bytes: Bytes) {
+    fn handle_peer_query(&mut self, query: PeerQuery, bytes: Bytes) {
         let PeerQuery::Status(target) = query else {
-            return self.actions.push_back(Action::Consult(bytes));
+            return self.actions.push_back(Action::SyncRequest(bytes));
         };
         match (admin::peer_request(&target), &mut self.stage) {
-            (Ok(request), _) => self.actions.push_back(Action::Admin(Box::new(request))),
+            (Ok(request), _) => self.actions.push_back(Action::AdminRequest(Box::new(request))),
             (Err(reply), Stage::Opening(handshake)) => handshake.reply(self.clock.now(), reply),
             (Err(_), Stage::Open(_) | Stage::Closed) => {}
         }
     }
 
     /// Accepts the handshake, and opens the link on which the peer forwards calls.
-    fn link(&mut self, now: Instant, headers: &Fields, mut answer: ResponseHead) {
+    fn accept_link(&mut self, now: Instant, headers: &Fields, mut answer: ResponseHead) {
         self.entry_node = shortcuts::entry_node(&self.admission.config, headers);
         self.peer_enforces_objects = headers.get(super::ENFORCES_OBJECTS).is_some();
         let Some(handshake) = self.stage.take_handshake() else { return };
@@ -195,7 +197,7 @@ impl InboundLink {
 
     fn handle_rpc(&mut self, now: Instant, action: rpc::Action<CallId>) {
         match action {
-            rpc::Action::Opened { stream, head, end } => self.begin(now, stream, head, end),
+            rpc::Action::Opened { stream, head, end } => self.begin_call(now, stream, head, end),
             rpc::Action::Said { stream, word: StreamEvent::Reset(mut reset), .. } => {
                 // The agent would take the end of this link for an operator's `disconnect`.
                 let record = self.calls.get(stream).map(|call| &call.record);
@@ -225,9 +227,9 @@ impl InboundLink {
     }
 
     /// Starts a call that the peer has forwarded.
-    fn begin(&mut self, now: Instant, stream: StreamId, mut head: RequestHead, end: bool) {
-        self.actions.push_back(Action::Begun);
-        let mut admitted = admit::relayed_call(&head);
+    fn begin_call(&mut self, now: Instant, stream: StreamId, mut head: RequestHead, end: bool) {
+        self.actions.push_back(Action::RequestStarted);
+        let mut admitted = admit::relayed_call_endpoint(&head);
         if !self.peer_enforces_objects
             && admitted.as_ref().is_ok_and(|key| self.admission.has_managed_rule(&key.id))
         {
@@ -253,7 +255,7 @@ impl InboundLink {
                 });
             }
             Err(reason) => {
-                self.actions.push_back(Action::Relayed { answered: false, stalls: 0 });
+                self.actions.push_back(Action::RelayedCallEnded { is_complete: false, stalls: 0 });
                 self.send_event(stream, StreamEvent::Reset(Reset { reason, started: false }));
             }
         }
@@ -268,17 +270,17 @@ impl InboundLink {
     ) {
         if let Some(call) = self.calls.get_mut(stream) {
             act(call, &mut self.call_actions);
-            self.carry_out(stream);
+            self.perform_call_actions(stream);
             if !self.resets.is_empty() {
-                self.update_held_reset(stream);
+                self.update_deferred_reset(stream);
             }
         }
     }
 
     fn on_reset(&mut self, stream: StreamId, sender: Sender, reset: Reset) {
-        if self.calls.get(stream).is_some_and(|call| self.resets.hold(stream, call, sender, reset))
+        if self.calls.get(stream).is_some_and(|call| self.resets.defer(stream, call, sender, reset))
         {
-            self.update_held_reset(stream);
+            self.update_deferred_reset(stream);
         } else {
             self.apply_reset(stream, (sender, reset));
         }
@@ -286,9 +288,9 @@ impl InboundLink {
 
     /// Resets a call at both sides if its connection can resume through another node.
     #[cold]
-    fn move_resumable(&mut self, stream: StreamId) {
+    fn migrate_resumable(&mut self, stream: StreamId) {
         let can_move = self.calls.get(stream).is_some_and(|call| call.can_migrate());
-        if can_move && !self.resets.holds(stream) {
+        if can_move && !self.resets.contains(stream) {
             let reset = Reset { reason: ResumeReason::Moved.to_wire(), started: true };
             self.send_event(stream, StreamEvent::Reset(reset));
             self.apply_reset(stream, (Sender::Caller, reset));
@@ -296,7 +298,7 @@ impl InboundLink {
     }
 
     #[cold]
-    fn update_held_reset(&mut self, stream: StreamId) {
+    fn update_deferred_reset(&mut self, stream: StreamId) {
         let call = self.calls.get(stream).map(|call| &**call);
         let limits = &self.admission.config.limits;
         if let Some(reset) = self.resets.update(self.clock.now(), stream, call, limits) {
@@ -313,26 +315,28 @@ impl InboundLink {
     }
 
     /// Performs the pending actions of the call on `stream`.
-    fn carry_out(&mut self, stream: StreamId) {
-        let call = CallId { worker: self.me.0, conn: self.me.1, serial: stream.0 };
+    fn perform_call_actions(&mut self, stream: StreamId) {
+        let call = CallId { worker: self.id.0, conn: self.id.1, serial: stream.0 };
         while let Some(action) = next_action(&mut self.call_actions, false) {
             match action {
                 call::Action::Route { endpoint, failed_attempt: tried, head, end } => {
                     let sought = PendingCall { call, endpoint, tried, head, end };
-                    self.actions.push_back(Action::Begin(Box::new(sought), None));
+                    self.actions.push_back(Action::RouteCall(Box::new(sought), None));
                 }
                 call::Action::ToCallee(target, event) => {
-                    self.actions.push_back(Action::Ask(target, call, event));
+                    self.actions.push_back(Action::ToCallee(target, call, event));
                 }
                 call::Action::ReleaseTarget(target) => {
-                    self.actions.push_back(Action::Leave(target))
+                    self.actions.push_back(Action::ReleaseTarget(target))
                 }
-                call::Action::AvoidTarget(target) => self.actions.push_back(Action::Avoid(target)),
-                call::Action::MarkBusy(target) => self.actions.push_back(Action::Busy(target)),
+                call::Action::AvoidTarget(target) => {
+                    self.actions.push_back(Action::AvoidTarget(target))
+                }
+                call::Action::MarkBusy(target) => self.actions.push_back(Action::MarkBusy(target)),
                 call::Action::ToCaller(event) => self.send_event(stream, event),
-                call::Action::Finished(answered) => {
+                call::Action::Finished(is_complete) => {
                     let stalls = self.calls.remove(stream).map_or(0, |call| call.stalls());
-                    self.actions.push_back(Action::Relayed { answered, stalls });
+                    self.actions.push_back(Action::RelayedCallEnded { is_complete, stalls });
                 }
                 // Send no error response here: the node that forwarded the call generates one for
                 // its client.
@@ -364,13 +368,13 @@ impl InboundLink {
 impl Connection for InboundLink {
     delegate_to_stage!();
 
-    fn event(&mut self, now: Instant, event: Event) {
+    fn on_socket_event(&mut self, now: Instant, event: Event) {
         let now = self.clock.advance(now);
         if matches!((&self.stage, &event), (Stage::Opening(_), Event::Lost(_))) {
             return self.close(now);
         }
         self.stage.on_socket_event(now, event);
-        self.open(now);
+        self.poll_handshake(now);
     }
 
     fn tick(&mut self, now: Instant) {
@@ -379,7 +383,7 @@ impl Connection for InboundLink {
         while let Some((stream, reset)) = self.resets.pop_expired(now) {
             self.apply_reset(stream, reset);
         }
-        self.open(now);
+        self.poll_handshake(now);
     }
 
     fn poll(&mut self) -> Option<Action> {
@@ -398,34 +402,36 @@ impl Connection for InboundLink {
 
     fn role(&self) -> Role {
         match &self.stage {
-            Stage::Opening(handshake) if handshake.has_query() => Role::Consultation,
+            Stage::Opening(handshake) if handshake.has_query() => Role::PeerQuery,
             Stage::Opening(_) | Stage::Closed => Role::Peer,
             Stage::Open(_) => Role::InboundLink,
         }
     }
 
-    fn drain(&mut self, now: Instant, step: Step) {
+    fn drain(&mut self, now: Instant, step: ShutdownStep) {
         let now = self.clock.advance(now);
-        if matches!(step, Step::Finish) {
-            self.must_move = true;
+        if matches!(step, ShutdownStep::FinishCalls) {
+            self.must_migrate = true;
             for stream in self.calls.iter().map(|(stream, _)| stream).collect::<Vec<_>>() {
-                self.move_resumable(stream);
+                self.migrate_resumable(stream);
             }
         }
         match (step, &mut self.stage) {
-            (Step::Finish, Stage::Open(_)) => self.stage.handle_rpc_input(now, rpc::Input::Drain),
-            (Step::Close, Stage::Open(_)) => self.stage.close(now, Reason::Draining),
-            (Step::Finish | Step::Close, _) => {
+            (ShutdownStep::FinishCalls, Stage::Open(_)) => {
+                self.stage.handle_rpc_input(now, rpc::Input::Drain)
+            }
+            (ShutdownStep::CloseTunnels, Stage::Open(_)) => self.stage.close(now, Reason::Draining),
+            (ShutdownStep::FinishCalls | ShutdownStep::CloseTunnels, _) => {
                 self.admission.drain();
             }
             // Queries are answered until the cluster has learned that this node has left.
-            (Step::Leave, Stage::Opening(handshake)) => handshake.close(now),
-            (Step::Announce | Step::Leave, _) => {}
+            (ShutdownStep::Leave, Stage::Opening(handshake)) => handshake.close(now),
+            (ShutdownStep::Announce | ShutdownStep::Leave, _) => {}
         }
-        self.open(now);
+        self.poll_handshake(now);
     }
 
-    fn placed(&mut self, now: Instant, serial: u64, placement: Option<RoutingResult>) -> bool {
+    fn on_routed(&mut self, now: Instant, serial: u64, placement: Option<RoutingResult>) -> bool {
         let (now, found) = (self.clock.advance(now), placement.ok_or(Reason::NotMine));
         let mut goes = false;
         self.with_call(StreamId(serial), |call, call_actions| {
@@ -438,7 +444,7 @@ impl Connection for InboundLink {
         self.calls.get(StreamId(serial)).map(|call| &**call)
     }
 
-    fn callee_event(&mut self, now: Instant, serial: u64, event: StreamEvent) {
+    fn on_callee_event(&mut self, now: Instant, serial: u64, event: StreamEvent) {
         let now = self.clock.advance(now);
         if let StreamEvent::Reset(reset) = event {
             return self.on_reset(StreamId(serial), Sender::Callee, reset);
@@ -447,22 +453,23 @@ impl Connection for InboundLink {
         self.with_call(StreamId(serial), |call, call_actions| {
             call.on_callee_event(now, event, full, call_actions);
         });
-        if self.must_move {
-            self.move_resumable(StreamId(serial));
+        if self.must_migrate {
+            self.migrate_resumable(StreamId(serial));
         }
     }
 
-    fn replied(&mut self, now: Instant, reply: Reply) {
+    fn on_reply(&mut self, now: Instant, reply: Reply) {
         let now = self.clock.advance(now);
         if let Stage::Opening(handshake) = &mut self.stage {
             handshake.reply(now, reply);
-            self.open(now);
+            self.poll_handshake(now);
         }
     }
 
-    fn abandon(&mut self, _now: Instant) -> VecDeque<Action> {
+    fn abort_calls(&mut self, _now: Instant) -> VecDeque<Action> {
         let calls = self.calls.take();
-        self.actions.extend(calls.map(|_| Action::Relayed { answered: false, stalls: 0 }));
+        self.actions
+            .extend(calls.map(|_| Action::RelayedCallEnded { is_complete: false, stalls: 0 }));
         core::mem::take(&mut self.actions)
     }
 

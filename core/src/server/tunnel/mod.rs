@@ -26,8 +26,8 @@ macro_rules! delegate_to_stage {
 }
 
 pub(super) mod agent;
+mod deferred_resets;
 mod handshake;
-mod held_resets;
 pub(super) mod inbound;
 pub(super) mod outbound;
 mod registration;
@@ -37,6 +37,6 @@ mod streams;
 pub(super) const LINK_PATH: &str = "/pico/v1/node";
 
 /// The path to which nodes send gossip sync requests.
-pub(super) const CONSULT_PATH: &str = "/pico/v1/gossip";
+pub(super) const SYNC_PATH: &str = "/pico/v1/gossip";
 /// The header with which the dialer of a link states that it enforces managed rules.
 const ENFORCES_OBJECTS: &str = "x-pico-objects";

@@ -2,7 +2,7 @@
 //! handshake.
 
 use super::LINK_PATH;
-use super::streams::{Streams, decline};
+use super::streams::{Streams, refusal_reset};
 use crate::basics::id::InstanceId;
 use crate::basics::machine::{Machine as _, next_action};
 use crate::basics::prelude::*;
@@ -17,7 +17,7 @@ use crate::protocols::tunnel::stage::{Dial, Stage};
 use crate::protocols::tunnel::{self, ClientHandshake, HandshakeEvent, node};
 use crate::routing::{HEADER, Target};
 use crate::server::config::NodeConfig;
-use crate::server::connection::{Action, Connection, Role, Step};
+use crate::server::connection::{Action, Connection, Role, ShutdownStep};
 use crate::server::message::CallId;
 use crate::server::shortcuts;
 
@@ -30,7 +30,7 @@ pub(in crate::server) struct OutboundLink {
     stage: Stage<Dial, CallId>,
     /// The deadline for connecting and then for receiving the peer's hello, or `None` once the link
     /// is up.
-    due: Option<Instant>,
+    deadline: Option<Instant>,
     streams: Streams,
     /// The number of concurrent calls that the link can carry. It is an estimate until the peer's
     /// hello arrives.
@@ -41,11 +41,11 @@ pub(in crate::server) struct OutboundLink {
     clock: Monotonic,
     seed: Seed,
     /// Whether either side is closing the link on purpose.
-    intentional: bool,
+    is_closing_gracefully: bool,
     /// The error that broke the link, if any.
-    why: Option<DisconnectReason>,
+    error: Option<DisconnectReason>,
     /// Whether `LinkDown` has been reported to the worker.
-    down: bool,
+    has_reported_down: bool,
     /// Whether this node applies the cluster's managed rules to the calls that it forwards.
     pub(in crate::server) enforces_objects: bool,
     config: Arc<NodeConfig>,
@@ -64,16 +64,16 @@ impl OutboundLink {
             instance,
             host: format!("{addr}"),
             stage: Stage::Opening(Dial::Connecting(now)),
-            due: Some(now + config.limits.link_timeout),
+            deadline: Some(now + config.limits.link_timeout),
             streams: Streams::default(),
             capacity: config.limits.streams,
             extra: false,
             actions: VecDeque::new(),
             clock: Monotonic::starting_at(now),
             seed,
-            intentional: false,
-            why: None,
-            down: false,
+            is_closing_gracefully: false,
+            error: None,
+            has_reported_down: false,
             enforces_objects: false,
             config,
         }
@@ -91,7 +91,7 @@ impl OutboundLink {
 
     /// Returns whether the link can carry calls now.
     pub(in crate::server) const fn is_up(&self) -> bool {
-        self.stage.is_open() && self.due.is_none() && !self.down
+        self.stage.is_open() && self.deadline.is_none() && !self.has_reported_down
     }
 
     /// Returns whether a new call needs another link. A link that is closing or draining is not
@@ -105,34 +105,34 @@ impl OutboundLink {
     }
 
     /// Returns whether a call is in flight on this link, or is waiting for it to open.
-    pub(in crate::server) fn carries(&mut self, call: CallId) -> bool {
+    pub(in crate::server) fn has_call(&mut self, call: CallId) -> bool {
         self.streams.contains(call)
     }
 
     const fn is_opening(&self) -> bool {
-        self.due.is_some()
+        self.deadline.is_some()
     }
 
     /// Handles a stream event from a caller. Requests are queued while the link is opening.
-    pub(in crate::server) fn caller_event(
+    pub(in crate::server) fn on_caller_event(
         &mut self,
         now: Instant,
         call: CallId,
         event: StreamEvent,
     ) {
         let now = self.clock.advance(now);
-        let event = match self.due {
-            Some(due) => self.streams.wait(call, event, due, self.capacity),
+        let event = match self.deadline {
+            Some(due) => self.streams.enqueue(call, event, due, self.capacity),
             None => Some(event),
         };
         let Some(event) = event else { return };
         if let Stage::Open(tunnel) = &self.stage {
-            if let Some(input) = self.streams.caller_event(call, event, tunnel) {
+            if let Some(input) = self.streams.on_caller_event(call, event, tunnel) {
                 self.send(now, input);
             }
         } else if matches!(event, StreamEvent::Request { .. }) {
             let reason = if self.is_opening() { Reason::StreamLimit } else { Reason::UpstreamLost };
-            self.bounce(call, reason);
+            self.reset_unstarted(call, reason);
         }
     }
 
@@ -152,7 +152,7 @@ impl OutboundLink {
     /// Closes the link on purpose, because it is no longer needed.
     pub(in crate::server) fn close(&mut self, now: Instant, reason: Reason) {
         let now = self.clock.advance(now);
-        self.intentional = true;
+        self.is_closing_gracefully = true;
         match self.stage {
             Stage::Open(_) => self.stage.close(now, reason),
             Stage::Opening(_) => self.fail(reason),
@@ -160,15 +160,15 @@ impl OutboundLink {
         }
     }
 
-    fn ask_for_link(&mut self, now: Instant) {
+    fn start_handshake(&mut self, now: Instant) {
         let Stage::Opening(Dial::Connecting(since)) = self.stage else { return };
         // Connecting took one round trip. Scale the handshake timeout by that time, so that a node
         // on a high-latency link is not mistaken for a dead one.
         let trips = now.since(since).saturating_mul(OPEN_ROUND_TRIPS);
-        self.due = Some(since + trips.max(self.config.limits.link_timeout));
+        self.deadline = Some(since + trips.max(self.config.limits.link_timeout));
         let mut more = Fields::with_capacity(1, 32);
         node::push_instance_id(&mut more, self.config.instance_id);
-        shortcuts::announce(&self.config, &mut more);
+        shortcuts::announce_support(&self.config, &mut more);
         if self.enforces_objects {
             more.push(super::ENFORCES_OBJECTS.as_bytes(), b"1");
         }
@@ -216,7 +216,9 @@ impl OutboundLink {
                         self.close_with_error(DisconnectReason::Reason(reason), reason);
                     }
                     None => {
-                        return self.admit(now) || self.close_if_unused(now) || self.report_down();
+                        return self.start_queued_call(now)
+                            || self.close_if_unused(now)
+                            || self.report_down();
                     }
                 }
                 true
@@ -227,9 +229,9 @@ impl OutboundLink {
     /// Starts one of the calls that waited for the link to open. If the peer allows fewer streams
     /// than expected, returns the call to the worker for another link. Returns whether a call left
     /// the queue.
-    fn admit(&mut self, now: Instant) -> bool {
+    fn start_queued_call(&mut self, now: Instant) -> bool {
         let Stage::Open(tunnel) = &self.stage else { return false };
-        if let Some(inputs) = self.streams.next(tunnel) {
+        if let Some(inputs) = self.streams.start_next(tunnel) {
             inputs.for_each(|input| self.send(now, input));
             return true;
         }
@@ -239,10 +241,10 @@ impl OutboundLink {
         let Some((call, events)) = self.streams.pop_queued() else { return false };
         if self.capacity == 0 {
             // The peer accepts no calls, so another link would not help.
-            self.bounce(call, Reason::StreamLimit);
+            self.reset_unstarted(call, Reason::StreamLimit);
         } else {
             let target = Target::Node(self.instance);
-            self.actions.extend(events.map(|event| Action::Ask(target, call, event)));
+            self.actions.extend(events.map(|event| Action::ToCallee(target, call, event)));
         }
         true
     }
@@ -275,22 +277,24 @@ impl OutboundLink {
     fn handle_rpc(&mut self, now: Instant, action: rpc::Action<CallId>) {
         match action {
             rpc::Action::Ready(_) => {
-                self.due = None;
+                self.deadline = None;
                 if let Stage::Open(tunnel) = &self.stage {
                     self.capacity = tunnel.rpc().max_calls();
                 }
                 self.actions.push_back(Action::LinkUp(self.instance));
             }
             rpc::Action::PeerDrains => {
-                self.intentional = true;
-                self.actions.push_back(Action::LinkLeaving(self.instance));
+                self.is_closing_gracefully = true;
+                self.actions.push_back(Action::LinkDraining(self.instance));
             }
             // Decline calls that the other node starts. This link carries only outgoing calls, so
             // that node must open its own link.
-            rpc::Action::Opened { stream, .. } => self.stage.handle_rpc_input(now, decline(stream)),
+            rpc::Action::Opened { stream, .. } => {
+                self.stage.handle_rpc_input(now, refusal_reset(stream))
+            }
             rpc::Action::Said { stream, tag: Some(call), word: event } => {
-                self.streams.callee_event(stream, &event);
-                self.actions.push_back(Action::Answer(call, event));
+                self.streams.on_callee_event(stream, &event);
+                self.actions.push_back(Action::ToCaller(call, event));
             }
             rpc::Action::Said { tag: None, .. }
             | rpc::Action::RoundTrip(_)
@@ -305,11 +309,11 @@ impl OutboundLink {
     }
 
     /// Resets a call as not started, so that the caller can safely retry it.
-    fn bounce(&mut self, call: CallId, reason: Reason) {
+    fn reset_unstarted(&mut self, call: CallId, reason: Reason) {
         let reset = Reset { reason, started: false };
         // Insert the reset before a pending `Closed`, which must remain the last action.
         let closed = self.actions.pop_back_if(|last| matches!(last, Action::Closed));
-        self.actions.push_back(Action::Answer(call, StreamEvent::Reset(reset)));
+        self.actions.push_back(Action::ToCaller(call, StreamEvent::Reset(reset)));
         self.actions.extend(closed);
     }
 
@@ -321,29 +325,31 @@ impl OutboundLink {
             Stage::Opening(_) => (false, None),
             Stage::Closed => (true, None),
         };
-        if !ending || self.down {
+        if !ending || self.has_reported_down {
             return false;
         }
-        self.down = true;
-        let why = self.why.or(reason.map(DisconnectReason::Reason));
+        self.has_reported_down = true;
+        let why = self.error.or(reason.map(DisconnectReason::Reason));
         let why = why.unwrap_or(DisconnectReason::Reason(Reason::ConnectionLost));
-        self.actions
-            .push_back(Action::LinkDown(self.instance, Some(why).filter(|_| !self.intentional)));
+        self.actions.push_back(Action::LinkDown(
+            self.instance,
+            Some(why).filter(|_| !self.is_closing_gracefully),
+        ));
         true
     }
 
     /// Closes the link because of an error.
     fn close_with_error(&mut self, why: DisconnectReason, reason: Reason) {
-        self.why.get_or_insert(why);
+        self.error.get_or_insert(why);
         self.fail(reason);
     }
 
     /// Closes the link, and resets the queued calls as not started.
     fn fail(&mut self, reason: Reason) {
         self.stage = Stage::Closed;
-        self.due = None;
+        self.deadline = None;
         self.streams.clear();
-        self.streams.give_up().for_each(|call| self.bounce(call, reason));
+        self.streams.take_queued().for_each(|call| self.reset_unstarted(call, reason));
         self.report_down();
         self.actions.push_back(Action::Closed);
     }
@@ -352,10 +358,10 @@ impl OutboundLink {
 impl Connection for OutboundLink {
     delegate_to_stage!();
 
-    fn event(&mut self, now: Instant, event: Event) {
+    fn on_socket_event(&mut self, now: Instant, event: Event) {
         let now = self.clock.advance(now);
         if let Event::Lost(fault) = event {
-            self.why = Some(DisconnectReason::Fault(fault));
+            self.error = Some(DisconnectReason::Fault(fault));
             if matches!(self.stage, Stage::Opening(_)) {
                 return self.fail(Reason::UpstreamLost);
             }
@@ -363,14 +369,14 @@ impl Connection for OutboundLink {
         self.stage.on_socket_event(now, event);
     }
 
-    fn connected(&mut self, now: Instant) {
+    fn on_connected(&mut self, now: Instant) {
         let now = self.clock.advance(now);
-        self.ask_for_link(now);
+        self.start_handshake(now);
     }
 
     fn tick(&mut self, now: Instant) {
         let now = self.clock.advance(now);
-        if self.due.is_some_and(|due| due <= now) {
+        if self.deadline.is_some_and(|due| due <= now) {
             let why = if let Stage::Opening(Dial::Connecting(_)) = self.stage {
                 DisconnectReason::Fault(Fault::TimedOut)
             } else {
@@ -392,15 +398,15 @@ impl Connection for OutboundLink {
 
     fn deadline(&self) -> Option<Instant> {
         // Queued calls need no deadline of their own, because they wait only for the link to open.
-        self.due.into_iter().chain(self.stage.deadline()).min()
+        self.deadline.into_iter().chain(self.stage.deadline()).min()
     }
 
     fn role(&self) -> Role {
         Role::OutboundLink
     }
 
-    fn drain(&mut self, now: Instant, step: Step) {
-        if step == Step::Close {
+    fn drain(&mut self, now: Instant, step: ShutdownStep) {
+        if step == ShutdownStep::CloseTunnels {
             self.close(now, Reason::Draining);
         }
     }

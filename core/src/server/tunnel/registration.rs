@@ -21,9 +21,9 @@ use crate::server::admit::AgentOrigin;
 pub(super) struct Registration {
     pub(super) key: RouteKey,
     /// The node for which this tunnel substitutes, or `None` if the tunnel is an upstream.
-    pub(super) holder: Option<InstanceId>,
+    pub(super) bypassed_node: Option<InstanceId>,
     /// Whether the tunnel has been reported to the worker as serving.
-    pub(super) serves: bool,
+    pub(super) is_serving: bool,
     /// Whether the agent has been asked to reconnect elsewhere.
     pub(super) asked_to_move: bool,
     /// Whether the agent's user has paused the tunnel, so that it rejects calls.
@@ -31,14 +31,14 @@ pub(super) struct Registration {
     /// The agent's state, as the control plane knows it.
     pub(super) reported: ReportedState,
     /// When the tunnel started serving.
-    pub(super) since: Instant,
+    pub(super) serving_since: Instant,
     /// The identity that the agent sent in its hello, until the tunnel is unregistered.
     pub(super) agent: Option<rpc::Identity>,
     pub(super) rtt: Option<Duration>,
     /// While the tunnel is suspected of being dead, the deadline for the agent to respond.
-    pub(super) suspected: Option<Instant>,
+    pub(super) suspicion_deadline: Option<Instant>,
     /// The deadline for any data to arrive after a call was sent on a substitute.
-    pub(super) awaited: Option<Instant>,
+    pub(super) response_deadline: Option<Instant>,
     /// The token that authorizes the tunnel, and the state of its expiry. `None` if the port
     /// requires no token.
     pub(super) lease: Option<Box<(Token, Lease)>>,
@@ -58,7 +58,7 @@ impl Registration {
     /// Removes the user from the headers of a TCP call, and returns whether that user may connect.
     pub(super) fn admit_user(&self, fields: &mut Fields) -> bool {
         let is_owner = |(_, lease): &(Token, Lease)| {
-            fields.get(rules::USER_HEADER) == Some(lease.access().user().as_bytes())
+            fields.get(rules::USER_HEADER) == Some(lease.access().user_digest().as_bytes())
         };
         let is_admitted = !self.origin.private || self.lease.as_deref().is_some_and(is_owner);
         fields.retain_by_name(|name| name != rules::USER_HEADER.as_bytes());
@@ -69,10 +69,11 @@ impl Registration {
     /// resumption if no later call could find this listener.
     pub(super) fn admit_ticket(&self, now: Instant, fields: &mut Fields) -> Result<(), Reason> {
         if let Some(Request::Resume(ticket, _)) = Request::read(fields)
-            && self.origin.listener != Some(ticket.listener)
+            && self.origin.listener_digest != Some(ticket.listener)
         {
             // An agent that ran beside the connection's agent is a replica, and not its successor.
-            let uptime = self.origin.uptime.map(|it| it.saturating_add(now.since(self.since)));
+            let uptime =
+                self.origin.uptime.map(|it| it.saturating_add(now.since(self.serving_since)));
             let ages = uptime.zip(DurationHeader::Silence.read(fields));
             let is_successor = ages.is_some_and(|(uptime, silence)| uptime < silence);
             return Err(if is_successor {
@@ -81,7 +82,7 @@ impl Registration {
                 Reason::NotMine
             });
         }
-        if self.origin.listener.is_none() {
+        if self.origin.listener_digest.is_none() {
             fields.retain_by_name(|name| name != rules::RESUME_HEADER.as_bytes());
         }
         Ok(())
@@ -95,10 +96,10 @@ impl Registration {
     /// Records that a call is about to be sent. Returns `true` if the tunnel is a substitute that
     /// has been silent for too long after an earlier call, so the new call needs another route.
     pub(super) fn record_call(&mut self, now: Instant) -> bool {
-        if self.holder.is_some() && self.awaited.is_none() {
-            self.awaited = Some(now + self.ping_timeout());
+        if self.bypassed_node.is_some() && self.response_deadline.is_none() {
+            self.response_deadline = Some(now + self.ping_timeout());
         }
-        self.serves && self.awaited.is_some_and(|due| due <= now)
+        self.is_serving && self.response_deadline.is_some_and(|due| due <= now)
     }
 
     /// Returns the event to log when the tunnel starts serving.
@@ -119,23 +120,23 @@ impl Registration {
 pub(super) struct ReportedState {
     state: AgentState,
     /// The earliest time for the next report, while the last one is recent.
-    quiet_until: Option<Instant>,
+    next_report_at: Option<Instant>,
 }
 
 impl ReportedState {
     /// Returns `true` if the `current` state must be reported now.
     pub(super) fn update(&mut self, now: Instant, current: AgentState) -> bool {
-        self.quiet_until.take_if(|until| *until <= now);
-        let is_due = current != self.state && self.quiet_until.is_none();
+        self.next_report_at.take_if(|until| *until <= now);
+        let is_due = current != self.state && self.next_report_at.is_none();
         if is_due {
-            *self = Self { state: current, quiet_until: Some(now + REPORT_INTERVAL) };
+            *self = Self { state: current, next_report_at: Some(now + REPORT_INTERVAL) };
         }
         is_due
     }
 
     /// Returns when [`update`](Self::update) must be called again.
     pub(super) const fn deadline(&self) -> Option<Instant> {
-        self.quiet_until
+        self.next_report_at
     }
 }
 

@@ -20,30 +20,30 @@ use hashbrown::HashTable;
 #[derive(Default, Debug)]
 pub(super) struct Streams {
     /// The calls in flight, in stream order. Most calls also end in this order.
-    open: StreamMap<Open>,
+    open: StreamMap<OpenCall>,
     /// An index from call ID to stream. It is never iterated, so hash order cannot affect behavior.
     by_call: HashTable<StreamId>,
     /// The last stream that was added to the call ID index (`by_call`). Later streams are added
     /// only when a lookup needs them, because most callers send nothing after their request.
-    indexed: StreamId,
+    last_indexed: StreamId,
     /// The calls that are waiting for a free stream, oldest first.
-    waiting: VecDeque<Waiting>,
+    waiting: VecDeque<QueuedCall>,
 }
 
 /// A call that is waiting for a free stream.
 #[derive(Debug)]
-struct Waiting {
+struct QueuedCall {
     call: CallId,
-    until: Instant,
+    deadline: Instant,
     request: StreamEvent,
     /// The event that ends the queued request, if it has arrived. No body data needs to be stored,
     /// because the caller has no flow-control credit yet.
-    tail: Option<StreamEvent>,
+    end_event: Option<StreamEvent>,
 }
 
 /// A call in flight.
 #[derive(Clone, Copy, Debug)]
-struct Open {
+struct OpenCall {
     call: CallId,
     /// Whether the caller has finished sending.
     request_done: bool,
@@ -54,7 +54,7 @@ struct Open {
     /// The number of request body bytes still to forward, after which further data is dropped. Set
     /// only if the request's `Upgrade` header was removed because the callee does not support
     /// upgrades with a body.
-    left: Option<u64>,
+    remaining: Option<u64>,
 }
 
 /// What a call carries.
@@ -67,16 +67,16 @@ enum Content {
 }
 
 impl Streams {
-    /// Queues a new request to wait for a free stream, with the deadline `until`. An event for a
+    /// Queues a new request to wait for a free stream, with the deadline `deadline`. An event for a
     /// call that is already queued updates that call.
     ///
     /// Returns the event if it was not queued, because its call is already in flight or the queue
     /// is full. The queue holds up to `4 * most` calls.
-    pub(super) fn wait(
+    pub(super) fn enqueue(
         &mut self,
         call: CallId,
         event: StreamEvent,
-        until: Instant,
+        deadline: Instant,
         most: usize,
     ) -> Option<StreamEvent> {
         if self.find(call).is_some() {
@@ -85,7 +85,12 @@ impl Streams {
         match event {
             StreamEvent::Request { .. } if self.waiting.len() / 4 >= most => return Some(event),
             StreamEvent::Request { .. } => {
-                self.waiting.push_back(Waiting { call, until, request: event, tail: None });
+                self.waiting.push_back(QueuedCall {
+                    call,
+                    deadline,
+                    request: event,
+                    end_event: None,
+                });
             }
             StreamEvent::Reset(_) => {
                 let index = self.waiting.iter().position(|waiting| waiting.call == call);
@@ -95,7 +100,7 @@ impl Streams {
             StreamEvent::Data { .. } | StreamEvent::Trailers(_) => {
                 let mut waiting = self.waiting.iter_mut();
                 if let Some(waiting) = waiting.find(|waiting| waiting.call == call) {
-                    waiting.tail = Some(event);
+                    waiting.end_event = Some(event);
                 }
             }
             StreamEvent::Response { .. } | StreamEvent::Credit(_) => {}
@@ -105,7 +110,7 @@ impl Streams {
 
     /// Shortens the deadlines of queued calls, so that none is later than `until`.
     pub(super) fn cap_deadlines(&mut self, until: Instant) {
-        self.waiting.iter_mut().for_each(|waiting| waiting.until = waiting.until.min(until));
+        self.waiting.iter_mut().for_each(|waiting| waiting.deadline = waiting.deadline.min(until));
     }
 
     /// Returns whether any call is queued.
@@ -133,39 +138,39 @@ impl Streams {
     pub(super) fn pop_queued(
         &mut self,
     ) -> Option<(CallId, impl Iterator<Item = StreamEvent> + use<>)> {
-        let Waiting { call, request, tail, .. } = self.waiting.pop_front()?;
+        let QueuedCall { call, request, end_event, .. } = self.waiting.pop_front()?;
         self.shrink();
-        Some((call, core::iter::once(request).chain(tail)))
+        Some((call, core::iter::once(request).chain(end_event)))
     }
 
     /// Dequeues the oldest call if the tunnel has a free stream, and returns the tunnel inputs that
     /// start it.
-    pub(super) fn next(
+    pub(super) fn start_next(
         &mut self,
         tunnel: &tunnel::Machine<CallId>,
     ) -> Option<impl Iterator<Item = rpc::Input<CallId>> + use<>> {
-        let Waiting { call, request, tail, .. } =
+        let QueuedCall { call, request, end_event, .. } =
             self.waiting.pop_front_if(|_| !tunnel.is_busy())?;
         self.shrink();
-        let request = self.caller_event(call, request, tunnel);
-        let tail = tail.and_then(|event| self.caller_event(call, event, tunnel));
-        Some(request.into_iter().chain(tail))
+        let request = self.on_caller_event(call, request, tunnel);
+        let end_event = end_event.and_then(|event| self.on_caller_event(call, event, tunnel));
+        Some(request.into_iter().chain(end_event))
     }
 
     /// Returns when the oldest queued call times out.
     pub(super) fn deadline(&self) -> Option<Instant> {
-        self.waiting.front().map(|waiting| waiting.until)
+        self.waiting.front().map(|waiting| waiting.deadline)
     }
 
     /// Removes and returns the oldest queued call if it has timed out.
     pub(super) fn pop_expired(&mut self, now: Instant) -> Option<CallId> {
-        let late = self.waiting.pop_front_if(|waiting| waiting.until <= now)?;
+        let late = self.waiting.pop_front_if(|waiting| waiting.deadline <= now)?;
         self.shrink();
         Some(late.call)
     }
 
     /// Removes and returns all queued calls.
-    pub(super) fn give_up(&mut self) -> impl Iterator<Item = CallId> + use<> {
+    pub(super) fn take_queued(&mut self) -> impl Iterator<Item = CallId> + use<> {
         core::mem::take(&mut self.waiting).into_iter().map(|waiting| waiting.call)
     }
 
@@ -178,7 +183,7 @@ impl Streams {
 
     /// Converts a caller's stream event into a tunnel input. Returns `None` if the call has ended
     /// or its request body is already complete.
-    pub(super) fn caller_event(
+    pub(super) fn on_caller_event(
         &mut self,
         call: CallId,
         mut event: StreamEvent,
@@ -188,8 +193,9 @@ impl Streams {
             let stream = tunnel.next_stream();
             let offers = !end && head.fields.get("upgrade").is_some();
             let plain = offers && !tunnel.takes_upgrade_body();
-            let left = plain.then(|| framing::upgrade_body_length(&head.fields)).filter(|n| *n > 0);
-            if left.is_some() {
+            let remaining =
+                plain.then(|| framing::upgrade_body_length(&head.fields)).filter(|n| *n > 0);
+            if remaining.is_some() {
                 head.fields.retain(|name, _| !rules::is(name, b"upgrade"));
             }
             // Track the call only if the tunnel is open. A closing tunnel refuses every new call
@@ -197,28 +203,28 @@ impl Streams {
             if tunnel.is_open() {
                 self.open.insert(
                     stream,
-                    Open {
+                    OpenCall {
                         call,
                         request_done: end,
                         response_done: false,
                         content: Content::Http,
-                        left,
+                        remaining,
                     },
                 );
             }
             return Some(rpc::Input::Open { stream, tag: call, head, end });
         }
         let stream = self.find(call)?;
-        if let Some(Open { left: Some(left), .. }) = self.open.get_mut(stream)
+        if let Some(OpenCall { remaining: Some(remaining), .. }) = self.open.get_mut(stream)
             && let StreamEvent::Data { bytes, end } = &mut event
         {
-            if *left == 0 {
+            if *remaining == 0 {
                 return None;
             }
-            *left = left.saturating_sub(to_u64(bytes.len()));
-            *end = *left == 0;
+            *remaining = remaining.saturating_sub(to_u64(bytes.len()));
+            *end = *remaining == 0;
         }
-        self.ended(stream, &event, |open| open.request_done = true);
+        self.record_end(stream, &event, |open| open.request_done = true);
         Some(rpc::Input::Say { stream, word: event })
     }
 
@@ -264,19 +270,19 @@ impl Streams {
     }
 
     /// Records a stream event from the callee.
-    pub(super) fn callee_event(&mut self, stream: StreamId, event: &StreamEvent) {
-        self.ended(stream, event, |open| open.response_done = true);
+    pub(super) fn on_callee_event(&mut self, stream: StreamId, event: &StreamEvent) {
+        self.record_end(stream, event, |open| open.response_done = true);
     }
 
     /// Records whether an event ends one direction of a call or resets it, and removes the call
     /// once both directions have ended.
-    fn ended(&mut self, stream: StreamId, event: &StreamEvent, mark: impl Fn(&mut Open)) {
+    fn record_end(&mut self, stream: StreamId, event: &StreamEvent, mark: impl Fn(&mut OpenCall)) {
         if is_final(event)
             && let Some(open) = self.open.get_mut(stream)
         {
             mark(open);
             if matches!(event, StreamEvent::Reset(_)) || (open.request_done && open.response_done) {
-                if stream <= self.indexed
+                if stream <= self.last_indexed
                     && let Ok(entry) =
                         self.by_call.find_entry(hash(open.call), |one| *one == stream)
                 {
@@ -303,10 +309,10 @@ impl Streams {
     /// Returns the stream of a call in flight.
     fn find(&mut self, call: CallId) -> Option<StreamId> {
         let rehash = |stream: &StreamId| self.open.get(*stream).map_or(0, |open| hash(open.call));
-        for (stream, open) in self.open.iter_after(self.indexed) {
+        for (stream, open) in self.open.iter_after(self.last_indexed) {
             self.by_call.insert_unique(hash(open.call), stream, rehash);
         }
-        self.indexed = self.indexed.max(self.open.last());
+        self.last_indexed = self.last_indexed.max(self.open.last());
         let is = |stream: &StreamId| self.open.get(*stream).is_some_and(|open| open.call == call);
         self.by_call.find(hash(call), is).copied()
     }
@@ -321,7 +327,7 @@ fn hash(CallId { worker, conn, serial }: CallId) -> u64 {
 
 /// Returns the stream reset that rejects a call started by the peer. On this tunnel, the peer may
 /// only receive calls.
-pub(super) const fn decline(stream: StreamId) -> rpc::Input<CallId> {
+pub(super) const fn refusal_reset(stream: StreamId) -> rpc::Input<CallId> {
     let reset = Reset { reason: Reason::NotImplemented, started: false };
     rpc::Input::Say { stream, word: StreamEvent::Reset(reset) }
 }

@@ -8,7 +8,7 @@ use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::proxy::local_response::{self, Reply};
 use crate::routing::{Protocol, RouteKey, TenantFilter};
-use crate::server::admin::{Asker, Request, Response};
+use crate::server::admin::{Request, RequestOrigin, Response};
 use crate::server::check::Decision;
 use crate::server::cluster_query::Context;
 use crate::server::message::ToNode;
@@ -21,8 +21,8 @@ use core::ops::Bound;
 
 impl Worker {
     /// Passes a request to the control plane.
-    pub(super) fn start_admin_request(&mut self, asker: Asker, mut request: Request) {
-        request.unix = self.unix_time();
+    pub(super) fn start_admin_request(&mut self, asker: RequestOrigin, mut request: Request) {
+        request.received_at = self.unix_time();
         let (now, limits) = (self.clock.now(), &self.config.limits);
         match self.admin_requests.open(now, (self.id, asker), &mut request, limits) {
             Ok(()) => self.send_to_node(ToNode::AdminRequest(Arc::new(request))),
@@ -35,7 +35,7 @@ impl Worker {
         if let Response::Report(report) = &mut response {
             self.add_fixed_ports(report, open.tenant.is_some());
         }
-        self.deliver_reply(open.asker, self.renderer.response(&self.config.node_id, &response));
+        self.deliver_reply(open.origin, self.renderer.response(&self.config.node_id, &response));
     }
 
     /// Adds the node's fixed ports to the reports that list them.
@@ -56,9 +56,9 @@ impl Worker {
         }
     }
 
-    pub(super) fn deliver_reply(&mut self, (conn, serial): Asker, reply: Reply) {
+    pub(super) fn deliver_reply(&mut self, (conn, serial): RequestOrigin, reply: Reply) {
         match serial {
-            Some(serial) => self.decide(conn, &Decision::Reply(serial, Box::new(reply))),
+            Some(serial) => self.deliver_decision(conn, &Decision::Reply(serial, Box::new(reply))),
             None => self.reply(conn, reply),
         }
     }
@@ -70,11 +70,11 @@ impl Worker {
     }
 
     pub(super) fn reply(&mut self, asker: ConnId, reply: Reply) {
-        self.with_connection(asker, |connection, now| connection.replied(now, reply));
+        self.with_connection(asker, |connection, now| connection.on_reply(now, reply));
     }
 
     /// Sends this worker's part of the query with the number `query` to the control plane.
-    pub(super) fn gather(&mut self, query: u64, request: &Request) {
+    pub(super) fn answer_query(&mut self, query: u64, request: &Request) {
         let Some(mut job) = request.job().cloned() else { return };
         if job.is_cluster_wide() {
             // The traffic arrives before the part, so a query sees every request so far.
@@ -83,7 +83,7 @@ impl Worker {
         let (node, registry) = (&self.config.node_id, &self.snapshot.registry);
         let cx = Context { now: self.clock.now(), node, request, registry };
         job.gather_worker(self, &cx);
-        self.send_to_node(ToNode::Gathered(query, job));
+        self.send_to_node(ToNode::QueryResult(query, job));
     }
 
     /// Returns this worker's part of the result of `query`.
@@ -95,7 +95,7 @@ impl Worker {
         let part = match query {
             Query::Metrics => WorkerData::Counters(Box::new(self.counters())),
             Query::Nodes(_) => WorkerData::Links(self.link_states()),
-            Query::Tunnels(paging) => self.tunnels(paging, tenant),
+            Query::Tunnels(paging) => self.tunnel_rows(paging, tenant),
             Query::Revoke(revocation) => {
                 WorkerData::Tunnels(Vec::new(), self.count_revoked_tunnels(revocation))
             }
@@ -108,7 +108,7 @@ impl Worker {
 
     /// Returns this worker's candidates for a page of the tunnel list: its first tunnels that sort
     /// after the page cursor.
-    fn tunnels(&self, paging: &Paging, tenant: TenantFilter<'_>) -> WorkerData {
+    fn tunnel_rows(&self, paging: &Paging, tenant: TenantFilter<'_>) -> WorkerData {
         let after = paging.after.as_deref().and_then(tunnel_key);
         let from = after.map_or(Bound::Unbounded, |(endpoint, worker, number)| {
             match self.id.cmp(&worker) {
@@ -118,17 +118,20 @@ impl Worker {
             }
         });
         let now = self.clock.now();
-        let row = |conn| self.conns.agent(conn)?.row((self.id, conn.number()), now);
+        let row = |conn| self.conns.agent(conn)?.status_row((self.id, conn.number()), now);
         // The peer of a spliced shortcut is another node, whose address a tenant must not see.
         let is_shown =
             |row: &TunnelEntry| tenant.is_all() || row.shortcut != Some(ShortcutKind::Spliced);
         let rows = |from: Bound<(RouteKey, u64)>| {
-            let behind = self.serving.range((from, Bound::Unbounded));
+            let behind = self.serving_tunnels.range((from, Bound::Unbounded));
             let selected = behind.filter(|((key, _), _)| tenant.includes(&key.id));
             selected.map(|(_, conn)| *conn).filter_map(row).filter(is_shown)
         };
-        let total =
-            if tenant.is_all() { self.serving.len() } else { rows(Bound::Unbounded).count() };
+        let total = if tenant.is_all() {
+            self.serving_tunnels.len()
+        } else {
+            rows(Bound::Unbounded).count()
+        };
         WorkerData::Tunnels(rows(from).take(paging.limit.saturating_add(1)).collect(), total)
     }
 }

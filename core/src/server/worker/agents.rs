@@ -9,7 +9,7 @@ use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::protocols::rpc;
 use crate::routing::{Protocol, RouteChange, RouteKey, Target};
-use crate::server::admit::{Admission, Admitted};
+use crate::server::admit::{Admission, AdmittedRegistration};
 use crate::server::connection::Role;
 use crate::server::message::ToNode;
 use crate::server::tunnel::agent::AgentConnection;
@@ -17,13 +17,13 @@ use crate::server::tunnel::agent::AgentConnection;
 impl Worker {
     /// Converts a client connection into an agent connection after a registration on the proxy
     /// port.
-    pub(super) fn register(&mut self, conn: ConnId, admitted: Admitted) {
+    pub(super) fn register_agent(&mut self, conn: ConnId, admitted: AdmittedRegistration) {
         let admission = Admission::new(false, &self.config, &self.snapshot);
         let Some(entry) = self.conns.get_mut(conn) else { return };
         let Kind::Http1(client) = &mut entry.kind else { return };
         self.accepted += 1;
         let now = self.clock.now();
-        let (peer, http) = client.leave();
+        let (peer, http) = client.take_parts();
         let seed = self.seed.fork_at("upstream", self.accepted);
         let mut agent = AgentConnection::new(now, peer, seed, admission);
         agent.take_over(now, http, admitted);
@@ -44,20 +44,20 @@ impl Worker {
 
     /// Records that a tunnel now serves an endpoint, and notifies the control plane, which updates
     /// all workers.
-    pub(super) fn serves(&mut self, conn: ConnId, key: RouteKey, holder: Option<InstanceId>) {
-        self.serving.insert((key.clone(), conn.number()), conn);
+    pub(super) fn add_upstream(&mut self, conn: ConnId, key: RouteKey, holder: Option<InstanceId>) {
+        self.serving_tunnels.insert((key.clone(), conn.number()), conn);
         self.counters.tunnels.opened += 1;
-        self.authorize(|it, cx| it.track_tunnel(cx, conn, &key.id));
+        self.with_authorizer(|it, cx| it.track_tunnel(cx, conn, &key.id));
         let target = Target::Tunnel { worker: self.id, conn };
         if let Some(declaration) = self.conns.agent(conn).and_then(AgentConnection::declaration) {
-            self.send_to_node(ToNode::Declared(target, declaration));
+            self.send_to_node(ToNode::AgentDeclared(target, declaration));
         }
         if let Some(holder) = holder {
             return self.add_substitute(conn, key.id, holder);
         }
         self.send_urls(conn, &key);
-        self.send_to_node(ToNode::Changed(RouteChange::insert(key, target, 1)));
-        if self.links.nodes() > 1 {
+        self.send_to_node(ToNode::UpstreamChanged(RouteChange::insert(key, target, 1)));
+        if self.links.node_count() > 1 {
             self.send_node_count(conn);
         }
     }
@@ -77,26 +77,26 @@ impl Worker {
     }
 
     /// Avoids a tunnel that may be dead, and pings it if this worker owns it.
-    pub(super) fn suspect(&mut self, target: Target) {
+    pub(super) fn suspect_tunnel(&mut self, target: Target) {
         self.loads.suspect(target);
         if let Target::Tunnel { worker, conn } = target
             && worker == self.id
         {
             let now = self.clock.now();
             match self.conns.get_mut(conn).map(|entry| &mut entry.kind) {
-                Some(Kind::Agent(agent)) => agent.suspect(now),
-                Some(_) | None => self.send_to_node(ToNode::Trust(target)),
+                Some(Kind::Agent(agent)) => agent.mark_suspected(now),
+                Some(_) | None => self.send_to_node(ToNode::ClearSuspicion(target)),
             }
-            self.conns.touch(conn);
+            self.conns.mark_dirty(conn);
         }
     }
 
     /// Releases the quota of a retired tunnel, whose sessions would otherwise lock out its agent.
-    pub(super) fn retire(&mut self, conn: ConnId) {
+    pub(super) fn retire_tunnel(&mut self, conn: ConnId) {
         let Some(entry) = self.conns.get_mut(conn) else { return };
         let reserved = core::mem::replace(&mut entry.quota_state, QuotaState::Uncounted);
-        self.release(conn, reserved);
-        self.retired.insert(conn);
+        self.release_quota(conn, reserved);
+        self.retired_tunnels.insert(conn);
     }
 
     /// Returns the number of serving tunnels that `revocation` closes.
@@ -106,7 +106,7 @@ impl Worker {
             return tunnels.filter(|agent| agent.is_serving()).count();
         }
         let keys = revocation.name.text().parse().map(|id| RouteKey::for_all_protocols(&id));
-        keys.iter().flatten().map(|key| self.tunnels_of(key)).sum()
+        keys.iter().flatten().map(|key| self.local_tunnel_count(key)).sum()
     }
 
     /// Returns the issuers of the tunnels that `revocation` would close.
@@ -125,11 +125,11 @@ impl Worker {
     }
 
     /// Records that a tunnel no longer serves an endpoint, and notifies the control plane.
-    pub(super) fn leaves(&mut self, conn: ConnId, key: RouteKey, reason: Reason) {
-        self.serving.remove(&(key.clone(), conn.number()));
+    pub(super) fn remove_upstream(&mut self, conn: ConnId, key: RouteKey, reason: Reason) {
+        self.serving_tunnels.remove(&(key.clone(), conn.number()));
         if !self.remove_substitute(conn, reason) {
             let target = Target::Tunnel { worker: self.id, conn };
-            self.send_to_node(ToNode::Changed(RouteChange::remove(key, target)));
+            self.send_to_node(ToNode::UpstreamChanged(RouteChange::remove(key, target)));
         }
     }
 }

@@ -31,7 +31,7 @@ impl Worker {
     }
 
     pub(super) fn tick_shaper(&mut self) {
-        if self.has_tenants() && self.lifecycle != Lifecycle::Over {
+        if self.has_tenants() && self.lifecycle != Lifecycle::Stopped {
             self.shaper.tick(Context { now: self.clock.now(), registry: &self.snapshot.registry });
             self.deliver_released();
         }
@@ -40,7 +40,7 @@ impl Worker {
     /// Delivers the shaper's events and its report. Returns whether there were any.
     #[inline]
     pub(super) fn pump_shaper(&mut self) -> bool {
-        let has_output = self.shaper.has_output() && self.lifecycle != Lifecycle::Over;
+        let has_output = self.shaper.has_output() && self.lifecycle != Lifecycle::Stopped;
         if has_output {
             self.deliver_released();
             self.report_bandwidth();

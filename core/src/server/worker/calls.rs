@@ -24,9 +24,9 @@ impl Worker {
     /// against rate limits. The call can wait for the control plane's receipt for earlier requests.
     pub(super) fn begin_call(&mut self, pending: Box<PendingCall>, token: Option<TokenName>) {
         if self.role(pending.call.conn) == Some(Role::Client) && pending.tried.is_none() {
-            self.charge_call(pending, token);
+            self.rate_limit_call(pending, token);
         } else {
-            self.begin(pending, false);
+            self.route_call(pending, false);
         }
     }
 
@@ -41,7 +41,7 @@ impl Worker {
     /// If this worker has no upstream, it asks the control plane, which learns of new upstreams
     /// first. That makes an agent reachable from every worker as soon as it is online. A call
     /// forwarded by another node goes only to a local tunnel, and is never forwarded again.
-    pub(super) fn begin(&mut self, mut pending: Box<PendingCall>, node_asked: bool) {
+    pub(super) fn route_call(&mut self, mut pending: Box<PendingCall>, node_asked: bool) {
         let caller = self.conns.get(pending.call.conn).map(Entry::connection);
         // Drop the call if its connection has since closed or become an agent connection.
         let asks = |caller: &&dyn Connection| !caller.is_closed() && caller.role() != Role::Agent;
@@ -60,7 +60,7 @@ impl Worker {
         let now = self.clock.now();
         self.loads.expire(now);
         if resumes {
-            return self.begin_resuming(*pending, &refused_at, forwarded);
+            return self.route_resumption(*pending, &refused_at, forwarded);
         }
         if holder.is_some_and(|holder| !self.reroute_lost(holder, &mut pending, node_asked)) {
             return self.send_to_node(ToNode::FindUpstream(pending));
@@ -73,13 +73,14 @@ impl Worker {
         }
         let tried = pending.tried;
         let upstreams = self.routes.upstreams(&pending.endpoint);
-        let standing = |instance| if forwarded { None } else { self.links.standing(instance, now) };
+        let standing =
+            |instance| if forwarded { None } else { self.links.peer_health(instance, now) };
         // With connection-bound authentication, keep the client on the same agent while that agent
         // is available.
         let client = pending.head.fields.get(rules::CONNECTION_ID_HEADER);
         // Only the first attempt of a call that any agent may serve can take a substitute.
         let may_substitute = client.is_none() && tried.is_none() && !node_asked;
-        let last_resorts = self.last_resorts(&pending, may_substitute);
+        let last_resorts = self.last_resort_upstreams(&pending, may_substitute);
         let mut pick = |upstreams: &[Upstream]| {
             client
                 .and_then(|client| choose_sticky(client, upstreams, &self.loads, standing, tried))
@@ -110,7 +111,7 @@ impl Worker {
         let Some(chosen) = found else { return self.refuse_unrouted(&pending, forwarded) };
         let (has_choice, sticky) = (upstreams.len() > 1, client.is_some());
         let (target, holder) = if may_substitute && pending.endpoint.protocol == Protocol::Http {
-            self.substitute(&pending, chosen, &ranking, forwarded)
+            self.resolve_shortcut(&pending, chosen, &ranking, forwarded)
         } else {
             (chosen.place, None)
         };
@@ -119,7 +120,7 @@ impl Worker {
             head.fields.push(HEADER.as_bytes(), endpoint.encode().as_str().as_bytes());
         }
         let watched = (has_choice || holder.is_some()).then(|| (call, endpoint.clone()));
-        if self.placed(
+        if self.notify_routed(
             call,
             Some(RoutingResult { target, bypassed_node: holder, endpoint, head: head.clone() }),
         ) {
@@ -127,7 +128,7 @@ impl Worker {
             if let Some(watched) = watched {
                 self.health.watch_attempt(now, watched, chosen, (target, holder), sticky);
             }
-            self.counters.sent_to(target);
+            self.counters.count_call_to(target);
             self.send_to_callee(target, call, StreamEvent::Request { head, end });
         }
     }
@@ -135,7 +136,7 @@ impl Worker {
     /// Sends a call that resumes a TCP connection to an upstream that it has not `tried` yet. The
     /// choice ignores the load, which would favor a dead tunnel on every attempt.
     #[cold]
-    fn begin_resuming(&mut self, pending: PendingCall, tried: &[FailedAttempt], forwarded: bool) {
+    fn route_resumption(&mut self, pending: PendingCall, tried: &[FailedAttempt], forwarded: bool) {
         let (PendingCall { call, head, end, endpoint, .. }, now) = (pending, self.clock.now());
         let tried: SortedSet<_> = tried.iter().map(|tried| tried.place).collect();
         let targets = self.routes.upstreams(&endpoint).iter().map(|upstream| upstream.place);
@@ -150,9 +151,9 @@ impl Worker {
             endpoint,
             head: head.clone(),
         });
-        if let (true, Some(target)) = (self.placed(call, found), target) {
+        if let (true, Some(target)) = (self.notify_routed(call, found), target) {
             self.loads.begin(target);
-            self.counters.sent_to(target);
+            self.counters.count_call_to(target);
             self.send_to_callee(target, call, StreamEvent::Request { head, end });
         }
     }
@@ -172,19 +173,23 @@ impl Worker {
             && !is_served(endpoint)
             && RouteKey::for_all_protocols(&endpoint.id).iter().chain(&by_host()).any(is_served)
         {
-            return self.with_connection(call.conn, |it, now| it.wrong_protocol(now, call.serial));
+            return self
+                .with_connection(call.conn, |it, now| it.on_wrong_protocol(now, call.serial));
         }
-        self.placed(*call, None);
+        self.notify_routed(*call, None);
     }
 
     /// Notifies a caller on this worker of its call's target, if any. Returns whether the call
     /// should still be sent.
-    fn placed(&mut self, call: CallId, placement: Option<RoutingResult>) -> bool {
+    fn notify_routed(&mut self, call: CallId, placement: Option<RoutingResult>) -> bool {
         let now = self.clock.now();
         let Some(entry) = self.conns.get_mut(call.conn) else { return false };
-        let goes =
-            entry.updated(now, self.unix_time, &self.snapshot).placed(now, call.serial, placement);
-        self.conns.touch(call.conn);
+        let goes = entry.refreshed_connection(now, self.unix_time, &self.snapshot).on_routed(
+            now,
+            call.serial,
+            placement,
+        );
+        self.conns.mark_dirty(call.conn);
         goes
     }
 
@@ -203,7 +208,7 @@ impl Worker {
         match target {
             Target::Node(instance) => self.send_over_link(instance, call, event),
             Target::Tunnel { worker, conn } if worker == self.id => {
-                self.caller_event(conn, call, event, waits);
+                self.on_caller_event(conn, call, event, waits);
             }
             Target::Tunnel { worker, conn: to } => {
                 let message = if waits {
@@ -218,7 +223,7 @@ impl Worker {
 
     /// Delivers a caller's stream event to a tunnel of this worker. `waits` allows a request to be
     /// queued there. If the tunnel has closed, a request is reset as not started.
-    pub(super) fn caller_event(
+    pub(super) fn on_caller_event(
         &mut self,
         conn: ConnId,
         call: CallId,
@@ -226,8 +231,8 @@ impl Worker {
         waits: bool,
     ) {
         if let Some(Kind::Agent(agent)) = self.conns.get_mut(conn).map(|entry| &mut entry.kind) {
-            agent.caller_event(self.clock.now(), call, event, waits, &self.routes);
-            self.conns.touch(conn);
+            agent.on_caller_event(self.clock.now(), call, event, waits, &self.routes);
+            self.conns.mark_dirty(conn);
         } else if matches!(event, StreamEvent::Request { .. }) {
             let reset = Reset { reason: Reason::UpstreamLost, started: false };
             self.send_to_caller(call, StreamEvent::Reset(reset));
@@ -237,7 +242,7 @@ impl Worker {
     /// Sends a callee's stream event to the caller.
     pub(super) fn send_to_caller(&mut self, call: CallId, mut event: StreamEvent) {
         if call.worker == self.id {
-            return self.callee_event(call, event);
+            return self.on_callee_event(call, event);
         }
         // Copy small data out of the shared read buffer. Otherwise the message would keep the whole
         // buffer allocated until the other worker processes it.
@@ -249,9 +254,9 @@ impl Worker {
 
     /// Delivers a callee's stream event to a caller on this worker. If the caller's connection has
     /// closed, the event is dropped, because a reset is already on its way to the callee.
-    pub(super) fn callee_event(&mut self, call: CallId, event: StreamEvent) {
+    pub(super) fn on_callee_event(&mut self, call: CallId, event: StreamEvent) {
         if Pings::is_ping(call) {
-            return self.ping_event(call, &event);
+            return self.on_ping_event(call, &event);
         }
         self.health.observe_callee(self.clock.now(), call, &event);
         self.report_ejections();
@@ -265,29 +270,29 @@ impl Worker {
     #[inline]
     pub(super) fn deliver_to_caller(&mut self, call: CallId, event: StreamEvent) {
         let now = self.clock.now();
-        if let Some(mut remainder) = self.remainders.remove(&call) {
+        if let Some(mut remainder) = self.unsent_bodies.remove(&call) {
             remainder.on_callee_event(&event);
-            self.forward_remainder(call, remainder);
+            self.forward_unsent_body(call, remainder);
         } else if let Some(entry) = self.conns.get_mut(call.conn) {
-            entry.updated(now, self.unix_time, &self.snapshot).callee_event(
+            entry.refreshed_connection(now, self.unix_time, &self.snapshot).on_callee_event(
                 now,
                 call.serial,
                 event,
             );
-            self.conns.touch(call.conn);
+            self.conns.mark_dirty(call.conn);
         }
     }
 
     /// Forwards as much of a finished client's request body as the callee accepts, and keeps the
     /// rest.
-    pub(super) fn forward_remainder(&mut self, call: CallId, mut remainder: Box<UnsentBody>) {
+    pub(super) fn forward_unsent_body(&mut self, call: CallId, mut remainder: Box<UnsentBody>) {
         while let Some(event) = remainder.next() {
             self.send_to_callee(remainder.target(), call, event);
         }
         if remainder.is_finished() {
             self.loads.end(remainder.target());
         } else {
-            self.remainders.insert(call, remainder);
+            self.unsent_bodies.insert(call, remainder);
         }
     }
 }

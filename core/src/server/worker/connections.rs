@@ -20,35 +20,40 @@ use core::ops::{Deref, DerefMut};
 pub(super) struct Connections {
     entries: ConnMap<Entry>,
     /// Client and admin connections that need to be polled.
-    clients: VecDeque<ConnId>,
+    dirty_clients: VecDeque<ConnId>,
     /// Agent and node connections that need to be polled.
-    tunnels: VecDeque<ConnId>,
+    dirty_tunnels: VecDeque<ConnId>,
 }
 
 impl Connections {
     pub(super) fn new() -> Self {
-        Self { entries: ConnMap::new(), clients: VecDeque::new(), tunnels: VecDeque::new() }
+        Self {
+            entries: ConnMap::new(),
+            dirty_clients: VecDeque::new(),
+            dirty_tunnels: VecDeque::new(),
+        }
     }
 
     /// Schedules a connection for polling, because it may have new actions.
-    pub(super) fn touch(&mut self, conn: ConnId) {
+    pub(super) fn mark_dirty(&mut self, conn: ConnId) {
         let Some(entry) = self.entries.get_mut(conn) else { return };
-        if !core::mem::replace(&mut entry.touched, true) {
+        if !core::mem::replace(&mut entry.is_dirty, true) {
             let is_client = matches!(entry.connection().role(), Role::Client | Role::Operator);
-            if is_client { &mut self.clients } else { &mut self.tunnels }.push_back(conn);
+            if is_client { &mut self.dirty_clients } else { &mut self.dirty_tunnels }
+                .push_back(conn);
         }
     }
 
     /// Returns the number of client and admin connections that are scheduled for polling.
-    pub(super) fn touched_clients(&self) -> usize {
-        self.clients.len()
+    pub(super) fn dirty_client_count(&self) -> usize {
+        self.dirty_clients.len()
     }
 
     /// Takes the next connection to poll. Clients precede tunnels.
-    pub(super) fn next_touched(&mut self, snapshot: &Arc<Snapshot>) -> Option<ConnId> {
-        let conn = self.clients.pop_front().or_else(|| self.tunnels.pop_front())?;
+    pub(super) fn next_dirty(&mut self, snapshot: &Arc<Snapshot>) -> Option<ConnId> {
+        let conn = self.dirty_clients.pop_front().or_else(|| self.dirty_tunnels.pop_front())?;
         if let Some(entry) = self.entries.get_mut(conn) {
-            entry.touched = false;
+            entry.is_dirty = false;
             entry.update_registry(snapshot);
         }
         Some(conn)
@@ -70,7 +75,7 @@ impl Connections {
         entry.update_registry(snapshot);
         if let Kind::Agent(agent) = &mut entry.kind {
             act(agent);
-            self.touch(conn);
+            self.mark_dirty(conn);
         }
     }
 }
@@ -117,15 +122,15 @@ pub(super) struct Entry {
     /// The read and write interest last reported to the driver.
     interest: Interest,
     /// Whether the connection is in one of the worker's queues of connections to poll.
-    touched: bool,
+    is_dirty: bool,
     /// The role under which the worker currently counts the connection.
-    pub(super) counted: Option<Role>,
+    pub(super) counted_role: Option<Role>,
     /// The wall-clock time last passed to the connection.
     unix_time: Option<UnixTime>,
     /// The serial number of the registry last passed to the connection.
-    registry: u64,
+    registry_serial: u64,
     /// The earliest deadline that the timer queue holds for the connection.
-    pub(super) due: Option<Instant>,
+    pub(super) deadline: Option<Instant>,
     /// Whether the node counts the connection against a quota.
     pub(super) quota_state: QuotaState,
     /// The time of the last socket event.
@@ -150,15 +155,15 @@ impl Entry {
     /// Wraps a new connection, for which no interest has been reported to the driver yet.
     pub(super) fn new(kind: Kind) -> Self {
         let (interest, quota_state) = (Interest::default(), QuotaState::default());
-        let (counted, unix_time, due, last_io) = (None, None, None, Instant::ZERO);
+        let (counted_role, unix_time, deadline, last_io) = (None, None, None, Instant::ZERO);
         Self {
             kind,
             interest,
-            touched: false,
-            counted,
+            is_dirty: false,
+            counted_role,
             unix_time,
-            registry: 0,
-            due,
+            registry_serial: 0,
+            deadline,
             quota_state,
             last_io,
         }
@@ -200,14 +205,14 @@ impl Entry {
 
     /// Passes the worker's snapshot to the connection, if the registry has changed.
     pub(super) fn update_registry(&mut self, snapshot: &Arc<Snapshot>) {
-        if self.registry != snapshot.registry.serial {
+        if self.registry_serial != snapshot.registry.serial {
             self.set_snapshot(snapshot);
         }
     }
 
     #[cold]
     pub(super) fn set_snapshot(&mut self, snapshot: &Arc<Snapshot>) {
-        self.registry = snapshot.registry.serial;
+        self.registry_serial = snapshot.registry.serial;
         if let Some(admission) = self.connection_mut().admission() {
             admission.snapshot = Arc::clone(snapshot);
         }
@@ -215,7 +220,7 @@ impl Entry {
 
     /// Returns the connection after updating its wall-clock time and its registry. Use this for
     /// inputs that may start a request or produce a response.
-    pub(super) fn updated(
+    pub(super) fn refreshed_connection(
         &mut self,
         now: Instant,
         unix_time: Option<UnixTime>,

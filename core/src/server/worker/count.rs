@@ -26,7 +26,7 @@ impl Counters {
     }
 
     /// Counts a call in the metrics, as sent to either a local tunnel or another node.
-    pub(super) fn sent_to(&mut self, target: Target) {
+    pub(super) fn count_call_to(&mut self, target: Target) {
         if target.is_remote() {
             self.calls.by_link += 1;
         } else {
@@ -35,7 +35,7 @@ impl Counters {
     }
 
     /// Counts the end of a call forwarded by another node.
-    pub(super) fn end_relayed(&mut self, answered: bool, stalls: u64) {
+    pub(super) fn count_relayed_end(&mut self, answered: bool, stalls: u64) {
         let relayed = &mut self.relayed;
         relayed.in_flight = relayed.in_flight.saturating_sub(1);
         if answered {
@@ -51,7 +51,7 @@ impl Counters {
             Role::Client => &mut self.ports.proxy,
             Role::Agent => &mut self.ports.upstream,
             Role::Operator => &mut self.ports.admin,
-            Role::Peer | Role::InboundLink | Role::Consultation => &mut self.ports.gossip,
+            Role::Peer | Role::InboundLink | Role::PeerQuery => &mut self.ports.gossip,
             Role::OutboundLink | Role::Splice => &mut self.ports.link,
         }
     }
@@ -75,24 +75,24 @@ impl Worker {
     }
 
     /// Updates the per-role connection counts to match the connection's current role.
-    pub(super) fn count(&mut self, conn: ConnId) {
+    pub(super) fn update_role_counts(&mut self, conn: ConnId) {
         let Some(entry) = self.conns.get_mut(conn) else { return };
         let now = Some(entry.connection().role());
-        let before = core::mem::replace(&mut entry.counted, now);
+        let before = core::mem::replace(&mut entry.counted_role, now);
         if now != before {
-            self.uncount(before);
+            self.decrement_role_count(before);
             match now {
-                Some(Role::Client | Role::InboundLink | Role::Splice) => self.callers += 1,
-                Some(Role::Consultation) => self.consultations += 1,
+                Some(Role::Client | Role::InboundLink | Role::Splice) => self.caller_count += 1,
+                Some(Role::PeerQuery) => self.peer_queries_in_flight += 1,
                 Some(Role::Agent | Role::Operator | Role::Peer | Role::OutboundLink) | None => {}
             }
         }
     }
 
-    pub(super) const fn uncount(&mut self, counted: Option<Role>) {
+    pub(super) const fn decrement_role_count(&mut self, counted: Option<Role>) {
         match counted {
-            Some(Role::Client | Role::InboundLink | Role::Splice) => self.callers -= 1,
-            Some(Role::Consultation) => self.consultations -= 1,
+            Some(Role::Client | Role::InboundLink | Role::Splice) => self.caller_count -= 1,
+            Some(Role::PeerQuery) => self.peer_queries_in_flight -= 1,
             Some(Role::Agent | Role::Operator | Role::Peer | Role::OutboundLink) | None => {}
         }
     }
@@ -124,7 +124,7 @@ impl Worker {
     pub fn counters(&self) -> Counters {
         let mut counters = self.counters.clone();
         (counters.calls.on_tunnels, counters.calls.on_links) = self.loads.totals();
-        counters.tunnels.serving = to_u64(self.serving.len());
+        counters.tunnels.serving = to_u64(self.serving_tunnels.len());
         counters.tunnels.shortcuts = to_u64(self.shortcuts.open.len());
         counters.tunnels.splices = to_u64(self.shortcuts.splices.len());
         for (_, state) in self.link_states() {
@@ -135,7 +135,7 @@ impl Worker {
             }
         }
         if self.config.token_ports.contains(&Port::Upstream) {
-            let agents = self.serving.values().filter_map(|conn| self.conns.agent(*conn));
+            let agents = self.serving_tunnels.values().filter_map(|conn| self.conns.agent(*conn));
             let ending = agents.filter(|agent| agent.expires_soon(self.clock.now()));
             counters.tunnels.ending = to_u64(ending.count());
         }
@@ -146,7 +146,7 @@ impl Worker {
     pub(super) fn log(&mut self, mut event: LogEvent) {
         if let LogEvent::Request(request) = &mut event {
             let exceeds = request.reason == Some(Reason::QuotaExceeded);
-            if exceeds && !self.refusals.should_log_request(self.clock.now()) {
+            if exceeds && !self.refusal_throttles.should_log_request(self.clock.now()) {
                 return;
             }
             request.node = match request.upstream {
@@ -166,7 +166,7 @@ impl Worker {
             && let suspended = &self.snapshot.registry.suspended
             && suspended.get(owner(endpoint)).or(suspended.get(subject)).is_some()
         {
-            if let Some(suppressed) = self.refusals.throttle_suspension(self.clock.now()) {
+            if let Some(suppressed) = self.refusal_throttles.throttle_suspension(self.clock.now()) {
                 let (endpoint, peer) = (endpoint.clone(), *peer);
                 self.events.push(event::Event::SuspendedAgentRefused {
                     endpoint,
@@ -174,14 +174,16 @@ impl Worker {
                     suppressed,
                 });
             }
-        } else if self.refusals.throttle(self.clock.now(), &mut event) {
+        } else if self.refusal_throttles.throttle(self.clock.now(), &mut event) {
             self.actions.push_back(Action::Note(event));
         }
     }
 
     /// Reports a malformed request, unless such requests are flooding the log.
     pub(super) fn log_malformed(&mut self, mut event: event::Event) {
-        let Some(skipped) = self.refusals.throttle_malformed(self.clock.now()) else { return };
+        let Some(skipped) = self.refusal_throttles.throttle_malformed(self.clock.now()) else {
+            return;
+        };
         if let event::Event::MalformedRequest { suppressed, .. } = &mut event {
             *suppressed = skipped;
         }
@@ -191,8 +193,8 @@ impl Worker {
     /// Counts the start of a client request or of a call forwarded by another node.
     pub(super) fn count_request(&mut self, role: Option<Role>) {
         if role == Some(Role::Client) {
-            self.counters.begin();
-            self.meter.schedule(self.clock.now());
+            self.counters.count_request_start();
+            self.traffic_meter.schedule(self.clock.now());
         } else {
             self.counters.relayed.accepted += 1;
             self.counters.relayed.in_flight += 1;
@@ -203,7 +205,7 @@ impl Worker {
     /// connection now counts under the upstream port instead of the port of its previous role,
     /// `was`.
     pub(super) fn count_as_agent(&mut self, conn: ConnId, was: Role) {
-        self.count(conn);
+        self.update_role_counts(conn);
         let port = self.counters.port(was);
         port.open = port.open.saturating_sub(1);
         self.counters.ports.upstream.open += 1;
@@ -215,41 +217,43 @@ impl Worker {
         let role = connection.role();
         let port = self.counters.port(role);
         port.open = port.open.saturating_sub(1);
-        for action in connection.abandon(self.clock.now()) {
+        for action in connection.abort_calls(self.clock.now()) {
             match action {
-                connection::Action::Begun => self.count_request(Some(role)),
-                connection::Action::Ended(outcome, sample) => self.count_end(&outcome, sample),
-                connection::Action::Relayed { answered, stalls } => {
-                    self.counters.end_relayed(answered, stalls);
+                connection::Action::RequestStarted => self.count_request(Some(role)),
+                connection::Action::RequestEnded(outcome, sample) => {
+                    self.count_request_end(&outcome, sample)
                 }
-                connection::Action::Malformed(event) => self.log_malformed(*event),
+                connection::Action::RelayedCallEnded { is_complete, stalls } => {
+                    self.counters.count_relayed_end(is_complete, stalls);
+                }
+                connection::Action::LogMalformed(event) => self.log_malformed(*event),
                 connection::Action::Log(log_event) => self.log(*log_event),
                 // Ignore the remaining actions. In particular, the callees of the aborted calls
                 // need no reset, because their connections are closing too.
-                connection::Action::Begin(..)
+                connection::Action::RouteCall(..)
                 | connection::Action::Check(_)
                 | connection::Action::LogLogin(_)
-                | connection::Action::Ask(..)
-                | connection::Action::Answer(..)
-                | connection::Action::Detach(..)
-                | connection::Action::Leave(_)
-                | connection::Action::Avoid(_)
-                | connection::Action::Busy(_)
-                | connection::Action::Admin(_)
-                | connection::Action::Consult(_)
-                | connection::Action::Register(_)
+                | connection::Action::ToCallee(..)
+                | connection::Action::ToCaller(..)
+                | connection::Action::DetachBody(..)
+                | connection::Action::ReleaseTarget(_)
+                | connection::Action::AvoidTarget(_)
+                | connection::Action::MarkBusy(_)
+                | connection::Action::AdminRequest(_)
+                | connection::Action::SyncRequest(_)
+                | connection::Action::RegisterAgent(_)
                 | connection::Action::ConnectTcp(_)
                 | connection::Action::Shortcut(_)
-                | connection::Action::Serves(..)
-                | connection::Action::Leaves(..)
+                | connection::Action::AddUpstream(..)
+                | connection::Action::RemoveUpstream(..)
                 | connection::Action::AgentState(..)
                 | connection::Action::History(_)
-                | connection::Action::Returned(_)
-                | connection::Action::Silent
-                | connection::Action::Alive
-                | connection::Action::Retired
+                | connection::Action::AgentReturned(_)
+                | connection::Action::TunnelUnresponsive
+                | connection::Action::TunnelResponsive
+                | connection::Action::TunnelRetired
                 | connection::Action::LinkUp(_)
-                | connection::Action::LinkLeaving(_)
+                | connection::Action::LinkDraining(_)
                 | connection::Action::LinkDown(..)
                 | connection::Action::Finish
                 | connection::Action::Closed => {}

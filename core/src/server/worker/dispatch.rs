@@ -14,55 +14,57 @@ use crate::server::connection::Action;
 use crate::server::message::{ToDriver, ToNode, ToWorker};
 
 impl Worker {
-    pub(super) fn carry_out(&mut self, conn: ConnId, action: Action) {
+    pub(super) fn perform_action(&mut self, conn: ConnId, action: Action) {
         match action {
-            Action::Begin(sought, token) => self.begin_call(sought, token),
-            Action::Check(check) => self.check(conn, check),
+            Action::RouteCall(sought, token) => self.begin_call(sought, token),
+            Action::Check(check) => self.start_check(conn, check),
             Action::LogLogin(notice) => self.actions.push_back(ToDriver::LogLogin(notice).send()),
-            Action::Ask(target, call, stream_event) => {
+            Action::ToCallee(target, call, stream_event) => {
                 self.send_to_callee(target, call, stream_event)
             }
-            Action::Answer(call, stream_event) => self.send_to_caller(call, stream_event),
-            Action::Detach(call, rest) => self.forward_remainder(call, rest),
-            Action::Leave(target) => self.loads.end(target),
-            Action::Avoid(target) => self.loads.avoid(self.clock.now(), target),
-            Action::Busy(target) => {
+            Action::ToCaller(call, stream_event) => self.send_to_caller(call, stream_event),
+            Action::DetachBody(call, rest) => self.forward_unsent_body(call, rest),
+            Action::ReleaseTarget(target) => self.loads.end(target),
+            Action::AvoidTarget(target) => self.loads.avoid(self.clock.now(), target),
+            Action::MarkBusy(target) => {
                 if self.loads.mark_busy(self.clock.now(), target) {
-                    self.send_to_node(ToNode::Busy(target));
+                    self.send_to_node(ToNode::TargetBusy(target));
                 }
             }
-            Action::Begun => self.count_request(self.role(conn)),
-            Action::Ended(outcome, sample) => self.count_end(&outcome, sample),
-            Action::Relayed { answered, stalls } => {
-                self.counters.end_relayed(answered, stalls);
+            Action::RequestStarted => self.count_request(self.role(conn)),
+            Action::RequestEnded(outcome, sample) => self.count_request_end(&outcome, sample),
+            Action::RelayedCallEnded { is_complete, stalls } => {
+                self.counters.count_relayed_end(is_complete, stalls);
             }
-            Action::Admin(request) => self.start_admin_request((conn, None), *request),
-            Action::Consult(bytes) => {
+            Action::AdminRequest(request) => self.start_admin_request((conn, None), *request),
+            Action::SyncRequest(bytes) => {
                 self.send_to_node(ToNode::SyncRequest { worker: self.id, conn, bytes });
             }
-            Action::Register(admitted) => self.register(conn, *admitted),
+            Action::RegisterAgent(admitted) => self.register_agent(conn, *admitted),
             Action::ConnectTcp(request) => self.connect_tcp(conn, *request),
             Action::Shortcut(action) => self.handle_shortcut(conn, action),
-            Action::Serves(endpoint, holder) => self.serves(conn, endpoint, holder),
-            Action::Leaves(endpoint, reason) => self.leaves(conn, endpoint, reason),
+            Action::AddUpstream(endpoint, holder) => self.add_upstream(conn, endpoint, holder),
+            Action::RemoveUpstream(endpoint, reason) => {
+                self.remove_upstream(conn, endpoint, reason)
+            }
             Action::AgentState(endpoint, state) => {
                 let target = Target::Tunnel { worker: self.id, conn };
                 self.send_to_node(ToNode::AgentState { endpoint, target, state });
             }
             Action::History(report) => self.report_to_history(conn, *report),
-            Action::Returned(key) => self.send_to_node(ToNode::AgentReturned(key)),
-            Action::Silent => {
-                self.send_to_node(ToNode::Suspect(Target::Tunnel { worker: self.id, conn }));
+            Action::AgentReturned(key) => self.send_to_node(ToNode::AgentReturned(key)),
+            Action::TunnelUnresponsive => {
+                self.send_to_node(ToNode::SuspectTunnel(Target::Tunnel { worker: self.id, conn }));
             }
-            Action::Alive => {
+            Action::TunnelResponsive => {
                 let target = Target::Tunnel { worker: self.id, conn };
-                self.send_to_node(ToNode::Trust(target));
+                self.send_to_node(ToNode::ClearSuspicion(target));
             }
-            Action::Retired => self.retire(conn),
-            Action::LinkUp(instance) => self.link_up(instance),
-            Action::LinkLeaving(instance) => self.links.mark_leaving(instance),
-            Action::LinkDown(instance, why) => self.link_down(instance, conn, why),
-            Action::Malformed(event) => self.log_malformed(*event),
+            Action::TunnelRetired => self.retire_tunnel(conn),
+            Action::LinkUp(instance) => self.on_link_up(instance),
+            Action::LinkDraining(instance) => self.links.mark_draining(instance),
+            Action::LinkDown(instance, why) => self.on_link_down(instance, conn, why),
+            Action::LogMalformed(event) => self.log_malformed(*event),
             Action::Log(log_event) => self.log(*log_event),
             Action::Finish => self.actions.push_back(host::Action::Finish(conn)),
             Action::Closed => self.remove(conn),
@@ -70,50 +72,52 @@ impl Worker {
     }
 
     /// Starts a check for a connection, and delivers the decision if it is already known.
-    fn check(&mut self, conn: ConnId, check: Check) {
+    fn start_check(&mut self, conn: ConnId, check: Check) {
         let is_routed =
             |id: &_| !self.routes.upstreams(&RouteKey::http(Clone::clone(id))).is_empty();
         match check {
-            Check::RateLimit(serial, address) => self.charge_address(conn, serial, address),
-            Check::Online(serial, endpoint) => {
+            Check::RateLimit(serial, address) => self.rate_limit_address(conn, serial, address),
+            Check::EndpointOnline(serial, endpoint) => {
                 let status = if is_routed(&endpoint) { 200 } else { 404 };
                 self.deliver_reply((conn, Some(serial)), local_response::plain_text(status, ""));
             }
-            Check::TunnelQuota(key, claims) => self.claim(conn, key, claims),
+            Check::TunnelQuota(key, claims) => self.claim_tunnel_quota(conn, key, claims),
             Check::Token(port, token, owner) => {
                 // Endpoints without an upstream have one share of the verifications together,
                 // because a client can make up any number of names.
                 let owner = owner.filter(|it| !matches!(it, Owner::Endpoint(id) if !is_routed(id)));
                 let share = Share::new(port, owner, &self.snapshot.registry);
-                self.authorize(|it, cx| it.verify(cx, conn, (port, token), Some(share)));
+                self.with_authorizer(|it, cx| it.verify(cx, conn, (port, token), Some(share)));
             }
             Check::Api(serial, request) => self.start_admin_request((conn, Some(serial)), *request),
             Check::Page(serial, page) => {
                 self.deliver_reply((conn, Some(serial)), self.renderer.page(page));
             }
             Check::Session(serial, presented) => {
-                self.authorize(|it, cx| it.check_session(cx, (conn, serial), &presented));
+                self.with_authorizer(|it, cx| it.check_session(cx, (conn, serial), &presented));
             }
             Check::Login(serial, step) => {
-                self.authorize(|it, cx| it.login_step(cx, (conn, serial), *step));
+                self.with_authorizer(|it, cx| it.login_step(cx, (conn, serial), *step));
             }
             Check::Password(serial, check) => {
-                self.authorize(|it, cx| it.check_password(cx, (conn, serial), check));
+                self.with_authorizer(|it, cx| it.check_password(cx, (conn, serial), check));
             }
         }
     }
 
     pub(super) fn receive(&mut self, message: ToWorker) {
         match message {
-            ToWorker::CallerEvent { to, call, event } => self.caller_event(to, call, event, true),
-            ToWorker::RelayedRequest { to, call, event } => {
-                self.caller_event(to, call, event, false)
+            ToWorker::CallerEvent { to, call, event } => {
+                self.on_caller_event(to, call, event, true)
             }
-            ToWorker::CalleeEvent { call, event } => self.callee_event(call, event),
-            ToWorker::Accepting(conn, info) => self.accepting = Some((conn, info)),
+            ToWorker::RelayedRequest { to, call, event } => {
+                self.on_caller_event(to, call, event, false)
+            }
+            ToWorker::CalleeEvent { call, event } => self.on_callee_event(call, event),
+            ToWorker::ConnectionInfo(conn, info) => self.next_connection_info = Some((conn, info)),
             ToWorker::Routes(routes) => self.routes = routes,
-            ToWorker::OfferShortcut { tunnel, first, wanted } => {
-                self.offer_shortcut(tunnel, first, wanted);
+            ToWorker::OfferShortcut { tunnel, entry_node, should_open } => {
+                self.offer_shortcut(tunnel, entry_node, should_open);
             }
             ToWorker::ReportAccess(conn, report) => {
                 self.with_agent(conn, |agent, _| agent.send_access(&report));
@@ -123,54 +127,58 @@ impl Worker {
                 self.reply(to, local_response::ok(b"application/octet-stream", &bytes));
             }
             ToWorker::AdminResponse(ask, response) => self.finish_admin_request(ask, response),
-            ToWorker::Gather(query, request) => self.gather(query, &request),
+            ToWorker::Query(query, request) => self.answer_query(query, &request),
             ToWorker::Ready(ready) => {
                 self.ready = ready;
-                self.each(|entry, _| {
+                self.for_each_connection(|entry, _| {
                     if let Kind::Admin(admin) = &mut entry.kind {
-                        admin.ready(ready);
+                        admin.set_ready(ready);
                     }
                 });
             }
-            ToWorker::Suspect(target) => self.suspect(target),
-            ToWorker::Trust(target) => self.loads.trust(target),
-            ToWorker::Busy(target) => _ = self.loads.mark_busy(self.clock.now(), target),
-            ToWorker::Shed(count) => self.shed(count),
+            ToWorker::SuspectTunnel(target) => self.suspect_tunnel(target),
+            ToWorker::ClearSuspicion(target) => self.loads.trust(target),
+            ToWorker::TargetBusy(target) => _ = self.loads.mark_busy(self.clock.now(), target),
+            ToWorker::ShedAgents(count) => self.shed_agents(count),
             ToWorker::DeferMoves => self.defer_moves(),
             ToWorker::AskAllToMove => self.ask_all_to_move(),
             ToWorker::AskToMove(conn) => self.ask_to_move(conn),
-            ToWorker::Overloaded(since) => self.overloaded(since),
+            ToWorker::Overloaded(since) => self.shed_clients(since),
             ToWorker::MoveAgents(since) => self.move_agents(since),
             ToWorker::AwaitAgents(waits) => self.await_agents(waits),
-            ToWorker::Drain => self.linger(),
+            ToWorker::Drain => self.start_drain_delay(),
             ToWorker::CloseAll => self.close_all(),
-            ToWorker::Stop => self.leave(),
-            ToWorker::RetryRouting(sought) => self.begin(sought, true),
+            ToWorker::Stop => self.start_final_shutdown(),
+            ToWorker::RetryRouting(sought) => self.route_call(sought, true),
             ToWorker::LinkLost(instance) => self.avoid_node(instance),
             ToWorker::CertificateExpiry(port, at) => {
-                self.counters.ports.of(port).certificate_ends = at;
+                self.counters.ports.for_port(port).certificate_ends = at;
             }
             ToWorker::UnusableFiles(count) => self.counters.unusable_files = count,
-            ToWorker::Verified { port, token, found } => {
+            ToWorker::Verified { port, token, result: found } => {
                 if port == Port::Upstream {
-                    self.history.verified(&token);
+                    self.history.on_verified(&token);
                 }
-                self.authorize(|it, cx| it.verified(cx, &(port, token), found));
+                self.with_authorizer(|it, cx| it.on_verified(cx, &(port, token), found));
             }
-            ToWorker::Lapsed(token, cause, grant) => self.history.announce(token, cause, grant),
+            ToWorker::TokenExpiredOrRevoked(token, cause, grant) => {
+                self.history.set_explanation(token, cause, grant)
+            }
             ToWorker::HandshakeFailed(failure) => self.report_handshake(&failure),
-            ToWorker::VerifyAgain => self.authorize(Authorizer::verify_again),
-            ToWorker::SurveyCredentials => self.authorize(Authorizer::survey_credentials),
+            ToWorker::VerifyAgain => self.with_authorizer(Authorizer::verify_again),
+            ToWorker::SurveyCredentials => self.with_authorizer(Authorizer::survey_credentials),
             ToWorker::Disconnect(endpoint) => self.disconnect_if(|agent| agent.is_for(&endpoint)),
-            ToWorker::Revoked(revocation) => self.authorize(|it, cx| it.enforce(cx, &revocation)),
+            ToWorker::Revoked(revocation) => {
+                self.with_authorizer(|it, cx| it.enforce(cx, &revocation))
+            }
             ToWorker::UpdateRevocations(update) => {
-                self.authorize(|it, cx| it.update_revocations(cx, &update));
+                self.with_authorizer(|it, cx| it.update_revocations(cx, &update));
             }
             ToWorker::PasswordChecked(result) => {
-                self.authorize(|it, cx| it.password_checked(cx, result));
+                self.with_authorizer(|it, cx| it.on_password_checked(cx, result));
             }
             ToWorker::CodeRedeemed(id, result) => {
-                self.authorize(|it, cx| it.code_redeemed(cx, id, *result));
+                self.with_authorizer(|it, cx| it.on_code_redeemed(cx, id, *result));
             }
             ToWorker::Snapshot(snapshot) => {
                 self.report_deleted_tenants(&snapshot.registry);

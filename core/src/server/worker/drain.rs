@@ -7,7 +7,7 @@ use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::basics::varint::{to_u64, to_usize};
 use crate::interface::host::{Action, Port};
-use crate::server::connection::{Role, Step};
+use crate::server::connection::{Role, ShutdownStep};
 use crate::server::message::ToNode;
 use crate::server::tunnel::agent::AgentConnection;
 
@@ -18,11 +18,11 @@ pub(super) enum Lifecycle {
     /// New requests are still accepted, so that load balancers have time to deregister the node.
     /// The first field is the end of this delay, which each request postpones. The second field is
     /// the limit for that. The state also lasts while agents are moving to other nodes.
-    Lingering(Instant, Instant),
+    DrainDelay(Instant, Instant),
     /// Clients are finishing their requests in flight.
     Draining,
     /// All clients and forwarding nodes have finished, and the control plane has been notified.
-    Quiet,
+    Drained,
     /// Tunnels are closing. Any that remain at the deadline are dropped.
     Closing(Instant),
     /// The tunnels are closed. Other nodes still send sync requests until they learn that this node
@@ -31,12 +31,12 @@ pub(super) enum Lifecycle {
     /// The cluster has learned that this node has left. Connections that remain at the deadline are
     /// dropped.
     Leaving(Instant),
-    Over,
+    Stopped,
 }
 
 impl Worker {
     /// Runs the closure `act` on every connection, and schedules each connection for polling.
-    pub(super) fn each(&mut self, mut act: impl FnMut(&mut Entry, Instant)) {
+    pub(super) fn for_each_connection(&mut self, mut act: impl FnMut(&mut Entry, Instant)) {
         let now = self.clock.now();
         let ids: Vec<ConnId> = self.conns.ids().collect();
         for conn in ids {
@@ -44,26 +44,26 @@ impl Worker {
                 entry.update_registry(&self.snapshot);
                 act(entry, now);
             }
-            self.conns.touch(conn);
+            self.conns.mark_dirty(conn);
         }
     }
 
     /// Notifies every connection that a shutdown step has started.
-    fn each_step(&mut self, step: Step) {
-        self.each(|entry, now| entry.connection_mut().drain(now, step));
+    fn broadcast_shutdown_step(&mut self, step: ShutdownStep) {
+        self.for_each_connection(|entry, now| entry.connection_mut().drain(now, step));
     }
 
     /// Notifies a new connection of the current shutdown step, if any.
     pub(super) fn sync_drain_step(&mut self, conn: ConnId) {
         let step = match self.lifecycle {
             Lifecycle::Serving => return,
-            Lifecycle::Lingering(..) => Step::Announce,
+            Lifecycle::DrainDelay(..) => ShutdownStep::Announce,
             Lifecycle::Draining
-            | Lifecycle::Quiet
+            | Lifecycle::Drained
             | Lifecycle::Closing(_)
             | Lifecycle::TunnelsClosed
             | Lifecycle::Leaving(_)
-            | Lifecycle::Over => Step::Finish,
+            | Lifecycle::Stopped => ShutdownStep::FinishCalls,
         };
         if let Some(entry) = self.conns.get_mut(conn) {
             entry.connection_mut().drain(self.clock.now(), step);
@@ -72,22 +72,22 @@ impl Worker {
 
     /// Starts the first shutdown step: agents are asked to reconnect elsewhere, and clients are
     /// served as before.
-    pub(super) fn linger(&mut self) {
+    pub(super) fn start_drain_delay(&mut self) {
         if self.lifecycle != Lifecycle::Serving {
             return;
         }
         let now = self.clock.now();
         let delay = self.config.drain_delay;
         let last = now + delay.max(self.config.grace_period / 2);
-        self.lifecycle = Lifecycle::Lingering(now + delay, last);
+        self.lifecycle = Lifecycle::DrainDelay(now + delay, last);
         self.send_to_node(ToNode::Draining(self.loads.total()));
-        self.each_step(Step::Announce);
+        self.broadcast_shutdown_step(ShutdownStep::Announce);
     }
 
     /// Extends the drain delay after a client request, which shows that the load balancer still
     /// routes to this node.
     pub(super) fn extend_drain_delay(&mut self) {
-        if let Lifecycle::Lingering(until, last) = &mut self.lifecycle {
+        if let Lifecycle::DrainDelay(until, last) = &mut self.lifecycle {
             *until = (*until).max((self.clock.now() + self.config.drain_delay).min(*last));
         }
     }
@@ -95,18 +95,19 @@ impl Worker {
     /// Suspends or resumes the timeout of the first shutdown step.
     pub(super) fn await_agents(&mut self, waits: bool) {
         self.awaits_agents = waits;
-        if let Lifecycle::Lingering(until, _) = &mut self.lifecycle {
+        if let Lifecycle::DrainDelay(until, _) = &mut self.lifecycle {
             *until = (*until).max(self.clock.now());
         }
     }
 
     /// Asks `count` random agents to reconnect elsewhere. Skips shortcuts and agents that were
     /// already asked.
-    pub(super) fn shed(&mut self, count: u64) {
+    pub(super) fn shed_agents(&mut self, count: u64) {
         if self.lifecycle != Lifecycle::Serving {
             return;
         }
-        let can_move = |agent: &AgentConnection| agent.can_move() && agent.holder().is_none();
+        let can_move =
+            |agent: &AgentConnection| agent.can_move() && agent.bypassed_node().is_none();
         let movable = self.conns.ids().filter(|conn| self.conns.agent(*conn).is_some_and(can_move));
         let mut movable: Vec<ConnId> = movable.collect();
         let mut idle = Vec::new();
@@ -144,12 +145,12 @@ impl Worker {
     /// Starts the second shutdown step: clients and other nodes finish their calls in flight.
     fn drain(&mut self) {
         self.lifecycle = Lifecycle::Draining;
-        self.unlisten(&[Port::Proxy, Port::Upstream]);
-        self.each_step(Step::Finish);
+        self.stop_listening(&[Port::Proxy, Port::Upstream]);
+        self.broadcast_shutdown_step(ShutdownStep::FinishCalls);
     }
 
     /// Stops listening on `ports` and on the redirect port.
-    fn unlisten(&mut self, ports: &[Port]) {
+    fn stop_listening(&mut self, ports: &[Port]) {
         if ports.contains(&Port::Proxy) {
             self.public_ports.stop();
             self.report_ports();
@@ -167,67 +168,67 @@ impl Worker {
             Lifecycle::Closing(_)
                 | Lifecycle::TunnelsClosed
                 | Lifecycle::Leaving(_)
-                | Lifecycle::Over
+                | Lifecycle::Stopped
         ) {
             return;
         }
         self.lifecycle = Lifecycle::Closing(self.clock.now() + self.config.limits.linger_timeout);
-        self.unlisten(&[Port::Proxy, Port::Upstream, Port::Admin]);
+        self.stop_listening(&[Port::Proxy, Port::Upstream, Port::Admin]);
         self.report_final_traffic();
         // This node relays spliced tunnels without parsing them, so it cannot count their calls.
         // Assume one interrupted call for each, because an idle one would already have been closed.
         let splices = self.conns.iter().filter(|(_, one)| one.connection().role() == Role::Splice);
         self.send_to_node(ToNode::Closed(self.loads.total() + to_u64(splices.count())));
-        self.each_step(Step::Close);
+        self.broadcast_shutdown_step(ShutdownStep::CloseTunnels);
     }
 
     /// Starts the last shutdown step, once the cluster has learned that the node has left.
-    pub(super) fn leave(&mut self) {
-        if matches!(self.lifecycle, Lifecycle::Leaving(_) | Lifecycle::Over) {
+    pub(super) fn start_final_shutdown(&mut self) {
+        if matches!(self.lifecycle, Lifecycle::Leaving(_) | Lifecycle::Stopped) {
             return;
         }
         self.close_all();
         self.lifecycle = Lifecycle::Leaving(self.clock.now() + self.config.limits.linger_timeout);
         self.actions.push_back(Action::Unlisten(Port::Gossip));
-        self.each_step(Step::Leave);
+        self.broadcast_shutdown_step(ShutdownStep::Leave);
     }
 
     /// Advances the shutdown when the connections that it waits for have closed.
     pub(super) fn advance_shutdown(&mut self) {
-        let is_idle = self.callers == 0 && self.remainders.is_empty() && !self.listening;
+        let is_idle = self.caller_count == 0 && self.unsent_bodies.is_empty() && !self.listening;
         if self.lifecycle == Lifecycle::Draining && is_idle {
-            self.lifecycle = Lifecycle::Quiet;
-            self.send_to_node(ToNode::Idle(self.id));
+            self.lifecycle = Lifecycle::Drained;
+            self.send_to_node(ToNode::WorkerIdle(self.id));
         } else if matches!(self.lifecycle, Lifecycle::Leaving(_)) && self.conns.is_empty() {
-            self.lifecycle = Lifecycle::Over;
+            self.lifecycle = Lifecycle::Stopped;
             self.actions.push_back(Action::Done);
         }
     }
 
-    pub(super) fn due(&self) -> Option<Instant> {
+    pub(super) fn shutdown_deadline(&self) -> Option<Instant> {
         match self.lifecycle {
-            Lifecycle::Lingering(..) if self.awaits_agents => None,
-            Lifecycle::Lingering(until, _)
+            Lifecycle::DrainDelay(..) if self.awaits_agents => None,
+            Lifecycle::DrainDelay(until, _)
             | Lifecycle::Closing(until)
             | Lifecycle::Leaving(until) => Some(until),
             Lifecycle::Serving
             | Lifecycle::Draining
-            | Lifecycle::Quiet
+            | Lifecycle::Drained
             | Lifecycle::TunnelsClosed
-            | Lifecycle::Over => None,
+            | Lifecycle::Stopped => None,
         }
     }
 
     /// Advances the shutdown when the current step times out.
     pub(super) fn tick_shutdown(&mut self, now: Instant) {
-        if self.due().is_none_or(|until| until > now) {
+        if self.shutdown_deadline().is_none_or(|until| until > now) {
             return;
         }
-        if let Lifecycle::Lingering(..) = self.lifecycle {
+        if let Lifecycle::DrainDelay(..) = self.lifecycle {
             self.drain();
         } else if let Lifecycle::Closing(_) = self.lifecycle {
             self.lifecycle = Lifecycle::TunnelsClosed;
-            self.drop_all(|role| !matches!(role, Role::Peer | Role::Consultation));
+            self.drop_all(|role| !matches!(role, Role::Peer | Role::PeerQuery));
         } else {
             self.drop_all(|_| true);
             self.advance_shutdown();

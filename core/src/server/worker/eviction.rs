@@ -13,10 +13,10 @@ use crate::server::connection::Inactivity;
 pub(super) struct EvictionCandidates {
     /// The candidates, with the next one to evict at the end.
     ranked: Vec<(EvictionOrder, ConnId)>,
-    at: Instant,
+    ranked_at: Instant,
     /// The earliest time of the next scan for connections to evict. Set when a scan finds too few
     /// candidates.
-    none_until: Instant,
+    next_scan_at: Instant,
 }
 
 /// The eviction priority of a connection. The smallest value is evicted first.
@@ -26,7 +26,7 @@ enum EvictionOrder {
     Idle(Instant),
     Stalled(Instant),
     /// A connection that has only just become idle, and may be about to send a request.
-    JustIdle(Instant),
+    RecentlyIdle(Instant),
 }
 
 impl EvictionCandidates {
@@ -38,10 +38,10 @@ impl EvictionCandidates {
         conns: &ConnMap<Entry>,
         most: usize,
     ) -> Option<ConnId> {
-        let excess = conns.len().checked_sub(most).filter(|_| now >= self.none_until)?;
+        let excess = conns.len().checked_sub(most).filter(|_| now >= self.next_scan_at)?;
         let ranked = &mut self.ranked;
         loop {
-            if ranked.len() <= excess || now.since(self.at) > RANKED_FOR {
+            if ranked.len() <= excess || now.since(self.ranked_at) > RANKING_TTL {
                 *ranked = conns
                     .iter()
                     .filter_map(|(conn, entry)| Some((rank(entry, now)?, conn)))
@@ -52,13 +52,14 @@ impl EvictionCandidates {
                 ranked.truncate(excess + RANKED_BATCH);
                 ranked.reverse();
                 ranked.shrink_to_fit();
-                self.at = now;
+                self.ranked_at = now;
             }
             let enough = ranked.len() > excess;
             let Some((was, conn)) = ranked.pop_if(|_| enough) else {
                 // Wait 1 ms per 1,000 connections before the next scan, far longer than the scan
                 // itself takes.
-                self.none_until = now + RANKED_FOR.min(Duration::from_millis(to_u64(most / 1_000)));
+                self.next_scan_at =
+                    now + RANKING_TTL.min(Duration::from_millis(to_u64(most / 1_000)));
                 return None;
             };
             if conns.get(conn).is_some_and(|entry| rank(entry, now) == Some(was)) {
@@ -71,12 +72,14 @@ impl EvictionCandidates {
 fn rank(entry: &Entry, now: Instant) -> Option<EvictionOrder> {
     match entry.connection().inactivity()? {
         Inactivity::Idle(since) if now.since(since) < FIRST_REQUEST_GRACE => {
-            Some(EvictionOrder::JustIdle(since))
+            Some(EvictionOrder::RecentlyIdle(since))
         }
-        Inactivity::Silent(since) if now.since(since) < FIRST_REQUEST_GRACE => None,
-        Inactivity::Idle(since) | Inactivity::Silent(since) => Some(EvictionOrder::Idle(since)),
+        Inactivity::AwaitingFirstRequest(since) if now.since(since) < FIRST_REQUEST_GRACE => None,
+        Inactivity::Idle(since) | Inactivity::AwaitingFirstRequest(since) => {
+            Some(EvictionOrder::Idle(since))
+        }
         Inactivity::Stalled(since) => {
-            (now.since(since) >= STALLED).then_some(EvictionOrder::Stalled(since))
+            (now.since(since) >= STALL_THRESHOLD).then_some(EvictionOrder::Stalled(since))
         }
     }
 }
@@ -85,9 +88,9 @@ fn rank(entry: &Entry, now: Instant) -> Option<EvictionOrder> {
 const FIRST_REQUEST_GRACE: Duration = Duration::from_secs(1);
 /// How long a connection must make no progress to count as stalled. A slow reader's socket accepts
 /// data in steps of about 64 KiB, with long pauses in between.
-const STALLED: Duration = Duration::from_secs(5);
+const STALL_THRESHOLD: Duration = Duration::from_secs(5);
 /// The number of extra eviction candidates that one scan of the connections caches for later
 /// evictions.
 const RANKED_BATCH: usize = 64;
 /// How long the cached eviction candidates stay valid.
-const RANKED_FOR: Duration = Duration::from_millis(100);
+const RANKING_TTL: Duration = Duration::from_millis(100);

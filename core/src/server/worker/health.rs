@@ -3,7 +3,7 @@
 //! The worker watches each attempt, and passes the result to [outlier detection](OutlierDetector)
 //! and to the [limit for targets that end calls early](FastFailureTracker).
 
-use super::outcome::{End, Outcome, PATIENCE_MIN, Stage};
+use super::outcome::{AttemptEnd, CANCEL_FAILURE_THRESHOLD, Outcome, Stage};
 use crate::basics::id::{ConnId, InstanceId};
 use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
@@ -22,11 +22,12 @@ use crate::server::message::{CallId, PendingCall};
 #[derive(Default, Debug)]
 pub(super) struct Health {
     outliers: OutlierDetector,
-    early_ends: FastFailureTracker,
+    fast_failures: FastFailureTracker,
     /// The attempts under observation, which are those that had a choice of targets.
     attempts: SortedMap<Key, Attempt>,
-    /// The connections that have opened within [`LASTING`], and when that period ends for each.
-    young: VecDeque<(Instant, Key)>,
+    /// The connections that have opened within [`STABLE_AFTER`], and when that period ends for
+    /// each.
+    new_connections: VecDeque<(Instant, Key)>,
 }
 
 /// A call's connection and serial number.
@@ -43,7 +44,7 @@ struct Attempt {
     /// a service alone, so its errors do not count.
     sticky: bool,
     /// When the head or the latest part of the body was sent.
-    sent: Instant,
+    last_sent_at: Instant,
     stage: Stage,
     /// The parsers of a resumable connection, whose records must not count as the service's data.
     readers: Option<Box<Readers>>,
@@ -94,11 +95,11 @@ impl Health {
         let available = routes.availability(endpoint);
         if available.is_complete()
             && !self.outliers.has_suspects(endpoint)
-            && !self.early_ends.has_suspects(now, endpoint)
+            && !self.fast_failures.has_suspects(now, endpoint)
         {
             return ranking;
         }
-        self.end_lasting(now);
+        self.record_stable_connections(now);
         let mut upstreams = routes.upstreams(endpoint).to_vec();
         upstreams.retain(|one| !(forwarded && one.place.is_remote()));
         let shortcuts = routes.substitutes(endpoint).iter().filter(|_| !forwarded);
@@ -124,7 +125,7 @@ impl Health {
             let probes = ranking.ranks.values_mut().filter(|rank| **rank == Rank::Probe);
             probes.for_each(|rank| *rank = Rank::Ejected);
         } else {
-            self.early_ends.rank_targets(
+            self.fast_failures.rank_targets(
                 now,
                 endpoint,
                 &upstreams,
@@ -149,22 +150,23 @@ impl Health {
     /// or a shortcut that bypasses the node `holder`.
     pub(super) fn watch_attempt(
         &mut self,
-        sent: Instant,
+        last_sent_at: Instant,
         (call, endpoint): (CallId, RouteKey),
         chosen: Upstream,
         (target, holder): (Target, Option<InstanceId>),
         sticky: bool,
     ) {
         let outliers = &mut self.outliers;
-        let upstream = (chosen, outliers.begin_attempt(sent, &endpoint, chosen.place));
-        let shortcut = holder.map(|_| (target, outliers.begin_attempt(sent, &endpoint, target)));
-        self.early_ends.count_call(&endpoint, chosen);
+        let upstream = (chosen, outliers.begin_attempt(last_sent_at, &endpoint, chosen.place));
+        let shortcut =
+            holder.map(|_| (target, outliers.begin_attempt(last_sent_at, &endpoint, target)));
+        self.fast_failures.count_call(&endpoint, chosen);
         let attempt = Attempt {
             endpoint,
             upstream,
             shortcut,
             sticky,
-            sent,
+            last_sent_at,
             stage: Stage::Requested,
             readers: None,
         };
@@ -188,26 +190,26 @@ impl Health {
         {
             if matches!(event, StreamEvent::Data { .. }) {
                 // Restart the response timer, so that upload time does not count as latency.
-                attempt.sent = now;
+                attempt.last_sent_at = now;
             }
             let outcome = match (&mut attempt.readers, event) {
                 (Some(readers), StreamEvent::Data { bytes, .. }) => {
                     attempt.stage.on_caller_records(readers.caller.scan(bytes))
                 }
-                _ => attempt.stage.on_caller_event(event, now.since(attempt.sent)),
+                _ => attempt.stage.on_caller_event(event, now.since(attempt.last_sent_at)),
             };
-            if attempt.record(now, outcome, &mut self.outliers, &mut self.early_ends) {
+            if attempt.record(now, outcome, &mut self.outliers, &mut self.fast_failures) {
                 self.attempts.remove(&key);
             }
         }
     }
 
     fn on_callee_event(&mut self, now: Instant, key: Key, event: &StreamEvent) {
-        self.end_lasting(now);
+        self.record_stable_connections(now);
         let Some(attempt) = self.attempts.get_mut(&key) else { return };
         let (before, endpoint) = (attempt.stage, &attempt.endpoint);
         let is_tcp = || endpoint.protocol == Protocol::Tcp;
-        let expects_data = || self.early_ends.sends_data(endpoint);
+        let expects_data = || self.fast_failures.sends_data(endpoint);
         let outcome = match (&mut attempt.readers, event) {
             (Some(readers), StreamEvent::Data { bytes, .. }) => {
                 attempt.stage.on_callee_records(readers.callee.scan(bytes), expects_data)
@@ -216,26 +218,26 @@ impl Health {
         };
         if attempt.stage.is_connection() && attempt.stage != before {
             if before == Stage::Requested {
-                self.young.push_back((now + LASTING, key));
+                self.new_connections.push_back((now + STABLE_AFTER, key));
                 if let StreamEvent::Response { head, .. } = event {
                     attempt.readers = Grant::read(&head.fields).map(|_| Box::default());
                 }
             } else {
-                self.early_ends.record_data(endpoint);
+                self.fast_failures.record_data(endpoint);
             }
         }
-        if attempt.record(now, outcome, &mut self.outliers, &mut self.early_ends) {
+        if attempt.record(now, outcome, &mut self.outliers, &mut self.fast_failures) {
             self.attempts.remove(&key);
         }
     }
 
-    /// Counts the connections that have stayed open for [`LASTING`] as successes. This needs no
-    /// timer, because the results matter only to later calls.
-    fn end_lasting(&mut self, now: Instant) {
-        while let Some((_, key)) = self.young.pop_front_if(|(until, _)| *until <= now) {
+    /// Counts the connections that have stayed open for [`STABLE_AFTER`] as successes. This needs
+    /// no timer, because the results matter only to later calls.
+    fn record_stable_connections(&mut self, now: Instant) {
+        while let Some((_, key)) = self.new_connections.pop_front_if(|(until, _)| *until <= now) {
             if let Some(attempt) = self.attempts.remove(&key) {
-                let outcome = attempt.stage.end(AttemptOutcome::Success, End::Normal);
-                attempt.record(now, outcome, &mut self.outliers, &mut self.early_ends);
+                let outcome = attempt.stage.end(AttemptOutcome::Success, AttemptEnd::Normal);
+                attempt.record(now, outcome, &mut self.outliers, &mut self.fast_failures);
             }
         }
     }
@@ -276,11 +278,11 @@ impl Attempt {
         }
         let target = self.upstream.0.place;
         match end {
-            Some(End::Early) if !self.sticky => {
+            Some(AttemptEnd::FastFailure) if !self.sticky => {
                 early_ends.record_failure(now, &self.endpoint, target)
             }
-            Some(End::Normal) => early_ends.clear(&self.endpoint, target),
-            Some(End::Early | End::Other) | None => {}
+            Some(AttemptEnd::Normal) => early_ends.clear(&self.endpoint, target),
+            Some(AttemptEnd::FastFailure | AttemptEnd::Other) | None => {}
         }
         end.is_some()
     }
@@ -291,8 +293,14 @@ impl Attempt {
         mut verdict: AttemptOutcome,
         outliers: &mut OutlierDetector,
     ) {
-        let Self { ref endpoint, upstream: (upstream, purpose), shortcut, sticky, sent, .. } =
-            *self;
+        let Self {
+            ref endpoint,
+            upstream: (upstream, purpose),
+            shortcut,
+            sticky,
+            last_sent_at,
+            ..
+        } = *self;
         if sticky && verdict == AttemptOutcome::Failure {
             verdict = AttemptOutcome::Unknown;
         }
@@ -306,7 +314,10 @@ impl Attempt {
         outliers.record(now, endpoint, upstream, purpose, verdict);
         let has_failed = matches!(verdict, AttemptOutcome::Failure | AttemptOutcome::Unreachable);
         // A silent target is pinged, but TCP has no request that is harmless to every service.
-        if has_failed && now.since(sent) >= PATIENCE_MIN && endpoint.protocol == Protocol::Http {
+        if has_failed
+            && now.since(last_sent_at) >= CANCEL_FAILURE_THRESHOLD
+            && endpoint.protocol == Protocol::Http
+        {
             for target in shortcut.map(|(target, _)| target).into_iter().chain([upstream.place]) {
                 outliers.mark_unresponsive(endpoint, target);
             }
@@ -321,4 +332,4 @@ fn is_sticky(call: &PendingCall) -> bool {
 
 /// How long a connection must stay open to count as served. A proxy in front of a dead host closes
 /// connections after 3 s, when address resolution (ARP) fails.
-const LASTING: Duration = Duration::from_secs(5);
+const STABLE_AFTER: Duration = Duration::from_secs(5);

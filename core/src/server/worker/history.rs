@@ -19,7 +19,7 @@ use crate::interface::host::{HandshakeFailure, Port};
 use crate::interface::log_event::TlsError;
 use crate::protocols::rpc::Identity;
 use crate::routing::{EndpointId, Target};
-use crate::server::admit::Admitted;
+use crate::server::admit::AdmittedRegistration;
 use crate::server::connection::Action;
 use crate::server::message::ToNode;
 
@@ -51,7 +51,7 @@ impl From<Report> for Action {
     }
 }
 
-impl Admitted {
+impl AdmittedRegistration {
     /// Returns the action that reports the refusal of this registration, unless it is a shortcut.
     pub(in crate::server) fn refusal(
         &self,
@@ -71,7 +71,7 @@ impl Admitted {
         let refusal = Refusal {
             endpoint: self.key.id.clone(),
             address: self.origin.address,
-            instance: self.origin.introduction.instance,
+            instance: self.origin.agent_report.instance,
             token: token.cloned(),
             reason,
             cause,
@@ -85,29 +85,30 @@ impl Admitted {
 #[derive(Default, Debug)]
 pub(super) struct Refusals {
     /// The verifier's explanation for its next result.
-    announced: Option<(Token, Lapsed)>,
+    pending_explanation: Option<(Token, InvalidatedToken)>,
     /// The tokens that were refused recently although their signature is valid.
-    lapsed: SortedMap<Token, Lapsed>,
+    invalidated_tokens: SortedMap<Token, InvalidatedToken>,
     attributed: Limiter,
-    strangers: Limiter,
+    unattributed: Limiter,
 }
 
 /// The cause for which a genuine token was refused, and what the token would otherwise allow.
-type Lapsed = (Cause, Arc<Principal>);
+type InvalidatedToken = (Cause, Arc<Principal>);
 
 impl Refusals {
-    pub(super) fn announce(&mut self, token: Token, cause: Cause, grant: Arc<Principal>) {
-        self.announced = Some((token, (cause, grant)));
+    pub(super) fn set_explanation(&mut self, token: Token, cause: Cause, grant: Arc<Principal>) {
+        self.pending_explanation = Some((token, (cause, grant)));
     }
 
     /// Handles the verifier's result for an agent's token.
-    pub(super) fn verified(&mut self, token: &Token) {
-        self.lapsed.remove(token);
-        if let Some((token, lapsed)) = self.announced.take().filter(|(it, _)| it == token) {
-            if self.lapsed.len() >= LAPSED_MAX {
-                self.lapsed.pop_first();
+    pub(super) fn on_verified(&mut self, token: &Token) {
+        self.invalidated_tokens.remove(token);
+        if let Some((token, lapsed)) = self.pending_explanation.take().filter(|(it, _)| it == token)
+        {
+            if self.invalidated_tokens.len() >= INVALIDATED_MAX {
+                self.invalidated_tokens.pop_first();
             }
-            self.lapsed.insert(token, lapsed);
+            self.invalidated_tokens.insert(token, lapsed);
         }
     }
 
@@ -118,10 +119,12 @@ impl Refusals {
         authorizer: &Authorizer,
     ) -> (Cause, Option<Arc<Principal>>) {
         let Refusal { endpoint, token, reason, .. } = refusal;
-        if let Some((cause, grant)) = token.as_ref().and_then(|it| self.lapsed.get(it)) {
+        if let Some((cause, grant)) = token.as_ref().and_then(|it| self.invalidated_tokens.get(it))
+        {
             return (*cause, Some(Arc::clone(grant)));
         }
-        let grant = token.as_ref().and_then(|token| authorizer.cached(Port::Upstream, token));
+        let grant =
+            token.as_ref().and_then(|token| authorizer.cached_principal(Port::Upstream, token));
         let covers = |grant: &Grant| grant.endpoints.iter().any(|pattern| pattern.fits(endpoint));
         let cause = match (*reason, &grant) {
             (Reason::Unauthenticated, None) if token.is_none() => Cause::TokenMissing,
@@ -139,23 +142,23 @@ impl Refusals {
 /// Limits the reports per second in total, and for each address or subject.
 #[derive(Default, Debug)]
 struct Limiter {
-    until: Instant,
+    window_end: Instant,
     total: usize,
     counts: SortedMap<Owner, usize>,
 }
 
 impl Limiter {
     fn allows(&mut self, now: Instant, owner: Owner) -> bool {
-        if self.until <= now {
-            *self = Self { until: now + Duration::from_secs(1), ..Self::default() };
+        if self.window_end <= now {
+            *self = Self { window_end: now + Duration::from_secs(1), ..Self::default() };
         }
         if self.total >= REPORTS_MAX {
             return false;
         }
         let count = self.counts.entry(owner).or_default();
         *count += 1;
-        self.total += usize::from(*count <= REPORTS_EACH);
-        *count <= REPORTS_EACH
+        self.total += usize::from(*count <= REPORTS_PER_OWNER);
+        *count <= REPORTS_PER_OWNER
     }
 }
 
@@ -183,7 +186,7 @@ impl Worker {
             let alert = if let TlsError::Refused(alert) = error { Some(*alert) } else { None };
             let stranger = UnattributedFailure::new(peer.ip(), cause, on_proxy_port);
             let name = server_name.as_deref().unwrap_or_default();
-            self.report_stranger(peer.ip(), stranger.with_tls(alert, name));
+            self.report_unattributed(peer.ip(), stranger.with_tls(alert, name));
         }
     }
 
@@ -208,7 +211,7 @@ impl Worker {
             patterns.filter(|it| it.fits(&endpoint)).map(EndpointPattern::is_single).max();
         if is_named.is_none() && self.config.token_ports.contains(&Port::Upstream) {
             let stranger = UnattributedFailure::new(address, cause, on_proxy_port);
-            return self.report_stranger(address, stranger.with_claim(endpoint, subject));
+            return self.report_unattributed(address, stranger.with_claim(endpoint, subject));
         }
         let owner = grant.and_then(|grant| grant.subject.clone());
         let owner = match owner.filter(|_| is_named == Some(false)) {
@@ -222,8 +225,8 @@ impl Worker {
         }
     }
 
-    fn report_stranger(&mut self, address: IpAddr, stranger: UnattributedFailure) {
-        if self.history.strangers.allows(self.clock.now(), Owner::at(address)) {
+    fn report_unattributed(&mut self, address: IpAddr, stranger: UnattributedFailure) {
+        if self.history.unattributed.allows(self.clock.now(), Owner::at(address)) {
             self.observe(Observation::Unattributed(stranger));
         }
     }
@@ -241,8 +244,8 @@ fn is_former_agent(tenant: &TenantState, holder: Option<&Principal>) -> bool {
 }
 
 /// The maximum number of refused tokens that a worker remembers until their connections are served.
-const LAPSED_MAX: usize = 1_024;
+const INVALIDATED_MAX: usize = 1_024;
 /// The maximum number of refusals or strangers that a worker reports per second.
 const REPORTS_MAX: usize = 256;
 /// The same limit for one address, endpoint or subject.
-const REPORTS_EACH: usize = 16;
+const REPORTS_PER_OWNER: usize = 16;

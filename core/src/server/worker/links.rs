@@ -26,37 +26,37 @@ pub(super) struct Links {
     /// The links to each node that are up or still opening, oldest first. No list is empty.
     open: SortedMap<InstanceId, Vec<ConnId>>,
     /// The backoff state of nodes to which a link failed. Contains only current peers.
-    avoided: SortedMap<InstanceId, Avoided>,
+    backoffs: SortedMap<InstanceId, LinkBackoff>,
     /// Nodes whose outage has been logged, by this worker or by the worker that noticed it first.
     outages: SortedSet<InstanceId>,
     /// Nodes that have announced on this worker's link that they are draining.
-    leaving: SortedSet<InstanceId>,
+    draining: SortedSet<InstanceId>,
 }
 
 /// The backoff state of a node whose link has failed.
 #[derive(Clone, Copy, Debug)]
-struct Avoided {
+struct LinkBackoff {
     until: Instant,
-    span: Duration,
+    delay: Duration,
     /// When the current link to the node came up, if there is one.
-    up: Option<Instant>,
+    up_since: Option<Instant>,
 }
 
 impl Links {
     /// Returns the number of nodes that agents can connect to, including this one, capped at
     /// `NODE_COUNT_MAX`.
-    pub(super) fn nodes(&self) -> usize {
+    pub(super) fn node_count(&self) -> usize {
         let stays = |peer: &&Peer| peer.standing != PeerHealth::Leaving;
         1 + self.peers.values().filter(stays).take(NODE_COUNT_MAX - 1).count()
     }
 
     /// Returns the health of the node with the ID `instance`, taking this worker's link failures
     /// into account. Returns `None` if the node is not a known peer.
-    pub(super) fn standing(&self, instance: InstanceId, now: Instant) -> Option<PeerHealth> {
+    pub(super) fn peer_health(&self, instance: InstanceId, now: Instant) -> Option<PeerHealth> {
         let peer = self.peers.get(&instance)?;
-        let avoided = self.avoided.get(&instance).is_some_and(|avoided| now < avoided.until);
+        let avoided = self.backoffs.get(&instance).is_some_and(|avoided| now < avoided.until);
         Some(match peer.standing {
-            PeerHealth::Alive if self.leaving.contains(&instance) => PeerHealth::Leaving,
+            PeerHealth::Alive if self.draining.contains(&instance) => PeerHealth::Leaving,
             PeerHealth::Alive if avoided => PeerHealth::Suspect,
             PeerHealth::Alive | PeerHealth::Suspect | PeerHealth::Leaving => peer.standing,
         })
@@ -65,7 +65,7 @@ impl Links {
     /// Returns `true` if nothing suggests that the connection to a target is broken.
     pub(super) fn is_healthy(&self, now: Instant, target: Target, loads: &Loads) -> bool {
         match target {
-            Target::Node(instance) => self.standing(instance, now) == Some(PeerHealth::Alive),
+            Target::Node(instance) => self.peer_health(instance, now) == Some(PeerHealth::Alive),
             Target::Tunnel { .. } => !loads.is_degraded(target),
         }
     }
@@ -79,27 +79,27 @@ impl Links {
         if !self.peers.contains_key(&instance) {
             return false;
         }
-        let span = match self.avoided.get(&instance) {
+        let delay = match self.backoffs.get(&instance) {
             Some(avoided) if now < avoided.until => return false,
-            Some(avoided) if avoided.up.is_some_and(|up| up + limits.avoid_max <= now) => {
+            Some(avoided) if avoided.up_since.is_some_and(|up| up + limits.avoid_max <= now) => {
                 limits.avoid_min
             }
-            Some(avoided) => avoided.span.saturating_mul(2).min(limits.avoid_max),
+            Some(avoided) => avoided.delay.saturating_mul(2).min(limits.avoid_max),
             None => limits.avoid_min,
         };
-        self.avoided.insert(instance, Avoided { until: now + span, span, up: None });
+        self.backoffs.insert(instance, LinkBackoff { until: now + delay, delay, up_since: None });
         true
     }
 
     /// Ends the backoff for the node with the ID `instance`, because a link to it is up.
-    fn up(&mut self, instance: InstanceId, now: Instant) {
-        if let Some(avoided) = self.avoided.get_mut(&instance) {
-            (avoided.until, avoided.up) = (now, Some(now));
+    fn mark_up(&mut self, instance: InstanceId, now: Instant) {
+        if let Some(avoided) = self.backoffs.get_mut(&instance) {
+            (avoided.until, avoided.up_since) = (now, Some(now));
         }
     }
 
     /// Removes a link that can carry no more calls, if it is still listed.
-    pub(super) fn down(&mut self, instance: InstanceId, conn: ConnId) {
+    pub(super) fn mark_down(&mut self, instance: InstanceId, conn: ConnId) {
         if let Some(conns) = self.open.get_mut(&instance) {
             conns.retain(|other| *other != conn);
             if conns.is_empty() {
@@ -109,9 +109,9 @@ impl Links {
     }
 
     /// Records that a node has announced on the link that it accepts no new calls.
-    pub(super) fn mark_leaving(&mut self, instance: InstanceId) {
+    pub(super) fn mark_draining(&mut self, instance: InstanceId) {
         if self.peers.contains_key(&instance) {
-            self.leaving.insert(instance);
+            self.draining.insert(instance);
         }
     }
 
@@ -121,7 +121,7 @@ impl Links {
     }
 
     /// Returns the links to the node with the ID `instance`, oldest first.
-    fn to(&self, instance: InstanceId) -> &[ConnId] {
+    fn links_to(&self, instance: InstanceId) -> &[ConnId] {
         self.open.get(&instance).map_or(&[], Vec::as_slice)
     }
 }
@@ -130,20 +130,20 @@ impl Worker {
     /// Applies a new peer list from the control plane, and closes links to nodes that are no longer
     /// in it.
     pub(super) fn update_peers(&mut self, peers: Arc<Peers>) {
-        self.links.avoided.retain(|instance, _| peers.contains_key(instance));
+        self.links.backoffs.retain(|instance, _| peers.contains_key(instance));
         self.links.outages.retain(|instance| peers.contains_key(instance));
-        self.links.leaving.retain(|instance| peers.contains_key(instance));
+        self.links.draining.retain(|instance| peers.contains_key(instance));
         let open = self.links.open.iter();
         let gone = open.filter(|(instance, _)| !peers.contains_key(*instance));
         let gone: Vec<ConnId> = gone.flat_map(|(_, conns)| conns).copied().collect();
-        let before = self.links.nodes();
+        let before = self.links.node_count();
         if self.links.peers.keys().any(|instance| !peers.contains_key(instance)) {
             // A spliced shortcut cannot outlive the node that relays it.
             self.disconnect_if(|it| it.spliced_by().is_some_and(|by| !peers.contains_key(&by)));
         }
         self.links.peers = peers;
-        if self.links.nodes() != before {
-            let tunnels: Vec<ConnId> = self.serving.values().copied().collect();
+        if self.links.node_count() != before {
+            let tunnels: Vec<ConnId> = self.serving_tunnels.values().copied().collect();
             for conn in tunnels {
                 self.send_node_count(conn);
             }
@@ -156,14 +156,14 @@ impl Worker {
 
     /// Sends an agent the number of nodes that it can connect to.
     pub(super) fn send_node_count(&mut self, conn: ConnId) {
-        let nodes = self.links.nodes();
+        let nodes = self.links.node_count();
         self.with_agent(conn, |agent, now| agent.send(now, rpc::Input::Nodes(nodes)));
     }
 
     /// Avoids a node whose link failed on another worker, unless this worker has a link to it that
     /// is up.
     pub(super) fn avoid_node(&mut self, instance: InstanceId) {
-        let linked = self.links.to(instance).iter().any(|conn| self.is_up(*conn));
+        let linked = self.links.links_to(instance).iter().any(|conn| self.is_up(*conn));
         if !linked {
             let now = self.clock.now();
             self.links.avoid(instance, now, &self.config.limits);
@@ -183,7 +183,7 @@ impl Worker {
         match link {
             Some(conn) => {
                 let now = self.clock.now();
-                self.with_link(conn, |link| link.caller_event(now, call, event));
+                self.with_link(conn, |link| link.on_caller_event(now, call, event));
             }
             None if begins => {
                 let reset = Reset { reason: Reason::UpstreamLost, started: false };
@@ -199,17 +199,17 @@ impl Worker {
     /// links lets the extra ones become idle and close.
     fn link_with_capacity(&mut self, instance: InstanceId) -> Option<ConnId> {
         let has_capacity = |conn: &ConnId| self.link(*conn).is_some_and(|link| !link.is_full());
-        let found = self.links.to(instance).iter().copied().find(has_capacity);
+        let found = self.links.links_to(instance).iter().copied().find(has_capacity);
         found.or_else(|| self.dial(instance))
     }
 
     /// Returns the link for the later events of a call. The newest link is not searched, because a
     /// link ignores the events of unknown calls, and there is usually only one link.
     fn link_of(&mut self, instance: InstanceId, call: CallId) -> Option<ConnId> {
-        let (newest, older) = self.links.to(instance).split_last()?;
+        let (newest, older) = self.links.links_to(instance).split_last()?;
         let carries = |conn: &&ConnId| {
             let kind = self.conns.get_mut(**conn).map(|entry| &mut entry.kind);
-            if let Some(Kind::Outbound(link)) = kind { link.carries(call) } else { false }
+            if let Some(Kind::Outbound(link)) = kind { link.has_call(call) } else { false }
         };
         Some(*older.iter().find(carries).unwrap_or(newest))
     }
@@ -218,7 +218,9 @@ impl Worker {
         let (now, (conn, to, seed)) = (self.clock.now(), self.dial_peer(instance)?);
         let mut link = OutboundLink::new(now, instance, to, seed, Arc::clone(&self.config));
         link.enforces_objects = self.shares_objects;
-        if let Some(full) = self.links.to(instance).first().and_then(|first| self.link(*first)) {
+        if let Some(full) =
+            self.links.links_to(instance).first().and_then(|first| self.link(*first))
+        {
             link.mark_extra(full);
         }
         self.conns.insert(conn, Entry::new(Kind::Outbound(Box::new(link))));
@@ -230,15 +232,15 @@ impl Worker {
     /// seed for the connection.
     pub(super) fn dial_peer(&mut self, instance: InstanceId) -> Option<(ConnId, SocketAddr, Seed)> {
         let to = self.links.peers.get(&instance)?.addr;
-        let conn = self.dialed.issue();
+        let conn = self.outbound_ids.issue();
         self.counters.ports.link.accepted += 1;
         self.counters.ports.link.open += 1;
         self.actions.push_back(Action::Dial { conn, to, wire: Transport::Cluster });
         Some((conn, to, self.seed.fork_at("link", conn.number())))
     }
 
-    pub(super) fn link_up(&mut self, instance: InstanceId) {
-        self.links.up(instance, self.clock.now());
+    pub(super) fn on_link_up(&mut self, instance: InstanceId) {
+        self.links.mark_up(instance, self.clock.now());
         self.counters.links.opened += 1;
         let again = self.links.outages.remove(&instance);
         if let Some(node) = self.links.node_name(instance) {
@@ -246,13 +248,13 @@ impl Worker {
         }
     }
 
-    pub(super) fn link_down(
+    pub(super) fn on_link_down(
         &mut self,
         instance: InstanceId,
         conn: ConnId,
         why: Option<DisconnectReason>,
     ) {
-        self.links.down(instance, conn);
+        self.links.mark_down(instance, conn);
         let broken = why.is_some();
         self.counters.links.lost += u64::from(broken);
         let now = self.clock.now();
@@ -275,7 +277,7 @@ impl Worker {
             let state = |conn| if self.is_up(conn) { LinkState::Up } else { LinkState::Dialing };
             conns.iter().map(move |conn| (*instance, state(*conn)))
         });
-        let avoided = self.links.avoided.iter().filter(|(_, avoided)| now < avoided.until);
+        let avoided = self.links.backoffs.iter().filter(|(_, avoided)| now < avoided.until);
         let avoided = avoided.filter(|(instance, _)| !self.links.open.contains_key(*instance));
         open.chain(avoided.map(|(instance, _)| (*instance, LinkState::Avoided))).collect()
     }
@@ -294,7 +296,7 @@ impl Worker {
     fn with_link(&mut self, conn: ConnId, act: impl FnOnce(&mut OutboundLink)) {
         if let Some(Kind::Outbound(link)) = self.conns.get_mut(conn).map(|entry| &mut entry.kind) {
             act(link);
-            self.conns.touch(conn);
+            self.conns.mark_dirty(conn);
         }
     }
 }

@@ -64,7 +64,7 @@ use health::Health;
 use links::Links;
 use pings::Pings;
 use public_ports::PublicPorts;
-use refusals::Refusals;
+use refusals::RefusalLogThrottles;
 
 /// The state machine of one worker thread: its connections, and the calls between them.
 ///
@@ -81,16 +81,16 @@ pub struct Worker {
     conns: Connections,
     /// The number of connections that can start calls: clients, links from other nodes, and agent
     /// tunnels relayed for other nodes (splices).
-    callers: usize,
+    caller_count: usize,
     /// The number of sync requests and status queries from other nodes that are in progress.
-    consultations: usize,
+    peer_queries_in_flight: usize,
     routes: Arc<Routes>,
     links: Links,
     /// The IDs of the connections to other nodes: links and splices.
-    dialed: ConnIds,
+    outbound_ids: ConnIds,
     loads: Loads,
     /// The request bodies that are still being forwarded after their clients have finished.
-    remainders: SortedMap<CallId, Box<UnsentBody>>,
+    unsent_bodies: SortedMap<CallId, Box<UnsentBody>>,
     health: Health,
     pings: Pings,
     /// Whether the control plane keeps a history.
@@ -99,9 +99,9 @@ pub struct Worker {
     shortcuts: Shortcuts,
     public_ports: PublicPorts,
     /// The worker's serving tunnels, in the order in which the status API lists them.
-    serving: SortedMap<(RouteKey, u64), ConnId>,
+    serving_tunnels: SortedMap<(RouteKey, u64), ConnId>,
     /// The tunnels that have outlived a heartbeat timeout.
-    retired: SortedSet<ConnId>,
+    retired_tunnels: SortedSet<ConnId>,
     timer_queue: TimerQueue<ConnId>,
     actions: VecDeque<Action<Message>>,
     events: Events,
@@ -114,11 +114,11 @@ pub struct Worker {
     rebalance_rng: Rng,
     accepted: u64,
     /// The facts about the connection that the driver reports next.
-    accepting: Option<(ConnId, Box<ConnectionInfo>)>,
+    next_connection_info: Option<(ConnId, Box<ConnectionInfo>)>,
     evictable: EvictionCandidates,
     counters: Counters,
-    meter: Meter,
-    refusals: Refusals,
+    traffic_meter: Meter,
+    refusal_throttles: RefusalLogThrottles,
     authorizer: Authorizer,
     snapshot: Arc<Snapshot>,
     /// When idle connections must release their outdated registries.
@@ -126,9 +126,9 @@ pub struct Worker {
     /// Whether the node enforces the managed objects of other nodes.
     shares_objects: bool,
     /// The token buckets for rate limits.
-    rates: Rates,
+    rate_limits: Rates,
     /// The requests that wait for the control plane because of a rate limit.
-    deferred: rates::Deferred,
+    deferred_requests: rates::DeferredRequests,
     shaper: Shaper,
     /// The number of workers, which share the limits of tenants.
     workers: u16,
@@ -154,21 +154,21 @@ impl Worker {
         Self {
             id,
             conns: Connections::new(),
-            callers: 0,
-            consultations: 0,
+            caller_count: 0,
+            peer_queries_in_flight: 0,
             routes: Arc::default(),
             links: Links::default(),
-            dialed: ConnIds::new(Side::Dialed),
+            outbound_ids: ConnIds::new(Side::Dialed),
             loads: Loads::new(),
-            remainders: SortedMap::new(),
+            unsent_bodies: SortedMap::new(),
             health: Health::default(),
             pings: Pings::default(),
             has_history: config.history.is_some(),
             history: history::Refusals::default(),
             shortcuts: Shortcuts::default(),
             public_ports: PublicPorts::new(id, Arc::clone(&shared)),
-            serving: SortedMap::new(),
-            retired: SortedSet::new(),
+            serving_tunnels: SortedMap::new(),
+            retired_tunnels: SortedSet::new(),
             timer_queue: TimerQueue::new(),
             actions: VecDeque::new(),
             events: Events::default(),
@@ -179,16 +179,16 @@ impl Worker {
             authorizer: Authorizer::new(&seed),
             seed,
             accepted: 0,
-            accepting: None,
+            next_connection_info: None,
             evictable: EvictionCandidates::default(),
             counters: Counters::default(),
-            meter: Meter::default(),
-            refusals: Refusals::default(),
+            traffic_meter: Meter::default(),
+            refusal_throttles: RefusalLogThrottles::default(),
             snapshot: Snapshot::initial(config),
             registry_sweep: None,
             shares_objects: config.shares_objects(),
-            rates: Rates::default(),
-            deferred: rates::Deferred::default(),
+            rate_limits: Rates::default(),
+            deferred_requests: rates::DeferredRequests::default(),
             shaper: Shaper::new(config.workers),
             workers: config.workers,
             admin_requests: OpenRequests::default(),
@@ -202,28 +202,33 @@ impl Worker {
     }
 
     fn accept(&mut self, conn: ConnId, port: Port, peer: core::net::SocketAddr) {
-        let accepting = self.accepting.take().filter(|(id, _)| *id == conn);
+        let accepting = self.next_connection_info.take().filter(|(id, _)| *id == conn);
         let info = accepting.map(|(_, info)| *info).unwrap_or_default();
         let now = self.clock.now();
-        let beyond = if port == Port::Admin { admit::RESERVE / 2 } else { 0 };
+        let beyond = if port == Port::Admin { admit::OVERFLOW_CONNECTIONS / 2 } else { 0 };
         let most = self.config.limits.connections.saturating_add(beyond);
         while let Some(inactive) = self.evictable.next(now, &self.conns, most)
             && let Some(entry) = self.conns.get_mut(inactive)
         {
             entry.connection_mut().evict(now);
-            self.serve(inactive);
+            self.poll_connection(inactive);
         }
         let limits = &self.config.limits;
-        let full = match admit::connection(self.conns.len(), self.callers, port, limits) {
+        let full = match admit::check_connection_limit(
+            self.conns.len(),
+            self.caller_count,
+            port,
+            limits,
+        ) {
             Ok(full) => full,
             Err(reason) => {
-                self.counters.ports.of(port).dropped += 1;
+                self.counters.ports.for_port(port).dropped += 1;
                 self.log(LogEvent::Refused { port, peer, reason, suppressed: 0 });
                 return self.actions.push_back(Action::Close(conn));
             }
         };
         self.accepted += 1;
-        let counted = self.counters.ports.of(port);
+        let counted = self.counters.ports.for_port(port);
         counted.accepted += 1;
         counted.open += 1;
         let admission = Admission::new(full, &self.config, &self.snapshot);
@@ -232,7 +237,7 @@ impl Worker {
             Port::Proxy | Port::Redirect => {
                 let mut client = Client::new(now, me, peer, self.rng.next_u64(), admission);
                 if port == Port::Redirect {
-                    client.redirect = Some(self.config.https_port.unwrap_or(443));
+                    client.redirect_port = Some(self.config.https_port.unwrap_or(443));
                 }
                 client.local = info.local.or(self.config.proxy_address);
                 match info.endpoint.clone() {
@@ -256,9 +261,9 @@ impl Worker {
             }
         };
         self.conns.insert(conn, Entry::new(kind));
-        self.count(conn);
+        self.update_role_counts(conn);
         self.sync_drain_step(conn);
-        self.claim_connection(conn, port, peer.ip());
+        self.claim_connection_quota(conn, port, peer.ip());
         self.start(conn);
     }
 
@@ -277,12 +282,12 @@ impl Worker {
         if let Some(entry) = self.conns.get_mut(conn)
             && entry.quota_state != QuotaState::Pending
         {
-            entry.updated(now, self.unix_time, &self.snapshot).start(now);
+            entry.refreshed_connection(now, self.unix_time, &self.snapshot).start(now);
         }
-        self.conns.touch(conn);
+        self.conns.mark_dirty(conn);
     }
 
-    fn event(&mut self, conn: ConnId, event: Event) {
+    fn on_socket_event(&mut self, conn: ConnId, event: Event) {
         if let Some(Kind::Http1(client)) = self.conns.get_mut(conn).map(|entry| &mut entry.kind)
             && client.begins_http2(&event)
             && let Some(entry) = self.conns.remove(conn)
@@ -291,7 +296,7 @@ impl Worker {
             let entry = entry.convert(|client| Kind::Http2(Box::new(client.into_http2(seed))));
             self.conns.insert(conn, entry);
         }
-        let limit_reached = self.consultations >= self.config.limits.consults;
+        let limit_reached = self.peer_queries_in_flight >= self.config.limits.consults;
         if let Some(entry) = self.conns.get_mut(conn) {
             self.counters.count_io(entry.connection().role(), &event);
             if let Kind::Inbound(link) = &mut entry.kind {
@@ -299,11 +304,13 @@ impl Worker {
             }
             let now = self.clock.now();
             entry.last_io = now;
-            entry.updated(now, self.unix_time, &self.snapshot).event(now, event);
-            if entry.counted != Some(entry.connection().role()) {
-                self.count(conn);
+            entry
+                .refreshed_connection(now, self.unix_time, &self.snapshot)
+                .on_socket_event(now, event);
+            if entry.counted_role != Some(entry.connection().role()) {
+                self.update_role_counts(conn);
             }
-            self.conns.touch(conn);
+            self.conns.mark_dirty(conn);
         }
     }
 
@@ -316,13 +323,13 @@ impl Worker {
     fn with_connection(&mut self, conn: ConnId, act: impl FnOnce(&mut dyn Connection, Instant)) {
         let now = self.clock.now();
         if let Some(entry) = self.conns.get_mut(conn) {
-            act(entry.updated(now, self.unix_time, &self.snapshot), now);
-            self.conns.touch(conn);
+            act(entry.refreshed_connection(now, self.unix_time, &self.snapshot), now);
+            self.conns.mark_dirty(conn);
         }
     }
 
     /// Calls the authorizer with the parts of the worker that it uses.
-    fn authorize(&mut self, act: impl FnOnce(&mut Authorizer, &mut Context<'_>)) {
+    fn with_authorizer(&mut self, act: impl FnOnce(&mut Authorizer, &mut Context<'_>)) {
         let Self { id, conns, actions, snapshot, config, unix_time, ready, .. } = self;
         let (worker, now, unix_time, is_ready) = (*id, self.clock.now(), *unix_time, *ready);
         let mut cx = Context { worker, now, unix_time, is_ready, snapshot, config, conns, actions };
@@ -330,8 +337,8 @@ impl Worker {
     }
 
     /// Delivers a decision, unless the connection has closed.
-    fn decide(&mut self, conn: ConnId, decision: &Decision) {
-        self.with_connection(conn, |connection, now| connection.decided(now, decision));
+    fn deliver_decision(&mut self, conn: ConnId, decision: &Decision) {
+        self.with_connection(conn, |connection, now| connection.on_decision(now, decision));
     }
 
     fn unix_time(&self) -> u64 {
@@ -341,17 +348,17 @@ impl Worker {
     /// Serves the next connection that is scheduled for polling, or else the shaper. Returns
     /// `false` if there was nothing to do.
     fn step(&mut self) -> bool {
-        let Some(conn) = self.conns.next_touched(&self.snapshot) else { return self.pump_shaper() };
-        self.serve(conn);
+        let Some(conn) = self.conns.next_dirty(&self.snapshot) else { return self.pump_shaper() };
+        self.poll_connection(conn);
         true
     }
 
     /// Polls a connection and performs all its actions.
-    fn serve(&mut self, conn: ConnId) {
+    fn poll_connection(&mut self, conn: ConnId) {
         while let Some(entry) = self.conns.get_mut(conn)
             && let Some(action) = entry.connection_mut().poll()
         {
-            self.carry_out(conn, action);
+            self.perform_action(conn, action);
         }
         self.sync_interest(conn);
     }
@@ -361,8 +368,8 @@ impl Worker {
         let Some(entry) = self.conns.get_mut(conn) else { return };
         entry.report_interest(conn, &mut self.actions);
         let deadline = entry.connection().deadline();
-        if deadline.is_some_and(|at| entry.due.is_none_or(|due| at < due)) {
-            entry.due = deadline;
+        if deadline.is_some_and(|at| entry.deadline.is_none_or(|due| at < due)) {
+            entry.deadline = deadline;
             self.timer_queue.schedule(conn, deadline);
         }
     }
@@ -371,15 +378,15 @@ impl Worker {
         let Some(entry) = self.conns.remove(conn) else { return };
         host::close(conn, entry.connection().was_truncated(), &mut self.actions);
         self.timer_queue.forget(conn);
-        self.retired.remove(&conn);
-        self.authorizer.forget(conn);
-        self.uncount(entry.counted);
-        self.release(conn, entry.quota_state);
+        self.retired_tunnels.remove(&conn);
+        self.authorizer.remove_connection(conn);
+        self.decrement_role_count(entry.counted_role);
+        self.release_quota(conn, entry.quota_state);
         if let Kind::Outbound(link) = &entry.kind {
-            self.links.down(link.instance_id(), conn);
+            self.links.mark_down(link.instance_id(), conn);
         }
         if matches!(entry.connection().role(), Role::OutboundLink | Role::Splice) {
-            self.dialed.release(conn);
+            self.outbound_ids.release(conn);
         }
         self.shortcuts.splices.remove(&conn);
         self.count_removed(entry);
@@ -396,32 +403,32 @@ impl Machine for Worker {
 
     fn handle(&mut self, now: Instant, input: Input<Message>) {
         let now = self.clock.advance(now);
-        if self.lifecycle == Lifecycle::Over {
+        if self.lifecycle == Lifecycle::Stopped {
             return;
         }
         match input {
             Input::Accepted { conn, port, peer } => self.accept(conn, port, peer),
-            Input::Received { conn, bytes } => self.event(conn, Event::Received(bytes)),
+            Input::Received { conn, bytes } => self.on_socket_event(conn, Event::Received(bytes)),
             Input::Negotiated { conn, certificate } => {
                 if let Some(entry) = self.conns.get_mut(conn) {
-                    entry.connection_mut().negotiated(certificate);
+                    entry.connection_mut().on_tls_established(certificate);
                 }
             }
-            Input::Eof { conn } => self.event(conn, Event::Eof),
-            Input::Truncated { conn } => self.event(conn, Event::Truncated),
-            Input::Expiring { conn } => self.expire(conn),
-            Input::Sent { conn, count } => self.event(conn, Event::Sent(count)),
+            Input::Eof { conn } => self.on_socket_event(conn, Event::Eof),
+            Input::Truncated { conn } => self.on_socket_event(conn, Event::Truncated),
+            Input::Expiring { conn } => self.request_reconnect(conn),
+            Input::Sent { conn, count } => self.on_socket_event(conn, Event::Sent(count)),
             Input::Lost { conn, fault } | Input::Unreachable { conn, fault } => {
-                self.event(conn, Event::Lost(fault));
+                self.on_socket_event(conn, Event::Lost(fault));
             }
             Input::Connected { conn, .. } => {
                 if let Some(entry) = self.conns.get_mut(conn) {
-                    entry.connection_mut().connected(now);
-                    self.conns.touch(conn);
+                    entry.connection_mut().on_connected(now);
+                    self.conns.mark_dirty(conn);
                 }
             }
             Input::Letter(Message::Worker(message)) => self.receive(message),
-            Input::Letter(message) => message.misaddressed(),
+            Input::Letter(message) => message.report_misaddressed(),
             Input::Wall(unix_time) => {
                 self.unix_time = Some(unix_time);
                 self.sweep_registries(now);
@@ -433,8 +440,8 @@ impl Machine for Worker {
         // If many client connections have input, process them now, while they are still in the CPU
         // cache. Tunnels must wait until the end of the event loop turn: a later input may close a
         // tunnel, and a call already written to it would count as started.
-        if host::should_process_early(self.conns.touched_clients(), self.actions.len()) {
-            while self.conns.touched_clients() > 0 && self.step() {}
+        if host::should_process_early(self.conns.dirty_client_count(), self.actions.len()) {
+            while self.conns.dirty_client_count() > 0 && self.step() {}
         }
     }
 
@@ -443,12 +450,12 @@ impl Machine for Worker {
         self.tick_shaper();
         while let Some(conn) = self.timer_queue.pop(now) {
             if let Some(entry) = self.conns.get_mut(conn) {
-                entry.due = None;
-                entry.updated(now, self.unix_time, &self.snapshot).tick(now);
-                self.conns.touch(conn);
+                entry.deadline = None;
+                entry.refreshed_connection(now, self.unix_time, &self.snapshot).tick(now);
+                self.conns.mark_dirty(conn);
             }
         }
-        self.authorize(Authorizer::tick);
+        self.with_authorizer(Authorizer::tick);
         self.public_ports.tick(now, &self.snapshot.registry);
         self.tick_pings(now);
         self.tick_admin_requests(now);
@@ -471,10 +478,10 @@ impl Machine for Worker {
 
     fn deadline(&self) -> Option<Instant> {
         let next = self.timer_queue.deadline();
-        let next = earlier(earlier(next, self.due()), self.admin_requests.deadline());
-        let next = earlier(earlier(next, self.meter.deadline()), self.pings.deadline());
+        let next = earlier(earlier(next, self.shutdown_deadline()), self.admin_requests.deadline());
+        let next = earlier(earlier(next, self.traffic_meter.deadline()), self.pings.deadline());
         let next = earlier(earlier(next, self.shaper.deadline()), self.authorizer.deadline());
-        earlier(next, self.public_ports.deadline()).filter(|_| self.lifecycle != Lifecycle::Over)
+        earlier(next, self.public_ports.deadline()).filter(|_| self.lifecycle != Lifecycle::Stopped)
     }
 }
 
@@ -506,8 +513,8 @@ impl Host for Worker {
     }
 
     fn retired_tunnels(&self) -> Vec<(ConnId, Option<Instant>)> {
-        let since = |conn| self.conns.agent(conn)?.hold.undelivered_since();
-        self.retired.iter().map(|conn| (*conn, since(*conn))).collect()
+        let since = |conn| self.conns.agent(conn)?.outage_grace.undelivered_since();
+        self.retired_tunnels.iter().map(|conn| (*conn, since(*conn))).collect()
     }
 
     fn poll_port_change(&mut self) -> Option<PortChange> {
@@ -522,7 +529,7 @@ impl Host for Worker {
         Some(Message::Worker(match notice {
             Notice::Overloaded { since } => ToWorker::Overloaded(since),
             Notice::HandshakeFailed(failure) => ToWorker::HandshakeFailed(failure),
-            Notice::Accepting { conn, info } => ToWorker::Accepting(conn, info),
+            Notice::Accepting { conn, info } => ToWorker::ConnectionInfo(conn, info),
             Notice::PortChanged(change, result) => ToWorker::PortChanged(change, result),
             Notice::NetworkChanged => return None,
         }))

@@ -26,16 +26,16 @@ pub(super) enum Stage {
 
 /// How the observation of an attempt ends.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum End {
+pub(super) enum AttemptEnd {
     Normal,
     /// The service rejected the call or cut it short.
-    Early,
+    FastFailure,
     /// The end is unrelated to the service, or the verdict accounts for it.
     Other,
 }
 
 /// The result of one stream event. Each attempt gets one verdict, at the latest with its end.
-pub(super) type Outcome = (Option<AttemptOutcome>, Option<End>);
+pub(super) type Outcome = (Option<AttemptOutcome>, Option<AttemptEnd>);
 
 impl Stage {
     /// Handles an event from the callee. `expects_data` returns whether the endpoint's services are
@@ -53,17 +53,19 @@ impl Stage {
                 self.on_response(head, *end, is_tcp)
             }
             (Self::Requested, StreamEvent::Reset(reset)) => {
-                (Some(verdict_of_reset(reset.reason)), Some(End::Other))
+                (Some(verdict_of_reset(reset.reason)), Some(AttemptEnd::Other))
             }
             (_, StreamEvent::Reset(reset)) if ROUTE_ERRORS.contains(&reset.reason) => {
-                self.end(AttemptOutcome::Unknown, End::Other)
+                self.end(AttemptOutcome::Unknown, AttemptEnd::Other)
             }
             (_, StreamEvent::Reset(reset)) if reset.reason == Reason::ServiceReset => {
-                self.end(AttemptOutcome::Failure, End::Early)
+                self.end(AttemptOutcome::Failure, AttemptEnd::FastFailure)
             }
             // `ConnectionLost` can mean a lost route, an aborted body, or a service's reset that a
             // node of version 0.1.2 has relayed. It limits the target, but must not eject it.
-            (_, StreamEvent::Reset(_)) => self.end(AttemptOutcome::Unknown, End::Early),
+            (_, StreamEvent::Reset(_)) => {
+                self.end(AttemptOutcome::Unknown, AttemptEnd::FastFailure)
+            }
             // PostgreSQL has declined TLS. Only the caller knows whether the session can continue.
             (Self::Accepted { .. }, StreamEvent::Data { bytes, end: false })
                 if **bytes == *postgres::DECLINE =>
@@ -74,7 +76,9 @@ impl Stage {
                 if !bytes.is_empty() =>
             {
                 *self = Self::Established;
-                let end = client_ended.then_some(End::Normal).or(is_end.then_some(End::Early));
+                let end = client_ended
+                    .then_some(AttemptEnd::Normal)
+                    .or(is_end.then_some(AttemptEnd::FastFailure));
                 (Some(AttemptOutcome::Success), end)
             }
             (Self::Accepted { client_ended }, _) if is_end => {
@@ -84,10 +88,10 @@ impl Stage {
                     (true, true) => AttemptOutcome::Unknown,
                     (true, false) => AttemptOutcome::Failure,
                 };
-                (Some(verdict), Some(End::Early))
+                (Some(verdict), Some(AttemptEnd::FastFailure))
             }
-            (Self::Established, _) if is_end => (None, Some(End::Early)),
-            (Self::Body, _) if is_end => (None, Some(End::Normal)),
+            (Self::Established, _) if is_end => (None, Some(AttemptEnd::FastFailure)),
+            (Self::Body, _) if is_end => (None, Some(AttemptEnd::Normal)),
             _ => (None, None),
         }
     }
@@ -98,19 +102,23 @@ impl Stage {
             // If clients are less patient than all timeouts, only their cancellations show that a
             // service hangs.
             (Self::Requested, StreamEvent::Reset(reset))
-                if reset.reason == Reason::UpstreamTimeout || waited >= PATIENCE_MIN =>
+                if reset.reason == Reason::UpstreamTimeout
+                    || waited >= CANCEL_FAILURE_THRESHOLD =>
             {
-                self.end(AttemptOutcome::Failure, End::Other)
+                self.end(AttemptOutcome::Failure, AttemptEnd::Other)
             }
             (_, StreamEvent::Reset(reset))
                 if self.is_connection() && reset.reason == Reason::BadResponse =>
             {
-                ((*self != Self::Established).then_some(AttemptOutcome::Failure), Some(End::Early))
+                (
+                    (*self != Self::Established).then_some(AttemptOutcome::Failure),
+                    Some(AttemptEnd::FastFailure),
+                )
             }
             (Self::Established, StreamEvent::Reset(_) | StreamEvent::Data { end: true, .. }) => {
-                (None, Some(End::Normal))
+                (None, Some(AttemptEnd::Normal))
             }
-            (_, StreamEvent::Reset(_)) => self.end(AttemptOutcome::Unknown, End::Other),
+            (_, StreamEvent::Reset(_)) => self.end(AttemptOutcome::Unknown, AttemptEnd::Other),
             (Self::Accepted { .. }, StreamEvent::Data { end: true, .. }) => {
                 *self = Self::Accepted { client_ended: true };
                 (None, None)
@@ -134,7 +142,7 @@ impl Stage {
                 let reset = Reset { reason: Reason::ServiceReset, started: true };
                 self.on_callee_event(&StreamEvent::Reset(reset), || true, || true)
             }
-            (verdict, end) => (verdict, end.or(summary.reset.then_some(End::Early))),
+            (verdict, end) => (verdict, end.or(summary.reset.then_some(AttemptEnd::FastFailure))),
         }
     }
 
@@ -150,7 +158,7 @@ impl Stage {
     }
 
     /// Ends the observation. `verdict` applies unless the attempt already has one.
-    pub(super) fn end(self, verdict: AttemptOutcome, end: End) -> Outcome {
+    pub(super) fn end(self, verdict: AttemptOutcome, end: AttemptEnd) -> Outcome {
         (matches!(self, Self::Requested | Self::Accepted { .. }).then_some(verdict), Some(end))
     }
 
@@ -172,15 +180,15 @@ impl Stage {
             (None, None)
         } else if head.status.is_server_error() || grpc.is_some_and(|it| GRPC_ERRORS.contains(&it))
         {
-            (Some(AttemptOutcome::Failure), Some(End::Other))
+            (Some(AttemptOutcome::Failure), Some(AttemptEnd::Other))
         } else if head.status.is_client_error() || grpc.is_some() || switches && end {
-            (Some(AttemptOutcome::Success), Some(End::Early))
+            (Some(AttemptOutcome::Success), Some(AttemptEnd::FastFailure))
         } else if switches && is_tcp() {
             *self = Self::Accepted { client_ended: false };
             (None, None)
         } else {
             *self = if switches { Self::Established } else { Self::Body };
-            (Some(AttemptOutcome::Success), end.then_some(End::Normal))
+            (Some(AttemptOutcome::Success), end.then_some(AttemptEnd::Normal))
         }
     }
 }
@@ -199,7 +207,7 @@ fn verdict_of_reset(reason: Reason) -> AttemptOutcome {
 /// `INTERNAL`, `UNAVAILABLE` and `DATA_LOSS`.
 const GRPC_ERRORS: [&[u8]; 6] = [b"2", b"4", b"12", b"13", b"14", b"15"];
 /// How long a client must have waited for its cancellation to count as a failure of the service.
-pub(super) const PATIENCE_MIN: Duration = Duration::from_millis(500);
+pub(super) const CANCEL_FAILURE_THRESHOLD: Duration = Duration::from_millis(500);
 /// The reasons for a reset that concern a tunnel or a link, and not the service.
 const ROUTE_ERRORS: [Reason; 3] =
     [Reason::UpstreamLost, Reason::Draining, Reason::HeartbeatTimeout];

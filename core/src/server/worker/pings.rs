@@ -20,7 +20,7 @@ use http::Method;
 #[derive(Default, Debug)]
 pub(super) struct Pings {
     /// The pings by serial number, which is also the order of their deadlines.
-    open: SortedMap<u64, Ping>,
+    in_flight: SortedMap<u64, Ping>,
     sent: u64,
 }
 
@@ -29,7 +29,7 @@ struct Ping {
     call: CallId,
     endpoint: RouteKey,
     target: Target,
-    due: Instant,
+    deadline: Instant,
 }
 
 impl Pings {
@@ -38,7 +38,7 @@ impl Pings {
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
-        self.open.first_key_value().map(|(_, ping)| ping.due)
+        self.in_flight.first_key_value().map(|(_, ping)| ping.deadline)
     }
 }
 
@@ -58,15 +58,15 @@ impl Worker {
         }
         let call = CallId { serial: SERIAL_MIN + self.pings.sent, ..bypassing.call };
         self.pings.sent += 1;
-        let due = self.clock.now() + TIMEOUT;
-        self.pings.open.insert(call.serial, Ping { call, endpoint, target, due });
+        let deadline = self.clock.now() + TIMEOUT;
+        self.pings.in_flight.insert(call.serial, Ping { call, endpoint, target, deadline });
         // The target `*` crashes Node.js services that pass it to a URL parser.
         let head = RequestHead::new(Method::OPTIONS, b"/", fields);
         self.send_to_callee(target, call, StreamEvent::Request { head, end: true });
     }
 
     /// Handles a stream event from the target of a ping.
-    pub(super) fn ping_event(&mut self, call: CallId, event: &StreamEvent) {
+    pub(super) fn on_ping_event(&mut self, call: CallId, event: &StreamEvent) {
         if let StreamEvent::Reset(reset) = event {
             // A service that accepts only gRPC rejects the ping in this way.
             self.finish_ping(call.serial, reset.reason == Reason::BadResponse);
@@ -76,15 +76,15 @@ impl Worker {
     }
 
     pub(super) fn tick_pings(&mut self, now: Instant) {
-        while let Some((&serial, ping)) = self.pings.open.first_key_value()
-            && ping.due <= now
+        while let Some((&serial, ping)) = self.pings.in_flight.first_key_value()
+            && ping.deadline <= now
         {
             self.finish_ping(serial, false);
         }
     }
 
     fn finish_ping(&mut self, serial: u64, responded: bool) {
-        let Some(Ping { call, endpoint, target, .. }) = self.pings.open.remove(&serial) else {
+        let Some(Ping { call, endpoint, target, .. }) = self.pings.in_flight.remove(&serial) else {
             return;
         };
         self.health.record_ping(self.clock.now(), &endpoint, target, responded);

@@ -12,7 +12,7 @@ use crate::cluster::management::{OpenPort, Registry};
 use crate::interface::host::port_change::PortChange;
 use crate::routing::{EndpointId, Protocol};
 use crate::server::config::NodeConfig;
-use crate::server::message::{Enforced, ToNode};
+use crate::server::message::{EnforcedVersion, ToNode};
 
 /// The changes that a worker's driver has yet to make, and those that have failed.
 #[derive(Debug)]
@@ -107,7 +107,7 @@ impl PublicPorts {
             }
             return Some(ToNode::PortFailures(self.worker, all));
         }
-        Some(ToNode::Enforced(self.worker, Enforced::Objects(self.unacknowledged.take()?)))
+        Some(ToNode::Enforced(self.worker, EnforcedVersion::Objects(self.unacknowledged.take()?)))
     }
 
     pub(super) const fn deadline(&self) -> Option<Instant> {
@@ -116,7 +116,8 @@ impl PublicPorts {
 
     fn request(&mut self, (number, protocol): (u16, Protocol), endpoint: Option<EndpointId>) {
         let Some(address) = self.config.public_address(number) else {
-            return self.set_failure((number, protocol), endpoint.map(|_| OUTSIDE.into()));
+            return self
+                .set_failure((number, protocol), endpoint.map(|_| OUT_OF_RANGE_MESSAGE.into()));
         };
         let flow_limits = (self.config.limits.connections, self.config.udp_reply_rate);
         let change = PortChange { address, protocol, endpoint, flow_limits };
@@ -136,4 +137,4 @@ fn endpoint(port: Option<&OpenPort>, protocol: Protocol) -> Option<EndpointId> {
 }
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
-const OUTSIDE: &str = "the node's proxy.ports does not include the number";
+const OUT_OF_RANGE_MESSAGE: &str = "the node's proxy.ports does not include the number";

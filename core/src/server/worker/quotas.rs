@@ -9,14 +9,14 @@ use crate::basics::reason::Reason;
 use crate::interface::host::{Action, Port};
 use crate::interface::log_event::LogEvent;
 use crate::routing::RouteKey;
-use crate::server::admit::RESERVE;
+use crate::server::admit::OVERFLOW_CONNECTIONS;
 use crate::server::check::Decision;
 use crate::server::message::ToNode;
 
 impl Worker {
     /// Asks the control plane to check a new connection against the per-address connection quota,
     /// if one applies.
-    pub(super) fn claim_connection(&mut self, conn: ConnId, port: Port, peer: IpAddr) {
+    pub(super) fn claim_connection_quota(&mut self, conn: ConnId, port: Port, peer: IpAddr) {
         let Some(claim) = self.config.connection_claim(port, peer) else { return };
         if let Some(entry) = self.conns.get_mut(conn) {
             entry.quota_state = QuotaState::Pending;
@@ -27,7 +27,7 @@ impl Worker {
     }
 
     /// Asks the control plane to reserve quota for a new tunnel.
-    pub(super) fn claim(&mut self, conn: ConnId, key: RouteKey, claims: Vec<Claim>) {
+    pub(super) fn claim_tunnel_quota(&mut self, conn: ConnId, key: RouteKey, claims: Vec<Claim>) {
         if let Some(entry) = self.conns.get_mut(conn) {
             entry.quota_state = QuotaState::Counted;
             let request = QuotaRequest::Reserve { worker: self.id, conn, route: Some(key), claims };
@@ -36,7 +36,7 @@ impl Worker {
     }
 
     /// Releases the quota that a closed connection had reserved, if any.
-    pub(super) fn release(&mut self, conn: ConnId, quota_state: QuotaState) {
+    pub(super) fn release_quota(&mut self, conn: ConnId, quota_state: QuotaState) {
         if quota_state != QuotaState::Uncounted {
             self.send_to_node(ToNode::Quota(QuotaRequest::Release { worker: self.id, conn }));
         }
@@ -48,7 +48,7 @@ impl Worker {
             QuotaDecision::Reservation(conn, result) => self.handle_reservation(conn, result),
             QuotaDecision::RatesExceeded(rates) => {
                 for (key, filled) in &*rates {
-                    self.rates.apply_update(self.clock.now(), key, *filled);
+                    self.rate_limits.apply_update(self.clock.now(), key, *filled);
                 }
             }
         }
@@ -61,18 +61,18 @@ impl Worker {
         entry.quota_state = QuotaState::Counted;
         let allowed = result.as_ref().copied().map_err(LimitExceeded::limit);
         if !is_new {
-            self.decide(conn, &Decision::Quota(0, allowed));
+            self.deliver_decision(conn, &Decision::Quota(0, allowed));
         } else if allowed.is_err()
             && let Some(admission) = entry.connection_mut().admission()
         {
             admission.mark_over_quota();
         }
-        self.conns.touch(conn);
+        self.conns.mark_dirty(conn);
         if let Err(exceeded) = result {
             self.log_exceeded(exceeded.limit(), || exceeded.owner());
             if is_new
                 && let LimitExceeded::Node { excess, .. } = exceeded
-                && usize::try_from(excess).is_ok_and(|excess| excess > RESERVE)
+                && usize::try_from(excess).is_ok_and(|excess| excess > OVERFLOW_CONNECTIONS)
             {
                 self.drop_excess(conn);
             }
@@ -93,7 +93,7 @@ impl Worker {
 
     /// Logs an exceeded limit, subject to log throttling.
     pub(super) fn log_exceeded(&mut self, limit: Limit, owner: impl FnOnce() -> String) {
-        if let Some(suppressed) = self.refusals.throttle_limit(limit, self.clock.now()) {
+        if let Some(suppressed) = self.refusal_throttles.throttle_limit(limit, self.clock.now()) {
             let event = LogEvent::Exceeded { quota: limit.key(), owner: owner(), suppressed };
             self.actions.push_back(Action::Note(event));
         }

@@ -13,12 +13,12 @@ use crate::server::message::{CallId, PendingCall, ToNode};
 
 /// The requests that wait for a receipt, by rate limit and in the order of their arrival.
 #[derive(Default, Debug)]
-pub(super) struct Deferred {
-    queues: SortedMap<RateKey, VecDeque<Charge>>,
+pub(super) struct DeferredRequests {
+    queues: SortedMap<RateKey, VecDeque<RateLimitCheck>>,
     total: usize,
 }
 
-impl Deferred {
+impl DeferredRequests {
     /// Returns whether another request may wait for `limit`. More than one bucket's worth of
     /// requests could not be admitted anyway.
     fn has_capacity(&self, limit: &RateLimit) -> bool {
@@ -26,7 +26,7 @@ impl Deferred {
         self.total < DEFERRED_MAX && u32::try_from(waiting).is_ok_and(|count| count < limit.most)
     }
 
-    fn push(&mut self, key: RateKey, charge: Charge) {
+    fn push(&mut self, key: RateKey, charge: RateLimitCheck) {
         self.total += 1;
         self.queues.entry(key).or_default().push_back(charge);
     }
@@ -36,7 +36,7 @@ impl Deferred {
         self.queues.get(key)?.front()?.limits.iter().flatten().next()
     }
 
-    fn pop(&mut self, key: &RateKey) -> Option<Charge> {
+    fn pop(&mut self, key: &RateKey) -> Option<RateLimitCheck> {
         let queue = self.queues.get_mut(key)?;
         let charge = queue.pop_front()?;
         if queue.is_empty() {
@@ -49,7 +49,7 @@ impl Deferred {
 
 /// A request, and the rate limits that have yet to count it.
 #[derive(Debug)]
-struct Charge {
+struct RateLimitCheck {
     conn: ConnId,
     serial: u64,
     limits: [Option<RateLimit>; 3],
@@ -60,15 +60,15 @@ struct Charge {
 
 impl Worker {
     /// Counts a request against the rate limit of its client's address.
-    pub(super) fn charge_address(&mut self, conn: ConnId, serial: u64, address: IpAddr) {
+    pub(super) fn rate_limit_address(&mut self, conn: ConnId, serial: u64, address: IpAddr) {
         let limits =
             [self.rate_limit(Quota::AddressRequests, || RateKey::for_client(address)), None, None];
-        self.charge(Charge { conn, serial, limits, call: None });
+        self.apply_rate_limits(RateLimitCheck { conn, serial, limits, call: None });
     }
 
     /// Starts a client's call if the rate limits of its token's subject, its endpoint and its
     /// tenant allow it.
-    pub(super) fn charge_call(&mut self, call: Box<PendingCall>, token: Option<TokenName>) {
+    pub(super) fn rate_limit_call(&mut self, call: Box<PendingCall>, token: Option<TokenName>) {
         let endpoint = &call.endpoint.id;
         let limits = [
             token.and_then(|subject| {
@@ -78,7 +78,7 @@ impl Worker {
             self.tenant_rate_limit(endpoint),
         ];
         let CallId { conn, serial, .. } = call.call;
-        self.charge(Charge { conn, serial, limits, call: Some(call) });
+        self.apply_rate_limits(RateLimitCheck { conn, serial, limits, call: Some(call) });
     }
 
     fn rate_limit(&self, quota: Quota, key: impl FnOnce() -> RateKey) -> Option<RateLimit> {
@@ -94,14 +94,14 @@ impl Worker {
     }
 
     /// Continues, refuses or defers a request.
-    fn charge(&mut self, mut charge: Charge) {
-        let Charge { conn, serial, .. } = charge;
+    fn apply_rate_limits(&mut self, mut charge: RateLimitCheck) {
+        let RateLimitCheck { conn, serial, .. } = charge;
         for slot in &mut charge.limits {
             let Some(limit) = slot else { continue };
-            match self.rates.take(self.clock.now(), limit) {
+            match self.rate_limits.take(self.clock.now(), limit) {
                 Verdict::Allowed => *slot = None,
-                Verdict::Deferred if self.deferred.has_capacity(limit) => {
-                    return self.deferred.push(limit.key.clone(), charge);
+                Verdict::Deferred if self.deferred_requests.has_capacity(limit) => {
+                    return self.deferred_requests.push(limit.key.clone(), charge);
                 }
                 Verdict::Deferred | Verdict::Refused => {
                     return self.refuse_over_rate(conn, serial, &limit.key);
@@ -109,26 +109,26 @@ impl Worker {
             }
         }
         match charge.call {
-            Some(call) => self.begin(call, false),
-            None => self.decide(conn, &Decision::Quota(serial, Ok(()))),
+            Some(call) => self.route_call(call, false),
+            None => self.deliver_decision(conn, &Decision::Quota(serial, Ok(()))),
         }
     }
 
     fn refuse_over_rate(&mut self, conn: ConnId, serial: u64, key: &RateKey) {
         self.log_exceeded(key.limit(), || key.owner());
-        self.decide(conn, &Decision::Quota(serial, Err(key.limit())));
+        self.deliver_decision(conn, &Decision::Quota(serial, Err(key.limit())));
     }
 
     /// Applies the control plane's receipts, and retries the requests that wait for them.
     pub(crate) fn handle_receipts(&mut self, receipts: &[RateReceipt]) {
         for receipt in receipts {
-            self.rates.confirm(self.clock.now(), receipt);
-            while let Some(limit) = self.deferred.next_limit(&receipt.key)
-                && !self.rates.defers(self.clock.now(), limit)
-                && let Some(charge) = self.deferred.pop(&receipt.key)
+            self.rate_limits.confirm(self.clock.now(), receipt);
+            while let Some(limit) = self.deferred_requests.next_limit(&receipt.key)
+                && !self.rate_limits.defers(self.clock.now(), limit)
+                && let Some(charge) = self.deferred_requests.pop(&receipt.key)
             {
                 if !self.is_abandoned(&charge) {
-                    self.charge(charge);
+                    self.apply_rate_limits(charge);
                 }
             }
         }
@@ -136,14 +136,14 @@ impl Worker {
 
     /// Returns whether a deferred call was aborted or answered in the meantime. Its serial number
     /// can belong to the connection's next request by now.
-    fn is_abandoned(&self, charge: &Charge) -> bool {
+    fn is_abandoned(&self, charge: &RateLimitCheck) -> bool {
         let call = self.conns.get(charge.conn).and_then(|it| it.connection().call(charge.serial));
         charge.call.is_some() && !call.is_some_and(Call::is_routing)
     }
 
     /// Sends pending rate limit usage to the control plane.
     pub(super) fn report_usage(&mut self) {
-        if let Some(usage) = self.rates.take_updates() {
+        if let Some(usage) = self.rate_limits.take_updates() {
             self.send_to_node(ToNode::RateUsage(self.id, usage));
         }
     }

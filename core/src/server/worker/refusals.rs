@@ -12,33 +12,38 @@ use crate::interface::log_event::LogEvent;
 /// The log throttles for refusals: one per port and reason, per endpoint rule and reason, and per
 /// quota.
 #[derive(Debug, Default)]
-pub(super) struct Refusals {
+pub(super) struct RefusalLogThrottles {
     ports: SortedMap<(Port, Reason), Throttle>,
     rules: SortedMap<(String, Reason), Throttle>,
     limits: SortedMap<Limit, Throttle>,
     suspensions: Throttle,
     /// The start of the current one-second window, and the number of over-quota requests in it.
-    exceeding: (Instant, u32),
+    over_quota_window: (Instant, u32),
     /// When the allowance for logging malformed requests is full again, and how many were
     /// suppressed since the last one that was logged.
     malformed: (Instant, u64),
 }
 
-impl Refusals {
+impl RefusalLogThrottles {
     /// Returns whether to log `event`. In a refusal that is logged, also sets the number of similar
     /// refusals that were suppressed before it.
     pub(super) fn throttle(&mut self, now: Instant, event: &mut LogEvent) -> bool {
-        let (skipped, suppressed) = if let LogEvent::Refused { port, reason, suppressed, .. } =
-            event
-        {
-            (self.throttle_port(*port, *reason, now), suppressed)
-        } else if let LogEvent::AgentRefused { reason, suppressed, .. } = event {
-            (self.throttle_port(Port::Upstream, *reason, now), suppressed)
-        } else if let LogEvent::Denied { rule, reason, suppressed, .. } = event {
-            (self.rules.entry((rule.clone(), *reason)).or_default().admit(now, QUIET), suppressed)
-        } else {
-            return true;
-        };
+        let (skipped, suppressed) =
+            if let LogEvent::Refused { port, reason, suppressed, .. } = event {
+                (self.throttle_port(*port, *reason, now), suppressed)
+            } else if let LogEvent::AgentRefused { reason, suppressed, .. } = event {
+                (self.throttle_port(Port::Upstream, *reason, now), suppressed)
+            } else if let LogEvent::Denied { rule, reason, suppressed, .. } = event {
+                (
+                    self.rules
+                        .entry((rule.clone(), *reason))
+                        .or_default()
+                        .admit(now, SUPPRESSION_PERIOD),
+                    suppressed,
+                )
+            } else {
+                return true;
+            };
         *suppressed = skipped.unwrap_or(0);
         skipped.is_some()
     }
@@ -48,7 +53,7 @@ impl Refusals {
         if reason == Reason::QuotaExceeded {
             return None;
         }
-        self.ports.entry((port, reason)).or_default().admit(now, QUIET)
+        self.ports.entry((port, reason)).or_default().admit(now, SUPPRESSION_PERIOD)
     }
 
     /// Throttles logging of an exceeded limit, across all owners. Returns the suppressed count if
@@ -61,23 +66,23 @@ impl Refusals {
             Limit::Tenant(TenantLimit::Endpoints) => Limit::Node(Quota::TokenEndpoints),
             Limit::Node(_) => limit,
         };
-        self.limits.entry(group).or_default().admit(now, QUIET)
+        self.limits.entry(group).or_default().admit(now, SUPPRESSION_PERIOD)
     }
 
     /// Throttles logging of suspended tenants' agents, whose retries must not hide other refusals.
     pub(super) fn throttle_suspension(&mut self, now: Instant) -> Option<u64> {
-        self.suspensions.admit(now, QUIET)
+        self.suspensions.admit(now, SUPPRESSION_PERIOD)
     }
 
     /// Returns whether to log a request that exceeded a quota. A few are logged each second, so
     /// that they can be found without flooding the log.
     pub(super) fn should_log_request(&mut self, now: Instant) -> bool {
-        let (since, count) = &mut self.exceeding;
+        let (since, count) = &mut self.over_quota_window;
         if *since + SECOND <= now {
             (*since, *count) = (now, 0);
         }
         *count = count.saturating_add(1);
-        *count <= EXCEEDING_MAX
+        *count <= OVER_QUOTA_LOGS_MAX
     }
 
     /// Throttles logging of malformed requests to one per second, after a burst of
@@ -105,9 +110,9 @@ impl Refusals {
 }
 
 /// How long similar refusals are suppressed after one has been logged.
-const QUIET: Duration = Duration::from_secs(10);
+const SUPPRESSION_PERIOD: Duration = Duration::from_secs(10);
 const SECOND: Duration = Duration::from_secs(1);
 /// The maximum number of over-quota requests that a worker logs per second.
-const EXCEEDING_MAX: u32 = 10;
+const OVER_QUOTA_LOGS_MAX: u32 = 10;
 /// The maximum number of malformed requests that a worker logs at once.
 const MALFORMED_BURST: u32 = 100;

@@ -15,7 +15,7 @@ use crate::protocols::tunnel::ClientHandshake;
 use crate::routing::{
     EXACT_WEIGHT_MAX, EndpointId, FailedAttempt, Failure, RouteKey, Target, Upstream,
 };
-use crate::server::admit::Admitted;
+use crate::server::admit::AdmittedRegistration;
 use crate::server::connection::{Connection as _, Role};
 use crate::server::message::{PendingCall, ToNode, ToWorker};
 use crate::server::shortcuts::{AGENT_ADDRESS, Action, splice::SpliceHalf};
@@ -26,10 +26,10 @@ impl Worker {
         match action {
             Action::Splice(admitted) => self.splice(conn, *admitted),
             Action::AcceptSplice(request) => self.accept_splice(conn, &request),
-            Action::Pass(to, passed) => {
+            Action::Relay(to, passed) => {
                 if let Some(Kind::Splice(half)) = self.conns.get_mut(to).map(|one| &mut one.kind) {
-                    half.passed(self.clock.now(), passed);
-                    self.conns.touch(to);
+                    half.on_splice_message(self.clock.now(), passed);
+                    self.conns.mark_dirty(to);
                 }
             }
         }
@@ -48,7 +48,7 @@ impl Worker {
         self.shortcuts.open.insert(conn, shortcut.clone());
         self.events.push(event::Event::ShortcutOpened { shortcut });
         let target = Target::Tunnel { worker: self.id, conn };
-        self.send_to_node(ToNode::Shortcut { endpoint, target, holder: Some(holder) });
+        self.send_to_node(ToNode::Shortcut { endpoint, target, bypassed_node: Some(holder) });
     }
 
     /// Stops using the tunnel `conn` as a substitute. Returns `false` if it is a regular tunnel.
@@ -57,14 +57,14 @@ impl Worker {
         let (endpoint, target) =
             (shortcut.endpoint.clone(), Target::Tunnel { worker: self.id, conn });
         self.events.push(event::Event::ShortcutClosed { shortcut, reason });
-        self.send_to_node(ToNode::Shortcut { endpoint, target, holder: None });
+        self.send_to_node(ToNode::Shortcut { endpoint, target, bypassed_node: None });
         true
     }
 
     /// Returns the target for a call to the `chosen` upstream and, if that target is a shortcut,
     /// the node that it bypasses. A call that another node `forwarded` counts toward the offer of a
     /// shortcut to that node. Calls that skip this method neither use nor cause shortcuts.
-    pub(super) fn substitute(
+    pub(super) fn resolve_shortcut(
         &mut self,
         pending: &PendingCall,
         chosen: Upstream,
@@ -85,7 +85,7 @@ impl Worker {
             && let Some(first) = inbound.entry_node
             && self.shortcuts.count_relayed(now, (link, chosen.place))
                 == self.config.shortcut_requests
-            && self.tunnels_of(endpoint) <= EXACT_WEIGHT_MAX
+            && self.local_tunnel_count(endpoint) <= EXACT_WEIGHT_MAX
             && (self.snapshot.registry.tunnel_limits(endpoint.id.tenant_name()))
                 .is_none_or(|limits| limits.tunnels.is_none())
         {
@@ -99,7 +99,11 @@ impl Worker {
     ///
     /// The owning node does not see the calls that hang on a shortcut, so its load balancing would
     /// send the dead agent as many calls again.
-    pub(super) fn last_resorts(&self, call: &PendingCall, may_substitute: bool) -> Vec<Target> {
+    pub(super) fn last_resort_upstreams(
+        &self,
+        call: &PendingCall,
+        may_substitute: bool,
+    ) -> Vec<Target> {
         let shortcuts = self.routes.substitutes(&call.endpoint);
         // A call can find a shortcut silent before the control plane has told this worker.
         let fails = |&(target, _): &(Target, InstanceId)| {
@@ -121,29 +125,38 @@ impl Worker {
     }
 
     /// Returns the number of tunnels that this node holds for `endpoint`.
-    pub(super) fn tunnels_of(&self, endpoint: &RouteKey) -> usize {
+    pub(super) fn local_tunnel_count(&self, endpoint: &RouteKey) -> usize {
         self.routes.upstreams(endpoint).iter().filter(|one| !one.place.is_remote()).count()
     }
 
-    /// Offers the agent of `tunnel` a shortcut to the entry node `first`, or withdraws the offer.
-    pub(super) fn offer_shortcut(&mut self, tunnel: Target, first: InstanceId, wanted: bool) {
+    /// Offers the agent of `tunnel` a shortcut to the entry node `entry_node`, or withdraws the
+    /// offer.
+    pub(super) fn offer_shortcut(
+        &mut self,
+        tunnel: Target,
+        entry_node: InstanceId,
+        should_open: bool,
+    ) {
         let Target::Tunnel { worker, conn } = tunnel else { return };
         if worker == self.id {
-            self.with_agent(conn, |it, now| it.send(now, rpc::Input::Shortcut(first, wanted)));
+            self.with_agent(conn, |it, now| {
+                it.send(now, rpc::Input::Shortcut(entry_node, should_open))
+            });
         } else {
-            let message = ToWorker::OfferShortcut { tunnel, first, wanted };
+            let message = ToWorker::OfferShortcut { tunnel, entry_node, should_open };
             self.actions.push_back(message.send(worker));
         }
     }
 
     /// Starts relaying an agent's connection to the entry node, or closes it if that is impossible.
-    fn splice(&mut self, conn: ConnId, admitted: Admitted) {
-        let (now, Admitted { key, answer, token, shortcut, origin }) = (self.clock.now(), admitted);
-        let may = self.shortcuts.may_splice(&key) && self.tunnels_of(&key) > 0;
+    fn splice(&mut self, conn: ConnId, admitted: AdmittedRegistration) {
+        let (now, AdmittedRegistration { key, response, token, shortcut, origin }) =
+            (self.clock.now(), admitted);
+        let may = self.shortcuts.may_splice(&key) && self.local_tunnel_count(&key) > 0;
         if let Some(shortcut) =
             shortcut.filter(|one| may && self.is_healthy(Target::Node(one.entry_node)))
             && let Some(Kind::Agent(agent)) = self.conns.get_mut(conn).map(|one| &mut one.kind)
-            && let Some((peer, early, outbox)) = agent.switch_to_raw(now, answer)
+            && let Some((peer, early, outbox)) = agent.switch_to_raw(now, response)
             && let Some((other, to, seed)) = self.dial_peer(shortcut.entry_node)
         {
             let mut more = Fields::new();
@@ -157,16 +170,16 @@ impl Worker {
             let (host, target) = (to.to_string(), format!("/pico/v1/listener/{}", key.id));
             let asks =
                 ClientHandshake::new(now, &mut seed.into_rng(), &host, &target, &more, limits());
-            let half = SpliceHalf::to_node(now, conn, asks, limits());
+            let half = SpliceHalf::for_node(now, conn, asks, limits());
             self.conns.insert(other, Entry::new(Kind::Splice(Box::new(half))));
-            let mut half = SpliceHalf::of_agent(now, other, outbox, limits());
-            half.event(now, Event::Received(early));
+            let mut half = SpliceHalf::for_agent(now, other, outbox, limits());
+            half.on_socket_event(now, Event::Received(early));
             if let Some(entry) = self.conns.get_mut(conn) {
                 entry.kind = Kind::Splice(Box::new(half));
             }
             self.shortcuts.splices.insert(conn, (shortcut.entry_node, key));
-            self.count(other);
-            self.conns.touch(other);
+            self.update_role_counts(other);
+            self.conns.mark_dirty(other);
         } else {
             self.remove(conn);
         }

@@ -13,23 +13,23 @@ impl Worker {
     pub(super) fn apply_snapshot(&mut self, snapshot: Arc<Snapshot>) {
         // Visiting every connection is expensive. The registry changes often, so a connection
         // receives a new one only with its next input.
-        if !snapshot.serves_like(&self.snapshot) {
-            self.each(|entry, _| entry.set_snapshot(&snapshot));
+        if !snapshot.is_equivalent_for_workers(&self.snapshot) {
+            self.for_each_connection(|entry, _| entry.set_snapshot(&snapshot));
         }
         let before = core::mem::replace(&mut self.snapshot, snapshot);
-        self.authorize(|it, cx| it.review_sessions(cx, &before));
+        self.with_authorizer(|it, cx| it.recheck_sessions(cx, &before));
         if before.registry.serial != self.snapshot.registry.serial {
             self.apply_managed_rules(&before.registry);
-            self.authorize(|it, cx| it.withdraw_access(cx, &before.registry));
+            self.with_authorizer(|it, cx| it.withdraw_access(cx, &before.registry));
             self.public_ports.update(&before.registry, &self.snapshot.registry);
             self.report_ports();
         }
         if Arc::ptr_eq(&before.file_rules, &self.snapshot.file_rules) {
             return;
         }
-        self.refusals.forget_rules();
+        self.refusal_throttles.forget_rules();
         if before.rules.hosts != self.snapshot.rules.hosts {
-            for ((endpoint, _), conn) in self.serving.clone() {
+            for ((endpoint, _), conn) in self.serving_tunnels.clone() {
                 self.send_urls(conn, &endpoint);
             }
         }
@@ -58,7 +58,7 @@ impl Worker {
         let of_ports = changed.flat_map(|port| RouteKey::for_all_protocols(&port.endpoint));
         let keys = keys.chain(of_ports.filter(|key| key.protocol != Protocol::Http));
         for key in keys.collect::<SortedSet<_>>() {
-            let tunnels = self.serving.range((key.clone(), 0)..=(key.clone(), u64::MAX));
+            let tunnels = self.serving_tunnels.range((key.clone(), 0)..=(key.clone(), u64::MAX));
             for conn in tunnels.map(|(_, conn)| *conn).collect::<Vec<_>>() {
                 self.send_urls(conn, &key);
             }
@@ -70,8 +70,8 @@ impl Worker {
         if self.registry_sweep.take_if(|due| *due <= now).is_none() {
             return;
         }
-        let Self { refusals, snapshot, conns, .. } = self;
-        refusals.retain_rules(|rule| {
+        let Self { refusal_throttles, snapshot, conns, .. } = self;
+        refusal_throttles.retain_rules(|rule| {
             snapshot.rules.find_file_rule(rule).is_some()
                 || snapshot.registry.rules.get(rule).is_some()
         });

@@ -11,8 +11,8 @@ use crate::server::message::ToNode;
 
 impl Worker {
     /// Counts the end of a client request.
-    pub(super) fn count_end(&mut self, outcome: &Outcome, mut sample: Sample) {
-        self.counters.end(outcome);
+    pub(super) fn count_request_end(&mut self, outcome: &Outcome, mut sample: Sample) {
+        self.counters.count_request_end(outcome);
         if let Some(trace) = &mut sample.trace {
             for (attempt, node) in &mut trace.attempts {
                 let holder = match attempt.target {
@@ -22,13 +22,14 @@ impl Worker {
                 *node = holder.and_then(|instance| self.links.node_name(instance));
             }
         }
-        if let Some(batch) = self.meter.add(self.clock.now(), sample) {
+        if let Some(batch) = self.traffic_meter.add(self.clock.now(), sample) {
             self.send_to_node(ToNode::Traffic(batch));
         }
     }
 
     pub(super) fn tick_traffic(&mut self, now: Instant) {
-        if self.lifecycle != Lifecycle::Over && self.meter.deadline().is_some_and(|due| due <= now)
+        if self.lifecycle != Lifecycle::Stopped
+            && self.traffic_meter.deadline().is_some_and(|due| due <= now)
         {
             self.report_traffic();
         }
@@ -44,7 +45,7 @@ impl Worker {
     pub(super) fn report_deleted_tenants(&mut self, new: &Registry) {
         let old = &self.snapshot.registry;
         let is_deleted = |name: &str| old.tenant(name).is_some() && new.tenant(name).is_none();
-        if self.meter.deadline().is_some()
+        if self.traffic_meter.deadline().is_some()
             && new.tenants.changes_since(&old.tenants).into_iter().any(is_deleted)
         {
             self.report_traffic();
@@ -55,7 +56,7 @@ impl Worker {
     pub(super) fn report_final_traffic(&mut self) {
         if self.has_tenants() {
             // A call that has just ended is counted only when its connection is polled.
-            while self.conns.touched_clients() > 0 && self.step() {}
+            while self.conns.dirty_client_count() > 0 && self.step() {}
             self.report_traffic();
         }
     }
@@ -68,16 +69,20 @@ impl Worker {
             self.actions.extend(batch.map(|batch| ToNode::Traffic(batch).send()));
         };
         if has_calls {
-            let clients = self.conns.values_mut().filter(|one| one.counted == Some(Role::Client));
+            let clients =
+                self.conns.values_mut().filter(|one| one.counted_role == Some(Role::Client));
             for entry in clients {
                 entry.connection_mut().visit_calls(&mut |call| {
-                    send(call.sample_open(now, slow).and_then(|one| self.meter.add(now, one)));
+                    send(
+                        call.sample_open(now, slow)
+                            .and_then(|one| self.traffic_meter.add(now, one)),
+                    );
                 });
             }
         }
-        send(self.meter.take(now));
+        send(self.traffic_meter.take(now));
         if has_calls {
-            self.meter.schedule(now);
+            self.traffic_meter.schedule(now);
         }
     }
 }

@@ -119,7 +119,8 @@ impl Cluster {
     fn put(&mut self, node: usize, endpoint: &str, to: InstanceId, weight: u32) {
         let upstream = Upstream { place: Target::Node(to), weight };
         let change = Change::Put(endpoint.parse().unwrap(), upstream);
-        self.nodes[node].write_to(Address::Node, Message::Node(ToNode::Changed(change.into())));
+        self.nodes[node]
+            .write_to(Address::Node, Message::Node(ToNode::UpstreamChanged(change.into())));
     }
 
     /// Connects an agent to a node without adding routes at the other nodes. Returns the agent's

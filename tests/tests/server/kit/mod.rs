@@ -398,10 +398,15 @@ impl Rig {
 
     /// Answers a token verification request in place of the verifier thread.
     fn verify(&mut self, message: Message) {
-        if let Message::Verifier(ToVerifier::Verify { worker, port, token, again, registry }) =
-            message
+        if let Message::Verifier(ToVerifier::Verify {
+            worker,
+            port,
+            token,
+            is_recheck: again,
+            registry,
+        }) = message
         {
-            let found = if is_credential(token.as_bytes()) {
+            let result = if is_credential(token.as_bytes()) {
                 let (registry, revocations) = (registry.as_deref(), &self.revocations);
                 let check = CredentialCheck {
                     registry,
@@ -416,7 +421,7 @@ impl Rig {
                 let holder = self.grant.clone().map(|grant| Principal::new(role, grant));
                 holder.map(Arc::new).ok_or(Reason::Unauthenticated.into())
             };
-            let answer = Message::Worker(ToWorker::Verified { port, token, found });
+            let answer = Message::Worker(ToWorker::Verified { port, token, result });
             self.messages.push_back((Address::Worker(worker), answer));
         } else if let Message::Verifier(ToVerifier::UpdateRevocations(update)) = message {
             update.changes.iter().for_each(|change| self.revocations.apply(change));

@@ -8,7 +8,7 @@ use pico_core::endpoints::{Authentication, PathPattern, Rule, Rules};
 use pico_core::head::RequestHead;
 use pico_core::host::{Action, Address, Input, Port};
 use pico_core::id::StreamId;
-use pico_core::internal::login::{self, AllowList, Failure, Identity, Redemption};
+use pico_core::internal::login::{self, AllowList, CodeExchange, Failure, Identity};
 use pico_core::internal::server::ToNode;
 use pico_core::node::{DriverRequest, Message, NodeConfig};
 use pico_core::routing::{Hosts, PublicUrl};
@@ -162,14 +162,14 @@ impl World {
     }
 
     /// Returns from the provider with a code, and checks the request to redeem it.
-    pub(super) fn call_back(&mut self, start: &Response) -> (Conn, Redemption) {
+    pub(super) fn call_back(&mut self, start: &Response) -> (Conn, CodeExchange) {
         let (uri, state) = (start.parameter("redirect_uri"), start.parameter("state"));
         let conn = self.send(&format!("GET {uri}?code=c%2F1&state={state}&iss=i"), NAVIGATE);
         let Some(DriverRequest::RedeemCode(sent)) = self.cluster.nodes[conn.0].sent_to_driver.pop()
         else {
             panic!("no code was redeemed: {}", self.cluster.text(conn));
         };
-        let challenge = BASE64URL_NOPAD.encode(&sha256(sent.verifier.as_bytes()));
+        let challenge = BASE64URL_NOPAD.encode(&sha256(sent.pkce_verifier.as_bytes()));
         assert_eq!(challenge, start.parameter("code_challenge"));
         assert_eq!((&sent.nonce, &sent.redirect_uri), (&start.parameter("nonce"), &uri));
         assert_eq!((&*sent.code, sent.issuer.as_deref()), ("c/1", Some("i")));

@@ -12,8 +12,8 @@ use crate::protocols::head::{Fields, RequestHead};
 use crate::protocols::resume;
 use crate::proxy::local_response::Reply;
 use crate::routing::EndpointId;
-use crate::server::admin::Intake;
-use crate::server::admit::{Admission, Credentials, Refusal, Visit, check_request};
+use crate::server::admin::IncomingRequest;
+use crate::server::admit::{Admission, Credentials, LoginRoute, Refusal, check_request};
 use crate::server::check::{Check, Decision, LoginStep};
 use crate::server::client::Client;
 use crate::server::connection::Action;
@@ -23,23 +23,23 @@ use http::{Method, Version};
 
 /// An HTTP request or a TCP connection for an endpoint, until it is admitted.
 #[derive(Debug)]
-pub(super) struct Candidate {
+pub(super) struct UnadmittedCall {
     /// The endpoint, or why the request is invalid.
     pub(super) endpoint: Result<EndpointId, Reason>,
     /// The head as the client has sent it.
     pub(super) head: RequestHead,
-    pub(super) form: Form,
+    pub(super) kind: CallKind,
     /// The address against whose rate limit the request has yet to be counted.
     pub(super) address: Option<IpAddr>,
     /// The request's part in a login, until a check has handled it.
-    pub(super) visit: Option<Visit>,
+    pub(super) login_route: Option<LoginRoute>,
     /// The response to send instead of proxying the request, once the request is admitted.
-    pub(super) own_response: Option<Box<Reply>>,
+    pub(super) local_response: Option<Box<Reply>>,
 }
 
-/// What the call of a [`Candidate`] needs.
+/// What the call of a [`UnadmittedCall`] needs.
 #[derive(Debug)]
-pub(super) enum Form {
+pub(super) enum CallKind {
     Http {
         version: Version,
         end: bool,
@@ -51,18 +51,18 @@ pub(super) enum Form {
 
 /// A request that the node handles itself, once it has passed the per-address rate limit.
 #[derive(Debug)]
-pub(super) enum OwnRequest {
-    Answer(Reply),
+pub(super) enum LocalRequest {
+    Respond(Reply),
     Refuse(Refusal),
-    Api(Box<Intake>),
+    Api(Box<IncomingRequest>),
     Register(Box<Registration>),
 }
 
 /// Why a check does not pass a request on to the next check.
-pub(super) enum Halt {
-    Wait(Awaited, Check),
+pub(super) enum Interruption {
+    Wait(PendingCheck, Check),
     Refuse(Refusal),
-    Answer(Box<Reply>),
+    Respond(Box<Reply>),
     /// The request is a step of a login, or starts one.
     LoginStep(Box<LoginStep>),
     /// The request is for a path of the login, and gets this response.
@@ -71,9 +71,9 @@ pub(super) enum Halt {
     LoginError(Box<Error>),
 }
 
-/// The decision for which a [`Candidate`] waits.
+/// The decision for which a [`UnadmittedCall`] waits.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Awaited {
+pub(super) enum PendingCheck {
     RateLimit,
     Session,
     Password,
@@ -82,16 +82,16 @@ pub(super) enum Awaited {
 
 /// A request that waits for a [`Decision`].
 #[derive(Debug)]
-pub(super) enum Suspended {
-    Call(Awaited, Candidate),
+pub(super) enum SuspendedRequest {
+    Call(PendingCheck, UnadmittedCall),
     /// The request waits for the per-address rate limit.
-    Own(OwnRequest),
+    Local(LocalRequest),
     /// A registration waits for the verification of its token.
     Registration(Box<Registration>),
     /// A request for the tenants' API waits for the verification of its token, or for its body.
-    Intake(Box<Intake>),
+    ApiRequest(Box<IncomingRequest>),
     /// A request for the tenants' API waits for its response.
-    Reply,
+    ApiResponse,
     /// A step of a login waits for its response.
     Login,
 }
@@ -102,47 +102,59 @@ impl Exchange {
     /// After a wait for the rate limit or the session, the function runs again, and skips what it
     /// has taken from the candidate. Once the call has started, the worker applies the rate limits
     /// of its token, its endpoint and its tenant.
-    fn run_checks(&mut self, client: &Client, candidate: &mut Candidate) -> Result<(), Halt> {
-        let Candidate { endpoint, head, form, address, visit, own_response } = candidate;
-        let (admission, is_tcp) = (&client.admission, matches!(form, Form::Tcp(_)));
+    fn run_checks(
+        &mut self,
+        client: &Client,
+        candidate: &mut UnadmittedCall,
+    ) -> Result<(), Interruption> {
+        let UnadmittedCall { endpoint, head, kind, address, login_route, local_response } =
+            candidate;
+        let (admission, is_tcp) = (&client.admission, matches!(kind, CallKind::Tcp(_)));
         // The socket that an attempt replaces may still count. `RESERVE` bounds the excess.
-        if !matches!(form, Form::Tcp(request) if resume::is_attempt(request)) {
+        if !matches!(kind, CallKind::Tcp(request) if resume::is_attempt(request)) {
             admission.check_capacity()?;
         }
         self.check_address_rate(address.take())?;
-        let invalid = |why: &Reason| without_endpoint(admission, *why, head, visit, own_response);
+        let invalid = |why: &Reason| {
+            handle_missing_endpoint(admission, *why, head, login_route, local_response)
+        };
         let endpoint = endpoint.as_ref().map_err(invalid)?;
-        self.check_session(visit)?;
+        self.check_session(login_route)?;
         admission.check_endpoint(endpoint, is_tcp)?;
         let rule = admission.snapshot.rules.of(endpoint);
         admission.check_network(rule, endpoint, head, client.peer.ip())?;
-        login::check_own_path(visit)?;
+        login::check_own_path(login_route)?;
         check_request(rule, head, is_tcp)?;
         self.check_credentials(client, rule, endpoint, head, is_tcp)
     }
 
     /// Starts the call of a candidate, suspends the candidate, or responds to it.
-    pub(super) fn admit(&mut self, client: &mut Client, mut candidate: Candidate) {
+    pub(super) fn admit(&mut self, client: &mut Client, mut candidate: UnadmittedCall) {
         match self.run_checks(client, &mut candidate) {
             Ok(()) => self.start_call(client, candidate),
-            Err(Halt::Wait(awaited, check)) => {
-                self.suspend(client, check, Suspended::Call(awaited, candidate));
+            Err(Interruption::Wait(awaited, check)) => {
+                self.suspend(client, check, SuspendedRequest::Call(awaited, candidate));
             }
-            Err(Halt::Refuse(refusal)) => self.deny(client, candidate.endpoint.ok(), refusal),
-            Err(Halt::Answer(reply)) => self.answer(client, *reply, None),
-            Err(Halt::LoginStep(step)) => self.request_step(client, step),
-            Err(Halt::LoginOutcome(outcome)) => self.send_outcome(client, *outcome),
-            Err(Halt::LoginError(error)) => {
+            Err(Interruption::Refuse(refusal)) => {
+                self.deny(client, candidate.endpoint.ok(), refusal)
+            }
+            Err(Interruption::Respond(reply)) => self.send_local_response(client, *reply, None),
+            Err(Interruption::LoginStep(step)) => self.request_login_step(client, step),
+            Err(Interruption::LoginOutcome(outcome)) => self.send_login_outcome(client, *outcome),
+            Err(Interruption::LoginError(error)) => {
                 self.log_denial(client, None);
                 self.send_login_error(client, &error, None);
-                self.blame_rule(client, candidate.endpoint.ok(), error.reason());
+                self.log_rule_refusal(client, candidate.endpoint.ok(), error.reason());
             }
         }
     }
 
-    fn check_address_rate(&mut self, address: Option<IpAddr>) -> Result<(), Halt> {
+    fn check_address_rate(&mut self, address: Option<IpAddr>) -> Result<(), Interruption> {
         let Some(address) = address else { return Ok(()) };
-        Err(Halt::Wait(Awaited::RateLimit, Check::RateLimit(self.next_serial(), address)))
+        Err(Interruption::Wait(
+            PendingCheck::RateLimit,
+            Check::RateLimit(self.next_serial(), address),
+        ))
     }
 
     fn check_credentials(
@@ -152,8 +164,9 @@ impl Exchange {
         endpoint: &EndpointId,
         head: &mut RequestHead,
         is_tcp: bool,
-    ) -> Result<(), Halt> {
-        let (admission, known) = (&client.admission, self.known.as_ref().map(|it| it.token()));
+    ) -> Result<(), Interruption> {
+        let (admission, known) =
+            (&client.admission, self.cached_token.as_ref().map(|it| it.token()));
         let credentials = if is_tcp {
             admission.tcp_credentials(rule, endpoint, head, known)?
         } else {
@@ -169,8 +182,8 @@ impl Exchange {
                 self.check_token(client, (Port::Upstream, token), endpoint)?;
             }
             Credentials::Password(check) => {
-                return Err(Halt::Wait(
-                    Awaited::Password,
+                return Err(Interruption::Wait(
+                    PendingCheck::Password,
                     Check::Password(self.next_serial(), check),
                 ));
             }
@@ -183,24 +196,29 @@ impl Exchange {
     }
 
     /// Counts a request with these headers against its address's rate limit, and then handles it.
-    pub(super) fn charge(&mut self, client: &mut Client, fields: &Fields, request: OwnRequest) {
+    pub(super) fn charge_rate_limit(
+        &mut self,
+        client: &mut Client,
+        fields: &Fields,
+        request: LocalRequest,
+    ) {
         let Some(address) = client.admission.rate_limit_key(fields, client.peer.ip()) else {
-            return self.handle_own(client, request);
+            return self.handle_local(client, request);
         };
         let check = Check::RateLimit(self.next_serial(), address);
-        self.suspend(client, check, Suspended::Own(request));
+        self.suspend(client, check, SuspendedRequest::Local(request));
     }
 
-    fn handle_own(&mut self, client: &mut Client, request: OwnRequest) {
+    fn handle_local(&mut self, client: &mut Client, request: LocalRequest) {
         match request {
-            OwnRequest::Answer(reply) => self.answer(client, reply, None),
-            OwnRequest::Refuse(refusal) => self.deny(client, None, refusal),
-            OwnRequest::Api(intake) => self.start_intake(client, intake),
-            OwnRequest::Register(agent) => self.check_registration(client, agent),
+            LocalRequest::Respond(reply) => self.send_local_response(client, reply, None),
+            LocalRequest::Refuse(refusal) => self.deny(client, None, refusal),
+            LocalRequest::Api(intake) => self.receive_api_request(client, intake),
+            LocalRequest::Register(agent) => self.check_registration(client, agent),
         }
     }
 
-    pub(super) fn suspend(&mut self, client: &mut Client, check: Check, request: Suspended) {
+    pub(super) fn suspend(&mut self, client: &mut Client, check: Check, request: SuspendedRequest) {
         self.request.suspended = Some(Box::new(request));
         client.actions.push_back(Action::Check(check));
     }
@@ -216,29 +234,45 @@ impl Exchange {
             Decision::Password(serial, _)
             | Decision::Session(serial, _)
             | Decision::Login(serial, _) => *serial == self.serial,
-            Decision::ReviewSessions => return self.review_session(client),
+            Decision::RecheckSessions => return self.recheck_session(client),
             Decision::Token((Port::Admin, _), _) | Decision::Reply(..) => {
                 return self.resume_api(client, decision);
             }
-            Decision::Token(at, _) => self.request.token.as_ref().is_some_and(|one| one.is(at)),
+            Decision::Token(at, _) => {
+                self.request.token.as_ref().is_some_and(|one| one.matches(at))
+            }
         };
         if !applies {
             return;
         }
         match (self.request.suspended.take().map(|request| *request), decision) {
-            (Some(Suspended::Own(own)), Decision::Quota(_, Ok(()))) => self.handle_own(client, own),
-            (Some(Suspended::Call(Awaited::RateLimit, call)), Decision::Quota(_, Ok(()))) => {
+            (Some(SuspendedRequest::Local(own)), Decision::Quota(_, Ok(()))) => {
+                self.handle_local(client, own)
+            }
+            (
+                Some(SuspendedRequest::Call(PendingCheck::RateLimit, call)),
+                Decision::Quota(_, Ok(())),
+            ) => {
                 self.admit(client, call);
             }
-            (Some(Suspended::Own(OwnRequest::Register(agent))), Decision::Quota(_, Err(limit))) => {
+            (
+                Some(SuspendedRequest::Local(LocalRequest::Register(agent))),
+                Decision::Quota(_, Err(limit)),
+            ) => {
                 self.refuse_registration(client, *agent, Refusal::Quota(*limit));
             }
             (_, Decision::Quota(_, Err(limit))) => self.deny(client, None, Refusal::Quota(*limit)),
-            (Some(Suspended::Call(Awaited::Session, call)), Decision::Session(_, expires)) => {
-                self.session_checked(client, *expires);
+            (
+                Some(SuspendedRequest::Call(PendingCheck::Session, call)),
+                Decision::Session(_, expires),
+            ) => {
+                self.on_session_checked(client, *expires);
                 self.admit(client, call);
             }
-            (Some(Suspended::Call(Awaited::Password, call)), Decision::Password(_, result)) => {
+            (
+                Some(SuspendedRequest::Call(PendingCheck::Password, call)),
+                Decision::Password(_, result),
+            ) => {
                 let refused = match (result, &call.endpoint) {
                     (Ok(()), _) => return self.start_call(client, call),
                     (Err(Reason::Unauthenticated), Ok(id)) => basic_challenge(id.as_str()),
@@ -246,38 +280,41 @@ impl Exchange {
                 };
                 self.deny(client, call.endpoint.ok(), Refusal::ByRule(refused));
             }
-            (Some(Suspended::Call(Awaited::Token, call)), Decision::Token((port, _), access)) => {
-                match self.verified(client, access.clone().map_err(TokenError::reason)) {
+            (
+                Some(SuspendedRequest::Call(PendingCheck::Token, call)),
+                Decision::Token((port, _), access),
+            ) => {
+                match self.on_verified(client, access.clone().map_err(TokenError::reason)) {
                     // A call has a token for the upstream port only if the token is optional.
                     Err(reason) if *port != Port::Upstream => self.refuse(client, reason),
                     Ok(_) | Err(_) => self.start_call(client, call),
                 }
             }
-            (Some(Suspended::Registration(agent)), Decision::Token(_, access)) => {
+            (Some(SuspendedRequest::Registration(agent)), Decision::Token(_, access)) => {
                 let access = match access {
                     // A suspension has a response of its own, after which the agent retries.
                     Ok(it) if it.is_suspended() => {
                         self.request.token = None;
-                        it.clone().unexpired(client.clock.now())
+                        it.clone().check_not_expired(client.clock.now())
                     }
-                    _ => self.verified(client, access.clone().map_err(TokenError::reason)),
+                    _ => self.on_verified(client, access.clone().map_err(TokenError::reason)),
                 };
                 self.finish_registration(client, *agent, access.map(Some));
             }
-            (Some(Suspended::Login), Decision::Login(_, outcome)) => {
-                self.send_outcome(client, (**outcome).clone());
+            (Some(SuspendedRequest::Login), Decision::Login(_, outcome)) => {
+                self.send_login_outcome(client, (**outcome).clone());
             }
             (request, decision) => {
                 self.request.suspended = request.map(Box::new);
                 if let Decision::Token(_, access) = decision {
-                    self.reverified(client, access.clone().map_err(TokenError::reason));
+                    self.on_reverified(client, access.clone().map_err(TokenError::reason));
                 }
             }
         }
     }
 }
 
-impl From<Refusal> for Halt {
+impl From<Refusal> for Interruption {
     fn from(refusal: Refusal) -> Self {
         Self::Refuse(refusal)
     }
@@ -286,17 +323,20 @@ impl From<Refusal> for Halt {
 /// Decides on a request that selects no endpoint, for `reason`. The callback of a login and OPTIONS
 /// can address the node itself, to which no rule applies.
 #[cold]
-fn without_endpoint(
+fn handle_missing_endpoint(
     admission: &Admission,
     reason: Reason,
     head: &RequestHead,
-    visit: &mut Option<Visit>,
+    visit: &mut Option<LoginRoute>,
     own_response: &mut Option<Box<Reply>>,
-) -> Halt {
+) -> Interruption {
     let is_open = !admission.snapshot.registry.is_pending
         && !admission.config.token_ports.contains(&Port::Proxy);
     let is_answered =
         is_open && reason == Reason::MissingEndpoint && head.method == Method::OPTIONS;
-    let answer = own_response.take().filter(|_| is_answered).map(Halt::Answer);
-    login::check_own_path(visit).err().or(answer).unwrap_or(Halt::Refuse(Refusal::Plain(reason)))
+    let answer = own_response.take().filter(|_| is_answered).map(Interruption::Respond);
+    login::check_own_path(visit)
+        .err()
+        .or(answer)
+        .unwrap_or(Interruption::Refuse(Refusal::Plain(reason)))
 }

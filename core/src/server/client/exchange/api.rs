@@ -1,7 +1,7 @@
 //! The tenants' part of the admin API on the proxy port (`spec/scopes.md`).
 
-use super::admission::{OwnRequest, Suspended};
-use super::{Exchange, Reuse};
+use super::admission::{LocalRequest, SuspendedRequest};
+use super::{ConnectionReuse, Exchange};
 use crate::access::quotas::Owner;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -11,7 +11,7 @@ use crate::protocols::http1::server::Request;
 use crate::protocols::rpc::StreamEvent;
 use crate::proxy::call;
 use crate::proxy::local_response::{self, Reply};
-use crate::server::admin::{Intake, Next};
+use crate::server::admin::{IncomingRequest, NextStep};
 use crate::server::check::{Check, Decision};
 use crate::server::client::Client;
 use crate::server::connection::Action;
@@ -30,47 +30,56 @@ impl Client {
         // With the endpoint header, a service could put its own dashboard into a cache in front of the node.
         self.admission.endpoint_by_host(head) == Err(Reason::MissingEndpoint)
             && matches!(head.target().get(PATH.len()), None | Some(b'/'))
-            && self.redirect.is_none()
+            && self.redirect_port.is_none()
     }
 }
 
 impl Exchange {
     /// Starts handling a request for the API.
     #[cold]
-    pub(super) fn begin_api(&mut self, client: &mut Client, request: &Request) -> Reuse {
-        let (head, record) = (&request.head, client.record(&request.head));
-        self.open(client, request.end, request.upgrade, record);
-        self.describe(None, head.target());
+    pub(super) fn begin_api(&mut self, client: &mut Client, request: &Request) -> ConnectionReuse {
+        let (head, record) = (&request.head, client.new_record(&request.head));
+        self.open_call(client, request.end, request.upgrade, record);
+        self.record_route(None, head.target());
         if let Some(call) = &mut self.request.call {
             call.stats.exclude();
         }
-        if let Some(reason) = client.admission.full {
+        if let Some(reason) = client.admission.over_limit_reason {
             self.refuse(client, reason);
-            return Reuse::Full;
+            return ConnectionReuse::OverLimit;
         }
         let next = match head.target().strip_prefix(PATH).unwrap_or_default() {
             // The dashboard's URLs are relative to the directory.
-            b"" => OwnRequest::Answer(local_response::redirect(308, b"api/")),
+            b"" => LocalRequest::Respond(local_response::redirect(308, b"api/")),
             rest => {
                 let head = RequestHead::new(head.method.clone(), rest, head.fields.clone());
-                OwnRequest::Api(Box::new(Intake::new(Port::Proxy, Request { head, ..*request })))
+                LocalRequest::Api(Box::new(IncomingRequest::new(
+                    Port::Proxy,
+                    Request { head, ..*request },
+                )))
             }
         };
-        self.charge(client, &head.fields, next);
-        Reuse::Allowed
+        self.charge_rate_limit(client, &head.fields, next);
+        ConnectionReuse::Allowed
     }
 
     /// Continues a request that passed the per-address rate limit.
-    pub(super) fn start_intake(&mut self, client: &mut Client, mut intake: Box<Intake>) {
+    pub(super) fn receive_api_request(
+        &mut self,
+        client: &mut Client,
+        mut intake: Box<IncomingRequest>,
+    ) {
         let next = intake.start(&client.admission, None);
-        self.request.suspended = Some(Box::new(Suspended::Intake(intake)));
-        self.perform(client, next);
+        self.request.suspended = Some(Box::new(SuspendedRequest::ApiRequest(intake)));
+        self.perform_api_step(client, next);
     }
 
     /// Passes a part of the body to the intake. Returns `false` if the request has no intake.
-    pub(super) fn feed_intake(&mut self, client: &mut Client, event: &StreamEvent) -> bool {
-        let Some(Suspended::Intake(intake) | Suspended::Own(OwnRequest::Api(intake))) =
-            self.request.suspended.as_deref_mut()
+    pub(super) fn feed_api_body(&mut self, client: &mut Client, event: &StreamEvent) -> bool {
+        let Some(
+            SuspendedRequest::ApiRequest(intake)
+            | SuspendedRequest::Local(LocalRequest::Api(intake)),
+        ) = self.request.suspended.as_deref_mut()
         else {
             return false;
         };
@@ -80,7 +89,7 @@ impl Exchange {
             intake.on_data(&[], true)
         };
         if let Some(next) = next {
-            self.perform(client, next);
+            self.perform_api_step(client, next);
         }
         true
     }
@@ -88,39 +97,41 @@ impl Exchange {
     /// Continues a request for the API if it waits for `decision`.
     pub(super) fn resume_api(&mut self, client: &mut Client, decision: &Decision) {
         match (self.request.suspended.as_deref_mut(), decision) {
-            (Some(Suspended::Intake(intake)), _) => {
+            (Some(SuspendedRequest::ApiRequest(intake)), _) => {
                 if let Some(next) = intake.on_decision(client.clock.now(), decision, None) {
-                    self.perform(client, next);
+                    self.perform_api_step(client, next);
                 }
             }
-            (Some(Suspended::Reply), Decision::Reply(serial, reply)) if *serial == self.serial => {
+            (Some(SuspendedRequest::ApiResponse), Decision::Reply(serial, reply))
+                if *serial == self.serial =>
+            {
                 self.send_reply(client, reply);
             }
             _ => {}
         }
     }
 
-    fn perform(&mut self, client: &mut Client, next: Next) {
+    fn perform_api_step(&mut self, client: &mut Client, next: NextStep) {
         match next {
-            Next::Verify(token) => {
+            NextStep::Verify(token) => {
                 let address = self.request.call.as_ref().and_then(|call| call.record.client);
                 let check = Check::Token(Port::Admin, token, address.map(Owner::at));
                 client.actions.push_back(Action::Check(check));
             }
-            Next::Read(interim, credit) => {
+            NextStep::Read(interim, credit) => {
                 let interim = interim.map(|head| StreamEvent::Response { head, end: false });
                 let events = interim.into_iter().chain([StreamEvent::Credit(credit)]);
                 client.call_actions.extend(events.map(call::Action::ToCaller));
             }
-            Next::Reply(reply) => self.answer(client, reply, None),
-            Next::Ready => self.refuse(client, Reason::NotFound),
-            Next::Page(page) => {
+            NextStep::Reply(reply) => self.send_local_response(client, reply, None),
+            NextStep::Ready => self.refuse(client, Reason::NotFound),
+            NextStep::Page(page) => {
                 let check = Check::Page(self.next_serial(), page);
-                self.suspend(client, check, Suspended::Reply);
+                self.suspend(client, check, SuspendedRequest::ApiResponse);
             }
-            Next::Run(request) => {
+            NextStep::Run(request) => {
                 let check = Check::Api(self.next_serial(), request);
-                self.suspend(client, check, Suspended::Reply);
+                self.suspend(client, check, SuspendedRequest::ApiResponse);
             }
         }
     }
@@ -133,7 +144,7 @@ impl Exchange {
         if is_get && reply.1.len() > SMALL_BYTES && !self.reserve_page(client) {
             return self.refuse(client, Reason::Overloaded);
         }
-        self.answer(client, reply.clone(), None);
+        self.send_local_response(client, reply.clone(), None);
     }
 }
 

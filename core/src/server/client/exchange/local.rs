@@ -19,7 +19,7 @@ use core::fmt::Display;
 
 /// Whether an error response to a request other than a gRPC call is an HTML page.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub(super) enum Page {
+pub(super) enum ErrorPageState {
     /// The client gets JSON.
     #[default]
     Unwanted,
@@ -29,9 +29,9 @@ pub(super) enum Page {
     Sending,
 }
 
-impl Page {
+impl ErrorPageState {
     /// Classifies a request by its headers.
-    pub(super) fn of(fields: &Fields) -> Self {
+    pub(super) fn from_request(fields: &Fields) -> Self {
         if error_page::is_navigation(fields) { Self::Wanted } else { Self::Unwanted }
     }
 }
@@ -46,9 +46,9 @@ impl Exchange {
     ) {
         match refusal {
             Refusal::Plain(reason) => self.refuse(client, reason),
-            Refusal::Explained(reason, why) => self.refuse_with(client, reason, &why),
+            Refusal::WithMessage(reason, why) => self.refuse_with(client, reason, &why),
             Refusal::Quota(limit) => {
-                self.refused_by(limit.key().into());
+                self.set_refused_by(limit.key().into());
                 self.refuse_with(client, Reason::QuotaExceeded, &limit);
             }
             Refusal::ByRule((reason, hint)) => {
@@ -60,13 +60,13 @@ impl Exchange {
                     local_response::message(&reason)
                 };
                 self.send_error(client, (reason, why), hint);
-                self.blame_rule(client, endpoint, reason);
+                self.log_rule_refusal(client, endpoint, reason);
             }
         }
     }
 
     /// Logs that the rule of `endpoint` has refused the request.
-    pub(super) fn blame_rule(
+    pub(super) fn log_rule_refusal(
         &mut self,
         client: &mut Client,
         endpoint: Option<EndpointId>,
@@ -91,7 +91,7 @@ impl Exchange {
     }
 
     /// Records which rule or quota refused the request.
-    pub(super) fn refused_by(&mut self, name: String) {
+    pub(super) fn set_refused_by(&mut self, name: String) {
         if let Some(call) = &mut self.request.call {
             call.record.refused_by = Some(name);
         }
@@ -116,7 +116,7 @@ impl Exchange {
 
     /// Sends a response that the node generated itself: an error, or the response to a request that
     /// is not proxied.
-    pub(super) fn answer(
+    pub(super) fn send_local_response(
         &mut self,
         client: &mut Client,
         (mut head, bytes): Reply,
@@ -152,11 +152,11 @@ impl Exchange {
             reply.0.fields.set(name.as_bytes(), value.as_bytes());
         }
         if self.can_send_page(client) {
-            reply = self.page(client, reply.0, (reason, why));
+            reply = self.render_page(client, reply.0, (reason, why));
         } else {
             error_page::add_vary_header(&mut reply.0);
         }
-        self.answer(client, reply, Some(reason));
+        self.send_local_response(client, reply, Some(reason));
     }
 
     /// Sends an error page with its own title, and with HTML after its message. Returns `false` if
@@ -176,7 +176,7 @@ impl Exchange {
         let text = error_page::Text { title, message: &error_page::to_sentence(why), html };
         let reply =
             error_page::render(&client.admission.snapshot.error_page, head, reason, &text, id);
-        self.answer(client, reply, Some(reason));
+        self.send_local_response(client, reply, Some(reason));
         true
     }
 
@@ -202,34 +202,36 @@ impl Exchange {
                 own.fields.set(name.as_bytes(), value);
             }
         }
-        let reply = self.page(client, own, (reason, &reason));
+        let reply = self.render_page(client, own, (reason, &reason));
         // The node logs and counts the request as it would with the agent's own response.
-        self.answer(client, reply, None);
+        self.send_local_response(client, reply, None);
         true
     }
 
     /// Counts another kind of large response as a page. Returns `false` at the limit.
     pub(super) const fn reserve_page(&mut self, client: &mut Client) -> bool {
-        let is_free = client.pages < PAGES_MAX;
+        let is_free = client.pending_error_pages < PAGES_MAX;
         if is_free {
-            self.request.page = Page::Sending;
-            client.pages += 1;
+            self.request.error_page = ErrorPageState::Sending;
+            client.pending_error_pages += 1;
         }
         is_free
     }
 
     fn can_send_page(&self, client: &Client) -> bool {
-        self.request.page == Page::Wanted && !self.request.grpc && client.pages < PAGES_MAX
+        self.request.error_page == ErrorPageState::Wanted
+            && !self.request.grpc
+            && client.pending_error_pages < PAGES_MAX
     }
 
-    fn page(
+    fn render_page(
         &mut self,
         client: &mut Client,
         head: ResponseHead,
         error: (Reason, &dyn Display),
     ) -> Reply {
-        self.request.page = Page::Sending;
-        client.pages += 1;
+        self.request.error_page = ErrorPageState::Sending;
+        client.pending_error_pages += 1;
         let id = self.request.call.as_ref().map_or("", |call| call.record.id.as_str());
         let has_dashboard =
             error.0 == Reason::MissingEndpoint && client.admission.config.tenant_api;

@@ -1,7 +1,7 @@
 //! Browser login for one request (`spec/login.md`).
 
 use super::Exchange;
-use super::admission::{Awaited, Halt, Suspended};
+use super::admission::{Interruption, PendingCheck, SuspendedRequest};
 use crate::access::auth::Revocation;
 use crate::access::login::{AllowList, cookie, wire};
 use crate::basics::prelude::*;
@@ -10,13 +10,13 @@ use crate::basics::time::Instant;
 use crate::interface::host::Port;
 use crate::protocols::head::{Fields, ResponseHead};
 use crate::proxy::error_page::escape_html;
-use crate::server::admit::{Visit, Visitor};
+use crate::server::admit::{LoginRoute, Visitor};
 use crate::server::check::{Check, LoginStep};
 use crate::server::client::Client;
 use crate::server::connection::Action;
 use crate::server::login::flow::{LOGIN_PATH, Outcome};
 use crate::server::login::session::{AgentGroups, Session};
-use crate::server::login::{Error, Notice};
+use crate::server::login::{Error, LoginEvent};
 use http::StatusCode;
 
 /// The login of the request in flight.
@@ -37,7 +37,7 @@ impl Login {
 
     /// Returns the URL of a login that ends at the user's current page.
     fn retry_url(&self) -> Option<String> {
-        self.visitor.page.as_ref().map(|page| page.login_url(""))
+        self.visitor.return_target.as_ref().map(|page| page.login_url(""))
     }
 
     /// Deletes the cookie of a denied session that lacks a part of the identity, so that the next
@@ -62,19 +62,23 @@ impl Login {
 
 /// Takes over a request for a path of the login, to which a rule's methods, paths and credentials do
 /// not apply.
-pub(super) fn check_own_path(visit: &mut Option<Visit>) -> Result<(), Halt> {
+pub(super) fn check_own_path(visit: &mut Option<LoginRoute>) -> Result<(), Interruption> {
     match visit.take() {
-        Some(Visit::Step(step)) => Err(Halt::LoginStep(step)),
-        Some(Visit::Answer(outcome)) => Err(Halt::LoginOutcome(outcome)),
-        Some(Visit::Service(_)) | None => Ok(()),
+        Some(LoginRoute::Step(step)) => Err(Interruption::LoginStep(step)),
+        Some(LoginRoute::Respond(outcome)) => Err(Interruption::LoginOutcome(outcome)),
+        Some(LoginRoute::Service(_)) | None => Ok(()),
     }
 }
 
 impl Exchange {
     /// Takes a browser's request for the service, and asks the worker whether its session has
     /// expired or was revoked.
-    pub(super) fn check_session(&mut self, visit: &mut Option<Visit>) -> Result<(), Halt> {
-        let Some(Visit::Service(visitor)) = visit.take_if(|it| matches!(it, Visit::Service(_)))
+    pub(super) fn check_session(
+        &mut self,
+        visit: &mut Option<LoginRoute>,
+    ) -> Result<(), Interruption> {
+        let Some(LoginRoute::Service(visitor)) =
+            visit.take_if(|it| matches!(it, LoginRoute::Service(_)))
         else {
             return Ok(());
         };
@@ -83,11 +87,14 @@ impl Exchange {
         self.request.login =
             Some(Box::new(Login { visitor: *visitor, expires: None, depends_on_rule: false }));
         let Some(session) = session else { return Ok(()) };
-        Err(Halt::Wait(Awaited::Session, Check::Session(self.next_serial(), Box::new(session))))
+        Err(Interruption::Wait(
+            PendingCheck::Session,
+            Check::Session(self.next_serial(), Box::new(session)),
+        ))
     }
 
     /// Records that the request's session lasts until `expires`, or is invalid.
-    pub(super) fn session_checked(&mut self, client: &Client, expires: Option<Instant>) {
+    pub(super) fn on_session_checked(&mut self, client: &Client, expires: Option<Instant>) {
         self.request.login.iter_mut().for_each(|login| login.expires = expires);
         let user =
             self.session().filter(|_| client.config.log_requests).map(|it| it.user.name().into());
@@ -104,7 +111,7 @@ impl Exchange {
         &mut self,
         client: &Client,
         list: Option<&AllowList>,
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Interruption> {
         let result = match self.session().zip(list) {
             Some((session, list)) if list.allows(&session.user) => {
                 self.request.login.iter_mut().for_each(|login| login.depends_on_rule = true);
@@ -115,7 +122,10 @@ impl Exchange {
             }
             Some(_) | None => self.start_login(client, AgentGroups::default()),
         };
-        Err(result.map_or_else(|error| Halt::LoginError(Box::new(error)), Halt::LoginStep))
+        Err(result.map_or_else(
+            |error| Interruption::LoginError(Box::new(error)),
+            Interruption::LoginStep,
+        ))
     }
 
     /// Logs that the rule, or else an agent with these entries, has denied a session. Only page
@@ -131,7 +141,7 @@ impl Exchange {
                 let list = client.admission.snapshot.rules.allow_list(&site.endpoint);
                 list.into_iter().flat_map(AllowList::entries).take(wire::GROUPS_MAX).collect()
             });
-            client.actions.push_back(Action::LogLogin(Box::new(Notice::Denied {
+            client.actions.push_back(Action::LogLogin(Box::new(LoginEvent::Denied {
                 endpoint: site.endpoint.clone(),
                 user: Box::new(session.user.clone()),
                 entries,
@@ -152,7 +162,7 @@ impl Exchange {
             return Err(match visitor {
                 Visitor { site: None, .. } => Error::WrongHost,
                 Visitor { is_foreign: true, .. } => Error::ForeignOrigin,
-                Visitor { page: Some(_), .. } => Error::FormNotSubmitted,
+                Visitor { return_target: Some(_), .. } => Error::FormNotSubmitted,
                 Visitor { .. } => Error::Required,
             });
         };
@@ -161,24 +171,24 @@ impl Exchange {
     }
 
     /// Suspends the request until the worker has performed `step`.
-    pub(super) fn request_step(&mut self, client: &mut Client, mut step: Box<LoginStep>) {
+    pub(super) fn request_login_step(&mut self, client: &mut Client, mut step: Box<LoginStep>) {
         if let LoginStep::Callback(_, address) = &mut *step {
             *address = self.request.call.as_ref().and_then(|call| call.record.client);
             // Only this step takes time. The others can follow a call whose cancellation is still
             // queued under the current number.
             self.serial += 1;
         }
-        self.suspend(client, Check::Login(self.serial, step), Suspended::Login);
+        self.suspend(client, Check::Login(self.serial, step), SuspendedRequest::Login);
     }
 
     /// Sends the response to a step of a login.
-    pub(super) fn send_outcome(&mut self, client: &mut Client, outcome: Outcome) {
+    pub(super) fn send_login_outcome(&mut self, client: &mut Client, outcome: Outcome) {
         if let Some(call) = self.request.call.as_mut().filter(|_| outcome.user.is_some()) {
             call.record.subject = outcome.user;
         }
         match outcome.reply {
-            Ok(reply) => self.answer(client, reply, None),
-            Err(error) => self.send_login_error(client, &error, outcome.retry),
+            Ok(reply) => self.send_local_response(client, reply, None),
+            Err(error) => self.send_login_error(client, &error, outcome.retry_url),
         }
     }
 
@@ -225,7 +235,7 @@ impl Exchange {
             Some(_) | None => self.start_login(client, groups),
         };
         match result {
-            Ok(step) => self.request_step(client, step),
+            Ok(step) => self.request_login_step(client, step),
             Err(error) => self.send_login_error(client, &error, None),
         }
         true
@@ -252,7 +262,7 @@ impl Exchange {
     }
 
     /// Aborts the request in flight if the current rules and keys no longer admit its session.
-    pub(super) fn review_session(&mut self, client: &mut Client) {
+    pub(super) fn recheck_session(&mut self, client: &mut Client) {
         let Some(login) = self.request.login.as_ref().filter(|it| it.expires.is_some()) else {
             return;
         };
@@ -300,7 +310,7 @@ impl Exchange {
         let (title, label) = error.page();
         let retry = retry.or_else(|| self.request.login.as_ref()?.retry_url());
         let url = escape_html(retry.as_deref().unwrap_or(LOGIN_PATH));
-        let tab = if matches!(error, Error::Framed) { " target=_blank" } else { "" };
+        let tab = if matches!(error, Error::InsideFrame) { " target=_blank" } else { "" };
         // Without quotes, the link cannot end an attribute in which a template puts the message.
         let link = label.map(|label| format!(" <a href={url}{tab}>{label}</a>"));
         if !self.send_titled_page(client, (reason, &message), title, &link.unwrap_or_default()) {

@@ -1,6 +1,6 @@
 //! Proxies an admitted request, and relays the events of its call.
 
-use super::admission::{Candidate, Form};
+use super::admission::{CallKind, UnadmittedCall};
 use super::{Exchange, InFlight};
 use crate::access::endpoints::preflight::strip_preflight_response;
 use crate::basics::machine::next_action;
@@ -22,8 +22,8 @@ use http::Version;
 
 impl Exchange {
     /// Rewrites the head of a request that has passed all checks, and starts its call.
-    pub(super) fn start_call(&mut self, client: &mut Client, candidate: Candidate) {
-        let Candidate { endpoint, mut head, form, own_response, .. } = candidate;
+    pub(super) fn start_call(&mut self, client: &mut Client, candidate: UnadmittedCall) {
+        let UnadmittedCall { endpoint, mut head, kind, local_response, .. } = candidate;
         let InFlight { call, token, login, grpc, .. } = &mut self.request;
         let (Some(call), Ok(endpoint)) = (call, endpoint) else { return };
         let access = token.as_ref().and_then(|token| token.access());
@@ -32,14 +32,15 @@ impl Exchange {
         {
             call.record.subject = Some(subject.into());
         }
-        if let Some(reply) = own_response {
-            return self.answer(client, *reply, None);
+        if let Some(reply) = local_response {
+            return self.send_local_response(client, *reply, None);
         }
-        let (version, end, upgrade) = match form {
-            Form::Http { version, end, upgrade } => (version, end, upgrade),
-            Form::Tcp(mut head) => {
+        let (version, end, upgrade) = match kind {
+            CallKind::Http { version, end, upgrade } => (version, end, upgrade),
+            CallKind::Tcp(mut head) => {
                 if let Some(access) = access {
-                    head.fields.push(rules::USER_HEADER.as_bytes(), access.user().as_bytes());
+                    head.fields
+                        .push(rules::USER_HEADER.as_bytes(), access.user_digest().as_bytes());
                 }
                 let key = RouteKey { protocol: Protocol::from_request(&head), id: endpoint };
                 return call.begin(client.clock.now(), key, *head, false, &mut client.call_actions);
@@ -64,7 +65,7 @@ impl Exchange {
         client.connection_auth |= is_exclusive && rules::uses_connection_auth(&head.fields);
         forward::request(&mut head, &context);
         if client.connection_auth {
-            let connection = forward::new_id(!client.salt);
+            let connection = forward::new_id(!client.request_id_salt);
             head.fields.push(rules::CONNECTION_ID_HEADER.as_bytes(), connection.as_bytes());
         }
         if !(end || upgrade || *grpc) {
@@ -87,7 +88,9 @@ impl Exchange {
     pub(in crate::server::client) fn poll(&mut self, client: &mut Client) -> Option<StreamEvent> {
         while let Some(action) = next_action(&mut client.call_actions, false) {
             match action {
-                call::Action::ToCaller(StreamEvent::Reset(reset)) => return Some(self.cut(reset)),
+                call::Action::ToCaller(StreamEvent::Reset(reset)) => {
+                    return Some(self.abort_event(reset));
+                }
                 call::Action::ToCaller(mut event) => {
                     if let StreamEvent::Response { head, .. } = &mut event {
                         self.request.vary.apply(head);
@@ -96,16 +99,16 @@ impl Exchange {
                 }
                 call::Action::Refuse(reason) => self.refuse(client, reason),
                 call::Action::Route { endpoint, failed_attempt: tried, head, end } => {
-                    let call = client.call(self.next_serial());
+                    let call = client.call_id(self.next_serial());
                     let pending = PendingCall { call, endpoint, tried, head, end };
                     let token = self.subject(client);
-                    client.actions.push_back(Action::Begin(Box::new(pending), token));
+                    client.actions.push_back(Action::RouteCall(Box::new(pending), token));
                 }
                 call::Action::ToCallee(..)
                 | call::Action::ReleaseTarget(_)
                 | call::Action::AvoidTarget(_)
                 | call::Action::MarkBusy(_)
-                | call::Action::Finished(_) => client.carry_out(self.serial, action),
+                | call::Action::Finished(_) => client.perform_call_action(self.serial, action),
             }
         }
         None
@@ -113,7 +116,7 @@ impl Exchange {
 
     /// Returns the event that ends an interrupted response. For gRPC this is a status trailer if
     /// possible, because gRPC clients treat a reset as a defect but can retry on a status.
-    fn cut(&mut self, reset: Reset) -> StreamEvent {
+    fn abort_event(&mut self, reset: Reset) -> StreamEvent {
         match &self.request.call {
             Some(call)
                 if core::mem::take(&mut self.request.can_end_with_status)
@@ -130,12 +133,12 @@ impl Exchange {
     }
 
     /// Handles request body data or trailers from the client.
-    pub(in crate::server::client) fn caller_event(
+    pub(in crate::server::client) fn on_caller_event(
         &mut self,
         client: &mut Client,
         mut event: StreamEvent,
     ) {
-        if self.request.suspended.is_some() && self.feed_intake(client, &event) {
+        if self.request.suspended.is_some() && self.feed_api_body(client, &event) {
             return;
         }
         if let StreamEvent::Trailers(fields) = &mut event {
@@ -155,7 +158,7 @@ impl Exchange {
 
     /// Delivers the routing result (a target, or `None` if there is no upstream) to the call with
     /// serial number `serial`. Returns whether the call should still be sent.
-    pub(in crate::server::client) fn placed(
+    pub(in crate::server::client) fn on_routed(
         &mut self,
         client: &mut Client,
         serial: u64,
@@ -168,7 +171,7 @@ impl Exchange {
 
     /// Handles a stream event from the callee, for the call with serial number `serial`. `full`
     /// means that the client's output buffer is over its limit.
-    pub(in crate::server::client) fn callee_event(
+    pub(in crate::server::client) fn on_callee_event(
         &mut self,
         client: &mut Client,
         serial: u64,
@@ -211,7 +214,7 @@ impl Exchange {
             return false;
         };
         call.cancel(Reason::Canceled, &mut client.call_actions);
-        self.answer(client, (head.clone(), BytesMut::new()), None);
+        self.send_local_response(client, (head.clone(), BytesMut::new()), None);
         true
     }
 }

@@ -1,7 +1,7 @@
 //! An agent's registration on the proxy port.
 
 use super::Exchange;
-use super::admission::{OwnRequest, Suspended};
+use super::admission::{LocalRequest, SuspendedRequest};
 use crate::access::auth::Token;
 use crate::access::quotas::Owner;
 use crate::basics::prelude::*;
@@ -10,14 +10,14 @@ use crate::interface::host::Port;
 use crate::protocols::http1::server::Request;
 use crate::proxy::call::Record;
 use crate::server::access::Access;
-use crate::server::admit::{Admitted, Refusal};
+use crate::server::admit::{AdmittedRegistration, Refusal};
 use crate::server::client::Client;
 use crate::server::connection::Action;
 
 /// A valid registration whose token has not been checked yet.
 #[derive(Debug)]
 pub(super) struct Registration {
-    admitted: Admitted,
+    admitted: AdmittedRegistration,
     token: Result<Option<Token>, Reason>,
     /// A refused registration is logged as a failed request.
     record: Record,
@@ -28,19 +28,19 @@ impl Exchange {
     /// Handles an agent registration on the proxy port.
     pub(in crate::server::client) fn register(&mut self, client: &mut Client, request: &Request) {
         let (head, end, admission) = (&request.head, request.end, &client.admission);
-        client.actions.extend(admission.returning_agent(head).map(Action::Returned));
-        let record = client.record(head);
-        let own = match admission.registration(request, Port::Proxy, client.peer.ip()) {
+        client.actions.extend(admission.returning_agent(head).map(Action::AgentReturned));
+        let record = client.new_record(head);
+        let own = match admission.validate_registration(request, Port::Proxy, client.peer.ip()) {
             Ok(admitted) => {
                 let token = admission.token(Port::Upstream, &head.fields, None);
-                OwnRequest::Register(Box::new(Registration { admitted, token, record, end }))
+                LocalRequest::Register(Box::new(Registration { admitted, token, record, end }))
             }
             Err(reason) => {
                 self.open_refused(client, end, record);
-                OwnRequest::Refuse(Refusal::Plain(reason))
+                LocalRequest::Refuse(Refusal::Plain(reason))
             }
         };
-        self.charge(client, &head.fields, own);
+        self.charge_rate_limit(client, &head.fields, own);
     }
 
     /// Continues a registration that has passed the per-address rate limit.
@@ -48,8 +48,9 @@ impl Exchange {
         match agent.token.clone() {
             Ok(Some(token)) => {
                 let owner = Owner::at(client.peer.ip());
-                let check = self.present((Port::Upstream, token), &agent.admitted.key.id, owner);
-                self.suspend(client, check, Suspended::Registration(agent));
+                let check =
+                    self.present_token((Port::Upstream, token), &agent.admitted.key.id, owner);
+                self.suspend(client, check, SuspendedRequest::Registration(agent));
             }
             other => self.finish_registration(client, *agent, other.map(|_| None)),
         }
@@ -64,12 +65,14 @@ impl Exchange {
     ) {
         let token = agent.token.clone().ok().flatten();
         match access {
-            Ok(_) if client.leaving => {
+            Ok(_) if client.is_draining => {
                 self.refuse_registration(client, agent, Refusal::Plain(Reason::Draining));
             }
             Ok(access) => {
-                self.registration =
-                    Some(Box::new(Admitted { token: token.zip(access), ..agent.admitted }));
+                self.registration = Some(Box::new(AdmittedRegistration {
+                    token: token.zip(access),
+                    ..agent.admitted
+                }));
             }
             Err(reason) => {
                 client.actions.extend(agent.admitted.refusal(token.as_ref(), reason));
@@ -90,7 +93,7 @@ impl Exchange {
     }
 
     fn open_refused(&mut self, client: &mut Client, end: bool, record: Record) {
-        self.open(client, end, false, record);
+        self.open_call(client, end, false, record);
         if let Some(call) = &mut self.request.call {
             call.stats.hide();
         }

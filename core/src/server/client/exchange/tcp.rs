@@ -1,7 +1,7 @@
 //! The start of a call to a TCP endpoint, and the errors that keep TCP and HTTP apart.
 
 use super::Exchange;
-use super::admission::{Candidate, Form};
+use super::admission::{CallKind, UnadmittedCall};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::protocols::resume::handshake::{DurationHeader, Request};
@@ -20,7 +20,7 @@ impl Exchange {
         client: &mut Client,
         request: TcpRequest,
     ) {
-        let TcpRequest { way, transport, endpoint, head, resumption, .. } = request;
+        let TcpRequest { method, transport, endpoint, head, resumption, .. } = request;
         let (peer, local) = (client.peer, client.local);
         let origin =
             Origin { peer, local, client: client.config.client_address(peer.ip(), &head.fields) };
@@ -28,34 +28,41 @@ impl Exchange {
         let mut record = Record::new(client.clock.now(), id.clone(), Some(Method::CONNECT));
         if client.config.log_requests {
             record.endpoint = endpoint.as_ref().map_or("", |id| id.as_str()).into();
-            record.path = way.name().into();
+            record.path = method.name().into();
         }
         record.client = origin.client.or(Some(peer.ip().to_canonical()));
         record.is_resumption = resumption.is_some_and(Request::is_resumption);
         record.is_udp = transport == TransportProtocol::Udp;
-        self.open(client, false, true, record);
+        self.open_call(client, false, true, record);
         let name = endpoint.as_ref().map_or("", EndpointId::as_str);
         let mut request = call::request(transport, name, origin, &id);
         let protocol = Protocol::from_request(&request);
-        self.describe(endpoint.clone().ok().map(|id| RouteKey { protocol, id }), b"");
+        self.record_route(endpoint.clone().ok().map(|id| RouteKey { protocol, id }), b"");
         if let Some(resumption) = resumption {
             resumption.write(&mut request.fields);
         }
         if let Some(silence) = resumption.and_then(|_| DurationHeader::Silence.read(&head.fields)) {
             DurationHeader::Silence.write(silence, &mut request.fields);
         }
-        let (form, address) = (
-            Form::Tcp(Box::new(request)),
+        let (kind, address) = (
+            CallKind::Tcp(Box::new(request)),
             client.admission.rate_limit_key(&head.fields, peer.ip()),
         );
         self.admit(
             client,
-            Candidate { endpoint, head, form, address, visit: None, own_response: None },
+            UnadmittedCall {
+                endpoint,
+                head,
+                kind,
+                address,
+                login_route: None,
+                local_response: None,
+            },
         );
     }
 
     /// Handles a stream event from the callee of a TCP call, which has only one valid response.
-    pub(in crate::server::client) fn tcp_callee_event(
+    pub(in crate::server::client) fn on_tcp_callee_event(
         &mut self,
         client: &mut Client,
         serial: u64,
@@ -74,7 +81,7 @@ impl Exchange {
                 } else {
                     Reason::Unauthenticated
                 };
-                return self.refuse_with(client, reason, &PRIVATE);
+                return self.refuse_with(client, reason, &PRIVATE_MESSAGE);
             }
             StreamEvent::Response { .. } | StreamEvent::Trailers(_) => {
                 return self.refuse(client, Reason::BadResponse);
@@ -88,7 +95,11 @@ impl Exchange {
     }
 
     /// Refuses the call with this serial number, because its endpoint serves the other protocol.
-    pub(in crate::server::client) fn wrong_protocol(&mut self, client: &mut Client, serial: u64) {
+    pub(in crate::server::client) fn refuse_wrong_protocol(
+        &mut self,
+        client: &mut Client,
+        serial: u64,
+    ) {
         if let Some(call) = self.call(serial) {
             let why = if call.record.is_tcp() { SERVES_HTTP } else { SERVES_TCP };
             self.refuse_with(client, Reason::NotImplemented, &why);
@@ -96,7 +107,8 @@ impl Exchange {
     }
 }
 
-const PRIVATE: &str = "this endpoint is private: it requires a token of the user who exposes it";
+const PRIVATE_MESSAGE: &str =
+    "this endpoint is private: it requires a token of the user who exposes it";
 const SERVES_HTTP: &str =
     "this endpoint serves HTTP, not TCP: send an HTTP request, or expose it with pico agent tcp";
 const SERVES_TCP: &str = "this endpoint serves TCP, not HTTP: connect with pico forward or CONNECT";

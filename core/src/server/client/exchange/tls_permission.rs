@@ -1,8 +1,8 @@
 //! Tells a web server in front of the node which names may get a certificate
 //! (`spec/web-server.md`).
 
-use super::admission::Suspended;
-use super::{Exchange, Reuse};
+use super::admission::SuspendedRequest;
+use super::{ConnectionReuse, Exchange};
 use crate::basics::reason::Reason;
 use crate::protocols::head::RequestHead;
 use crate::protocols::http1::server::Request;
@@ -40,7 +40,7 @@ impl Client {
         match self.config.public_url.as_ref().and_then(|url| url.endpoint(name.as_bytes())) {
             // The name is the public domain itself.
             Some(Err(Reason::MissingEndpoint)) => Permission::Granted,
-            Some(Ok(id)) if id.as_str() == DOCTOR => Permission::Granted,
+            Some(Ok(id)) if id.as_str() == DOCTOR_PROBE_NAME => Permission::Granted,
             Some(Ok(id)) if id.is_public() => Permission::IfOnline(id),
             Some(Ok(_) | Err(_)) | None => Permission::Denied,
         }
@@ -51,31 +51,39 @@ impl Exchange {
     /// Answers a query. No rate limit applies, because the query has no client address, and one
     /// client's handshakes would block the certificates of all.
     #[cold]
-    pub(super) fn begin_permission(&mut self, client: &mut Client, request: &Request) -> Reuse {
-        let record = client.record(&request.head);
-        self.open(client, request.end, request.upgrade, record);
+    pub(super) fn handle_permission_request(
+        &mut self,
+        client: &mut Client,
+        request: &Request,
+    ) -> ConnectionReuse {
+        let record = client.new_record(&request.head);
+        self.open_call(client, request.end, request.upgrade, record);
         if let Some(call) = &mut self.request.call {
             call.stats.exclude();
         }
-        if let Some(reason) = client.admission.full {
+        if let Some(reason) = client.admission.over_limit_reason {
             self.refuse(client, reason);
-            return Reuse::Full;
+            return ConnectionReuse::OverLimit;
         }
         let query = request.head.target().strip_prefix(PREFIX).unwrap_or_default();
         let parameters = Parameters::read(core::str::from_utf8(query).unwrap_or_default());
         let name = parameters.ok().and_then(|mut all| all.take("domain")).unwrap_or_default();
         match client.permission(&name.to_ascii_lowercase()) {
-            Permission::Granted => self.answer(client, local_response::plain_text(200, ""), None),
-            Permission::Denied => self.answer(client, local_response::plain_text(404, ""), None),
+            Permission::Granted => {
+                self.send_local_response(client, local_response::plain_text(200, ""), None)
+            }
+            Permission::Denied => {
+                self.send_local_response(client, local_response::plain_text(404, ""), None)
+            }
             Permission::IfOnline(endpoint) => {
-                let check = Check::Online(self.next_serial(), endpoint);
-                self.suspend(client, check, Suspended::Reply);
+                let check = Check::EndpointOnline(self.next_serial(), endpoint);
+                self.suspend(client, check, SuspendedRequest::ApiResponse);
             }
         }
-        Reuse::Allowed
+        ConnectionReuse::Allowed
     }
 }
 
 const PREFIX: &[u8] = b"/pico/v1/tls-permission?";
 /// The name with which `pico doctor` tests TLS, so that it needs only one certificate.
-const DOCTOR: &str = "pico-doctor";
+const DOCTOR_PROBE_NAME: &str = "pico-doctor";

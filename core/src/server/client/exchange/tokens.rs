@@ -1,7 +1,7 @@
 //! Token authorization of client requests on ports that require a token.
 
 use super::Exchange;
-use super::admission::{Awaited, Halt};
+use super::admission::{Interruption, PendingCheck};
 use crate::access::auth::{Revocation, Token, TokenName};
 use crate::access::quotas::{Owner, Quota};
 use crate::basics::prelude::*;
@@ -15,7 +15,7 @@ use crate::server::client::Client;
 /// A token that a request has presented, and its verification state.
 #[derive(Clone, Debug)]
 pub(in crate::server::client) struct PresentedToken {
-    at: (Port, Token),
+    key: (Port, Token),
     /// The token's permissions, once it is verified.
     access: Option<Access>,
     freshness: Freshness,
@@ -35,7 +35,7 @@ enum Freshness {
 
 impl PresentedToken {
     pub(super) const fn token(&self) -> &Token {
-        &self.at.1
+        &self.key.1
     }
 
     pub(super) const fn access(&self) -> Option<&Access> {
@@ -43,8 +43,8 @@ impl PresentedToken {
     }
 
     /// Returns whether this is the given token on the given port.
-    pub(super) fn is(&self, at: &(Port, Token)) -> bool {
-        self.at == *at
+    pub(super) fn matches(&self, at: &(Port, Token)) -> bool {
+        self.key == *at
     }
 
     /// Returns whether a later request with the same token can skip its verification.
@@ -61,9 +61,9 @@ impl Exchange {
         client: &Client,
         at: (Port, Token),
         endpoint: &EndpointId,
-    ) -> Result<(), Halt> {
-        if let Some(mut known) = self.known.take().filter(|known| known.at == at)
-            && let Some(access) = known.access().filter(|it| !it.is_over(client.clock.now()))
+    ) -> Result<(), Interruption> {
+        if let Some(mut known) = self.cached_token.take().filter(|known| known.key == at)
+            && let Some(access) = known.access().filter(|it| !it.has_ended(client.clock.now()))
             && (known.endpoint == *endpoint
                 || access.knows_all_endpoints() && access.allows(endpoint))
         {
@@ -71,34 +71,35 @@ impl Exchange {
             self.request.token = Some(known);
             return Ok(());
         }
-        Err(Halt::Wait(
-            Awaited::Token,
-            self.present(at, endpoint, Owner::Endpoint(endpoint.clone())),
+        Err(Interruption::Wait(
+            PendingCheck::Token,
+            self.present_token(at, endpoint, Owner::Endpoint(endpoint.clone())),
         ))
     }
 
     /// Records the request's token, and returns the check that verifies it from `owner`'s share.
-    pub(super) fn present(
+    pub(super) fn present_token(
         &mut self,
-        at: (Port, Token),
+        key: (Port, Token),
         endpoint: &EndpointId,
         owner: Owner,
     ) -> Check {
-        let check = Check::Token(at.0, at.1.clone(), Some(owner));
+        let check = Check::Token(key.0, key.1.clone(), Some(owner));
         let (endpoint, freshness) = (endpoint.clone(), Freshness::Current);
         self.request.token =
-            Some(Box::new(PresentedToken { at, access: None, freshness, endpoint }));
+            Some(Box::new(PresentedToken { key, access: None, freshness, endpoint }));
         check
     }
 
     /// Handles the verification for which the request has waited. A refused token is forgotten.
-    pub(super) fn verified(
+    pub(super) fn on_verified(
         &mut self,
         client: &Client,
         access: Result<Access, Reason>,
     ) -> Result<Access, Reason> {
         let mut presented = self.request.token.take().expect("the decision is about this token");
-        let access = access?.unexpired(client.clock.now())?.to(&presented.endpoint)?;
+        let access =
+            access?.check_not_expired(client.clock.now())?.check_endpoint(&presented.endpoint)?;
         (presented.access, presented.freshness) = (Some(access.clone()), Freshness::Current);
         self.request.token = Some(presented);
         Ok(access)
@@ -111,14 +112,14 @@ impl Exchange {
     }
 
     /// Handles a new result for the presented token, for which no request waits.
-    pub(super) fn reverified(&mut self, client: &mut Client, access: Result<Access, Reason>) {
+    pub(super) fn on_reverified(&mut self, client: &mut Client, access: Result<Access, Reason>) {
         let presented = self.request.token.as_mut().expect("the decision is about this token");
         // Other results are for new requests on this connection, whose token may have expired.
         if presented.freshness != Freshness::Rechecking {
             return;
         }
         presented.freshness = Freshness::Stale;
-        match access.and_then(|access| access.to(&presented.endpoint)) {
+        match access.and_then(|access| access.check_endpoint(&presented.endpoint)) {
             Ok(access) => {
                 (presented.access, presented.freshness) = (Some(access), Freshness::Current);
             }
@@ -131,13 +132,13 @@ impl Exchange {
 
     /// Aborts the request in flight if `revocation` applies to it, even if its token has since
     /// expired.
-    pub(in crate::server::client) fn revoked(
+    pub(in crate::server::client) fn on_revocation(
         &mut self,
         client: &mut Client,
         revocation: &Revocation,
     ) {
         self.revoke_session(client, revocation);
-        self.known = None;
+        self.cached_token = None;
         let Some(presented) = self.request.token.as_mut().filter(|it| it.access.is_some()) else {
             return;
         };
@@ -158,10 +159,10 @@ impl Exchange {
     /// Marks the token's verification result as stale after keys or rules have changed. Returns the
     /// token for reverification if a request or registration in progress depends on it.
     pub(in crate::server::client) fn token(&mut self) -> Option<(Port, Token)> {
-        self.known = None;
+        self.cached_token = None;
         let used = self.request.call.is_some() || self.registration.is_some();
         let presented = self.request.token.as_mut()?;
         presented.freshness = if used { Freshness::Rechecking } else { Freshness::Stale };
-        Some(presented.at.clone()).filter(|_| used)
+        Some(presented.key.clone()).filter(|_| used)
     }
 }

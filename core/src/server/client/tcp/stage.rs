@@ -12,7 +12,7 @@ use crate::server::client::Client;
 #[derive(Debug)]
 pub(super) enum Stage {
     /// The connection may be a load balancer's health check. It waits for data until this time.
-    Screening(Box<TcpRequest>, Instant),
+    DetectingHealthCheck(Box<TcpRequest>, Instant),
     /// The connection waits for `Connection::start`.
     New(Box<TcpRequest>),
     /// The connection waits for the agent. Holds the response that accepts a WebSocket.
@@ -34,19 +34,19 @@ impl Stage {
         let transport = if info.is_udp { TransportProtocol::Udp } else { TransportProtocol::Tcp };
         let request = Box::new(TcpRequest::direct(transport, endpoint));
         if may_be_check {
-            Self::Screening(request, now + SCREENING_TIMEOUT)
+            Self::DetectingHealthCheck(request, now + HEALTH_CHECK_TIMEOUT)
         } else {
             Self::New(request)
         }
     }
 
     /// Returns when a silent connection stops counting as a possible health check.
-    pub(super) const fn screening_deadline(&self) -> Option<Instant> {
-        if let Self::Screening(_, until) = *self { Some(until) } else { None }
+    pub(super) const fn health_check_deadline(&self) -> Option<Instant> {
+        if let Self::DetectingHealthCheck(_, until) = *self { Some(until) } else { None }
     }
 }
 
 /// How long a load balancer's connection may be silent before it is forwarded, because the service
 /// may speak first. A health check closes at once, and this leaves time for one retransmission of
 /// its FIN (at least 200 ms on Linux).
-const SCREENING_TIMEOUT: Duration = Duration::from_millis(250);
+const HEALTH_CHECK_TIMEOUT: Duration = Duration::from_millis(250);

@@ -8,7 +8,7 @@ use crate::routing::{RouteChange, RouteKey};
 
 /// One node's rebalancer, together with the true state to compare it with.
 struct Node {
-    balance: Balance,
+    balance: Rebalancer,
     routes: Routes,
     ids: ConnIds,
     /// The node's tunnels, each with the endpoint that it serves.
@@ -17,7 +17,8 @@ struct Node {
 
 impl Node {
     fn new(settings: Rebalance, workers: u16, rng: Rng) -> Self {
-        let (balance, ids) = (Balance::new(settings, workers, rng), ConnIds::new(Side::Accepted));
+        let (balance, ids) =
+            (Rebalancer::new(settings, workers, rng), ConnIds::new(Side::Accepted));
         Self { balance, routes: Routes::new(), ids, held: Vec::new() }
     }
 
@@ -59,10 +60,13 @@ impl Node {
         let all = |count: fn(&[Upstream]) -> u64| -> u64 {
             (0..20).map(|at| count(self.routes.upstreams(&endpoint(at)))).sum()
         };
-        assert_eq!(self.balance.own, all(|upstreams| rounded(local(upstreams))));
-        assert_eq!(self.balance.others.values().sum::<u64>(), all(remote));
+        assert_eq!(
+            self.balance.local_upstreams,
+            all(|upstreams| advertised_weight(count_local(upstreams)))
+        );
+        assert_eq!(self.balance.peer_upstreams.values().sum::<u64>(), all(remote));
         assert!(
-            self.balance.others.values().all(|held| *held > 0),
+            self.balance.peer_upstreams.values().all(|held| *held > 0),
             "nodes without upstreams must be removed"
         );
         for (worker, count) in (0..).map(WorkerId).zip(&self.balance.tunnels) {
@@ -136,7 +140,7 @@ fn rebalancing_respects_its_threshold_rate_and_interval() {
             let Some(surplus) = node.balance.check_balance(now, (1..=well).map(InstanceId)) else {
                 continue;
             };
-            let count: u64 = surplus.workers.iter().sum();
+            let count: u64 = surplus.moves_per_worker.iter().sum();
             let threshold = settings.threshold_permille.expect("rebalancing is enabled");
             assert!(due.is_some_and(|due| due <= now), "a check must not run before its deadline");
             assert!(
@@ -147,15 +151,21 @@ fn rebalancing_respects_its_threshold_rate_and_interval() {
             assert!(well > 0, "rebalancing needs a healthy peer");
             asked.retain(|(at, _): &(Instant, u64)| *at + MOVE_TIMEOUT > now);
             let moving: u64 = asked.iter().map(|(_, count)| count).sum();
-            let margin = permille(surplus.share, threshold);
-            let held =
-                |instance| node.balance.others.get(&InstanceId(instance)).copied().unwrap_or(0);
-            let is_starved = (1..=well).any(|instance| held(instance) + 2 * margin < surplus.share);
-            let most = (surplus.share + if is_starved { 0 } else { margin }).max(settings.least);
-            assert!(count + moving + most <= node.balance.own, "seed {seed}: {surplus:?}");
-            assert!(count <= permille(node.balance.own, settings.rate_permille).max(1));
-            assert_eq!(surplus.begins, asked.is_empty());
-            for (of, held) in surplus.workers.iter().zip(&node.balance.tunnels) {
+            let margin = permille(surplus.fair_share, threshold);
+            let held = |instance| {
+                node.balance.peer_upstreams.get(&InstanceId(instance)).copied().unwrap_or(0)
+            };
+            let is_starved =
+                (1..=well).any(|instance| held(instance) + 2 * margin < surplus.fair_share);
+            let most =
+                (surplus.fair_share + if is_starved { 0 } else { margin }).max(settings.least);
+            assert!(
+                count + moving + most <= node.balance.local_upstreams,
+                "seed {seed}: {surplus:?}"
+            );
+            assert!(count <= permille(node.balance.local_upstreams, settings.rate_permille).max(1));
+            assert_eq!(surplus.starts_round, asked.is_empty());
+            for (of, held) in surplus.moves_per_worker.iter().zip(&node.balance.tunnels) {
                 assert!(of <= held, "seed {seed}: asked {of} of {held} tunnels to move");
             }
             asked.push_back((now, count));
@@ -194,7 +204,7 @@ fn rebalancing_converges_with_no_node_far_above_its_share() {
                 let well = (1..).zip(0..count).filter(|(_, other)| *other != at);
                 let surplus =
                     node.balance.check_balance(now, well.map(|(instance, _)| InstanceId(instance)));
-                for _ in 0..surplus.map_or(0, |surplus| surplus.workers.iter().sum()) {
+                for _ in 0..surplus.map_or(0, |surplus| surplus.moves_per_worker.iter().sum()) {
                     leaving.push_back((now + Duration::from_secs(5), at));
                     last = second;
                 }
@@ -213,7 +223,7 @@ fn rebalancing_converges_with_no_node_far_above_its_share() {
 /// Simulates gossip: delivers each node's upstream counts to all other nodes.
 fn gossip_counts(nodes: &mut [Node], now: Instant) {
     for (from, number) in (0..nodes.len()).flat_map(|from| (0..20).map(move |at| (from, at))) {
-        let own = local(nodes[from].routes.upstreams(&endpoint(number)));
+        let own = count_local(nodes[from].routes.upstreams(&endpoint(number)));
         let change = elsewhere(to_u64(from) + 1, number, weight_of(own).into());
         for (_, node) in nodes.iter_mut().enumerate().filter(|(to, _)| *to != from) {
             node.change(now, &change);
@@ -241,9 +251,12 @@ fn each_worker_sheds_tunnels_in_proportion_to_its_count() {
         .balance
         .check_balance(Instant::ZERO + CHECK_INTERVAL, others)
         .expect("this node holds all upstreams");
-    assert_eq!((surplus.held, surplus.share, surplus.begins), (1000, 500, true));
-    assert_eq!(surplus.workers.iter().sum::<u64>(), 100, "a tenth should move");
-    assert!((80..=99).contains(&surplus.workers[0]), "{surplus:?}");
+    assert_eq!(
+        (surplus.local_upstreams, surplus.fair_share, surplus.starts_round),
+        (1000, 500, true)
+    );
+    assert_eq!(surplus.moves_per_worker.iter().sum::<u64>(), 100, "a tenth should move");
+    assert!((80..=99).contains(&surplus.moves_per_worker[0]), "{surplus:?}");
 }
 
 #[test]
@@ -253,7 +266,7 @@ fn rebalancing_pauses_when_agents_return_to_the_same_node() {
     let mut second = || {
         now = now + CHECK_INTERVAL;
         let surplus = node.balance.check_balance(now, core::iter::once(InstanceId(1)));
-        surplus.map_or(0, |surplus| surplus.workers.iter().sum::<u64>())
+        surplus.map_or(0, |surplus| surplus.moves_per_worker.iter().sum::<u64>())
     };
     let first: u64 = (0..60).map(|_| second()).sum();
     assert!((32..=80).contains(&first), "expected 32 plus those still moving: {first}");

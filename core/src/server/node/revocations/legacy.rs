@@ -47,7 +47,7 @@ impl LegacyEntries {
 
     /// Returns whether the older node `instance` has `revocation` or has room for it. Such a node
     /// republishes every entry that it holds, so its directory shows both.
-    pub(super) fn reaches(
+    pub(super) fn can_replicate_to(
         &self,
         revocation: &Revocation,
         (gossip, instance): (&gossip::Machine, InstanceId),

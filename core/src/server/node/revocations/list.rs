@@ -69,14 +69,14 @@ impl List {
     }
 
     /// Returns the revocation that expired first, if the list is over its limit.
-    pub(super) fn surplus(&self) -> Option<Revocation> {
+    pub(super) fn eviction_candidate(&self) -> Option<Revocation> {
         let first = self.by_expiry.first().filter(|_| self.by_expiry.len() > REVOCATIONS_MAX)?;
         first.1.clone().filter(|first| self.is_expired(first))
     }
 
     /// Returns all revocations of this kind and name, including expired ones. The letter case of an
     /// address does not count.
-    pub(super) fn named(&self, of: Revoked, name: &TokenName) -> Vec<Revocation> {
+    pub(super) fn find_by_name(&self, of: Revoked, name: &TokenName) -> Vec<Revocation> {
         let sets = [self.expired.all(), self.active.all()].into_iter();
         if of == Revoked::Subject && name.text().contains('@') {
             let folded = name.normalized();

@@ -5,8 +5,8 @@ mod legacy;
 pub(crate) mod list;
 mod requests;
 
+pub(super) use requests::AppliedEdit;
 pub use requests::Edit;
-pub(super) use requests::Requested;
 
 use crate::access::auth::index::{Change, Update};
 use crate::access::auth::{Revocation, Revoked, TokenName};
@@ -29,7 +29,7 @@ pub(super) struct Revocations {
     /// The changes that have not been sent to the verifier yet.
     changes: Vec<Change>,
     /// The serial number of the last update that was sent.
-    sent: u64,
+    last_sent_serial: u64,
     /// Whether the node has warned that the list is filling up.
     warned: bool,
     /// The issuers that this node's token rules name.
@@ -85,7 +85,7 @@ impl Revocations {
             }
             Input::Record { record, is_joining } => match Revocation::from_key(&record.key) {
                 Some(revocation) if record.value.is_some() => self.enforce(&revocation, is_joining),
-                Some(revocation) => self.lift(&revocation),
+                Some(revocation) => self.stop_enforcing(&revocation),
                 None => {}
             },
             Input::Import(revocation) => {
@@ -100,7 +100,7 @@ impl Revocations {
 
     /// Returns the serial number of the update that covers all changes so far.
     pub(super) fn serial(&self) -> u64 {
-        self.sent + u64::from(!self.changes.is_empty())
+        self.last_sent_serial + u64::from(!self.changes.is_empty())
     }
 
     pub(super) fn poll(&mut self) -> Option<Action> {
@@ -110,8 +110,8 @@ impl Revocations {
     /// Returns the changes that the verifier lacks, if there are any.
     pub(super) fn take_update(&mut self) -> Option<Update> {
         self.changes.first()?;
-        self.sent += 1;
-        Some(Update { serial: self.sent, changes: core::mem::take(&mut self.changes) })
+        self.last_sent_serial += 1;
+        Some(Update { serial: self.last_sent_serial, changes: core::mem::take(&mut self.changes) })
     }
 
     fn enforce(&mut self, revocation: &Revocation, is_joining: bool) {
@@ -119,7 +119,7 @@ impl Revocations {
             return;
         }
         self.publish(revocation);
-        if let Some(expired) = self.list.surplus() {
+        if let Some(expired) = self.list.eviction_candidate() {
             self.list.remove(&expired);
         }
         self.warn_if_nearly_full();
@@ -135,7 +135,7 @@ impl Revocations {
         self.actions.push_back(Action::Log(LogEvent::Revoked { what, name }));
     }
 
-    fn lift(&mut self, revocation: &Revocation) {
+    fn stop_enforcing(&mut self, revocation: &Revocation) {
         if self.list.remove(revocation) {
             self.publish(revocation);
             let (what, name) = (revocation.of.name(), revocation.name.text());

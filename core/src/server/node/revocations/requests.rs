@@ -36,7 +36,7 @@ pub enum Edit {
 
 /// A change that has been made.
 #[derive(Debug)]
-pub(in crate::server::node) enum Requested {
+pub(in crate::server::node) enum AppliedEdit {
     /// A new revocation, and the number of tunnels that it closes.
     Add(Revocation, usize),
     Remove(Vec<Revocation>),
@@ -50,13 +50,13 @@ impl Node {
                 .config
                 .endpoint_at(&revocation.name.text())
                 .filter(|_| !revocation.of.has_issuer());
-            let why = misspelling(revocation, &self.snapshot.registry)
+            let why = misspelling_hint(revocation, &self.snapshot.registry)
                 .map(|why| why + ", or name an issuer to keep this spelling");
             if let Some(why) = why.or(meant.map(|id| format!("expected {id}, not its host name"))) {
                 let why = format!("nothing was revoked: {why}");
                 return self.respond(request.id, refusal(Reason::InvalidQuery, &why));
             }
-            *revocation = self.clocks().postdate(revocation);
+            *revocation = self.clocks().adjust_revocation_time(revocation);
         }
         let (action, of, name) = match &edit {
             Edit::Add { revocation, .. } => ("revoke", revocation.of, &revocation.name),
@@ -67,21 +67,22 @@ impl Node {
         match self.revocations.edit(edit, &mut self.records) {
             Ok(requested) => {
                 let changed = match &requested {
-                    Requested::Add(added, _) => core::slice::from_ref(added),
-                    Requested::Remove(all) => all,
+                    AppliedEdit::Add(added, _) => core::slice::from_ref(added),
+                    AppliedEdit::Remove(all) => all,
                 };
                 let record = |it: &Revocation| {
                     self.records.record(Kind::REVOCATION, it.key().as_bytes()).cloned()
                 };
                 let mut written: Vec<_> = changed.iter().filter_map(record).collect();
-                if let (Requested::Add(added, _), Some(objects)) = (&requested, &self.management) {
+                if let (AppliedEdit::Add(added, _), Some(objects)) = (&requested, &self.management)
+                {
                     written.extend(objects.backdate(added, &mut self.records));
                 }
-                self.await_effect(
+                self.replicate_and_wait(
                     request,
                     Outcome::Revocation(requested),
                     written,
-                    self.misses_nodes(),
+                    self.has_unreachable_nodes(),
                 );
             }
             Err(response) => self.respond(request.id, response),
@@ -97,7 +98,7 @@ impl Node {
     /// a new revocation may miss tokens.
     pub(in crate::server::node) fn revocation_receipt(
         &self,
-        change: Requested,
+        change: AppliedEdit,
         partial: Option<&str>,
     ) -> Response {
         let Revocations { list, legacy, token_ports, trusted_issuers, login_issuer, .. } =
@@ -116,15 +117,15 @@ impl Node {
             unknown_issuer: false,
             warnings: Warnings::default(),
         };
-        receipt.warnings.add("node_isolated", is_isolated.then_some(ISOLATED));
+        receipt.warnings.add("node_isolated", is_isolated.then_some(ISOLATED_MESSAGE));
         receipt.warnings.add("nodes_unreachable", partial.filter(|_| !is_isolated));
         receipt.open_ports.retain(|port| !token_ports.contains(port));
         let report = match change {
-            Requested::Add(revocation, tunnels) => {
+            AppliedEdit::Add(revocation, tunnels) => {
                 let clocks = self.clocks();
-                if !older().all(|node| legacy.reaches(&revocation, node, list.now())) {
+                if !older().all(|node| legacy.can_replicate_to(&revocation, node, list.now())) {
                     return refusal(Reason::Overloaded, OLDER_NODES_FULL);
-                } else if let Some(skew) = clocks.uncovered(&revocation) {
+                } else if let Some(skew) = clocks.uncovered_skew(&revocation) {
                     let why = format!(
                         "the revocation is in effect but may miss recent tokens, because {}: \
                          correct the clocks and repeat the request, or revoke the tokens by ID",
@@ -137,12 +138,12 @@ impl Node {
                 if is_address && self.oldest_version().is_some_and(|it| it < [0, 1, 4]) {
                     receipt.warnings.add("unsupported_node", [EXACT_CASE]);
                 }
-                let named = list.named(revocation.of, &revocation.name);
+                let named = list.find_by_name(revocation.of, &revocation.name);
                 if named
                     .iter()
                     .any(|it| it.until > revocation.until && revocation.expires_at() < u64::MAX)
                 {
-                    receipt.warnings.add("revocation_outlasted", [OUTLASTED]);
+                    receipt.warnings.add("revocation_outlasted", [LONGER_REVOCATION_MESSAGE]);
                 }
                 let worst = clocks.skews().max_by_key(|skew| skew.seconds.abs());
                 let skew = worst.map(|it| it.describe() + "; synchronize the clocks");
@@ -159,7 +160,7 @@ impl Node {
                 receipt.added = Some(revocation.clone());
                 StatusReport::Revoked(revocation, tunnels, Some(receipt))
             }
-            Requested::Remove(all) => {
+            AppliedEdit::Remove(all) => {
                 let removed = listing(all.len(), all.into_iter(), Paging::MOST, Revocation::key);
                 StatusReport::Removed(removed, receipt)
             }
@@ -170,9 +171,13 @@ impl Node {
 
 impl Revocations {
     /// Writes an operator's change. Returns the response instead if there is nothing to confirm.
-    fn edit(&mut self, edit: Edit, records: &mut records::Machine) -> Result<Requested, Response> {
+    fn edit(
+        &mut self,
+        edit: Edit,
+        records: &mut records::Machine,
+    ) -> Result<AppliedEdit, Response> {
         match edit {
-            Edit::Add { issuers, .. } if issuers.len() > 1 => Err(ambiguous(&issuers)),
+            Edit::Add { issuers, .. } if issuers.len() > 1 => Err(ambiguous_issuer_error(&issuers)),
             Edit::Add { revocation, tunnels, .. } => {
                 let (key, expires) =
                     (revocation.key(), UnixTime::from_unix(revocation.until.into()));
@@ -182,16 +187,16 @@ impl Revocations {
                     && (self.list.len() >= REVOCATIONS_MAX && !disconnects
                         || records.put(Kind::REVOCATION, key.as_bytes(), &[], expires).is_err())
                 {
-                    return Err(refusal(Reason::Overloaded, FULL));
+                    return Err(refusal(Reason::Overloaded, FULL_MESSAGE));
                 } else if disconnects {
                     // Closing tunnels has no lasting effect.
                     let report = StatusReport::Revoked(revocation, tunnels, None);
                     return Err(Response::Report(Box::new(report)));
                 }
-                Ok(Requested::Add(revocation, tunnels))
+                Ok(AppliedEdit::Add(revocation, tunnels))
             }
             Edit::Remove(of, name) => {
-                let found = self.list.named(of, &name);
+                let found = self.list.find_by_name(of, &name);
                 found.first().ok_or_else(|| refusal(Reason::NotFound, NOT_REVOKED))?;
                 // An expired tombstone stays in force until its space is needed. Letting it expire
                 // early thus changes nothing, except that removals make room in a full list.
@@ -201,16 +206,19 @@ impl Revocations {
                         .delete_until(Kind::REVOCATION, revocation.key().as_bytes(), expires)
                         .map_err(|_| Response::Error(Reason::Internal))?;
                     // The record of an expired revocation may have been evicted already.
-                    self.lift(revocation);
+                    self.stop_enforcing(revocation);
                 }
-                Ok(Requested::Remove(found))
+                Ok(AppliedEdit::Remove(found))
             }
         }
     }
 }
 
 /// Returns advice if a revocation without an issuer evidently misses what it is meant to revoke.
-fn misspelling(Revocation { of, name, .. }: &Revocation, objects: &Registry) -> Option<String> {
+fn misspelling_hint(
+    Revocation { of, name, .. }: &Revocation,
+    objects: &Registry,
+) -> Option<String> {
     let text = Some(name.text()).filter(|_| of.has_issuer() && name.issuer().is_none())?;
     let is_entry = ["*@", "@", "group:", "user:"].iter().any(|start| text.starts_with(start));
     if *of == Revoked::Subject
@@ -246,7 +254,7 @@ fn refusal(reason: Reason, why: &str) -> Response {
 }
 
 /// Returns the response to a request that would close the tunnels of several issuers.
-fn ambiguous(issuers: &BTreeSet<TokenName>) -> Response {
+fn ambiguous_issuer_error(issuers: &BTreeSet<TokenName>) -> Response {
     let names = issuers.iter().take(ISSUERS_NAMED).map(TokenName::text);
     let why = format!(
         "nothing was revoked, because tokens of {} issuers have this name ({}): choose one with \
@@ -260,13 +268,14 @@ fn ambiguous(issuers: &BTreeSet<TokenName>) -> Response {
 /// The maximum number of issuers in an error message.
 const ISSUERS_NAMED: usize = 8;
 
-const ISOLATED: &str = "this node cannot join the cluster, so the other nodes lack this change: \
-    repeat it on one of them, and see pico status";
+const ISOLATED_MESSAGE: &str = "this node cannot join the cluster, so the other nodes lack this \
+    change: repeat it on one of them, and see pico status";
 const EXACT_CASE: &str = "nodes older than 0.1.4 compare addresses exactly: upgrade them, or also \
     revoke the address in lowercase and as its provider spells it";
-const OUTLASTED: &str = "an earlier revocation of this name lasts longer: see pico revoke remove";
-const FULL: &str = "nothing was revoked, because the revocation list is full: remove entries with \
-    pico revoke remove, or rotate the signing key";
+const LONGER_REVOCATION_MESSAGE: &str =
+    "an earlier revocation of this name lasts longer: see pico revoke remove";
+const FULL_MESSAGE: &str = "nothing was revoked, because the revocation list is full: remove \
+    entries with pico revoke remove, or rotate the signing key";
 const NOT_REVOKED: &str =
     "no revocation has this type, name and issuer: see pico status revocations";
 const OLDER_NODES_FULL: &str = "the revocation is not in effect on nodes older than 0.1.2, which \

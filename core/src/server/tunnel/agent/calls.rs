@@ -18,7 +18,7 @@ impl AgentConnection {
     ///
     /// If the tunnel is at its stream limit, a request is queued only if `waits` is set. The queue
     /// timeout is shorter if `routes` has other upstreams for the endpoint.
-    pub(in crate::server) fn caller_event(
+    pub(in crate::server) fn on_caller_event(
         &mut self,
         now: Instant,
         call: CallId,
@@ -31,24 +31,24 @@ impl AgentConnection {
             matches!(&event, StreamEvent::Request { head, .. } if self.free_stream(now, head));
         if let (Stage::Open(tunnel), Some(registration)) = (&self.stage, &mut self.registration) {
             if matches!(event, StreamEvent::Request { .. }) && registration.record_call(now) {
-                self.actions.push_back(Action::Silent);
-                return self.bounce(call, Reason::NotMine);
+                self.actions.push_back(Action::TunnelUnresponsive);
+                return self.reset_unstarted(call, Reason::NotMine);
             }
             if let StreamEvent::Request { head, .. } = &mut event
                 && is_request(head)
                 && let Err(reason) = registration.admit_ticket(now, &mut head.fields)
             {
-                return self.bounce(call, reason);
+                return self.reset_unstarted(call, reason);
             }
             if let StreamEvent::Request { head, .. } = &mut event
                 && is_request(head)
                 && !registration.admit_user(&mut head.fields)
             {
                 let refusal = StreamEvent::Response { head: private_refusal(), end: true };
-                return self.actions.push_back(Action::Answer(call, refusal));
+                return self.actions.push_back(Action::ToCaller(call, refusal));
             }
             let others = || routes.upstreams(&registration.key).len() > 1;
-            let until = match (&event, registration.suspected) {
+            let until = match (&event, registration.suspicion_deadline) {
                 // This tunnel may be dead, but the node that forwarded the call could not take that
                 // into account. Queue the call until the agent responds or the ping times out.
                 (StreamEvent::Request { .. }, Some(due)) if !waits && others() => {
@@ -67,16 +67,16 @@ impl AgentConnection {
             let mut event = Some(event);
             if let Some(until) = until {
                 let most = tunnel.rpc().max_calls();
-                event = event.and_then(|event| self.streams.wait(call, event, until, most));
+                event = event.and_then(|event| self.streams.enqueue(call, event, until, most));
             }
             if let Some(input) =
-                event.and_then(|event| self.streams.caller_event(call, event, tunnel))
+                event.and_then(|event| self.streams.on_caller_event(call, event, tunnel))
             {
                 self.stage.handle_rpc_input(now, input);
             }
         } else if matches!(event, StreamEvent::Request { .. }) {
             // The tunnel closed before the request arrived.
-            self.bounce(call, Reason::UpstreamLost);
+            self.reset_unstarted(call, Reason::UpstreamLost);
         }
     }
 
@@ -90,25 +90,25 @@ impl AgentConnection {
         let Some(Request::Resume(ticket, _)) = Request::read(&head.fields) else { return false };
         let Some(old) = self.streams.call_of(ticket) else { return false };
         let reset = Reset { reason: ResumeReason::Moved.to_wire(), started: true };
-        if let Some(input) = self.streams.caller_event(old, StreamEvent::Reset(reset), tunnel) {
+        if let Some(input) = self.streams.on_caller_event(old, StreamEvent::Reset(reset), tunnel) {
             self.stage.handle_rpc_input(now, input);
         }
-        self.actions.push_back(Action::Answer(old, StreamEvent::Reset(reset)));
+        self.actions.push_back(Action::ToCaller(old, StreamEvent::Reset(reset)));
         true
     }
 
     /// Resets a call as not started, so that the caller can safely retry it.
-    pub(super) fn bounce(&mut self, call: CallId, reason: Reason) {
+    pub(super) fn reset_unstarted(&mut self, call: CallId, reason: Reason) {
         let reset = Reset { reason, started: false };
-        self.actions.push_back(Action::Answer(call, StreamEvent::Reset(reset)));
+        self.actions.push_back(Action::ToCaller(call, StreamEvent::Reset(reset)));
     }
 
     /// Starts as many queued calls as the tunnel accepts. Returns whether it started any.
-    pub(super) fn admit(&mut self, now: Instant) -> bool {
+    pub(super) fn start_queued_calls(&mut self, now: Instant) -> bool {
         let mut any = false;
         while let Stage::Open(tunnel) = &self.stage
             && !self.is_suspected()
-            && let Some(inputs) = self.streams.next(tunnel)
+            && let Some(inputs) = self.streams.start_next(tunnel)
         {
             inputs.for_each(|input| self.stage.handle_rpc_input(now, input));
             any = true;

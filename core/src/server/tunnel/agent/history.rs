@@ -9,17 +9,19 @@ use crate::server::worker::history::Report;
 impl AgentConnection {
     /// Reports a change, unless the tunnel is a shortcut.
     pub(super) fn report(&mut self, change: TunnelChange) {
-        if let Some(registration) = self.registration.as_ref().filter(|it| it.holder.is_none()) {
+        if let Some(registration) =
+            self.registration.as_ref().filter(|it| it.bypassed_node.is_none())
+        {
             self.actions.push_back(Report::Tunnel(registration.key.id.clone(), change).into());
         }
     }
 
     pub(super) fn report_opened(&mut self) {
         let Some(registration) = &mut self.registration else { return };
-        let outage = registration.origin.introduction.outage.take();
+        let outage = registration.origin.agent_report.outage.take();
         let (origin, subject) = (&registration.origin, registration.subject());
         let Some(identity) = &registration.agent else { return };
-        let agent = Agent::new(origin.introduction.instance, origin.address, identity, subject);
+        let agent = Agent::new(origin.agent_report.instance, origin.address, identity, subject);
         let token = registration.lease.as_deref().map(|(_, lease)| lease.access().validity());
         self.report(TunnelChange::Opened(agent, token, outage));
     }
@@ -38,7 +40,7 @@ impl AgentConnection {
             cause = Cause::NodeDrained;
         }
         if matches!(cause, Cause::TokenExpired | Cause::TokenRevoked)
-            && registration.holder.is_none()
+            && registration.bypassed_node.is_none()
         {
             let event = Event::TokenEnded {
                 endpoint: registration.key.id.clone(),

@@ -1,6 +1,6 @@
 //! Binds the lifetime of an agent's tunnel to its token (`spec/tokens.md`).
 
-use super::{AgentConnection, Stage, Waiting};
+use super::{AgentConnection, PendingCheck, Stage};
 use crate::access::auth::{Revocation, Revoked, Token};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -8,7 +8,7 @@ use crate::basics::time::Instant;
 use crate::cluster::history::{Cause, TunnelChange};
 use crate::interface::host::Port;
 use crate::routing::EndpointId;
-use crate::server::access::{Access, Due, Lease, Withdrawal};
+use crate::server::access::{Access, Lease, LeaseAction, Withdrawal};
 
 impl AgentConnection {
     /// Handles the result of verifying the token of a handshake, a replacement token, or the
@@ -19,21 +19,22 @@ impl AgentConnection {
         at: &(Port, Token),
         access: Result<Access, Reason>,
     ) {
-        let is_asked = |waiting: &mut Box<Waiting>| match &**waiting {
-            Waiting::Token(_, token) => *token == at.1,
-            Waiting::Quotas(_) => false,
+        let is_asked = |waiting: &mut Box<PendingCheck>| match &**waiting {
+            PendingCheck::Token(_, token) => *token == at.1,
+            PendingCheck::Quotas(_) => false,
         };
-        if let Some(Waiting::Token(mut admitted, token)) =
-            self.waiting.take_if(is_asked).map(|waiting| *waiting)
+        if let Some(PendingCheck::Token(mut admitted, token)) =
+            self.pending_check.take_if(is_asked).map(|waiting| *waiting)
         {
             let subject = access.as_ref().map_or_else(|_| String::new(), |one| one.name().into());
             // A suspension has a response of its own, after which the agent retries.
-            let check =
-                |it: Access| if it.is_suspended() { Ok(it) } else { it.to(&admitted.key.id) };
-            match access.and_then(|access| check(access.unexpired(now)?)) {
+            let check = |it: Access| {
+                if it.is_suspended() { Ok(it) } else { it.check_endpoint(&admitted.key.id) }
+            };
+            match access.and_then(|access| check(access.check_not_expired(now)?)) {
                 Ok(access) => {
                     admitted.token = Some((token, access));
-                    self.claim(now, admitted);
+                    self.claim_quota(now, admitted);
                 }
                 Err(reason) => self.refuse_agent(now, reason, &admitted, Some(&token), &subject),
             }
@@ -45,9 +46,10 @@ impl AgentConnection {
             // current token, and the agent reconnects when that token expires.
             let counted = self.admission.config.quotas.counts_tunnels_by_token();
             let may_follow = |lease: &Lease, access: &Access| {
-                !lease.is_over() && (!counted || lease.access().subject() == access.subject())
+                !lease.has_ended() && (!counted || lease.access().subject() == access.subject())
             };
-            if let Ok(access) = access.and_then(|one| one.unexpired(now)?.to(&registration.key.id))
+            if let Ok(access) = access
+                .and_then(|one| one.check_not_expired(now)?.check_endpoint(&registration.key.id))
                 && registration
                     .lease
                     .as_deref()
@@ -64,7 +66,7 @@ impl AgentConnection {
                 let withdrawal = Withdrawal::TenantSuspended;
                 return self.deny(now, withdrawal.to_wire(), withdrawal.cause());
             }
-            match access.and_then(|access| access.to(endpoint)) {
+            match access.and_then(|access| access.check_endpoint(endpoint)) {
                 Ok(access) => {
                     let lease = self.registration.as_mut().and_then(|one| one.lease.as_deref_mut());
                     if let Some((_, lease)) = lease {
@@ -83,7 +85,7 @@ impl AgentConnection {
     /// Returns the endpoint and the verified token of the tunnel, or of a registration that is
     /// waiting for a quota decision.
     pub(in crate::server) fn credentials(&self) -> Option<(&EndpointId, &Token, &Access)> {
-        if let Some(Waiting::Quotas(admitted)) = self.waiting.as_deref() {
+        if let Some(PendingCheck::Quotas(admitted)) = self.pending_check.as_deref() {
             let (token, access) = admitted.token.as_ref()?;
             return Some((&admitted.key.id, token, access));
         }
@@ -94,20 +96,22 @@ impl AgentConnection {
 
     /// Closes the tunnel, or refuses the registration, because its token is no longer accepted.
     fn deny(&mut self, now: Instant, reason: Reason, cause: Cause) {
-        if let Some(Waiting::Quotas(admitted)) = self.waiting.take().map(|waiting| *waiting) {
+        if let Some(PendingCheck::Quotas(admitted)) =
+            self.pending_check.take().map(|waiting| *waiting)
+        {
             let subject = admitted.token.as_ref().map_or("", |(_, access)| access.name());
             let token = admitted.token.as_ref().map(|(token, _)| token);
             self.refuse_agent(now, reason, &admitted, token, subject);
         } else {
             self.set_cause(cause);
-            self.leave(reason);
+            self.stop_serving(reason);
             self.stage.close(now, reason);
         }
     }
 
     /// Closes the tunnel because of a change to its tenant or credential. A registration that waits
     /// for its quotas is checked again once it serves.
-    pub(in crate::server) fn withdraw(&mut self, now: Instant, withdrawal: Withdrawal) {
+    pub(in crate::server) fn withdraw_access(&mut self, now: Instant, withdrawal: Withdrawal) {
         if self.registration.is_some() {
             self.deny(now, withdrawal.to_wire(), withdrawal.cause());
         }
@@ -134,12 +138,12 @@ impl AgentConnection {
             && let Some(due) = lease.tick(now, self.admission.config.grace_period)
         {
             match due {
-                Due::Renew => self.ask_to_move(now),
-                Due::Leave => {
+                LeaseAction::Renew => self.ask_to_move(now),
+                LeaseAction::StopRouting => {
                     self.set_cause(Cause::TokenExpired);
-                    self.leave(Reason::Unauthenticated);
+                    self.stop_serving(Reason::Unauthenticated);
                 }
-                Due::Close => self.stage.close(now, Reason::Unauthenticated),
+                LeaseAction::Close => self.stage.close(now, Reason::Unauthenticated),
             }
         }
     }
@@ -148,7 +152,7 @@ impl AgentConnection {
     /// whether the tunnel was closed.
     pub(super) fn close_if_expired_and_idle(&mut self, now: Instant) -> bool {
         let lease = self.registration.as_ref().and_then(|one| one.lease.as_deref());
-        let over = lease.is_some_and(|(_, lease)| lease.is_over());
+        let over = lease.is_some_and(|(_, lease)| lease.has_ended());
         let spent = over
             && matches!(&self.stage, Stage::Open(tunnel) if tunnel.is_open() && tunnel.calls() == 0);
         if spent {

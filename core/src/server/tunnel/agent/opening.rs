@@ -1,7 +1,8 @@
 //! An agent's opening handshake: admission, token verification, quotas and registration.
 
 use super::{
-    AgentConnection, Registration, ReportedState, ServerHandshake, ShortcutKind, Stage, Waiting,
+    AgentConnection, PendingCheck, Registration, ReportedState, ServerHandshake, ShortcutKind,
+    Stage,
 };
 use crate::access::auth::Token;
 use crate::access::quotas::{Limit, Owner};
@@ -18,7 +19,7 @@ use crate::protocols::tcp;
 use crate::proxy::local_response;
 use crate::routing::Protocol;
 use crate::server::access::Lease;
-use crate::server::admit::Admitted;
+use crate::server::admit::AdmittedRegistration;
 use crate::server::check::Check;
 use crate::server::connection::Action;
 use crate::server::shortcuts;
@@ -26,14 +27,14 @@ use crate::server::tunnel::handshake;
 
 impl AgentConnection {
     /// Processes the events of the handshake.
-    pub(super) fn open(&mut self, now: Instant) {
+    pub(super) fn poll_handshake(&mut self, now: Instant) {
         while let Stage::Opening(handshake) = &mut self.stage {
             match handshake.poll(now) {
-                Some(handshake::Event::Requested(request)) => self.requested(now, &request),
+                Some(handshake::Event::Request(request)) => self.on_request(now, &request),
                 Some(handshake::Event::Malformed(reason)) => self.refuse(now, reason),
                 // This event never occurs on an agent connection: only other nodes send gossip sync
                 // requests and status queries.
-                Some(handshake::Event::Asked(..)) => {}
+                Some(handshake::Event::PeerQuery(..)) => {}
                 Some(handshake::Event::Finish) => self.actions.push_back(Action::Finish),
                 Some(handshake::Event::Closed) => self.close(Reason::Closed),
                 None => return,
@@ -41,14 +42,16 @@ impl AgentConnection {
         }
     }
 
-    fn requested(&mut self, now: Instant, request: &http1::Request) {
-        self.actions.extend(self.admission.returning_agent(&request.head).map(Action::Returned));
+    fn on_request(&mut self, now: Instant, request: &http1::Request) {
+        self.actions
+            .extend(self.admission.returning_agent(&request.head).map(Action::AgentReturned));
         let token = self.admission.token(Port::Upstream, &request.head.fields, None);
-        match (self.admission.registration(request, Port::Upstream, self.peer.ip()), token) {
-            (Ok(admitted), Ok(None)) => self.claim(now, admitted),
+        match (self.admission.validate_registration(request, Port::Upstream, self.peer.ip()), token)
+        {
+            (Ok(admitted), Ok(None)) => self.claim_quota(now, admitted),
             (Ok(admitted), Ok(Some(token))) => {
-                let waiting = Waiting::Token(admitted, token.clone());
-                self.waiting = Some(Box::new(waiting));
+                let waiting = PendingCheck::Token(admitted, token.clone());
+                self.pending_check = Some(Box::new(waiting));
                 self.verify(token, Owner::at(self.peer.ip()));
             }
             (Ok(admitted), Err(reason)) => self.refuse_agent(now, reason, &admitted, None, ""),
@@ -62,16 +65,22 @@ impl AgentConnection {
     }
 
     /// Registers an agent, after asking the control plane if any tunnel quota applies.
-    pub(super) fn claim(&mut self, now: Instant, admitted: Admitted) {
+    pub(super) fn claim_quota(&mut self, now: Instant, admitted: AdmittedRegistration) {
         let registry = &self.admission.snapshot.registry;
         if registry.is_pending {
-            let reply = local_response::error_with_message(Reason::Overloaded, &PENDING, "");
-            return self.postpone(now, &admitted, (Reason::Overloaded, Cause::Overloaded), reply);
+            let reply =
+                local_response::error_with_message(Reason::Overloaded, &PENDING_MESSAGE, "");
+            return self.refuse_temporarily(
+                now,
+                &admitted,
+                (Reason::Overloaded, Cause::Overloaded),
+                reply,
+            );
         }
         let is_suspended = admitted.token.as_ref().is_some_and(|(_, it)| it.is_suspended());
         if is_suspended || registry.is_endpoint_suspended(&admitted.key.id) {
             let why = (Reason::Forbidden, Cause::TenantSuspended);
-            return self.postpone(now, &admitted, why, suspension());
+            return self.refuse_temporarily(now, &admitted, why, suspended_response());
         }
         let subject = admitted.token.as_ref().and_then(|(_, access)| access.subject());
         let config = &self.admission.config;
@@ -84,19 +93,19 @@ impl AgentConnection {
             // The shortcut could take the tunnel that one of the tenant's agents needs.
             let reply = local_response::error_response(Reason::QuotaExceeded, "");
             let why = (Reason::QuotaExceeded, Cause::QuotaExceeded);
-            return self.postpone(now, &admitted, why, reply);
+            return self.refuse_temporarily(now, &admitted, why, reply);
         } else if claims.is_empty() && (limits.is_none() || admitted.shortcut.is_some()) {
             return self.register(now, admitted);
         }
         let endpoint = admitted.key.clone();
-        self.waiting = Some(Box::new(Waiting::Quotas(admitted)));
+        self.pending_check = Some(Box::new(PendingCheck::Quotas(admitted)));
         self.actions.push_back(Action::Check(Check::TunnelQuota(endpoint, claims)));
     }
 
     /// Registers or refuses the agent that waits for a decision on its tunnel quotas.
     pub(super) fn handle_quota(&mut self, now: Instant, result: Result<(), Limit>) {
-        let Some(waiting) = self.waiting.take() else { return };
-        let Waiting::Quotas(admitted) = *waiting else { return };
+        let Some(waiting) = self.pending_check.take() else { return };
+        let PendingCheck::Quotas(admitted) = *waiting else { return };
         let Err(limit) = result else { return self.register(now, admitted) };
         let reason = Reason::QuotaExceeded;
         let reply = local_response::error_with_message(reason, &limit, "");
@@ -113,35 +122,35 @@ impl AgentConnection {
                 self.refuse_with(now, reply, event);
             }
             Limit::Tenant(_) => {
-                self.postpone(now, &admitted, (reason, Cause::QuotaExceeded), reply);
+                self.refuse_temporarily(now, &admitted, (reason, Cause::QuotaExceeded), reply);
             }
         }
     }
 
-    pub(super) fn register(&mut self, now: Instant, admitted: Admitted) {
+    pub(super) fn register(&mut self, now: Instant, admitted: AdmittedRegistration) {
         if admitted.shortcut.is_some_and(|it| it.entry_node != self.admission.config.instance_id) {
             return self.actions.push_back(shortcuts::Action::Splice(Box::new(admitted)).into());
         }
-        let Admitted { key, answer, token, shortcut, origin } = admitted;
+        let AdmittedRegistration { key, response, token, shortcut, origin } = admitted;
         let Some(mut handshake) = self.stage.take_handshake() else { return };
         if key.protocol != Protocol::Http {
             handshake.limits = Arc::new(tcp::tunnel_limits(&self.admission.config.limits));
         }
         let tunnel =
-            handshake.into_tunnel(now, answer, &self.admission.config.identity(), &self.seed);
+            handshake.into_tunnel(now, response, &self.admission.config.identity(), &self.seed);
         self.stage = Stage::Open(Box::new(tunnel));
         self.registration = Some(Box::new(Registration {
             key,
-            holder: shortcut.map(|shortcut| shortcut.owning_node),
-            serves: false,
+            bypassed_node: shortcut.map(|shortcut| shortcut.owning_node),
+            is_serving: false,
             asked_to_move: false,
             paused: false,
             reported: ReportedState::default(),
-            since: now,
+            serving_since: now,
             agent: None,
             rtt: None,
-            suspected: None,
-            awaited: None,
+            suspicion_deadline: None,
+            response_deadline: None,
             lease: token.map(|(token, access)| Box::new((token, Lease::new(now, access)))),
             replacement_token: None,
             origin,
@@ -172,8 +181,8 @@ impl AgentConnection {
         request: &http1::Request,
     ) {
         (self.stage, self.kind) = (Stage::Opening(handshake), ShortcutKind::Spliced);
-        self.requested(now, request);
-        self.open(now);
+        self.on_request(now, request);
+        self.poll_handshake(now);
     }
 
     fn refuse(&mut self, now: Instant, reason: Reason) {
@@ -188,7 +197,7 @@ impl AgentConnection {
         &mut self,
         now: Instant,
         reason: Reason,
-        admitted: &Admitted,
+        admitted: &AdmittedRegistration,
         token: Option<&Token>,
         subject: &str,
     ) {
@@ -199,10 +208,10 @@ impl AgentConnection {
     }
 
     /// Refuses an authorized agent with a response that makes the agent retry.
-    fn postpone(
+    fn refuse_temporarily(
         &mut self,
         now: Instant,
-        admitted: &Admitted,
+        admitted: &AdmittedRegistration,
         (reason, cause): (Reason, Cause),
         reply: local_response::Reply,
     ) {
@@ -224,12 +233,12 @@ impl AgentConnection {
 }
 
 /// Returns the response to an agent of a suspended tenant. With status 403, the agent would exit.
-fn suspension() -> local_response::Reply {
-    let json = local_response::error_body(&SUSPENDED, "tenant_suspended", "");
+fn suspended_response() -> local_response::Reply {
+    let json = local_response::error_body(&SUSPENDED_MESSAGE, "tenant_suspended", "");
     let mut reply = local_response::json(423, json.as_bytes());
     reply.0.fields.push(b"retry-after", b"1");
     reply
 }
 
-const SUSPENDED: &str = "the endpoint's tenant is suspended: contact the server's operator";
-const PENDING: &str = "this node has not received the cluster's objects yet: retry later";
+const SUSPENDED_MESSAGE: &str = "the endpoint's tenant is suspended: contact the server's operator";
+const PENDING_MESSAGE: &str = "this node has not received the cluster's objects yet: retry later";

@@ -14,7 +14,7 @@ use crate::routing::EndpointId;
 ///
 /// A lookup can return connections that the revocation does not affect, but never misses one.
 #[derive(Debug, Default)]
-pub(super) struct Holders {
+pub(super) struct TokenHolders {
     /// The connection is always `Some`. `None` serves as the lower bound of a lookup.
     by_key: SortedSet<(Key, Option<ConnId>)>,
     by_conn: SortedMap<ConnId, Vec<Key>>,
@@ -53,7 +53,7 @@ impl Key {
     }
 }
 
-impl Holders {
+impl TokenHolders {
     /// Records the only token of a tunnel.
     pub(super) fn set_tunnel(&mut self, conn: ConnId, endpoint: &EndpointId, grant: &Grant) {
         self.remove_keys(conn);
@@ -127,7 +127,7 @@ impl Holders {
     }
 
     /// Returns the connections that the suspension or deletion of a tenant may affect.
-    pub(super) fn of_tenant(&self, name: &str) -> SortedSet<ConnId> {
+    pub(super) fn find_by_tenant(&self, name: &str) -> SortedSet<ConnId> {
         self.with_any([Key::owner(name), Key::AnyOwner, Key::Any].into_iter())
     }
 
@@ -153,7 +153,7 @@ mod tests {
         };
         let revocation =
             |name| Revocation { of: Revoked::Token, name: TokenName::new(name), at: 0, until: 1 };
-        let (mut holders, mut ids) = (Holders::default(), ConnIds::new(Side::Accepted));
+        let (mut holders, mut ids) = (TokenHolders::default(), ConnIds::new(Side::Accepted));
         let (tunnel, client) = (ids.issue(), ids.issue());
         for number in 0..100 {
             holders.set_tunnel(tunnel, &"a".parse().unwrap(), &grant(number));

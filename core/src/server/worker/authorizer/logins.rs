@@ -10,12 +10,12 @@ use crate::basics::seed::{Rng, Seed};
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::server::check::{Decision, LoginStep};
+use crate::server::fair_shares::FairShares;
 use crate::server::login::flow::{Attempt, Flow, Outcome};
 use crate::server::login::session::Session;
 use crate::server::login::site::Site;
 use crate::server::login::{Error, Failure};
 use crate::server::message::ToDriver;
-use crate::server::shares::Shares;
 use crate::server::snapshot::Snapshot;
 
 /// The state that a worker keeps for logins. A restart loses only the codes being redeemed.
@@ -25,7 +25,7 @@ pub(super) struct Logins {
     /// The callbacks that wait for the provider. IDs increase, so the first one times out first.
     pending: SortedMap<u64, Pending>,
     last_id: u64,
-    shares: Shares<Option<Owner>, PENDING_EACH>,
+    shares: FairShares<Option<Owner>, PENDING_PER_OWNER>,
 }
 
 #[derive(Debug)]
@@ -42,7 +42,7 @@ impl Logins {
             rng: seed.fork("login").into_rng(),
             pending: SortedMap::new(),
             last_id: 0,
-            shares: Shares::default(),
+            shares: FairShares::default(),
         }
     }
 
@@ -66,10 +66,10 @@ impl Authorizer {
                 session.remaining(now, login.lifetime).filter(|_| !is_revoked)
             });
         if remaining.is_some() {
-            self.holders.add_session(conn, &site.endpoint, session.names());
+            self.holders.add_session(conn, &site.endpoint, session.subject_names());
         }
         let expires = remaining.map(|remaining| cx.now + remaining);
-        cx.decide(conn, &Decision::Session(serial, expires));
+        cx.deliver_decision(conn, &Decision::Session(serial, expires));
     }
 
     /// Performs a step of a login, and delivers the response unless it depends on the provider.
@@ -120,7 +120,7 @@ impl Authorizer {
     }
 
     /// Resumes the callback that waits for this result, unless it has timed out.
-    pub(in crate::server::worker) fn code_redeemed(
+    pub(in crate::server::worker) fn on_code_redeemed(
         &mut self,
         cx: &mut Context<'_>,
         id: u64,
@@ -144,24 +144,24 @@ impl Authorizer {
         while let Some((id, first)) = self.logins.pending.first_key_value()
             && first.deadline <= cx.now
         {
-            self.code_redeemed(cx, *id, Err(Failure::Unavailable));
+            self.on_code_redeemed(cx, *id, Err(Failure::Unavailable));
         }
     }
 
     /// Aborts the requests whose sessions lost their access when the snapshot replaced `before`.
-    pub(in crate::server::worker) fn review_sessions(
+    pub(in crate::server::worker) fn recheck_sessions(
         &self,
         cx: &mut Context<'_>,
         before: &Snapshot,
     ) {
         if self.holders.sessions.is_empty()
-            || cx.snapshot.serves_like(before)
+            || cx.snapshot.is_equivalent_for_workers(before)
                 && cx.snapshot.registry.rules.changes_since(&before.registry.rules).is_empty()
         {
             return;
         }
         for conn in self.holders.sessions.clone() {
-            cx.decide(conn, &Decision::ReviewSessions);
+            cx.deliver_decision(conn, &Decision::RecheckSessions);
         }
     }
 
@@ -173,13 +173,13 @@ impl Authorizer {
     ) -> Option<T> {
         let mut flow = Flow {
             settings: cx.snapshot.login.as_ref()?,
-            public: cx.config.public_url.as_ref()?,
+            public_url: cx.config.public_url.as_ref()?,
             now: cx.unix_time?.as_unix(),
             rng: &mut self.logins.rng,
-            notice: None,
+            log_event: None,
         };
         let result = step(&mut flow, &self.revoked);
-        if let Some(notice) = flow.notice {
+        if let Some(notice) = flow.log_event {
             cx.actions.push_back(ToDriver::LogLogin(Box::new(notice)).send());
         }
         Some(result)
@@ -188,10 +188,10 @@ impl Authorizer {
 
 fn deliver(cx: &mut Context<'_>, (conn, serial): Request, outcome: Option<Outcome>) {
     let outcome = outcome.unwrap_or_else(|| Err(Error::ProviderUnavailable).into());
-    cx.decide(conn, &Decision::Login(serial, Box::new(outcome)));
+    cx.deliver_decision(conn, &Decision::Login(serial, Box::new(outcome)));
 }
 
 /// The maximum number of pending codes of one client address. A worker has 2.5 times as many.
-const PENDING_EACH: usize = 64;
+const PENDING_PER_OWNER: usize = 64;
 /// How long a callback waits for the provider.
 const REDEEM_TIMEOUT: Duration = Duration::from_secs(30);

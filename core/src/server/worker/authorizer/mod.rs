@@ -1,9 +1,9 @@
 //! The part of a worker that checks tokens, passwords and sessions, and that ends the access of
 //! connections when those stop being valid.
 
+mod future_dated;
 mod holders;
 mod logins;
-mod postdated;
 mod revocations;
 mod tenants;
 mod tokens;
@@ -30,22 +30,22 @@ use crate::server::connection::Connection;
 use crate::server::message::{Message, ToDriver, ToNode, ToVerifier};
 use crate::server::snapshot::Snapshot;
 use crate::server::tunnel::agent::AgentConnection;
-use holders::Holders;
+use future_dated::FutureDatedTokens;
+use holders::TokenHolders;
 use logins::Logins;
-use postdated::Postdated;
 pub(super) use tokens::Share;
-use tokens::{Lookup, Tokens};
+use tokens::{Lookup, TokenCache};
 
 /// Owns a worker's tokens, passwords, sessions and revocations.
 #[derive(Debug)]
 pub(super) struct Authorizer {
-    tokens: Tokens,
+    tokens: TokenCache,
     passwords: PasswordChecker<Request>,
     logins: Logins,
     /// The revocations that the verifier cannot apply: those of endpoints, and of sessions.
     revoked: Index,
-    postdated: Postdated,
-    holders: Holders,
+    future_dated: FutureDatedTokens,
+    holders: TokenHolders,
     /// The IDs of the credentials that were reported as used since the last survey.
     reported: BTreeSet<TokenName>,
     /// Whether a credential with plain names has been presented.
@@ -68,7 +68,7 @@ pub(super) struct Context<'a> {
 }
 
 impl Context<'_> {
-    fn unix(&self) -> u64 {
+    fn unix_time(&self) -> u64 {
         self.unix_time.map_or(0, UnixTime::as_unix)
     }
 
@@ -78,8 +78,8 @@ impl Context<'_> {
 
     fn with_connection(&mut self, conn: ConnId, act: impl FnOnce(&mut dyn Connection, Instant)) {
         if let Some(entry) = self.conns.get_mut(conn) {
-            act(entry.updated(self.now, self.unix_time, self.snapshot), self.now);
-            self.conns.touch(conn);
+            act(entry.refreshed_connection(self.now, self.unix_time, self.snapshot), self.now);
+            self.conns.mark_dirty(conn);
         }
     }
 
@@ -87,27 +87,27 @@ impl Context<'_> {
         self.conns.with_agent(conn, self.snapshot, |agent| act(agent, self.now));
     }
 
-    fn decide(&mut self, conn: ConnId, decision: &Decision) {
-        self.with_connection(conn, |connection, now| connection.decided(now, decision));
+    fn deliver_decision(&mut self, conn: ConnId, decision: &Decision) {
+        self.with_connection(conn, |connection, now| connection.on_decision(now, decision));
     }
 }
 
 impl Authorizer {
     pub(super) fn new(seed: &Seed) -> Self {
         Self {
-            tokens: Tokens::default(),
+            tokens: TokenCache::default(),
             passwords: PasswordChecker::new(),
             logins: Logins::new(seed),
             revoked: Index::default(),
-            postdated: Postdated::default(),
-            holders: Holders::default(),
+            future_dated: FutureDatedTokens::default(),
+            holders: TokenHolders::default(),
             reported: BTreeSet::new(),
             has_plain_names: false,
         }
     }
 
     /// Forgets a connection that has closed.
-    pub(super) fn forget(&mut self, conn: ConnId) {
+    pub(super) fn remove_connection(&mut self, conn: ConnId) {
         self.holders.remove(conn);
     }
 
@@ -118,7 +118,7 @@ impl Authorizer {
     /// Refuses the requests whose password check or login has timed out.
     pub(super) fn tick(&mut self, cx: &mut Context<'_>) {
         for (conn, serial) in self.passwords.expire(cx.now) {
-            cx.decide(conn, &Decision::Password(serial, Err(Reason::Overloaded)));
+            cx.deliver_decision(conn, &Decision::Password(serial, Err(Reason::Overloaded)));
         }
         self.expire_logins(cx);
     }
@@ -133,7 +133,7 @@ impl Authorizer {
         check.tenant = cx.snapshot.registry.tenant_of(&check.rule);
         match self.passwords.check(cx.now, check, request) {
             CheckStatus::Decided(result) => {
-                cx.decide(request.0, &Decision::Password(request.1, result));
+                cx.deliver_decision(request.0, &Decision::Password(request.1, result));
             }
             CheckStatus::Waiting(check) => {
                 cx.actions.extend(check.map(|it| ToDriver::CheckPassword(it).send()));
@@ -142,9 +142,9 @@ impl Authorizer {
     }
 
     /// Resumes the requests that waited for `result`.
-    pub(super) fn password_checked(&mut self, cx: &mut Context<'_>, result: PasswordResult) {
+    pub(super) fn on_password_checked(&mut self, cx: &mut Context<'_>, result: PasswordResult) {
         for (conn, serial) in self.passwords.complete(result) {
-            cx.decide(conn, &Decision::Password(serial, result.decision()));
+            cx.deliver_decision(conn, &Decision::Password(serial, result.decision()));
         }
     }
 
@@ -157,24 +157,24 @@ impl Authorizer {
         presented: (Port, Token),
         share: Option<Share>,
     ) {
-        let again = share.is_none();
+        let is_recheck = share.is_none();
         match self.tokens.look_up(cx.now, conn, &presented, share) {
             Lookup::Decided(access) => self.deliver_access(cx, conn, presented, access),
             Lookup::Waiting => {}
-            Lookup::Unknown => {
+            Lookup::Miss => {
                 // An empty node learns only while it joins whether the cluster has any objects.
                 let objects = &cx.snapshot.registry;
                 let is_partial = objects.is_pending || !cx.is_ready && objects.tenants.is_empty();
                 let registry = (!is_partial).then(|| Arc::clone(objects));
                 let (worker, (port, token)) = (cx.worker, presented);
-                let message = ToVerifier::Verify { worker, port, token, again, registry };
+                let message = ToVerifier::Verify { worker, port, token, is_recheck, registry };
                 cx.actions.push_back(message.send());
             }
         }
     }
 
     /// Resumes the connections that waited for the verifier's result.
-    pub(super) fn verified(
+    pub(super) fn on_verified(
         &mut self,
         cx: &mut Context<'_>,
         presented: &(Port, Token),
@@ -182,19 +182,21 @@ impl Authorizer {
     ) {
         // The objects may have changed during the verification.
         let found = found.and_then(|holder| {
-            grants::restrict(&cx.snapshot.registry, presented.0, holder, cx.unix())
+            grants::restrict(&cx.snapshot.registry, presented.0, holder, cx.unix_time())
                 .map_err(TokenError::Other)
         });
         let subdomains = cx.config.public_url.is_some();
         self.has_plain_names |= found.as_ref().is_ok_and(|holder| holder.plain_names);
         let access = found.map(|holder| {
-            Access::new(cx.now, holder).with_subdomains(subdomains).among(&cx.snapshot.registry)
+            Access::new(cx.now, holder)
+                .with_subdomains(subdomains)
+                .with_registry(&cx.snapshot.registry)
         });
         let Some(waiting) = self.tokens.complete(cx.now, presented, access.as_ref().ok()) else {
             return;
         };
         if let Ok(access) = &access {
-            self.postdated.record(cx.unix(), access.principal());
+            self.future_dated.record(cx.unix_time(), access.principal());
         }
         for conn in waiting {
             self.deliver_access(cx, conn, presented.clone(), access.clone());
@@ -219,7 +221,7 @@ impl Authorizer {
     }
 
     /// Returns the holder of a token in the cache, which may have expired.
-    pub(super) fn cached(&self, port: Port, token: &Token) -> Option<Arc<Principal>> {
+    pub(super) fn cached_principal(&self, port: Port, token: &Token) -> Option<Arc<Principal>> {
         self.tokens.get(&(port, token.clone())).map(|it| Arc::clone(it.principal()))
     }
 
@@ -231,11 +233,11 @@ impl Authorizer {
         access: Result<Access, TokenError>,
     ) {
         let Some(entry) = cx.conns.get(conn) else { return };
-        let access = access.map(|it| self.without_revoked(cx.unix(), entry.connection(), it));
+        let access = access.map(|it| self.without_revoked(cx.unix_time(), entry.connection(), it));
         if let Ok(access) = &access {
             self.record_use(cx, conn, access.principal());
         }
-        cx.decide(conn, &Decision::Token(at, access.clone()));
+        cx.deliver_decision(conn, &Decision::Token(at, access.clone()));
         if let Some(entry) = cx.conns.get(conn) {
             self.index_holder(conn, &entry.kind, access.as_ref().ok());
         }

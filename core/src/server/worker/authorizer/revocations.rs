@@ -9,7 +9,7 @@ use crate::access::auth::index::{Change, Update};
 use crate::access::auth::{Revocation, Revoked, TokenName};
 use crate::server::access::Access;
 use crate::server::connection::Connection;
-use crate::server::message::{Enforced, ToNode};
+use crate::server::message::{EnforcedVersion, ToNode};
 use crate::server::tunnel::agent::AgentConnection;
 use crate::server::worker::connections::Connections;
 
@@ -24,7 +24,7 @@ impl Authorizer {
             let name = TokenName::new(endpoint.as_str());
             self.revoked.revokes(Revoked::Endpoint, &name, access.grant().issued, now)
         });
-        access.without(endpoints)
+        access.without_endpoints(endpoints)
     }
 
     /// Applies an update from the verifier, and acknowledges it to the control plane.
@@ -39,12 +39,12 @@ impl Authorizer {
                 Change::Remove(_) => self.revoked.apply(change),
             }
         }
-        cx.send_to_node(ToNode::Enforced(cx.worker, Enforced::Revocations(update.serial)));
+        cx.send_to_node(ToNode::Enforced(cx.worker, EnforcedVersion::Revocations(update.serial)));
     }
 
     /// Closes the tunnels and aborts the calls that a revocation applies to.
     pub(in crate::server::worker) fn enforce(&mut self, cx: &mut Context<'_>, new: &Revocation) {
-        let extended = self.postdated.extend(new);
+        let extended = self.future_dated.extend_revocation(new);
         if new.of == Revoked::Endpoint || new.of == Revoked::Subject && cx.snapshot.login.is_some()
         {
             self.revoked.apply(&Change::Add(new.clone()));
@@ -54,11 +54,11 @@ impl Authorizer {
         }
         // An open session predates a new revocation, even if a wrong clock has dated it later.
         let (is_new, any_time) =
-            (u64::from(new.at) + 1 >= cx.unix(), Revocation { at: u32::MAX, ..new.clone() });
+            (u64::from(new.at) + 1 >= cx.unix_time(), Revocation { at: u32::MAX, ..new.clone() });
         for conn in self.holders.find(new) {
             let applied =
                 if is_new && self.holders.sessions.contains(&conn) { &any_time } else { &extended };
-            cx.with_connection(conn, |connection, now| connection.revoked(now, applied));
+            cx.with_connection(conn, |connection, now| connection.on_revocation(now, applied));
         }
         if extended != *new {
             cx.send_to_node(ToNode::Revoked(extended));
@@ -71,7 +71,7 @@ impl Authorizer {
         conns: &'a Connections,
         revocation: &Revocation,
     ) -> impl Iterator<Item = &'a AgentConnection> {
-        let extended = self.postdated.extend(&revocation.normalized());
+        let extended = self.future_dated.extend_revocation(&revocation.normalized());
         let agents = self.holders.find(&extended).into_iter().filter_map(|conn| conns.agent(conn));
         agents.filter(move |agent| agent.is_revoked_by(&extended))
     }

@@ -39,7 +39,7 @@ impl Authorizer {
                 self.verify_connection_again(cx, conn);
             }
         }
-        cx.send_to_node(ToNode::CredentialsHeld(keys));
+        cx.send_to_node(ToNode::CredentialsInUse(keys));
     }
 
     /// Enforces the removals of access since the registry `before`.
@@ -56,7 +56,7 @@ impl Authorizer {
         }
         let tenants: Vec<_> = tenants
             .into_iter()
-            .filter_map(|name| Some((name, removal(before, &registry, name)?)))
+            .filter_map(|name| Some((name, access_loss_reason(before, &registry, name)?)))
             .collect();
         let credentials = registry.credentials.changes_since(&before.credentials).into_iter();
         let credentials = credentials.filter(|key| before.credentials.get(key).is_some());
@@ -104,7 +104,7 @@ impl Authorizer {
         let token = cx.conns.agent(conn).and_then(AgentConnection::credentials);
         let holder = token.map(|(.., access)| Arc::clone(access.principal()));
         let holder =
-            holder.map(|holder| grants::restrict(registry, Port::Upstream, holder, cx.unix()));
+            holder.map(|holder| grants::restrict(registry, Port::Upstream, holder, cx.unix_time()));
         let withdrawal = match holder {
             Some(Err(_)) => Withdrawal::CredentialDeleted,
             Some(Ok(holder)) if !holder.grant.covers(endpoint) => Withdrawal::TokenOutdated,
@@ -117,14 +117,14 @@ impl Authorizer {
             _ if registry.is_endpoint_suspended(endpoint) => Withdrawal::TenantSuspended,
             Some(Ok(_)) | None => return,
         };
-        cx.with_agent(conn, |agent, now| agent.withdraw(now, withdrawal));
+        cx.with_agent(conn, |agent, now| agent.withdraw_access(now, withdrawal));
     }
 
     fn close_tenant(&mut self, cx: &mut Context<'_>, name: &str, withdrawal: Withdrawal) {
-        for conn in self.holders.of_tenant(name) {
+        for conn in self.holders.find_by_tenant(name) {
             match cx.conns.agent(conn).map(AgentConnection::token_endpoints) {
                 Some(own) if own.iter().any(|id| owner(id.as_str()) == name) => {
-                    cx.with_agent(conn, |agent, now| agent.withdraw(now, withdrawal));
+                    cx.with_agent(conn, |agent, now| agent.withdraw_access(now, withdrawal));
                 }
                 None if withdrawal == Withdrawal::TenantDeleted => {
                     self.verify_connection_again(cx, conn)
@@ -133,16 +133,16 @@ impl Authorizer {
             }
         }
         if withdrawal == Withdrawal::TenantDeleted {
-            self.revoke_postdated(cx, name);
+            self.revoke_future_dated(cx, name);
         }
     }
 
     /// Revokes the signed tokens that predate a tenant's deletion, but claim a later issue time.
     /// They would otherwise become valid again at that time.
-    fn revoke_postdated(&self, cx: &mut Context<'_>, name: &str) {
+    fn revoke_future_dated(&self, cx: &mut Context<'_>, name: &str) {
         let deleted = cx.snapshot.registry.tenants.get(name).map_or(0, |tenant| tenant.deleted_at);
         let seconds = |time: u64| u32::try_from(time).unwrap_or(u32::MAX);
-        let signed = self.postdated.at(deleted).filter(|it| it.tenant().is_none());
+        let signed = self.future_dated.future_dated_at(deleted).filter(|it| it.tenant().is_none());
         for Principal { grant, .. } in signed {
             if let Some(id) = &grant.id
                 && grants::owners(grant).any(|it| it == name)
@@ -166,9 +166,9 @@ fn close_holder(cx: &mut Context<'_>, conn: ConnId, revocation: &Revocation) {
     match cx.conns.agent(conn) {
         Some(agent) if !agent.is_revoked_by(revocation) => {}
         Some(_) => cx.with_agent(conn, |agent, now| {
-            agent.withdraw(now, Withdrawal::CredentialDeleted);
+            agent.withdraw_access(now, Withdrawal::CredentialDeleted);
         }),
-        None => cx.with_connection(conn, |client, now| client.revoked(now, revocation)),
+        None => cx.with_connection(conn, |client, now| client.on_revocation(now, revocation)),
     }
 }
 
@@ -179,7 +179,7 @@ fn keeps_access(before: &Registry, after: &Registry, key: &str) -> bool {
 }
 
 /// Returns why a tenant has lost access between two registries, if it has.
-fn removal(before: &Registry, after: &Registry, name: &str) -> Option<Withdrawal> {
+fn access_loss_reason(before: &Registry, after: &Registry, name: &str) -> Option<Withdrawal> {
     let (old, new) = (before.tenants.get(name), after.tenants.get(name)?);
     if (new.epoch, new.deleted_at) > old.map_or((0, 0), |old| (old.epoch, old.deleted_at)) {
         Some(Withdrawal::TenantDeleted)

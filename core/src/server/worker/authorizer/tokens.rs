@@ -11,23 +11,23 @@ use crate::basics::time::Instant;
 use crate::cluster::management::Registry;
 use crate::interface::host::Port;
 use crate::server::access::Access;
-use crate::server::shares::Shares;
+use crate::server::fair_shares::FairShares;
 
 /// A worker's token cache and pending verifications.
 #[derive(Debug, Default)]
-pub(super) struct Tokens {
+pub(super) struct TokenCache {
     /// The cache of successfully verified tokens.
     valid: SortedMap<(Port, Token), Access>,
     /// The tokens being verified.
     pending: SortedMap<(Port, Token), Pending>,
-    shares: Shares<(Port, Option<Owner>), PENDING_EACH>,
+    shares: FairShares<(Port, Option<Owner>), PENDING_PER_OWNER>,
 }
 
 /// Whose share of the pending verifications a token uses.
 #[derive(Debug)]
 pub(in crate::server::worker) struct Share {
     /// The port, and the endpoint or address.
-    party: (Port, Option<Owner>),
+    key: (Port, Option<Owner>),
     tenant: Option<Arc<str>>,
 }
 
@@ -42,7 +42,7 @@ impl Share {
         } else {
             None
         };
-        Self { party: (port, owner), tenant }
+        Self { key: (port, owner), tenant }
     }
 }
 
@@ -60,10 +60,10 @@ pub(super) enum Lookup {
     /// The connection waits for a verification that is already in progress.
     Waiting,
     /// The connection waits, and the token must be sent to the verifier.
-    Unknown,
+    Miss,
 }
 
-impl Tokens {
+impl TokenCache {
     /// Decides on a token from the cache, or makes `conn` wait for its verification. `share` is
     /// `None` for a token that was valid before.
     pub(super) fn look_up(
@@ -74,7 +74,7 @@ impl Tokens {
         share: Option<Share>,
     ) -> Lookup {
         if let Some(access) = self.valid.get(presented) {
-            if !access.is_over(now) {
+            if !access.has_ended(now) {
                 return Lookup::Decided(Ok(access.clone()));
             }
             self.valid.remove(presented);
@@ -83,14 +83,12 @@ impl Tokens {
             pending.waiting.push(conn);
             return Lookup::Waiting;
         }
-        if share
-            .as_ref()
-            .is_some_and(|it| !self.shares.acquire_for(&it.party, it.tenant.as_deref()))
+        if share.as_ref().is_some_and(|it| !self.shares.acquire_for(&it.key, it.tenant.as_deref()))
         {
             return Lookup::Decided(Err(Reason::Overloaded.into()));
         }
         self.pending.insert(presented.clone(), Pending { waiting: Vec::from([conn]), share });
-        Lookup::Unknown
+        Lookup::Miss
     }
 
     /// Ends a pending verification, and returns the connections that waited for it.
@@ -102,11 +100,11 @@ impl Tokens {
     ) -> Option<Vec<ConnId>> {
         let Pending { waiting, share } = self.pending.remove(presented)?;
         if let Some(share) = share {
-            self.shares.release_for(&share.party, share.tenant.as_deref());
+            self.shares.release_for(&share.key, share.tenant.as_deref());
         }
         if let Some(access) = access {
             if self.valid.len() >= VALID_MAX {
-                self.valid.retain(|_, access| !access.is_over(now));
+                self.valid.retain(|_, access| !access.has_ended(now));
             }
             // If the cache is still full, evict an arbitrary token. It is verified again on its
             // next use.
@@ -138,4 +136,4 @@ impl Tokens {
 /// its claims.
 const VALID_MAX: usize = 4_096;
 /// The maximum number of pending verifications for one endpoint or address.
-const PENDING_EACH: usize = 1_024;
+const PENDING_PER_OWNER: usize = 1_024;

@@ -23,7 +23,7 @@ use serde_json::json;
 
 /// A request that has not been authorized or has not arrived completely.
 #[derive(Debug)]
-pub(in crate::server) struct Intake {
+pub(in crate::server) struct IncomingRequest {
     port: Port,
     request: http1::Request,
     body: BytesMut,
@@ -40,7 +40,7 @@ enum State {
 }
 
 /// What the connection must do next. The intake continues only after the first two variants.
-pub(in crate::server) enum Next {
+pub(in crate::server) enum NextStep {
     /// Verify this token for the admin port.
     Verify(Token),
     /// Send this interim response, and allow this many bytes of the body.
@@ -53,7 +53,7 @@ pub(in crate::server) enum Next {
     Run(Box<Request>),
 }
 
-impl Intake {
+impl IncomingRequest {
     /// Takes a request whose target is a path of the admin API. Only the admin port admits operators.
     pub(in crate::server) fn new(port: Port, request: http1::Request) -> Self {
         let body_max = if port == Port::Admin { BODY_MAX_BYTES } else { TENANT_BODY_MAX_BYTES };
@@ -65,7 +65,7 @@ impl Intake {
         &mut self,
         admission: &Admission,
         unix_time: Option<UnixTime>,
-    ) -> Next {
+    ) -> NextStep {
         let (head, is_admin) = (&self.request.head, self.port == Port::Admin);
         let route = route(head, unix_time);
         // Probes are exempt, because some load balancers send a name of their own as `Host`.
@@ -88,33 +88,33 @@ impl Intake {
         };
         match token {
             Ok(Some(token)) => self.verify(token),
-            Ok(None) if self.modifies() => refuse(Reason::Unauthenticated, NO_TOKENS),
+            Ok(None) if self.is_mutating() => refuse(Reason::Unauthenticated, NO_TOKENS),
             Ok(None) => self.dispatch(route, Caller::Anonymous),
             Err(reason) => fail(reason),
         }
     }
 
-    /// Handles a decision, if it is the result of [`Next::Verify`].
+    /// Handles a decision, if it is the result of [`NextStep::Verify`].
     pub(in crate::server) fn on_decision(
         &mut self,
         now: Instant,
         decision: &Decision,
         unix_time: Option<UnixTime>,
-    ) -> Option<Next> {
+    ) -> Option<NextStep> {
         let Decision::Token((Port::Admin, token), access) = decision else { return None };
         if !matches!(&self.state, State::Verifying(own) if own == token) {
             return None;
         }
         let access = match access {
-            Ok(access) => access.clone().unexpired(now),
+            Ok(access) => access.clone().check_not_expired(now),
             Err(error @ TokenError::TenantSuspended) => {
-                return Some(refuse(error.reason(), SUSPENDED));
+                return Some(refuse(error.reason(), SUSPENDED_MESSAGE));
             }
             Err(TokenError::Other(reason)) => Err(*reason),
         };
         Some(match access {
             Ok(access) => {
-                self.authorize(token, Caller::Holder(access.principal().clone()), unix_time)
+                self.authorize(token, Caller::Authenticated(access.principal().clone()), unix_time)
             }
             Err(Reason::Unauthenticated) if is_credential(token.as_bytes()) => {
                 refuse(Reason::Unauthenticated, INVALID_CREDENTIAL)
@@ -126,8 +126,8 @@ impl Intake {
         })
     }
 
-    /// Handles a part of the body. The end of an empty body can precede [`Next::Read`].
-    pub(in crate::server) fn on_data(&mut self, bytes: &[u8], end: bool) -> Option<Next> {
+    /// Handles a part of the body. The end of an empty body can precede [`NextStep::Read`].
+    pub(in crate::server) fn on_data(&mut self, bytes: &[u8], end: bool) -> Option<NextStep> {
         if self.is_complete() {
             return None;
         } else if self.body.len() + bytes.len() > self.body_max {
@@ -141,12 +141,17 @@ impl Intake {
         self.is_complete().then(|| self.verify(token))
     }
 
-    fn verify(&mut self, token: Token) -> Next {
+    fn verify(&mut self, token: Token) -> NextStep {
         self.state = State::Verifying(token.clone());
-        Next::Verify(token)
+        NextStep::Verify(token)
     }
 
-    fn authorize(&mut self, token: &Token, caller: Caller, unix_time: Option<UnixTime>) -> Next {
+    fn authorize(
+        &mut self,
+        token: &Token,
+        caller: Caller,
+        unix_time: Option<UnixTime>,
+    ) -> NextStep {
         let (head, is_tenant) = (&self.request.head, caller.tenant().is_some());
         if is_tenant {
             self.body_max = TENANT_BODY_MAX_BYTES;
@@ -154,10 +159,10 @@ impl Intake {
         if !is_tenant && self.port != Port::Admin {
             refuse(Reason::Unauthenticated, ONLY_CREDENTIALS)
         } else if is_tenant && !is_for_tenants(head) {
-            let scope = if self.modifies() { "full" } else { "read" };
+            let scope = if self.is_mutating() { "full" } else { "read" };
             let why = format!("this requires an operator's admin token with the scope {scope}");
             refuse(Reason::Forbidden, &why)
-        } else if caller.is_read_only() && self.modifies() {
+        } else if caller.is_read_only() && self.is_mutating() {
             let scope = if is_tenant { "manage" } else { "full" };
             let why = format!("this token is read-only, and changes require the scope {scope}");
             refuse(Reason::Forbidden, &why)
@@ -170,43 +175,43 @@ impl Intake {
             self.state = State::Reading(token.clone());
             let interim = || ResponseHead::new(StatusCode::CONTINUE, b"Continue", Fields::new());
             let is_expected = head.fields.has_token("expect", "100-continue");
-            Next::Read(is_expected.then(interim), self.body_max + 1)
+            NextStep::Read(is_expected.then(interim), self.body_max + 1)
         }
     }
 
-    fn dispatch(&mut self, route: Result<Route, Reply>, caller: Caller) -> Next {
+    fn dispatch(&mut self, route: Result<Route, Reply>, caller: Caller) -> NextStep {
         match route {
-            Ok(Route::Health) => Next::Reply(local_response::plain_text(200, "ok\n")),
-            Ok(Route::Ready) => Next::Ready,
-            Ok(Route::Page(page)) => Next::Page(page),
+            Ok(Route::Health) => NextStep::Reply(local_response::plain_text(200, "ok\n")),
+            Ok(Route::Ready) => NextStep::Ready,
+            Ok(Route::Page(page)) => NextStep::Page(page),
             Ok(Route::WhoAmI) => {
                 let json = format!("{:#}\n", json!(caller.identity()));
-                Next::Reply(local_response::json(200, json.as_bytes()))
+                NextStep::Reply(local_response::json(200, json.as_bytes()))
             }
-            Ok(Route::Refuse(reply)) | Err(reply) => Next::Reply(reply),
+            Ok(Route::Refuse(reply)) | Err(reply) => NextStep::Reply(reply),
             Ok(Route::Run(mut operation)) => {
                 if let Err(why) = caller.restrict(&mut operation) {
                     return refuse(Reason::Forbidden, why);
                 }
                 let body = core::mem::take(&mut self.body).freeze();
-                Next::Run(Box::new(Request { body, ..Request::new(caller, operation) }))
+                NextStep::Run(Box::new(Request { body, ..Request::new(caller, operation) }))
             }
         }
     }
 
-    fn refuse_body(&self) -> Next {
+    fn refuse_body(&self) -> NextStep {
         let why = format!("the request body is larger than {} bytes", self.body_max);
         let json = local_response::error_body(&why, "body_too_large", "");
-        Next::Reply(local_response::json(413, json.as_bytes()))
+        NextStep::Reply(local_response::json(413, json.as_bytes()))
     }
 
     fn is_complete(&self) -> bool {
         // The end of a body that precedes a protocol upgrade is not signaled.
         let precedes_upgrade = self.request.upgrade && self.body.len() >= self.content_length();
-        self.request.end || precedes_upgrade || !self.modifies()
+        self.request.end || precedes_upgrade || !self.is_mutating()
     }
 
-    fn modifies(&self) -> bool {
+    fn is_mutating(&self) -> bool {
         ![Method::GET, Method::HEAD].contains(&self.request.head.method)
     }
 
@@ -224,12 +229,12 @@ fn find_credential(fields: &Fields, port: Port) -> Option<Token> {
         .then(|| Token::new(token))
 }
 
-fn fail(reason: Reason) -> Next {
-    Next::Reply(local_response::error_response(reason, ""))
+fn fail(reason: Reason) -> NextStep {
+    NextStep::Reply(local_response::error_response(reason, ""))
 }
 
-fn refuse(reason: Reason, why: &str) -> Next {
-    Next::Reply(local_response::error_with_message(reason, &why, ""))
+fn refuse(reason: Reason, why: &str) -> NextStep {
+    NextStep::Reply(local_response::error_with_message(reason, &why, ""))
 }
 
 /// The maximum size of an operator's request body.
@@ -237,7 +242,7 @@ const BODY_MAX_BYTES: usize = 1 << 20;
 /// The maximum size of a tenant's request body.
 const TENANT_BODY_MAX_BYTES: usize = 64 << 10;
 
-const SUSPENDED: &str = "the credential's tenant is suspended; ask the server's operator";
+const SUSPENDED_MESSAGE: &str = "the credential's tenant is suspended; ask the server's operator";
 const INVALID_CREDENTIAL: &str = "a valid credential with the scope read or manage is required";
 
 /// The error message for other tokens on the proxy port.

@@ -9,7 +9,7 @@ use crate::server::message::{Message, ToWorker};
 /// A request to redeem an authorization code at the provider (RFC 6749, section 4.1.3).
 #[derive(Clone)]
 #[non_exhaustive]
-pub struct Redemption {
+pub struct CodeExchange {
     /// The worker that waits for the result.
     pub worker: WorkerId,
     /// Identifies the request within its worker.
@@ -19,7 +19,7 @@ pub struct Redemption {
     /// The callback's `iss` parameter, which the driver must compare with the issuer (RFC 9207).
     pub issuer: Option<String>,
     /// The PKCE code verifier (RFC 7636).
-    pub verifier: String,
+    pub pkce_verifier: String,
     /// The value that the ID token's `nonce` claim must have.
     pub nonce: String,
     /// The callback URL.
@@ -38,7 +38,7 @@ pub enum Failure {
     Invalid,
 }
 
-impl Redemption {
+impl CodeExchange {
     /// Returns the action that delivers the result.
     pub fn reply(&self, result: Result<Identity, Failure>) -> Action<Message> {
         ToWorker::CodeRedeemed(self.id, Box::new(result)).send(self.worker)
@@ -46,8 +46,8 @@ impl Redemption {
 }
 
 /// Omits the secrets.
-impl fmt::Debug for Redemption {
+impl fmt::Debug for CodeExchange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Redemption").field(&self.worker).field(&self.id).finish_non_exhaustive()
+        f.debug_tuple("CodeExchange").field(&self.worker).field(&self.id).finish_non_exhaustive()
     }
 }

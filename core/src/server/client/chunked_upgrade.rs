@@ -11,19 +11,19 @@ use crate::protocols::http1::{rules, server::Request};
 
 /// An upgrade request with a chunked body, and the part of the body received so far.
 #[derive(Debug)]
-pub(super) struct ChunkedOffer {
+pub(super) struct ChunkedUpgrade {
     pub(super) request: Request,
     pub(super) body: BytesMut,
     /// When to stop buffering the chunked body and forward the request without its upgrade offer.
     /// Without this deadline, a client that waits for a response before finishing the body would
     /// hang.
-    pub(super) until: Instant,
+    pub(super) deadline: Instant,
 }
 
-impl ChunkedOffer {
+impl ChunkedUpgrade {
     /// Returns whether `request` offers an upgrade and has a chunked body that the client sends
     /// without waiting for `100 Continue`.
-    pub(super) fn is(request: &Request) -> bool {
+    pub(super) fn applies_to(request: &Request) -> bool {
         let Request { head, version, end, upgrade } = request;
         !(*end || *upgrade)
             && head.fields.get("transfer-encoding").is_some()
@@ -32,7 +32,7 @@ impl ChunkedOffer {
     }
 
     pub(super) fn new(now: Instant, request: Request, limits: &Limits) -> Self {
-        Self { request, body: BytesMut::new(), until: now + limits.linger_timeout }
+        Self { request, body: BytesMut::new(), deadline: now + limits.linger_timeout }
     }
 
     /// Turns the request into an upgrade request with `Content-Length`, once the body is complete.

@@ -8,13 +8,13 @@ use crate::server::config::NodeConfig;
 
 /// The names under which clients reach the cluster.
 #[derive(Debug)]
-pub(in crate::server) struct Site {
+pub(in crate::server) struct ClusterNames {
     public_url: Option<PublicUrl>,
     acme_domains: Vec<String>,
     challenge_zone: Option<String>,
 }
 
-impl Site {
+impl ClusterNames {
     pub(super) fn new(config: &NodeConfig) -> Self {
         let public_url = config.public_url.clone();
         Self {
@@ -52,23 +52,23 @@ impl Site {
     }
 
     /// Returns whether `acme.domains` lists this name or wildcard.
-    pub(super) fn certifies(&self, host: &str) -> bool {
+    pub(super) fn has_acme_domain(&self, host: &str) -> bool {
         self.acme_domains.iter().any(|own| own == host)
     }
 
     /// Returns the name and the target of the CNAME record that lets the DNS responder answer the
     /// challenges of a wildcard. The record names no tenant, and so proves nothing.
     pub(super) fn challenge_record(&self, host: &str) -> Option<(String, String)> {
-        let parent = host.strip_prefix("*.").filter(|_| !self.certifies(host))?;
+        let parent = host.strip_prefix("*.").filter(|_| !self.has_acme_domain(host))?;
         let target = format!("{parent}.{}", self.challenge_zone.as_ref()?);
         Some((format!("_acme-challenge.{parent}"), target))
     }
 
     /// Returns whether a domain leads to the cluster, or `None` if the answer is inconclusive.
-    pub(super) fn is_reached(&self, answer: &Answer) -> Option<bool> {
+    pub(super) fn resolves_to_cluster(&self, answer: &Answer) -> Option<bool> {
         let Answer { addresses, cluster, has_failed, .. } = answer;
         // A load balancer's name can resolve to different addresses in each response.
-        let is_alias = self.aliased(answer).is_some();
+        let is_alias = self.cname_endpoint(answer).is_some();
         let is_reached = addresses.iter().any(|ip| is_alias || cluster.contains(ip));
         let is_known = !has_failed && (addresses.is_empty() || !cluster.is_empty());
         (is_reached || is_known).then_some(is_reached)
@@ -76,16 +76,17 @@ impl Site {
 
     /// Returns whether a record names an endpoint of `tenant`, or the `claimed` endpoint, which can
     /// have a plain name. Addresses prove nothing, because all tenants share them.
-    pub(super) fn proves(&self, answer: &Answer, tenant: &str, claimed: &str) -> bool {
-        let texts = answer.texts.iter().filter_map(|text| text.trim().parse::<EndpointId>().ok());
+    pub(super) fn proves_ownership(&self, answer: &Answer, tenant: &str, claimed: &str) -> bool {
+        let texts =
+            answer.txt_records.iter().filter_map(|text| text.trim().parse::<EndpointId>().ok());
         texts
-            .chain(self.aliased(answer))
+            .chain(self.cname_endpoint(answer))
             .any(|it| owner(it.as_str()) == tenant || it.as_str() == claimed)
     }
 
     /// Returns the endpoint to whose host name the domain's CNAME record points.
-    fn aliased(&self, answer: &Answer) -> Option<EndpointId> {
-        let alias = answer.alias.as_ref()?;
+    fn cname_endpoint(&self, answer: &Answer) -> Option<EndpointId> {
+        let alias = answer.cname.as_ref()?;
         // Anybody's domain may point to a name of the server itself, such as www.pico.example.com.
         let is_shared = self.acme_domains.iter().any(|own| own.eq_ignore_ascii_case(alias));
         self.public_url.as_ref()?.endpoint(alias.as_bytes())?.ok().filter(|_| !is_shared)

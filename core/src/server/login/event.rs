@@ -6,7 +6,7 @@ use crate::routing::EndpointId;
 
 /// An event of a login. Its texts come from the provider or the browser.
 #[derive(Clone, Debug)]
-pub enum Notice {
+pub enum LoginEvent {
     /// A list does not admit a user.
     Denied {
         /// The endpoint that the user has requested.
@@ -31,7 +31,7 @@ pub enum Notice {
     },
 }
 
-impl Notice {
+impl LoginEvent {
     /// Describes the error in the query of a callback.
     pub(super) fn refused(query: &[u8]) -> Self {
         let form: Vec<_> =

@@ -8,12 +8,12 @@ use crate::basics::prelude::*;
 /// Recent tokens whose issue time was in the future, by issuer, each with the time of its
 /// verification.
 #[derive(Debug, Default)]
-pub(super) struct Postdated(BTreeMap<TokenName, VecDeque<(u64, Arc<Principal>)>>);
+pub(super) struct FutureDatedTokens(BTreeMap<TokenName, VecDeque<(u64, Arc<Principal>)>>);
 
-impl Postdated {
+impl FutureDatedTokens {
     /// Moves the time of a revocation forward so that it covers the tokens that were presented
     /// before it but claim a later issue time. They would otherwise become valid again at that time.
-    pub(super) fn extend(&self, revocation: &Revocation) -> Revocation {
+    pub(super) fn extend_revocation(&self, revocation: &Revocation) -> Revocation {
         let unlimited = Revocation { at: u32::MAX, ..revocation.clone() };
         let applies = |grant: &Grant| match revocation.of {
             Revoked::Subject => unlimited.revokes_token(grant),
@@ -21,13 +21,17 @@ impl Postdated {
             Revoked::Token | Revoked::Tunnels => false,
         };
         let at = u64::from(revocation.at);
-        let latest =
-            self.at(at).map(|it| &it.grant).filter(|it| applies(it)).map(|it| it.issued).max();
+        let latest = self
+            .future_dated_at(at)
+            .map(|it| &it.grant)
+            .filter(|it| applies(it))
+            .map(|it| it.issued)
+            .max();
         Revocation { at: u32::try_from(latest.unwrap_or(at)).unwrap_or(u32::MAX), ..unlimited }
     }
 
     /// Iterates over the tokens that were presented up to `at`, but claim a later issue time.
-    pub(super) fn at(&self, at: u64) -> impl Iterator<Item = &Principal> {
+    pub(super) fn future_dated_at(&self, at: u64) -> impl Iterator<Item = &Principal> {
         let postdated = self.0.values().flatten();
         let missed = postdated.filter(move |(seen, it)| *seen <= at && at < it.grant.issued);
         missed.map(|(_, holder)| &**holder)
@@ -46,7 +50,7 @@ impl Postdated {
         }
         // At the limit, the issuer with the most tokens loses its oldest one, so that one issuer
         // cannot displace the tokens of another.
-        if self.0.values().map(VecDeque::len).sum::<usize>() >= POSTDATED_MAX {
+        if self.0.values().map(VecDeque::len).sum::<usize>() >= TOKENS_MAX {
             self.0.values_mut().max_by_key(|all| all.len()).and_then(VecDeque::pop_front);
         }
         self.0.entry(grant.issuer()).or_default().push_back((now, Arc::clone(holder)));
@@ -54,4 +58,4 @@ impl Postdated {
 }
 
 /// The maximum number of tokens with a future issue time that a worker remembers.
-const POSTDATED_MAX: usize = 4_096;
+const TOKENS_MAX: usize = 4_096;

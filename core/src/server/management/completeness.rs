@@ -8,7 +8,7 @@ use crate::cluster::management::usage::{DAY_SECONDS, Watermark};
 use crate::cluster::records;
 
 /// What a bill or a backup from this node may lack.
-pub(super) struct Coverage {
+pub(super) struct Completeness {
     /// The first day whose usage can still change, counted from 1970.
     pub(super) open_day: u64,
     /// The code and the description of each reason why data is missing.
@@ -19,7 +19,7 @@ pub(super) struct Coverage {
 pub(in crate::server) struct Reachability<'a> {
     gossip: Option<&'a gossip::Machine>,
     /// The IDs of the responding nodes by address. A restart can change either of the two.
-    present: BTreeMap<String, String>,
+    responding_nodes: BTreeMap<String, String>,
 }
 
 impl<'a> Reachability<'a> {
@@ -28,42 +28,45 @@ impl<'a> Reachability<'a> {
         let present = all.filter(|it| matches!(it.state, State::Alive | State::Leaving));
         Self {
             gossip,
-            present: present.map(|it| (it.addr.to_string(), it.id.as_str().into())).collect(),
+            responding_nodes: present
+                .map(|it| (it.addr.to_string(), it.id.as_str().into()))
+                .collect(),
         }
     }
 
     /// Returns whether a node neither responds nor has left. Unlike gossip, the watermarks show
     /// that after a restart too.
     pub(in crate::server) fn is_partial(&self, records: &records::Machine) -> bool {
-        self.silent_since().next().is_some()
-            || self.watermarks(records).any(|it| !self.present.contains_key(&it.address))
+        self.unreachable_since().next().is_some()
+            || self.watermarks(records).any(|it| !self.responding_nodes.contains_key(&it.address))
     }
 
     /// Iterates over the watermarks, except those that a node has left at a former address.
     fn watermarks(&self, records: &records::Machine) -> impl Iterator<Item = Watermark> {
         Watermark::all(records).filter(|it| {
-            self.present.contains_key(&it.address) || self.present.values().all(|id| *id != it.node)
+            self.responding_nodes.contains_key(&it.address)
+                || self.responding_nodes.values().all(|id| *id != it.node)
         })
     }
 
-    fn silent_since(&self) -> impl Iterator<Item = Instant> {
+    fn unreachable_since(&self) -> impl Iterator<Item = Instant> {
         let views = self.gossip.into_iter().flat_map(gossip::Machine::views);
         let silent = views.filter(|it| matches!(it.member.state, State::Suspect | State::Dead));
         silent
-            .filter(|it| !self.present.contains_key(&it.member.addr.to_string()))
+            .filter(|it| !self.responding_nodes.contains_key(&it.member.addr.to_string()))
             .map(|it| it.since)
     }
 }
 
-impl Coverage {
+impl Completeness {
     pub(super) fn of(tx: &Transaction<'_>) -> Self {
         let node = tx.node;
         let day_at =
-            |age: u64| tx.request.unix.saturating_sub(age + SETTLING_SECONDS) / DAY_SECONDS;
+            |age: u64| tx.request.received_at.saturating_sub(age + SETTLING_SECONDS) / DAY_SECONDS;
         let nodes = Reachability::new(node.gossip);
         let days = nodes.watermarks(tx.records).map(|it| it.day);
         // Nodes of version 0.1.3 have no watermark.
-        let silent = nodes.silent_since().map(|it| day_at(node.now.since(it).as_secs()));
+        let silent = nodes.unreachable_since().map(|it| day_at(node.now.since(it).as_secs()));
         let mut open_day = days.chain(silent).fold(day_at(0), u64::min);
         let is_partial = nodes.is_partial(tx.records);
         let is_lagging = tx.records.is_lagging();

@@ -12,8 +12,8 @@ use crate::proxy::call::{Body, Call};
 
 /// The resets that a link has not passed to their calls yet, at most one per call.
 #[derive(Debug)]
-pub(super) struct HeldResets {
-    held: SortedMap<StreamId, Held>,
+pub(super) struct DeferredResets {
+    resets: SortedMap<StreamId, DeferredReset>,
     timers: TimerQueue<StreamId>,
 }
 
@@ -25,22 +25,22 @@ pub(super) enum Sender {
 }
 
 #[derive(Debug)]
-struct Held {
+struct DeferredReset {
     sender: Sender,
     reset: Reset,
     /// The number of bytes ahead of the reset when its timer was set.
     queued: usize,
 }
 
-impl HeldResets {
+impl DeferredResets {
     pub(super) const fn new() -> Self {
-        Self { held: SortedMap::new(), timers: TimerQueue::new() }
+        Self { resets: SortedMap::new(), timers: TimerQueue::new() }
     }
 
     /// Holds the reset if it comes from a TCP client or service or follows a raw stream's complete
     /// output, and the other side is still there. Returns whether it does. Call
     /// [`update`](Self::update) next.
-    pub(super) fn hold(
+    pub(super) fn defer(
         &mut self,
         stream: StreamId,
         call: &Call,
@@ -50,9 +50,9 @@ impl HeldResets {
         let is_by_peer = matches!(reset.reason, Reason::Canceled | Reason::ServiceReset);
         let follows_end = matches!(sender, Sender::Callee) && call.outlives_callee(reset);
         let follows_data = is_by_peer && call.record.is_tcp() || follows_end;
-        let holds = follows_data && !self.held.contains_key(&stream);
+        let holds = follows_data && !self.resets.contains_key(&stream);
         if holds {
-            self.held.insert(stream, Held { sender, reset, queued: usize::MAX });
+            self.resets.insert(stream, DeferredReset { sender, reset, queued: usize::MAX });
         }
         holds
     }
@@ -66,7 +66,7 @@ impl HeldResets {
         call: Option<&Call>,
         limits: &Limits,
     ) -> Option<(Sender, Reset)> {
-        let held = self.held.get_mut(&stream)?;
+        let held = self.resets.get_mut(&stream)?;
         let body = call.map(Call::bodies).map(|(request, response)| match held.sender {
             Sender::Caller => request,
             Sender::Callee => response,
@@ -93,16 +93,16 @@ impl HeldResets {
         self.timers.deadline()
     }
 
-    pub(super) fn holds(&self, stream: StreamId) -> bool {
-        self.held.contains_key(&stream)
+    pub(super) fn contains(&self, stream: StreamId) -> bool {
+        self.resets.contains_key(&stream)
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.held.is_empty()
+        self.resets.is_empty()
     }
 
     fn release(&mut self, stream: StreamId) -> Option<(Sender, Reset)> {
         self.timers.forget(stream);
-        self.held.remove(&stream).map(|held| (held.sender, held.reset))
+        self.resets.remove(&stream).map(|held| (held.sender, held.reset))
     }
 }
