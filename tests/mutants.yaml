@@ -1929,8 +1929,8 @@
   killed-by: { tests: [server::outages] }
 - name: last-write-does-not-wait-for-close-notify
   file: core/io/src/transport/stream/channel.rs
-  find: self.sealed == unsent
-  replace: self.sealed > unsent
+  find: self.encrypted_bytes == unsent
+  replace: self.encrypted_bytes > unsent
   killed-by: { tests: [wire::tls, wire::nested_tls] }
 
 # Announcing a close
@@ -2232,13 +2232,13 @@
   killed-by: { tests: [e2e::token_checks] }
 - name: rule-ignores-its-claims
   file: core/io/src/auth/policy.rs
-  find: "!claim.is(is, claims)"
-  replace: "!claim.is(is, claims) && false"
+  find: "!claim.matches(is, claims)"
+  replace: "!claim.matches(is, claims) && false"
   killed-by: { tests: [e2e::token_checks] }
 - name: token-needs-no-valid-signature
   file: core/io/src/auth/keys.rs
-  find: ".ok_or(Unverified::Signature)"
-  replace: ".or(jsonwebtoken::dangerous::insecure_decode_claims(token).ok()).ok_or(Unverified::Signature)"
+  find: .ok_or(VerifyError::Signature)
+  replace: .or(jsonwebtoken::dangerous::insecure_decode_claims(token).ok()).ok_or(VerifyError::Signature)
   killed-by: { tests: [e2e::token_checks] }
 - name: expired-token-is-accepted
   file: core/src/access/auth/claims.rs
@@ -2247,8 +2247,8 @@
   killed-by: { tests: [e2e::token_checks] }
 - name: token-needs-no-expiry
   file: core/io/src/auth/policy.rs
-  find: "date(claims, \"exp\").ok_or_else(expired)?"
-  replace: "date(claims, \"exp\").unwrap_or(u64::MAX)"
+  find: numeric_date(claims, "exp").ok_or_else(expired)?
+  replace: numeric_date(claims, "exp").unwrap_or(u64::MAX)
   killed-by: { tests: [e2e::token_checks] }
 - name: token-is-valid-before-nbf
   file: core/io/src/auth/policy.rs

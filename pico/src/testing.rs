@@ -13,7 +13,7 @@
 
 use crate::runtime::{self, Platform};
 use crate::{Client, ClientBuilder, Error, ErrorKind, Server, ServerBuilder};
-use pico_io::embed::Front;
+use pico_io::embed::FrontProxy;
 use std::net::SocketAddr;
 
 /// One or more nodes behind a load balancer, whose single port serves both clients and agents.
@@ -22,7 +22,7 @@ use std::net::SocketAddr;
 /// cluster kills its nodes.
 #[derive(Debug)]
 pub struct Cluster {
-    front: Front,
+    front: FrontProxy,
     nodes: Vec<Option<Server>>,
     config: ServerBuilder,
     is_tls: bool,
@@ -41,7 +41,7 @@ impl Cluster {
             return Err(Error::new(ErrorKind::Config, "a cluster needs at least one node"));
         }
         runtime::prepare();
-        let front = Front::start::<Platform>(nodes)?;
+        let front = FrontProxy::start::<Platform>(nodes)?;
         let ports =
             ["proxy", "upstream", "admin", "gossip"].map(|port| format!("{port}.bind-addr"));
         let is_tls = config.settings.iter().any(|(key, _)| key == "proxy.tls.cert");

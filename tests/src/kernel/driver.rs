@@ -16,7 +16,7 @@ use pico_core::host::{Address, Fault, Host, Input, Notice, Port};
 use pico_core::id::{ConnId, ConnIds, ConnMap, QueryId, Side};
 use pico_core::{Instant, Outbox, UnixTime, drive};
 use pico_io::driver::ready::Token;
-use pico_io::driver::sockets::scheduler::{BURST, Scheduler, Slot};
+use pico_io::driver::sockets::scheduler::{BURST_BYTES, ScheduleState, Scheduler};
 use pico_io::transport::stream::{Channel, Origin, PendingHandshakes, TransportFactory};
 use std::collections::{BTreeMap, VecDeque};
 
@@ -78,7 +78,7 @@ pub(super) struct Conn {
     ready: bool,
     /// Whether the state machine has announced data to write with `Action::Write`.
     pub(super) writing: bool,
-    pub(super) slot: Slot,
+    pub(super) slot: ScheduleState,
     pub(super) readiness: Readiness,
 }
 
@@ -172,7 +172,7 @@ impl<H: Host> Driver<H> {
     /// Makes the driver read and write in the production order. Some drivers get smaller bursts
     /// than in production, so that small bodies reach the same code.
     pub(super) fn use_production_order(&mut self) {
-        let burst = *self.sockets.rng.pick(&[BURST, 16 * 1024, 64]);
+        let burst = *self.sockets.rng.pick(&[BURST_BYTES, 16 * 1024, 64]);
         self.sockets.scheduler = Some(Scheduler::new(burst));
     }
 }
@@ -266,7 +266,7 @@ where
         if let Some(rng) = &mut sockets.tls {
             tls::surround(rng.next_u64(), sockets.wall_clock.read(now));
         }
-        sockets.scheduler.iter_mut().for_each(Scheduler::begin);
+        sockets.scheduler.iter_mut().for_each(Scheduler::begin_turn);
         let clock = sockets.clock;
         let mut turn = DriverTurn::new(now, sockets, out);
         turn.drop_late_handshakes();
@@ -279,7 +279,7 @@ where
         // work that `settle` left undone waits for an event, as in a real driver.
         let sockets = &mut self.sockets;
         let more = match &mut sockets.scheduler {
-            Some(scheduler) => scheduler.end(),
+            Some(scheduler) => scheduler.end_turn(),
             None => spent && !(sockets.ready.is_empty() && sockets.datagrams.is_empty()),
         };
         let deadline = deadline.map(|at| clock.world(at).max(now));
@@ -347,7 +347,7 @@ where
 
 impl Conn {
     pub(super) fn new(channel: Channel, line: Line) -> Self {
-        let (slot, readiness) = (Slot::default(), Readiness::default());
+        let (slot, readiness) = (ScheduleState::default(), Readiness::default());
         Self { channel, line, cause: 0, ready: false, writing: false, slot, readiness }
     }
 }
@@ -371,7 +371,7 @@ impl<L> Sockets<L> {
     /// Queues an input, with the number of the driver turn that caused it.
     pub(super) fn push(&mut self, input: Input<L>, cause: u64) {
         self.inbox.push_back((input, cause));
-        self.wake(Token::Mail);
+        self.wake(Token::Mailbox);
     }
 
     /// Frees the capacity that a connection's handshake occupied.

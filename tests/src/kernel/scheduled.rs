@@ -10,7 +10,7 @@ use pico_core::Outbox;
 use pico_core::host::{Fault, Host, Input};
 use pico_core::id::ConnId;
 use pico_io::driver::ready::Token;
-use pico_io::driver::sockets::scheduler::{Io, Scheduler, Slot};
+use pico_io::driver::sockets::scheduler::{Io, ScheduleState, Scheduler};
 use pico_io::transport::stream::{Channel, Event, Origin, Stop};
 
 /// The readiness of a socket, as a runtime would track it.
@@ -46,7 +46,7 @@ where
         self.sockets.scheduler.as_mut().expect("the driver uses the production order")
     }
 
-    fn connection(&mut self, conn: ConnId) -> Option<(&mut Channel, &mut Slot)> {
+    fn connection(&mut self, conn: ConnId) -> Option<(&mut Channel, &mut ScheduleState)> {
         self.sockets.conns.get_mut(conn).map(|held| (&mut held.channel, &mut held.slot))
     }
 
@@ -83,20 +83,20 @@ where
 
     fn poll_source(&mut self, _: &H, token: Token) -> Result<Input<H::Letter>, Stop> {
         let found = match token {
-            Token::Mail => self.sockets.inbox.pop_front(),
+            Token::Mailbox => self.sockets.inbox.pop_front(),
             Token::Datagram if self.is_spent() => return Err(Stop::Later),
             Token::Datagram => match self.receive() {
                 None if self.is_spent() => return Err(Stop::Later),
                 found => found,
             },
             Token::Accept(_) => self.accept(1, 1).or_else(|| self.unlistened()),
-            Token::Listen
+            Token::ResumeAccepting
             | Token::Udp(_)
             | Token::PublicPort(_)
             | Token::Read(_)
             | Token::Write(_)
-            | Token::Ask(_)
-            | Token::Alarm => {
+            | Token::DnsLookup(_)
+            | Token::Timer => {
                 unreachable!("the simulated driver never polls {token:?}")
             }
         };
@@ -110,7 +110,7 @@ where
         false
     }
 
-    fn opened(&mut self, conn: ConnId, _: Origin) {
+    fn on_handshake_done(&mut self, conn: ConnId, _: Origin) {
         self.sockets.end_handshake(conn);
     }
 

@@ -19,7 +19,7 @@ use pico_core::log_event::HandshakeError;
 use pico_core::{Driver, Instant, Outbox};
 use pico_io::driver::ready::Token;
 use pico_io::driver::sockets::scheduler;
-use pico_io::driver::sockets::scheduler::Slot;
+use pico_io::driver::sockets::scheduler::ScheduleState;
 use pico_io::transport::stream::{self, Channel, Stop};
 
 /// The context for one turn of one state machine's driver.
@@ -90,11 +90,11 @@ where
             Action::Dial { conn, to, wire: transport } => self.dial(conn, to, transport),
             Action::Resolve { ask, host, port } => self.resolve(ask, &host, port),
             Action::Write(conn) => match &mut self.sockets.scheduler {
-                Some(scheduler) => scheduler.want_write(conn),
+                Some(scheduler) => scheduler.queue_write(conn),
                 None => self.wake(conn, |held| held.writing = true),
             },
             Action::Read(conn) if scheduled => scheduler::resume_reading::<H>(self, conn),
-            Action::Finish(conn) if scheduled => scheduler::finish(self, host, conn),
+            Action::Finish(conn) if scheduled => scheduler::shutdown_write(self, host, conn),
             Action::Read(conn) => self.sockets.mark_ready(conn),
             Action::Finish(conn) => {
                 self.wake(conn, |held| held.channel.finish());
@@ -216,7 +216,10 @@ impl<L: Debug + 'static> DriverTurn<'_, L> {
 
     /// Returns a connection's transport state (`Channel`) and socket, or `None` while it is still
     /// connecting.
-    pub(super) fn stream(&mut self, conn: ConnId) -> Option<(&mut Channel, &mut Slot, Stream<'_>)> {
+    pub(super) fn stream(
+        &mut self,
+        conn: ConnId,
+    ) -> Option<(&mut Channel, &mut ScheduleState, Stream<'_>)> {
         let Sockets { conns, rng, .. } = &mut *self.sockets;
         let Conn { channel, line: Line::Open(socket), cause, slot, readiness, .. } =
             conns.get_mut(conn)?

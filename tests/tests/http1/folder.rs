@@ -1,7 +1,7 @@
 //! Properties of the decisions that the folder server makes (`spec/folder.md`).
 
 use pico_core::head::Fields;
-use pico_io::folder::conditions::{Selection, Version, select};
+use pico_io::folder::conditions::{Selection, Validators, select};
 use pico_io::folder::target::{Target, encode};
 use proptest::prelude::*;
 use std::path::{Component, Path};
@@ -15,7 +15,7 @@ fn selection(headers: &[(&str, &str)], is_get: bool, len: u64) -> Selection {
     for (name, value) in headers {
         fields.push(name.as_bytes(), value.as_bytes());
     }
-    select(&fields, is_get, &Version { etag: ETAG.into(), modified: 784_111_777, len })
+    select(&fields, is_get, &Validators { etag: ETAG.into(), modified: 784_111_777, len })
 }
 
 proptest! {
@@ -24,7 +24,7 @@ proptest! {
         target in r"/(/|\.|%2[eEfF]|%5[cC]|\\|%00|%25|%c0%ae|%|2e|a|é|\?|;){0,12}",
     ) {
         let Some(parsed) = Target::parse(&target) else { return Ok(()) };
-        for name in &parsed.names {
+        for name in &parsed.segments {
             let parts: Vec<_> = Path::new(name).components().collect();
             prop_assert_eq!(parts, [Component::Normal(name.as_ref())]);
             prop_assert!(!name.starts_with('.') && !name.contains(['\\', '\0']));
@@ -32,7 +32,7 @@ proptest! {
         let location = parsed.with_slash();
         prop_assert!(location.starts_with('/') && !location[1..].starts_with(['/', '\\']));
         let redirected = Target::parse(&location).expect("a redirect leads to the same directory");
-        prop_assert!(redirected.has_slash && redirected.names == parsed.names);
+        prop_assert!(redirected.has_slash && redirected.segments == parsed.segments);
     }
 
     #[test]
@@ -41,7 +41,7 @@ proptest! {
     ) {
         let link = encode(&name);
         prop_assert!(link.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"%-._~".contains(&byte)));
-        prop_assert_eq!(Target::parse(&format!("/{link}")).map(|it| it.names), Some(vec![name]));
+        prop_assert_eq!(Target::parse(&format!("/{link}")).map(|it| it.segments), Some(vec![name]));
     }
 
     #[test]
@@ -60,7 +60,7 @@ proptest! {
         let is_valid = first.zip(last).map_or(first.or(last).is_some(), |(a, b)| a <= b);
         let expected = match named.first().zip(named.last()) {
             _ if !is_valid => Selection::Whole,
-            Some((start, end)) => Selection::Part(*start..end + 1),
+            Some((start, end)) => Selection::Partial(*start..end + 1),
             None => Selection::Unsatisfiable,
         };
         prop_assert_eq!(selection(&[("range", &header)], true, len), expected);
@@ -72,7 +72,7 @@ proptest! {
         header in "bytes=[0-9]{0,22}[-,+ ][-0-9]{0,22}",
         len in prop_oneof![0..3_u64, any::<u64>()],
     ) {
-        if let Selection::Part(range) = selection(&[("range", &header)], true, len) {
+        if let Selection::Partial(range) = selection(&[("range", &header)], true, len) {
             prop_assert!(range.start < range.end && range.end <= len);
         }
     }
@@ -80,7 +80,7 @@ proptest! {
 
 #[test]
 fn conditional_headers_are_evaluated_in_rfc_order() {
-    use Selection::{NotModified, Part, PreconditionFailed, Whole};
+    use Selection::{NotModified, Partial, PreconditionFailed, Whole};
     let range = ("range", "bytes=1-");
     for (headers, expected) in [
         (&[("if-none-match", "\"x\", W/\"v1\"")][..], NotModified),
@@ -92,8 +92,8 @@ fn conditional_headers_are_evaluated_in_rfc_order() {
         (&[("if-match", "W/\"v1\""), ("if-none-match", ETAG)], PreconditionFailed),
         (&[("if-match", ETAG), ("if-unmodified-since", EARLIER)], Whole),
         (&[("if-unmodified-since", EARLIER)], PreconditionFailed),
-        (&[("if-range", ETAG), range], Part(1..5)),
-        (&[("if-range", MODIFIED), range], Part(1..5)),
+        (&[("if-range", ETAG), range], Partial(1..5)),
+        (&[("if-range", MODIFIED), range], Partial(1..5)),
         (&[("if-range", EARLIER), range], Whole),
         (&[("if-range", "W/\"v1\""), range], Whole),
         (&[("range", "bytes=0-1,3-4")], Whole),

@@ -8,7 +8,7 @@ use pico_core::host::{ConnectionInfo, Fault, Input, Notice, Port};
 use pico_core::id::{ConnId, ConnIds, Side};
 use pico_core::log_event::HandshakeError;
 use pico_core::{Instant, Outbox};
-use pico_io::transport::stream::preface::{Facts, Preface, Rejection, Verdict};
+use pico_io::transport::stream::preface::{ConnectionMetadata, Preface, Rejection, Verdict};
 use pico_io::transport::stream::{
     Channel, Event, Origin, PendingHandshakes, Session as _, Socket, Stop, Tls, Transport,
     TransportFactory,
@@ -25,7 +25,7 @@ use std::time::Duration;
 const BALANCER: &str = "10.0.0.1:1000";
 const CLIENT: &str = "192.0.2.7:2000";
 const HEADER: &[u8] = b"192.0.2.7:2000\n";
-const INVALID: Rejection = Rejection { port: "proxy", why: "invalid", hint: "" };
+const INVALID: Rejection = Rejection { port: "proxy", reason: "invalid", hint: "" };
 
 /// Consumes a line with the client's address, if the peer is the load balancer.
 #[derive(Debug)]
@@ -36,12 +36,12 @@ impl Preface for Header {
         32
     }
 
-    fn inspect(&self, bytes: &[u8], facts: &mut Facts) -> Verdict {
+    fn inspect(&self, bytes: &[u8], facts: &mut ConnectionMetadata) -> Verdict {
         if facts.peer != address(BALANCER) {
             return Verdict::Continue(0);
         }
         let Some(end) = bytes.iter().position(|byte| *byte == b'\n') else {
-            return Verdict::Need(0);
+            return Verdict::NeedBytes(0);
         };
         let Ok(peer) = String::from_utf8_lossy(&bytes[..end]).parse() else {
             return Verdict::Reject(INVALID);
@@ -60,11 +60,11 @@ impl Preface for ServerName {
         4096
     }
 
-    fn inspect(&self, mut bytes: &[u8], facts: &mut Facts) -> Verdict {
-        let [_, _, _, high, low, ..] = *bytes else { return Verdict::Need(5) };
+    fn inspect(&self, mut bytes: &[u8], facts: &mut ConnectionMetadata) -> Verdict {
+        let [_, _, _, high, low, ..] = *bytes else { return Verdict::NeedBytes(5) };
         let record = 5 + usize::from(u16::from_be_bytes([high, low]));
         if bytes.len() < record {
-            return Verdict::Need(record);
+            return Verdict::NeedBytes(record);
         }
         let mut acceptor = Acceptor::default();
         acceptor.read_tls(&mut bytes).unwrap();

@@ -32,7 +32,7 @@ pub(crate) fn run(
     // A process that the command leaves behind can hold the pipe open, so another thread reads it.
     // If that thread cannot start, only the error text is missing.
     let (stderr, (sender, output)) = (child.stderr.take(), channel());
-    _ = spawn("pico-dns-output", move || _ = sender.send(stderr.map(tail)));
+    _ = spawn("pico-dns-output", move || _ = sender.send(stderr.map(read_tail)));
     let why = match wait(&mut child).map_err(failed)? {
         Some(status) if status.success() => return Ok(()),
         Some(status) => format!("{program} failed ({status})"),
@@ -57,7 +57,7 @@ fn wait(child: &mut Child) -> io::Result<Option<ExitStatus>> {
 }
 
 /// Reads a pipe to its end, and returns its last bytes as one line.
-fn tail(mut pipe: impl Read) -> String {
+fn read_tail(mut pipe: impl Read) -> String {
     let (mut last, mut buffer) = (Vec::new(), [0; 4096]);
     while let Ok(count @ 1..) = pipe.read(&mut buffer) {
         last.extend_from_slice(&buffer[..count]);

@@ -1,7 +1,7 @@
 //! JSON types of the status API, as described in `spec/openapi.json`. A node serializes them, and
 //! `pico status` deserializes them.
 
-use super::receipt::{Ended, Removed};
+use super::receipt::{RemovalReceipt, RevocationReceipt};
 use pico_core::auth;
 use pico_core::event::AgentState;
 use pico_core::gossip::{Counts, Lag};
@@ -29,9 +29,9 @@ pub(super) fn write(node: &str, report: &StatusReport) -> RenderedPage {
         StatusReport::Gossip(numbers) => text(&Gossip::from((node, &**numbers))),
         StatusReport::Revocations(list) => text(&Revocations::from((node, list))),
         StatusReport::Revoked(revocation, tunnels, receipt) => {
-            text(&Ended::new(revocation, *tunnels, receipt.as_ref()))
+            text(&RevocationReceipt::new(revocation, *tunnels, receipt.as_ref()))
         }
-        StatusReport::Removed(list, receipt) => text(&Removed::new(&list.items, receipt)),
+        StatusReport::Removed(list, receipt) => text(&RemovalReceipt::new(&list.items, receipt)),
         StatusReport::Metrics(..) => text(&()),
     }
 }
@@ -81,7 +81,7 @@ object! {
     /// One node in the list of cluster members.
     Node from row: &NodeEntry {
         id: String = row.id.clone(),
-        boot: String = hex(row.instance),
+        boot: String = format_instance_id(row.instance),
         state: String = row.state.name().into(),
         address: Option<String> = row.addr.map(|addr| addr.to_string()),
         version: Option<String> = row.version.clone(),
@@ -226,7 +226,7 @@ object! {
     /// The responding node's view of the cluster, and its gossip counters.
     Cluster from gossip: &GossipStatus {
         name: String = gossip.cluster.clone(),
-        boot: String = hex(gossip.me.boot),
+        boot: String = format_instance_id(gossip.me.boot),
         generation: u64 = gossip.me.generation,
         incarnation: u64 = gossip.me.incarnation,
         state: String = gossip.me.state.name().into(),
@@ -291,7 +291,7 @@ const fn health(health: PeerHealth) -> &'static str {
 }
 
 /// Formats a node's instance ID as 16 hexadecimal digits.
-fn hex(instance: InstanceId) -> String {
+fn format_instance_id(instance: InstanceId) -> String {
     format!("{:016x}", instance.0)
 }
 

@@ -25,7 +25,7 @@ pub(super) fn write(
     control_plane: Option<&ControlPlaneMetrics>,
     format: Format,
 ) -> RenderedPage {
-    encode(Scrape(metrics.clone(), control_plane.cloned()), format)
+    encode(MetricsCollector(metrics.clone(), control_plane.cloned()), format)
 }
 
 /// Encodes the metrics of `collector` in the given exposition format.
@@ -47,9 +47,9 @@ const OPENMETRICS_CONTENT_TYPE: &str = "application/openmetrics-text; version=1.
 
 /// A Prometheus collector that holds the values for one scrape.
 #[derive(Debug)]
-struct Scrape(Metrics, Option<ControlPlaneMetrics>);
+struct MetricsCollector(Metrics, Option<ControlPlaneMetrics>);
 
-impl Collector for Scrape {
+impl Collector for MetricsCollector {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> Result {
         let mut page = MetricWriter(encoder);
         self.process(&mut page)?;
@@ -68,7 +68,7 @@ impl Collector for Scrape {
     }
 }
 
-impl Scrape {
+impl MetricsCollector {
     fn process(&self, page: &mut MetricWriter<'_>) -> Result {
         let Metrics { about: build_info, workers, silent, numbers, .. } = &self.0;
         page.process("pico_build", build_info)?;

@@ -25,7 +25,7 @@ pub fn enable_admin_pages(config: &mut NodeConfig) {
 pub fn render(page: AdminPage<'_>) -> RenderedPage {
     match page {
         AdminPage::Home => {
-            RenderedPage { kind: "text/html; charset=utf-8", bytes: fixed(page::HOME) }
+            RenderedPage { kind: "text/html; charset=utf-8", bytes: fixed(page::INDEX_HTML) }
         }
         AdminPage::Script => {
             RenderedPage { kind: "text/javascript; charset=utf-8", bytes: fixed(&page::SCRIPT) }
@@ -34,7 +34,7 @@ pub fn render(page: AdminPage<'_>) -> RenderedPage {
             RenderedPage { kind: "text/css; charset=utf-8", bytes: fixed(page::STYLE) }
         }
         AdminPage::Description => {
-            RenderedPage { kind: "application/json", bytes: fixed(DESCRIPTION) }
+            RenderedPage { kind: "application/json", bytes: fixed(OPENAPI_JSON) }
         }
         AdminPage::Report(_, StatusReport::Metrics(metrics, control_plane, format)) => {
             metrics::write(metrics, control_plane.as_deref(), *format)
@@ -47,4 +47,4 @@ fn fixed(text: &'static str) -> Bytes {
     Bytes::from_static(text.as_bytes())
 }
 
-const DESCRIPTION: &str = include_str!("openapi.json");
+const OPENAPI_JSON: &str = include_str!("openapi.json");

@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-pub(super) const HOME: &str = include_str!("page/index.html");
+pub(super) const INDEX_HTML: &str = include_str!("page/index.html");
 
 /// The styles that the inspector shares with the dashboard.
 pub const BASE_STYLE: &str = include_str!("page/base.css");

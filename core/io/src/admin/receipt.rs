@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 /// The response to a revoke or disconnect request.
 #[derive(Serialize, Deserialize, Debug)]
-pub struct Ended {
+pub struct RevocationReceipt {
     /// The revocation that was added.
     #[serde(flatten)]
     pub revocation: Revocation,
@@ -17,22 +17,22 @@ pub struct Ended {
     pub tunnels: Option<usize>,
     /// Missing for a disconnect request, and in the responses of older nodes.
     #[serde(flatten)]
-    pub extent: Option<Extent>,
+    pub extent: Option<Propagation>,
 }
 
 /// The response to a request that removes revocations.
 #[derive(Serialize, Deserialize, Debug)]
-pub struct Removed {
+pub struct RemovalReceipt {
     /// The revocations that were removed.
     pub removed: Vec<Revocation>,
     /// How far the removal extends.
     #[serde(flatten)]
-    pub extent: Extent,
+    pub extent: Propagation,
 }
 
 /// How far a change to the revocations extends.
 #[derive(Serialize, Deserialize, Debug)]
-pub struct Extent {
+pub struct Propagation {
     pub(crate) stored: bool,
     /// The ports that require no token, where the change has no effect.
     pub open_ports: Vec<String>,
@@ -44,24 +44,24 @@ pub struct Extent {
     warning_codes: Vec<String>,
 }
 
-impl Ended {
+impl RevocationReceipt {
     pub(super) fn new(asked: &auth::Revocation, tunnels: usize, receipt: Option<&Receipt>) -> Self {
         let added = receipt.and_then(|receipt| receipt.added.as_ref());
-        let extent = receipt.map(Extent::new);
+        let extent = receipt.map(Propagation::new);
         Self { revocation: added.unwrap_or(asked).into(), tunnels: Some(tunnels), extent }
     }
 }
 
-impl Removed {
+impl RemovalReceipt {
     pub(super) fn new(removed: &[auth::Revocation], receipt: &Receipt) -> Self {
         Self {
             removed: removed.iter().map(Revocation::from).collect(),
-            extent: Extent::new(receipt),
+            extent: Propagation::new(receipt),
         }
     }
 }
 
-impl Extent {
+impl Propagation {
     fn new(receipt: &Receipt) -> Self {
         let name = |port: &Port| if *port == Port::Proxy { "proxy" } else { "upstream" };
         let open_ports: Vec<String> = receipt.open_ports.iter().map(name).map(Into::into).collect();

@@ -20,7 +20,7 @@ impl Claim {
         &self.0
     }
 
-    fn of<'a>(&self, claims: &'a Claims) -> Option<&'a Value> {
+    fn lookup<'a>(&self, claims: &'a Claims) -> Option<&'a Value> {
         let Some(path) = self.0.strip_prefix('/') else { return claims.get(&self.0) };
         let mut names = path.split('/').map(|name| name.replace("~1", "/").replace("~0", "~"));
         let first = claims.get(&names.next()?)?;
@@ -33,13 +33,13 @@ impl Claim {
 
     /// Returns whether the claim matches `pattern`, in which `*` matches any characters. An array
     /// matches if any element does.
-    pub(super) fn is(&self, pattern: &str, claims: &Claims) -> bool {
+    pub(super) fn matches(&self, pattern: &str, claims: &Claims) -> bool {
         self.values(claims).iter().any(|value| glob_matches(pattern, value))
     }
 
     /// Returns the text of the claim, or of each of its elements if it is an array.
     pub(super) fn values(&self, claims: &Claims) -> Vec<String> {
-        match self.of(claims) {
+        match self.lookup(claims) {
             Some(Value::Array(items)) => items.iter().filter_map(text).collect(),
             value => value.and_then(text).into_iter().collect(),
         }
@@ -48,10 +48,10 @@ impl Claim {
 
 /// An endpoint pattern with `{claim}` placeholders.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Template(Vec<Piece>);
+pub(super) struct Template(Vec<TemplatePart>);
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-enum Piece {
+enum TemplatePart {
     Text(String),
     Claim(Claim),
 }
@@ -67,12 +67,15 @@ impl Template {
         let (mut pieces, mut plain, mut rest) = (Vec::new(), String::new(), template);
         while let Some((text, after)) = rest.split_once('{') {
             let (claim, after) = after.split_once('}').ok_or_else(wrong)?;
-            pieces.extend([Piece::Text(text.to_owned()), Piece::Claim(Claim::new(claim))]);
+            pieces.extend([
+                TemplatePart::Text(text.to_owned()),
+                TemplatePart::Claim(Claim::new(claim)),
+            ]);
             plain.push_str(text);
             plain.push('x');
             rest = after;
         }
-        pieces.push(Piece::Text(rest.to_owned()));
+        pieces.push(TemplatePart::Text(rest.to_owned()));
         plain.push_str(rest);
         EndpointPattern::parse(&plain).map_err(|_| wrong())?;
         Ok(Self(pieces))
@@ -80,7 +83,7 @@ impl Template {
 
     /// Returns whether the template matches every endpoint.
     pub(super) fn is_any(&self) -> bool {
-        matches!(&self.0[..], [Piece::Text(text)] if text == "*")
+        matches!(&self.0[..], [TemplatePart::Text(text)] if text == "*")
     }
 
     /// Returns whether different claim values are likely to produce patterns that overlap.
@@ -89,27 +92,27 @@ impl Template {
     /// fixed, have no separator between them that is unusual in names.
     pub(super) fn overlaps(&self, is_fixed: impl Fn(&Claim) -> bool) -> bool {
         let shape = self.0.iter().map(|piece| match piece {
-            Piece::Text(text) => text.as_str(),
-            Piece::Claim(claim) if is_fixed(claim) => "",
-            Piece::Claim(_) => "*",
+            TemplatePart::Text(text) => text.as_str(),
+            TemplatePart::Claim(claim) if is_fixed(claim) => "",
+            TemplatePart::Claim(_) => "*",
         });
         shape.collect::<String>().split(['.', '~']).any(|part| part.matches('*').count() > 1)
     }
 
     /// Returns whether the template puts a claim below any name, as `{owner}.*` does.
     pub(super) fn has_any_parent(&self) -> bool {
-        matches!(&self.0[..], [_, .., Piece::Text(last)] if last.ends_with(".*"))
+        matches!(&self.0[..], [_, .., TemplatePart::Text(last)] if last.ends_with(".*"))
     }
 
     /// Substitutes claim values for the placeholders. Returns `None` unless each value is a valid
     /// endpoint ID, which prevents a claim from injecting a `*`.
-    pub(super) fn fill(&self, claims: &Claims) -> Option<EndpointPattern> {
+    pub(super) fn expand(&self, claims: &Claims) -> Option<EndpointPattern> {
         let mut filled = String::new();
         for piece in &self.0 {
             match piece {
-                Piece::Text(text) => filled.push_str(text),
-                Piece::Claim(claim) => {
-                    let text = text(claim.of(claims)?)?;
+                TemplatePart::Text(text) => filled.push_str(text),
+                TemplatePart::Claim(claim) => {
+                    let text = text(claim.lookup(claims)?)?;
                     EndpointId::parse(text.as_bytes()).ok()?;
                     filled.push_str(&text);
                 }
@@ -122,8 +125,8 @@ impl Template {
 impl fmt::Display for Template {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.iter().try_for_each(|piece| match piece {
-            Piece::Text(text) => f.write_str(text),
-            Piece::Claim(claim) => write!(f, "{{{}}}", claim.name()),
+            TemplatePart::Text(text) => f.write_str(text),
+            TemplatePart::Claim(claim) => write!(f, "{{{}}}", claim.name()),
         })
     }
 }
@@ -173,7 +176,7 @@ mod tests {
 
     #[test]
     fn claims_are_matched_by_name_or_json_pointer() {
-        let is = |name: &str, pattern: &str| Claim::new(name).is(pattern, &claims());
+        let is = |name: &str, pattern: &str| Claim::new(name).matches(pattern, &claims());
         for (name, pattern) in [
             ("sub", "system:serviceaccount:*"),
             ("sub", "*:web"),
@@ -203,7 +206,7 @@ mod tests {
     #[test]
     fn endpoint_templates_expand_only_claims_that_are_valid_names() {
         let fill = |template: &str| {
-            let filled = Template::parse(template).unwrap().fill(&claims())?;
+            let filled = Template::parse(template).unwrap().expand(&claims())?;
             Some(filled.as_str().to_owned())
         };
         let both = "{/kubernetes.io/serviceaccount/name}.{/kubernetes.io/namespace}";

@@ -15,7 +15,7 @@ impl AuthPort {
     /// Returns the messages that report the digests of the port's keys and rules.
     pub(crate) fn digests(&self) -> [ToNode; 2] {
         let (policy, mut known) = (self.policy.get(), KnownKeys::new());
-        let keys = policy.own.as_ref().map(|(keys, _)| keys.digest());
+        let keys = policy.cluster_keys.as_ref().map(|(keys, _)| keys.digest());
         let rules: BTreeSet<_> =
             policy.rules.iter().map(|it| rule_digest(it, &mut known)).collect();
         let rules = self.files.rules.as_ref().map(|_| digest(&json!(rules)));
@@ -31,7 +31,7 @@ type KnownKeys = BTreeMap<*const KeySet, String>;
 /// Covers what decides on a token. Keys count by their URL, or by their values if they are local.
 fn rule_digest(rule: &Rule, known: &mut KnownKeys) -> String {
     let Rule { name: _, issuer, audience, keys, algorithms, claims, endpoints, role } = rule;
-    let keys = match keys.remote().map(|source| &source.at) {
+    let keys = match keys.remote().map(|source| &source.location) {
         Some(Location::Url(remote)) => Some(&remote.url),
         Some(Location::File(_)) | None => {
             keys.now().map(|set| &*known.entry(Arc::as_ptr(&set)).or_insert_with(|| set.digest()))

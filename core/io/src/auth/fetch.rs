@@ -1,7 +1,7 @@
 //! Fetches JWKS documents. Each fetch runs on its own thread, so a slow issuer blocks nothing else.
 
 use super::keys::without_bom;
-use super::source::{Location, Remote, Source};
+use super::source::{KeySource, Location, Remote};
 use crate::driver::mail::Mailboxes;
 use crate::http_client::{Client, Request, Url};
 use crate::log;
@@ -15,15 +15,17 @@ use serde_json::Value;
 use std::sync::Arc;
 
 /// A callback that starts fetching a source's keys.
-pub(crate) type Fetch = Arc<dyn Fn(&Arc<Source>) + Send + Sync>;
+pub(crate) type Fetch = Arc<dyn Fn(&Arc<KeySource>) + Send + Sync>;
 
 /// Returns a [`Fetch`] that runs in the background and notifies the verifier when it finishes.
 pub(crate) fn fetcher<P: Platform>(mailboxes: Mailboxes<Message>) -> Fetch {
     Arc::new(move |source| {
-        let Location::Url(remote) = source.at.clone() else { return };
+        let Location::Url(remote) = source.location.clone() else { return };
         let (unfetched, source, mailboxes) = (source, Arc::clone(source), mailboxes.clone());
         let fetch = move || {
-            if let Err(why) = keys(Client::new::<P>(), &remote).and_then(|text| source.take(text)) {
+            if let Err(why) =
+                download_jwks(Client::new::<P>(), &remote).and_then(|text| source.store_keys(text))
+            {
                 log::keys_unavailable(&remote.url, &why);
                 log::flush();
             }
@@ -39,17 +41,17 @@ pub(crate) fn fetcher<P: Platform>(mailboxes: Mailboxes<Message>) -> Fetch {
 }
 
 /// Fetches a source's keys synchronously. Does nothing for a file source.
-pub(super) fn fetch_now<P: Platform>(source: &Source) -> Result<(), String> {
-    match &source.at {
+pub(super) fn fetch_now<P: Platform>(source: &KeySource) -> Result<(), String> {
+    match &source.location {
         Location::Url(remote) => {
-            keys(Client::new::<P>(), remote).and_then(|text| source.take(text))
+            download_jwks(Client::new::<P>(), remote).and_then(|text| source.store_keys(text))
         }
         Location::File(_) => Ok(()),
     }
 }
 
 /// Downloads the JWKS, using OIDC discovery first if configured.
-fn keys(mut client: Client, remote: &Remote) -> Result<Vec<u8>, String> {
+fn download_jwks(mut client: Client, remote: &Remote) -> Result<Vec<u8>, String> {
     client.tls = remote.tls.clone();
     if !remote.discover {
         return get(&mut client, &remote.url, remote);
@@ -70,7 +72,7 @@ fn keys(mut client: Client, remote: &Remote) -> Result<Vec<u8>, String> {
     let url = text("jwks_uri").ok_or_else(|| {
         format!("{at}: the OIDC discovery document has no jwks_uri; set keys in the rule")
     })?;
-    super::rules::check(url)?;
+    super::rules::check_key_url(url)?;
     get(&mut client, url, remote)
 }
 

@@ -14,11 +14,11 @@ use serde_json::Value;
 ///
 /// A symmetric key from a `public` source is an error, because anyone can read it.
 pub(super) fn parse(jwk: &Value, public: bool) -> Result<Option<Key>, String> {
-    if keyword(jwk, "use") == "ENC" {
+    if uppercase_member(jwk, "use") == "ENC" {
         return Ok(None);
     }
-    let kind = keyword(jwk, "kty");
-    let (mut algorithms, decoding) = match &*kind {
+    let kind = uppercase_member(jwk, "kty");
+    let (mut algorithms, decoding_key) = match &*kind {
         "OCT" if public => return Err("a symmetric key must not be published at a URL".into()),
         "OCT" => {
             let key = DecodingKey::from_secret(&bytes(jwk, "k")?).map_err(|_| "k is empty")?;
@@ -33,7 +33,7 @@ pub(super) fn parse(jwk: &Value, public: bool) -> Result<Option<Key>, String> {
     };
     // `alg` is optional, and many issuers omit it. If present, it restricts the key to one
     // algorithm.
-    let only = keyword(jwk, "alg");
+    let only = uppercase_member(jwk, "alg");
     if !only.is_empty() && only != kind {
         let only = if matches!(&*only, "EDDSA" | "ED25519") { "EdDSA" } else { &only };
         algorithms.retain(|algorithm| only.parse().is_ok_and(|only: Algorithm| only == *algorithm));
@@ -41,7 +41,7 @@ pub(super) fn parse(jwk: &Value, public: bool) -> Result<Option<Key>, String> {
     if algorithms.is_empty() {
         return Err("alg is not a supported signature algorithm for this key".into());
     }
-    Ok(Some(Key { id: id(jwk), algorithms, decoding }))
+    Ok(Some(Key { id: id(jwk), algorithms, decoding_key }))
 }
 
 /// Returns the key ID, which some issuers write as a number.
@@ -50,10 +50,10 @@ pub(super) fn id(jwk: &Value) -> Option<String> {
     id.as_str().map(Into::into).or_else(|| id.as_number().map(ToString::to_string))
 }
 
-type Material = (Vec<Algorithm>, DecodingKey);
+type KeyMaterial = (Vec<Algorithm>, DecodingKey);
 
-fn rsa(jwk: &Value) -> Result<Material, String> {
-    let (modulus, exponent) = (integer(jwk, "n")?, integer(jwk, "e")?);
+fn rsa(jwk: &Value) -> Result<KeyMaterial, String> {
+    let (modulus, exponent) = (decode_integer(jwk, "n")?, decode_integer(jwk, "e")?);
     if let Some(key) = x509::unsupported_rsa(&modulus) {
         return Err(format!("{key} is not supported: use 2048 to 8192 bits"));
     }
@@ -61,8 +61,8 @@ fn rsa(jwk: &Value) -> Result<Material, String> {
     Ok((AlgorithmFamily::Rsa.algorithms().to_vec(), key))
 }
 
-fn elliptic_curve(jwk: &Value) -> Result<Material, String> {
-    let (algorithm, size) = match &*keyword(jwk, "crv") {
+fn elliptic_curve(jwk: &Value) -> Result<KeyMaterial, String> {
+    let (algorithm, size) = match &*uppercase_member(jwk, "crv") {
         "P-256" | "P256" | "SECP256R1" | "PRIME256V1" => (Algorithm::ES256, 32),
         "P-384" | "P384" | "SECP384R1" => (Algorithm::ES384, 48),
         "ED25519" => {
@@ -74,7 +74,7 @@ fn elliptic_curve(jwk: &Value) -> Result<Material, String> {
     // An uncompressed point (SEC 1, section 2.3.3), whose coordinates have a fixed size.
     let mut point = vec![4];
     for name in ["x", "y"] {
-        let coordinate = integer(jwk, name)?;
+        let coordinate = decode_integer(jwk, name)?;
         let zeros = usize::checked_sub(size, coordinate.len());
         let zeros = zeros.ok_or_else(|| format!("{name} is too long for the curve"))?;
         point.resize(point.len() + zeros, 0);
@@ -84,7 +84,7 @@ fn elliptic_curve(jwk: &Value) -> Result<Material, String> {
 }
 
 /// Takes the key from the first certificate in `x5c`.
-fn from_certificate(jwk: &Value) -> Result<Material, String> {
+fn from_certificate(jwk: &Value) -> Result<KeyMaterial, String> {
     let chain = jwk.get("x5c").ok_or("the public key is missing: expected n and e, x, or x5c")?;
     let certificate = chain.get(0).unwrap_or(chain).as_str().and_then(decode);
     let key = certificate.and_then(|der| x509::public_key(&der));
@@ -92,11 +92,11 @@ fn from_certificate(jwk: &Value) -> Result<Material, String> {
     let base64 = data_encoding::BASE64.encode(&key);
     let pem = format!("-----BEGIN PUBLIC KEY-----\n{base64}\n-----END PUBLIC KEY-----\n");
     let key = Key::from_pem(pem.as_bytes()).ok_or("the key in x5c has an unsupported type")?;
-    Ok((key.algorithms, key.decoding))
+    Ok((key.algorithms, key.decoding_key))
 }
 
 /// Decodes a big-endian integer. Java and other languages prepend a zero byte as its sign.
-fn integer(jwk: &Value, name: &str) -> Result<Vec<u8>, String> {
+fn decode_integer(jwk: &Value, name: &str) -> Result<Vec<u8>, String> {
     Ok(bytes(jwk, name)?.into_iter().skip_while(|byte| *byte == 0).collect())
 }
 
@@ -113,7 +113,7 @@ fn decode(text: &str) -> Option<Vec<u8>> {
 }
 
 /// Returns a member in uppercase, or an empty string if it is absent or `null`.
-fn keyword(jwk: &Value, name: &str) -> String {
+fn uppercase_member(jwk: &Value, name: &str) -> String {
     let value = jwk.get(name).filter(|value| !value.is_null());
     let text = value.map(|value| value.as_str().map_or_else(|| value.to_string(), Into::into));
     text.unwrap_or_default().to_ascii_uppercase()
@@ -173,7 +173,9 @@ mod tests {
     fn rsa_integers_lose_their_leading_zeros() {
         let n = BASE64.encode(&[&[0][..], &[0xfb; 256]].concat());
         let key = parse(&json!({"kty": "RSA", "n": n, "e": "AAEAAQ=="}), true).unwrap().unwrap();
-        let DecodingKeyKind::RsaModulusExponent { n, e } = key.decoding.kind() else { panic!() };
+        let DecodingKeyKind::RsaModulusExponent { n, e } = key.decoding_key.kind() else {
+            panic!()
+        };
         assert_eq!((&n[..], &e[..]), (&[0xfb; 256][..], &[1, 0, 1][..]));
     }
 

@@ -28,12 +28,12 @@ pub(super) struct Key {
     pub(super) id: Option<String>,
     /// The signature algorithms allowed for this key.
     pub(super) algorithms: Vec<Algorithm>,
-    pub(super) decoding: DecodingKey,
+    pub(super) decoding_key: DecodingKey,
 }
 
 /// The reason why signature verification failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Unverified {
+pub(crate) enum VerifyError {
     /// No key matches the token's key ID and algorithm.
     UnknownKey,
     /// At least one key matches, but none verifies the signature.
@@ -96,16 +96,19 @@ impl KeySet {
     }
 
     /// Builds a key set from the cluster's own HS256 keys.
-    pub(super) fn own(keyring: &Keyring) -> Self {
+    pub(super) fn from_cluster_keys(keyring: &Keyring) -> Self {
         let keys = keyring.iter().filter_map(|key| DecodingKey::from_secret(key.bytes()).ok());
-        let keys =
-            keys.map(|decoding| Key { id: None, algorithms: vec![Algorithm::HS256], decoding });
+        let keys = keys.map(|decoding_key| Key {
+            id: None,
+            algorithms: vec![Algorithm::HS256],
+            decoding_key,
+        });
         Self { keys: keys.collect(), skipped: Vec::new() }
     }
 
     /// Returns a digest of the keys and their IDs, whatever their order.
     pub(super) fn digest(&self) -> String {
-        let each = self.keys.iter().map(|key| match key.decoding.kind() {
+        let each = self.keys.iter().map(|key| match key.decoding_key.kind() {
             DecodingKeyKind::SecretOrDer(bytes) => digest(&json!([key.id, bytes])),
             DecodingKeyKind::RsaModulusExponent { n, e } => digest(&json!([key.id, n, e])),
         });
@@ -113,7 +116,7 @@ impl KeySet {
     }
 
     /// Verifies the token's signature and returns its claims.
-    pub(crate) fn verify(&self, header: &Header, token: &[u8]) -> Result<Claims, Unverified> {
+    pub(crate) fn verify(&self, header: &Header, token: &[u8]) -> Result<Claims, VerifyError> {
         let named = |key: &&Key| match (&header.kid, &key.id) {
             (Some(wanted), Some(id)) => wanted == id,
             (Some(_) | None, _) => true,
@@ -121,14 +124,15 @@ impl KeySet {
         let fitting = self.keys.iter().filter(|key| key.algorithms.contains(&header.alg));
         let mut fitting = fitting.filter(named).peekable();
         if fitting.peek().is_none() {
-            return Err(Unverified::UnknownKey);
+            return Err(VerifyError::UnknownKey);
         }
         // The policy checks the validity period and audience itself, using the time passed to it.
         let mut rules = Validation::new(header.alg);
         (rules.validate_exp, rules.validate_aud) = (false, false);
         rules.required_spec_claims = HashSet::new();
-        let claims = fitting.find_map(|key| decode::<Claims>(token, &key.decoding, &rules).ok());
-        claims.map(|token| token.claims).ok_or(Unverified::Signature)
+        let claims =
+            fitting.find_map(|key| decode::<Claims>(token, &key.decoding_key, &rules).ok());
+        claims.map(|token| token.claims).ok_or(VerifyError::Signature)
     }
 }
 
@@ -150,7 +154,7 @@ impl Key {
         } else {
             DecodingKey::from_ed_pem(text).ok().map(|key| (all(key.clone()), key))
         };
-        found.map(|(algorithms, decoding)| Self { id: None, algorithms, decoding })
+        found.map(|(algorithms, decoding_key)| Self { id: None, algorithms, decoding_key })
     }
 }
 

@@ -19,9 +19,9 @@ pub mod verifier;
 
 pub(crate) use fetch::{Fetch, fetcher};
 pub use keys::{Claims, KeySet, without_bom};
-pub use policy::{Refusal, date, has_audience, token_expiry};
+pub use policy::{Refusal, has_audience, numeric_date, token_expiry};
 pub use revocations::{issue_time, token_id};
-pub(crate) use rules::check as check_url;
+pub(crate) use rules::check_key_url as check_url;
 pub use token::sign;
 pub use verifier::Timer;
 
@@ -32,7 +32,7 @@ use crate::log;
 use crate::parse::cluster_keys::parse_key_file;
 use crate::parse::text::read_reloadable;
 use crate::sys::platform::Platform;
-use crate::sys::reload::{Change, Reloaded, read};
+use crate::sys::reload::{Change, Reloadable, read};
 use crate::sys::thread::lock;
 use pico_core::gossip::Keyring;
 use pico_core::host::Port;
@@ -40,8 +40,8 @@ use pico_core::internal::Principal;
 use pico_core::internal::server::ToVerifier;
 use pico_core::node::Message;
 use policy::Policy;
-use rules::Endpoints;
-use source::Source;
+use rules::EndpointsRequirement;
+use source::KeySource;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, Weak};
@@ -59,7 +59,7 @@ pub struct Files {
 pub struct AuthPort {
     name: &'static str,
     port: Port,
-    policy: Reloaded<Arc<Policy>>,
+    policy: Reloadable<Arc<Policy>>,
     files: Files,
     last_poll: Arc<Mutex<LastPoll>>,
 }
@@ -83,10 +83,13 @@ impl AuthPort {
         if all.is_empty() {
             return Ok(None);
         }
-        let endpoints =
-            if name == token::ADMIN { Endpoints::Unsupported } else { Endpoints::Required };
+        let endpoints = if name == token::ADMIN {
+            EndpointsRequirement::Unsupported
+        } else {
+            EndpointsRequirement::Required
+        };
         let last_poll = Arc::<Mutex<LastPoll>>::default();
-        let policy = Reloaded::open(all, {
+        let policy = Reloadable::open(all, {
             let (files, last_poll, known) =
                 (files.clone(), Arc::clone(&last_poll), Mutex::default());
             move || {
@@ -101,8 +104,8 @@ impl AuthPort {
 
     /// Creates a port that accepts tokens signed with `keys` and reads no files.
     pub fn ready(name: &'static str, port: Port, keys: &Keyring) -> Arc<Self> {
-        let own = Some((KeySet::own(keys).into(), token::audience(name)));
-        let policy = Reloaded::fixed(Arc::new(Policy { own, ..Policy::default() }));
+        let cluster_keys = Some((KeySet::from_cluster_keys(keys).into(), token::audience(name)));
+        let policy = Reloadable::fixed(Arc::new(Policy { cluster_keys, ..Policy::default() }));
         Arc::new(Self { name, port, policy, files: Files::default(), last_poll: Arc::default() })
     }
 
@@ -133,7 +136,7 @@ impl AuthPort {
     /// Reloads the files if they changed. Returns whether the set of valid tokens may have changed.
     fn reload(&self) -> bool {
         let change = self.policy.reload_if_changed();
-        *lock(&self.last_poll) = Some(self.files.blank());
+        *lock(&self.last_poll) = Some(self.files.blank_files());
         match &change {
             Some(Change::Applied) => {
                 log::tokens_reloaded(self.name);
@@ -151,7 +154,7 @@ impl AuthPort {
     }
 
     /// Returns the number of invalid files, including key files that the rules refer to.
-    fn unusable(&self) -> u64 {
+    fn invalid_file_count(&self) -> u64 {
         let sources = &self.policy.get().sources;
         let unusable = sources.iter().map(|source| u64::from(source.is_unusable()));
         unusable.sum::<u64>() + u64::from(self.policy.is_unusable())
@@ -176,7 +179,7 @@ pub fn explain<P: Platform>(
     now: u64,
 ) -> Result<Vec<RuleVerdict>, String> {
     let files = Files { keys: None, rules: Some(rules.to_owned()) };
-    let policy = files.load("", Endpoints::Optional, None, &Mutex::default());
+    let policy = files.load("", EndpointsRequirement::Optional, None, &Mutex::default());
     let policy = policy.map_err(|wrong| wrong.join("; "))?;
     for source in &policy.sources {
         // Print the fetch error here, because the rule's verdict only reports that keys are
@@ -193,7 +196,7 @@ pub(crate) fn reload_if_changed(ports: &[Arc<AuthPort>], mailboxes: &Mailboxes<M
         mailboxes.to_verifier(ToVerifier::VerifyAgain);
         ports.iter().flat_map(|port| port.digests()).for_each(|digest| mailboxes.to_node(digest));
     }
-    ports.iter().map(|port| port.unusable()).sum()
+    ports.iter().map(|port| port.invalid_file_count()).sum()
 }
 
 /// Returns whether a file of keys or rules contains only blank lines and comments.
@@ -207,7 +210,7 @@ fn is_blank_file(file: &Path) -> bool {
 }
 
 impl Files {
-    fn blank(&self) -> Vec<PathBuf> {
+    fn blank_files(&self) -> Vec<PathBuf> {
         self.keys.iter().chain(&self.rules).filter(|file| is_blank_file(file)).cloned().collect()
     }
 
@@ -216,9 +219,9 @@ impl Files {
     fn load(
         &self,
         name: &str,
-        endpoints: Endpoints,
+        endpoints: EndpointsRequirement,
         last_poll: Option<&[PathBuf]>,
-        known: &Mutex<Vec<Weak<Source>>>,
+        known: &Mutex<Vec<Weak<KeySource>>>,
     ) -> Result<Policy, Vec<String>> {
         let (mut policy, mut wrong) = (Policy::default(), Vec::new());
         let was_blank = last_poll.unwrap_or_default();
@@ -227,7 +230,8 @@ impl Files {
             match read_reloadable(file).and_then(|text| parse_key_file(file, &text)) {
                 Ok(keys) => {
                     let keys: Keyring = keys.into_iter().collect();
-                    policy.own = Some((KeySet::own(&keys).into(), token::audience(name)));
+                    policy.cluster_keys =
+                        Some((KeySet::from_cluster_keys(&keys).into(), token::audience(name)));
                 }
                 Err(why) => wrong.push(format!("keys-file: {why}")),
             }
@@ -279,7 +283,7 @@ mod tests {
         fs::write(&path, rule("missing.json")).unwrap();
         assert!(port.reload());
         let sources = &port.policy.get().sources;
-        assert!(sources.len() == 1 && sources[0].is_unusable() && port.unusable() == 1);
+        assert!(sources.len() == 1 && sources[0].is_unusable() && port.invalid_file_count() == 1);
         fs::remove_dir_all(&folder).unwrap();
     }
 }

@@ -1,11 +1,11 @@
 //! Decides whether a token is valid on a port and what it allows. The caller supplies the current
 //! time.
 
-use super::keys::{Claims, KeySet, Unverified};
+use super::keys::{Claims, KeySet, VerifyError};
 use super::revocations::{self, identifier, issue_time, token_id};
 use super::rule_index::Rules;
 use super::rules::Rule;
-use super::source::Source;
+use super::source::KeySource;
 use super::token::{self, ADMIN, ADMIN_READ};
 use jsonwebtoken::{Header, decode_header};
 use pico_core::Reason;
@@ -22,10 +22,10 @@ use std::time::Duration;
 pub(crate) struct Policy {
     /// The keys that sign the cluster's own tokens, and the audience (`aud`) that such tokens must
     /// have.
-    pub(super) own: Option<(Arc<KeySet>, String)>,
+    pub(super) cluster_keys: Option<(Arc<KeySet>, String)>,
     pub(super) rules: Rules,
     /// The reloadable key sources that the rules use.
-    pub(super) sources: Vec<Arc<Source>>,
+    pub(super) sources: Vec<Arc<KeySource>>,
 }
 
 /// The circumstances of a verification.
@@ -35,13 +35,13 @@ pub(super) struct Context {
     pub(super) now: u64,
     /// Whether the token is already in use. Its expiry is then no reason for refusal, so that changes
     /// to keys and rules also apply to the calls that have outlasted it.
-    pub(super) again: bool,
+    pub(super) is_recheck: bool,
 }
 
 impl Context {
     /// Returns the context of a token that is presented at `now`.
-    pub(super) const fn first(now: u64) -> Self {
-        Self { now, again: false }
+    pub(super) const fn first_use(now: u64) -> Self {
+        Self { now, is_recheck: false }
     }
 }
 
@@ -93,10 +93,10 @@ pub enum Refusal {
     /// None of the issuer's cached keys matches the token, but fetching the keys again may find
     /// one.
     #[error("the issuer's cached keys include none that matches the token (kid); retry later")]
-    Keys(Arc<Source>),
+    Keys(Arc<KeySource>),
     /// The issuer's keys have never been fetched successfully.
     #[error("the issuer's keys (JWKS) could not be fetched")]
-    NoKeys(Arc<Source>),
+    NoKeys(Arc<KeySource>),
     /// The token is in use, and the only rule that could still accept it has failed to get its keys.
     #[error("the issuer's keys (JWKS) could not be fetched")]
     Unconfirmed,
@@ -151,8 +151,11 @@ fn describe_revocation(of: Revoked) -> &'static str {
 impl Policy {
     /// Returns the policy that accepts only client tokens, signed with this policy's own keys.
     pub(super) fn for_clients(&self) -> Self {
-        let own = self.own.as_ref().map(|(keys, _)| (Arc::clone(keys), token::audience("proxy")));
-        Self { own, ..Self::default() }
+        let cluster_keys = self
+            .cluster_keys
+            .as_ref()
+            .map(|(keys, _)| (Arc::clone(keys), token::audience("proxy")));
+        Self { cluster_keys, ..Self::default() }
     }
 
     /// Verifies a token and returns what it allows, apart from revoked endpoints.
@@ -168,27 +171,28 @@ impl Policy {
             revocations::check(revocations, claims, &id, context.now)?;
             Ok(Some(TokenName::new(&id)))
         };
-        if let Some((keys, audience)) = &self.own {
+        if let Some((keys, audience)) = &self.cluster_keys {
             match keys.verify(&header, token.as_bytes()) {
                 Ok(claims) => {
-                    let mut holder = own(&claims, audience, context)?;
+                    let mut holder = check_cluster_token(&claims, audience, context)?;
                     holder.grant.id = unrevoked_id(&claims)?;
                     return Ok(holder);
                 }
                 // Fall through to the rules: an external issuer may also use symmetric keys.
-                Err(Unverified::Signature | Unverified::UnknownKey) => {}
+                Err(VerifyError::Signature | VerifyError::UnknownKey) => {}
             }
         }
         let claimed = jsonwebtoken::dangerous::insecure_decode_claims::<Claims>(token.as_bytes());
         let claimed = claimed.map_err(|_| Refusal::Malformed)?;
         // Check revocations first, so that they apply even while the issuer's keys are unavailable.
         let id = unrevoked_id(&claimed)?;
-        let Principal { role, grant, .. } = self.by_rules(&header, &claimed, token, context)?;
+        let Principal { role, grant, .. } =
+            self.verify_by_rules(&header, &claimed, token, context)?;
         Ok(Principal::new(role, Grant { id, ..grant }))
     }
 
     /// Evaluates all rules for the token's claimed issuer and merges the endpoints that they allow.
-    fn by_rules(
+    fn verify_by_rules(
         &self,
         header: &Header,
         claimed: &Claims,
@@ -196,7 +200,8 @@ impl Policy {
         context: Context,
     ) -> Result<Principal, Refusal> {
         let (mut granted, mut refused) = (None::<Principal>, Refusal::Unknown);
-        for (_, found) in each_rule(self.rules.candidates(claimed), header, claimed, token, context)
+        for (_, found) in
+            rule_verdicts(self.rules.candidates(claimed), header, claimed, token, context)
         {
             match found {
                 Ok(holder) => match &mut granted {
@@ -224,13 +229,14 @@ impl Policy {
         let claimed = claimed.ok()?;
         let issuer = claimed.get("iss").and_then(Value::as_str);
         let rules = self.rules.iter().filter(|rule| Some(&*rule.issuer) == issuer);
-        let found = each_rule(rules.collect(), &header, &claimed, &token, Context::first(now));
+        let found =
+            rule_verdicts(rules.collect(), &header, &claimed, &token, Context::first_use(now));
         Some(found.map(|(name, found)| (name.to_owned(), found)).collect())
     }
 }
 
 /// Yields the name of each rule and its verdict on a token.
-fn each_rule<'a>(
+fn rule_verdicts<'a>(
     rules: Vec<&'a Rule>,
     header: &Header,
     claimed: &Claims,
@@ -240,16 +246,16 @@ fn each_rule<'a>(
     // Cache the result per key set: rules often share keys, and signature checks are expensive.
     let mut known = Vec::new();
     rules.into_iter().map(move |rule| {
-        let verdict = match rule.claims(header, token, &mut known) {
+        let verdict = match rule.verify_claims(header, token, &mut known) {
             Ok(claims) => rule.grant(&claims, context),
             // A token in use is kept only during the first fetch of a rule that may accept it.
             // Otherwise an unreachable issuer would outweigh the removal of a rule.
-            Err(Refusal::NoKeys(source)) if context.again => {
+            Err(Refusal::NoKeys(source)) if context.is_recheck => {
                 let why =
                     if source.is_new() { Refusal::NoKeys(source) } else { Refusal::Unconfirmed };
                 rule.grant(claimed, context).and(Err(why))
             }
-            Err(Refusal::Keys(_)) if context.again => Err(Refusal::NoSuchKey),
+            Err(Refusal::Keys(_)) if context.is_recheck => Err(Refusal::NoSuchKey),
             Err(why) => Err(why),
         };
         (&*rule.name, verdict)
@@ -257,11 +263,11 @@ fn each_rule<'a>(
 }
 
 /// A key set and the result of verifying a token's signature with it.
-type Verified = (Arc<KeySet>, Result<Claims, Unverified>);
+type Verified = (Arc<KeySet>, Result<Claims, VerifyError>);
 
 impl Rule {
     /// Checks the token's algorithm and signature, and returns its claims.
-    fn claims(
+    fn verify_claims(
         &self,
         header: &Header,
         token: &Token,
@@ -285,9 +291,9 @@ impl Rule {
             found
         };
         found.map_err(|why| match (why, source) {
-            (Unverified::UnknownKey, Some(source)) => Refusal::Keys(Arc::clone(source)),
-            (Unverified::UnknownKey, None) => Refusal::NoSuchKey,
-            (Unverified::Signature, _) => Refusal::Signature,
+            (VerifyError::UnknownKey, Some(source)) => Refusal::Keys(Arc::clone(source)),
+            (VerifyError::UnknownKey, None) => Refusal::NoSuchKey,
+            (VerifyError::Signature, _) => Refusal::Signature,
         })
     }
 
@@ -297,16 +303,21 @@ impl Rule {
             return Err(Refusal::Audience(self.audience.join(" or ")));
         }
         let grant = check_validity(claims, context)?;
-        if let Some((claim, _)) = self.claims.iter().find(|(claim, is)| !claim.is(is, claims)) {
+        if let Some((claim, _)) = self.claims.iter().find(|(claim, is)| !claim.matches(is, claims))
+        {
             return Err(Refusal::Rule(self.name.clone(), claim.name().to_owned()));
         }
-        let endpoints = self.endpoints.iter().filter_map(|template| template.fill(claims));
+        let endpoints = self.endpoints.iter().filter_map(|template| template.expand(claims));
         Ok(Principal::new(self.role, Grant { endpoints: endpoints.collect(), ..grant }))
     }
 }
 
 /// Checks the claims of a cluster-signed token and returns what they allow.
-pub(super) fn own(claims: &Claims, audience: &str, context: Context) -> Result<Principal, Refusal> {
+pub(super) fn check_cluster_token(
+    claims: &Claims,
+    audience: &str,
+    context: Context,
+) -> Result<Principal, Refusal> {
     let role = match (has_audience(claims, audience), audience == token::audience(ADMIN)) {
         (true, false) => Role::User,
         (true, true) => Role::Operator,
@@ -334,12 +345,12 @@ fn check_validity(claims: &Claims, context: Context) -> Result<Grant, Refusal> {
     let mut token = revocations::read_identity(claims)?;
     token.id = identifier(claims, "jti")?;
     let expired = || Refusal::Expired(token.display_name());
-    token.expires = Some(date(claims, "exp").ok_or_else(expired)?);
+    token.expires = Some(numeric_date(claims, "exp").ok_or_else(expired)?);
     if claims.contains_key("nbf") {
         // A token with a malformed start never becomes valid.
-        token.not_before = Some(date(claims, "nbf").unwrap_or(u64::MAX));
+        token.not_before = Some(numeric_date(claims, "nbf").unwrap_or(u64::MAX));
     }
-    token.to_grant(context.now, context.again).map_err(|error| match error {
+    token.to_grant(context.now, context.is_recheck).map_err(|error| match error {
         ClaimsError::Expired => Refusal::Expired(token.display_name()),
         ClaimsError::NotYetValid => Refusal::NotYetValid,
         ClaimsError::NotYetIssued => Refusal::NotYetIssued,
@@ -350,14 +361,14 @@ fn check_validity(claims: &Claims, context: Context) -> Result<Grant, Refusal> {
 /// Returns a token's expiry time and the time to start warning about it, without verifying the
 /// signature.
 pub fn token_expiry(token: &str, now: u64) -> Option<(u64, u64)> {
-    let claims = token::claims(token)?;
-    let ends = date(&claims, "exp")?;
+    let claims = token::unverified_claims(token)?;
+    let ends = numeric_date(&claims, "exp")?;
     let issued = issue_time(&claims).unwrap_or(now);
     Some((ends, ends.saturating_sub(expiry_warning_period(issued, ends))))
 }
 
 /// Reads a `NumericDate` claim as Unix seconds, discarding any fraction.
-pub fn date(claims: &Claims, name: &str) -> Option<u64> {
+pub fn numeric_date(claims: &Claims, name: &str) -> Option<u64> {
     let value = claims.get(name)?;
     let fraction = || Duration::try_from_secs_f64(value.as_f64()?).ok().map(|date| date.as_secs());
     value.as_u64().or_else(fraction)

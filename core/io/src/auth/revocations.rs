@@ -1,7 +1,7 @@
 //! The claims by which a token can be revoked, and the check against the revocations.
 
 use super::keys::Claims;
-use super::policy::{Refusal, date};
+use super::policy::{Refusal, numeric_date};
 use aws_lc_rs::digest::{SHA256, digest};
 use data_encoding::HEXLOWER;
 use pico_core::internal::revocations::Index;
@@ -56,9 +56,10 @@ fn fingerprint(token: &[u8]) -> String {
 /// milliseconds or smaller units.
 pub fn issue_time(claims: &Claims) -> Option<u64> {
     let in_larger_units = |time: &u64| Some(time / 1_000);
-    std::iter::successors(date(claims, "iat"), in_larger_units).find(|time| *time < SECONDS_END)
+    std::iter::successors(numeric_date(claims, "iat"), in_larger_units)
+        .find(|time| *time < SECONDS_LIMIT)
 }
 
 /// The smallest issue time that is not taken for seconds: the year 5138 in seconds, or 1973 in
 /// milliseconds.
-const SECONDS_END: u64 = 100_000_000_000;
+const SECONDS_LIMIT: u64 = 100_000_000_000;

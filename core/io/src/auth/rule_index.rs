@@ -82,7 +82,7 @@ fn conditions(rule: &Rule) -> impl Iterator<Item = Vec<(Claim, &str)>> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::rules::{Endpoints, parse};
+    use super::super::rules::{EndpointsRequirement, parse};
     use serde_json::json;
     use std::fmt::Write as _;
     use std::path::Path;
@@ -96,7 +96,8 @@ mod tests {
             writeln!(text, "{start} r{n}, audience: pico, match: {claims}}}").unwrap();
         }
         let rules =
-            parse(Path::new("r"), &text, Endpoints::Required, false, &mut Vec::new()).unwrap();
+            parse(Path::new("r"), &text, EndpointsRequirement::Required, false, &mut Vec::new())
+                .unwrap();
         for (aud, repo, names) in [
             (json!("pico"), json!("r200"), "r200 r399"),
             (json!(["pico", "all"]), json!(["r301/main", "r102"]), "any r102 r301 r399"),

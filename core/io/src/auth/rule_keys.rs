@@ -1,7 +1,7 @@
 //! Loads the keys that the rules of one file name, once for each distinct location.
 
 use super::keys::KeySet;
-use super::source::{Keys, Location, Source};
+use super::source::{KeySource, Keys, Location};
 use crate::sys::reload::read;
 use crate::transport::tls::ClientTls;
 use serde_json::Value;
@@ -12,19 +12,19 @@ use std::sync::Arc;
 #[derive(Default)]
 pub(super) struct RuleKeys {
     /// The sources of the previous rules, whose cached keys survive a reload.
-    previous: BTreeMap<Location, Arc<Source>>,
-    loaded: BTreeMap<Location, Result<Arc<Source>, String>>,
+    previous: BTreeMap<Location, Arc<KeySource>>,
+    loaded: BTreeMap<Location, Result<Arc<KeySource>, String>>,
     inline: BTreeMap<String, Arc<KeySet>>,
     /// The result of checking each TLS configuration, which loads all of the system's CAs.
-    checked: BTreeMap<ClientTls, Result<(), String>>,
+    tls_checks: BTreeMap<ClientTls, Result<(), String>>,
     /// Whether the rules are being reloaded. A broken key or CA file must then affect only its own
     /// rules, and is reported when its keys are next read or fetched.
     is_reload: bool,
 }
 
 impl RuleKeys {
-    pub(super) fn new(previous: &[Arc<Source>], is_reload: bool) -> Self {
-        let previous = previous.iter().map(|source| (source.at.clone(), Arc::clone(source)));
+    pub(super) fn new(previous: &[Arc<KeySource>], is_reload: bool) -> Self {
+        let previous = previous.iter().map(|source| (source.location.clone(), Arc::clone(source)));
         Self { previous: previous.collect(), is_reload, ..Self::default() }
     }
 
@@ -40,18 +40,18 @@ impl RuleKeys {
     }
 
     /// Returns the keys in a file, which is read now, or at a URL, which is fetched later.
-    pub(super) fn at(&mut self, at: Location) -> Result<Keys, String> {
+    pub(super) fn load_from(&mut self, at: Location) -> Result<Keys, String> {
         let source = self.loaded.entry(at).or_insert_with_key(|at| {
             let known = self.previous.remove(at);
-            let source = known.unwrap_or_else(|| Arc::new(Source::new(at.clone())));
+            let source = known.unwrap_or_else(|| Arc::new(KeySource::new(at.clone())));
             match at {
-                Location::File(file) => match read(file).and_then(|text| source.take(text)) {
+                Location::File(file) => match read(file).and_then(|text| source.store_keys(text)) {
                     Err(why) if !self.is_reload => Err(format!("{}: {why}", file.display()))?,
                     Ok(()) | Err(_) => {}
                 },
                 Location::Url(_) if self.is_reload => {}
                 Location::Url(remote) => {
-                    self.checked.entry(remote.tls.clone()).or_insert_with_key(check).clone()?;
+                    self.tls_checks.entry(remote.tls.clone()).or_insert_with_key(check).clone()?;
                 }
             }
             Ok(source)
@@ -60,7 +60,7 @@ impl RuleKeys {
     }
 
     /// Returns the sources that the rules use.
-    pub(super) fn into_sources(self) -> Vec<Arc<Source>> {
+    pub(super) fn into_sources(self) -> Vec<Arc<KeySource>> {
         self.loaded.into_values().flatten().collect()
     }
 }

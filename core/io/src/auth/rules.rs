@@ -4,10 +4,10 @@
 use super::claims::{Claim, Template};
 use super::rule_index::Rules;
 use super::rule_keys::RuleKeys;
-use super::source::{Keys, Location, Remote, Source};
+use super::source::{KeySource, Keys, Location, Remote};
 use crate::parse::address::split_tls;
 use crate::parse::file_name::resolve;
-use crate::parse::list::{FileErrors, Items, given, list, parse_each};
+use crate::parse::list::{FileErrors, Items, deserialize_present, list, parse_each};
 use crate::transport::tls::ClientTls;
 use jsonwebtoken::Algorithm;
 use pico_core::internal::Role;
@@ -37,7 +37,7 @@ pub(super) struct Rule {
 
 /// What a port's rules must state about endpoints.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Endpoints {
+pub(super) enum EndpointsRequirement {
     /// Each rule lists the endpoints that it allows.
     Required,
     /// The port cannot limit a token to endpoints, so a rule must not appear to do so.
@@ -56,12 +56,12 @@ struct RawRule {
     keys: Option<Spanned<RawKeys>>,
     keys_ca: Option<PathBuf>,
     keys_token_file: Option<PathBuf>,
-    #[serde(default, deserialize_with = "given")]
+    #[serde(default, deserialize_with = "deserialize_present")]
     algorithms: Option<Spanned<Option<Items>>>,
-    #[serde(default, deserialize_with = "given", rename = "match")]
+    #[serde(default, deserialize_with = "deserialize_present", rename = "match")]
     claims: Option<Spanned<BTreeMap<String, String>>>,
     endpoints: Option<Spanned<Items>>,
-    #[serde(default, deserialize_with = "given")]
+    #[serde(default, deserialize_with = "deserialize_present")]
     scope: Option<Spanned<Option<String>>>,
 }
 
@@ -82,22 +82,23 @@ enum RawKeys {
 pub(super) fn parse(
     file: &Path,
     text: &str,
-    endpoints: Endpoints,
+    endpoints: EndpointsRequirement,
     is_reload: bool,
-    sources: &mut Vec<Arc<Source>>,
+    sources: &mut Vec<Arc<KeySource>>,
 ) -> Result<Rules, Vec<String>> {
     let folder = file.parent().unwrap_or(Path::new(""));
     let mut keys = RuleKeys::new(sources, is_reload);
     let (mut rules, mut flaws) = (Vec::new(), FileErrors::default());
-    for Spanned { value, referenced, .. } in list::<RawRule>(text, FORM, &mut flaws) {
+    for Spanned { value, referenced, .. } in list::<RawRule>(text, SYNTAX_HELP, &mut flaws) {
         let line = referenced.line();
         let given =
             value.endpoints.as_ref().map(|given| (given.referenced.line(), given.value.is_empty()));
-        if endpoints == Endpoints::Required && given.is_none_or(|(_, is_empty)| is_empty) {
+        if endpoints == EndpointsRequirement::Required && given.is_none_or(|(_, is_empty)| is_empty)
+        {
             flaws.add(line, "endpoints is missing: list the endpoints that the rule allows".into());
         }
         let scope = value.scope.as_ref().map(|it| (it.referenced.line(), it.value.as_deref()));
-        let role = match (endpoints == Endpoints::Required, scope) {
+        let role = match (endpoints == EndpointsRequirement::Required, scope) {
             (true, None) => Ok(Role::User),
             (true, Some((at, _))) => Err((at, "applies only to the admin port; remove the key")),
             (false, None | Some((_, Some("full")))) => Ok(Role::Operator),
@@ -106,7 +107,7 @@ pub(super) fn parse(
         };
         let role = role.inspect_err(|(at, why)| flaws.add(*at, format!("scope: {why}")));
         let rule = value.read(line, role.unwrap_or(Role::User), folder, &mut keys, &mut flaws);
-        if let Some((at, _)) = given.filter(|_| endpoints == Endpoints::Unsupported)
+        if let Some((at, _)) = given.filter(|_| endpoints == EndpointsRequirement::Unsupported)
             && rule.as_ref().is_some_and(|rule| !rule.endpoints.iter().any(Template::is_any))
         {
             let why = "endpoints: an admin token cannot be limited to endpoints, and would have full \
@@ -149,7 +150,7 @@ fn is_foreign_pattern(value: &str) -> bool {
 
 /// Two fragments for error messages about the rules file: an example of a rule's first line, and
 /// what an empty list (`[]`) means.
-const FORM: (&str, &str) = ("issuer: https://accounts.example.com", "allows nothing");
+const SYNTAX_HELP: (&str, &str) = ("issuer: https://accounts.example.com", "allows nothing");
 
 impl RawRule {
     /// Validates the rule that starts at `line`. The result is usable only if no errors were added
@@ -164,7 +165,7 @@ impl RawRule {
     ) -> Option<Rule> {
         let at = self.keys.as_ref().map_or(line, |keys| keys.referenced.line());
         let keys = self.keys(folder, loaded).map_err(|why| format!("keys: {why}"));
-        let keys = flaws.take(at, keys);
+        let keys = flaws.ok_or_record(at, keys);
         if self.audience.value.is_empty() {
             let why = "audience: expected at least one value; otherwise tokens issued for other \
                 applications would be accepted";
@@ -218,7 +219,7 @@ impl RawRule {
             Some(RawKeys::Set(set)) => return loaded.inline(set),
             Some(RawKeys::At(at)) if at.contains("://") && !at.starts_with('{') => (at, false),
             Some(RawKeys::At(file)) => {
-                return loaded.at(Location::File(resolve(folder, file.as_ref())?));
+                return loaded.load_from(Location::File(resolve(folder, file.as_ref())?));
             }
         };
         if discover && !url.contains("://") {
@@ -227,7 +228,7 @@ impl RawRule {
                     .into(),
             );
         }
-        check(url)?;
+        check_key_url(url)?;
         let path = |key: &str, file: &Option<PathBuf>| {
             let found = file.as_ref().map(|file| resolve(folder, file)).transpose();
             found.map_err(|why| format!("{key}: {why}"))
@@ -236,12 +237,12 @@ impl RawRule {
         let tls = ClientTls { root_cas, ..ClientTls::default() };
         let token_file = path("keys-token-file", &self.keys_token_file)?;
         let remote = Remote { url: url.clone(), discover, tls, token_file };
-        loaded.at(Location::Url(remote))
+        loaded.load_from(Location::Url(remote))
     }
 }
 
 /// Rejects key URLs that an on-path attacker could spoof: only HTTPS and loopback are allowed.
-pub(crate) fn check(address: &str) -> Result<(), String> {
+pub(crate) fn check_key_url(address: &str) -> Result<(), String> {
     let ((host, _), _, tls) = split_tls(address, &["http"])?;
     let loopback = host.eq_ignore_ascii_case("localhost")
         || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
@@ -258,7 +259,7 @@ pub(crate) fn check(address: &str) -> Result<(), String> {
 mod tests {
     use super::*;
 
-    fn parse_rule(more: &str, endpoints: Endpoints) -> Result<Rules, Vec<String>> {
+    fn parse_rule(more: &str, endpoints: EndpointsRequirement) -> Result<Rules, Vec<String>> {
         let text = format!("- {{issuer: a, audience: a, keys: {{keys: []}}, {more}}}");
         parse(Path::new("r"), &text, endpoints, false, &mut Vec::new())
     }
@@ -275,7 +276,11 @@ mod tests {
             ("scope: ", false),
             ("scope: reed", false),
         ] {
-            assert_eq!(parse_rule(more, Endpoints::Unsupported).is_ok(), valid, "{more}");
+            assert_eq!(
+                parse_rule(more, EndpointsRequirement::Unsupported).is_ok(),
+                valid,
+                "{more}"
+            );
         }
     }
 
@@ -287,7 +292,7 @@ mod tests {
             ("endpoints: '{a}-*', match: {a: shop}", 0),
             ("endpoints: '{a}-*', match: {a: 'shop*'}", 1),
         ] {
-            let rules = parse_rule(more, Endpoints::Required).unwrap();
+            let rules = parse_rule(more, EndpointsRequirement::Required).unwrap();
             assert_eq!(rules.warnings.len(), count, "{more}");
         }
     }
@@ -304,7 +309,7 @@ mod tests {
             ("“repo:a/*”", 0),
         ] {
             let more = format!("endpoints: “a”, match: {{sub: '{value}'}}");
-            let rules = parse_rule(&more, Endpoints::Required).unwrap();
+            let rules = parse_rule(&more, EndpointsRequirement::Required).unwrap();
             assert_eq!(rules.warnings.len(), count, "{value}");
         }
     }
@@ -313,9 +318,10 @@ mod tests {
     fn every_error_in_a_rules_file_is_reported_with_its_line() {
         let text = "- issuer: https://a.example\n  audience: a\n  keyz: [x]\n  algorithms: [ES256, X]\n  \
                     endpoints:\n  - b\n  - a b\n- audience: b\n  endpoints: a\n";
-        let wrong = parse(Path::new("r"), text, Endpoints::Required, false, &mut Vec::new())
-            .map(|_| ())
-            .unwrap_err();
+        let wrong =
+            parse(Path::new("r"), text, EndpointsRequirement::Required, false, &mut Vec::new())
+                .map(|_| ())
+                .unwrap_err();
         let starts =
             ["r:3: unknown key keyz", "r:4: algorithms: ", "r:7: endpoints: ", "r:8: issuer"];
         assert_eq!(wrong.len(), starts.len(), "{wrong:?}");

@@ -17,12 +17,12 @@ pub(super) enum Keys {
     /// Keys written inline in the rule.
     Fixed(Arc<KeySet>),
     /// Keys loaded from a file or URL, which may change.
-    Loaded(Arc<Source>),
+    Loaded(Arc<KeySource>),
 }
 
 /// A reloadable set of an issuer's keys.
-pub struct Source {
-    pub(super) at: Location,
+pub struct KeySource {
+    pub(super) location: Location,
     state: Mutex<State>,
     /// Every token that waits for a fetch holds a clone, so the reference count is their number.
     waiters: Arc<()>,
@@ -62,7 +62,7 @@ struct State {
     /// Whether the keys have changed since the verifier last checked.
     changed: bool,
     /// When an unknown key ID last triggered a fetch.
-    missed: Option<Instant>,
+    last_miss_at: Option<Instant>,
     /// Whether a fetch is in progress.
     fetching: bool,
     /// Whether any fetch has finished.
@@ -84,23 +84,23 @@ impl Keys {
 
     /// Returns the key source if the keys come from a URL, in which case another fetch may find
     /// newer keys.
-    pub(super) fn remote(&self) -> Option<&Arc<Source>> {
+    pub(super) fn remote(&self) -> Option<&Arc<KeySource>> {
         match self {
-            Self::Loaded(source) if matches!(source.at, Location::Url(_)) => Some(source),
+            Self::Loaded(source) if matches!(source.location, Location::Url(_)) => Some(source),
             Self::Fixed(_) | Self::Loaded(_) => None,
         }
     }
 }
 
-impl Source {
-    pub(super) fn new(at: Location) -> Self {
-        Self { at, state: Mutex::default(), waiters: Arc::default() }
+impl KeySource {
+    pub(super) fn new(location: Location) -> Self {
+        Self { location, state: Mutex::default(), waiters: Arc::default() }
     }
 
     /// Marks a fetch as started. Returns `false` if one is in progress or the source is not a URL.
     pub(super) fn begin_fetch(&self, now: Instant) -> bool {
         let mut state = lock(&self.state);
-        if state.fetching || !matches!(self.at, Location::Url(_)) {
+        if state.fetching || !matches!(self.location, Location::Url(_)) {
             return false;
         }
         (state.fetching, state.fetch_starts[0]) = (true, Some(now));
@@ -110,11 +110,12 @@ impl Source {
     /// Marks a fetch as started because a token names an unknown key. Anyone can send such a token,
     /// so these fetches are rate limited. Returns whether the caller should fetch.
     pub(super) fn begin_fetch_on_miss(&self, now: Instant) -> bool {
-        let recently = lock(&self.state).missed.is_some_and(|missed| now - missed < MISS_INTERVAL);
+        let recently =
+            lock(&self.state).last_miss_at.is_some_and(|missed| now - missed < MISS_INTERVAL);
         if recently || !self.begin_fetch(now) {
             return false;
         }
-        lock(&self.state).missed = Some(now);
+        lock(&self.state).last_miss_at = Some(now);
         true
     }
 
@@ -148,8 +149,8 @@ impl Source {
     /// Reloads the keys if the source is a file, and returns whether they changed. An invalid file
     /// produces an error only once, until it becomes valid again.
     pub(super) fn reload(&self) -> Result<bool, String> {
-        let Location::File(file) = &self.at else { return Ok(false) };
-        let taken = read(file).and_then(|text| self.take(text));
+        let Location::File(file) = &self.location else { return Ok(false) };
+        let taken = read(file).and_then(|text| self.store_keys(text));
         let mut state = lock(&self.state);
         match taken {
             Ok(()) => {
@@ -167,26 +168,26 @@ impl Source {
     }
 
     /// Parses and stores keys that were read or fetched.
-    pub(super) fn take(&self, text: Vec<u8>) -> Result<(), String> {
+    pub(super) fn store_keys(&self, text: Vec<u8>) -> Result<(), String> {
         let (is_same, had_keys, was_invalid) = {
             let state = lock(&self.state);
             (state.text == text, state.keys.is_some(), state.error_reported)
         };
         if !(is_same && had_keys) {
-            let public = matches!(self.at, Location::Url(_));
+            let public = matches!(self.location, Location::Url(_));
             // Removing the last usable key must not leave it in effect. A file is also empty while
             // it is being rewritten, so wait for a second poll.
             let is_withdrawn =
                 |why: &str| why.starts_with(NO_SIGNING_KEY) || was_invalid && is_blank(&text);
             let keys = match KeySet::read(&text, public) {
                 Err(why) if had_keys && is_withdrawn(&why) => {
-                    log::signing_keys_ignored(&self.at.to_string(), &why);
+                    log::signing_keys_ignored(&self.location.to_string(), &why);
                     KeySet::default()
                 }
                 read => read?,
             };
             if !keys.skipped.is_empty() {
-                log::signing_keys_ignored(&self.at.to_string(), &keys.skipped.join("; "));
+                log::signing_keys_ignored(&self.location.to_string(), &keys.skipped.join("; "));
             }
             let mut state = lock(&self.state);
             (state.keys, state.text, state.changed) = (Some(Arc::new(keys)), text, true);
@@ -211,9 +212,9 @@ impl fmt::Display for Location {
     }
 }
 
-impl fmt::Debug for Source {
+impl fmt::Debug for KeySource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Source").field(&self.at).finish()
+        f.debug_tuple("KeySource").field(&self.location).finish()
     }
 }
 
@@ -229,8 +230,8 @@ const WAITING_MAX: usize = 512;
 mod tests {
     use super::*;
 
-    fn fetching() -> Source {
-        let source = Source::new(Location::File(PathBuf::new()));
+    fn fetching() -> KeySource {
+        let source = KeySource::new(Location::File(PathBuf::new()));
         lock(&source.state).fetching = true;
         source
     }

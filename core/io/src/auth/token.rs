@@ -30,16 +30,17 @@ pub fn sign(key: &Key, claims: &Value) -> jsonwebtoken::errors::Result<String> {
 }
 
 /// Decodes a JWT's claims without verifying its signature.
-pub fn claims(token: &str) -> Option<Claims> {
+pub fn unverified_claims(token: &str) -> Option<Claims> {
     decode_header(token).ok()?;
     jsonwebtoken::dangerous::insecure_decode_claims(token).ok()
 }
 
 /// Returns the index of the key that signed the token.
-pub fn signer(keys: &[Key], token: &str) -> Option<usize> {
+pub fn signing_key_index(keys: &[Key], token: &str) -> Option<usize> {
     let header = decode_header(token).ok()?;
-    let signs =
-        |key: &Key| KeySet::own(&[*key].into_iter().collect()).verify(&header, token.as_bytes());
+    let signs = |key: &Key| {
+        KeySet::from_cluster_keys(&[*key].into_iter().collect()).verify(&header, token.as_bytes())
+    };
     keys.iter().position(|key| signs(key).is_ok())
 }
 
@@ -58,14 +59,14 @@ pub fn expiry_caveat(token: &str) -> &'static str {
 /// Explains why the upstream port would refuse this token for `endpoint`, judging only by the
 /// token's claims. Returns `None` if they show no problem.
 pub fn diagnose(token: &str, endpoint: &str, now: u64) -> Option<String> {
-    let Some(claims) = claims(token) else {
+    let Some(claims) = unverified_claims(token) else {
         return Some("the token is not a JWT (create one with pico token create)".into());
     };
     if is_credential(token.as_bytes()) && credential_scope(&claims) == "read" {
         return Some("the credential has the scope read, but agents need the scope connect".into());
     }
     let utc = |date| Clock::utc(date).unwrap_or_default();
-    match (policy::date(&claims, "exp"), policy::date(&claims, "nbf")) {
+    match (policy::numeric_date(&claims, "exp"), policy::numeric_date(&claims, "nbf")) {
         (Some(ends), _) if ends <= now => {
             return Some(format!("the token expired at {}{}", utc(ends), expiry_caveat(token)));
         }
@@ -97,7 +98,8 @@ pub fn diagnose(token: &str, endpoint: &str, now: u64) -> Option<String> {
 pub fn rejection_reason(claims: &Claims, now: u64) -> Option<String> {
     let mut flaw = None;
     for port in PORTS {
-        match policy::own(claims, &audience(port), policy::Context::first(now)) {
+        match policy::check_cluster_token(claims, &audience(port), policy::Context::first_use(now))
+        {
             Ok(holder) if port == ADMIN || !holder.grant.endpoints.is_empty() => return None,
             Ok(_) => flaw = Some("the token allows no endpoints".into()),
             Err(policy::Refusal::Audience(_)) => {}

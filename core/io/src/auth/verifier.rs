@@ -28,7 +28,7 @@ pub struct Verifier {
     inner: CoreVerifier,
     ports: Vec<Arc<AuthPort>>,
     /// Each port's token policy as last seen, kept to detect when a reload replaces it.
-    known: Vec<Arc<Policy>>,
+    last_policies: Vec<Arc<Policy>>,
     fetch: Fetch,
     /// Requests that are waiting for a key fetch, with their deadlines, in arrival order.
     waiting: VecDeque<(Instant, VerifyRequest)>,
@@ -42,7 +42,7 @@ pub struct Verifier {
 struct VerifyRequest {
     check: TokenCheck,
     /// When the token was presented. Keys fetched after this time need not be fetched again.
-    presented: Instant,
+    presented_at: Instant,
     /// The request's place among those that wait for the same keys, while it waits.
     slot: Option<WaitSlot>,
 }
@@ -69,7 +69,7 @@ impl Verifier {
         let mut verifier = Self {
             io,
             inner: CoreVerifier::for_workers(now, workers),
-            known: ports.iter().map(|port| port.policy.get()).collect(),
+            last_policies: ports.iter().map(|port| port.policy.get()).collect(),
             ports,
             fetch,
             waiting: VecDeque::new(),
@@ -97,10 +97,10 @@ impl Verifier {
             let check = TokenCheck::new(worker, port, token, is_recheck, registry);
             self.verify(
                 now + KEY_WAIT_TIMEOUT,
-                VerifyRequest { check, presented: now, slot: None },
+                VerifyRequest { check, presented_at: now, slot: None },
             );
         } else if let ToVerifier::VerifyAgain = message {
-            self.changed();
+            self.retry_waiting();
         } else {
             self.forward(message);
         }
@@ -117,7 +117,7 @@ impl Verifier {
         let now = self.io.clock.now();
         let mut found = self.evaluate(&request.check);
         if let Err(Refusal::Keys(source)) = &found
-            && source.is_newer_than(request.presented)
+            && source.is_newer_than(request.presented_at)
         {
             found = Err(Refusal::NoSuchKey);
         }
@@ -135,7 +135,7 @@ impl Verifier {
                 return self.io.timers.set(Timer::Patience, self.waiting[0].0);
             }
         }
-        self.answer(request.check, found);
+        self.send_result(request.check, found);
     }
 
     fn evaluate(&mut self, check: &TokenCheck) -> Result<Principal, Refusal> {
@@ -145,7 +145,7 @@ impl Verifier {
             return result.map_err(Refusal::Credential);
         }
         let policy = self.policy(check.port()).ok_or(Refusal::Unknown)?;
-        let context = Context { now: self.inner.unix_time(), again: check.is_recheck() };
+        let context = Context { now: self.inner.unix_time(), is_recheck: check.is_recheck() };
         let result = policy.verify(&token, context, self.inner.revocations());
         let cause = match result {
             Err(Refusal::Expired(_)) => Cause::TokenExpired,
@@ -153,7 +153,7 @@ impl Verifier {
             Ok(_) | Err(_) => return result,
         };
         // A token can be refused for these causes before its signature is checked.
-        let lenient = Context { again: true, ..context };
+        let lenient = Context { is_recheck: true, ..context };
         if check.port() == Port::Upstream
             && let Ok(holder) = policy.verify(&token, lenient, &Index::default())
         {
@@ -171,7 +171,7 @@ impl Verifier {
         }
     }
 
-    fn answer(&mut self, check: TokenCheck, found: Result<Principal, Refusal>) {
+    fn send_result(&mut self, check: TokenCheck, found: Result<Principal, Refusal>) {
         if let Err(why) = &found {
             let throttle = self.log_throttles.entry((check.port(), why.category())).or_default();
             if let Some(suppressed) = throttle.admit(self.io.clock.now(), LOG_INTERVAL) {
@@ -182,7 +182,7 @@ impl Verifier {
     }
 
     /// Retries the waiting requests after a key fetch or a rule change.
-    fn changed(&mut self) {
+    fn retry_waiting(&mut self) {
         for (until, request) in std::mem::take(&mut self.waiting) {
             self.verify(until, request);
         }
@@ -194,10 +194,10 @@ impl Verifier {
     /// Returns whether any policy or key set has changed since the previous call.
     fn has_changed(&mut self) -> bool {
         let now: Vec<_> = self.ports.iter().map(|port| port.policy.get()).collect();
-        let same = now.iter().zip(&self.known).all(|(now, known)| Arc::ptr_eq(now, known));
+        let same = now.iter().zip(&self.last_policies).all(|(now, known)| Arc::ptr_eq(now, known));
         let sources = now.iter().flat_map(|policy| &policy.sources);
         let fetched = sources.fold(false, |any, source| source.has_changed() | any);
-        self.known = now;
+        self.last_policies = now;
         if !same {
             // The new rules may name new issuers, so fetch keys now.
             self.io.timers.set(Timer::Refresh, self.io.clock.now());
@@ -209,13 +209,13 @@ impl Verifier {
 
     fn refresh(&mut self) {
         let now = self.io.clock.now();
-        for source in self.known.iter().flat_map(|policy| &policy.sources) {
+        for source in self.last_policies.iter().flat_map(|policy| &policy.sources) {
             if source.begin_fetch(now) {
                 (self.fetch)(source);
             }
         }
         self.io.timers.set(Timer::Refresh, now + REFRESH_INTERVAL);
-        let rules = self.known.iter().flat_map(|policy| policy.rules.iter());
+        let rules = self.last_policies.iter().flat_map(|policy| policy.rules.iter());
         let issuers: BTreeSet<_> = rules.map(|rule| TokenName::new(&rule.issuer)).collect();
         if issuers != self.issuers {
             self.issuers.clone_from(&issuers);

@@ -48,8 +48,8 @@ impl TransportFactory {
     #[doc(hidden)]
     #[deprecated(note = "renamed to `with_tls`")]
     #[must_use]
-    pub fn secured(self, tls: Vec<Arc<TlsPort>>, connections: usize) -> Self {
-        self.with_tls(tls, connections)
+    pub fn secured(self, tls: Vec<Arc<TlsPort>>, connection_limit: usize) -> Self {
+        self.with_tls(tls, connection_limit)
     }
 
     #[doc(hidden)]

@@ -11,7 +11,7 @@ impl Tls {
     /// Sets whether clients that use plain HTTP instead of TLS are also accepted.
     #[must_use]
     pub fn or_plain(mut self, or_plain: bool) -> Self {
-        self.or_plain = or_plain;
+        self.accepts_plain = or_plain;
         self
     }
 }
@@ -22,7 +22,7 @@ impl TransportFactory {
     pub fn accepted(&mut self, port: Port) -> Transport {
         let mut transport = self.transport(port);
         if let Transport::Tls(tls) = &mut transport {
-            tls.or_plain = self.accepts_plain(port);
+            tls.accepts_plain = self.accepts_plain(port);
         }
         transport
     }
@@ -32,7 +32,7 @@ impl Channel {
     /// Creates the channel for a connection that was accepted or is being dialed.
     pub fn new(origin: Origin, mut transport: Transport) -> Self {
         let or_plain = if let Transport::Tls(tls) = &mut transport {
-            mem::take(&mut tls.or_plain)
+            mem::take(&mut tls.accepts_plain)
         } else {
             false
         };

@@ -1,9 +1,9 @@
 //! Agent configuration.
 
 mod access;
+mod access_rules;
 mod folder;
 mod forwarding;
-mod gates;
 mod headers;
 mod health_check;
 mod host_header;
@@ -17,9 +17,9 @@ mod routes;
 mod tcp;
 
 use access::ServiceAccess;
+pub use access_rules::ListenerAccessRules;
 pub use folder::Folder;
 use forwarding::Forwarding;
-pub use gates::Gates;
 use health_check::ServiceHealth;
 use host_header::host_header_of;
 use http_version::HttpVersion;
@@ -112,7 +112,7 @@ pub struct Agent {
     /// Default access rules for services. A listener can override them.
     access: ServiceAccess,
     #[doc(hidden)]
-    pub gates: Gates,
+    pub gates: ListenerAccessRules,
     /// Whether the agent reports who can reach its listeners, for the screen.
     #[doc(hidden)]
     pub report_access: bool,
@@ -180,7 +180,7 @@ impl Agent {
     pub fn load(sources: Sources, runnable: bool) -> Result<(Self, Vec<Setting>), Refusal> {
         let (mut agent, mut errors) = (Self::default(), ConfigErrors::default());
         let layers = KEYS.load(&mut agent, sources, &mut errors);
-        if let (true, None, Some(file)) = (runnable, &layers.listed, &layers.file) {
+        if let (true, None, Some(file)) = (runnable, &layers.listeners_location, &layers.file) {
             errors.add(format!("{file}: {LISTENERS}: expected at least one listener"));
         }
         if runnable && let Some(from) = layers.empty_source(CONFIG) {
@@ -195,8 +195,8 @@ impl Agent {
             agent.tcp.check(layers.listeners.len()).into_iter().for_each(|why| errors.add(why));
         }
         agent.supplied_tls.clone_from(&layers.supplied_tls);
-        agent.check(&mut errors);
-        layers.locate(&mut errors);
+        agent.validate(&mut errors);
+        layers.add_locations(&mut errors);
         errors.finish()?;
         agent.warnings.extend(layers.warnings());
         agent.login.clone_from(&layers.profile);
@@ -231,14 +231,14 @@ impl Agent {
         self.health_checks.extend(self.health.to_check().map(|check| (0, check)));
         let access = self.access.clone();
         (access.check_only_listener())
-            .and_then(|()| self.guard_http(&access, &listener.endpoint))
+            .and_then(|()| self.apply_http_access(&access, &listener.endpoint))
             .map_err(|why| Refusal(format!("service.access.{why}")))?;
         if !tls && !self.routes.has_tls_flag() && self.service_tls != ClientTls::default() {
             return Err(Refusal(format!("service.tls: SERVICE {NEEDS_HTTPS}")));
         }
         let tls = tls.then(|| self.service_tls.clone());
         let with_key = |why: String| format!("service.tls.{why}");
-        self.serve(
+        self.add_listener(
             Listener { host_header: self.host_header.clone(), ..listener },
             tls,
             self.http_version,
@@ -258,7 +258,7 @@ impl Agent {
         self.settings.service_wires.clear();
         self.settings.service_protocols.clear();
         self.settings.service_rules.clear();
-        self.gates = Gates::default();
+        self.gates = ListenerAccessRules::default();
         self.listener_forwarding.clear();
         self.listener_headers.clear();
         self.tcp.clear();
@@ -332,7 +332,7 @@ impl Agent {
     }
 
     /// Adds a listener. The agent connects to its service over TLS if `tls` is set.
-    pub(crate) fn serve(
+    pub(crate) fn add_listener(
         &mut self,
         listener: Listener,
         tls: Option<ClientTls>,
@@ -347,19 +347,19 @@ impl Agent {
     }
 
     /// Reads the token file and validates constraints that involve several keys.
-    fn check(&mut self, errors: &mut ConfigErrors) {
+    fn validate(&mut self, errors: &mut ConfigErrors) {
         if let Some(file) = &self.token_file {
             if self.settings.token.is_some() {
                 errors.add(
                     "connect.token-file: conflicts with connect.token; set only one of them".into(),
                 );
             }
-            self.settings.token = errors.take(read_token(file));
+            self.settings.token = errors.ok_or_record(read_token(file));
             self.settings.fresh_tokens = true;
         }
         self.check_server(errors);
-        errors.take(self.inspector.check());
-        errors.take(self.settings.check().map_err(|why| why.to_string()));
+        errors.ok_or_record(self.inspector.check());
+        errors.ok_or_record(self.settings.check().map_err(|why| why.to_string()));
     }
 }
 
@@ -408,7 +408,7 @@ impl Default for Agent {
             report_gateways: false,
             instance: None,
             access: ServiceAccess::default(),
-            gates: Gates::default(),
+            gates: ListenerAccessRules::default(),
             tcp: TcpListeners::default(),
             in_process: InProcessServices::default(),
             folders: BTreeMap::new(),
@@ -427,14 +427,17 @@ pub fn read_token(file: &Path) -> Result<String, String> {
 
 /// Builds a listener from the `ENDPOINT` and `SERVICE` arguments. `addr` is a port, `host:port` or
 /// a URL. The flag in the result is true if the service uses TLS.
-pub fn listener(endpoint: &str, addr: &str) -> Result<(Listener, bool), Refusal> {
+pub fn parse_listener(endpoint: &str, addr: &str) -> Result<(Listener, bool), Refusal> {
     let service = service(addr).map_err(|why| Folder::suggest(addr, why));
-    let (endpoint, (service, tls)) = arguments(endpoint_id(endpoint), service)?;
+    let (endpoint, (service, tls)) = parse_arguments(endpoint_id(endpoint), service)?;
     Ok((Listener { endpoint, service, host_header: HostHeader::Keep }, tls))
 }
 
 /// Returns the parsed `ENDPOINT` and `SERVICE` arguments, or the errors of both.
-fn arguments<E, S>(id: Result<E, String>, service: Result<S, String>) -> Result<(E, S), Refusal> {
+fn parse_arguments<E, S>(
+    id: Result<E, String>,
+    service: Result<S, String>,
+) -> Result<(E, S), Refusal> {
     let id = id.map_err(|why| format!("ENDPOINT: {why}"));
     match (id, service.map_err(|why| format!("SERVICE: {why}"))) {
         (Ok(id), Ok(service)) => Ok((id, service)),

@@ -15,7 +15,7 @@ impl Auth {
         let mut opened = Vec::new();
         for (name, port, files) in self.ports() {
             let port = AuthPort::open(name, port, files);
-            opened.extend(errors.take_all(&format!("{name}.auth."), port).flatten());
+            opened.extend(errors.ok_or_record_all(&format!("{name}.auth."), port).flatten());
         }
         opened
     }
@@ -29,11 +29,11 @@ macro_rules! port_auth {
             key(concat!($name, ".keys-file"), "FILE!", "")
                 .help("Require a token from pico token create, signed with one of the keys in \
                        this file")
-                .set(|s, text| tls::file(&mut s.$($files).+.keys, text)),
+                .set(|s, text| tls::set_file(&mut s.$($files).+.keys, text)),
             key(concat!($name, ".rules-file"), "FILE!", "")
                 .help("Require a JWT that matches a rule in this file. The rules list trusted \
                        issuers (OIDC, JWKS) and the endpoints that their tokens may use")
-                .set(|s, text| tls::file(&mut s.$($files).+.rules, text)),
+                .set(|s, text| tls::set_file(&mut s.$($files).+.rules, text)),
         ]
     };
 }

@@ -1,7 +1,7 @@
 //! The configuration keys of `pico cluster`.
 
 use super::key::{Key, Keys, key};
-use super::tls::file;
+use super::tls::set_file;
 use super::value::{address, count, duration};
 use super::{ConfigErrors, Refusal, SERVER_KEYS, Server, Setting, Warning};
 use clap::{ArgMatches, Command};
@@ -31,7 +31,7 @@ impl Cluster {
     pub fn load(matches: &ArgMatches) -> Result<(Self, Vec<Setting>), Refusal> {
         let (mut cluster, mut errors) = (Self::default(), ConfigErrors::default());
         let layers = KEYS.load(&mut cluster, KEYS.sources(matches), &mut errors);
-        layers.locate(&mut errors);
+        layers.add_locations(&mut errors);
         errors.finish()?;
         layers.warnings().into_iter().for_each(|what| Warning::Setting(what).print());
         for what in cluster.unauthenticated_agents().unwrap_or_default() {
@@ -94,7 +94,7 @@ const LOCAL_CLUSTER: &[Key<Cluster>] = &[
         .set(|s, text| duration(text).map(|found| s.drain_delay = found)),
     key("server-config", "FILE!", "")
         .help("Configuration file for pico server, read each time a node starts")
-        .set(|s, text| file(&mut s.server_config, text)),
+        .set(|s, text| set_file(&mut s.server_config, text)),
 ];
 
 /// Maximum number of nodes. Each node is a process of several megabytes, and all run on one

@@ -1,16 +1,16 @@
 //! Parses the file that `deny-networks-file` names (`spec/access.md`).
 
 use crate::parse::text::decode;
-use crate::sys::reload::{Reloaded, read};
+use crate::sys::reload::{Reloadable, read};
 use ipnet::IpNet;
 use pico_core::internal::rules::{NetworkSet, parse_network};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Loads a file with one network per line.
-pub(super) fn open(file: PathBuf) -> Result<Reloaded<NetworkSet>, String> {
+pub(super) fn open(file: PathBuf) -> Result<Reloadable<NetworkSet>, String> {
     let was_blank = AtomicBool::new(true);
-    Reloaded::from_file(file, move |file: &Path| {
+    Reloadable::from_file(file, move |file: &Path| {
         let text = decode(&read(file)?)?;
         // A file is briefly empty while a program rewrites it, so a second poll must confirm that.
         let is_new = !was_blank.swap(text.is_empty(), Ordering::Relaxed);

@@ -5,18 +5,18 @@ use super::key::{Key, Keys};
 use super::layers::Layers;
 
 /// A key without a value in the file, or an empty environment variable.
-pub(super) struct Empty {
+pub(super) struct EmptySetting {
     /// The name of the key, or [`CONFIG`].
     pub(super) name: String,
     /// The location in the file, or the name of the variable.
-    pub(super) from: String,
+    pub(super) source: String,
 }
 
 impl Layers {
     /// Returns where the setting `name` is empty, unless another source sets it.
     pub(super) fn empty_source(&self, name: &str) -> Option<&str> {
         let found = self.empty.iter().find(|empty| empty.name == name);
-        found.filter(|_| !self.is_given(name)).map(|empty| empty.from.as_str())
+        found.filter(|_| !self.is_given(name)).map(|empty| empty.source.as_str())
     }
 }
 
@@ -24,7 +24,7 @@ impl<S> Keys<S> {
     /// Warns about the empty settings that probably were meant to restrict something.
     pub(super) fn warn_about_open_defaults(&self, layers: &mut Layers) {
         let names =
-            self.rows().filter(|key| has_open_default(key)).map(|key| (key.name, key.default));
+            self.iter().filter(|key| has_open_default(key)).map(|key| (key.name, key.default));
         for (name, default) in names.chain([(CONFIG, "")]) {
             let Some(from) = layers.empty_source(name) else { continue };
             let effect = match default.trim_matches(['(', ')']) {
@@ -33,7 +33,7 @@ impl<S> Keys<S> {
             };
             let warning =
                 format!("{from}: {name} is empty, so {effect}; set a value, or remove it");
-            layers.doubtful.push(warning);
+            layers.other_warnings.push(warning);
         }
     }
 }

@@ -6,9 +6,9 @@ use super::users::{UsersFile, read_users_file};
 use crate::log;
 use crate::parse::file_name;
 use crate::parse::list::{FileErrors, Items, list, parse_each};
-use crate::parse::suggest::{one_of, unknown};
+use crate::parse::suggest::{one_of, unknown_key_error};
 use crate::parse::text::read_reloadable;
-use crate::sys::reload::{Change, Reloaded};
+use crate::sys::reload::{Change, Reloadable};
 use crate::sys::thread::lock;
 use pico_core::auth::EndpointPattern;
 use pico_core::endpoints::{Authentication, Rule, Rules};
@@ -25,7 +25,7 @@ use std::sync::{Arc, Mutex};
 /// The reloadable file of endpoint rules, and the users files that it names. Each file is reloaded
 /// on its own, so that an error in one holds up no change in another.
 pub(crate) struct EndpointsFile {
-    parsed: Reloaded<Arc<Parsed>>,
+    parsed: Reloadable<Arc<Parsed>>,
     users: Mutex<BTreeMap<PathBuf, UsersFile>>,
 }
 
@@ -37,7 +37,7 @@ struct Parsed {
     /// The users file of each rule that has one, by the rule's index.
     users_files: BTreeMap<usize, UsersPath>,
     /// The files of denied networks, each with the indexes of its rules.
-    denylists: BTreeMap<PathBuf, (Reloaded<NetworkSet>, Vec<usize>)>,
+    denylists: BTreeMap<PathBuf, (Reloadable<NetworkSet>, Vec<usize>)>,
     warnings: Vec<String>,
 }
 
@@ -47,7 +47,7 @@ struct UsersPath {
     path: PathBuf,
     line: u64,
     /// The error to report instead of the path, if the file is missing and its name may be a secret.
-    bad_name: Option<String>,
+    redacted_error: Option<String>,
 }
 
 impl EndpointsFile {
@@ -59,14 +59,14 @@ impl EndpointsFile {
             let text = read_reloadable(&file).map_err(|why| vec![why])?;
             parse(&file, &text, requires_tokens).map(Arc::new)
         };
-        let parsed = Reloaded::open(vec![path.clone()], make)?;
+        let parsed = Reloadable::open(vec![path.clone()], make)?;
         let (mut users, mut flaws) = (BTreeMap::new(), FileErrors::default());
-        for UsersPath { path: file, line, bad_name } in parsed.get().users_files.values() {
+        for UsersPath { path: file, line, redacted_error } in parsed.get().users_files.values() {
             if !users.contains_key(file) && !flaws.is_full() {
-                let found = bad_name.clone().map_or_else(|| read_users_file(file), Err);
+                let found = redacted_error.clone().map_or_else(|| read_users_file(file), Err);
                 let found = found.map_err(|why| format!("users-file: {why}"));
-                let found = flaws.take(*line, found).unwrap_or_default();
-                users.insert(file.clone(), UsersFile::loaded(file.clone(), found));
+                let found = flaws.ok_or_record(*line, found).unwrap_or_default();
+                users.insert(file.clone(), UsersFile::from_loaded(file.clone(), found));
             }
         }
         flaws.into_result(&path)?;
@@ -122,10 +122,10 @@ impl EndpointsFile {
     fn reload_users(&self) -> bool {
         let mut users = lock(&self.users);
         let (mut known, mut changed) = (std::mem::take(&mut *users), false);
-        for UsersPath { path, bad_name, .. } in self.parsed.get().users_files.values() {
+        for UsersPath { path, redacted_error, .. } in self.parsed.get().users_files.values() {
             users.entry(path.clone()).or_insert_with(|| {
                 let Some(mut file) = known.remove(path) else {
-                    return UsersFile::added(path.clone(), bad_name.clone());
+                    return UsersFile::load_new(path.clone(), redacted_error.clone());
                 };
                 changed |= file.reload_if_changed().is_some();
                 file
@@ -139,8 +139,8 @@ impl UsersPath {
     /// Resolves the path `named` relative to the directory of `file`.
     fn new(file: &Path, named: &str, line: u64) -> Self {
         let folder = file.parent().unwrap_or(Path::new(""));
-        let bad_name = file_name::resolve(folder, named.as_ref()).err();
-        Self { path: folder.join(named), line, bad_name }
+        let redacted_error = file_name::resolve(folder, named.as_ref()).err();
+        Self { path: folder.join(named), line, redacted_error }
     }
 }
 
@@ -226,7 +226,7 @@ pub fn rule_keys() -> impl Iterator<Item = &'static str> + Clone {
 fn parse(file: &Path, text: &str, requires_tokens: bool) -> Result<Parsed, Vec<String>> {
     let (mut parsed, mut index) = (Parsed::default(), PatternIndex::default());
     let (mut flaws, mut patterns) = (FileErrors::default(), Vec::<EndpointPattern>::new());
-    for Spanned { mut value, referenced, .. } in list::<RawRule>(text, FORM, &mut flaws) {
+    for Spanned { mut value, referenced, .. } in list::<RawRule>(text, SYNTAX_HELP, &mut flaws) {
         let line = referenced.line();
         let Some(endpoint) = value.take_endpoint(line, &mut flaws) else { continue };
         if value.take_hosts(&endpoint, &mut parsed.hosts, &mut flaws) && value.0.is_empty() {
@@ -273,7 +273,7 @@ impl RawRule {
             let why = |_| format!("expected an endpoint ID with at most one *, not {text:?}");
             EndpointPattern::parse(&clean(text)).map_err(why)
         };
-        parse_each("endpoint", flaws.take(line, given)?, flaws, parse).pop()
+        parse_each("endpoint", flaws.ok_or_record(line, given)?, flaws, parse).pop()
     }
 
     /// Adds the rule's custom domains to `hosts`. Returns `false` if the rule has no such key.
@@ -325,7 +325,7 @@ impl RawRule {
                         parse_each(&name, given, flaws, |it| Ok(UsersPath::new(file, it, line)))
                             .pop();
                 }
-                _ => flaws.add(line, unknown(&name, rule_keys())),
+                _ => flaws.add(line, unknown_key_error(&name, rule_keys())),
             }
             lines.insert(name, line);
         }
@@ -350,7 +350,7 @@ const DENY_FILE: &str = "deny-networks-file";
 const USERS_FILE: &str = "users-file";
 /// Two fragments for error messages about the endpoints file: an example of a rule's first line,
 /// and what an empty list (`[]`) means.
-const FORM: (&str, &str) = ("endpoint: my-endpoint", "has no rules");
+const SYNTAX_HELP: (&str, &str) = ("endpoint: my-endpoint", "has no rules");
 
 #[cfg(test)]
 mod tests {

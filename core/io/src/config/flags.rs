@@ -1,7 +1,7 @@
 //! The command-line flags, environment variables and help that are derived from configuration keys.
 
-use super::empty::{CONFIG, Empty};
-use super::key::{Key, Keys, variable};
+use super::empty::{CONFIG, EmptySetting};
+use super::key::{Key, Keys, env_var_name};
 use super::layers::{Assignment, Sources};
 use super::{ConfigErrors, Refusal, Selection, Warning};
 use crate::parse::file_name::expand_text;
@@ -31,7 +31,7 @@ impl<S> Key<S> {
     /// Returns the entry for `--help`: the description, then the default and the variable.
     fn long_help(&self) -> String {
         let repeatable = self.is_list().then(|| "[repeatable]".to_owned());
-        let variable = Some(format!("[env: {}]", self.variable()));
+        let variable = Some(format!("[env: {}]", self.env_var_name()));
         let labels: Vec<_> =
             [self.default_label(), repeatable, variable].into_iter().flatten().collect();
         format!("{}\n{}", self.help, labels.join(" "))
@@ -50,7 +50,7 @@ impl<S> Key<S> {
         Arg::new(self.name)
             .long(self.name)
             .visible_aliases(singular.filter(|_| is_headers(self.name)))
-            .env(self.variable())
+            .env(self.env_var_name())
             // The long help names the variable, and must never show its value.
             .hide_env(true)
             .hide_env_values(true)
@@ -133,14 +133,16 @@ impl<S> Keys<S> {
         let variable_only = matches.value_source(CONFIG) == Some(ValueSource::EnvVariable);
         sources.file = named.filter(|path| !(variable_only && path.is_empty())).map(expand_text);
         if named.is_some() && sources.file.is_none() {
-            sources.blank_variables.push(Empty { name: CONFIG.into(), from: variable(CONFIG) });
+            sources
+                .blank_variables
+                .push(EmptySetting { name: CONFIG.into(), source: env_var_name(CONFIG) });
         }
-        sources.profile = self.profile_prefix().map(|_| Selection::of(matches));
+        sources.profile = self.profile_prefix().map(|_| Selection::from_matches(matches));
         for unsupported in self.unsupported {
             if matches.value_source(unsupported).is_some() {
                 sources.unsupported.push(format!("--{unsupported}"));
             }
-            let variable = variable(unsupported);
+            let variable = env_var_name(unsupported);
             let set = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
             sources.unsupported.extend(set.filter(|name| has_prefix(name, &variable, '_')));
         }
@@ -162,7 +164,7 @@ impl<S> Keys<S> {
 
     fn overrides(&self, matches: &ArgMatches) -> Sources {
         let mut blank_variables = Vec::new();
-        let overrides = self.rows().filter_map(|key| {
+        let overrides = self.iter().filter_map(|key| {
             if key.is_switch() && matches.get_flag(&key.negation()) {
                 let (texts, from) = (vec!["false".into()], format!("--{}", key.negation()));
                 return Some((key.name, Assignment { texts, from, locations: Vec::new() }));
@@ -172,10 +174,11 @@ impl<S> Keys<S> {
             let from = match matches.value_source(key.name) {
                 // An empty environment variable counts as unset.
                 Some(ValueSource::EnvVariable) if texts.iter().all(String::is_empty) => {
-                    blank_variables.push(Empty { name: key.name.into(), from: key.variable() });
+                    blank_variables
+                        .push(EmptySetting { name: key.name.into(), source: key.env_var_name() });
                     return None;
                 }
-                Some(ValueSource::EnvVariable) => key.variable(),
+                Some(ValueSource::EnvVariable) => key.env_var_name(),
                 Some(_) | None => format!("--{}", key.name),
             };
             Some((key.name, Assignment { texts, from, locations: Vec::new() }))
@@ -195,13 +198,13 @@ impl Selection {
     }
 
     /// Returns the profile that the flag or the environment selects.
-    pub fn of(matches: &ArgMatches) -> Self {
+    pub fn from_matches(matches: &ArgMatches) -> Self {
         let name = matches.get_one::<String>(Self::FLAG).cloned();
-        name.map_or_else(Self::of_environment, Self::Flag)
+        name.map_or_else(Self::from_environment, Self::Flag)
     }
 
     /// Returns the profile that the environment selects.
-    pub fn of_environment() -> Self {
+    pub fn from_environment() -> Self {
         let name = std::env::var("PICO_PROFILE").ok().filter(|name| !name.is_empty());
         name.map_or(Self::Current, Self::Variable)
     }

@@ -4,8 +4,8 @@ use super::agent::tcp_endpoint;
 use super::key::{Key, Keys, key};
 use super::layers::Sources;
 use super::listener_item::ListenerItem;
-use super::tls::{self, client_tls, file};
-use super::value::{duration, positive};
+use super::tls::{self, client_tls, set_file};
+use super::value::{duration, positive_duration};
 use super::{ConfigErrors, ProfileInUse, Refusal, Setting, Warning};
 use crate::log::{Format, Levels, Logs, Part};
 use crate::parse::address::{format_host_port, split_tls};
@@ -46,12 +46,12 @@ pub struct Forward {
     /// The problems that do not prevent a start.
     pub warnings: Vec<Warning>,
     /// The user's profile, if it supplies the server.
-    pub login: Option<ProfileInUse>,
+    pub login_profile: Option<ProfileInUse>,
     /// Whether the connection to the server uses TLS.
     pub(crate) secure: bool,
     tls: ClientTls,
     proxy_url: ProxyUrl,
-    grace: Duration,
+    grace_period: Duration,
     /// Shared by all forwarders with this configuration or a clone of it.
     budget: MemoryBudget,
 }
@@ -63,12 +63,12 @@ impl Forward {
         let (mut forward, mut errors) = (Self::default(), ConfigErrors::default());
         let layers = KEYS.load(&mut forward, sources, &mut errors);
         for item in &layers.listeners {
-            let Some((endpoint, all)) = item_listener(item, &mut errors) else { continue };
+            let Some((endpoint, all)) = parse_listener_item(item, &mut errors) else { continue };
             let addr = all[0];
             if addr.port() != 0 && forward.listeners.iter().any(|(_, other)| other[0] == addr) {
                 errors.add(format!(
                     "{}: another listener has the addr {addr}",
-                    item.location(item.at)
+                    item.location(item.position)
                 ));
             }
             forward.listeners.push((endpoint, all));
@@ -79,8 +79,8 @@ impl Forward {
             let first = all[0];
             all.retain(|addr| *addr == first || addr.port() == 0 || !named.contains(addr));
         }
-        errors.take(forward.read_token());
-        errors.take_all("tls.", forward.select_transport(&layers.supplied_tls));
+        errors.ok_or_record(forward.read_token());
+        errors.ok_or_record_all("tls.", forward.select_transport(&layers.supplied_tls));
         // TLS variables may be meant for other commands, but a flag or a key in the file is not.
         let mut settings = KEYS.settings(&layers);
         let is_explicit = |row: &&Setting| {
@@ -92,9 +92,9 @@ impl Forward {
                 errors.add(format!("{key}: url must start with https:// to use TLS options"));
             }
         }
-        layers.locate(&mut errors);
+        layers.add_locations(&mut errors);
         errors.finish()?;
-        forward.login.clone_from(&layers.profile);
+        forward.login_profile.clone_from(&layers.profile);
         forward.warnings.extend(layers.warnings().into_iter().map(Warning::Setting));
         if let ProxyChoice::By(proxy, _) = &forward.proxy
             && let Some(row) = settings.iter_mut().find(|row| row.key == PROXY_URL)
@@ -116,7 +116,7 @@ impl Forward {
             transport: if self.secure { PROFILE } else { Transport::Plain },
             proxy,
             token: self.token.clone().map(BearerToken),
-            grace_period: self.grace,
+            grace_period: self.grace_period,
             memory_budget: self.budget.clone(),
         }
     }
@@ -143,7 +143,7 @@ impl Forward {
     /// Selects the HTTP proxy and loads the TLS files.
     fn select_transport(&mut self, supplied: &SuppliedTls) -> Result<(), Vec<String>> {
         let Server { host, port, .. } = &self.server;
-        self.proxy = self.proxy_url.choose((host, *port), self.secure, proxy::variable);
+        self.proxy = self.proxy_url.choose((host, *port), self.secure, proxy::env_var);
         let open = || Profile::open_with(&self.tls, host, supplied);
         let tls = self.secure.then(open).transpose()?;
         self.profile = match &self.proxy {
@@ -181,11 +181,11 @@ impl Default for Forward {
             profile: None,
             proxy: ProxyChoice::default(),
             warnings: Vec::new(),
-            login: None,
+            login_profile: None,
             secure: false,
             tls: ClientTls::default(),
             proxy_url: ProxyUrl::default(),
-            grace: Duration::from_secs(10),
+            grace_period: Duration::from_secs(10),
             budget: MemoryBudget::default(),
         }
     }
@@ -219,14 +219,14 @@ pub fn local_addresses(text: &str) -> Result<Vec<SocketAddr>, String> {
 }
 
 /// Parses one item of the `listeners` list.
-fn item_listener(
+fn parse_listener_item(
     item: &ListenerItem,
     errors: &mut ConfigErrors,
 ) -> Option<(EndpointId, Vec<SocketAddr>)> {
     for entry in &item.entries {
         if !KEYS.is_listener_key(&entry.name) {
             errors.add(item.unknown_key(entry, KEYS.listener));
-        } else if entry.listed {
+        } else if entry.is_list_item {
             errors
                 .add(item.error(entry, format!("expected one value; add an item to {LISTENERS}")));
         }
@@ -275,11 +275,11 @@ const SERVER: &[Key<Forward>] = &[
         .set(|f, text| secret::set_token(&mut f.token, text)),
     key("token-file", "FILE", "")
         .help("File that contains the token on a single line. The file is reloaded when it changes")
-        .set(|f, text| file(&mut f.token_file, text)),
+        .set(|f, text| set_file(&mut f.token_file, text)),
     key("timeout", "DURATION", "(5s to connect, 30s for the handshake)")
         .help("Timeout for connecting to one server address and, separately, for the handshake")
         .set(|f, text| {
-            let found = positive(text)?;
+            let found = positive_duration(text)?;
             (f.limits.dial_timeout, f.limits.handshake_timeout) = (found, found);
             Ok(())
         }),
@@ -289,7 +289,7 @@ const SERVER: &[Key<Forward>] = &[
 const PROCESS: &[Key<Forward>] = &[
     key("grace-period", "DURATION", "10s")
         .help("Maximum time for open connections to finish after a shutdown signal")
-        .set(|f, text| duration(text).map(|found| f.grace = found)),
+        .set(|f, text| duration(text).map(|found| f.grace_period = found)),
     key("log.level", "LEVEL", "info")
         .help(
             "Log level: off, error, warn, info or debug. Override it per component (request, \

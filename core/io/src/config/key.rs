@@ -1,7 +1,7 @@
 //! Definitions of configuration keys.
 
 use crate::parse::file_name;
-use crate::parse::invite::{MISPLACED, contains_invite};
+use crate::parse::invite::{MISPLACED_MESSAGE, contains_invite};
 use std::path::Path;
 
 /// The definition of one configuration key for the settings type `S`.
@@ -26,7 +26,7 @@ pub(crate) struct Key<S> {
     /// The description shown in `--help` and in the configuration reference.
     pub(super) help: &'static str,
     /// Parses a value and stores it in the settings. The error describes the expected format.
-    pub(super) set: Set<S>,
+    pub(super) set: Setter<S>,
 }
 
 /// A [`Key`] without its parser.
@@ -51,13 +51,13 @@ impl Declaration {
         Self { help, ..self }
     }
 
-    pub(super) const fn set<S>(self, set: Set<S>) -> Key<S> {
+    pub(super) const fn set<S>(self, set: Setter<S>) -> Key<S> {
         assert!(!self.help.is_empty(), "every key needs a description");
         Key { name: self.name, value: self.value, default: self.default, help: self.help, set }
     }
 }
 
-type Set<S> = fn(&mut S, &str) -> Result<(), String>;
+type Setter<S> = fn(&mut S, &str) -> Result<(), String>;
 
 /// Whether a command opens the files that its configuration names, which must then exist.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -87,14 +87,14 @@ pub struct Keys<S: 'static> {
 
 impl<S> Key<S> {
     /// Defines `log.format`, which every long-running command has.
-    pub(super) const fn log_format(set: Set<S>) -> Self {
+    pub(super) const fn log_format(set: Setter<S>) -> Self {
         let help = "Format of the log on standard error. auto selects text on a terminal and json \
                     otherwise";
         Self { name: "log.format", value: "auto|text|json", default: "auto", help, set }
     }
 
     /// Defines the key `name`, which selects the HTTP proxy for the connection to the server.
-    pub(super) const fn proxy_url(name: &'static str, set: Set<S>) -> Self {
+    pub(super) const fn proxy_url(name: &'static str, set: Setter<S>) -> Self {
         let help = "HTTP proxy through which to connect to the server, or off. Overrides the \
                     https_proxy environment variable";
         Self { name, value: "URL", default: "(the https_proxy environment variable)", help, set }
@@ -104,7 +104,7 @@ impl<S> Key<S> {
         self.value.contains("...")
     }
 
-    pub(super) fn is_guard(&self) -> bool {
+    pub(super) fn is_security_setting(&self) -> bool {
         self.value.ends_with('!')
     }
 
@@ -118,13 +118,13 @@ impl<S> Key<S> {
     }
 
     /// Returns the name of the key's environment variable.
-    pub(super) fn variable(&self) -> String {
+    pub(super) fn env_var_name(&self) -> String {
         let prefix = if self.value.ends_with('^') { "agent." } else { "" };
-        variable(&format!("{prefix}{}", self.name))
+        env_var_name(&format!("{prefix}{}", self.name))
     }
 
     /// Expands `~` in the value of a key that takes paths.
-    pub(super) fn expand(&self, text: &mut String) {
+    pub(super) fn expand_home(&self, text: &mut String) {
         if matches!(self.placeholder(), "FILE" | "DIR") && text.contains('~') {
             let paths = if self.is_list() { text.split(',').collect() } else { vec![&**text] };
             let paths = paths.into_iter().map(|path| file_name::expand_text(path.trim_start()));
@@ -134,12 +134,12 @@ impl<S> Key<S> {
 
     /// Rejects a value that must not reach `set`: a misplaced secret, which later messages
     /// would repeat, or a security setting that consists of whitespace.
-    pub(super) fn screen(&self, text: &str, files: InputFiles) -> Result<(), String> {
-        if self.is_guard() && !text.is_empty() && text.trim().is_empty() {
+    pub(super) fn precheck_value(&self, text: &str, files: InputFiles) -> Result<(), String> {
+        if self.is_security_setting() && !text.is_empty() && text.trim().is_empty() {
             return Err("expected a value, not only whitespace".into());
         }
         if self.placeholder() != "TOKEN" && contains_invite(text) {
-            return Err(MISPLACED.into());
+            return Err(MISPLACED_MESSAGE.into());
         }
         if matches!(self.placeholder(), "FILE" | "DIR") {
             let paths = if self.is_list() { text.split(',').collect() } else { vec![text] };
@@ -161,12 +161,12 @@ impl<S> Keys<S> {
     }
 
     /// Iterates over all keys in definition order.
-    pub(super) fn rows(&self) -> impl Iterator<Item = &'static Key<S>> + Clone {
+    pub(super) fn iter(&self) -> impl Iterator<Item = &'static Key<S>> + Clone {
         self.groups.iter().flat_map(|(_, keys)| *keys)
     }
 
     pub(super) fn find(&self, name: &str) -> Option<&'static Key<S>> {
-        self.rows().find(|key| key.name == name)
+        self.iter().find(|key| key.name == name)
     }
 
     /// Returns each topic heading with its keys, in order of first appearance.
@@ -183,7 +183,7 @@ impl<S> Keys<S> {
 
     /// Iterates over the names of all keys.
     pub fn names(&self) -> impl Iterator<Item = &'static str> {
-        self.rows().map(|key| key.name)
+        self.iter().map(|key| key.name)
     }
 
     pub fn is_secret(&self, name: &str) -> bool {
@@ -192,13 +192,13 @@ impl<S> Keys<S> {
 
     /// Returns whether a key restricts access.
     #[doc(hidden)]
-    pub fn is_guard(&self, name: &str) -> bool {
-        self.find(name).is_some_and(Key::is_guard)
+    pub fn is_security_setting(&self, name: &str) -> bool {
+        self.find(name).is_some_and(Key::is_security_setting)
     }
 }
 
 /// Returns the name of the environment variable for a key.
-pub(super) fn variable(name: &str) -> String {
+pub(super) fn env_var_name(name: &str) -> String {
     let upper = |c: char| if c.is_ascii_alphanumeric() { c.to_ascii_uppercase() } else { '_' };
     "PICO_".chars().chain(name.chars().map(upper)).collect()
 }
@@ -211,7 +211,7 @@ mod tests {
 
     #[test]
     fn config_key_maps_to_its_environment_variable() {
-        assert_eq!(variable("proxy.bind-addr"), "PICO_PROXY_BIND_ADDR");
+        assert_eq!(env_var_name("proxy.bind-addr"), "PICO_PROXY_BIND_ADDR");
     }
 
     /// Returns sample values for a value placeholder, at least one of which differs from any
@@ -247,7 +247,7 @@ mod tests {
     /// initially and after the key was set to another value.
     fn check_defaults<S: Default + Debug>(keys: &Keys<S>) {
         let untouched = format!("{:?}", S::default());
-        for key in keys.rows() {
+        for key in keys.iter() {
             if key.default.is_empty() || key.default.starts_with('(') {
                 continue;
             }
@@ -255,7 +255,7 @@ mod tests {
             assert_eq!((key.set)(&mut settings, key.default), Ok(()), "{}", key.name);
             assert_eq!(format!("{settings:?}"), untouched, "{}", key.name);
         }
-        for key in keys.rows().filter(|key| !key.default.starts_with('(')) {
+        for key in keys.iter().filter(|key| !key.default.starts_with('(')) {
             let mut changed = false;
             for other in sample_values(key.value.trim_end_matches(['!', '^', '?'])) {
                 let mut settings = S::default();
@@ -267,12 +267,12 @@ mod tests {
             assert!(changed, "{} changes nothing", key.name);
         }
         for name in keys.secret.iter().chain(keys.common.iter().map(|(name, _)| name)) {
-            assert!(keys.rows().any(|key| key.name == *name), "{name}");
+            assert!(keys.iter().any(|key| key.name == *name), "{name}");
         }
     }
 
     fn check_keywords<S: Default + Debug>(keys: &Keys<S>) {
-        for key in keys.rows().filter(|key| key.value.contains('|') || key.value == "LEVEL") {
+        for key in keys.iter().filter(|key| key.value.contains('|') || key.value == "LEVEL") {
             for word in sample_values(key.placeholder()).into_iter().filter(|it| *it != "HOST") {
                 let [lower, upper] = [word.to_owned(), word.to_ascii_uppercase()].map(|text| {
                     let mut settings = S::default();

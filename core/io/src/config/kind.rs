@@ -48,7 +48,7 @@ impl Kind {
     }
 
     /// Guesses from the keys in a configuration file which command it is for.
-    pub fn of(file: &str) -> Self {
+    pub fn detect(file: &str) -> Self {
         let Ok(document) = yaml::read(&expand_home(Path::new(file))) else { return Self::Server };
         let mut names = document.entries.iter().map(|entry| entry.name.as_str());
         let is_forward = |name: &str| matches!(name, "url" | "token" | "token-file");
@@ -56,7 +56,11 @@ impl Kind {
         if names.clone().any(is_forward) && !names.clone().any(agents) {
             return Self::Forward;
         }
-        if document.listed.is_some() || names.any(agents) { Self::Agent } else { Self::Server }
+        if document.listeners_position.is_some() || names.any(agents) {
+            Self::Agent
+        } else {
+            Self::Server
+        }
     }
 
     /// Returns the flags for this command's configuration keys.
@@ -113,7 +117,7 @@ impl Kind {
 /// connection limit if the file descriptor limit lowers it.
 fn effective_settings(mut server: Server, mut settings: Vec<Setting>) -> Vec<Setting> {
     let configured = server.node.limits.connections;
-    if let Some(descriptors) = process::raise_descriptors() {
+    if let Some(descriptors) = process::raise_descriptor_limit() {
         server.fit(descriptors);
     }
     let limit = server.node.limits.connections;

@@ -1,14 +1,14 @@
 //! Merges the configuration file, environment variables and flags, and tracks the source of each
 //! value.
 
-use super::empty::Empty;
+use super::empty::EmptySetting;
 use super::ignored::misnamed_variable;
 use super::key::{InputFiles, Key, Keys};
 use super::listener_item::ListenerItem;
 use super::profile::adopt_invite_cas;
-use super::{ConfigErrors, ProfileInUse, Refusal, Selection, UNAVAILABLE};
-use crate::parse::suggest::{has_prefix, unknown};
-use crate::parse::yaml::{self, Blank, Entry};
+use super::{ConfigErrors, ProfileInUse, Refusal, Selection, UNAVAILABLE_MESSAGE};
+use crate::parse::suggest::{has_prefix, unknown_key_error};
+use crate::parse::yaml::{self, BlankKey, Entry};
 use crate::transport::tls::SuppliedTls;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -34,7 +34,7 @@ pub struct Sources {
     /// The flags and variables that are set although this version does not support them.
     pub(super) unsupported: Vec<String>,
     /// The environment variables that are set but empty.
-    pub(super) blank_variables: Vec<Empty>,
+    pub(super) blank_variables: Vec<EmptySetting>,
     /// Warnings about the choice of sources.
     pub(super) warnings: Vec<String>,
     /// The profile that supplies the server if no other source does.
@@ -82,7 +82,7 @@ pub(super) struct Layers {
     /// The path of the configuration file, if one was read successfully.
     pub(super) file: Option<String>,
     /// The location of the `listeners` key in the file, if present.
-    pub(super) listed: Option<String>,
+    pub(super) listeners_location: Option<String>,
     /// The items of `listeners` in the file.
     pub(super) listeners: Vec<ListenerItem>,
     /// The profile that has supplied the server, if any.
@@ -91,16 +91,16 @@ pub(super) struct Layers {
     pub(super) tenant_api: Option<String>,
     /// The TLS settings for the server from an invite or an embedding program.
     pub(super) supplied_tls: SuppliedTls,
-    pub(super) given: BTreeMap<&'static str, Assignment>,
+    pub(super) assignments: BTreeMap<&'static str, Assignment>,
     /// The security settings that were left blank and that no other source sets: the name of the
     /// key or section, and where it is blank.
-    blank: Vec<(String, String)>,
+    blank_security_settings: Vec<(String, String)>,
     /// The settings that are empty in the file or the environment.
-    pub(super) empty: Vec<Empty>,
-    /// Warnings other than those about `blank` and `invisible`.
-    pub(super) doubtful: Vec<String>,
+    pub(super) empty: Vec<EmptySetting>,
+    /// Warnings other than those about `blank_security_settings` and `invisible_char_warnings`.
+    pub(super) other_warnings: Vec<String>,
     /// Messages about invisible characters in the file.
-    invisible: Vec<String>,
+    invisible_char_warnings: Vec<String>,
 }
 
 /// The values of one key from the highest-precedence source that set it.
@@ -115,37 +115,42 @@ pub(super) struct Assignment {
 impl Layers {
     /// Returns whether `key` was set in the file, the environment or a flag.
     pub(super) fn is_given(&self, key: &str) -> bool {
-        self.given.contains_key(key)
+        self.assignments.contains_key(key)
     }
 
     /// Returns the places where a security setting whose name ends with `suffix` is blank.
     pub(super) fn blank_sources(&self, suffix: &str) -> impl Iterator<Item = &str> {
-        self.blank.iter().filter(move |(name, _)| name.ends_with(suffix)).map(|(_, from)| &**from)
+        self.blank_security_settings
+            .iter()
+            .filter(move |(name, _)| name.ends_with(suffix))
+            .map(|(_, from)| &**from)
     }
 
     /// Returns warnings about a configuration that has no errors.
     pub(super) fn warnings(&self) -> Vec<String> {
-        let blank = self.blank.iter().map(|(name, from)| {
+        let blank = self.blank_security_settings.iter().map(|(name, from)| {
             format!("{from}: {name} is empty, so THIS SECURITY SETTING IS OFF; set a value, or remove it")
         });
-        blank.chain(self.doubtful.iter().chain(&self.invisible).cloned()).collect()
+        blank
+            .chain(self.other_warnings.iter().chain(&self.invisible_char_warnings).cloned())
+            .collect()
     }
 
     /// Adds the file location (`file:line:column`) to each error that starts with the name of a
     /// key. If the error is about a TLS key that is missing from the file, uses the location of
     /// another TLS key of the same port. Invisible characters are the likely cause of any error, so
     /// they are reported first.
-    pub(super) fn locate(&self, errors: &mut ConfigErrors) {
+    pub(super) fn add_locations(&self, errors: &mut ConfigErrors) {
         for error in &mut errors.0 {
             let key = error.split([':', ' ']).next().unwrap_or_default();
             let near = key.split_once(".tls").and_then(|(port, _)| {
                 let near = format!("{port}.tls");
-                self.given
+                self.assignments
                     .iter()
                     .find(|(key, _)| has_prefix(key, &near, '.'))
                     .map(|(_, given)| given)
             });
-            let Some(given) = self.given.get(key).or(near) else { continue };
+            let Some(given) = self.assignments.get(key).or(near) else { continue };
             let texts = given.texts.iter().zip(&given.locations);
             let location =
                 texts.filter(|(text, _)| error.contains(*text)).map(|(_, location)| location);
@@ -154,7 +159,7 @@ impl Layers {
             }
         }
         if !errors.0.is_empty() {
-            errors.0.splice(..0, self.invisible.iter().cloned());
+            errors.0.splice(..0, self.invisible_char_warnings.iter().cloned());
         }
     }
 }
@@ -162,7 +167,7 @@ impl Layers {
 impl<S> Keys<S> {
     /// Returns sources that consist of a file and of keys with their values, which override it. The
     /// values of a repeated list key add up.
-    pub(crate) fn given(
+    pub(crate) fn sources_with(
         &self,
         file: Option<&str>,
         settings: &[(String, String)],
@@ -187,39 +192,39 @@ impl<S> Keys<S> {
         mut sources: Sources,
         errors: &mut ConfigErrors,
     ) -> Layers {
-        let mut layers = Layers { doubtful: sources.warnings, ..Layers::default() };
+        let mut layers = Layers { other_warnings: sources.warnings, ..Layers::default() };
         layers.supplied_tls = sources.supplied_tls;
         if let Some(path) = &sources.file {
             self.load_file(settings, path, sources.files, &mut layers, errors);
         }
         for name in sources.unsupported {
-            errors.add(format!("{name} {UNAVAILABLE}"));
+            errors.add(format!("{name} {UNAVAILABLE_MESSAGE}"));
         }
-        for key in self.rows() {
+        for key in self.iter() {
             let Some(mut given) = sources.overrides.remove(key.name) else { continue };
             // A list from a flag or variable replaces the list from the file.
             if key.is_list() {
-                errors.take((key.set)(settings, ""));
+                errors.ok_or_record((key.set)(settings, ""));
             }
             for text in &mut given.texts {
-                key.expand(text);
+                key.expand_home(text);
                 // An empty variable is not an override, so this is a flag such as `--key "$UNSET"`.
-                let applied = if key.is_guard() && text.is_empty() {
+                let applied = if key.is_security_setting() && text.is_empty() {
                     Err("the value is empty; set it, or remove the flag to run without this \
                          security setting"
                         .into())
                 } else {
-                    key.screen(text, sources.files).and_then(|()| (key.set)(settings, text))
+                    key.precheck_value(text, sources.files).and_then(|()| (key.set)(settings, text))
                 };
-                errors.take(applied.map_err(|why| format!("{}: {why}", given.from)));
+                errors.ok_or_record(applied.map_err(|why| format!("{}: {why}", given.from)));
             }
-            layers.given.insert(key.name, given);
+            layers.assignments.insert(key.name, given);
         }
-        self.find_blank_guards(&sources.blank_variables, &mut layers);
+        self.find_blank_security_settings(&sources.blank_variables, &mut layers);
         layers.empty.extend(sources.blank_variables);
         if let Some(selection) = &sources.profile {
-            let unset = self.rows().filter(|key| !layers.given.contains_key(key.name));
-            layers.doubtful.extend(unset.filter_map(|key| misnamed_variable(key.name)));
+            let unset = self.iter().filter(|key| !layers.assignments.contains_key(key.name));
+            layers.other_warnings.extend(unset.filter_map(|key| misnamed_variable(key.name)));
             self.apply_profile(settings, selection, &mut layers, errors);
             if let Some(prefix) = self.profile_prefix() {
                 adopt_invite_cas(prefix, &mut layers);
@@ -248,32 +253,35 @@ impl<S> Keys<S> {
         S: Default,
     {
         let key = self.find(name).ok_or_else(|| self.unknown_key(name))?;
-        key.screen(text, InputFiles::Opened).and_then(|()| (key.set)(&mut S::default(), text))
+        key.precheck_value(text, InputFiles::Opened)
+            .and_then(|()| (key.set)(&mut S::default(), text))
     }
 
     /// Completes `layers.blank`, which so far has the keys without any value in the file.
-    fn find_blank_guards(&self, blank_variables: &[Empty], layers: &mut Layers) {
-        let Layers { given, blank, .. } = layers;
-        blank.retain(|(name, _)| !given.keys().any(|key| has_prefix(key, name, '.')));
-        for key in self.rows().filter(|key| key.is_guard()) {
-            let from = match given.get(key.name) {
+    fn find_blank_security_settings(&self, blank_variables: &[EmptySetting], layers: &mut Layers) {
+        let Layers { assignments, blank_security_settings, .. } = layers;
+        blank_security_settings
+            .retain(|(name, _)| !assignments.keys().any(|key| has_prefix(key, name, '.')));
+        for key in self.iter().filter(|key| key.is_security_setting()) {
+            let from = match assignments.get(key.name) {
                 // An empty item also clears the items before it.
-                Some(given) if given.texts.last().is_some_and(String::is_empty) => {
-                    given.locations.last().cloned()
+                Some(assignments) if assignments.texts.last().is_some_and(String::is_empty) => {
+                    assignments.locations.last().cloned()
                 }
                 Some(_) => None,
                 None => {
-                    blank_variables.iter().any(|it| it.name == key.name).then(|| key.variable())
+                    blank_variables.iter().any(|it| it.name == key.name).then(|| key.env_var_name())
                 }
             };
-            blank.extend(from.map(|from| (key.name.to_owned(), from)));
+            blank_security_settings.extend(from.map(|from| (key.name.to_owned(), from)));
         }
     }
 
     /// Returns whether `name` is a security setting, or a section such as `proxy.auth` that has one.
-    fn has_guard(&self, name: &str) -> bool {
+    fn has_security_setting(&self, name: &str) -> bool {
         let is_section = |key: &str| name.contains('.') && has_prefix(key, name, '.');
-        self.rows().any(|key| key.is_guard() && (key.name == name || is_section(key.name)))
+        self.iter()
+            .any(|key| key.is_security_setting() && (key.name == name || is_section(key.name)))
     }
 
     fn load_file(
@@ -284,11 +292,11 @@ impl<S> Keys<S> {
         layers: &mut Layers,
         errors: &mut ConfigErrors,
     ) {
-        let Some(mut document) = errors.take(yaml::read(Path::new(path))) else { return };
+        let Some(mut document) = errors.ok_or_record(yaml::read(Path::new(path))) else { return };
         layers.file = Some(path.to_owned());
-        layers.invisible = document.invisible;
+        layers.invisible_char_warnings = document.invisible_char_warnings;
         // Collect YAML errors and value errors together, to report them in file order.
-        let mut wrong = document.wrong;
+        let mut wrong = document.errors;
         let location = |at| format!("{path}:{at}");
         for entry in &mut document.entries {
             if wrong.len() >= yaml::ERRORS_MAX {
@@ -299,77 +307,90 @@ impl<S> Keys<S> {
                 wrong.push((entry.key, self.unknown_key(name)));
                 continue;
             };
-            key.expand(&mut entry.text);
-            let known = layers.given.contains_key(key.name);
+            key.expand_home(&mut entry.text);
+            let known = layers.assignments.contains_key(key.name);
             if let Some(why) = structure_error(key, entry, known) {
-                wrong.push((entry.at, format!("{name}: {why}")));
+                wrong.push((entry.position, format!("{name}: {why}")));
                 continue;
             }
-            match key.screen(&entry.text, files).and_then(|()| (key.set)(settings, &entry.text)) {
+            match key
+                .precheck_value(&entry.text, files)
+                .and_then(|()| (key.set)(settings, &entry.text))
+            {
                 Ok(()) => {}
                 // If the value is invalid only because its environment variables expanded to
                 // nothing, treat the key as unset, so that the default applies.
                 Err(_) if entry.unset && !key.default.is_empty() => {
-                    layers.empty.push(Empty { name: name.into(), from: location(entry.at) });
+                    layers
+                        .empty
+                        .push(EmptySetting { name: name.into(), source: location(entry.position) });
                     continue;
                 }
-                Err(why) => wrong.push((entry.at, format!("{name}: {why}"))),
+                Err(why) => wrong.push((entry.position, format!("{name}: {why}"))),
             }
-            let given = layers.given.entry(key.name).or_default();
+            let given = layers.assignments.entry(key.name).or_default();
             given.texts.push(entry.text.clone());
-            given.locations.push(location(entry.at));
+            given.locations.push(location(entry.position));
             if given.from.is_empty() {
-                given.from = location(entry.at);
+                given.from = location(entry.position);
             }
         }
         // The keys of a listener override the `service` keys with the same names.
         for (_, entries) in &mut document.listeners {
             entries.retain_mut(|entry| {
                 let Some(key) = self.find(&format!("service.{}", entry.name)) else { return true };
-                key.expand(&mut entry.text);
-                let named = |why| (entry.at, format!("{}: {why}", entry.name));
-                key.screen(&entry.text, files).map_err(|why| wrong.push(named(why))).is_ok()
+                key.expand_home(&mut entry.text);
+                let named = |why| (entry.position, format!("{}: {why}", entry.name));
+                key.precheck_value(&entry.text, files).map_err(|why| wrong.push(named(why))).is_ok()
             });
         }
-        for Blank { name, at, in_listener } in document.blank {
-            if self.has_guard(&if in_listener { format!("service.{name}") } else { name.clone() }) {
-                layers.blank.push((name, location(at)));
+        for BlankKey { name, position: at, in_listener } in document.blank_keys {
+            if self.has_security_setting(&if in_listener {
+                format!("service.{name}")
+            } else {
+                name.clone()
+            }) {
+                layers.blank_security_settings.push((name, location(at)));
             } else if !in_listener {
-                layers.empty.push(Empty { name, from: location(at) });
+                layers.empty.push(EmptySetting { name, source: location(at) });
             }
         }
-        let incomplete = document.incomplete.into_iter();
-        layers.doubtful.extend(incomplete.map(|(at, why)| format!("{}: {why}", location(at))));
+        let incomplete = document.empty_variable_warnings.into_iter();
+        layers
+            .other_warnings
+            .extend(incomplete.map(|(at, why)| format!("{}: {why}", location(at))));
         sort_by_position(&mut wrong);
         for (at, why) in wrong {
             errors.add(format!("{}: {why}", location(at)));
         }
-        layers.listed = document.listed.map(|at| format!("{path}:{at}"));
-        if let Some(location) = layers.listed.as_ref().filter(|_| self.listener.is_empty()) {
+        layers.listeners_location = document.listeners_position.map(|at| format!("{path}:{at}"));
+        if let Some(location) =
+            layers.listeners_location.as_ref().filter(|_| self.listener.is_empty())
+        {
             return errors.add(format!(
                 "{location}: listeners is only valid for pico agent; remove it from this file"
             ));
         }
         for (at, entries) in document.listeners {
-            layers.listeners.push(ListenerItem { file: path.to_owned(), at, entries });
+            layers.listeners.push(ListenerItem { file: path.to_owned(), position: at, entries });
         }
     }
 
     /// Returns the error message for an unknown or unsupported key.
     fn unknown_key(&self, name: &str) -> String {
         if self.unsupported.iter().any(|unsupported| has_prefix(name, unsupported, '.')) {
-            return format!("{name} {UNAVAILABLE}");
+            return format!("{name} {UNAVAILABLE_MESSAGE}");
         }
         let listeners = [yaml::LISTENERS].into_iter().filter(|_| !self.listener.is_empty());
-        unknown(name, self.rows().map(|key| key.name).chain(listeners))
+        unknown_key_error(name, self.iter().map(|key| key.name).chain(listeners))
     }
 
     /// Returns the effective value and source of each key in definition order, followed by the
     /// listeners.
     pub(super) fn settings(&self, layers: &Layers) -> Vec<Setting> {
         let mut all = Vec::new();
-        for key in self.rows() {
-            let (value, from) = match layers.given.get(key.name) {
+        for key in self.iter() {
+            let (value, from) = match layers.assignments.get(key.name) {
                 None => (key.default.to_owned(), "default".to_owned()),
                 Some(given) if self.is_secret(key.name) => {
                     (masked(&given.texts), given.from.clone())
@@ -382,11 +403,11 @@ impl<S> Keys<S> {
             all.extend(item.entries.iter().map(|entry| Setting {
                 key: format!("listeners[{number}].{}", entry.name),
                 value: if yaml::is_headers(&entry.name) {
-                    SECRET.into()
+                    REDACTED.into()
                 } else {
                     entry.text.clone()
                 },
-                from: item.location(entry.at),
+                from: item.location(entry.position),
             }));
         }
         all
@@ -400,7 +421,7 @@ fn sort_by_position(errors: &mut [(yaml::Position, String)]) {
 
 /// Returns an error if a file entry is a duplicate, or a list for a key that takes a single value.
 fn structure_error<S>(key: &Key<S>, entry: &Entry, known: bool) -> Option<&'static str> {
-    match (key.is_list(), entry.listed, known) {
+    match (key.is_list(), entry.is_list_item, known) {
         (true, true, _) | (_, false, false) => None,
         (false, true, _) => Some("expected one value, not a list"),
         (_, false, true) => Some("duplicate key; remove one of the two"),
@@ -409,8 +430,8 @@ fn structure_error<S>(key: &Key<S>, entry: &Entry, known: bool) -> Option<&'stat
 
 fn masked(texts: &[String]) -> String {
     let empty = texts.iter().all(String::is_empty);
-    if empty { String::new() } else { SECRET.to_owned() }
+    if empty { String::new() } else { REDACTED.to_owned() }
 }
 
 /// What is displayed instead of a secret value.
-const SECRET: &str = "(secret)";
+const REDACTED: &str = "(secret)";

@@ -1,7 +1,7 @@
 //! The items of the `listeners` list in a configuration file, and the errors that refer to them.
 
 use super::ConfigErrors;
-use crate::parse::suggest::unknown;
+use crate::parse::suggest::unknown_key_error;
 use crate::parse::yaml::{Entry, Position};
 use std::fmt::Display;
 
@@ -10,7 +10,7 @@ pub(super) struct ListenerItem {
     /// The path of the configuration file.
     pub(super) file: String,
     /// The position at which the item starts.
-    pub(super) at: Position,
+    pub(super) position: Position,
     /// The item's keys and values.
     pub(super) entries: Vec<Entry>,
 }
@@ -19,8 +19,8 @@ impl ListenerItem {
     /// Returns the entry of a required key, or reports that the key is missing.
     pub(super) fn require(&self, name: &str, errors: &mut ConfigErrors) -> Option<&Entry> {
         let entry = self.entries.iter().rfind(|entry| entry.name == name);
-        let location = self.location(self.at);
-        errors.take(
+        let location = self.location(self.position);
+        errors.ok_or_record(
             entry.ok_or_else(|| {
                 format!("{location}: this listener is missing the required key {name}")
             }),
@@ -34,17 +34,21 @@ impl ListenerItem {
         errors: &mut ConfigErrors,
         parse: impl FnOnce(&str) -> Result<T, String>,
     ) -> Option<T> {
-        errors.take(parse(&entry.text).map_err(|why| self.error(entry, why)))
+        errors.ok_or_record(parse(&entry.text).map_err(|why| self.error(entry, why)))
     }
 
     /// Formats an error about the value of an entry.
     pub(super) fn error(&self, entry: &Entry, why: impl Display) -> String {
-        format!("{}: {}: {why}", self.location(entry.at), entry.name)
+        format!("{}: {}: {why}", self.location(entry.position), entry.name)
     }
 
     /// Formats the error for an entry whose key is not among the `known` keys.
     pub(super) fn unknown_key(&self, entry: &Entry, known: &[&'static str]) -> String {
-        format!("{}: {}", self.location(entry.key), unknown(&entry.name, known.iter().copied()))
+        format!(
+            "{}: {}",
+            self.location(entry.key),
+            unknown_key_error(&entry.name, known.iter().copied())
+        )
     }
 
     /// Formats a position in the item's file as `file:line:column`.

@@ -34,7 +34,10 @@ pub use crate::log::warning::Warning;
 pub use crate::log::{Format, Level, Levels, Logs, Part};
 pub use crate::sys::private::create as create_private;
 pub use agent::Agent;
-pub use agent::{AdminAddress, Folder, Gates, listener, read_token, tcp_listener, udp_listener};
+pub use agent::{
+    AdminAddress, Folder, ListenerAccessRules, parse_listener, read_token, tcp_listener,
+    udp_listener,
+};
 #[cfg(all(unix, feature = "cli"))]
 pub use cluster::Cluster;
 pub use key::WRITTEN_FILES;
@@ -49,7 +52,7 @@ pub(crate) use server::FixedPort;
 pub use server::Server;
 #[cfg(feature = "cli")]
 pub use server::discovery::{FILE_NAME, SYSTEM_DIRECTORY, has_server_file, server_sources};
-pub use value::{bandwidth, count, long_duration, networks, positive, size};
+pub use value::{bandwidth, count, long_duration, networks, positive_duration, size};
 pub use {
     agent::tcp_endpoint,
     forward::{Forward, KEYS as FORWARD_KEYS, local_addresses},
@@ -85,12 +88,12 @@ impl ConfigErrors {
     }
 
     /// Returns the value of `result`, or records its error and returns `None`.
-    fn take<T>(&mut self, result: Result<T, String>) -> Option<T> {
+    fn ok_or_record<T>(&mut self, result: Result<T, String>) -> Option<T> {
         result.map_err(|error| self.add(error)).ok()
     }
 
-    /// Like [`Self::take`], for a result with several errors. Each error gets the prefix.
-    fn take_all<T>(&mut self, prefix: &str, result: Result<T, Vec<String>>) -> Option<T> {
+    /// Like [`Self::ok_or_record`], for a result with several errors. Each error gets the prefix.
+    fn ok_or_record_all<T>(&mut self, prefix: &str, result: Result<T, Vec<String>>) -> Option<T> {
         result.map_err(|all| self.0.extend(all.iter().map(|why| format!("{prefix}{why}")))).ok()
     }
 
@@ -112,4 +115,4 @@ impl ConfigErrors {
 }
 
 /// The end of the error message for a key that this version recognizes but does not support.
-pub const UNAVAILABLE: &str = "is not supported in this version; remove it";
+pub const UNAVAILABLE_MESSAGE: &str = "is not supported in this version; remove it";

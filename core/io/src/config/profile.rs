@@ -41,7 +41,7 @@ pub struct Profile {
 
 /// The contents of a profile's file.
 #[derive(Serialize, Deserialize)]
-struct Stored {
+struct ProfileFile {
     version: u64,
     #[serde(flatten)]
     profile: Profile,
@@ -100,7 +100,7 @@ impl Profile {
 
 impl Profiles {
     /// Locates the profiles in the user's configuration directory, which may not exist yet.
-    pub fn of_user() -> Result<Self, String> {
+    pub fn for_current_user() -> Result<Self, String> {
         let variable = |name| env::var_os(name).filter(|it| !it.is_empty()).map(PathBuf::from);
         let base = variable(if cfg!(windows) { "APPDATA" } else { "XDG_CONFIG_HOME" });
         let base = base.or_else(|| Some(variable("HOME")?.join(".config")));
@@ -123,7 +123,7 @@ impl Profiles {
         let ca_file = self.file(name, PEM)?;
         let ca_name = root_cas.and(ca_file.file_name()).map(PathBuf::from);
         let profile = Profile { root_cas: ca_name, ..profile.clone() };
-        let text = serde_json::to_string_pretty(&Stored { version: VERSION, profile });
+        let text = serde_json::to_string_pretty(&ProfileFile { version: VERSION, profile });
         let text = text.map_err(|why| why.to_string())? + "\n";
         validate::profile(vec![(file.clone(), text.clone())], || self.read(name, &file))
             .map_err(|why| format!("{why}\nthe profile would be unusable, so it was not saved"))?;
@@ -137,7 +137,7 @@ impl Profiles {
 
     /// Makes an existing profile the current one.
     pub fn set_current(&self, name: &str) -> Result<(), String> {
-        write(&self.directory.join(CURRENT), &format!("{name}\n"))
+        write(&self.directory.join(CURRENT_FILE), &format!("{name}\n"))
     }
 
     /// Deletes a profile, even if it is damaged. No other profile becomes current in its place,
@@ -145,14 +145,14 @@ impl Profiles {
     pub fn remove(&self, name: &str) -> Result<(), String> {
         let file = self.existing(name)?;
         if self.current().as_deref() == Some(name) {
-            remove(&self.directory.join(CURRENT))?;
+            remove(&self.directory.join(CURRENT_FILE))?;
         }
         remove(&file).and_then(|()| remove(&self.file(name, PEM)?))
     }
 
     /// Returns the name of the current profile, if it exists.
     pub fn current(&self) -> Option<String> {
-        let name = secret::read_secret_line(CURRENT, &self.directory.join(CURRENT)).ok();
+        let name = secret::read_secret_line(CURRENT_FILE, &self.directory.join(CURRENT_FILE)).ok();
         name.filter(|name| self.existing(name).is_ok())
     }
 
@@ -184,7 +184,8 @@ impl Profiles {
         if value["version"].as_u64().ok_or_else(damaged)? > VERSION {
             return Err(format!("{} is from a newer version of Pico; upgrade", file.display()));
         }
-        let Stored { mut profile, .. } = serde_json::from_value(value).map_err(|_| damaged())?;
+        let ProfileFile { mut profile, .. } =
+            serde_json::from_value(value).map_err(|_| damaged())?;
         profile.root_cas = profile.root_cas.map(|name| self.directory.join(name));
         Ok(profile)
     }
@@ -203,11 +204,11 @@ impl Selection {
     /// Loads the selected profile with its name. Returns `None` if the user is not logged in.
     pub fn load(&self) -> Result<Option<(String, Profile)>, String> {
         let name = match self {
-            Self::Current => Profiles::of_user().ok().and_then(|all| all.current()),
+            Self::Current => Profiles::for_current_user().ok().and_then(|all| all.current()),
             Self::Variable(name) | Self::Flag(name) => Some(name.clone()),
         };
         let Some(name) = name else { return Ok(None) };
-        let profile = Profiles::of_user()?.load(&name)?;
+        let profile = Profiles::for_current_user()?.load(&name)?;
         Ok(Some((name, profile)))
     }
 }
@@ -229,13 +230,13 @@ impl<S> Keys<S> {
         errors: &mut ConfigErrors,
     ) {
         let Some(prefix) = self.profile_prefix() else { return };
-        if let Some(Assignment { from, .. }) = layers.given.get(&*format!("{prefix}url")) {
+        if let Some(Assignment { from, .. }) = layers.assignments.get(&*format!("{prefix}url")) {
             if let Selection::Flag(_) = selection {
                 errors.add(format!("--profile: conflicts with the URL from {from}; remove one"));
             }
             return;
         }
-        let mut selected = errors.take(selection.load()).flatten();
+        let mut selected = errors.ok_or_record(selection.load()).flatten();
         let is_explicit = matches!(selection, Selection::Flag(_));
         // The token of an invite must not reach the server of an unrelated profile.
         let invited = invited_server(prefix, layers).filter(|(_, invited)| {
@@ -245,7 +246,7 @@ impl<S> Keys<S> {
         selected = selected.map(|(name, profile)| (format!("profile {name}"), profile));
         let Some((from, profile)) = invited.or(selected) else { return };
         if !is_explicit {
-            errors.take(check_fallback(prefix, &from, layers));
+            errors.ok_or_record(check_fallback(prefix, &from, layers));
         }
         layers.tenant_api = profile.tenant_api();
         let proxy_url = profile.proxy_url().to_owned();
@@ -258,9 +259,9 @@ impl<S> Keys<S> {
         {
             let key = self.find(&format!("{prefix}{key}")).filter(|key| !layers.is_given(key.name));
             let Some((key, text)) = key.zip(text) else { continue };
-            errors.take((key.set)(settings, &text).map_err(|why| format!("{from}: {why}")));
+            errors.ok_or_record((key.set)(settings, &text).map_err(|why| format!("{from}: {why}")));
             let given = Assignment { texts: vec![text], from: from.clone(), locations: Vec::new() };
-            layers.given.insert(key.name, given);
+            layers.assignments.insert(key.name, given);
         }
         layers.profile = name.map(|name| ProfileInUse { name, url, proxy_url });
     }
@@ -269,7 +270,7 @@ impl<S> Keys<S> {
 /// Returns the source and the fields of an invite that was given as the token or in the token file.
 fn given_invite(prefix: &str, layers: &Layers) -> Option<(String, invite::Fields)> {
     let given = |key: &str| {
-        layers.given.get(&*format!("{prefix}{key}"))?.texts.last().filter(|it| !it.is_empty())
+        layers.assignments.get(&*format!("{prefix}{key}"))?.texts.last().filter(|it| !it.is_empty())
     };
     let (key, text) = if let Some(text) = given("token") {
         ("token", text.clone())
@@ -291,13 +292,13 @@ pub(super) fn adopt_invite_cas(prefix: &str, layers: &mut Layers) {
     if cas.is_empty() || layers.is_given(&key) {
         return;
     }
-    let url = layers.given.get(&*format!("{prefix}url")).and_then(|given| given.texts.last());
+    let url = layers.assignments.get(&*format!("{prefix}url")).and_then(|given| given.texts.last());
     let url = url.map(|url| url.trim_end_matches('/'));
     if url.is_some() && [invite::URL, invite::PROXY_URL].iter().any(|tag| fields.text(*tag) == url)
     {
         layers.supplied_tls.add_cas(cas);
     } else {
-        layers.doubtful.push(format!(
+        layers.other_warnings.push(format!(
             "the private CA of the {from} is not used, because the invite is for another URL; \
              remove {prefix}url, or set {key}"
         ));
@@ -332,7 +333,7 @@ fn check_fallback(prefix: &str, fallback: &str, layers: &mut Layers) -> Result<(
     let variables = ["PICO_PROFILE", "PICO_CONFIG_DIR"].into_iter().filter(is_empty);
     let warn = |what| format!("{what} is empty, so the {fallback} applies; set it, or remove it");
     let warnings: Vec<_> = tokens.chain(variables.map(String::from)).map(warn).collect();
-    layers.doubtful.extend(warnings);
+    layers.other_warnings.extend(warnings);
     Ok(())
 }
 
@@ -372,7 +373,7 @@ fn remove(file: &Path) -> Result<(), String> {
 /// The version of the file format.
 const VERSION: u64 = 1;
 /// The file that holds the name of the current profile.
-const CURRENT: &str = "current";
+const CURRENT_FILE: &str = "current";
 const JSON: &str = ".json";
 const PEM: &str = ".pem";
 /// The maximum length of a profile's name, in bytes.

@@ -40,7 +40,7 @@ fn table_rows<S: Default>(page: &mut String, keys: &Keys<S>, rows: &[&Key<S>]) {
         let marks = [
             (key.is_list(), "list"),
             (keys.is_secret(key.name), "secret"),
-            (key.is_guard(), "security"),
+            (key.is_security_setting(), "security"),
         ];
         let marks: Vec<_> = marks.iter().filter(|(is, _)| *is).map(|(_, mark)| *mark).collect();
         let marks =
@@ -49,7 +49,7 @@ fn table_rows<S: Default>(page: &mut String, keys: &Keys<S>, rows: &[&Key<S>]) {
             page,
             "| `{}` | `{}` | `{value}`{marks}{} | {default} | {} |",
             key.name,
-            key.variable(),
+            key.env_var_name(),
             range(key).map(|range| format!(", {range}")).unwrap_or_default(),
             key.help.replace('|', "\\|").replace('*', "\\*"),
         );

@@ -29,9 +29,9 @@ use crate::auth::AuthPort;
 use crate::config::endpoints::EndpointsFile;
 use crate::log::{Level, Logs, Part};
 use crate::login::Provider;
-use crate::parse::cluster_keys::ring;
+use crate::parse::cluster_keys::keyring;
 use crate::state::RevocationsFile;
-use crate::sys::reload::Reloaded;
+use crate::sys::reload::Reloadable;
 use crate::transport::stream::preface::ProxyProtocol;
 use crate::transport::tls::TlsPort;
 use pico_core::Limits;
@@ -84,9 +84,9 @@ pub struct Server {
     keys: Vec<gossip::Key>,
     keys_file: Option<PathBuf>,
     /// The source of later keys, if `cluster.keys-file` is set.
-    pub(crate) cluster_keys: Option<Arc<Reloaded<Keyring>>>,
+    pub(crate) cluster_keys: Option<Arc<Reloadable<Keyring>>>,
     tls: Tls,
-    acme_keys: acme::Unchecked,
+    acme_keys: acme::RawSettings,
     /// The settings for automatic certificates, if they are enabled.
     #[doc(hidden)]
     pub acme: Option<Acme>,
@@ -96,9 +96,9 @@ pub struct Server {
     /// The ports of UDP endpoints.
     pub(crate) udp_ports: Vec<FixedPort>,
     /// Warnings about values that were accepted but are probably mistakes.
-    doubtful: Vec<String>,
+    value_warnings: Vec<String>,
     auth: Auth,
-    login_keys: login::Unchecked,
+    login_keys: login::RawSettings,
     pub(crate) login_digests: login_digests::LoginDigests,
     /// The provider for browser login.
     #[doc(hidden)]
@@ -119,7 +119,7 @@ pub struct Server {
     pub(crate) endpoints: Option<Arc<EndpointsFile>>,
     /// The path of the template for error pages, until the file is loaded into `error_page`.
     error_page_file: Option<PathBuf>,
-    pub(crate) error_page: Option<Arc<Reloaded<ErrorPage>>>,
+    pub(crate) error_page: Option<Arc<Reloadable<ErrorPage>>>,
     /// The ports that use TLS.
     pub(crate) tls_ports: Vec<Arc<TlsPort>>,
     /// Log levels and format.
@@ -149,13 +149,13 @@ impl Server {
         let (mut server, mut errors) = (Self::default(), ConfigErrors::default());
         server.ca_file = sources.path().map(|file| Path::new(file).with_file_name(CA_FILE_NAME));
         let layers = KEYS.load(&mut server, sources, &mut errors);
-        server.check(&mut errors);
+        server.validate(&mut errors);
         if reject_expired {
             server.tls.refuse_expired(&mut errors);
         }
-        layers.locate(&mut errors);
+        layers.add_locations(&mut errors);
         errors.finish()?;
-        server.doubtful = layers.warnings();
+        server.value_warnings = layers.warnings();
         server.login_digests = login_digests::LoginDigests::new(&server, &layers);
         Ok((server, KEYS.settings(&layers)))
     }
@@ -205,7 +205,7 @@ impl Server {
 
     /// Loads the files that the configuration refers to, and validates constraints that involve
     /// several keys.
-    fn check(&mut self, errors: &mut ConfigErrors) {
+    fn validate(&mut self, errors: &mut ConfigErrors) {
         let limits = &self.limits;
         let first = limits.streams.saturating_mul(limits.window_bytes).saturating_mul(2);
         if first > limits.tunnel_bytes {
@@ -216,10 +216,10 @@ impl Server {
         }
         let keys = mem::take(&mut self.keys);
         if let Some(file) = &self.keys_file {
-            self.cluster_keys = errors.take(cluster_keys::open(keys, file)).map(Arc::new);
+            self.cluster_keys = errors.ok_or_record(cluster_keys::open(keys, file)).map(Arc::new);
             self.ring = self.cluster_keys.as_ref().map(|keys| keys.get()).unwrap_or_default();
         } else {
-            self.ring = errors.take(ring(keys)).unwrap_or_default();
+            self.ring = errors.ok_or_record(keyring(keys)).unwrap_or_default();
         }
         let loopback = self.gossip.ip().to_canonical().is_loopback();
         // If an invalid cluster key was already reported, do not also report a missing key.
@@ -237,7 +237,7 @@ impl Server {
         self.auth_ports = self.auth.open(errors);
         if let Some(read) = self.revocations_file.take().map(RevocationsFile::read) {
             let read = read.map_err(|why| format!("cluster.revocations-file: {why}"));
-            self.revocations = errors.take(read);
+            self.revocations = errors.ok_or_record(read);
         }
         self.node.tokens = self.auth_ports.iter().map(|port| port.port()).collect();
         self.node.quotas.workers = self.workers;
@@ -255,7 +255,7 @@ impl Server {
         if let Some(file) = self.endpoints_file.take() {
             let requires_tokens = self.node.tokens.contains(&Port::Proxy);
             let opened = EndpointsFile::open(file, requires_tokens);
-            self.endpoints = errors.take_all("proxy.endpoints-file: ", opened);
+            self.endpoints = errors.ok_or_record_all("proxy.endpoints-file: ", opened);
             self.node.endpoints = self
                 .endpoints
                 .as_ref()
@@ -319,14 +319,14 @@ impl Default for Server {
             keys_file: None,
             cluster_keys: None,
             tls: Tls::default(),
-            acme_keys: acme::Unchecked::default(),
+            acme_keys: acme::RawSettings::default(),
             acme: None,
             proxy_protocol: ProxyProtocol::default(),
             fixed_ports: Vec::new(),
             udp_ports: Vec::new(),
-            doubtful: Vec::new(),
+            value_warnings: Vec::new(),
             auth: Auth::default(),
-            login_keys: login::Unchecked::default(),
+            login_keys: login::RawSettings::default(),
             login_digests: login_digests::LoginDigests::default(),
             login: None,
             ca_file: None,

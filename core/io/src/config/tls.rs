@@ -50,7 +50,7 @@ impl Tls {
             let acme = acme.filter(|acme| acme.ports.contains(&port));
             let managed = acme.map(|acme| Arc::clone(&acme.certificates));
             let port = TlsPort::open_with_managed(name, port, files, managed);
-            found.extend(errors.take_all(&format!("{name}.tls."), port).flatten());
+            found.extend(errors.ok_or_record_all(&format!("{name}.tls."), port).flatten());
         }
         found
     }
@@ -64,20 +64,20 @@ macro_rules! port_tls {
             key(concat!($name, ".cert"), "FILE...!", "")
                 .help("Enable TLS with this certificate chain (PEM). If there are several, SNI \
                        selects the certificate")
-                .set(|s, text| tls::list(&mut s.$($files).+.cert, text)),
+                .set(|s, text| tls::append_paths(&mut s.$($files).+.cert, text)),
             key(concat!($name, ".key"), "FILE...", "")
                 .help("Private key (PEM), if it is not in the certificate file. Several keys may \
                        be given in any order")
-                .set(|s, text| tls::list(&mut s.$($files).+.key, text)),
+                .set(|s, text| tls::append_paths(&mut s.$($files).+.key, text)),
             key(concat!($name, ".client-ca"), "FILE!", "")
                 .help("Enable mTLS: accept client certificates issued by the CAs in this file")
-                .set(|s, text| tls::file(&mut s.$($files).+.client_ca, text)),
+                .set(|s, text| tls::set_file(&mut s.$($files).+.client_ca, text)),
             key(concat!($name, ".client-auth"), "optional|required", "(required)")
                 .help("Whether a client certificate is required or optional when client-ca is set")
-                .set(|s, text| tls::auth(&mut s.$($files).+.client_auth, text)),
+                .set(|s, text| tls::set_client_auth(&mut s.$($files).+.client_auth, text)),
             key(concat!($name, ".crl"), "FILE!", "")
                 .help("Certificate revocation lists (CRLs) for client certificates")
-                .set(|s, text| tls::file(&mut s.$($files).+.crl, text)),
+                .set(|s, text| tls::set_file(&mut s.$($files).+.crl, text)),
             key(concat!($name, ".accept-plain"), "true|false", "false")
                 .help("Also accept plain HTTP on this port, for use while migrating to HTTPS")
                 .set(|s, text| flag(text).map(|found| s.$($files).+.accept_plain = found)),
@@ -93,13 +93,13 @@ macro_rules! client_tls {
         &[
             key(concat!($name, ".root-cas"), "FILE", "")
                 .help("CA certificates to trust in addition to the system's root CAs")
-                .set(|s, text| tls::file(&mut s.$($tls.)?root_cas, text)),
+                .set(|s, text| tls::set_file(&mut s.$($tls.)?root_cas, text)),
             key(concat!($name, ".cert"), "FILE", "")
                 .help("Client certificate chain to present for mTLS")
-                .set(|s, text| tls::file(&mut s.$($tls.)?cert, text)),
+                .set(|s, text| tls::set_file(&mut s.$($tls.)?cert, text)),
             key(concat!($name, ".key"), "FILE", "")
                 .help("Private key of the client certificate, if it is not in the certificate file")
-                .set(|s, text| tls::file(&mut s.$($tls.)?key, text)),
+                .set(|s, text| tls::set_file(&mut s.$($tls.)?key, text)),
             key(concat!($name, ".server-name"), "NAME", "")
                 .help("Name to verify in the peer's certificate and send as SNI, if it differs \
                        from the host in the URL")
@@ -119,7 +119,7 @@ pub static CLIENT_TLS_KEYS: Keys<ClientTls> = Keys {
 };
 
 /// Appends comma-separated paths to `files`. An empty value clears the list.
-pub(super) fn list(files: &mut Vec<PathBuf>, text: &str) -> Result<(), String> {
+pub(super) fn append_paths(files: &mut Vec<PathBuf>, text: &str) -> Result<(), String> {
     if text.is_empty() {
         files.clear();
         return Ok(());
@@ -134,7 +134,7 @@ pub(super) fn list(files: &mut Vec<PathBuf>, text: &str) -> Result<(), String> {
 }
 
 #[expect(clippy::unnecessary_wraps, reason = "the signature must match `Key::set`")]
-pub(super) fn file(file: &mut Option<PathBuf>, text: &str) -> Result<(), String> {
+pub(super) fn set_file(file: &mut Option<PathBuf>, text: &str) -> Result<(), String> {
     *file = Some(crate::parse::file_name::expand_home(text.as_ref())).filter(|_| !text.is_empty());
     Ok(())
 }
@@ -145,7 +145,7 @@ pub(super) fn name(name: &mut Option<String>, text: &str) -> Result<(), String> 
     Ok(())
 }
 
-pub(super) fn auth(auth: &mut Option<ClientAuth>, text: &str) -> Result<(), String> {
+pub(super) fn set_client_auth(auth: &mut Option<ClientAuth>, text: &str) -> Result<(), String> {
     let known = [("optional", ClientAuth::Optional), ("required", ClientAuth::Required)];
     keyword(text, &known).map(|found| *auth = Some(found))
 }

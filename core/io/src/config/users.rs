@@ -20,15 +20,15 @@ pub(crate) struct UsersFile {
     path: PathBuf,
     users: Users,
     /// The hash of the contents that were last applied, or `None` before the first poll.
-    applied: Option<u64>,
+    applied_hash: Option<u64>,
     /// Whether those contents had errors.
     invalid: bool,
     /// Whether the last poll found errors or no users, which a second poll must confirm.
     unconfirmed: bool,
     /// Whether the file was a pipe at startup, which can be read only once.
-    fixed: bool,
+    is_pipe: bool,
     /// The error to log if the file cannot be read, in place of a path that may be a secret.
-    bad_name: Option<String>,
+    redacted_error: Option<String>,
 }
 
 /// The contents of a users file.
@@ -50,13 +50,14 @@ pub(crate) fn read_users_file(file: &Path) -> Result<Users, String> {
 
 impl UsersFile {
     /// Tracks a file from which `users` were read at startup.
-    pub(crate) fn loaded(path: PathBuf, users: Users) -> Self {
-        Self { fixed: is_special(&path), path, users, ..Self::default() }
+    pub(crate) fn from_loaded(path: PathBuf, users: Users) -> Self {
+        Self { is_pipe: is_special(&path), path, users, ..Self::default() }
     }
 
     /// Reads a file that a reloaded rule has introduced. Errors are logged.
-    pub(crate) fn added(path: PathBuf, bad_name: Option<String>) -> Self {
-        let mut file = Self { path, invalid: true, unconfirmed: true, bad_name, ..Self::default() };
+    pub(crate) fn load_new(path: PathBuf, redacted_error: Option<String>) -> Self {
+        let mut file =
+            Self { path, invalid: true, unconfirmed: true, redacted_error, ..Self::default() };
         file.reload_if_changed();
         file
     }
@@ -72,7 +73,7 @@ impl UsersFile {
 
     /// Reloads the file if it has changed. Returns the previous users if they were replaced.
     pub(crate) fn reload_if_changed(&mut self) -> Option<Users> {
-        if self.fixed {
+        if self.is_pipe {
             return None;
         }
         let bytes = if is_special(&self.path) {
@@ -84,10 +85,10 @@ impl UsersFile {
         let mut hash = DefaultHasher::new();
         bytes.hash(&mut hash);
         let (hash, confirmed) = (Some(hash.finish()), mem::take(&mut self.unconfirmed));
-        if hash == self.applied {
+        if hash == self.applied_hash {
             return None;
         }
-        let bad_name = self.bad_name.clone().filter(|_| bytes.is_err());
+        let bad_name = self.redacted_error.clone().filter(|_| bytes.is_err());
         let Contents { users, errors, is_foreign } = Contents::parse(&self.path, bytes);
         let errors = bad_name.or(errors);
         let changed = users != self.users;
@@ -96,7 +97,7 @@ impl UsersFile {
             self.unconfirmed = true;
             return None;
         }
-        let is_first = mem::replace(&mut self.applied, hash).is_none();
+        let is_first = mem::replace(&mut self.applied_hash, hash).is_none();
         let was_invalid = mem::replace(&mut self.invalid, errors.is_some());
         match errors {
             // The file was overwritten by mistake, which is not an attempt to remove a user.
@@ -142,7 +143,7 @@ impl Contents {
                 add_line(&mut users, line)
             };
             if !errors.is_full() {
-                errors.take(number, added);
+                errors.ok_or_record(number, added);
             }
         }
         let errors = errors.into_result(file).err().map(|all| all.join("; "));
@@ -242,7 +243,7 @@ mod tests {
     #[test]
     fn removed_user_is_rejected_even_if_the_file_has_errors() {
         let path = std::env::temp_dir().join(format!("pico-users-{}", std::process::id()));
-        let mut file = UsersFile::loaded(path.clone(), Users::default());
+        let mut file = UsersFile::from_loaded(path.clone(), Users::default());
         for (text, bob, unusable) in [
             (Some(""), false, false),
             (Some("# ann:a\n"), false, false),

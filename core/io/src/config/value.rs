@@ -57,7 +57,7 @@ fn scale(number: &str, unit: u64) -> Option<u64> {
 }
 
 /// Parses a duration greater than zero.
-pub fn positive(text: &str) -> Result<Duration, String> {
+pub fn positive_duration(text: &str) -> Result<Duration, String> {
     match duration(text)? {
         Duration::ZERO => Err("expected a duration greater than zero".into()),
         span => Ok(span),
@@ -65,21 +65,25 @@ pub fn positive(text: &str) -> Result<Duration, String> {
 }
 
 /// Parses a duration greater than zero that is typically days long, such as a token's lifetime.
-/// Only the units that the error message suggests differ from [`positive`].
+/// Only the units that the error message suggests differ from [`positive_duration`].
 pub fn long_duration(text: &str) -> Result<Duration, String> {
     if text.bytes().all(|byte| byte.is_ascii_digit()) && text.bytes().any(|byte| byte != b'0') {
         return Err(format!("expected a duration with a unit, such as {text}d or {text}h"));
     }
-    positive(text)
+    positive_duration(text)
 }
 
 /// Parses a timeout: a duration greater than zero, or `off`.
 pub(super) fn timeout(text: &str) -> Result<Duration, String> {
-    if text.eq_ignore_ascii_case("off") { Ok(FOREVER) } else { positive(text).map_err(or_off) }
+    if text.eq_ignore_ascii_case("off") {
+        Ok(FOREVER)
+    } else {
+        positive_duration(text).map_err(add_off_to_error)
+    }
 }
 
 /// Adds `off` to the values that an "expected ..." error message lists.
-pub(super) fn or_off(expected: String) -> String {
+pub(super) fn add_off_to_error(expected: String) -> String {
     match expected.strip_prefix("expected ") {
         Some(rest) => format!("expected off, or {rest}"),
         None => expected,
@@ -161,7 +165,7 @@ pub(super) fn address(text: &str) -> Result<SocketAddr, String> {
 
 /// Parses an IP address and port that other machines can connect to. Rejects unspecified and
 /// multicast addresses and port 0.
-pub(super) fn reachable(text: &str) -> Result<SocketAddr, String> {
+pub(super) fn reachable_address(text: &str) -> Result<SocketAddr, String> {
     let found = text.parse().ok().filter(|found: &SocketAddr| {
         !found.ip().is_unspecified() && !found.ip().is_multicast() && found.port() > 0
     });
@@ -200,7 +204,7 @@ pub(super) fn seed_nodes(text: &str) -> Result<Vec<(String, u16)>, String> {
             // Do not quote the value in the error: it may contain a password.
             return Err("expected HOST:PORT, without a user name or password".into());
         }
-        if srv::is_service(text) && !text.contains([':', '/']) {
+        if srv::is_srv_name(text) && !text.contains([':', '/']) {
             return Ok((text.to_owned(), 0));
         }
         let (host, port) = text.rsplit_once(':').ok_or_else(|| wrong(text))?;
@@ -209,7 +213,7 @@ pub(super) fn seed_nodes(text: &str) -> Result<Vec<(String, u16)>, String> {
         let host = bare.unwrap_or(host);
         match port {
             Some(port)
-                if !host.is_empty() && !host.contains(['/', ' ']) && !srv::is_service(host) =>
+                if !host.is_empty() && !host.contains(['/', ' ']) && !srv::is_srv_name(host) =>
             {
                 Ok((host.to_owned(), port))
             }

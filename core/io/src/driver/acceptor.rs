@@ -1,6 +1,6 @@
 //! Accepts connections on one listening socket of a driver.
 
-use super::ready::{Ready, Token};
+use super::ready::{ReadyQueue, Token};
 use crate::sys::listen;
 use crate::sys::platform::{Listener as _, Platform, Stream as _};
 use pico_core::host::Port;
@@ -17,11 +17,11 @@ pub(crate) struct Acceptor<P: Platform> {
     listener: Option<P::Listener>,
     /// A duplicate of the listening socket's file descriptor, held while `listener` is `None`.
     /// Listening again needs a descriptor, and the process may have none left by then.
-    spare: Option<TcpListener>,
+    duplicate_socket: Option<TcpListener>,
     /// A handle to the listening socket that bypasses the runtime, used to accept connections while
     /// the port is closing. The runtime's cached readiness could miss connections that are still in
     /// the backlog.
-    bound: TcpListener,
+    std_listener: TcpListener,
     waker: Waker,
     /// Whether the acceptor is closing: it accepts the connections in the backlog and then stops.
     pub(crate) closing: bool,
@@ -29,32 +29,32 @@ pub(crate) struct Acceptor<P: Platform> {
     pub(crate) paused: bool,
     /// The last event loop turn in which `accept` was called on this socket, and the number of
     /// calls in that turn.
-    accepted: (u64, usize),
+    accepts_in_turn: (u64, usize),
     /// Whether accepted sockets inherit the listener's options. Detected on the first connection.
-    inherited: Option<bool>,
+    inherits_options: Option<bool>,
 }
 
 impl<P: Platform> Acceptor<P> {
-    /// Registers `bound` with the runtime as the driver's event source `token`.
+    /// Registers `std_listener` with the runtime as the driver's event source `token`.
     pub(crate) fn open(
         token: Token,
         port: Port,
-        bound: TcpListener,
-        ready: &Arc<Ready>,
+        std_listener: TcpListener,
+        ready: &Arc<ReadyQueue>,
     ) -> io::Result<Self> {
         let waker = ready.waker(token);
-        let listener = Some(P::listener(bound.try_clone()?)?);
+        let listener = Some(P::listener(std_listener.try_clone()?)?);
         let (closing, paused) = (false, false);
         Ok(Self {
             port,
             listener,
-            spare: None,
-            bound,
+            duplicate_socket: None,
+            std_listener,
             waker,
             closing,
             paused,
-            accepted: (0, 0),
-            inherited: None,
+            accepts_in_turn: (0, 0),
+            inherits_options: None,
         })
     }
 
@@ -68,24 +68,24 @@ impl<P: Platform> Acceptor<P> {
     pub(crate) fn deregister(&mut self) {
         if self.is_shared() && self.listener.is_some() {
             self.listener = None;
-            self.spare = self.bound.try_clone().ok();
+            self.duplicate_socket = self.std_listener.try_clone().ok();
         }
     }
 
     /// Counts an accept attempt and returns whether it is within the limit for one event loop turn.
     pub(crate) fn may_accept(&mut self, turn: u64) -> bool {
-        if self.accepted.0 != turn {
-            self.accepted = (turn, 0);
+        if self.accepts_in_turn.0 != turn {
+            self.accepts_in_turn = (turn, 0);
         }
-        self.accepted.1 += 1;
-        self.accepted.1 <= ACCEPTS_PER_TURN
+        self.accepts_in_turn.1 += 1;
+        self.accepts_in_turn.1 <= ACCEPTS_PER_TURN
     }
 
     /// Accepts the next connection. While closing, `Pending` means that the backlog is empty, and
     /// no waker is registered.
     pub(crate) fn poll_accept(&mut self) -> Poll<io::Result<(P::Stream, SocketAddr)>> {
         let (stream, peer) = ready!(self.poll_next())?;
-        if !*self.inherited.get_or_insert_with(|| listen::is_low_latency(&stream.socket())) {
+        if !*self.inherits_options.get_or_insert_with(|| listen::is_low_latency(&stream.socket())) {
             listen::set_low_latency(&stream.socket());
         }
         // A dual-stack socket reports the IPv4 peer 192.0.2.7 as ::ffff:192.0.2.7.
@@ -97,13 +97,16 @@ impl<P: Platform> Acceptor<P> {
             let listener = match &mut self.listener {
                 Some(listener) => listener,
                 none => {
-                    let spare = self.spare.take().map_or_else(|| self.bound.try_clone(), Ok)?;
+                    let spare = self
+                        .duplicate_socket
+                        .take()
+                        .map_or_else(|| self.std_listener.try_clone(), Ok)?;
                     none.insert(P::listener(spare)?)
                 }
             };
             return listener.poll_accept(&mut Context::from_waker(&self.waker));
         }
-        match self.bound.accept() {
+        match self.std_listener.accept() {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => Poll::Pending,
             Err(error) => Poll::Ready(Err(error)),
             Ok((stream, peer)) => {

@@ -1,10 +1,10 @@
 //! One TCP connection, in-process connection or UDP flow of a driver, from connecting to closing.
 
-use super::departures::Departure;
+use super::disconnects::Disconnect;
 use super::in_process::DriverEnd;
 use super::read_buffer::ReadBuffer;
-use super::ready::{Ready, Token};
-use super::sockets::scheduler::Slot;
+use super::ready::{ReadyQueue, Token};
+use super::sockets::scheduler::ScheduleState;
 use super::udp::{ServiceSocket, Udp};
 use crate::sys::platform::{Platform, Stream};
 use crate::sys::send_tuning::SendTuning;
@@ -26,18 +26,18 @@ use std::time::Duration;
 pub(crate) struct Connection<P: Platform> {
     socket: Socket<P>,
     pub(crate) channel: Channel,
-    reader: Waker,
-    writer: Waker,
-    pub(crate) slot: Slot,
+    read_waker: Waker,
+    write_waker: Waker,
+    pub(crate) schedule_state: ScheduleState,
     tuning: SendTuning,
-    closing: Closing,
+    close_mode: CloseMode,
     /// How the peer has gone, if that was found out without reading.
-    departure: Option<Departure>,
+    disconnect: Option<Disconnect>,
 }
 
 /// How a socket is closed if its connection has not ended cleanly.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Closing {
+enum CloseMode {
     /// With a TCP reset, unless a FIN has been sent.
     Framed,
     /// With a TCP reset, even after a FIN or if the process dies.
@@ -59,10 +59,10 @@ pub(crate) enum Socket<P: Platform> {
 /// Adapts a runtime's stream to [`wire::Socket`].
 struct Io<'a, S> {
     stream: &'a mut S,
-    reader: &'a Waker,
-    writer: &'a Waker,
+    read_waker: &'a Waker,
+    write_waker: &'a Waker,
     buffer: &'a mut ReadBuffer,
-    closing: &'a mut Closing,
+    close_mode: &'a mut CloseMode,
     tuning: &'a mut SendTuning,
 }
 
@@ -79,17 +79,17 @@ impl<P: Platform> Connection<P> {
         conn: ConnId,
         socket: Socket<P>,
         channel: Channel,
-        ready: &Arc<Ready>,
+        ready: &Arc<ReadyQueue>,
     ) -> Self {
         Self {
             socket,
             channel,
-            reader: ready.waker(Token::Read(conn)),
-            writer: ready.waker(Token::Write(conn)),
-            slot: Slot::default(),
+            read_waker: ready.waker(Token::Read(conn)),
+            write_waker: ready.waker(Token::Write(conn)),
+            schedule_state: ScheduleState::default(),
             tuning: SendTuning::default(),
-            closing: Closing::Framed,
-            departure: None,
+            close_mode: CloseMode::Framed,
+            disconnect: None,
         }
     }
 
@@ -102,10 +102,10 @@ impl<P: Platform> Connection<P> {
         udp: &mut Udp<P>,
     ) -> Result<Event, Stop> {
         if let Socket::Dialing(dial) = &mut self.socket {
-            let stream = match dial.as_mut().poll(&mut Context::from_waker(&self.reader)) {
+            let stream = match dial.as_mut().poll(&mut Context::from_waker(&self.read_waker)) {
                 Poll::Pending => return Err(Stop::Pending),
                 Poll::Ready(dialled) => {
-                    dialled.map_err(|error| Stop::Broken(dial_fault(&error)))?
+                    dialled.map_err(|error| Stop::Broken(classify_dial_error(&error)))?
                 }
             };
             listen::set_low_latency(&stream.socket());
@@ -115,30 +115,32 @@ impl<P: Platform> Connection<P> {
         }
         if let Socket::Pipe(end) = &self.socket {
             if !self.channel.is_known() {
-                retry_interrupted(|| end.poll_connect(&mut Context::from_waker(&self.reader)))?;
+                retry_interrupted(|| end.poll_connect(&mut Context::from_waker(&self.read_waker)))?;
                 return Ok(self.channel.connected());
             }
-            let io = PipeIo { end, waker: &self.reader, begins_request: false };
-            return self.channel.read(&mut self.slot.usage.meter(turn, io), capacity);
+            let io = PipeIo { end, waker: &self.read_waker, begins_request: false };
+            return self.channel.read(&mut self.schedule_state.usage.meter(turn, io), capacity);
         }
         if let Socket::Flow(conn) = self.socket {
-            return self.channel.read(&mut self.slot.usage.meter(turn, udp.flow(conn)), capacity);
+            return self
+                .channel
+                .read(&mut self.schedule_state.usage.meter(turn, udp.flow(conn)), capacity);
         }
         if let Socket::Udp(service) = &mut self.socket {
             if !self.channel.is_known() {
                 return Ok(self.channel.connected());
             }
-            if self.slot.usage.read_in(turn) == 0 {
-                service.receive(udp, &self.reader);
+            if self.schedule_state.usage.bytes_read_in(turn) == 0 {
+                service.receive(udp, &self.read_waker);
             }
-            let io = service.io(udp, &self.reader);
-            return self.channel.read(&mut self.slot.usage.meter(turn, io), capacity);
+            let io = service.io(udp, &self.read_waker);
+            return self.channel.read(&mut self.schedule_state.usage.meter(turn, io), capacity);
         }
         let (channel, mut io) = self.io(turn, buffer).ok_or(Stop::Pending)?;
         let found = channel.read(&mut io, capacity);
         drop(io);
         if let (Ok(Event::Open), Socket::Open(stream)) = (&found, &self.socket) {
-            self.channel.fill_local(|| {
+            self.channel.record_local_address(|| {
                 let local = stream.socket().local_addr().ok()?.as_socket()?;
                 Some((local.ip().to_canonical(), local.port()).into())
             });
@@ -158,14 +160,14 @@ impl<P: Platform> Connection<P> {
         if let Socket::Pipe(end) = &self.socket
             && self.channel.is_known()
         {
-            let io = PipeIo { end, waker: &self.writer, begins_request: begins_request() };
-            return self.channel.write(&mut self.slot.usage.meter(turn, io), outbox);
+            let io = PipeIo { end, waker: &self.write_waker, begins_request: begins_request() };
+            return self.channel.write(&mut self.schedule_state.usage.meter(turn, io), outbox);
         }
         if let Socket::Flow(conn) = self.socket {
             return self.channel.write(&mut udp.flow(conn), outbox);
         }
         if let Socket::Udp(service) = &mut self.socket {
-            return self.channel.write(&mut service.io(udp, &self.reader), outbox);
+            return self.channel.write(&mut service.io(udp, &self.read_waker), outbox);
         }
         let (channel, mut io) = self.io(turn, buffer).ok_or(Stop::Pending)?;
         channel.write(&mut io, outbox)
@@ -198,7 +200,7 @@ impl<P: Platform> Connection<P> {
         #[cfg(any(target_os = "android", target_os = "linux"))]
         if let Socket::Open(stream) = &self.socket
             && self.channel.is_open()
-            && self.closing == Closing::Framed
+            && self.close_mode == CloseMode::Framed
         {
             let _ = stream.socket().set_tcp_cork(true);
         }
@@ -211,7 +213,7 @@ impl<P: Platform> Connection<P> {
     pub(crate) fn quick_ack(&self, turn: u64) {
         #[cfg(any(target_os = "android", target_os = "linux"))]
         if let Socket::Open(stream) = &self.socket
-            && (1..16 * 1024).contains(&self.slot.usage.read_in(turn))
+            && (1..16 * 1024).contains(&self.schedule_state.usage.bytes_read_in(turn))
         {
             let _ = stream.socket().set_tcp_quickack(true);
         }
@@ -233,9 +235,9 @@ impl<P: Platform> Connection<P> {
     /// which the peer of a raw stream cannot tell from a clean end.
     pub(crate) fn reset_on_exit(&mut self) {
         if let Socket::Open(stream) = &self.socket
-            && self.closing == Closing::Framed
+            && self.close_mode == CloseMode::Framed
         {
-            self.closing = Closing::Raw;
+            self.close_mode = CloseMode::Raw;
             let _ = stream.socket().set_linger(Some(Duration::ZERO));
         }
     }
@@ -245,9 +247,9 @@ impl<P: Platform> Connection<P> {
     /// Call this before dropping a connection that the state machine closes.
     pub(crate) fn reset_on_close(&self) {
         let is_clean = self.channel.is_finished()
-            && (self.closing != Closing::Raw || self.channel.has_ended());
+            && (self.close_mode != CloseMode::Raw || self.channel.has_ended());
         if let Socket::Open(stream) = &self.socket
-            && is_clean == (self.closing != Closing::Framed)
+            && is_clean == (self.close_mode != CloseMode::Framed)
         {
             let _ = stream.socket().set_linger((!is_clean).then_some(Duration::ZERO));
         }
@@ -256,29 +258,29 @@ impl<P: Platform> Connection<P> {
     /// Returns the socket of a raw connection that has sent no FIN.
     pub(super) fn into_unfinished_raw(self) -> Option<P::Stream> {
         let Socket::Open(stream) = self.socket else { return None };
-        (self.closing == Closing::Raw && !self.channel.is_finished()).then_some(stream)
+        (self.close_mode == CloseMode::Raw && !self.channel.is_finished()).then_some(stream)
     }
 
     /// Checks whether the peer has gone, without reading.
-    pub(super) fn departure(&mut self) -> Option<Departure> {
-        self.departure = self.departure.or_else(|| match &self.socket {
-            _ if self.channel.pending_error().is_some() => Some(Departure::Reset),
+    pub(super) fn check_disconnect(&mut self) -> Option<Disconnect> {
+        self.disconnect = self.disconnect.or_else(|| match &self.socket {
+            _ if self.channel.pending_error().is_some() => Some(Disconnect::Reset),
             Socket::Dialing(_) | Socket::Flow(_) | Socket::Udp(_) => None,
-            Socket::Pipe(end) => end.departure(),
+            Socket::Pipe(end) => end.check_disconnect(),
             // A socket that is still connected can have a transient error from ICMP.
             Socket::Open(stream) if cfg!(unix) && stream.socket().peer_addr().is_ok() => None,
             Socket::Open(stream) => {
                 let error = stream.socket().take_error().ok()??;
                 // Only Linux distinguishes a reset after the peer's FIN, by reporting `EPIPE`.
                 if error.kind() != ErrorKind::BrokenPipe {
-                    self.channel.set_pending_error(fault(&error));
+                    self.channel.set_pending_error(classify_error(&error));
                 }
                 let is_cut =
                     cfg!(target_os = "linux") && error.kind() == ErrorKind::ConnectionReset;
-                Some(if is_cut { Departure::Reset } else { Departure::Failed })
+                Some(if is_cut { Disconnect::Reset } else { Disconnect::Failed })
             }
         });
-        self.departure
+        self.disconnect
     }
 
     /// Returns the channel and its socket, or `None` while the connection is still being dialed.
@@ -287,23 +289,32 @@ impl<P: Platform> Connection<P> {
         turn: u64,
         buffer: &'a mut ReadBuffer,
     ) -> Option<(&'a mut Channel, impl stream::Socket)> {
-        let Self { socket, channel, reader, writer, slot, closing, tuning, .. } = self;
+        let Self {
+            socket,
+            channel,
+            read_waker,
+            write_waker,
+            schedule_state,
+            close_mode,
+            tuning,
+            ..
+        } = self;
         let Socket::Open(stream) = socket else { return None };
-        let io = Io { stream, reader, writer, buffer, closing, tuning };
-        Some((channel, slot.usage.meter(turn, io)))
+        let io = Io { stream, read_waker, write_waker, buffer, close_mode, tuning };
+        Some((channel, schedule_state.usage.meter(turn, io)))
     }
 }
 
 impl<S: Stream> stream::Socket for Io<'_, S> {
     fn read(&mut self) -> Result<BytesMut, Stop> {
-        let space = self.buffer.space();
-        let context = &mut Context::from_waker(self.reader);
+        let space = self.buffer.spare_capacity();
+        let context = &mut Context::from_waker(self.read_waker);
         let count = retry_interrupted(|| self.stream.poll_read(context, space))?;
         Ok(space.split_to(count))
     }
 
     fn write(&mut self, outbox: &Outbox) -> Result<usize, Stop> {
-        let context = &mut Context::from_waker(self.writer);
+        let context = &mut Context::from_waker(self.write_waker);
         let written = write_outbox(outbox, |slices| {
             let stream = &*self.stream;
             let marked = self.tuning.write(|| stream.socket(), slices);
@@ -316,8 +327,8 @@ impl<S: Stream> stream::Socket for Io<'_, S> {
     }
 
     fn finish(&mut self) {
-        if *self.closing == Closing::Raw && notsent_lowat::has_unsent(&self.stream.socket()) {
-            *self.closing = Closing::Backlogged;
+        if *self.close_mode == CloseMode::Raw && notsent_lowat::has_unsent(&self.stream.socket()) {
+            *self.close_mode = CloseMode::Backlogged;
         }
         let _ = self.stream.socket().shutdown(Shutdown::Write);
     }
@@ -359,7 +370,7 @@ fn retry_interrupted<T>(mut operation: impl FnMut() -> Poll<io::Result<T>>) -> R
             Poll::Pending => Err(Stop::Pending),
             Poll::Ready(Ok(output)) => Ok(output),
             Poll::Ready(Err(error)) if error.kind() == ErrorKind::Interrupted => continue,
-            Poll::Ready(Err(error)) => Err(Stop::Broken(fault(&error))),
+            Poll::Ready(Err(error)) => Err(Stop::Broken(classify_error(&error))),
         };
     }
 }
@@ -369,19 +380,19 @@ fn retry_interrupted<T>(mut operation: impl FnMut() -> Poll<io::Result<T>>) -> R
 pub(crate) fn is_connection_error(error: &io::Error) -> bool {
     // The Linux values of ENONET, EPROTO, ENOPROTOOPT, EOPNOTSUPP and EHOSTDOWN.
     let known = [64, 71, 92, 95, 112];
-    matches!(fault(error), Fault::Reset | Fault::TimedOut | Fault::Unreachable)
+    matches!(classify_error(error), Fault::Reset | Fault::TimedOut | Fault::Unreachable)
         || matches!(error.kind(), ErrorKind::Interrupted | ErrorKind::PermissionDenied)
         || error.raw_os_error().is_some_and(|number| known.contains(&number))
 }
 
 /// Classifies the error of a dial. Only a Unix socket can be missing.
-fn dial_fault(error: &io::Error) -> Fault {
-    if error.kind() == ErrorKind::NotFound { Fault::NoSuchHost } else { fault(error) }
+fn classify_dial_error(error: &io::Error) -> Fault {
+    if error.kind() == ErrorKind::NotFound { Fault::NoSuchHost } else { classify_error(error) }
 }
 
 /// Classifies an I/O error for the state machines.
-pub fn fault(error: &io::Error) -> Fault {
-    if exhausted(error) {
+pub fn classify_error(error: &io::Error) -> Fault {
+    if is_resource_exhausted(error) {
         return Fault::Exhausted;
     }
     #[expect(clippy::wildcard_enum_match_arm, reason = "`ErrorKind` is non-exhaustive")]
@@ -400,7 +411,7 @@ pub fn fault(error: &io::Error) -> Fault {
 }
 
 /// Returns whether the error means that the process or the OS is out of file descriptors or memory.
-fn exhausted(error: &io::Error) -> bool {
+fn is_resource_exhausted(error: &io::Error) -> bool {
     let known: &[i32] = if cfg!(windows) {
         // ERROR_TOO_MANY_OPEN_FILES, ERROR_NO_SYSTEM_RESOURCES, WSAEMFILE and WSAENOBUFS.
         &[4, 1450, 10024, 10055]

@@ -32,23 +32,23 @@ struct WorkerLoad {
     /// Whether the worker has stopped accepting because it holds too many connections compared with
     /// the worker that holds the fewest. It resumes when the difference has fallen to half of the
     /// allowed maximum. Without this hysteresis, workers would alternate on every connection.
-    ahead: bool,
+    has_excess_connections: bool,
     /// Whether the worker is at its limit of TLS handshakes. It queries the balancer again when a
     /// handshake ends.
-    full: bool,
+    is_at_handshake_limit: bool,
     /// Whether the worker is listening for connections or has been woken to listen. Always true for
     /// at least one worker.
-    listens: bool,
+    is_listening: bool,
     waker: Waker,
 }
 
 /// One worker's handle for querying the connection balancer and reporting its own load.
 pub(crate) struct BalancerHandle {
     balancer: Arc<Mutex<ConnectionBalancer>>,
-    me: usize,
-    measured: LoadSample,
+    worker_index: usize,
+    last_sample: LoadSample,
     /// The number of consecutive sampling periods in which this worker was saturated.
-    saturated: u32,
+    saturated_periods: u32,
 }
 
 /// A CPU load sample: when it was taken, and the thread's total CPU time at that point.
@@ -65,9 +65,9 @@ impl ConnectionBalancer {
         let idle = |waker| WorkerLoad {
             connections: 0,
             load: (0, Instant::ZERO),
-            ahead: false,
-            full: false,
-            listens: true,
+            has_excess_connections: false,
+            is_at_handshake_limit: false,
+            is_listening: true,
             waker,
         };
         Self { workers: wakers.map(idle).collect(), limit: connections, draining: false }
@@ -75,25 +75,28 @@ impl ConnectionBalancer {
 
     /// Returns whether worker `me` should accept now. Also wakes every other worker that should
     /// accept but is not listening.
-    fn accepts(&mut self, me: usize, now: Instant) -> bool {
+    fn should_accept(&mut self, me: usize, now: Instant) -> bool {
         let load: u32 = self.workers.iter().map(|worker| worker.load(now)).sum();
         let fewest = self.workers.iter().map(|worker| worker.connections).min().unwrap_or(0);
         let slack = CONNECTION_LEAD_MAX.min(self.limit / 8);
         for one in &mut self.workers {
-            one.ahead = one.connections > fewest + if one.ahead { slack / 2 } else { slack };
+            one.has_excess_connections = one.connections
+                > fewest + if one.has_excess_connections { slack / 2 } else { slack };
         }
-        let has_capacity = |one: &WorkerLoad| one.connections < self.limit && !one.full;
-        let is_eligible =
-            |one: &WorkerLoad| has_capacity(one) && !one.ahead && one.load(now) < SATURATED;
+        let has_capacity =
+            |one: &WorkerLoad| one.connections < self.limit && !one.is_at_handshake_limit;
+        let is_eligible = |one: &WorkerLoad| {
+            has_capacity(one) && !one.has_excess_connections && one.load(now) < SATURATED_LOAD
+        };
         let all = self.draining || !self.workers.iter().any(is_eligible);
-        let mut needed = if load < BUSY { 1 } else { load.div_ceil(TARGET_LOAD) };
+        let mut needed = if load < BUSY_LOAD { 1 } else { load.div_ceil(TARGET_LOAD) };
         let mut accepts = false;
         for (at, worker) in self.workers.iter_mut().enumerate() {
             let chosen = all || needed > 0 && is_eligible(worker);
             needed = needed.saturating_sub(chosen.into());
             if at == me {
-                (worker.listens, accepts) = (chosen, chosen);
-            } else if chosen && !std::mem::replace(&mut worker.listens, true) {
+                (worker.is_listening, accepts) = (chosen, chosen);
+            } else if chosen && !std::mem::replace(&mut worker.is_listening, true) {
                 worker.waker.wake_by_ref();
             }
         }
@@ -108,16 +111,16 @@ impl WorkerLoad {
 }
 
 impl BalancerHandle {
-    /// Creates the handle for the worker with index `me`.
-    pub(crate) fn new(balancer: Arc<Mutex<ConnectionBalancer>>, me: usize) -> Self {
-        Self { balancer, me, measured: LoadSample::default(), saturated: 0 }
+    /// Creates the handle for the worker with index `worker_index`.
+    pub(crate) fn new(balancer: Arc<Mutex<ConnectionBalancer>>, worker_index: usize) -> Self {
+        Self { balancer, worker_index, last_sample: LoadSample::default(), saturated_periods: 0 }
     }
 
     /// Reports this worker's state and returns whether it should listen for connections. If not,
     /// another worker is listening, and this worker is woken when it is needed again.
-    pub(crate) fn accepts(&self, now: Instant, connections: usize, full: bool) -> bool {
-        self.update(|me| (me.connections, me.full) = (connections, full));
-        lock(&self.balancer).accepts(self.me, now)
+    pub(crate) fn should_accept(&self, now: Instant, connections: usize, full: bool) -> bool {
+        self.update(|me| (me.connections, me.is_at_handshake_limit) = (connections, full));
+        lock(&self.balancer).should_accept(self.worker_index, now)
     }
 
     /// Reports this worker's current number of connections.
@@ -130,38 +133,38 @@ impl BalancerHandle {
     pub(crate) fn drain(&self, now: Instant) {
         let mut balancer = lock(&self.balancer);
         balancer.draining = true;
-        balancer.accepts(usize::MAX, now);
+        balancer.should_accept(usize::MAX, now);
     }
 
     /// Samples this worker's CPU load at the start of an event loop turn, at most once per
-    /// [`PERIOD`].
+    /// [`SAMPLE_PERIOD`].
     ///
     /// Returns the time of the previous sample if the worker is saturated and should move
     /// connections to other workers.
-    pub(crate) fn begin(&mut self, now: Instant) -> Option<Instant> {
-        if now.since(self.measured.at) < PERIOD {
+    pub(crate) fn sample_load(&mut self, now: Instant) -> Option<Instant> {
+        if now.since(self.last_sample.at) < SAMPLE_PERIOD {
             return None;
         }
         self.measure(now, Clock::thread_time()?)
     }
 
     fn measure(&mut self, now: Instant, cpu_time: Duration) -> Option<Instant> {
-        let last = std::mem::replace(&mut self.measured, LoadSample { at: now, cpu_time });
+        let last = std::mem::replace(&mut self.last_sample, LoadSample { at: now, cpu_time });
         let load = (cpu_time.saturating_sub(last.cpu_time) * FULL_LOAD).as_nanos()
             / now.since(last.at).as_nanos();
         let load = u32::try_from(load).unwrap_or(FULL_LOAD).min(FULL_LOAD);
         self.update(|me| me.load = (load, now + SAMPLE_TTL));
-        self.saturated = if load < SATURATED { 0 } else { self.saturated + 1 };
-        if self.saturated < SHED_AFTER_PERIODS {
+        self.saturated_periods = if load < SATURATED_LOAD { 0 } else { self.saturated_periods + 1 };
+        if self.saturated_periods < SHED_AFTER_PERIODS {
             return None;
         }
-        self.saturated = 0;
+        self.saturated_periods = 0;
         let balancer = lock(&self.balancer);
         balancer.workers.iter().any(|worker| worker.load(now) < TARGET_LOAD).then_some(last.at)
     }
 
     fn update(&self, change: impl FnOnce(&mut WorkerLoad)) {
-        lock(&self.balancer).workers.get_mut(self.me).map(change);
+        lock(&self.balancer).workers.get_mut(self.worker_index).map(change);
     }
 }
 
@@ -170,14 +173,14 @@ impl BalancerHandle {
 const TARGET_LOAD: u32 = 50;
 /// The node's total CPU load, in percent of a core, at which more than one worker starts to accept
 /// connections.
-const BUSY: u32 = 80;
+const BUSY_LOAD: u32 = 80;
 /// The CPU load, in percent of a core, at which a worker is saturated and stops accepting
 /// connections.
-const SATURATED: u32 = 90;
+const SATURATED_LOAD: u32 = 90;
 /// The CPU load of a fully used core, in percent.
 const FULL_LOAD: u32 = 100;
 /// The interval over which a worker's CPU load is measured.
-const PERIOD: Duration = Duration::from_millis(100);
+const SAMPLE_PERIOD: Duration = Duration::from_millis(100);
 /// How long a load sample remains valid.
 const SAMPLE_TTL: Duration = Duration::from_millis(300);
 /// The number of consecutive sampling periods that a worker must be saturated before it asks
@@ -204,7 +207,7 @@ mod tests {
     }
 
     fn held(handle: &BalancerHandle) -> usize {
-        lock(&handle.balancer).workers[handle.me].connections
+        lock(&handle.balancer).workers[handle.worker_index].connections
     }
 
     /// Simulates the drivers of a node: a worker that is not listening queries the balancer only
@@ -233,7 +236,7 @@ mod tests {
             for _ in 0..2 {
                 for (handle, woken, listens) in &mut self.workers {
                     if woken.0.swap(false, Ordering::Relaxed) || *listens {
-                        *listens = handle.accepts(self.now, held(handle), false);
+                        *listens = handle.should_accept(self.now, held(handle), false);
                     }
                 }
             }
@@ -243,12 +246,14 @@ mod tests {
         /// Runs one sampling period with the given loads on the first workers, and returns the
         /// workers that should shed connections.
         fn run(&mut self, loads: &[u32]) -> Vec<usize> {
-            self.now = self.now + PERIOD;
+            self.now = self.now + SAMPLE_PERIOD;
             let all = 0..self.workers.len();
             let sheds = |at: &usize| {
                 let (handle, load) =
                     (&mut self.workers[*at].0, loads.get(*at).map_or(0, |load| *load));
-                handle.measure(self.now, handle.measured.cpu_time + PERIOD * load / 100).is_some()
+                handle
+                    .measure(self.now, handle.last_sample.cpu_time + SAMPLE_PERIOD * load / 100)
+                    .is_some()
             };
             all.filter(sheds).collect()
         }
@@ -295,7 +300,7 @@ mod tests {
     fn other_workers_accept_when_a_worker_is_full_or_draining() {
         let mut node = Node::new(4, 65_536);
         assert_eq!(node.accepting(), [0]);
-        node.workers[0].2 = node.workers[0].0.accepts(node.now, 0, true);
+        node.workers[0].2 = node.workers[0].0.should_accept(node.now, 0, true);
         node.run(&[0]);
         node.now = node.now + SAMPLE_TTL;
         assert_eq!(node.accepting(), [1]);

@@ -1,7 +1,7 @@
 //! The UDP socket of a driver.
 
-use super::connection::fault;
-use super::ready::{Ready, Token};
+use super::connection::classify_error;
+use super::ready::{ReadyQueue, Token};
 use crate::sys::platform::{Datagrams as _, Platform};
 use crate::transport::stream::Stop;
 use bytes::BytesMut;
@@ -15,7 +15,7 @@ use std::task::{Context, Poll, Waker};
 pub(crate) struct Datagrams<P: Platform> {
     socket: P::Datagrams,
     /// A clone of the socket, used to send directly because sends never wait for readiness.
-    bound: UdpSocket,
+    std_socket: UdpSocket,
     /// Whether this is an IPv6 socket, on which IPv4 destinations must be IPv4-mapped addresses.
     is_ipv6: bool,
     waker: Waker,
@@ -27,14 +27,14 @@ pub(crate) struct Datagrams<P: Platform> {
 
 impl<P: Platform> Datagrams<P> {
     /// Registers a bound, non-blocking socket.
-    pub(crate) fn open(bound: UdpSocket, ready: &Arc<Ready>) -> io::Result<Self> {
-        let socket = P::datagrams(bound.try_clone()?)?;
+    pub(crate) fn open(std_socket: UdpSocket, ready: &Arc<ReadyQueue>) -> io::Result<Self> {
+        let socket = P::datagrams(std_socket.try_clone()?)?;
         let waker = ready.waker(Token::Datagram);
         // Make the buffer one byte larger than the largest valid datagram, so that an oversized one
         // can be detected.
         let buffer = vec![0; DATAGRAM_MAX + 1].into();
-        let is_ipv6 = bound.local_addr()?.is_ipv6();
-        Ok(Self { socket, bound, is_ipv6, waker, buffer, turn: 0, count: 0 })
+        let is_ipv6 = std_socket.local_addr()?.is_ipv6();
+        Ok(Self { socket, std_socket, is_ipv6, waker, buffer, turn: 0, count: 0 })
     }
 
     /// Returns the next datagram and its sender. Oversized datagrams are dropped.
@@ -57,9 +57,9 @@ impl<P: Platform> Datagrams<P> {
                     }
                 }
                 // Some platforms report ICMP errors for earlier sends on a later receive.
-                Err(error) if HARMLESS.contains(&fault(&error)) => {}
+                Err(error) if IGNORED_ERRORS.contains(&classify_error(&error)) => {}
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                Err(error) => return Err(Stop::Broken(fault(&error))),
+                Err(error) => return Err(Stop::Broken(classify_error(&error))),
             }
         }
         Err(Stop::Later)
@@ -74,7 +74,7 @@ impl<P: Platform> Datagrams<P> {
                 }
                 SocketAddr::V4(_) | SocketAddr::V6(_) => to,
             };
-            let _ = self.bound.send_to(bytes, to);
+            let _ = self.std_socket.send_to(bytes, to);
         }
     }
 }
@@ -82,4 +82,4 @@ impl<P: Platform> Datagrams<P> {
 /// Maximum number of datagrams received per event loop turn, so that a flood cannot starve other
 /// sockets.
 const DATAGRAMS_PER_TURN: usize = 64;
-const HARMLESS: [Fault; 3] = [Fault::Refused, Fault::Reset, Fault::Unreachable];
+const IGNORED_ERRORS: [Fault; 3] = [Fault::Refused, Fault::Reset, Fault::Unreachable];

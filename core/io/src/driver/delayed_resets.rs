@@ -8,31 +8,31 @@ use std::time::Duration;
 /// Sockets that the state machine has closed, each with the latest time for its reset.
 pub(super) struct DelayedResets<S> {
     streams: Vec<(S, Instant)>,
-    due: Option<Instant>,
+    deadline: Option<Instant>,
 }
 
 impl<S: Stream> DelayedResets<S> {
     pub(super) const fn new() -> Self {
-        Self { streams: Vec::new(), due: None }
+        Self { streams: Vec::new(), deadline: None }
     }
 
     /// Drops `stream` as soon as it has no unsent data.
     pub(super) fn add(&mut self, now: Instant, stream: S) {
         if self.streams.len() < STREAMS_MAX && has_unsent(&stream.socket()) {
             self.streams.push((stream, now + DELAY_MAX));
-            self.due.get_or_insert(now + POLL_INTERVAL);
+            self.deadline.get_or_insert(now + POLL_INTERVAL);
         }
     }
 
     pub(super) fn tick(&mut self, now: Instant) {
-        if self.due.is_some_and(|due| due <= now) {
+        if self.deadline.is_some_and(|due| due <= now) {
             self.streams.retain(|(stream, until)| now < *until && has_unsent(&stream.socket()));
-            self.due = (!self.streams.is_empty()).then(|| now + POLL_INTERVAL);
+            self.deadline = (!self.streams.is_empty()).then(|| now + POLL_INTERVAL);
         }
     }
 
     pub(super) const fn deadline(&self) -> Option<Instant> {
-        self.due
+        self.deadline
     }
 }
 

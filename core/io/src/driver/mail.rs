@@ -2,7 +2,7 @@
 
 use super::connection_balancer::{BalancerHandle, ConnectionBalancer};
 use super::in_process::{Dialer, DriverEnd};
-use super::ready::{Ready, Token};
+use super::ready::{ReadyQueue, Token};
 use super::udp::UdpPort;
 use crate::sys::clock::Clock;
 use crate::sys::thread::lock;
@@ -54,7 +54,7 @@ pub(crate) trait Forward<L>: Debug + Send + Sync + RefUnwindSafe {
 
 #[derive(Debug)]
 pub(crate) struct Mailbox<L> {
-    pub(crate) ready: Arc<Ready>,
+    pub(crate) ready: Arc<ReadyQueue>,
     waker: Waker,
     state: Mutex<State<L>>,
 }
@@ -123,7 +123,7 @@ impl<L> Mailboxes<L> {
     }
 
     /// Passes an event to the sink, if there is one.
-    pub(super) fn report(&self, event: Event) {
+    pub(super) fn report_event(&self, event: Event) {
         if let Some(sink) = &self.events {
             (sink.0.0)(event);
         }
@@ -132,9 +132,12 @@ impl<L> Mailboxes<L> {
     /// Adds a connection balancer for workers that share their ports and may each hold
     /// `connections` connections. Does nothing with a single worker, or if the OS does not report
     /// per-thread CPU time.
-    pub(crate) fn balanced(self, connections: usize) -> Self {
-        let wakers =
-            self.mailboxes.iter().skip(FIRST_WORKER).map(|one| one.ready.waker(Token::Listen));
+    pub(crate) fn with_balancer(self, connections: usize) -> Self {
+        let wakers = self
+            .mailboxes
+            .iter()
+            .skip(FIRST_WORKER)
+            .map(|one| one.ready.waker(Token::ResumeAccepting));
         let enabled = wakers.len() > 1 && Clock::thread_time().is_some();
         let balancer =
             enabled.then(|| Arc::new(Mutex::new(ConnectionBalancer::new(wakers, connections))));
@@ -235,8 +238,8 @@ impl<L> Mailbox<L> {
     }
 
     fn new() -> Self {
-        let ready = Arc::<Ready>::default();
-        let waker = ready.waker(Token::Mail);
+        let ready = Arc::<ReadyQueue>::default();
+        let waker = ready.waker(Token::Mailbox);
         let state = Mutex::new(State {
             messages: Vec::new(),
             udp_ports: Vec::new(),

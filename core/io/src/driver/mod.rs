@@ -14,14 +14,14 @@ pub mod connection;
 mod connection_balancer;
 mod datagrams;
 mod delayed_resets;
-mod departures;
+mod disconnects;
 pub mod in_process;
 pub mod mail;
-pub mod names;
 mod network_watch;
 pub mod process;
 mod read_buffer;
 pub mod ready;
+pub mod resolver;
 mod retransmissions;
 pub mod sockets;
 pub mod srv;
@@ -91,7 +91,7 @@ impl<L> DriverConfig<L> {
 pub struct Driver<P: Platform, H: Host> {
     host: H,
     sockets: Sockets<P, H::Letter>,
-    alarm: DeadlineTimer<P>,
+    timer: DeadlineTimer<P>,
     clock: Clock,
     sources: Vec<Arc<SourceWaker>>,
 }
@@ -99,7 +99,7 @@ pub struct Driver<P: Platform, H: Host> {
 /// The driver's single runtime timer, which covers all of its deadlines.
 pub(crate) struct DeadlineTimer<P: Platform> {
     timer: P::Timer,
-    set: Option<Instant>,
+    deadline: Option<Instant>,
     waker: Waker,
 }
 
@@ -129,13 +129,13 @@ impl<P: Platform, H: Host> Driver<P, H> {
             acceptors.push(Acceptor::open(Token::Accept(index), port, bound, &ready)?);
         }
         let datagrams = datagrams.map(|bound| Datagrams::open(bound, &ready)).transpose()?;
-        let alarm = DeadlineTimer::new(ready.waker(Token::Alarm));
+        let timer = DeadlineTimer::new(ready.waker(Token::Timer));
         let udp_ports =
             mailboxes.mailbox(me).map(mail::Mailbox::take_udp_ports).unwrap_or_default();
         let mut sockets =
             Sockets::new(ready, mailboxes, me, acceptors, datagrams, transports, log_sink);
         udp_ports.into_iter().try_for_each(|port| sockets.udp.ports.open(port))?;
-        Ok(Self { host, sockets, alarm, clock, sources: Vec::new() })
+        Ok(Self { host, sockets, timer, clock, sources: Vec::new() })
     }
 
     /// Returns the state machine, for example to read its final state.
@@ -151,15 +151,15 @@ impl<P: Platform, H: Host> Driver<P, H> {
 
     /// Passes an in-process connection to the state machine, as if it had been accepted on the proxy
     /// port.
-    pub(crate) fn adopt(&mut self, end: in_process::DriverEnd, peer: SocketAddr) {
-        self.sockets.adopt(end, peer);
+    pub(crate) fn accept_in_process(&mut self, end: in_process::DriverEnd, peer: SocketAddr) {
+        self.sockets.accept_in_process(end, peer);
     }
 
-    fn turn(&mut self, task: &Waker) -> Poll<()> {
+    fn run_once(&mut self, task: &Waker) -> Poll<()> {
         self.sockets.ready.take(task, &mut self.sources);
         for token in self.sources.drain(..).map(|source| source.take()) {
-            if token == Token::Alarm {
-                self.alarm.poll();
+            if token == Token::Timer {
+                self.timer.poll();
             }
             self.sockets.scheduler.wake(token);
         }
@@ -167,25 +167,25 @@ impl<P: Platform, H: Host> Driver<P, H> {
             return Poll::Pending;
         }
         let now = self.clock.now();
-        self.sockets.begin(now, &self.host);
+        self.sockets.begin_turn(now, &self.host);
         let deadline = drive(&mut self.host, now, &mut self.sockets);
         while let Some(event) = self.host.poll_event() {
-            self.sockets.messages.mailboxes.report(event);
+            self.sockets.messages.mailboxes.report_event(event);
         }
         while let Some(change) = self.host.poll_port_change() {
             self.sockets.change_port(&self.host, change);
         }
-        self.sockets.udp.publish_losses();
+        self.sockets.udp.publish_drops();
         log::flush();
         if self.sockets.done {
             return Poll::Ready(());
         }
-        self.sockets.limit_backoff(&self.host);
+        self.sockets.limit_retransmit_backoff(&self.host);
         let deadline = deadline.into_iter().chain(self.sockets.next_deadline()).min();
-        if !self.alarm.set(deadline, self.clock) {
-            self.sockets.scheduler.wake(Token::Alarm);
+        if !self.timer.set(deadline, self.clock) {
+            self.sockets.scheduler.wake(Token::Timer);
         }
-        if self.sockets.scheduler.end() {
+        if self.sockets.scheduler.end_turn() {
             task.wake_by_ref();
         }
         Poll::Pending
@@ -198,7 +198,7 @@ impl<P: Platform, H: Host> Future for Driver<P, H> {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
-        self.turn(cx.waker())
+        self.run_once(cx.waker())
     }
 }
 
@@ -211,13 +211,15 @@ impl<P: Platform, H: Host> Drop for Driver<P, H> {
 
 impl<P: Platform> DeadlineTimer<P> {
     pub(crate) fn new(waker: Waker) -> Self {
-        Self { timer: P::timer(), set: None, waker }
+        Self { timer: P::timer(), deadline: None, waker }
     }
 
     /// Polls the timer and clears the stored deadline if the timer has fired.
     pub(crate) fn poll(&mut self) {
-        if self.set.is_some() && self.timer.poll(&mut Context::from_waker(&self.waker)).is_ready() {
-            self.set = None;
+        if self.deadline.is_some()
+            && self.timer.poll(&mut Context::from_waker(&self.waker)).is_ready()
+        {
+            self.deadline = None;
         }
     }
 
@@ -228,12 +230,12 @@ impl<P: Platform> DeadlineTimer<P> {
     /// resetting the timer.
     pub(crate) fn set(&mut self, deadline: Option<Instant>, clock: Clock) -> bool {
         let Some(deadline) = deadline else { return true };
-        if self.set.is_some_and(|set| set <= deadline) {
+        if self.deadline.is_some_and(|set| set <= deadline) {
             return true;
         }
         self.timer.set(clock.system(deadline));
-        self.set = Some(deadline);
+        self.deadline = Some(deadline);
         self.poll();
-        self.set.is_some()
+        self.deadline.is_some()
     }
 }

@@ -11,38 +11,38 @@ use std::time::Duration;
 
 /// The routes and clocks as they were at the last poll.
 #[derive(Default)]
-pub(super) struct NetworkWatch {
+pub(super) struct NetworkMonitor {
     /// The servers that were dialed, oldest first, each with the source address of its route.
     routes: VecDeque<(IpAddr, Option<IpAddr>)>,
-    due: Option<Instant>,
+    deadline: Option<Instant>,
     /// The wall-clock time since the Unix epoch. Most monotonic clocks stop during sleep.
     unix_time: Duration,
 }
 
-impl NetworkWatch {
+impl NetworkMonitor {
     /// Starts watching the route to `server`.
     pub(super) fn watch(&mut self, now: Instant, server: IpAddr) {
-        if self.due.is_none() {
-            (self.due, self.unix_time) = (Some(now + POLL_INTERVAL), unix_time());
+        if self.deadline.is_none() {
+            (self.deadline, self.unix_time) = (Some(now + POLL_INTERVAL), unix_time());
         }
         if !server.is_loopback() && self.routes.iter().all(|(known, _)| *known != server) {
             if self.routes.len() == ROUTES_MAX {
                 self.routes.pop_front();
             }
-            self.routes.push_back((server, source(server)));
+            self.routes.push_back((server, source_address(server)));
         }
     }
 
     pub(super) const fn deadline(&self) -> Option<Instant> {
-        self.due
+        self.deadline
     }
 
     /// Returns `true` if the machine has slept, or a route has appeared or changed its source
     /// address, since the last poll.
     #[cold]
     pub(super) fn poll(&mut self, now: Instant) -> bool {
-        self.due = Some(now + POLL_INTERVAL);
-        self.update(unix_time(), source)
+        self.deadline = Some(now + POLL_INTERVAL);
+        self.update(unix_time(), source_address)
     }
 
     fn update(&mut self, unix_time: Duration, source: impl Fn(IpAddr) -> Option<IpAddr>) -> bool {
@@ -61,7 +61,7 @@ fn unix_time() -> Duration {
     Duration::from_millis(Clock::milliseconds_since_1970())
 }
 
-fn source(server: IpAddr) -> Option<IpAddr> {
+fn source_address(server: IpAddr) -> Option<IpAddr> {
     match server {
         IpAddr::V4(_) => source_ip(Ipv4Addr::UNSPECIFIED.into(), server).ok(),
         IpAddr::V6(_) => source_ip(Ipv6Addr::UNSPECIFIED.into(), server).ok(),
@@ -80,7 +80,7 @@ mod tests {
 
     #[test]
     fn only_a_forward_jump_of_the_wall_clock_counts_as_sleep() {
-        let mut watch = NetworkWatch::default();
+        let mut watch = NetworkMonitor::default();
         let changes = [1, 3, 600, 601, 7].map(|at| watch.update(Duration::from_secs(at), |_| None));
         assert_eq!(changes, [false, false, true, false, false]);
     }
@@ -88,7 +88,7 @@ mod tests {
     #[test]
     fn new_and_restored_routes_are_reported_once() {
         let ip = |last: u8| IpAddr::from([10, 0, 0, last]);
-        let mut watch = NetworkWatch::default();
+        let mut watch = NetworkMonitor::default();
         watch.routes.push_back((ip(1), Some(ip(2))));
         let sources = [Some(2), Some(3), Some(3), None, Some(3)];
         let changes = sources.map(|last| watch.update(Duration::ZERO, |_| last.map(ip)));

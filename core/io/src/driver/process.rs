@@ -27,13 +27,13 @@ pub type Task<'a> = Pin<Box<dyn Future<Output = ()> + 'a>>;
 #[derive(Default)]
 pub struct Threads<T> {
     threads: Vec<JoinHandle<io::Result<T>>>,
-    running: Arc<Running>,
+    running: Arc<RunningGuard>,
 }
 
 /// A reference-counted guard that every driver thread holds until it exits. Dropping the last
 /// reference wakes the task that waits for all of the threads.
 #[derive(Default)]
-struct Running(Mutex<Option<Waker>>);
+struct RunningGuard(Mutex<Option<Waker>>);
 
 impl<T: Send + 'static> Threads<T> {
     /// Spawns a thread that drives the state machine built by `make`. `end` extracts the thread's
@@ -71,7 +71,7 @@ impl<T: Send + 'static> Threads<T> {
     }
 
     /// Returns a future that completes when all threads spawned so far have exited.
-    pub fn ended(&mut self) -> Task<'static> {
+    pub fn all_exited(&mut self) -> Task<'static> {
         let running = Arc::downgrade(&mem::take(&mut self.running));
         Box::pin(poll_fn(move |cx| {
             let Some(running) = running.upgrade() else { return Poll::Ready(()) };
@@ -87,7 +87,7 @@ impl<T: Send + 'static> Threads<T> {
     }
 }
 
-impl Drop for Running {
+impl Drop for RunningGuard {
     fn drop(&mut self) {
         if let Some(waker) = self.0.get_mut().unwrap_or_else(PoisonError::into_inner).take() {
             waker.wake();
@@ -116,15 +116,18 @@ impl<L: Send + 'static> MachineThread<L> {
     ) -> io::Result<Self> {
         let (clock, mailboxes, mut threads) =
             (Clock::start(), Mailboxes::new(1), Threads::default());
-        let driver_config =
-            DriverConfig { ports, wires: transports, ..DriverConfig::plain(clock, &mailboxes, ME) };
+        let driver_config = DriverConfig {
+            ports,
+            wires: transports,
+            ..DriverConfig::plain(clock, &mailboxes, STANDALONE_ADDRESS)
+        };
         threads.spawn::<P, _>(name, driver_config, move || make(clock.now()), |_| ())?;
         Ok(Self { mailboxes, threads })
     }
 
     /// Sends a message to the state machine.
     pub fn send(&self, message: L) {
-        self.mailboxes.send(ME, message);
+        self.mailboxes.send(STANDALONE_ADDRESS, message);
     }
 
     /// Waits for the state machine's thread to exit.
@@ -133,7 +136,7 @@ impl<L: Send + 'static> MachineThread<L> {
     }
 }
 
-const ME: Address = Address::Worker(WorkerId(0));
+const STANDALONE_ADDRESS: Address = Address::Worker(WorkerId(0));
 
 /// Runs all tasks to completion. The first shutdown signal calls the `drain` callback, and the
 /// second one exits the process immediately. If `drain` is `None`, signals are not handled.
@@ -170,14 +173,14 @@ pub async fn run_until_shutdown<P: Platform>(
 }
 
 /// Waits for the first shutdown signal.
-pub async fn signal<P: Platform>() -> io::Result<()> {
+pub async fn wait_for_signal<P: Platform>() -> io::Result<()> {
     let mut signals = P::signals()?;
     poll_fn(|cx| signals.poll(cx)).await;
     Ok(())
 }
 
 /// Returns 32 random bytes from the operating system.
-pub fn random() -> io::Result<[u8; 32]> {
+pub fn random_bytes() -> io::Result<[u8; 32]> {
     let mut bytes = [0; 32];
     getrandom::fill(&mut bytes).map_err(io::Error::other)?;
     Ok(bytes)
@@ -185,12 +188,12 @@ pub fn random() -> io::Result<[u8; 32]> {
 
 /// Generates the seed from which the state machines of this process derive all randomness.
 pub(crate) fn seed() -> io::Result<Seed> {
-    random().map(Seed::new)
+    random_bytes().map(Seed::new)
 }
 
 /// Raises the soft limit on file descriptors to the hard limit, because every connection needs a
 /// descriptor. Returns the resulting limit, or `None` if there is no limit.
-pub fn raise_descriptors() -> Option<u64> {
+pub fn raise_descriptor_limit() -> Option<u64> {
     #[cfg(unix)]
     {
         use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};

@@ -13,41 +13,41 @@ use std::mem;
 pub(crate) struct ReadBuffer {
     block: BytesMut,
     /// Previously used blocks, oldest first.
-    used: VecDeque<BytesMut>,
+    used_blocks: VecDeque<BytesMut>,
 }
 
 impl ReadBuffer {
     /// Returns the buffer for the next read. The caller must split off the bytes that it reads.
-    pub(crate) fn space(&mut self) -> &mut BytesMut {
+    pub(crate) fn spare_capacity(&mut self) -> &mut BytesMut {
         if !self.block.try_reclaim(READ_MAX) && self.block.capacity() < READ_MIN {
-            let free = self.used.iter_mut().rposition(|block| block.try_reclaim(READ_MAX));
-            let free = free.and_then(|at| self.used.remove(at));
+            let free = self.used_blocks.iter_mut().rposition(|block| block.try_reclaim(READ_MAX));
+            let free = free.and_then(|at| self.used_blocks.remove(at));
             let next = free.unwrap_or_else(|| BytesMut::with_capacity(READ_MAX));
-            if self.used.len() == KEPT {
-                self.used.pop_front();
+            if self.used_blocks.len() == BLOCKS_KEPT_MAX {
+                self.used_blocks.pop_front();
             }
-            self.used.push_back(mem::replace(&mut self.block, next));
+            self.used_blocks.push_back(mem::replace(&mut self.block, next));
         }
         &mut self.block
     }
 
     /// Frees the extra blocks that were allocated during a burst of traffic.
     pub(crate) fn shrink(&mut self) {
-        self.used.clear();
+        self.used_blocks.clear();
     }
 }
 
 /// Minimum spare capacity for a read. With less, the pool switches to another block.
 const READ_MIN: usize = 16 * 1024;
 /// Maximum number of used blocks kept for reuse.
-const KEPT: usize = 32;
+const BLOCKS_KEPT_MAX: usize = 32;
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn read(buffer: &mut ReadBuffer, byte: u8, count: usize) -> BytesMut {
-        let space = buffer.space();
+        let space = buffer.spare_capacity();
         assert!((READ_MIN..=READ_MAX).contains(&space.capacity()));
         space.resize(count, byte);
         space.split()
@@ -70,6 +70,6 @@ mod tests {
     fn number_of_retained_buffer_blocks_is_bounded() {
         let mut buffer = ReadBuffer::default();
         let _held: Vec<_> = (0..100).map(|byte| read(&mut buffer, byte, READ_MAX)).collect();
-        assert_eq!(buffer.used.len(), KEPT);
+        assert_eq!(buffer.used_blocks.len(), BLOCKS_KEPT_MAX);
     }
 }

@@ -13,13 +13,13 @@ pub enum Token {
     /// The listener with this index.
     Accept(usize),
     /// All listeners: the connection balancer needs this worker to resume accepting.
-    Listen,
+    ResumeAccepting,
     /// A connection that may be readable or may have finished connecting.
     Read(ConnId),
     /// A connection that may be writable again.
     Write(ConnId),
     /// A pending DNS lookup.
-    Ask(QueryId),
+    DnsLookup(QueryId),
     /// The UDP socket.
     Datagram,
     /// The public UDP port with this index.
@@ -27,14 +27,14 @@ pub enum Token {
     /// The public TCP port with this number.
     PublicPort(u16),
     /// The driver's timer.
-    Alarm,
+    Timer,
     /// The driver's mailbox.
-    Mail,
+    Mailbox,
 }
 
 /// The list of ready event sources, and the waker of the task that polls them.
 #[derive(Debug)]
-pub(crate) struct Ready<T = Token>(Mutex<State<T>>);
+pub(crate) struct ReadyQueue<T = Token>(Mutex<State<T>>);
 
 #[derive(Debug)]
 struct State<T> {
@@ -44,13 +44,13 @@ struct State<T> {
     closed: bool,
 }
 
-impl<T> Default for Ready<T> {
+impl<T> Default for ReadyQueue<T> {
     fn default() -> Self {
         Self(Mutex::new(State { sources: Vec::new(), task: None, woken: false, closed: false }))
     }
 }
 
-impl<T: Send + Sync + 'static> Ready<T> {
+impl<T: Send + Sync + 'static> ReadyQueue<T> {
     /// Creates a waker that adds `token` to this list, unless the token is already queued.
     pub(crate) fn waker(self: &Arc<Self>, token: T) -> Waker {
         let (queued, ready) = (AtomicBool::new(false), Arc::clone(self));
@@ -101,7 +101,7 @@ impl<T: Send + Sync + 'static> Ready<T> {
 pub(crate) struct SourceWaker<T = Token> {
     token: T,
     queued: AtomicBool,
-    ready: Arc<Ready<T>>,
+    ready: Arc<ReadyQueue<T>>,
 }
 
 impl<T: Copy> SourceWaker<T> {

@@ -11,13 +11,13 @@ use std::time::Duration;
 
 /// Schedules the updates of the retired tunnels' user timeouts.
 #[derive(Default)]
-pub(super) struct Retransmissions {
-    due: Option<Instant>,
+pub(super) struct UserTimeoutUpdater {
+    deadline: Option<Instant>,
 }
 
-impl Retransmissions {
+impl UserTimeoutUpdater {
     pub(super) const fn deadline(&self) -> Option<Instant> {
-        self.due
+        self.deadline
     }
 
     /// If an update is due, calls `set` with the user timeout for each of the `retired` tunnels.
@@ -27,12 +27,12 @@ impl Retransmissions {
         retired: impl FnOnce() -> Vec<(ConnId, Option<Instant>)>,
         set: impl Fn(ConnId, Option<Duration>),
     ) {
-        if self.due.is_some_and(|due| now < due) {
+        if self.deadline.is_some_and(|due| now < due) {
             return;
         }
-        self.due = None;
+        self.deadline = None;
         for (conn, undelivered_since) in retired() {
-            self.due = Some(now + UPDATE_INTERVAL);
+            self.deadline = Some(now + UPDATE_INTERVAL);
             set(conn, undelivered_since.map(|since| now.since(since) + MARGIN));
         }
     }
@@ -53,7 +53,7 @@ mod tests {
     fn user_timeout_stays_ahead_of_the_outage_and_is_then_removed() {
         let (conn, timeout) = (ConnIds::new(Side::Dialed).issue(), Cell::new(None));
         let at = |seconds| Instant::ZERO + Duration::from_secs(seconds);
-        let mut all = Retransmissions::default();
+        let mut all = UserTimeoutUpdater::default();
         for (now, since, expected) in [(30, Some(10), Some(24)), (31, None, None)] {
             all.update(at(now), || vec![(conn, since.map(at))], |_, new| timeout.set(new));
             assert_eq!(timeout.get(), expected.map(Duration::from_secs));

@@ -15,15 +15,15 @@ use super::acceptor::Acceptor;
 use super::connection::{Connection, Socket};
 use super::datagrams::Datagrams;
 use super::delayed_resets::DelayedResets;
-use super::departures::Departures;
+use super::disconnects::DisconnectMonitor;
 use super::in_process::DriverEnd;
 use super::mail::Mailboxes;
-use super::names::Resolver;
-use super::network_watch::NetworkWatch;
+use super::network_watch::NetworkMonitor;
 use super::read_buffer::ReadBuffer;
-use super::ready::{Ready, Token};
-use super::retransmissions::Retransmissions;
-use super::udp::{Opened, ServiceSocket, Udp, UdpPort};
+use super::ready::{ReadyQueue, Token};
+use super::resolver::Resolver;
+use super::retransmissions::UserTimeoutUpdater;
+use super::udp::{NewFlow, ServiceSocket, Udp, UdpPort};
 use crate::log;
 use crate::sys::clock::Clock;
 use crate::sys::platform::Platform;
@@ -39,14 +39,14 @@ use pico_core::internal::server::Protocol;
 use pico_core::log_event::{HandshakeError, LogEvent};
 use pico_core::{Driver, Instant, Outbox, UnixTime};
 use public_ports::PublicPorts;
-use scheduler::{BURST, Io, Scheduler, Slot};
+use scheduler::{BURST_BYTES, Io, ScheduleState, Scheduler};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// The sockets and other I/O state that a driver owns on behalf of its state machine.
 pub(crate) struct Sockets<P: Platform, L> {
-    pub(crate) ready: Arc<Ready>,
+    pub(crate) ready: Arc<ReadyQueue>,
     pub(crate) scheduler: Scheduler<L>,
     pub(crate) done: bool,
     pub(super) messages: Messages<L>,
@@ -59,11 +59,11 @@ pub(crate) struct Sockets<P: Platform, L> {
     ids: ConnIds,
     /// IDs of closed connections. They become reusable only in the next event loop turn, because
     /// the state machine may still refer to them until then.
-    freed: Vec<ConnId>,
+    freed_ids: Vec<ConnId>,
     connections: ConnMap<Connection<P>>,
-    departures: Departures,
-    network: NetworkWatch,
-    retransmissions: Retransmissions,
+    disconnect_monitor: DisconnectMonitor,
+    network: NetworkMonitor,
+    user_timeouts: UserTimeoutUpdater,
     resets: DelayedResets<P::Stream>,
     transports: TransportFactory,
     handshakes: PendingHandshakes,
@@ -79,7 +79,7 @@ pub(crate) struct Sockets<P: Platform, L> {
 
 impl<P: Platform, L> Sockets<P, L> {
     pub(crate) fn new(
-        ready: Arc<Ready>,
+        ready: Arc<ReadyQueue>,
         mailboxes: Mailboxes<L>,
         me: Address,
         acceptors: Vec<Acceptor<P>>,
@@ -88,9 +88,9 @@ impl<P: Platform, L> Sockets<P, L> {
         log_sink: LogSink,
     ) -> Self {
         let listeners = Listeners::new(acceptors, mailboxes.balancer(me));
-        let mut scheduler = Scheduler::new(BURST);
+        let mut scheduler = Scheduler::new(BURST_BYTES);
         listeners.wake_all(&mut scheduler);
-        scheduler.wake(Token::Mail);
+        scheduler.wake(Token::Mailbox);
         scheduler.wake(Token::Datagram);
         Self {
             udp: Udp::new(&ready),
@@ -103,11 +103,11 @@ impl<P: Platform, L> Sockets<P, L> {
             datagrams,
             receive_after: None,
             ids: ConnIds::new(Side::Accepted),
-            freed: Vec::new(),
+            freed_ids: Vec::new(),
             connections: ConnMap::new(),
-            departures: Departures::default(),
-            network: NetworkWatch::default(),
-            retransmissions: Retransmissions::default(),
+            disconnect_monitor: DisconnectMonitor::default(),
+            network: NetworkMonitor::default(),
+            user_timeouts: UserTimeoutUpdater::default(),
             resets: DelayedResets::new(),
             transports,
             handshakes: PendingHandshakes::default(),
@@ -121,8 +121,8 @@ impl<P: Platform, L> Sockets<P, L> {
     }
 
     /// Starts an event loop turn: updates the time, expires handshakes and resumes paused sockets.
-    pub(crate) fn begin(&mut self, now: Instant, host: &impl Host<Letter = L>) {
-        self.scheduler.begin();
+    pub(crate) fn begin_turn(&mut self, now: Instant, host: &impl Host<Letter = L>) {
+        self.scheduler.begin_turn();
         (self.now, self.udp.now) = (now, now);
         if now >= self.unix_time_due {
             self.unix_time_due = now + WALL_CLOCK_TTL;
@@ -131,7 +131,7 @@ impl<P: Platform, L> Sockets<P, L> {
                 self.scheduler.push(Input::Wall(unix_time));
             }
         }
-        for conn in self.freed.drain(..) {
+        for conn in self.freed_ids.drain(..) {
             self.ids.release(conn);
         }
         while let Some(conn) = self.handshakes.pop_expired(now) {
@@ -140,9 +140,9 @@ impl<P: Platform, L> Sockets<P, L> {
             self.remove_connection(conn);
         }
         self.resets.tick(now);
-        self.public_ports.begin(now, &mut self.scheduler);
-        if self.departures.deadline().is_some_and(|due| due <= now) {
-            self.report_departures();
+        self.public_ports.begin_turn(now, &mut self.scheduler);
+        if self.disconnect_monitor.deadline().is_some_and(|due| due <= now) {
+            self.report_disconnects();
         }
         if self.network.deadline().is_some_and(|due| due <= now)
             && self.network.poll(now)
@@ -150,7 +150,7 @@ impl<P: Platform, L> Sockets<P, L> {
         {
             self.scheduler.push(Input::Letter(message));
         }
-        if let Some(since) = self.listeners.begin(now, &mut self.scheduler)
+        if let Some(since) = self.listeners.begin_turn(now, &mut self.scheduler)
             && let Some(message) = host.notice(Notice::Overloaded { since })
         {
             self.scheduler.push(Input::Letter(message));
@@ -161,19 +161,19 @@ impl<P: Platform, L> Sockets<P, L> {
     }
 
     /// Keeps TCP retransmitting on the tunnels that the state machine holds through an outage.
-    pub(super) fn limit_backoff(&mut self, host: &impl Host) {
+    pub(super) fn limit_retransmit_backoff(&mut self, host: &impl Host) {
         let set = |conn, timeout| {
             self.connections.get(conn).inspect(|connection| connection.set_user_timeout(timeout));
         };
-        self.retransmissions.update(self.now, || host.retired_tunnels(), set);
+        self.user_timeouts.update(self.now, || host.retired_tunnels(), set);
     }
 
     /// Returns the earliest time at which a failed accept or receive is retried, a handshake times
     /// out, or sockets are polled.
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
         let retries = self.listeners.deadline().into_iter().chain(self.receive_after);
-        let polls = self.departures.deadline().into_iter().chain(self.resets.deadline());
-        let polls = polls.chain(self.network.deadline()).chain(self.retransmissions.deadline());
+        let polls = self.disconnect_monitor.deadline().into_iter().chain(self.resets.deadline());
+        let polls = polls.chain(self.network.deadline()).chain(self.user_timeouts.deadline());
         retries
             .chain(self.public_ports.deadline())
             .chain(self.handshakes.deadline())
@@ -183,13 +183,13 @@ impl<P: Platform, L> Sockets<P, L> {
 
     /// Reports the connections that are not being read and whose peers have gone.
     #[cold]
-    fn report_departures(&mut self) {
+    fn report_disconnects(&mut self) {
         let mut lost = Vec::new();
-        self.departures.poll(self.now, |conn, waited| {
+        self.disconnect_monitor.poll(self.now, |conn, waited| {
             let unread = self.connections.get_mut(conn).filter(|it| !it.channel.is_reading());
             let Some(connection) = unread else { return false };
             let has_ended = connection.channel.has_ended();
-            if connection.departure().is_some_and(|how| waited >= how.timeout(has_ended)) {
+            if connection.check_disconnect().is_some_and(|how| waited >= how.timeout(has_ended)) {
                 lost.push((conn, connection.channel.pending_error().unwrap_or(Fault::Reset)));
             }
             true
@@ -252,10 +252,10 @@ impl<P: Platform, L> Sockets<P, L> {
         };
         let notice = Notice::PortChanged(Box::new(change), result.map_err(|it| it.to_string()));
         host.notice(notice).into_iter().for_each(|it| self.scheduler.push(Input::Letter(it)));
-        self.scheduler.wake(Token::Mail);
+        self.scheduler.wake(Token::Mailbox);
     }
 
-    pub(super) fn adopt(&mut self, end: DriverEnd, peer: SocketAddr) {
+    pub(super) fn accept_in_process(&mut self, end: DriverEnd, peer: SocketAddr) {
         let (conn, port) = (self.ids.issue(), Port::Proxy);
         let channel = TransportFactory::plain().accept(port, peer);
         self.add_connection(conn, Socket::Pipe(end), channel);
@@ -266,10 +266,10 @@ impl<P: Platform, L> Sockets<P, L> {
     fn receive_flows(&mut self, host: &impl Host<Letter = L>, index: usize) -> Stop {
         let wake = |conn| self.scheduler.wake(Token::Read(conn));
         let (opened, stop) = self.udp.receive(index, &mut self.ids, wake);
-        for Opened { conn, peer, info, evicted } in opened {
+        for NewFlow { conn, peer, info, evicted } in opened {
             self.close_flows(evicted);
             let (port, notice) = (Port::Proxy, Notice::Accepting { conn, info: Box::new(info) });
-            self.add_connection(conn, Socket::Flow(conn), Channel::of_flow(port, peer));
+            self.add_connection(conn, Socket::Flow(conn), Channel::for_udp_flow(port, peer));
             host.notice(notice).into_iter().for_each(|it| self.scheduler.push(Input::Letter(it)));
             self.scheduler.push(Input::Accepted { conn, port, peer });
         }
@@ -292,7 +292,7 @@ impl<P: Platform, L> Sockets<P, L> {
         let Some(connection) = self.connections.remove(conn) else { return };
         let channel = &connection.channel;
         if let Origin::Accepted(..) = channel.origin() {
-            self.freed.push(conn);
+            self.freed_ids.push(conn);
             self.udp.close_flow(conn);
         }
         if !channel.is_known() {
@@ -326,7 +326,7 @@ impl<P: Platform, L> Sockets<P, L> {
         let Some(Connection { channel, .. }) = self.connections.get_mut(conn) else { return };
         let timed_out = why == Some(HandshakeError::Late);
         if let Some((it, suppressed)) = self.handshakes.rejection(self.now, channel, timed_out) {
-            log::connection_rejected(it.port, channel.peer(), (it.why, it.hint), suppressed);
+            log::connection_rejected(it.port, channel.peer(), (it.reason, it.hint), suppressed);
             return;
         }
         let event = self.handshakes.report_failure(self.now, channel, why);
@@ -351,7 +351,7 @@ impl<P: Platform, L> Sockets<P, L> {
         }
     }
 
-    fn datagram(&mut self) -> Result<Input<L>, Stop> {
+    fn receive_datagram(&mut self) -> Result<Input<L>, Stop> {
         let datagrams = self.datagrams.as_mut().filter(|_| self.receive_after.is_none());
         let received = datagrams.ok_or(Stop::Pending)?.receive(self.scheduler.turn());
         if let Err(Stop::Broken(_)) = received {
@@ -366,8 +366,8 @@ impl<P: Platform, H: Host> Io<H> for Sockets<P, H::Letter> {
         &mut self.scheduler
     }
 
-    fn connection(&mut self, conn: ConnId) -> Option<(&mut Channel, &mut Slot)> {
-        self.connections.get_mut(conn).map(|one| (&mut one.channel, &mut one.slot))
+    fn connection(&mut self, conn: ConnId) -> Option<(&mut Channel, &mut ScheduleState)> {
+        self.connections.get_mut(conn).map(|one| (&mut one.channel, &mut one.schedule_state))
     }
 
     fn read(&mut self, host: &H, conn: ConnId) -> Result<Event, Stop> {
@@ -382,7 +382,7 @@ impl<P: Platform, H: Host> Io<H> for Sockets<P, H::Letter> {
             connection.reset_on_exit();
         }
         if !connection.channel.is_reading() && host.is_forwarded(conn) {
-            self.departures.watch(self.now, conn);
+            self.disconnect_monitor.watch(self.now, conn);
             // Report an error only after the data that precedes it has been read.
             if found.is_err() && connection.channel.is_paused() && host.read_capacity(conn) == 0 {
                 return Err(Stop::Pending);
@@ -402,7 +402,7 @@ impl<P: Platform, H: Host> Io<H> for Sockets<P, H::Letter> {
             connection.reset_on_exit();
             // The FIN of a CONNECT client can arrive before its connection counts as forwarded.
             if connection.channel.has_ended() {
-                self.departures.watch(self.now, conn);
+                self.disconnect_monitor.watch(self.now, conn);
             }
         }
         let (turn, begins_request) = (self.scheduler.turn(), || host.begins_request(conn));
@@ -425,21 +425,21 @@ impl<P: Platform, H: Host> Io<H> for Sockets<P, H::Letter> {
     fn poll_source(&mut self, host: &H, token: Token) -> Result<Input<H::Letter>, Stop> {
         match token {
             Token::Accept(index) => return self.accept(index),
-            Token::Datagram => return self.datagram(),
+            Token::Datagram => return self.receive_datagram(),
             Token::Udp(index) => return Err(self.receive_flows(host, index)),
             Token::PublicPort(number) => return Err(self.accept_public(number)),
-            Token::Ask(ask) => {
+            Token::DnsLookup(ask) => {
                 let result = self.resolver.poll(ask).ok_or(Stop::Pending)?;
                 return Ok(Input::Resolved { ask, result });
             }
-            Token::Mail => match self.messages.receive() {
+            Token::Mailbox => match self.messages.receive() {
                 Ok(message) => return message.map(Input::Letter).ok_or(Stop::Pending),
                 Err(Aborted) => self.done = true,
             },
-            Token::Listen => self.listeners.wake_all(&mut self.scheduler),
+            Token::ResumeAccepting => self.listeners.wake_all(&mut self.scheduler),
             // The timer needs no input of its own, because the state machine's clock was already
             // advanced at the start of the turn.
-            Token::Alarm => self.buffer.shrink(),
+            Token::Timer => self.buffer.shrink(),
             Token::Read(_) | Token::Write(_) => debug_assert!(false, "{token:?} is a connection"),
         }
         Err(Stop::Pending)
@@ -449,7 +449,7 @@ impl<P: Platform, H: Host> Io<H> for Sockets<P, H::Letter> {
         self.messages.deliver()
     }
 
-    fn opened(&mut self, conn: ConnId, origin: Origin) {
+    fn on_handshake_done(&mut self, conn: ConnId, origin: Origin) {
         self.end_handshake(conn, origin);
     }
 
@@ -498,16 +498,16 @@ impl<P: Platform, H: Host> Driver<H> for Sockets<P, H::Letter> {
             Action::Resolve { ask, host, port } => {
                 match self.resolver.start(ask, host, port, &self.ready) {
                     Some(result) => self.scheduler.push(Input::Resolved { ask, result }),
-                    None => self.scheduler.wake(Token::Ask(ask)),
+                    None => self.scheduler.wake(Token::DnsLookup(ask)),
                 }
             }
-            Action::Write(conn) => self.scheduler.want_write(conn),
+            Action::Write(conn) => self.scheduler.queue_write(conn),
             Action::Read(conn) => scheduler::resume_reading::<H>(self, conn),
             Action::Finish(conn) => {
                 if host.outbox(conn).is_some_and(|outbox| !outbox.is_empty()) {
                     self.connections.get(conn).inspect(|connection| connection.cork());
                 }
-                scheduler::finish(self, host, conn);
+                scheduler::shutdown_write(self, host, conn);
             }
             Action::Close(conn) => {
                 self.connections.get(conn).inspect(|connection| connection.reset_on_close());
@@ -519,7 +519,7 @@ impl<P: Platform, H: Host> Driver<H> for Sockets<P, H::Letter> {
                     self.close_flows(flows);
                     self.public_ports.drain().into_iter().for_each(|it| self.add_public(it));
                 }
-                self.listeners.unlisten(self.now, port, &mut self.scheduler);
+                self.listeners.close_port(self.now, port, &mut self.scheduler);
             }
             Action::Datagram { to, bytes } => {
                 if let Some(datagrams) = &self.datagrams {

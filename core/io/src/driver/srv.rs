@@ -17,7 +17,7 @@ use std::time::Duration;
 
 /// Returns whether `name` is an SRV name. These start with an underscore, which host names never do
 /// (RFC 2782).
-pub(crate) fn is_service(name: &str) -> bool {
+pub(crate) fn is_srv_name(name: &str) -> bool {
     name.starts_with('_')
 }
 
@@ -31,7 +31,7 @@ pub(crate) fn look_up(
     let failed = sender.clone();
     let thread = spawn("pico-srv", move || {
         // The caller may have abandoned the lookup.
-        let _ = sender.send(find(&service, &servers()));
+        let _ = sender.send(find(&service, &name_servers()));
         waker.wake();
     });
     if let Err(error) = thread {
@@ -41,7 +41,7 @@ pub(crate) fn look_up(
 }
 
 /// Returns the name servers listed in `/etc/resolv.conf`, or those of the adapters on Windows.
-pub fn servers() -> Vec<SocketAddr> {
+pub fn name_servers() -> Vec<SocketAddr> {
     #[cfg(windows)]
     if let Some(all) = adapter_servers() {
         return all;
@@ -73,7 +73,7 @@ fn adapter_servers() -> Option<Vec<SocketAddr>> {
                 }
                 IpAddr::V4(_) | IpAddr::V6(_) => SocketAddr::new(*ip, PORT),
             };
-            if all.len() < SERVERS && !all.contains(&address) {
+            if all.len() < SERVERS_MAX && !all.contains(&address) {
                 all.push(address);
             }
         }
@@ -88,7 +88,7 @@ fn parse_resolv_conf(text: &str) -> Vec<SocketAddr> {
         let ip: IpAddr = words.next().filter(|_| named)?.parse().ok()?;
         Some(SocketAddr::new(ip, PORT))
     };
-    text.lines().filter_map(address).take(SERVERS).collect()
+    text.lines().filter_map(address).take(SERVERS_MAX).collect()
 }
 
 /// Resolves an SRV name to the addresses of all its targets. Priorities are ignored, because the
@@ -113,7 +113,7 @@ fn find(service: &str, servers: &[SocketAddr]) -> io::Result<Vec<SocketAddr>> {
 /// Queries the SRV records of `service` and returns their target hosts and ports.
 fn targets(service: &str, servers: &[SocketAddr]) -> io::Result<Vec<(String, u16)>> {
     let mut failed = io::Error::from(ErrorKind::NotFound);
-    for _ in 0..TRIES {
+    for _ in 0..ATTEMPTS_PER_SERVER {
         for server in servers {
             // If this name server fails, try the next one.
             match send_query(service, TYPE::SRV, *server).and_then(|answer| parse_response(&answer))
@@ -205,9 +205,9 @@ fn invalid_data(error: &simple_dns::SimpleDnsError) -> io::Error {
 /// The DNS port.
 const PORT: u16 = 53;
 /// Maximum number of name servers queried, the same as in the system resolver.
-const SERVERS: usize = 3;
+const SERVERS_MAX: usize = 3;
 /// The number of attempts per name server.
-const TRIES: u32 = 2;
+const ATTEMPTS_PER_SERVER: u32 = 2;
 /// The timeout for each network operation of a DNS query.
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of datagrams examined while waiting for the response to a query.

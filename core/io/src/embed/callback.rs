@@ -31,7 +31,7 @@ enum Signal {
 }
 
 /// Wakes the thread of a call. Parking would lose wakeups, because blocking code parks too.
-struct Wakeup(Sender<Signal>);
+struct ThreadWaker(Sender<Signal>);
 
 /// Cancels a call when dropped.
 struct CancelGuard(Sender<Signal>);
@@ -53,7 +53,7 @@ impl Callback {
             let ((sender, signals), outcome) = (channel(), Arc::<Watch<_>>::default());
             let (_guard, shared) = (CancelGuard(sender.clone()), Arc::clone(&outcome));
             spawn("pico-token", move || {
-                let result = block_on(token, &Arc::new(Wakeup(sender)).into(), &signals);
+                let result = block_on(token, &Arc::new(ThreadWaker(sender)).into(), &signals);
                 drop(thread);
                 shared.update(|outcome| *outcome = result);
             })
@@ -83,7 +83,7 @@ fn block_on(
     }
 }
 
-impl Wake for Wakeup {
+impl Wake for ThreadWaker {
     fn wake(self: Arc<Self>) {
         _ = self.0.send(Signal::Poll);
     }

@@ -3,9 +3,9 @@
 use super::callback::{Callback, TokenCallback};
 use super::connection::LazyConfig;
 use super::events::{Events, Subscriber};
-use super::job::{Job, Status, Work};
+use super::job::{Job, JobKind, Status};
 use super::linger::Linger;
-use super::tokens::{Source, Tokens};
+use super::tokens::{Source, TokenRefresher};
 use super::watch::Watch;
 use super::worker::{self, Inbox, Input};
 use super::{EndpointOptions, Error, ErrorKind, Protocol};
@@ -63,12 +63,12 @@ pub struct Tunnel {
     client: Client,
     status: Arc<Watch<Status>>,
     /// Whether dropping the handle drains the job.
-    drains: bool,
+    drains_on_drop: bool,
     link: Option<PrivateLink>,
 }
 
 /// Reports the exit of a client's thread, even after a panic.
-struct Exit(Arc<Watch<bool>>, Sender<io::Error>);
+struct ExitGuard(Arc<Watch<bool>>, Sender<io::Error>);
 
 impl Client {
     /// Checks the configuration and starts the thread, without connecting.
@@ -90,13 +90,13 @@ impl Client {
             (None, Some(file)) if file.is_file() => Source::File(file),
             (None, _) => Source::Fixed,
         };
-        let tokens = Tokens::new(source, agent.settings.token.take());
+        let tokens = TokenRefresher::new(source, agent.settings.token.take());
         agent.settings.fresh_tokens = tokens.is_renewable();
         let forward = Arc::new(LazyConfig::new(forward_settings(&settings, tcp_server), tls));
 
         let (inbox, mailbox) = worker::mailbox();
         let (own, exited, (sender, errors)) = (inbox.clone(), Arc::default(), channel());
-        let (exit, (started, starts)) = (Exit(Arc::clone(&exited), sender), channel());
+        let (exit, (started, starts)) = (ExitGuard(Arc::clone(&exited), sender), channel());
         let thread = spawn("pico-client", move || {
             let exit = exit;
             let result = P::block_on(async move {
@@ -140,10 +140,10 @@ impl Client {
     pub async fn connect(&self, endpoint: &str) -> Result<Stream, Error> {
         let id =
             config::tcp_endpoint(endpoint).map_err(|why| Refusal(format!("endpoint: {why}")))?;
-        let work = Work::Connection(Arc::clone(&self.0.forward), id);
+        let work = JobKind::Connection(Arc::clone(&self.0.forward), id);
         let (mut job, stream) = self.open(endpoint, work).await?;
         // From now on, the connection ends with its stream.
-        job.drains = false;
+        job.drains_on_drop = false;
         stream.ok_or_else(Error::closed)
     }
 
@@ -169,7 +169,7 @@ impl Client {
     /// Starts an agent with one listener, and waits until it is online.
     async fn open_tunnel(&self, endpoint: &str, agent: Box<Agent>) -> Result<Tunnel, Error> {
         let rule = agent.options().listeners.pop().and_then(|listener| listener.rule);
-        let (mut tunnel, _) = self.open(endpoint, Work::Tunnel(agent)).await?;
+        let (mut tunnel, _) = self.open(endpoint, JobKind::Tunnel(agent)).await?;
         if let Some(Authentication::Link(link)) = rule.map(|rule| rule.authentication) {
             tunnel.link = Some(*link);
         }
@@ -177,7 +177,7 @@ impl Client {
     }
 
     /// Starts a job and waits until it has opened.
-    async fn open(&self, endpoint: &str, work: Work) -> Result<(Tunnel, Option<Stream>), Error> {
+    async fn open(&self, endpoint: &str, work: JobKind) -> Result<(Tunnel, Option<Stream>), Error> {
         let (id, status) = (self.0.last_job.fetch_add(1, Ordering::Relaxed), Arc::default());
         self.0.inbox.send(Input::Start(Box::new(Job::new(
             id,
@@ -185,9 +185,9 @@ impl Client {
             work,
             Arc::clone(&status),
         ))));
-        let handle = Tunnel { id, client: self.clone(), status, drains: true, link: None };
+        let handle = Tunnel { id, client: self.clone(), status, drains_on_drop: true, link: None };
         let opened = |status: &mut Status| {
-            status.opened.take().or_else(|| status.closed.then(|| Err(Error::closed())))
+            status.open_result.take().or_else(|| status.closed.then(|| Err(Error::closed())))
         };
         let stream = handle.status.wait(opened).await?;
         Ok((handle, stream))
@@ -196,7 +196,7 @@ impl Client {
 
 /// Loads the agent's configuration, which may have only the keys that a client uses.
 fn load(settings: &[(String, String)], tls: &SuppliedTls) -> Result<Agent, Refusal> {
-    let sources = AGENT_KEYS.given(None, settings)?.with_tls(tls.clone());
+    let sources = AGENT_KEYS.sources_with(None, settings)?.with_tls(tls.clone());
     let applies = |key: &str| {
         key.starts_with("connect.") || key.starts_with("service.") || key == "grace-period"
     };
@@ -260,7 +260,7 @@ impl Tunnel {
 
 impl Drop for Tunnel {
     fn drop(&mut self) {
-        if self.drains {
+        if self.drains_on_drop {
             self.drain();
         }
     }
@@ -282,7 +282,7 @@ impl Drop for Shared {
     }
 }
 
-impl Drop for Exit {
+impl Drop for ExitGuard {
     fn drop(&mut self) {
         self.0.update(|exited| *exited = true);
     }

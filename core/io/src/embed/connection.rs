@@ -40,7 +40,7 @@ impl LazyConfig {
         if let Some(config) = self.loaded.get() {
             return Ok(config.clone());
         }
-        let sources = FORWARD_KEYS.given(None, &self.settings)?.with_tls(self.tls.clone());
+        let sources = FORWARD_KEYS.sources_with(None, &self.settings)?.with_tls(self.tls.clone());
         let (config, _) = Forward::load(sources)?;
         if !config.secure && !self.tls.is_empty() {
             return Err(Refusal("tcp_server must start with https:// to use TLS options".into()));
@@ -97,7 +97,7 @@ pub async fn run_reporting<P: Platform>(
 ) -> Result<(), Failure> {
     let is_dropped = stream.monitor();
     let report_unacknowledged = stream.progress_reporter();
-    driver.adopt(stream, NO_ADDRESS);
+    driver.accept_in_process(stream, NO_ADDRESS);
     poll_fn(|cx| {
         let stopped = Pin::new(&mut driver).poll(cx);
         while let Some(report) = driver.host_mut().poll_report() {

@@ -1,6 +1,6 @@
 //! The configuration of one endpoint of a client.
 
-use super::error::name_methods;
+use super::error::replace_keys_with_methods;
 use crate::config::{self, AGENT_KEYS, Agent, Refusal, Warning};
 
 /// An endpoint's name, and the settings in which it differs from its client.
@@ -44,11 +44,13 @@ impl EndpointOptions {
         // The errors name the arguments of `pico agent`.
         let rename = |Refusal(why)| {
             Refusal(
-                name_methods(&why).replace("ENDPOINT:", "endpoint:").replace("SERVICE", "service"),
+                replace_keys_with_methods(&why)
+                    .replace("ENDPOINT:", "endpoint:")
+                    .replace("SERVICE", "service"),
             )
         };
         match protocol {
-            Protocol::Http => config::listener(&self.name, addr)
+            Protocol::Http => config::parse_listener(&self.name, addr)
                 .and_then(|(listener, tls)| agent.set_only_listener(listener, tls)),
             Protocol::Tcp => config::tcp_listener(&self.name, addr)
                 .and_then(|listener| agent.set_only_tcp_listener(listener)),
@@ -59,7 +61,7 @@ impl EndpointOptions {
     }
 
     fn apply_settings(&self, agent: &mut Agent) -> Result<(), Refusal> {
-        let sources = AGENT_KEYS.given(None, &self.settings)?;
+        let sources = AGENT_KEYS.sources_with(None, &self.settings)?;
         let applies = |key: &str| key.starts_with("service.") || TUNNEL_KEYS.contains(&key);
         if let Some((key, _)) = self.settings.iter().find(|(key, _)| !applies(key)) {
             let others = TUNNEL_KEYS.join(", ");

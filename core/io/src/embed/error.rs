@@ -69,7 +69,7 @@ impl Error {
     }
 
     /// Returns whether a node rejected the token.
-    pub(super) const fn concerns_token(&self) -> bool {
+    pub(super) const fn is_token_error(&self) -> bool {
         matches!(self.kind, ErrorKind::Unauthorized | ErrorKind::Forbidden)
     }
 
@@ -87,15 +87,17 @@ impl Error {
             DisconnectReason::Reason(_) => ErrorKind::Unreachable,
         };
         let by_gateway = matches!(why, DisconnectReason::Fault(fault) if outage::is_denial(fault));
-        let why = name_methods(&outage::describe_outage(why, endpoint));
+        let why = replace_keys_with_methods(&outage::describe_outage(why, endpoint));
         let message = format!("{endpoint}: no tunnel to {server}: {why}{}", token_hint(kind));
         Self { by_gateway, ..Self::new(kind, &message) }
     }
 
     /// Describes the server's permanent rejection of an endpoint.
     pub(super) fn of_rejection(status: u16, code: &str, endpoint: &str) -> Self {
-        let (kind, why) =
-            (of_status(status), name_methods(&outage::refusal(status, code, endpoint)));
+        let (kind, why) = (
+            of_status(status),
+            replace_keys_with_methods(&outage::describe_rejection(status, code, endpoint)),
+        );
         Self::new(kind, &format!("{endpoint}: the server returned {why}{}", token_hint(kind)))
     }
 
@@ -119,12 +121,15 @@ impl Error {
             .replace("(--tls.", "(connect.tls.")
             .replace(" with --token-file", "")
             .replace("--url", "tcp_server");
-        Self { by_gateway, ..Self::new(kind, &format!("{endpoint}: {}", name_methods(&why))) }
+        Self {
+            by_gateway,
+            ..Self::new(kind, &format!("{endpoint}: {}", replace_keys_with_methods(&why)))
+        }
     }
 }
 
 /// Replaces the command's keys and flags in a message with the builders' methods.
-pub(super) fn name_methods(message: &str) -> String {
+pub(super) fn replace_keys_with_methods(message: &str) -> String {
     let names = [
         ("connect.url", "the server's URL"),
         ("connect.tls.root-cas", "root_cas"),

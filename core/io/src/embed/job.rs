@@ -24,13 +24,13 @@ use std::sync::Arc;
 #[derive(Default, Debug)]
 pub(super) struct Status {
     /// The result of opening, until the handle takes it. A connection yields its stream.
-    pub(super) opened: Option<Result<Option<Stream>, Error>>,
+    pub(super) open_result: Option<Result<Option<Stream>, Error>>,
     pub(super) urls: Vec<String>,
     pub(super) closed: bool,
 }
 
 /// What a job runs.
-pub(super) enum Work {
+pub(super) enum JobKind {
     /// An agent with one listener.
     Tunnel(Box<Agent>),
     /// A connection to a TCP endpoint.
@@ -43,12 +43,12 @@ pub(super) struct Job {
     endpoint: String,
     status: Arc<Watch<Status>>,
     /// A tunnel's work is consumed by its only attempt, because an agent retries by itself.
-    work: Option<Work>,
+    kind: Option<JobKind>,
     running: Option<Running>,
     /// The state of opening, until it has succeeded or failed.
     pub(super) opening: Option<Opening>,
     /// Whether a tunnel has come online or changed its URLs since this was last published.
-    has_news: bool,
+    has_pending_event: bool,
     draining: bool,
     /// Whether any event has been published about the job.
     published: bool,
@@ -75,15 +75,15 @@ enum Running {
 }
 
 impl Job {
-    pub(super) fn new(id: u64, endpoint: &str, work: Work, status: Arc<Watch<Status>>) -> Self {
+    pub(super) fn new(id: u64, endpoint: &str, work: JobKind, status: Arc<Watch<Status>>) -> Self {
         Self {
             id,
             endpoint: endpoint.to_owned(),
             status,
-            work: Some(work),
+            kind: Some(work),
             running: None,
             opening: Some(Opening::default()),
-            has_news: false,
+            has_pending_event: false,
             draining: false,
             published: false,
         }
@@ -99,7 +99,7 @@ impl Job {
 
     /// Starts an attempt with `token`, and returns its task. Returns `None` for a tunnel that is
     /// already running.
-    pub(super) fn attempt<P: Platform>(
+    pub(super) fn start_attempt<P: Platform>(
         &mut self,
         token: Option<&str>,
         inbox: &Inbox,
@@ -108,9 +108,9 @@ impl Job {
         if let Some(opening) = &mut self.opening {
             (opening.token, opening.awaits_token) = (token.clone(), false);
         }
-        match self.work.take() {
+        match self.kind.take() {
             None => Ok(None),
-            Some(Work::Tunnel(mut config)) => {
+            Some(JobKind::Tunnel(mut config)) => {
                 config.settings.token = token;
                 let own = inbox.clone();
                 let log_sink =
@@ -124,7 +124,7 @@ impl Job {
                     inbox.send(Input::Ended(id, Error::closed()));
                 })))
             }
-            Some(Work::Connection(lazy, endpoint)) => {
+            Some(JobKind::Connection(lazy, endpoint)) => {
                 let mut config = lazy.load()?;
                 config.token = token;
                 let (mailboxes, (end, stream)) = (Mailboxes::new(1), in_process::pair(NO_ADDRESS));
@@ -132,7 +132,7 @@ impl Job {
                     connection::forwarder::<P>(&config, &endpoint, (&mailboxes, 0), Vec::new())?;
                 let (server, name) = (config.server_name(), self.endpoint.clone());
                 self.running = Some(Running::Connection(mailboxes, Some(stream)));
-                self.work = Some(Work::Connection(lazy, endpoint));
+                self.kind = Some(JobKind::Connection(lazy, endpoint));
                 Ok(Some(Box::pin(async move {
                     let on_report = |report: &forward::Report| {
                         if let forward::Report::Opened(_) = report {
@@ -178,27 +178,27 @@ impl Job {
     /// Resets a connection whose `connect` was canceled after it had opened.
     pub(super) fn reset_unclaimed(&self) {
         self.status.update(|status| {
-            if let Some(Ok(Some(stream))) = &status.opened {
+            if let Some(Ok(Some(stream))) = &status.open_result {
                 stream.reset();
             }
         });
     }
 
     /// Reports to the handle that the job is open.
-    pub(super) fn open(&mut self) {
+    pub(super) fn mark_open(&mut self) {
         let stream = match &mut self.running {
             Some(Running::Connection(_, stream)) => stream.take(),
             Some(Running::Tunnel(_)) | None => None,
         };
         if self.opening.take().is_some() {
-            self.status.update(|status| status.opened = Some(Ok(stream)));
+            self.status.update(|status| status.open_result = Some(Ok(stream)));
         }
     }
 
     /// Ends the job. If the handle is still waiting, it receives `error`. Returns the last event.
     pub(super) fn end(mut self, error: Error) -> Option<Event> {
         if self.opening.take().is_some() {
-            self.status.update(|status| status.opened = Some(Err(error)));
+            self.status.update(|status| status.open_result = Some(Err(error)));
         }
         self.published.then(|| Event::Closed { endpoint: self.endpoint.clone() })
     }
@@ -226,16 +226,16 @@ impl Job {
         #[expect(clippy::wildcard_enum_match_arm, reason = "other events are only logged")]
         let (event, error) = match log_event {
             LogEvent::Online { .. } => {
-                self.has_news = true;
+                self.has_pending_event = true;
                 (None, None)
             }
             LogEvent::PublicUrls { urls, .. } => {
                 self.status.update(|status| status.urls = urls);
-                self.has_news = true;
+                self.has_pending_event = true;
                 (None, None)
             }
             LogEvent::Offline { server, why, retry: retry_in, .. } => {
-                self.has_news = false;
+                self.has_pending_event = false;
                 let error = Error::of_outage(why, &server, &endpoint);
                 let event = Event::Reconnecting { endpoint, error: error.clone(), retry_in };
                 (Some(event), Some(error))
@@ -244,7 +244,7 @@ impl Job {
                 (None, Some(Error::of_rejection(status, &code, &endpoint)))
             }
             LogEvent::Draining { calls: in_flight } => {
-                self.has_news = false;
+                self.has_pending_event = false;
                 (Some(Event::Draining { endpoint, in_flight }), None)
             }
             _ => (None, None),
@@ -256,7 +256,7 @@ impl Job {
     /// Returns the `Online` event if one is due. The agent reports the URLs separately, so call this
     /// after all of its pending log events.
     pub(super) fn take_online(&mut self) -> Option<Event> {
-        std::mem::take(&mut self.has_news).then(|| {
+        std::mem::take(&mut self.has_pending_event).then(|| {
             self.published = true;
             let urls = self.status.read(|status| status.urls.clone());
             Event::Online { endpoint: self.endpoint.clone(), urls }

@@ -1,16 +1,16 @@
 //! Delays the last drop of a client while its streams still have output to deliver.
 
-use crate::driver::in_process::{Output, Stream};
+use crate::driver::in_process::{OutputMonitor, Stream};
 use std::time::Duration;
 
 /// The outputs of a client's streams. No kernel delivers them after the process has exited.
 #[derive(Default)]
-pub(super) struct Linger(Vec<Output>);
+pub(super) struct Linger(Vec<OutputMonitor>);
 
 impl Linger {
     pub(super) fn track(&mut self, stream: &Stream) {
         if self.0.len() == self.0.capacity() {
-            self.0.retain(Output::is_open);
+            self.0.retain(OutputMonitor::is_open);
             // Leave enough room that pruning takes amortized constant time.
             self.0.reserve(self.0.len());
         }
@@ -22,7 +22,7 @@ impl Linger {
     pub(super) fn wait(&self, exits_within: impl Fn(Duration) -> bool) -> bool {
         let (mut before, mut stalled) = (0, Duration::ZERO);
         while !exits_within(POLL_INTERVAL) {
-            let remaining: usize = self.0.iter().map(Output::remaining).sum();
+            let remaining: usize = self.0.iter().map(OutputMonitor::remaining).sum();
             stalled = if remaining == before { stalled + POLL_INTERVAL } else { Duration::ZERO };
             before = remaining;
             let timeout = if remaining == 0 { FLUSH_TIMEOUT } else { STALL_TIMEOUT };

@@ -23,4 +23,4 @@ pub use client::{Client, ClientOptions, Tunnel};
 pub use endpoint::{EndpointOptions, Protocol};
 pub use error::{Error, ErrorKind};
 pub use events::{Event, Events};
-pub use node::{Front, Node};
+pub use node::{FrontProxy, Node};

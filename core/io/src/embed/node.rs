@@ -38,11 +38,11 @@ pub struct Node {
 #[derive(Default, Debug)]
 struct Status {
     joined: bool,
-    ended: Option<Result<(), Error>>,
+    exit_result: Option<Result<(), Error>>,
 }
 
 /// Reports the end of a node's thread, even after a panic.
-struct Exit(Arc<Watch<Status>>, Result<(), Error>);
+struct ExitGuard(Arc<Watch<Status>>, Result<(), Error>);
 
 impl Node {
     /// Binds the ports and starts a node. `settings` are configuration keys with their values, and
@@ -65,7 +65,7 @@ impl Node {
         file: Option<&str>,
         settings: &[(String, String)],
     ) -> Result<Self, Error> {
-        let loaded = Server::load(SERVER_KEYS.given(file, settings)?, false);
+        let loaded = Server::load(SERVER_KEYS.sources_with(file, settings)?, false);
         // The next node must see the file as it is then.
         file.inspect(|file| text::forget_cached(Path::new(file)));
         let (mut server, _) = loaded?;
@@ -87,7 +87,7 @@ impl Node {
         plan.log_ports()?;
         let [proxy, upstream, admin, gossip] = plan.ports().map(|(_, port)| port.local_addr());
         let (addresses, mailboxes) = ([proxy?, upstream?, admin?, gossip?], plan.mailboxes());
-        let exit = Exit(Arc::clone(&status), Err(panicked()));
+        let exit = ExitGuard(Arc::clone(&status), Err(panicked()));
         let thread = spawn("pico-node", move || {
             let mut exit = exit;
             exit.1 = plan.run::<P>(false).map_err(Error::from).and_then(|()| {
@@ -100,7 +100,7 @@ impl Node {
     /// Waits until the node has joined its cluster, or has stopped waiting for it.
     pub async fn ready(&self) -> Result<(), Error> {
         let stopped = || Err(Error::new(ErrorKind::Closed, "the node has shut down"));
-        let check = |status: &mut Status| match status.ended.clone() {
+        let check = |status: &mut Status| match status.exit_result.clone() {
             Some(ended) => Some(ended.and_then(|()| stopped())),
             None => status.joined.then_some(Ok(())),
         };
@@ -114,7 +114,7 @@ impl Node {
 
     /// Waits until the node has stopped.
     pub async fn stopped(&self) -> Result<(), Error> {
-        self.status.wait(|status| status.ended.clone()).await
+        self.status.wait(|status| status.exit_result.clone()).await
     }
 
     /// Stops the node as a crash would, and blocks until its sockets are closed.
@@ -134,9 +134,9 @@ impl Drop for Node {
     }
 }
 
-impl Drop for Exit {
+impl Drop for ExitGuard {
     fn drop(&mut self) {
-        self.0.update(|status| status.ended = Some(self.1.clone()));
+        self.0.update(|status| status.exit_result = Some(self.1.clone()));
     }
 }
 
@@ -148,20 +148,20 @@ impl fmt::Debug for Node {
 
 /// A load balancer on a free loopback port, in front of the proxy ports of some nodes. Dropping it
 /// closes its connections.
-pub struct Front {
+pub struct FrontProxy {
     /// The address that clients connect to.
     pub address: SocketAddr,
     directory: Directory,
     thread: Option<process::MachineThread<()>>,
 }
 
-impl Front {
+impl FrontProxy {
     /// Starts a load balancer with `slots` empty places for nodes.
     pub fn start<P: Platform>(slots: usize) -> io::Result<Self> {
         let listener = listen::bind((Ipv4Addr::LOCALHOST, 0).into())?;
         let (address, directory) = (listener.local_addr()?, Arc::new(vec![None; slots].into()));
         let (ports, shared) = (vec![(Port::Proxy, listener)], Arc::clone(&directory));
-        let make = |now| Balancer::following(now, shared);
+        let make = |now| Balancer::with_directory(now, shared);
         let thread = process::MachineThread::start::<P, _>(
             "pico-balancer",
             ports,
@@ -182,7 +182,7 @@ impl Front {
     }
 }
 
-impl Drop for Front {
+impl Drop for FrontProxy {
     fn drop(&mut self) {
         if let Some(thread) = self.thread.take() {
             thread.send(());
@@ -191,8 +191,8 @@ impl Drop for Front {
     }
 }
 
-impl fmt::Debug for Front {
+impl fmt::Debug for FrontProxy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Front").field("address", &self.address).finish_non_exhaustive()
+        f.debug_struct("FrontProxy").field("address", &self.address).finish_non_exhaustive()
     }
 }

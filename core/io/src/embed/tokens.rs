@@ -23,34 +23,35 @@ pub(super) enum Source {
 
 /// A client's current token, and the schedule of its renewal.
 #[derive(Default)]
-pub(super) struct Tokens {
+pub(super) struct TokenRefresher {
     source: Source,
     current: Option<String>,
     /// When the next renewal starts, if one is planned.
-    due: Option<Instant>,
+    next_renewal_at: Option<Instant>,
     /// When the renewal in progress times out.
-    running_until: Option<Instant>,
+    renewal_deadline: Option<Instant>,
     /// When the last renewal ended.
-    renewed: Option<Instant>,
+    renewed_at: Option<Instant>,
     /// The minimum time between calls of the callback. It doubles while retries follow each other
     /// closely, so that reconnecting with a token that is always rejected cannot flood its issuer.
-    pause: Duration,
+    min_interval: Duration,
     /// Whether the next call follows a failure, a rejection or a token that had already expired.
     is_retry: bool,
 }
 
 /// What the renewal of a token needs next.
 pub(super) enum Step {
-    /// Run this future, and pass its result to [`Tokens::finish`].
+    /// Run this future, and pass its result to [`TokenRefresher::finish`].
     Start(TokenFuture),
-    /// Cancel the future, and pass this result to [`Tokens::finish`].
+    /// Cancel the future, and pass this result to [`TokenRefresher::finish`].
     Finish(Result<String, String>),
 }
 
-impl Tokens {
+impl TokenRefresher {
     pub(super) fn new(source: Source, current: Option<String>) -> Self {
-        let due = matches!(source, Source::File(_)).then_some(Instant::ZERO + POLL_INTERVAL);
-        Self { source, current, due, pause: PAUSE_MIN, ..Self::default() }
+        let next_renewal_at =
+            matches!(source, Source::File(_)).then_some(Instant::ZERO + POLL_INTERVAL);
+        Self { source, current, next_renewal_at, min_interval: PAUSE_MIN, ..Self::default() }
     }
 
     pub(super) fn current(&self) -> Option<&str> {
@@ -68,42 +69,42 @@ impl Tokens {
 
     /// Plans a renewal as early as possible, unless one is in progress.
     pub(super) fn request(&mut self, now: Instant) {
-        let earliest = match (&self.source, self.renewed) {
-            _ if self.running_until.is_some() => return,
+        let earliest = match (&self.source, self.renewed_at) {
+            _ if self.renewal_deadline.is_some() => return,
             (Source::Fixed, _) => return,
-            (Source::Callback(_), Some(renewed)) => now.max(renewed + self.pause),
+            (Source::Callback(_), Some(renewed)) => now.max(renewed + self.min_interval),
             (Source::Callback(_) | Source::File(_), _) => now,
         };
         self.is_retry = true;
-        self.due = Some(self.due.map_or(earliest, |due| due.min(earliest)));
+        self.next_renewal_at = Some(self.next_renewal_at.map_or(earliest, |due| due.min(earliest)));
     }
 
     /// Plans a renewal for an operation that waits for it until `deadline`. This shortens the
     /// backoff, so that the operation fails with the result of a call and not with a timeout.
-    pub(super) fn request_before(&mut self, now: Instant, deadline: Option<Instant>) {
+    pub(super) fn renew_before(&mut self, now: Instant, deadline: Option<Instant>) {
         self.request(now);
         let wait = deadline.map_or(WAIT_MAX, |at| WAIT_MAX.min(at.since(now) / 2));
-        self.due = self.due.map(|due| due.min(now + wait));
+        self.next_renewal_at = self.next_renewal_at.map(|due| due.min(now + wait));
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
-        self.running_until.or(self.due)
+        self.renewal_deadline.or(self.next_renewal_at)
     }
 
     /// Starts a renewal or lets it time out, if the deadline has passed.
     pub(super) fn tick(&mut self, now: Instant) -> Option<Step> {
-        if self.running_until.is_some_and(|until| until <= now) {
+        if self.renewal_deadline.is_some_and(|until| until <= now) {
             return Some(Step::Finish(Err(format!("no result within {CALLBACK_TIMEOUT:?}"))));
         }
-        self.due.take_if(|due| *due <= now)?;
+        self.next_renewal_at.take_if(|due| *due <= now)?;
         match &self.source {
             Source::Fixed => None,
             Source::File(file) => Some(Step::Finish(read_token(file))),
             Source::Callback(callback) => {
-                self.running_until = Some(now + CALLBACK_TIMEOUT);
-                let is_soon = self.renewed.is_some_and(|at| now.since(at) <= PAUSE_MAX * 2);
-                self.pause = if self.is_retry && is_soon {
-                    PAUSE_MAX.min(self.pause * 2)
+                self.renewal_deadline = Some(now + CALLBACK_TIMEOUT);
+                let is_soon = self.renewed_at.is_some_and(|at| now.since(at) <= PAUSE_MAX * 2);
+                self.min_interval = if self.is_retry && is_soon {
+                    PAUSE_MAX.min(self.min_interval * 2)
                 } else {
                     PAUSE_MIN
                 };
@@ -118,10 +119,10 @@ impl Tokens {
         now: Instant,
         result: Result<String, String>,
     ) -> Result<bool, Error> {
-        (self.running_until, self.renewed) = (None, Some(now));
+        (self.renewal_deadline, self.renewed_at) = (None, Some(now));
         let mut result = result.and_then(|token| check(&token));
         if let Source::File(_) = self.source {
-            self.due = Some(now + POLL_INTERVAL);
+            self.next_renewal_at = Some(now + POLL_INTERVAL);
         } else {
             result = result.map_err(|why| format!("the token callback failed: {why}"));
             let delay = match &result {
@@ -129,8 +130,9 @@ impl Tokens {
                 Err(_) => self.current.is_some().then_some(Duration::ZERO),
             };
             self.is_retry = delay == Some(Duration::ZERO);
-            let delay = delay.map(|it| if self.is_retry { self.pause } else { it.max(PAUSE_MIN) });
-            self.due = delay.map(|delay| now + delay);
+            let delay =
+                delay.map(|it| if self.is_retry { self.min_interval } else { it.max(PAUSE_MIN) });
+            self.next_renewal_at = delay.map(|delay| now + delay);
         }
         let token = result.map_err(|why| Error::new(ErrorKind::Token, &why))?;
         Ok(self.current.replace(token) != self.current)
@@ -170,9 +172,9 @@ mod tests {
     use super::*;
     use data_encoding::BASE64URL_NOPAD;
 
-    fn tokens() -> Tokens {
+    fn tokens() -> TokenRefresher {
         let callback = Callback::new(Box::new(|| Box::pin(std::future::pending())));
-        Tokens::new(Source::Callback(callback), None)
+        TokenRefresher::new(Source::Callback(callback), None)
     }
 
     fn token(lifetime_s: u64) -> String {
@@ -181,7 +183,7 @@ mod tests {
     }
 
     /// Runs the planned renewal at its deadline, and returns that time.
-    fn renew(tokens: &mut Tokens, result: Result<&str, &str>) -> Instant {
+    fn renew(tokens: &mut TokenRefresher, result: Result<&str, &str>) -> Instant {
         let now = tokens.deadline().unwrap();
         assert!(matches!(tokens.tick(now), Some(Step::Start(_))));
         let finished = tokens.finish(now, result.map(Into::into).map_err(Into::into));
@@ -232,7 +234,7 @@ mod tests {
         for timeout in [100, 3_000, 10_000].map(Duration::from_millis) {
             let (mut tokens, mut now) = (tokens(), Instant::ZERO);
             for attempt in 0..12 {
-                tokens.request_before(now, Some(now + timeout));
+                tokens.renew_before(now, Some(now + timeout));
                 let called = renew(&mut tokens, Err("down"));
                 assert!(called <= now + timeout / 2 && (attempt == 0 || called > now));
                 now = called;

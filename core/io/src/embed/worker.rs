@@ -2,11 +2,11 @@
 
 use super::events::{Event, Publisher, Subscriber};
 use super::job::Job;
-use super::tokens::{Step, Tokens};
+use super::tokens::{Step, TokenRefresher};
 use super::{Error, ErrorKind};
 use crate::driver::DeadlineTimer;
 use crate::driver::process::Task;
-use crate::driver::ready::{Ready, SourceWaker};
+use crate::driver::ready::{ReadyQueue, SourceWaker};
 use crate::log;
 use crate::sys::clock::Clock;
 use crate::sys::platform::Platform;
@@ -45,7 +45,7 @@ pub(super) struct Inbox {
 /// The receiving side of an [`Inbox`].
 pub(super) struct Mailbox {
     inputs: Receiver<Input>,
-    ready: Arc<Ready<Source>>,
+    ready: Arc<ReadyQueue<Source>>,
 }
 
 /// What has woken a client's thread.
@@ -58,7 +58,7 @@ enum Source {
 }
 
 pub(super) fn mailbox() -> (Inbox, Mailbox) {
-    let ((sender, inputs), ready) = (channel(), Arc::<Ready<_>>::default());
+    let ((sender, inputs), ready) = (channel(), Arc::<ReadyQueue<_>>::default());
     (Inbox { sender, waker: ready.waker(Source::Control) }, Mailbox { inputs, ready })
 }
 
@@ -82,8 +82,8 @@ struct Worker<P: Platform> {
     tasks: BTreeMap<Source, (Task<'static>, Waker)>,
     jobs: BTreeMap<u64, Job>,
     /// The jobs that have received log events since the inbox was last empty.
-    noted: Vec<u64>,
-    tokens: Tokens,
+    updated_jobs: Vec<u64>,
+    tokens: TokenRefresher,
     /// The last failure to renew the token, so that a broken file is reported only once.
     token_error: Option<Error>,
     events: Publisher,
@@ -99,14 +99,14 @@ struct Worker<P: Platform> {
 /// Runs a client until it has shut down.
 pub(super) async fn run<P: Platform>(
     (inbox, mailbox): (Inbox, Mailbox),
-    tokens: Tokens,
+    tokens: TokenRefresher,
     timeout: Duration,
 ) {
     inbox.waker.wake_by_ref();
     let mut worker = Worker::<P> {
         tasks: BTreeMap::new(),
         jobs: BTreeMap::new(),
-        noted: Vec::new(),
+        updated_jobs: Vec::new(),
         tokens,
         token_error: None,
         events: Publisher::default(),
@@ -126,7 +126,7 @@ impl<P: Platform> Worker<P> {
         self.mailbox.ready.take(cx.waker(), woken);
         for source in woken.drain(..).map(|source| source.take()) {
             if source == Source::Control {
-                self.control();
+                self.process_inbox();
             } else if let Some((task, waker)) = self.tasks.get_mut(&source)
                 && task.as_mut().poll(&mut Context::from_waker(waker)).is_ready()
             {
@@ -137,17 +137,17 @@ impl<P: Platform> Worker<P> {
     }
 
     /// Handles the inbox and all expired deadlines.
-    fn control(&mut self) {
+    fn process_inbox(&mut self) {
         self.timer.poll();
         let now = self.clock.now();
         while let Ok(input) = self.mailbox.inputs.try_recv() {
             self.handle(now, input);
         }
-        for id in std::mem::take(&mut self.noted) {
+        for id in std::mem::take(&mut self.updated_jobs) {
             let Some(job) = self.jobs.get_mut(&id) else { continue };
             if let Some(event) = job.take_online() {
                 self.events.publish(Some(id), event);
-                job.open();
+                job.mark_open();
             }
         }
         match self.tokens.tick(now) {
@@ -162,7 +162,7 @@ impl<P: Platform> Worker<P> {
         let deadline = |job: &Job| job.opening.as_ref()?.deadline;
         for id in self.select(|job| deadline(job).is_some_and(|at| at <= now)) {
             if let Some(error) = self.jobs.get_mut(&id).map(Job::timeout) {
-                self.end(id, error);
+                self.end_job(id, error);
             }
         }
         let next = self.jobs.values().filter_map(deadline).chain(self.tokens.deadline()).min();
@@ -191,8 +191,8 @@ impl<P: Platform> Worker<P> {
                 let is_outdated =
                     matches!(*log_event, LogEvent::Offline { retry: Duration::ZERO, .. });
                 let (event, error) = job.on_log_event(*log_event);
-                let error = error.filter(|error| !(is_outdated && error.concerns_token()));
-                self.noted.push(id);
+                let error = error.filter(|error| !(is_outdated && error.is_token_error()));
+                self.updated_jobs.push(id);
                 if let Some(event) = event {
                     self.events.publish(Some(id), event);
                 }
@@ -200,8 +200,8 @@ impl<P: Platform> Worker<P> {
                     self.on_failure(now, id, error, is_final);
                 }
             }
-            Input::Opened(id) => self.jobs.get_mut(&id).into_iter().for_each(Job::open),
-            Input::TokenRejected => self.tokens.request_before(now, None),
+            Input::Opened(id) => self.jobs.get_mut(&id).into_iter().for_each(Job::mark_open),
+            Input::TokenRejected => self.tokens.renew_before(now, None),
             Input::Ended(id, error) => self.on_failure(now, id, error, true),
             Input::Token(result) => self.on_token(now, result),
         }
@@ -214,14 +214,14 @@ impl<P: Platform> Worker<P> {
         opening.deadline = deadline;
         (opening.awaits_token, opening.renewed) = (is_missing, is_missing);
         self.jobs.insert(id, job);
-        if is_missing { self.tokens.request_before(now, deadline) } else { self.attempt(id) }
+        if is_missing { self.tokens.renew_before(now, deadline) } else { self.start_attempt(id) }
     }
 
-    fn attempt(&mut self, id: u64) {
+    fn start_attempt(&mut self, id: u64) {
         let Some(job) = self.jobs.get_mut(&id) else { return };
-        match job.attempt::<P>(self.tokens.current(), &self.inbox) {
+        match job.start_attempt::<P>(self.tokens.current(), &self.inbox) {
             Ok(task) => task.into_iter().for_each(|task| self.spawn(Source::Job(id), task)),
-            Err(error) => self.end(id, error),
+            Err(error) => self.end_job(id, error),
         }
     }
 
@@ -229,7 +229,7 @@ impl<P: Platform> Worker<P> {
         let Some(job) = self.jobs.get_mut(&id) else { return };
         // A tunnel can have calls before it is reported as online.
         if job.opening.is_some() && !job.is_tunnel_running() {
-            return self.end(id, Error::closed());
+            return self.end_job(id, Error::closed());
         }
         job.drain();
     }
@@ -239,22 +239,22 @@ impl<P: Platform> Worker<P> {
         let Some(job) = self.jobs.get_mut(&id) else { return };
         // Some gateways verify tokens too.
         let may_renew =
-            (error.concerns_token() || error.is_by_gateway()) && self.tokens.is_renewable();
+            (error.is_token_error() || error.is_by_gateway()) && self.tokens.is_renewable();
         // An agent also retries after these errors, but a caller that is waiting receives them.
-        let ends_opening = is_final || error.concerns_token() || error.kind() == ErrorKind::Tls;
+        let ends_opening = is_final || error.is_token_error() || error.kind() == ErrorKind::Tls;
         match &mut job.opening {
             Some(opening)
                 if ends_opening && may_renew && (!opening.renewed || opening.awaits_token) =>
             {
                 (opening.renewed, opening.awaits_token, opening.error) = (true, true, Some(error));
                 if opening.token.as_deref() == self.tokens.current() {
-                    self.tokens.request_before(now, opening.deadline);
+                    self.tokens.renew_before(now, opening.deadline);
                 } else {
-                    self.attempt(id);
+                    self.start_attempt(id);
                 }
             }
-            _ if is_final => self.end(id, error),
-            Some(_) if ends_opening => self.end(id, error),
+            _ if is_final => self.end_job(id, error),
+            Some(_) if ends_opening => self.end_job(id, error),
             opening => {
                 if let Some(opening) = opening {
                     opening.error = Some(error);
@@ -282,15 +282,15 @@ impl<P: Platform> Worker<P> {
             let rejection = self.jobs.get(&id).and_then(|job| job.opening.as_ref()?.error.clone());
             match (result.clone(), rejection) {
                 // A captive portal also blocks the issuer of tokens.
-                (Err(_), Some(error)) if error.is_by_gateway() => self.end(id, error),
-                (Err(error), _) | (Ok(false), Some(error)) => self.end(id, error),
-                (Ok(_), _) => self.attempt(id),
+                (Err(_), Some(error)) if error.is_by_gateway() => self.end_job(id, error),
+                (Err(error), _) | (Ok(false), Some(error)) => self.end_job(id, error),
+                (Ok(_), _) => self.start_attempt(id),
             }
         }
     }
 
     /// Removes a job and closes its sockets. A handle that is still waiting receives `error`.
-    fn end(&mut self, id: u64, error: Error) {
+    fn end_job(&mut self, id: u64, error: Error) {
         self.tasks.remove(&Source::Job(id));
         if let Some(event) = self.jobs.remove(&id).and_then(|job| job.end(error)) {
             self.events.publish(Some(id), event);

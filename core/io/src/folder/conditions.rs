@@ -6,7 +6,7 @@ use std::ops::Range;
 
 /// The facts about a file that a request can depend on.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Version {
+pub struct Validators {
     /// The strong entity tag, with its quotes.
     pub etag: String,
     /// The modification time, in Unix seconds.
@@ -21,7 +21,7 @@ pub enum Selection {
     /// 200, with the whole file.
     Whole,
     /// 206, with these bytes. The range is within the file and not empty.
-    Part(Range<u64>),
+    Partial(Range<u64>),
     /// 304.
     NotModified,
     /// 412.
@@ -32,34 +32,34 @@ pub enum Selection {
 
 /// Evaluates the headers of a GET or HEAD request in the order of RFC 9110, section 13.2.2. Only
 /// GET has ranges.
-pub fn select(fields: &Fields, is_get: bool, file: &Version) -> Selection {
-    let date = |name| single(fields, name).and_then(parse_date);
-    let is_expected = lists(fields, "if-match", |tag| tag == file.etag.as_bytes())
+pub fn select(fields: &Fields, is_get: bool, file: &Validators) -> Selection {
+    let date = |name| single_header(fields, name).and_then(parse_date);
+    let is_expected = matches_etag(fields, "if-match", |tag| tag == file.etag.as_bytes())
         .unwrap_or_else(|| date("if-unmodified-since").is_none_or(|date| file.modified <= date));
     if !is_expected {
         return Selection::PreconditionFailed;
     }
     let is_weakly_equal =
         |tag: &[u8]| tag.strip_prefix(b"W/").unwrap_or(tag) == file.etag.as_bytes();
-    let is_cached = lists(fields, "if-none-match", is_weakly_equal)
+    let is_cached = matches_etag(fields, "if-none-match", is_weakly_equal)
         .unwrap_or_else(|| date("if-modified-since").is_some_and(|date| file.modified <= date));
     if is_cached {
         return Selection::NotModified;
     }
     let is_current = |it| it == file.etag.as_bytes() || parse_date(it) == Some(file.modified);
     let range =
-        single(fields, "range").filter(|_| is_get && fields.all("if-range").all(is_current));
+        single_header(fields, "range").filter(|_| is_get && fields.all("if-range").all(is_current));
     range.and_then(|range| select_range(range, file.len)).unwrap_or(Selection::Whole)
 }
 
 /// Returns whether the header `name` has `*` or a matching entity tag, or `None` if it is absent.
-fn lists(fields: &Fields, name: &str, matches: impl Fn(&[u8]) -> bool) -> Option<bool> {
+fn matches_etag(fields: &Fields, name: &str, matches: impl Fn(&[u8]) -> bool) -> Option<bool> {
     fields.get(name)?;
     Some(fields.all(name).flat_map(elements).any(|tag| tag == b"*" || matches(tag)))
 }
 
 /// Returns the value of a header that occurs exactly once.
-fn single<'a>(fields: &'a Fields, name: &str) -> Option<&'a [u8]> {
+fn single_header<'a>(fields: &'a Fields, name: &str) -> Option<&'a [u8]> {
     let mut all = fields.all(name);
     all.next().filter(|_| all.next().is_none())
 }
@@ -76,17 +76,17 @@ fn select_range(header: &[u8], len: u64) -> Option<Selection> {
         range.trim().split_once('-').filter(|_| unit.eq_ignore_ascii_case("bytes"))?;
     let range = match (first, last) {
         // An empty file has no last bytes, but the request is not an error.
-        ("", count) if len == 0 && number(count)? > 0 => return None,
-        ("", count) => len.saturating_sub(number(count)?)..len,
-        (first, "") => number(first)?..len,
-        (first, last) if number(first)? > number(last)? => return None,
-        (first, last) => number(first)?..number(last)?.saturating_add(1).min(len),
+        ("", count) if len == 0 && parse_position(count)? > 0 => return None,
+        ("", count) => len.saturating_sub(parse_position(count)?)..len,
+        (first, "") => parse_position(first)?..len,
+        (first, last) if parse_position(first)? > parse_position(last)? => return None,
+        (first, last) => parse_position(first)?..parse_position(last)?.saturating_add(1).min(len),
     };
-    Some(if range.is_empty() { Selection::Unsatisfiable } else { Selection::Part(range) })
+    Some(if range.is_empty() { Selection::Unsatisfiable } else { Selection::Partial(range) })
 }
 
 /// Parses a byte position. One that overflows is beyond the end of every file.
-fn number(text: &str) -> Option<u64> {
+fn parse_position(text: &str) -> Option<u64> {
     let is_number = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     is_number.then(|| text.parse().unwrap_or(u64::MAX))
 }

@@ -15,7 +15,7 @@ pub(super) fn serve(site: &Site, stream: &Stream) -> io::Result<()> {
     while !reader.fill_buf()?.is_empty() {
         let head = read_head(&mut reader)?;
         let (response, is_last) = match parse(&head) {
-            Ok(request) => (Response::to(&request, site), has_body(&request.fields)),
+            Ok(request) => (Response::for_request(&request, site), has_body(&request.fields)),
             Err(status) => (Response::plain(status), true),
         };
         let mut writer = BufWriter::with_capacity(CHUNK_BYTES, stream);

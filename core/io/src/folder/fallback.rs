@@ -8,17 +8,18 @@ use pico_core::head::{Fields, elements};
 /// A script, an image or an API call that received HTML with status 200 would fail with a confusing
 /// error. The name alone cannot decide, because pages such as `/users/ann.lee` also have dots.
 pub(super) fn is_app_page(target: &Target, fields: &Fields) -> bool {
-    if target.names.first().is_some_and(|name| name == WELL_KNOWN) {
+    if target.segments.first().is_some_and(|name| name == WELL_KNOWN) {
         return false;
     }
-    let name = target.names.last().filter(|_| !target.has_slash);
+    let name = target.segments.last().filter(|_| !target.has_slash);
     let extension = name.and_then(|name| name.rsplit_once('.')).map(|(_, extension)| extension);
     let types = || {
         let ranges = fields.all("accept").flat_map(elements);
         ranges.filter_map(|range| range.split(|byte| *byte == b';').next()).map(<[u8]>::trim_ascii)
     };
     if types().any(|it| it.eq_ignore_ascii_case(b"text/html")) {
-        let is_asset = |it: &str| ASSETS.split(' ').any(|known| it.eq_ignore_ascii_case(known));
+        let is_asset =
+            |it: &str| ASSET_EXTENSIONS.split(' ').any(|known| it.eq_ignore_ascii_case(known));
         return !extension.is_some_and(is_asset);
     }
     // Link previews and curl accept any type. So does `fetch`, which has fetch metadata.
@@ -29,5 +30,6 @@ pub(super) fn is_app_page(target: &Target, fields: &Fields) -> bool {
 pub(super) const VARY: &str = "accept, sec-fetch-dest";
 
 /// The extensions of files that are never pages of an app.
-const ASSETS: &str = "js mjs cjs jsx ts tsx css map json wasm webmanifest xml txt csv pdf zip gz \
-    png jpg jpeg gif svg ico webp avif bmp woff woff2 ttf otf eot mp3 mp4 ogg wav webm";
+const ASSET_EXTENSIONS: &str = "js mjs cjs jsx ts tsx css map json wasm webmanifest xml txt csv \
+    pdf zip gz png jpg jpeg gif svg ico webp avif bmp woff woff2 ttf otf eot mp3 mp4 ogg wav \
+    webm";

@@ -1,6 +1,6 @@
 //! The HTML page that lists a directory without an index page.
 
-use super::root::{Found, Root};
+use super::root::{Root, ServableEntry};
 use super::target::{Target, encode};
 use crate::log::units::size;
 use pico_core::internal::server::escape_html;
@@ -12,24 +12,24 @@ use std::io;
 /// `prefix` is the path of the folder itself.
 pub(super) fn render(
     root: &Root,
-    directory: &Found,
+    directory: &ServableEntry,
     prefix: &str,
     target: &Target,
 ) -> io::Result<String> {
     let (mut entries, mut omitted) = (BTreeMap::new(), 0_u64);
     for entry in directory.path.read_dir()? {
         let Ok(name) = entry?.file_name().into_string() else { continue };
-        let Ok(Found { metadata, .. }) = root.child(directory, &name) else { continue };
+        let Ok(ServableEntry { metadata, .. }) = root.child(directory, &name) else { continue };
         entries.insert((metadata.is_file(), name), metadata.len());
         if entries.len() > ENTRIES_MAX {
             entries.pop_last();
             omitted += 1;
         }
     }
-    let path = target.names.iter().fold(format!("{prefix}/"), |path, name| path + name + "/");
+    let path = target.segments.iter().fold(format!("{prefix}/"), |path, name| path + name + "/");
     let title = format!("Index of {}", escape_html(&path));
-    let mut page = format!("{START}<title>{title}</title>\n<h1>{title}</h1>\n<table>\n");
-    if !target.names.is_empty() {
+    let mut page = format!("{HTML_HEADER}<title>{title}</title>\n<h1>{title}</h1>\n<table>\n");
+    if !target.segments.is_empty() {
         page += "<tr><td><a href=\"../\">../</a><td>\n";
     }
     for ((is_file, name), len) in entries {
@@ -47,7 +47,7 @@ pub(super) fn render(
 /// The maximum number of entries in a listing, which bounds the memory for one request.
 const ENTRIES_MAX: usize = 10_000;
 
-const START: &str = r#"<!DOCTYPE html>
+const HTML_HEADER: &str = r#"<!DOCTYPE html>
 <html lang="en">
 <meta charset="utf-8">
 <meta name="viewport" content="width=device-width, initial-scale=1">

@@ -1,7 +1,7 @@
 //! Chooses the response to a request for a folder.
 
-use super::conditions::{Selection, Version, select};
-use super::root::{Found, Root};
+use super::conditions::{Selection, Validators, select};
+use super::root::{Root, ServableEntry};
 use super::target::Target;
 use super::{Site, fallback, listing};
 use http::StatusCode;
@@ -36,9 +36,9 @@ pub(super) enum Body {
 
 impl Response {
     /// Creates the response to `request` from a folder.
-    pub(super) fn to(request: &Request, site: &Site) -> Self {
+    pub(super) fn for_request(request: &Request, site: &Site) -> Self {
         if !matches!(request.method.as_str(), "GET" | "HEAD") {
-            return Self::plain(StatusCode::METHOD_NOT_ALLOWED).with("allow", "GET, HEAD");
+            return Self::plain(StatusCode::METHOD_NOT_ALLOWED).with_header("allow", "GET, HEAD");
         }
         let target = match &site.mount {
             Some(prefix) => Target::parse_below(prefix, &request.target),
@@ -52,7 +52,7 @@ impl Response {
             None => not_found(&root),
             Some(target) => match look_up(request, site, &root, &target) {
                 Err(error) if status_of(&error) == StatusCode::NOT_FOUND => {
-                    missing(request, site, &root, &target)
+                    respond_missing(request, site, &root, &target)
                 }
                 other => other,
             },
@@ -66,14 +66,14 @@ impl Response {
     }
 
     fn text(status: StatusCode, content_type: &str, text: String) -> Self {
-        Self::new(status, Body::Text(text)).with("content-type", content_type)
+        Self::new(status, Body::Text(text)).with_header("content-type", content_type)
     }
 
     const fn new(status: StatusCode, body: Body) -> Self {
         Self { status, headers: Vec::new(), body }
     }
 
-    fn with(mut self, name: &'static str, value: impl Into<String>) -> Self {
+    fn with_header(mut self, name: &'static str, value: impl Into<String>) -> Self {
         self.headers.push((name, value.into()));
         self
     }
@@ -81,11 +81,11 @@ impl Response {
 
 /// Responds with the file, the page or the directory that the target names.
 fn look_up(request: &Request, site: &Site, root: &Root, target: &Target) -> io::Result<Response> {
-    let found = root.find(&target.names);
-    let last = target.names.split_last().filter(|_| !target.has_slash);
+    let found = root.find(&target.segments);
+    let last = target.segments.split_last().filter(|_| !target.has_slash);
     if let Some(found) = found.as_ref().ok().filter(|found| found.metadata.is_file()) {
         let (name, _) = last.ok_or(ErrorKind::NotFound)?;
-        return file(request, root, found, name);
+        return serve_file(request, root, found, name);
     }
     let index = found.as_ref().ok().map(|directory| root.child(directory, INDEX));
     let index = index.filter(|index| match index {
@@ -96,7 +96,7 @@ fn look_up(request: &Request, site: &Site, root: &Root, target: &Target) -> io::
         // Site generators write `blog.html` next to a directory `blog` without an index page.
         let page = last.and_then(|(name, parents)| root.file(parents, &format!("{name}.html")));
         if let Some(page) = page {
-            return file(request, root, &page, INDEX);
+            return serve_file(request, root, &page, INDEX);
         }
         // A directory of an app's assets must not hide a page with the same name.
         if found.is_ok() && site.spa && root.file(&[], INDEX).is_some() {
@@ -107,23 +107,31 @@ fn look_up(request: &Request, site: &Site, root: &Root, target: &Target) -> io::
     if !target.has_slash {
         // Relative links in the directory's page need the slash.
         let redirect = Response::plain(StatusCode::MOVED_PERMANENTLY);
-        return Ok(redirect.with("location", format!("{}{}", site.prefix(), target.with_slash())));
+        return Ok(
+            redirect.with_header("location", format!("{}{}", site.prefix(), target.with_slash()))
+        );
     }
     if let Some(index) = index {
-        return file(request, root, &index?, INDEX);
+        return serve_file(request, root, &index?, INDEX);
     }
     let page = listing::render(root, &directory, site.prefix(), target)?;
     Ok(Response::text(StatusCode::OK, HTML, page))
 }
 
 /// Responds to a request for a visible path that does not exist.
-fn missing(request: &Request, site: &Site, root: &Root, target: &Target) -> io::Result<Response> {
+fn respond_missing(
+    request: &Request,
+    site: &Site,
+    root: &Root,
+    target: &Target,
+) -> io::Result<Response> {
     if !site.spa {
         return not_found(root);
     }
     let index = root.file(&[], INDEX).filter(|_| fallback::is_app_page(target, &request.fields));
-    let response = index.map_or_else(|| not_found(root), |it| file(request, root, &it, INDEX))?;
-    Ok(response.with("vary", fallback::VARY))
+    let response =
+        index.map_or_else(|| not_found(root), |it| serve_file(request, root, &it, INDEX))?;
+    Ok(response.with_header("vary", fallback::VARY))
 }
 
 /// Responds with 404, and with the folder's own page for that status if it has one.
@@ -131,11 +139,16 @@ fn not_found(root: &Root) -> io::Result<Response> {
     let page = root.file(&[], NOT_FOUND_PAGE).and_then(|page| root.open(&page).ok());
     let (file, metadata) = page.ok_or(ErrorKind::NotFound)?;
     let response = Response::new(StatusCode::NOT_FOUND, Body::File(file, 0..metadata.len()));
-    Ok(response.with("content-type", HTML))
+    Ok(response.with_header("content-type", HTML))
 }
 
 /// Responds with a file that was requested as `name`.
-fn file(request: &Request, root: &Root, found: &Found, name: &str) -> io::Result<Response> {
+fn serve_file(
+    request: &Request,
+    root: &Root,
+    found: &ServableEntry,
+    name: &str,
+) -> io::Result<Response> {
     let (file, metadata) = root.open(found)?;
     let modified = metadata.modified().ok().and_then(|time| Timestamp::try_from(time).ok());
     let (modified, len) = (modified.unwrap_or_default(), metadata.len());
@@ -148,26 +161,28 @@ fn file(request: &Request, root: &Root, found: &Found, name: &str) -> io::Result
     #[cfg(not(unix))]
     let changed = modified.as_nanosecond();
     let etag = format!("\"{changed:x}-{len:x}\"");
-    let version = Version { etag, modified: modified.as_second(), len };
+    let version = Validators { etag, modified: modified.as_second(), len };
     let content = |status, range| {
         let response = Response::new(status, Body::File(file, range));
-        response.with("content-type", content_type(name)).with("accept-ranges", "bytes")
+        response
+            .with_header("content-type", content_type(name))
+            .with_header("accept-ranges", "bytes")
     };
     let mut response = match select(&request.fields, request.method == "GET", &version) {
         Selection::Whole => content(StatusCode::OK, 0..len),
-        Selection::Part(range) => {
+        Selection::Partial(range) => {
             let described = format!("bytes {}-{}/{len}", range.start, range.end - 1);
-            content(StatusCode::PARTIAL_CONTENT, range).with("content-range", described)
+            content(StatusCode::PARTIAL_CONTENT, range).with_header("content-range", described)
         }
         Selection::NotModified => Response::new(StatusCode::NOT_MODIFIED, Body::None),
         Selection::PreconditionFailed => Response::plain(StatusCode::PRECONDITION_FAILED),
         Selection::Unsatisfiable => Response::plain(StatusCode::RANGE_NOT_SATISFIABLE)
-            .with("content-range", format!("bytes */{len}")),
+            .with_header("content-range", format!("bytes */{len}")),
     };
     if let Ok(date) = DateTimePrinter::new().timestamp_to_rfc9110_string(&modified) {
-        response = response.with("last-modified", date);
+        response = response.with_header("last-modified", date);
     }
-    Ok(response.with("etag", version.etag))
+    Ok(response.with_header("etag", version.etag))
 }
 
 /// Returns the media type for a file name. Text is assumed to be UTF-8.

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 pub(super) struct Root(PathBuf);
 
 /// A regular file or a directory that may be served.
-pub(super) struct Found {
+pub(super) struct ServableEntry {
     /// The canonical path.
     pub(super) path: PathBuf,
     pub(super) metadata: Metadata,
@@ -28,14 +28,14 @@ impl Root {
     }
 
     /// Looks up the path that consists of `names`.
-    pub(super) fn find(&self, names: &[String]) -> io::Result<Found> {
-        let top = Found { metadata: self.0.metadata()?, path: self.0.clone() };
+    pub(super) fn find(&self, names: &[String]) -> io::Result<ServableEntry> {
+        let top = ServableEntry { metadata: self.0.metadata()?, path: self.0.clone() };
         names.iter().try_fold(top, |parent, name| self.child(&parent, name))
     }
 
     /// Looks up an entry of a directory. A symbolic link is followed only to a visible path below
     /// the folder. Anything that must not be served is reported as missing.
-    pub(super) fn child(&self, parent: &Found, name: &str) -> io::Result<Found> {
+    pub(super) fn child(&self, parent: &ServableEntry, name: &str) -> io::Result<ServableEntry> {
         let mut path = parent.path.join(name);
         let mut metadata = path.symlink_metadata()?;
         // Windows has short names, such as `GIT~1` for `.git`.
@@ -57,16 +57,20 @@ impl Root {
         let is_served = is_visible(name, parent.path == self.0)
             && is_inside
             && (metadata.is_file() || metadata.is_dir());
-        if is_served { Ok(Found { path, metadata }) } else { Err(ErrorKind::NotFound.into()) }
+        if is_served {
+            Ok(ServableEntry { path, metadata })
+        } else {
+            Err(ErrorKind::NotFound.into())
+        }
     }
 
     /// Looks up the regular file `name` in the directory that consists of `names`.
-    pub(super) fn file(&self, names: &[String], name: &str) -> Option<Found> {
+    pub(super) fn file(&self, names: &[String], name: &str) -> Option<ServableEntry> {
         self.child(&self.find(names).ok()?, name).ok().filter(|found| found.metadata.is_file())
     }
 
     /// Opens a regular file, and returns its current metadata.
-    pub(super) fn open(&self, found: &Found) -> io::Result<(File, Metadata)> {
+    pub(super) fn open(&self, found: &ServableEntry) -> io::Result<(File, Metadata)> {
         let below = found.path.strip_prefix(&self.0).map_err(|_| ErrorKind::NotFound)?;
         let file = open_below(&self.0, below)?;
         let metadata = file.metadata()?;

@@ -8,7 +8,7 @@ use pico_core::agent::PathPrefix;
 #[non_exhaustive]
 pub struct Target {
     /// The decoded segments of the path. Each is a single, visible file name.
-    pub names: Vec<String>,
+    pub segments: Vec<String>,
     /// Whether the path ends with a slash.
     pub has_slash: bool,
     /// The query with its question mark, or nothing.
@@ -26,7 +26,7 @@ impl Target {
             is_visible(&name, depth == 0).then(|| name.into_owned())
         };
         let names = segments.enumerate().map(decode).collect::<Option<_>>()?;
-        Some(Self { names, has_slash: path.ends_with('/'), query: query.to_owned() })
+        Some(Self { segments: names, has_slash: path.ends_with('/'), query: query.to_owned() })
     }
 
     /// Parses the part of a target after the prefix of a route. The prefix itself is the folder
@@ -36,13 +36,14 @@ impl Target {
         if rest.starts_with('/') {
             return Self::parse(rest);
         }
-        Some(Self { names: Vec::new(), has_slash: false, query: rest.to_owned() })
+        Some(Self { segments: Vec::new(), has_slash: false, query: rest.to_owned() })
     }
 
     /// Returns the target with a trailing slash. The result never starts with two slashes, which a
     /// client would take for another host.
     pub fn with_slash(&self) -> String {
-        let path = self.names.iter().fold(String::from("/"), |path, it| path + &encode(it) + "/");
+        let path =
+            self.segments.iter().fold(String::from("/"), |path, it| path + &encode(it) + "/");
         path + &self.query
     }
 }

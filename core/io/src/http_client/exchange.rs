@@ -90,7 +90,7 @@ impl Handle {
     }
 
     /// Sends raw bytes on an upgraded connection, followed by a FIN if `end` is set.
-    pub fn raw(&self, exchange: &Exchange, bytes: &[u8], end: bool) {
+    pub fn send_raw(&self, exchange: &Exchange, bytes: &[u8], end: bool) {
         self.client.send(Command::Raw(exchange.id, BytesMut::from(bytes), end));
     }
 }
@@ -122,7 +122,7 @@ impl Exchange {
     }
 
     /// Returns the value of a header or trailer, or an empty string if it is missing.
-    pub fn field(&self, name: &str) -> String {
+    pub fn header_value(&self, name: &str) -> String {
         let header = self.head.as_ref().and_then(|head| head.fields.get(name));
         String::from_utf8_lossy(header.or(self.trailers.get(name)).unwrap_or_default()).into_owned()
     }

@@ -45,7 +45,7 @@ impl Client {
     }
 
     /// Returns whether the connection can carry further requests after a request has failed.
-    pub const fn outlives_failures(&self) -> bool {
+    pub const fn is_reusable_after_failure(&self) -> bool {
         matches!(self, Self::Http2(_))
     }
 }

@@ -9,12 +9,12 @@ mod url;
 pub use request::Request;
 pub use url::Url;
 
-use crate::driver::names::resolve_blocking;
+use crate::driver::resolver::resolve_blocking;
 use crate::parse::address::format_host_port;
 use crate::sys::clock::Clock;
 use crate::sys::platform::Platform;
 use crate::sys::thread::spawn;
-use crate::transport::proxy::{ProxyChoice, ProxyUrl, variable};
+use crate::transport::proxy::{ProxyChoice, ProxyUrl, env_var};
 use crate::transport::stream::{ConnectRequest, DialProfile};
 use crate::transport::tls::{ClientTls, Profile, ReloadedConfig};
 use exchange::{Exchange, Handle};
@@ -117,12 +117,12 @@ impl Client {
         for _ in 0..=self.redirects_max {
             let response = self.send_once(&request, &tls, &left)?;
             if self.redirects_max == 0
-                || !request.follow(&response.head).map_err(Error::Redirect)?
+                || !request.follow_redirect(&response.head).map_err(Error::Redirect)?
             {
                 return Ok(response);
             }
             if !request.url.same_origin(&first) {
-                tls = self.roots();
+                tls = self.default_tls_settings();
             }
         }
         Err(Error::Redirect(format!("the limit is {} redirects", self.redirects_max)))
@@ -188,20 +188,20 @@ impl Client {
         let (host, port) = (&url.host, url.port);
         let tls = url.secure.then(|| self.profile(tls, host)).transpose()?;
         let setting = if self.use_proxy { &self.proxy_url } else { &ProxyUrl::Off };
-        let ProxyChoice::By(proxy, _) = setting.choose((host, port), url.secure, variable) else {
+        let ProxyChoice::By(proxy, _) = setting.choose((host, port), url.secure, env_var) else {
             return Ok((host.clone(), port, tls.map(DialProfile::Tls)));
         };
         let mut connect =
             ConnectRequest::new(&format_host_port(host, port), proxy.user.as_deref(), tls);
         if proxy.tls {
-            connect = connect.by_tls(self.profile(&self.roots(), &proxy.host)?);
+            connect = connect.by_tls(self.profile(&self.default_tls_settings(), &proxy.host)?);
         }
         Ok((proxy.host, proxy.port, Some(DialProfile::Connect(connect))))
     }
 
     /// Returns the TLS settings for proxies and other origins: no client certificate and no
     /// overrides.
-    fn roots(&self) -> ClientTls {
+    fn default_tls_settings(&self) -> ClientTls {
         ClientTls { root_cas: self.tls.root_cas.clone(), ..ClientTls::default() }
     }
 

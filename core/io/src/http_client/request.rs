@@ -21,7 +21,7 @@ impl Request {
 
     /// Adds a header. The error never quotes the value, which may be a secret.
     pub fn header(mut self, name: &str, value: &str) -> Result<Self, String> {
-        if !valid_name(name.as_bytes()) || is_one_of(name.as_bytes(), &RESERVED) {
+        if !valid_name(name.as_bytes()) || is_one_of(name.as_bytes(), &RESERVED_HEADERS) {
             return Err(format!("{name:?} is not a header that can be set"));
         }
         if !valid_value(value.as_bytes()) {
@@ -55,7 +55,7 @@ impl Request {
 
     /// Changes the request as a redirect asks (RFC 9110, section 15.4). Returns `false` if
     /// `response` is not a redirect.
-    pub(super) fn follow(&mut self, response: &ResponseHead) -> Result<bool, String> {
+    pub(super) fn follow_redirect(&mut self, response: &ResponseHead) -> Result<bool, String> {
         let becomes_get = match response.status {
             StatusCode::MOVED_PERMANENTLY | StatusCode::FOUND => self.method == Method::POST,
             StatusCode::SEE_OTHER => self.method != Method::HEAD,
@@ -86,7 +86,7 @@ fn is_one_of(name: &[u8], names: &[&str]) -> bool {
 }
 
 /// The headers that control framing and the connection, which only the client sets.
-const RESERVED: [&str; 6] =
+const RESERVED_HEADERS: [&str; 6] =
     ["host", "content-length", "transfer-encoding", "connection", "upgrade", "te"];
 /// The headers that follow a redirect to another origin. Any other header may hold a credential.
 const CROSS_ORIGIN: [&str; 5] =
@@ -100,7 +100,7 @@ mod tests {
         let mut fields = Fields::new();
         fields.push(b"Location", location.as_bytes());
         let mut request = Request::new(Method::GET, Url::parse(from)?);
-        assert!(request.follow(&ResponseHead::new(StatusCode::FOUND, b"", fields))?);
+        assert!(request.follow_redirect(&ResponseHead::new(StatusCode::FOUND, b"", fields))?);
         Ok(request.url.to_string())
     }
 

@@ -1,6 +1,6 @@
 //! The access log: a separate file with one line per request.
 
-use super::pending::{LONG_BATCH_DELAY, OutputQueue};
+use super::output_queue::{LONG_BATCH_DELAY, OutputQueue};
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -28,7 +28,7 @@ impl AccessFile {
         LINES.add(&super::escape(line));
     }
 
-    fn again() -> Self {
+    fn from_configured_path() -> Self {
         Self { path: PATH.get().cloned().unwrap_or_default(), failed: false }
     }
 }
@@ -67,12 +67,12 @@ fn open(path: &Path) -> io::Result<File> {
 
 /// Wakes the writer thread to write the queued lines.
 pub(super) fn flush() {
-    LINES.flush(AccessFile::again);
+    LINES.flush(AccessFile::from_configured_path);
 }
 
 /// Waits, with a timeout, until all queued lines are written.
 pub(super) fn finish() {
-    LINES.finish(AccessFile::again);
+    LINES.finish(AccessFile::from_configured_path);
 }
 
 static PATH: OnceLock<PathBuf> = OnceLock::new();

@@ -2,26 +2,26 @@
 
 use super::access;
 use super::escape::{escape, escape_lines};
-use super::pending::{self, OutputQueue};
+use super::output_queue::{self, OutputQueue};
 use crate::parse::invite;
 use std::io::{self, IsTerminal as _, Write};
 use std::sync::OnceLock;
 
 /// Escapes a line and queues it for standard output. Call [`flush`] to write it.
 pub fn print(line: &str) {
-    LINES.add(&escape(line));
+    STDOUT_QUEUE.add(&escape(line));
 }
 
 /// Like [`print()`], but for Pico's own text, which may have colors and several lines.
 pub fn print_unescaped(text: &str) {
-    LINES.add(text);
+    STDOUT_QUEUE.add(text);
 }
 
 /// Wakes the writer threads to write all queued output. A driver calls this at the end of each
 /// turn, so the lines of all requests in a turn share one system call.
 pub fn flush() {
-    ERRORS.flush(errors);
-    LINES.flush(io::stdout);
+    STDERR_QUEUE.flush(stderr_writer);
+    STDOUT_QUEUE.flush(io::stdout);
     access::flush();
 }
 
@@ -70,7 +70,7 @@ fn is_stderr_raw() -> bool {
 
 /// Asks a question on standard error, and returns the next line of standard input without
 /// surrounding whitespace. The answer is empty at the end of the input.
-pub fn ask(question: &str) -> io::Result<String> {
+pub fn prompt(question: &str) -> io::Result<String> {
     write!(io::stderr(), "{}", escape(question))?;
     let mut answer = String::new();
     io::stdin().read_line(&mut answer)?;
@@ -80,7 +80,7 @@ pub fn ask(question: &str) -> io::Result<String> {
 /// Calls `callback` once, when a write of [`print()`]ed lines finds that the reader closed the pipe.
 /// A closed terminal is not detected here: the operating system reports that with a signal.
 pub fn on_stdout_closed(callback: impl FnOnce() + Send + 'static) {
-    LINES.on_pipe_closed(Box::new(callback));
+    STDOUT_QUEUE.on_pipe_closed(Box::new(callback));
 }
 
 /// Returns whether a write failed because the reader closed the pipe.
@@ -93,11 +93,11 @@ pub(super) fn is_broken_pipe(error: &io::Error) -> bool {
 /// Log lines may go to the live screen, so the screen finishes after the log.
 pub fn finish() {
     access::finish();
-    ERRORS.finish(errors);
+    STDERR_QUEUE.finish(stderr_writer);
     if let Some(screen) = SCREEN.get() {
         (screen.finish)();
     }
-    LINES.finish(io::stdout);
+    STDOUT_QUEUE.finish(io::stdout);
 }
 
 /// A live screen that shares the terminal with the log.
@@ -118,21 +118,21 @@ static SCREEN: OnceLock<Screen> = OnceLock::new();
 /// The output queue for standard error. It always uses the short delay between writes: the agent's
 /// live terminal screen shows a limited number of lines per frame and would drop part of a large
 /// batch.
-pub(super) static ERRORS: OutputQueue = OutputQueue::new(pending::BATCH_DELAY);
+pub(super) static STDERR_QUEUE: OutputQueue = OutputQueue::new(output_queue::BATCH_DELAY);
 /// The queue for standard output.
-static LINES: OutputQueue = OutputQueue::new(pending::LONG_BATCH_DELAY);
+static STDOUT_QUEUE: OutputQueue = OutputQueue::new(output_queue::LONG_BATCH_DELAY);
 
 /// Returns the writer for log lines. If standard error is a terminal and a live screen is active,
 /// the lines go through the screen so that they do not corrupt it.
-fn errors() -> Errors {
-    Errors { terminal: io::stderr().is_terminal() }
+fn stderr_writer() -> StderrWriter {
+    StderrWriter { terminal: io::stderr().is_terminal() }
 }
 
-struct Errors {
+struct StderrWriter {
     terminal: bool,
 }
 
-impl Write for Errors {
+impl Write for StderrWriter {
     fn write(&mut self, text: &[u8]) -> io::Result<usize> {
         if self.terminal
             && SCREEN.get().is_some_and(|screen| (screen.scroll)(&String::from_utf8_lossy(text)))

@@ -1,7 +1,7 @@
 //! Converts the state machines' events ([`LogEvent`]) to `tracing` events.
 
 use super::Part;
-use super::outage::{describe_outage, millis, mtu_hint, refusal};
+use super::outage::{describe_outage, describe_rejection, millis, mtu_hint};
 use pico_core::Reason;
 use pico_core::host::Port;
 use pico_core::log_event::{Departure, DisconnectReason, LogEvent, Request};
@@ -38,7 +38,7 @@ pub fn event(event: &LogEvent) {
         }
         LogEvent::Unregistered { endpoint, reason } => {
             let (code, hint) = (reason.codes().code, mtu_hint(*reason));
-            let reason = describe_departure(*reason);
+            let reason = describe_tunnel_close(*reason);
             info!(target: UPSTREAM, %endpoint, code, %reason, hint, "upstream gone");
         }
         LogEvent::Refused { port, peer, reason, suppressed } => {
@@ -71,7 +71,7 @@ pub fn event(event: &LogEvent) {
             rejected(endpoint, service, *status, code);
         }
         LogEvent::ServiceUnreachable { endpoint, service, fault } => {
-            let fault = super::outage::service_fault(service, *fault);
+            let fault = super::outage::describe_service_error(service, *fault);
             warn!(target: SERVICE, %endpoint, %service, %fault, "service unreachable");
         }
         LogEvent::BadResponse { endpoint, service, defect } => {
@@ -153,7 +153,7 @@ fn joined(nodes: usize, complete: bool) {
 
 /// Logs that the server permanently rejected an agent's endpoint.
 fn rejected(endpoint: &str, service: &str, status: u16, code: &str) {
-    let why = refusal(status, code, endpoint);
+    let why = describe_rejection(status, code, endpoint);
     let hint = "the server rejected the endpoint permanently, so the agent does not reconnect";
     error!(target: TUNNEL, %endpoint, %service, status, %code, why, hint, "refused for good");
 }
@@ -209,7 +209,7 @@ fn refused(port: Port, peer: SocketAddr, reason: Reason, suppressed: Option<u64>
 }
 
 /// Describes why a tunnel closed. The text of these two reasons would suggest a missing token.
-fn describe_departure(reason: Reason) -> String {
+fn describe_tunnel_close(reason: Reason) -> String {
     if matches!(reason, Reason::Unauthenticated | Reason::Forbidden) {
         return "the tunnel's token is no longer accepted".into();
     }

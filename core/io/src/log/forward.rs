@@ -103,10 +103,10 @@ pub fn describe(failure: &Failure, server: &str) -> String {
         Failure::Reset(Reason::ConnectionLost) => format!("lost the connection to {server}"),
         Failure::Reset(reason @ Reason::ServiceReset) => reason.to_string(),
         Failure::Reset(reason) if ResumeReason::Gone.matches(*reason) => {
-            format!("the connection was reset: {GONE}")
+            format!("the connection was reset: {GONE_MESSAGE}")
         }
         Failure::Reset(Reason::Unauthenticated) => {
-            format!("the connection was reset: {REVOKED} (unauthenticated)")
+            format!("the connection was reset: {REVOKED_MESSAGE} (unauthenticated)")
         }
         Failure::NotResumed(last) => {
             let why = describe_interruption(last, server);
@@ -144,7 +144,7 @@ fn describe_interruption(failure: &Failure, server: &str) -> String {
     } else if *failure == Failure::Unsupported {
         format!("{server} does not support resumption; upgrade it to a newer version")
     } else if matches!(failure, Failure::Refused { status: 404, .. }) {
-        GONE.into()
+        GONE_MESSAGE.into()
     } else {
         describe(failure, server)
     }
@@ -175,8 +175,10 @@ fn describe_refusal(status: u16, body: &[u8], server: &str) -> String {
     format!("{server} returned {status} {code}: {error}{hint}")
 }
 
-const GONE: &str = "the agent has closed it, for example on shutdown or after service.resume-for";
-const REVOKED: &str = "the node no longer accepts the credentials of this client or of the agent";
+const GONE_MESSAGE: &str =
+    "the agent has closed it, for example on shutdown or after service.resume-for";
+const REVOKED_MESSAGE: &str =
+    "the node no longer accepts the credentials of this client or of the agent";
 const WRONG_PORT: &str =
     "check that --url has the right scheme and points to the proxy port of a Pico server";
 
@@ -199,6 +201,8 @@ mod tests {
 
     #[test]
     fn revocation_is_not_reported_as_a_missing_token() {
-        assert!(describe(&Failure::Reset(Reason::Unauthenticated), "node").contains(REVOKED));
+        assert!(
+            describe(&Failure::Reset(Reason::Unauthenticated), "node").contains(REVOKED_MESSAGE)
+        );
     }
 }

@@ -107,7 +107,7 @@ pub fn node_event(event: &Event) {
     } else if let Event::AgentsMoved { endpoints, .. } = event {
         info!(target: PROCESS, endpoints, "agents moved");
     } else if let Event::AgentsStranded { endpoints, examples, cause, .. } = event {
-        stranded(*endpoints, &list(examples), *cause);
+        log_unmigrated_endpoints(*endpoints, &list(examples), *cause);
     } else if let Event::UpstreamEjected { endpoint, upstream, cause, .. } = event {
         warn!(
             target: UPSTREAM, endpoint = %name(endpoint), upstream, cause = cause.name(),
@@ -165,7 +165,7 @@ pub fn agent_event(event: &Event) {
         warn!(target: PROCESS, %endpoint, service, hint, "health check stopped");
     } else if let Event::ServiceUnhealthy { endpoint, service, failure, .. } = event {
         let reason = if let HealthFailure::Connection(fault) = failure {
-            super::outage::service_fault(service, *fault)
+            super::outage::describe_service_error(service, *fault)
         } else {
             failure.to_string()
         };
@@ -176,7 +176,7 @@ pub fn agent_event(event: &Event) {
 }
 
 /// Logs the endpoints that a draining node has stopped waiting for.
-fn stranded(endpoints: usize, examples: &str, why: StrandedCause) {
+fn log_unmigrated_endpoints(endpoints: usize, examples: &str, why: StrandedCause) {
     let cause = why.name();
     if why == StrandedCause::NoOtherNode {
         info!(target: PROCESS, endpoints, examples, cause, "agents did not move");

@@ -14,8 +14,8 @@ pub struct Logs {
 /// A default log level with optional overrides per component.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Levels {
-    all: Level,
-    parts: [Option<Level>; Part::ALL.len()],
+    default: Level,
+    by_component: [Option<Level>; Part::ALL.len()],
 }
 
 /// A log level, ordered from least to most verbose.
@@ -74,19 +74,19 @@ impl Logs {
 impl Levels {
     /// Returns the log level of a component.
     pub fn of(&self, part: Part) -> Level {
-        self.parts.get(part as usize).copied().flatten().unwrap_or(self.all)
+        self.by_component.get(part as usize).copied().flatten().unwrap_or(self.default)
     }
 
     /// Returns the default log level, which applies to events without a component.
     pub fn rest(&self) -> Level {
-        self.all
+        self.default
     }
 
     /// Turns off logging for the given components.
     #[doc(hidden)]
     pub fn silence(&mut self, parts: &[Part]) {
         for part in parts {
-            if let Some(level) = self.parts.get_mut(*part as usize) {
+            if let Some(level) = self.by_component.get_mut(*part as usize) {
                 *level = Some(Level::Off);
             }
         }
@@ -111,7 +111,7 @@ impl Levels {
             else {
                 return Err(unknown_component(name, parts));
             };
-            if let Some(cell) = levels.parts.get_mut(part as usize) {
+            if let Some(cell) = levels.by_component.get_mut(part as usize) {
                 *cell = Some(Level::parse(level).ok_or_else(wrong)?);
             }
         }
@@ -120,8 +120,8 @@ impl Levels {
 }
 
 impl From<Level> for Levels {
-    fn from(all: Level) -> Self {
-        Self { all, parts: [None; Part::ALL.len()] }
+    fn from(default: Level) -> Self {
+        Self { default, by_component: [None; Part::ALL.len()] }
     }
 }
 

@@ -51,7 +51,7 @@ pub(crate) fn groups_unusable(subject: &str, claim: &str, why: &str) {
 }
 
 /// Logs an event that a worker reports.
-pub(crate) fn notice(notice: &LoginEvent) {
+pub(crate) fn event(notice: &LoginEvent) {
     match notice {
         LoginEvent::Denied { endpoint, user, entries, by_agent } => tracing::info!(
             target: PROCESS,

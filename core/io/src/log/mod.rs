@@ -18,7 +18,7 @@ mod levels;
 pub(crate) mod login;
 pub mod mismatch;
 pub mod outage;
-mod pending;
+mod output_queue;
 mod process;
 mod reload;
 pub mod tls;
@@ -60,9 +60,9 @@ pub fn start(logs: Logs) {
         && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
     let lines = fmt::layer().with_ansi(colour);
     let lines = if json {
-        lines.json().flatten_event(true).with_writer(|| EscapedJson(&ERRORS)).boxed()
+        lines.json().flatten_event(true).with_writer(|| EscapedJson(&STDERR_QUEUE)).boxed()
     } else {
-        lines.fmt_fields(EscapedFields).with_writer(|| &ERRORS).boxed()
+        lines.fmt_fields(EscapedFields).with_writer(|| &STDERR_QUEUE).boxed()
     };
     // If the process already has a subscriber, keep that subscriber.
     let _ = registry().with(lines.with_filter(wanted)).try_init();

@@ -36,7 +36,7 @@ pub fn describe_outage(why: DisconnectReason, endpoint: &str) -> String {
             None => reason.to_string(),
         },
         DisconnectReason::Status(status @ (301 | 308)) => {
-            format!("the server returned {status}; {REDIRECTED}")
+            format!("the server returned {status}; {REDIRECTED_MESSAGE}")
         }
         DisconnectReason::Status(426) => format!("the server returned 426; {NO_UPGRADE}"),
         DisconnectReason::Status(502) => {
@@ -91,7 +91,7 @@ pub fn describe_fault(fault: Fault, prefix: &str) -> String {
 }
 
 /// Describes a failure to connect to the service with this display name.
-pub fn service_fault(service: &str, fault: Fault) -> String {
+pub fn describe_service_error(service: &str, fault: Fault) -> String {
     socket_fault(service, fault).map_or_else(|| fault.to_string(), String::from)
 }
 
@@ -101,7 +101,7 @@ pub(crate) const fn is_denial(fault: Fault) -> bool {
 }
 
 /// Describes the server's permanent rejection of `endpoint`.
-pub fn refusal(status: u16, code: &str, endpoint: &str) -> String {
+pub fn describe_rejection(status: u16, code: &str, endpoint: &str) -> String {
     let code = escape(code);
     let is = |reason: Reason| code == reason.codes().code;
     let hint = match () {
@@ -144,7 +144,7 @@ static DIAGNOSE: OnceLock<Diagnose> = OnceLock::new();
 /// The TLS `certificate_required` alert (RFC 8446, section 6.2).
 pub const CERTIFICATE_REQUIRED: u8 = 116;
 const WRONG_PORT: &str = "check that connect.url points to the upstream port of a Pico server";
-const REDIRECTED: &str = "check connect.url, which may need to start with https://";
+const REDIRECTED_MESSAGE: &str = "check connect.url, which may need to start with https://";
 const NO_UPGRADE: &str = "any reverse proxy must forward the Upgrade and Connection headers";
 const TLS_PORT: &str = ": if this port uses TLS, connect.url must start with https://";
 const PROXY_PORT: &str = ": this is the proxy port; set connect.url to the upstream port";

@@ -25,9 +25,9 @@ pub(crate) fn outbound_rejected(peer: SocketAddr, why: &str, hint: &'static str)
     let now = Clock::milliseconds_since_1970();
     let mut recent = lock(&RECENT);
     recent.retain(|logged| logged.at.abs_diff(now) < REPEAT_AFTER_MS);
-    let is_repeated = recent.iter().any(|logged| logged.peer == peer && logged.why == why);
+    let is_repeated = recent.iter().any(|logged| logged.peer == peer && logged.reason == why);
     if !is_repeated && recent.len() < RECENT_MAX {
-        recent.push_back(Logged { at: now, peer, why: why.into(), hint });
+        recent.push_back(LoggedRejection { at: now, peer, reason: why.into(), hint });
         tracing::warn!(target: PROCESS, %peer, why, hint, "TLS handshake rejected");
     }
 }
@@ -36,7 +36,7 @@ pub(crate) fn outbound_rejected(peer: SocketAddr, why: &str, hint: &'static str)
 /// have no log.
 pub fn last_outbound_rejection() -> Option<String> {
     let recent = lock(&RECENT);
-    recent.back().map(|logged| format!("{}: {}", logged.why, logged.hint))
+    recent.back().map(|logged| format!("{}: {}", logged.reason, logged.hint))
 }
 
 /// Logs that a peer's certificate is not valid for the expected host name. Consecutive identical
@@ -69,15 +69,15 @@ pub(crate) fn certificate_expiring(port: &str, file: &Path, days: Option<u64>) {
     }
 }
 
-struct Logged {
+struct LoggedRejection {
     /// The time in Unix milliseconds.
     at: u64,
     peer: SocketAddr,
-    why: String,
+    reason: String,
     hint: &'static str,
 }
 
-static RECENT: Mutex<VecDeque<Logged>> = Mutex::new(VecDeque::new());
+static RECENT: Mutex<VecDeque<LoggedRejection>> = Mutex::new(VecDeque::new());
 
 const REPEAT_AFTER_MS: u64 = 60_000;
 /// Maximum number of different failures that are logged in one minute.

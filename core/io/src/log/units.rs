@@ -16,7 +16,7 @@ pub fn append_size(text: String, bytes: u64) -> String {
 }
 
 /// Formats a number of seconds in its largest unit, as in `45s` or `3h`, rounded down.
-pub fn span(seconds: u64) -> String {
+pub fn format_seconds(seconds: u64) -> String {
     match seconds {
         0..60 => format!("{seconds}s"),
         60..3_600 => format!("{}m", seconds / 60),
@@ -42,7 +42,10 @@ mod tests {
     fn the_unit_changes_at_each_boundary() {
         let sizes = [1023, 1024, (1 << 20) - 1, 3 << 29, u64::MAX].map(size);
         assert_eq!(sizes, ["1023 B", "1.0 KiB", "1023.9 KiB", "1.5 GiB", "16777215.9 TiB"]);
-        assert_eq!([59, 60, 3_599, 3_600, 86_400].map(span), ["59s", "1m", "59m", "1h", "1d"]);
+        assert_eq!(
+            [59, 60, 3_599, 3_600, 86_400].map(format_seconds),
+            ["59s", "1m", "59m", "1h", "1d"]
+        );
         assert_eq!([9.94, 9.96, 999.4, 999.6].map(latency), ["9.9ms", "10ms", "999ms", "1.0s"]);
     }
 }

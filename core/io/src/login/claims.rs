@@ -1,13 +1,13 @@
 //! Checks the claims of an ID token, and reads the account from them (`spec/login-provider.md`).
 
-use crate::auth::{Claims, date, has_audience};
+use crate::auth::{Claims, has_audience, numeric_date};
 use pico_core::internal::revocations::CLOCK_SKEW;
 use serde_json::Value;
 use subtle::ConstantTimeEq as _;
 
 /// What the claims of an ID token must match.
 #[derive(Clone, Copy)]
-pub(super) struct Expected<'a> {
+pub(super) struct ExpectedClaims<'a> {
     pub(super) issuer: &'a str,
     pub(super) client_id: &'a str,
     pub(super) nonce: &'a str,
@@ -18,9 +18,9 @@ pub(super) struct Expected<'a> {
 /// Checks the claims of an ID token (OIDC Core, section 3.1.3.7), and returns its subject.
 pub(super) fn check<'a>(
     claims: &'a Claims,
-    expected: Expected<'_>,
+    expected: ExpectedClaims<'_>,
 ) -> Result<&'a str, &'static str> {
-    let Expected { issuer, client_id, nonce, now } = expected;
+    let ExpectedClaims { issuer, client_id, nonce, now } = expected;
     // Google documents both spellings.
     let is_issuer = |iss| iss == issuer || issuer == GOOGLE && iss == "accounts.google.com";
     if !text(claims, "iss").is_some_and(is_issuer) {
@@ -36,11 +36,12 @@ pub(super) fn check<'a>(
     if !text(claims, "nonce").is_some_and(|it| it.as_bytes().ct_eq(nonce.as_bytes()).into()) {
         return Err("its nonce does not belong to this login");
     }
-    if date(claims, "exp").is_none_or(|expiry| expiry.saturating_add(CLOCK_SKEW) <= now) {
+    if numeric_date(claims, "exp").is_none_or(|expiry| expiry.saturating_add(CLOCK_SKEW) <= now) {
         return Err("it has expired (exp); check the clocks of this node and the provider");
     }
     let is_future = |name| {
-        claims.contains_key(name) && date(claims, name).is_none_or(|at| at > now + CLOCK_SKEW)
+        claims.contains_key(name)
+            && numeric_date(claims, name).is_none_or(|at| at > now + CLOCK_SKEW)
     };
     if is_future("nbf") || is_future("iat") {
         return Err(
@@ -52,7 +53,8 @@ pub(super) fn check<'a>(
 
 /// Returns whether the claims have an address, and state whether it is verified.
 pub(super) fn has_email_status(claims: &Claims) -> bool {
-    text(claims, "email").is_some() && VERIFIED.iter().any(|name| claims.contains_key(*name))
+    text(claims, "email").is_some()
+        && EMAIL_VERIFIED_CLAIMS.iter().any(|name| claims.contains_key(*name))
 }
 
 /// Returns the address in the claims if the provider `issuer` has verified it.
@@ -64,7 +66,7 @@ pub fn verified_email<'a>(issuer: &str, claims: &'a Claims) -> Option<&'a str> {
         is_word || *value == true || *value == "1" || *value == 1
     };
     let is_verified = has_email_status(claims)
-        && VERIFIED.iter().filter_map(|name| claims.get(*name)).all(is_true);
+        && EMAIL_VERIFIED_CLAIMS.iter().filter_map(|name| claims.get(*name)).all(is_true);
     // Google verifies the address of a personal account once, and the account outlives the mailbox.
     // Only Gmail and Workspace (`hd`) accounts prove that the user still has the address.
     let is_current = issuer != GOOGLE
@@ -107,7 +109,7 @@ pub(super) fn groups(claim: &Value) -> Vec<Option<String>> {
 
 /// Returns whether the provider has replaced the claim `name` with a reference, as Entra ID does
 /// for a user with more than 200 groups.
-pub(super) fn has_overage(claims: &Claims, name: &str) -> bool {
+pub(super) fn has_groups_overage(claims: &Claims, name: &str) -> bool {
     claims.get("_claim_names").is_some_and(|names| names.get(name).is_some())
         || name == "groups" && claims.contains_key("hasgroups")
 }
@@ -118,4 +120,4 @@ pub(super) fn text<'a>(claims: &'a Claims, name: &str) -> Option<&'a str> {
 
 pub(crate) const GOOGLE: &str = "https://accounts.google.com";
 /// The claims that mark an address as verified: the standard one, and Entra ID's.
-const VERIFIED: [&str; 2] = ["email_verified", "xms_edov"];
+const EMAIL_VERIFIED_CLAIMS: [&str; 2] = ["email_verified", "xms_edov"];

@@ -15,7 +15,7 @@ pub(crate) use requests::{Error, secure_url};
 pub(crate) use service::Service;
 
 use crate::http_client::Client;
-use crate::sys::reload::Reloaded;
+use crate::sys::reload::Reloadable;
 use crate::sys::thread::lock;
 use crate::transport::tls::ClientTls;
 use aws_lc_rs::digest::{SHA256, digest};
@@ -34,7 +34,7 @@ pub struct Provider {
     pub issuer: String,
     pub(crate) protocol: Protocol,
     pub(crate) client_id: String,
-    pub(crate) secret_file: Reloaded<secrets::Secrets>,
+    pub(crate) secret_file: Reloadable<secrets::Secrets>,
     /// The method that the provider has last accepted.
     pub(crate) client_auth: Mutex<Option<ClientAuth>>,
     /// The method with which the next login starts instead, because the last one could not try it.
@@ -61,7 +61,7 @@ pub(crate) enum Protocol {
 
 impl Protocol {
     /// Returns the protocol of an issuer for which none is configured.
-    pub(crate) fn of(issuer: &str) -> Self {
+    pub(crate) fn from_issuer(issuer: &str) -> Self {
         if issuer.trim_end_matches('/') == github::ISSUER { Self::Github } else { Self::Oidc }
     }
 }
@@ -84,18 +84,18 @@ impl Provider {
             client_id: &self.client_id,
             secret: &self.secret_file.get().current,
             code: "pico-doctor",
-            verifier: &"0".repeat(43),
+            pkce_verifier: &"0".repeat(43),
             redirect_uri,
         };
         let (mut rejection, mut doubt) = (None, None);
         for method in request.methods(&metadata) {
             match request.send(requests, &metadata.token, method) {
-                Ok(_) | Err(Error::Code(_)) => return Ok(None),
+                Ok(_) | Err(Error::CodeRejected(_)) => return Ok(None),
                 // This is the response to a method that the provider does not implement.
                 Err(Error::Refused(why))
                     if rejection.is_some() && why.starts_with("invalid_request") => {}
                 Err(Error::Refused(why)) => doubt = doubt.or(Some(why)),
-                Err(error @ Error::Client(_)) => rejection = rejection.or(Some(error)),
+                Err(error @ Error::ClientRejected(_)) => rejection = rejection.or(Some(error)),
                 Err(_) if doubt.is_some() => break,
                 Err(error) => return Err(error),
             }
@@ -149,7 +149,8 @@ impl Provider {
             redemption;
         metadata.check_issuer(issuer.as_deref())?;
         let (client_id, secret) = (&self.client_id, &self.secret_file.get().current);
-        let request = TokenRequest { client_id, secret, code, verifier, redirect_uri };
+        let request =
+            TokenRequest { client_id, secret, code, pkce_verifier: verifier, redirect_uri };
         let tokens = self.request_tokens(requests, metadata, &request)?;
         match &metadata.oidc {
             Some(oidc) => oidc.identify(requests, self, &tokens, nonce),
@@ -174,8 +175,8 @@ impl Provider {
                     *lock(&self.client_auth) = Some(method);
                     return Ok(tokens);
                 }
-                Err(error @ (Error::Client(_) | Error::Refused(_))) => errors.push(error),
-                Err(error @ Error::Code(_)) => {
+                Err(error @ (Error::ClientRejected(_) | Error::Refused(_))) => errors.push(error),
+                Err(error @ Error::CodeRejected(_)) => {
                     // An earlier attempt may have used up the code, so the next login starts here.
                     *lock(&self.untried_auth) = (!errors.is_empty()).then_some(method);
                     errors.push(error);

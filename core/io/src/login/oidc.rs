@@ -1,7 +1,7 @@
 //! Discovery and ID tokens of an OIDC provider.
 
 use super::Provider;
-use super::claims::{self, Expected};
+use super::claims::{self, ExpectedClaims};
 use super::metadata::Metadata;
 use super::requests::{Error, Requests, access_token, secure_url};
 use crate::auth::{Claims, KeySet, without_bom};
@@ -71,10 +71,10 @@ impl Oidc {
         let Provider { issuer, client_id, groups_claim, trusts_email, .. } = provider;
         let token = tokens["id_token"].as_str().ok_or_else(|| invalid_token("it is missing"))?;
         let id = self.verify_signature(requests, token, invalid_token)?;
-        let expected = Expected { issuer, client_id, nonce, now: Clock::unix_now() };
+        let expected = ExpectedClaims { issuer, client_id, nonce, now: Clock::unix_now() };
         let subject = claims::check(&id, expected).map_err(invalid_token)?;
         let has_groups = claims::find(&id, groups_claim).is_some();
-        let are_groups_omitted = !has_groups && claims::has_overage(&id, groups_claim);
+        let are_groups_omitted = !has_groups && claims::has_groups_overage(&id, groups_claim);
         let has_email =
             claims::has_email_status(&id) || *trusts_email && claims::text(&id, "email").is_some();
         let is_complete = has_email && (has_groups || are_groups_omitted);
@@ -109,7 +109,7 @@ impl Oidc {
         if email.is_none() {
             let text =
                 |name| sources.iter().find_map(|it| claims::text(it, name)).map(String::from);
-            user.label = LABELS.into_iter().find_map(text);
+            user.label = DISPLAY_NAME_CLAIMS.into_iter().find_map(text);
             user.unverified_email = text("email");
         }
         if let Some(email) = &user.unverified_email {
@@ -193,7 +193,8 @@ fn invalid_token(why: &str) -> Error {
 
 pub(super) const SCOPES: &[&str] = &["openid", "email", "profile"];
 /// The claims by which a user recognizes an account, the best one first.
-const LABELS: [&str; 5] = ["preferred_username", "upn", "cognito:username", "nickname", "name"];
+const DISPLAY_NAME_CLAIMS: [&str; 5] =
+    ["preferred_username", "upn", "cognito:username", "nickname", "name"];
 const SIGNING_ADVICE: &str = "select a signing key for RS256 or ES256 at the provider";
 const ACCOUNT_CHOOSERS: [&str; 2] =
     ["https://accounts.google.com", "https://login.microsoftonline.com/"];

@@ -17,7 +17,7 @@ struct State {
     queue: VecDeque<Job>,
     threads: usize,
     /// The client of a thread that has exited, kept because it has loaded the system's CAs.
-    spare: Option<Client>,
+    idle_client: Option<Client>,
 }
 
 impl Pool {
@@ -29,8 +29,8 @@ impl Pool {
         }
         if state.threads < THREADS_MAX {
             let (shared, client) =
-                (Arc::clone(&self.0), state.spare.take().unwrap_or_else(new_client));
-            let is_started = spawn("pico-login", move || work(&shared, client)).is_ok();
+                (Arc::clone(&self.0), state.idle_client.take().unwrap_or_else(new_client));
+            let is_started = spawn("pico-login", move || run_worker(&shared, client)).is_ok();
             state.threads += usize::from(is_started);
         }
         let is_accepted = state.threads > 0;
@@ -39,7 +39,7 @@ impl Pool {
     }
 }
 
-fn work(shared: &Mutex<State>, mut client: Client) {
+fn run_worker(shared: &Mutex<State>, mut client: Client) {
     let mut state = lock(shared);
     while let Some(job) = state.queue.pop_front() {
         drop(state);
@@ -47,7 +47,7 @@ fn work(shared: &Mutex<State>, mut client: Client) {
         state = lock(shared);
     }
     state.threads -= 1;
-    state.spare = Some(client);
+    state.idle_client = Some(client);
 }
 
 /// The maximum number of concurrent logins. Each thread holds a few file descriptors.

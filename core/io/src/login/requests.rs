@@ -16,10 +16,10 @@ pub enum Error {
     Unavailable(String),
     /// The provider rejected the authorization code, which has expired or was already used.
     #[error("the provider rejected the authorization code ({0})")]
-    Code(String),
+    CodeRejected(String),
     /// The provider rejected the client's registration.
     #[error("the provider rejected this node as a client ({0})")]
-    Client(String),
+    ClientRejected(String),
     /// The provider refused a token request with an error that can concern the client or the code.
     #[error("the provider refused the token request ({0})")]
     Refused(String),
@@ -36,8 +36,8 @@ impl Error {
                 "check that the provider works and that this machine can reach it, and set \
                  login.tls.root-cas if the provider has a private CA"
             }
-            Self::Code(_) => "log in again",
-            Self::Client(_) | Self::Refused(_) => {
+            Self::CodeRejected(_) => "log in again",
+            Self::ClientRejected(_) | Self::Refused(_) => {
                 "compare login.client-id, login.client-secret-file and the callback URL with the \
                  application at the provider, and check that the secret has not expired"
             }

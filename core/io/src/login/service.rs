@@ -133,12 +133,12 @@ impl Shared {
 /// Logs the cause of a failed login, and returns the part that the browser may see.
 fn report(error: &Error) -> Failure {
     let failure = match error {
-        Error::Code(why) => {
+        Error::CodeRejected(why) => {
             log::login::code_rejected(why);
             return Failure::Rejected;
         }
         Error::Unavailable(_) => Failure::Unavailable,
-        Error::Client(_) | Error::Refused(_) | Error::Invalid(_) => Failure::Invalid,
+        Error::ClientRejected(_) | Error::Refused(_) | Error::Invalid(_) => Failure::Invalid,
     };
     log::login::failed(&error.to_string(), error.remedy());
     failure

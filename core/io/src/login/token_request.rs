@@ -12,7 +12,7 @@ pub(super) struct TokenRequest<'a> {
     pub(super) client_id: &'a str,
     pub(super) secret: &'a str,
     pub(super) code: &'a str,
-    pub(super) verifier: &'a str,
+    pub(super) pkce_verifier: &'a str,
     pub(super) redirect_uri: &'a str,
 }
 
@@ -46,11 +46,11 @@ impl TokenRequest<'_> {
         url: &Url,
         method: ClientAuth,
     ) -> Result<Value, Error> {
-        let Self { client_id, secret, code, verifier, redirect_uri } = *self;
+        let Self { client_id, secret, code, pkce_verifier, redirect_uri } = *self;
         let mut fields = vec![
             ("grant_type", "authorization_code"),
             ("code", code),
-            ("code_verifier", verifier),
+            ("code_verifier", pkce_verifier),
             ("redirect_uri", redirect_uri),
         ];
         let credentials = match method {
@@ -82,11 +82,11 @@ impl TokenRequest<'_> {
         // GitHub reports errors with status 200.
         Err(match (status, error.as_deref()) {
             (200, None) => return body,
-            (_, Some("invalid_grant" | "bad_verification_code")) => Error::Code(cause),
+            (_, Some("invalid_grant" | "bad_verification_code")) => Error::CodeRejected(cause),
             (429 | 500.., Some(_)) => {
                 Error::Unavailable(format!("{url}: status {status}: {cause}"))
             }
-            _ if blames_client => Error::Client(cause),
+            _ if blames_client => Error::ClientRejected(cause),
             (400, _) | (_, Some(_)) => Error::Refused(cause),
             _ => unexpected(url, status),
         })
@@ -95,17 +95,19 @@ impl TokenRequest<'_> {
     /// Makes the text of an error safe to log. Providers repeat parts of the request in it.
     fn redact(&self, text: &str, authorization: &str) -> String {
         let text = format!("{text:.400}").replace(char::is_control, " ");
-        if quotes(&text, self.secret) || quotes(&text, authorization) {
+        if contains_secret(&text, self.secret) || contains_secret(&text, authorization) {
             return REDACTED.into();
         }
-        let is_safe = |word: &str| !quotes(word, self.code) && !quotes(word, self.verifier);
+        let is_safe = |word: &str| {
+            !contains_secret(word, self.code) && !contains_secret(word, self.pkce_verifier)
+        };
         let words = text.split_whitespace().map(|word| if is_safe(word) { word } else { REDACTED });
         words.collect::<Vec<_>>().join(" ")
     }
 }
 
 /// Returns whether `text` contains a part of `secret`, as it is or percent-encoded.
-fn quotes(text: &str, secret: &str) -> bool {
+fn contains_secret(text: &str, secret: &str) -> bool {
     let length = secret.len().clamp(1, QUOTE_BYTES);
     [secret, &encode(secret)]
         .iter()

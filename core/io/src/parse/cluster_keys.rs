@@ -44,7 +44,7 @@ pub(crate) fn parse_key_file(file: &Path, text: &str) -> Result<Vec<Key>, String
 }
 
 /// Builds the cluster's key ring. Fails if there are too many keys.
-pub(crate) fn ring(keys: Vec<Key>) -> Result<Keyring, String> {
+pub(crate) fn keyring(keys: Vec<Key>) -> Result<Keyring, String> {
     if keys.len() > KEYS_MAX {
         return Err(format!("cluster.keys: expected at most {KEYS_MAX} keys; remove unused keys"));
     }

@@ -19,11 +19,13 @@ impl Fields {
         let (text, mut found) = (text.as_bytes(), Ok(None));
         for (index, start) in invite_offsets(text).enumerate() {
             found = match (found, Self::decode(&text[start..])) {
-                _ if index == CANDIDATES_MAX => return Err(SEVERAL),
-                (Ok(Some(first)), Ok(fields)) if first != fields => return Err(SEVERAL),
+                _ if index == CANDIDATES_MAX => return Err(MULTIPLE_INVITES_MESSAGE),
+                (Ok(Some(first)), Ok(fields)) if first != fields => {
+                    return Err(MULTIPLE_INVITES_MESSAGE);
+                }
                 (_, Ok(fields)) => Ok(Some(fields)),
                 // A host name or a shortened preview can resemble an invite.
-                (Ok(None) | Err(NEWER), Err(why)) => Err(why),
+                (Ok(None) | Err(NEWER_VERSION_MESSAGE), Err(why)) => Err(why),
                 (earlier, Err(_)) => earlier,
             };
         }
@@ -39,20 +41,23 @@ impl Fields {
     /// Decodes the invite at the start of `text`, in linear time.
     fn decode(text: &[u8]) -> Result<Self, &'static str> {
         let parts = text.split_at_checked(PREFIX.len());
-        let (_, text) =
-            parts.filter(|it| it.0.eq_ignore_ascii_case(PREFIX.as_bytes())).ok_or(NEWER)?;
+        let (_, text) = parts
+            .filter(|it| it.0.eq_ignore_ascii_case(PREFIX.as_bytes()))
+            .ok_or(NEWER_VERSION_MESSAGE)?;
         let symbols =
             text.iter().filter(|it| it.is_ascii_alphanumeric()).map(u8::to_ascii_uppercase);
         let mut symbols: Vec<_> = symbols.take_while(|it| !b"0189".contains(it)).collect();
         let written = symbols.len();
         symbols.resize(written.next_multiple_of(8), b'A');
-        let bytes = BASE32_NOPAD.decode(&symbols).map_err(|_| DAMAGED)?;
+        let bytes = BASE32_NOPAD.decode(&symbols).map_err(|_| DAMAGED_MESSAGE)?;
         let (mut fields, mut hash, mut rest) = (Vec::new(), Context::new(&SHA256), &bytes[..]);
         while fields.len() < FIELDS_MAX {
-            let (head @ &[tag, high, low], after) = rest.split_first_chunk().ok_or(DAMAGED)?;
+            let (head @ &[tag, high, low], after) =
+                rest.split_first_chunk().ok_or(DAMAGED_MESSAGE)?;
             let value;
-            (value, rest) =
-                after.split_at_checked(u16::from_be_bytes([high, low]).into()).ok_or(DAMAGED)?;
+            (value, rest) = after
+                .split_at_checked(u16::from_be_bytes([high, low]).into())
+                .ok_or(DAMAGED_MESSAGE)?;
             hash.update(head);
             hash.update(value);
             fields.push((tag, value.to_vec()));
@@ -61,10 +66,10 @@ impl Fields {
                 let exact =
                     BASE32_NOPAD.encode(&bytes[..bytes.len() - rest.len() + CHECKSUM_BYTES]);
                 let is_whole = symbols[..written].starts_with(exact.as_bytes());
-                return is_whole.then_some(Self(fields)).ok_or(DAMAGED);
+                return is_whole.then_some(Self(fields)).ok_or(DAMAGED_MESSAGE);
             }
         }
-        Err(DAMAGED)
+        Err(DAMAGED_MESSAGE)
     }
 }
 
@@ -103,11 +108,11 @@ pub fn encode<'a>(fields: impl Iterator<Item = (u8, &'a [u8])>) -> Option<String
         let length = u16::try_from(value.len()).ok()?;
         bytes.extend([&[tag][..], &length.to_be_bytes(), value].concat());
     }
-    (bytes.len() <= FIELDS_MAX_BYTES).then(|| seal(bytes))
+    (bytes.len() <= FIELDS_MAX_BYTES).then(|| encode_with_checksum(bytes))
 }
 
 /// Appends the checksum to the serialized fields, and encodes them.
-pub fn seal(mut fields: Vec<u8>) -> String {
+pub fn encode_with_checksum(mut fields: Vec<u8>) -> String {
     let mut hash = Context::new(&SHA256);
     hash.update(&fields);
     fields.extend(checksum(hash));
@@ -147,12 +152,13 @@ const CANDIDATES_MAX: usize = 16;
 const LONG_WORD: usize = 16;
 
 /// The error message for an invite in an unknown format.
-pub const NEWER: &str = "the invite is from a newer version of Pico; upgrade to use it";
+pub const NEWER_VERSION_MESSAGE: &str =
+    "the invite is from a newer version of Pico; upgrade to use it";
 /// The error message for an invite that cannot be decoded.
-pub const DAMAGED: &str = "the invite is incomplete or damaged; copy the whole line again";
+pub const DAMAGED_MESSAGE: &str = "the invite is incomplete or damaged; copy the whole line again";
 /// The error message for an invite in place of another value.
-pub const MISPLACED: &str =
+pub const MISPLACED_MESSAGE: &str =
     "unexpected invite (not shown); pass it to pico login, or in place of a token";
-const SEVERAL: &str = "the text contains several invites; pass one at a time";
+const MULTIPLE_INVITES_MESSAGE: &str = "the text contains several invites; pass one at a time";
 const NO_TOKEN: &str = "the invite contains no token";
 const NO_ADMIN_TOKEN: &str = "the invite has no admin access; ask for one from pico invite --admin";

@@ -1,6 +1,6 @@
 //! Parsing of YAML files that contain a list of rules, such as the endpoints file.
 
-use super::suggest::unknown;
+use super::suggest::unknown_key_error;
 use super::{invite, yaml, yaml_aliases, yaml_errors};
 use serde::de::{DeserializeOwned, Deserializer, IgnoredAny, SeqAccess, Visitor};
 use serde::{Deserialize, de};
@@ -23,11 +23,11 @@ pub(crate) fn list<T: DeserializeOwned>(
         flaws.add(1, format!("expected a list of rules; write [] for a list that {means}"));
         return Vec::new();
     }
-    for (line, _, why) in yaml_errors::invisible(text) {
+    for (line, _, why) in yaml_errors::find_invisible_chars(text) {
         flaws.warn(line, why);
     }
     if let Some(line) = yaml_aliases::find_excess(text, values_max(text)) {
-        flaws.add(line, yaml_errors::EXPANDS.into());
+        flaws.add(line, yaml_errors::ALIAS_EXPANSION_MESSAGE.into());
         return Vec::new();
     }
     let mut text = text.to_owned();
@@ -118,7 +118,7 @@ fn rule_lines(text: &str, line: u64) -> Option<(u64, u64)> {
 /// Describes why a rule could not be deserialized.
 fn describe(error: &Error) -> String {
     if let Error::SerdeUnknownField { field, expected, .. } = error {
-        unknown(field, expected.iter().copied())
+        unknown_key_error(field, expected.iter().copied())
     } else if let Error::NullIntoString { .. } = error {
         "a key or its value is missing".into()
     } else if let Error::SerdeMissingField { field, .. } = error {
@@ -160,11 +160,11 @@ impl FileErrors {
 
     /// Returns the warnings, each prefixed with `file:line`.
     pub(crate) fn warnings(&self, file: &Path) -> Vec<String> {
-        locate(file, self.warnings.clone())
+        format_with_lines(file, self.warnings.clone())
     }
 
     /// Returns the value of `result`, or records its error on `line` and returns `None`.
-    pub(crate) fn take<T>(&mut self, line: u64, result: Result<T, String>) -> Option<T> {
+    pub(crate) fn ok_or_record<T>(&mut self, line: u64, result: Result<T, String>) -> Option<T> {
         result.map_err(|why| self.add(line, why)).ok()
     }
 
@@ -184,12 +184,12 @@ impl FileErrors {
         if self.errors.is_empty() {
             return Ok(());
         }
-        Err([locate(file, self.warnings), locate(file, self.errors)].concat())
+        Err([format_with_lines(file, self.warnings), format_with_lines(file, self.errors)].concat())
     }
 }
 
 /// Formats the first messages in line order, and counts the others.
-fn locate(file: &Path, mut messages: Vec<(u64, String)>) -> Vec<String> {
+fn format_with_lines(file: &Path, mut messages: Vec<(u64, String)>) -> Vec<String> {
     let (file, more) = (file.display(), messages.len().saturating_sub(ERRORS_MAX));
     messages.sort_by_key(|(line, _)| *line);
     let first = messages
@@ -200,7 +200,7 @@ fn locate(file: &Path, mut messages: Vec<(u64, String)>) -> Vec<String> {
 }
 
 /// Deserializes an optional field so that a key without a value does not count as absent.
-pub(crate) fn given<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
+pub(crate) fn deserialize_present<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
     from: D,
 ) -> Result<Option<T>, D::Error> {
     T::deserialize(from).map(Some)
@@ -230,7 +230,7 @@ pub(crate) fn parse_each<T>(
 ) -> Vec<T> {
     let with_key = |why| format!("{key}: {why}");
     items(given)
-        .filter_map(|(line, text)| flaws.take(line, read(&text).map_err(with_key)))
+        .filter_map(|(line, text)| flaws.ok_or_record(line, read(&text).map_err(with_key)))
         .collect()
 }
 

@@ -2,7 +2,10 @@
 
 /// Returns the error message for an unknown key, suggesting a nested or similar key if there is
 /// one.
-pub(crate) fn unknown<'a>(name: &str, known: impl Iterator<Item = &'a str> + Clone) -> String {
+pub(crate) fn unknown_key_error<'a>(
+    name: &str,
+    known: impl Iterator<Item = &'a str> + Clone,
+) -> String {
     let below: Vec<&str> = known.clone().filter(|key| has_prefix(key, name, '.')).collect();
     if let Some(first) = below.first() {
         return format!("{name}: expected nested keys, such as {first}");
@@ -61,17 +64,17 @@ mod tests {
     #[test]
     fn unknown_key_error_suggests_a_similar_key_if_any() {
         let keys = || ["proxy.bind-addr", "admin.bind-addr", "workers"].into_iter();
-        let near = unknown("proxy.bind-adr", keys());
+        let near = unknown_key_error("proxy.bind-adr", keys());
         assert_eq!(near, "unknown key proxy.bind-adr; did you mean proxy.bind-addr?");
-        assert_eq!(unknown("zzz", keys()), "unknown key zzz");
+        assert_eq!(unknown_key_error("zzz", keys()), "unknown key zzz");
         let keys = || ["access.private", "access.users-file"].into_iter();
-        assert!(unknown("private", keys()).ends_with("access.private?"));
-        assert!(unknown("basic-auth", keys()).ends_with("access.users-file?"));
+        assert!(unknown_key_error("private", keys()).ends_with("access.private?"));
+        assert!(unknown_key_error("basic-auth", keys()).ends_with("access.users-file?"));
     }
 
     #[test]
     fn section_used_as_a_key_suggests_a_nested_key() {
-        let message = unknown("proxy", ["proxy.bind-addr"].into_iter());
+        let message = unknown_key_error("proxy", ["proxy.bind-addr"].into_iter());
         assert_eq!(message, "proxy: expected nested keys, such as proxy.bind-addr");
     }
 }

@@ -29,24 +29,24 @@ pub(crate) fn read_reloadable(file: &Path) -> Result<String, String> {
 /// Reads a configuration file and caches the result for the life of the process, because a pipe can
 /// be read only once.
 pub fn read_once(file: &Path) -> Result<String, String> {
-    let mut files = lock(&READ);
+    let mut files = lock(&READ_CACHE);
     files.entry(file.to_owned()).or_insert_with(|| read(file, FILE_MAX)).clone()
 }
 
 /// Replaces the result that [`read_once`] returns for `file`.
 pub(crate) fn replace_cached(file: &Path, contents: Result<String, String>) {
-    lock(&READ).insert(file.to_owned(), contents);
+    lock(&READ_CACHE).insert(file.to_owned(), contents);
 }
 
 /// Makes the next [`read_once`] read `file` again, unless it is a pipe or a device.
 pub(crate) fn forget_cached(file: &Path) {
     if !is_special(file) {
-        lock(&READ).remove(file);
+        lock(&READ_CACHE).remove(file);
     }
 }
 
 /// The cache of [`read_once`].
-static READ: Mutex<BTreeMap<PathBuf, Result<String, String>>> = Mutex::new(BTreeMap::new());
+static READ_CACHE: Mutex<BTreeMap<PathBuf, Result<String, String>>> = Mutex::new(BTreeMap::new());
 
 /// Strips a leading byte order mark and trailing line breaks, which remain when a value is copied
 /// from a file into an environment variable.

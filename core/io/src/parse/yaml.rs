@@ -14,24 +14,24 @@ pub(crate) struct Document {
     /// The keys and values, in file order.
     pub(crate) entries: Vec<Entry>,
     /// The position of the `listeners` key, if present.
-    pub(crate) listed: Option<Position>,
+    pub(crate) listeners_position: Option<Position>,
     /// The start position and the entries of each item in `listeners`.
     pub(crate) listeners: Vec<(Position, Vec<Entry>)>,
     /// The errors found in the file, with their positions.
-    pub(crate) wrong: Vec<LocatedError>,
+    pub(crate) errors: Vec<LocatedError>,
     /// Warnings about values of which a part is an empty environment variable.
-    pub(crate) incomplete: Vec<LocatedError>,
+    pub(crate) empty_variable_warnings: Vec<LocatedError>,
     /// The keys that are present without any value.
-    pub(crate) blank: Vec<Blank>,
+    pub(crate) blank_keys: Vec<BlankKey>,
     /// Messages about invisible characters in the file, each with its location.
-    pub(crate) invisible: Vec<String>,
+    pub(crate) invisible_char_warnings: Vec<String>,
 }
 
 /// A key whose value is null, an empty list or an empty mapping.
-pub(crate) struct Blank {
+pub(crate) struct BlankKey {
     /// The dotted name of the key.
     pub(crate) name: String,
-    pub(crate) at: Position,
+    pub(crate) position: Position,
     /// Whether the key belongs to an item of `listeners`.
     pub(crate) in_listener: bool,
 }
@@ -46,9 +46,9 @@ pub(crate) struct Entry {
     /// The position of the key.
     pub(crate) key: Position,
     /// The position of the value.
-    pub(crate) at: Position,
+    pub(crate) position: Position,
     /// Whether the value is an item of a list.
-    pub(crate) listed: bool,
+    pub(crate) is_list_item: bool,
     /// Whether the value consists only of environment variables that expanded to nothing.
     pub(crate) unset: bool,
 }
@@ -74,11 +74,11 @@ pub(crate) fn read(path: &Path) -> Result<Document, String> {
     file_name::check(path).map_err(|why| format!("configuration file: {why}"))?;
     let shown = path.display();
     let source = text::read_once(path).map_err(|why| format!("cannot read {shown}: {why}"))?;
-    let invisible = yaml_errors::invisible(&source);
+    let invisible = yaml_errors::find_invisible_chars(&source);
     let mut invisible: Vec<_> =
         invisible.map(|(line, column, why)| format!("{shown}:{line}:{column}: {why}")).collect();
     match parse(&source, &|name| Some(text::trim_value(&std::env::var(name).ok()?).into())) {
-        Ok(document) => Ok(Document { invisible, ..document }),
+        Ok(document) => Ok(Document { invisible_char_warnings: invisible, ..document }),
         Err((at, why)) => {
             invisible.push(format!("{shown}:{at}: {why}"));
             Err(invisible.join("\n"))
@@ -90,7 +90,7 @@ type LocatedError = (Position, String);
 
 fn parse(source: &str, env: &dyn Fn(&str) -> Option<String>) -> Result<Document, LocatedError> {
     if let Some(line) = yaml_aliases::find_excess(source, VALUES_MAX) {
-        return Err((Position(line, 1), yaml_errors::EXPANDS.into()));
+        return Err((Position(line, 1), yaml_errors::ALIAS_EXPANSION_MESSAGE.into()));
     }
     // Let duplicate keys through the parser, so that they are reported along with all other errors.
     let options = options(source, DuplicateKeyPolicy::PassThrough, VALUES_MAX);
@@ -104,12 +104,12 @@ fn parse(source: &str, env: &dyn Fn(&str) -> Option<String>) -> Result<Document,
                     .unwrap_or_else(|| yaml_errors::describe(&error)),
             )
         })?;
-    let mut reader = Reader { source, env, document: Document::default(), item: false };
+    let mut reader = Reader { source, env, document: Document::default(), is_in_listener: false };
     match &root.value {
         Node::Null => {}
         Node::Map(pairs) => {
             let mut entries = Vec::new();
-            reader.map("", pairs, &mut entries);
+            reader.read_map("", pairs, &mut entries);
             reader.document.entries = entries;
         }
         Node::List(_) => return Err((root.referenced.into(), NOT_A_MAPPING.into())),
@@ -151,11 +151,11 @@ struct Reader<'a> {
     env: &'a dyn Fn(&str) -> Option<String>,
     document: Document,
     /// Whether the reader is inside an item of `listeners`.
-    item: bool,
+    is_in_listener: bool,
 }
 
 impl Reader<'_> {
-    fn map(
+    fn read_map(
         &mut self,
         prefix: &str,
         pairs: &[(Spanned<String>, Spanned<Node>)],
@@ -169,67 +169,76 @@ impl Reader<'_> {
             };
             // Every value below a key gets a copy of its name.
             if name.len() > NAME_MAX {
-                self.document.wrong.push((key.referenced.into(), "this key is too long".into()));
+                self.document.errors.push((key.referenced.into(), "this key is too long".into()));
                 continue;
             }
             if !before.insert(key.value.as_str()) {
                 let wrong =
                     (key.referenced.into(), format!("duplicate key {name}; remove one of the two"));
-                self.document.wrong.push(wrong);
+                self.document.errors.push(wrong);
                 continue;
             }
-            if name == LISTENERS && !self.item {
-                self.listeners(key, node);
+            if name == LISTENERS && !self.is_in_listener {
+                self.read_listeners(key, node);
                 continue;
             }
             if is_headers(&name) && !node.value.is_empty() {
                 self.headers(&name, key, node, entries);
                 continue;
             }
-            if restricts(&name) && node.value.is_empty() {
+            if is_access_restriction(&name) && node.value.is_empty() {
                 self.document
-                    .wrong
+                    .errors
                     .push((key.referenced.into(), format!("{name}: {EMPTY_RESTRICTION}")));
                 continue;
             }
             if node.value.is_empty() {
-                let at = key.referenced.into();
-                self.document.blank.push(Blank { name, at, in_listener: self.item });
+                let position = key.referenced.into();
+                self.document.blank_keys.push(BlankKey {
+                    name,
+                    position,
+                    in_listener: self.is_in_listener,
+                });
                 continue;
             }
             match &node.value {
                 Node::Map(_) if FIXED_PORTS.contains(&&*name) => {
                     let why = format!("{name}: expected a list, with a dash before each port");
-                    self.document.wrong.push((node.referenced.into(), why));
+                    self.document.errors.push((node.referenced.into(), why));
                 }
-                Node::Map(_) if name == ROUTES && self.item => {
+                Node::Map(_) if name == ROUTES && self.is_in_listener => {
                     let why =
                         format!("{name}: expected a list, such as [{{path: /api, addr: 8000}}]");
-                    self.document.wrong.push((node.referenced.into(), why));
+                    self.document.errors.push((node.referenced.into(), why));
                 }
-                Node::Map(pairs) => self.map(&name, pairs, entries),
-                Node::List(items) if name == ROUTES && self.item => {
-                    self.routes(key, items, entries);
+                Node::Map(pairs) => self.read_map(&name, pairs, entries),
+                Node::List(items) if name == ROUTES && self.is_in_listener => {
+                    self.read_routes(key, items, entries);
                 }
                 Node::List(items) => {
                     for item in items {
-                        self.entry(&name, key, item, true, entries);
+                        self.read_entry(&name, key, item, true, entries);
                     }
                 }
                 Node::Null | Node::Text(_) | Node::Plain => {
-                    self.entry(&name, key, node, false, entries);
+                    self.read_entry(&name, key, node, false, entries);
                 }
             }
         }
     }
 
     /// Reads the routes of a listener. The keys of a mapping get names such as `routes[0].path`.
-    fn routes(&mut self, key: &Spanned<String>, items: &[Spanned<Node>], entries: &mut Vec<Entry>) {
+    fn read_routes(
+        &mut self,
+        key: &Spanned<String>,
+        items: &[Spanned<Node>],
+        entries: &mut Vec<Entry>,
+    ) {
         for (number, item) in items.iter().enumerate() {
             if let Node::Map(pairs) = &item.value {
-                self.map(&format!("{ROUTES}[{number}]"), pairs, entries);
+                self.read_map(&format!("{ROUTES}[{number}]"), pairs, entries);
             } else {
-                self.entry(ROUTES, key, item, true, entries);
+                self.read_entry(ROUTES, key, item, true, entries);
             }
         }
     }
@@ -253,7 +262,7 @@ impl Reader<'_> {
             Node::Null | Node::Text(_) | Node::Plain => vec![(String::new(), node)],
         };
         for (start, node) in rules {
-            let (key, at) = (key.referenced.into(), node.referenced.into());
+            let (key, position) = (key.referenced.into(), node.referenced.into());
             let value = match node.value {
                 Node::Null => Err("expected a value, or \"\" to remove the header".into()),
                 Node::Map(_) | Node::List(_) | Node::Text(_) | Node::Plain => self.text(node, true),
@@ -261,22 +270,29 @@ impl Reader<'_> {
             match value.map(|value| start + &value) {
                 Ok(text) => {
                     let name = name.to_owned();
-                    entries.push(Entry { name, text, key, at, listed: true, unset: false });
+                    entries.push(Entry {
+                        name,
+                        text,
+                        key,
+                        position,
+                        is_list_item: true,
+                        unset: false,
+                    });
                 }
-                Err(why) => self.document.wrong.push((at, format!("{name}: {why}"))),
+                Err(why) => self.document.errors.push((position, format!("{name}: {why}"))),
             }
         }
     }
 
-    fn entry(
+    fn read_entry(
         &mut self,
         name: &str,
         key: &Spanned<String>,
         node: &Spanned<Node>,
-        listed: bool,
+        is_list_item: bool,
         entries: &mut Vec<Entry>,
     ) {
-        let (key, at) = (key.referenced.into(), node.referenced.into());
+        let (key, position) = (key.referenced.into(), node.referenced.into());
         let expanded = |needed| match &node.value {
             Node::Map(pairs) if FIXED_PORTS.contains(&name) => self.flatten(pairs, needed),
             Node::Map(_) | Node::List(_) | Node::Null | Node::Text(_) | Node::Plain => {
@@ -285,7 +301,7 @@ impl Reader<'_> {
         };
         let mut text = expanded(true);
         if let Err(why) = &text
-            && !protects(name)
+            && !is_security_setting(name)
             // An incomplete path or folder would publish more than was intended.
             && !name.starts_with(ROUTES)
         {
@@ -293,22 +309,31 @@ impl Reader<'_> {
                 // `./${SITE}` must not serve the parent of the intended folder.
                 Ok(path) if name == "addr" && path.ends_with('/') && !path.contains("://") => {}
                 Ok(rest) if !rest.is_empty() || name.ends_with("-url") => {
-                    self.document.incomplete.push((at, format!("{name}: {why}")));
+                    self.document
+                        .empty_variable_warnings
+                        .push((position, format!("{name}: {why}")));
                     text = Ok(rest);
                 }
                 other => text = other,
             }
         }
         match text {
-            Ok(text) if text.is_empty() && restricts(name) => {
-                self.document.wrong.push((at, format!("{name}: {EMPTY_RESTRICTION}")));
+            Ok(text) if text.is_empty() && is_access_restriction(name) => {
+                self.document.errors.push((position, format!("{name}: {EMPTY_RESTRICTION}")));
             }
             Ok(text) => {
                 let unset =
                     text.is_empty() && matches!(&node.value, Node::Text(raw) if !raw.is_empty());
-                entries.push(Entry { name: name.to_owned(), text, key, at, listed, unset });
+                entries.push(Entry {
+                    name: name.to_owned(),
+                    text,
+                    key,
+                    position,
+                    is_list_item,
+                    unset,
+                });
             }
-            Err(why) => self.document.wrong.push((at, format!("{name}: {why}"))),
+            Err(why) => self.document.errors.push((position, format!("{name}: {why}"))),
         }
     }
 
@@ -330,36 +355,36 @@ impl Reader<'_> {
         if all.is_empty() { Err("expected keys and values".into()) } else { Ok(all.join(",")) }
     }
 
-    fn listeners(&mut self, key: &Spanned<String>, node: &Spanned<Node>) {
-        self.document.listed = Some(key.referenced.into());
+    fn read_listeners(&mut self, key: &Spanned<String>, node: &Spanned<Node>) {
+        self.document.listeners_position = Some(key.referenced.into());
         let items = match &node.value {
             Node::List(items) if !items.is_empty() => items,
             Node::List(_) | Node::Null => {
                 let why = format!("{LISTENERS}: expected at least one listener");
-                return self.document.wrong.push((key.referenced.into(), why));
+                return self.document.errors.push((key.referenced.into(), why));
             }
             Node::Text(_) | Node::Plain | Node::Map(_) => {
                 let why = format!(
                     "{LISTENERS}: expected a list of listeners, each starting with a dash, such \
                      as: - endpoint: my-endpoint"
                 );
-                return self.document.wrong.push((node.referenced.into(), why));
+                return self.document.errors.push((node.referenced.into(), why));
             }
         };
-        self.item = true;
+        self.is_in_listener = true;
         for item in items {
             let at = item.referenced.into();
             let Node::Map(pairs) = &item.value else {
                 self.document
-                    .wrong
+                    .errors
                     .push((at, "expected a listener with the keys endpoint and addr".into()));
                 continue;
             };
             let mut entries = Vec::new();
-            self.map("", pairs, &mut entries);
+            self.read_map("", pairs, &mut entries);
             self.document.listeners.push((at, entries));
         }
-        self.item = false;
+        self.is_in_listener = false;
     }
 
     /// Returns the text of a YAML scalar as written, with environment variables expanded. If
@@ -367,13 +392,13 @@ impl Reader<'_> {
     fn text(&self, node: &Spanned<Node>, needed: bool) -> Result<String, String> {
         let text = match &node.value {
             Node::Text(text) => text::trim_value(text),
-            Node::Plain => self.written(node),
+            Node::Plain => self.source_text(node),
             Node::Map(_) | Node::List(_) | Node::Null => return Err("expected a value".into()),
         };
-        expand(text, self.env, needed)
+        expand_variables(text, self.env, needed)
     }
 
-    fn written(&self, node: &Spanned<Node>) -> &str {
+    fn source_text(&self, node: &Spanned<Node>) -> &str {
         let span = node.defined.span();
         let at = |number: Option<u64>| number.and_then(|n| usize::try_from(n).ok());
         let start = at(span.byte_offset()).unwrap_or(0);
@@ -384,7 +409,7 @@ impl Reader<'_> {
 
 /// Expands `${VAR}` and `${VAR:default}`, and the shell forms `${VAR:-default}`, `${VAR:=default}`
 /// and `${VAR:?message}`.
-fn expand(
+fn expand_variables(
     text: &str,
     env: &dyn Fn(&str) -> Option<String>,
     needed: bool,
@@ -428,7 +453,7 @@ fn expand(
 
 /// Returns whether a key restricts access. Such a key must not be empty, because that would allow
 /// everything.
-fn restricts(name: &str) -> bool {
+fn is_access_restriction(name: &str) -> bool {
     name.trim_start_matches("service.").split('.').next() == Some("access")
 }
 
@@ -439,7 +464,7 @@ pub(crate) fn is_headers(name: &str) -> bool {
 
 /// Returns whether a key is a security setting that an accidentally empty variable must not
 /// disable.
-fn protects(name: &str) -> bool {
+fn is_security_setting(name: &str) -> bool {
     name.split('.').any(|part| matches!(part, "auth" | "tls" | "endpoints-file"))
 }
 
@@ -560,8 +585,8 @@ mod tests {
 
     fn entries(source: &str) -> Vec<(String, String, String)> {
         let document = parse(source, &env).unwrap();
-        assert_eq!(document.wrong, []);
-        document.entries.into_iter().map(|e| (e.name, e.text, e.at.to_string())).collect()
+        assert_eq!(document.errors, []);
+        document.entries.into_iter().map(|e| (e.name, e.text, e.position.to_string())).collect()
     }
 
     #[test]
@@ -586,11 +611,11 @@ mod tests {
         assert_eq!(text("a: ${HOST:localhost}:${PORT:1}"), "localhost:9000");
         assert_eq!(text("a: ${HOST:-localhost}:${PORT:-1}"), "localhost:9000");
         assert_eq!(text("a: ${HOST:=localhost}:${PORT:?which}"), "localhost:9000");
-        assert!(expand("${HOST:?which}", &|_| Some(String::new()), false).is_err());
+        assert!(expand_variables("${HOST:?which}", &|_| Some(String::new()), false).is_err());
         assert_eq!(text("a: \"${NONE:}\""), "");
         assert_eq!(text("a: ${EMPTY}"), "");
         assert_eq!(text("a.tls.cert: ${EMPTY:}"), "");
-        let forgotten = parse("a.auth.keys-file: ${EMPTY}", &env).unwrap().wrong;
+        let forgotten = parse("a.auth.keys-file: ${EMPTY}", &env).unwrap().errors;
         assert!(forgotten[0].1.contains("EMPTY is empty; set it, or write ${EMPTY:} to allow"));
     }
 
@@ -599,7 +624,7 @@ mod tests {
         let source = "b: 1\na: ${NONE}\nlisteners: [3]\nc: [{x: 1}]\nd: {e: 1, e: 2}\nb: 2\naccess: \
              {paths: []}\n";
         let document = parse(source, &env).unwrap();
-        let message = document.wrong.iter().map(|(at, why)| format!("{at}: {why}"));
+        let message = document.errors.iter().map(|(at, why)| format!("{at}: {why}"));
         let expected = [
             "2:4: a: the environment variable NONE is not set; set it, or write ${NONE:default}",
             "3:13: expected a listener with the keys endpoint and addr",

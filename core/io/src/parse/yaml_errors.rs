@@ -25,9 +25,9 @@ pub(crate) fn describe(error: &Error) -> String {
             "unknown YAML alias; define its anchor (&name) earlier, or quote the value".into()
         }
         Error::Budget { .. } => "the file is too large or too deeply nested".into(),
-        Error::AliasReplayLimitExceeded { .. } => EXPANDS.into(),
+        Error::AliasReplayLimitExceeded { .. } => ALIAS_EXPANSION_MESSAGE.into(),
         Error::AliasError { error, .. } if matches!(**error, Error::Budget { .. }) => {
-            EXPANDS.into()
+            ALIAS_EXPANSION_MESSAGE.into()
         }
         Error::AliasError { error, .. } => describe(error),
         Error::Eof { .. } => {
@@ -39,7 +39,7 @@ pub(crate) fn describe(error: &Error) -> String {
 
 /// Returns the line, column and description of the first few invisible characters outside comments.
 /// They arrive with text that was copied from a web page, and cause errors that make no sense.
-pub(crate) fn invisible(source: &str) -> impl Iterator<Item = (u64, u64, String)> {
+pub(crate) fn find_invisible_chars(source: &str) -> impl Iterator<Item = (u64, u64, String)> {
     let lines = (1..).zip(source.lines()).filter(|(_, line)| !line.starts_with('#'));
     let found = lines.filter_map(|(number, line)| {
         let mut code = (1..).zip(line.split(" #").next()?.split("\t#").next()?.chars());
@@ -85,7 +85,8 @@ fn translate(found: &str) -> String {
     }
 }
 
-pub(super) const EXPANDS: &str = "the file is too large after its YAML aliases are expanded";
+pub(super) const ALIAS_EXPANSION_MESSAGE: &str =
+    "the file is too large after its YAML aliases are expanded";
 
 /// Pairs of a fragment of a YAML parser message and the message to show instead.
 const TRANSLATIONS: [(&str, &str); 12] = [

@@ -1,7 +1,7 @@
 //! Runs an agent's workers.
 
 use super::agent_reload::{self, Reload};
-use super::exposed::Exposed;
+use super::exposed_ports::ExposedPorts;
 use super::folders::Folders;
 use super::merged_sinks::merged_sinks;
 use super::watch::Watcher;
@@ -29,7 +29,7 @@ pub struct Plan {
     mailboxes: Mailboxes<Message>,
     log_sink: LogSink,
     seed: Seed,
-    admin: Option<agent_admin::Bound>,
+    admin: Option<agent_admin::BoundPort>,
     /// The transport factory, of which each worker gets a clone.
     transports: TransportFactory,
     reload: Option<Reload>,
@@ -53,7 +53,7 @@ impl Plan {
         let folders = Folders::start(&mut agent)?;
         let (clock, seed) = (Clock::start(), process::seed()?);
         let mailboxes = Mailboxes::new(agent.workers);
-        let admin = agent.admin.as_ref().map(agent_admin::Bound::new).transpose()?;
+        let admin = agent.admin.as_ref().map(agent_admin::BoundPort::new).transpose()?;
         let transports =
             TransportFactory::plain().with_dial_profiles(agent.profiles.clone().into());
         Ok(Self {
@@ -130,9 +130,10 @@ impl Plan {
         let mailboxes = self.mailboxes.clone().with_services(&self.agent.in_process.dialers);
         let mut workers = self.workers(mailboxes.clone())?.into_iter();
         let count = u16::try_from(workers.len()).unwrap_or(u16::MAX);
-        let exposed = Arc::new(Exposed::new(&self.agent, self.clock));
+        let exposed = Arc::new(ExposedPorts::new(&self.agent, self.clock));
         let _watchers = self.watch_files(mailboxes, count, signals, &exposed)?;
-        let serve = |admin: agent_admin::Bound| admin.run::<P>(self.clock, &self.mailboxes, count);
+        let serve =
+            |admin: agent_admin::BoundPort| admin.run::<P>(self.clock, &self.mailboxes, count);
         let _admin = self.admin.take().map(serve).transpose()?;
         // The workers have their own copies of the settings. Free the original, which is large if
         // there are many endpoints.
@@ -153,7 +154,7 @@ impl Plan {
                 refused.set(driver.host().failed());
             };
             process::run_until_shutdown::<P>(
-                vec![Box::pin(first), threads.ended()],
+                vec![Box::pin(first), threads.all_exited()],
                 signals.zip(drain),
             )
             .await
@@ -170,7 +171,7 @@ impl Plan {
         let mailboxes = self.mailboxes.clone().with_services(&self.agent.in_process.dialers);
         let (machine, driver_config) = self.workers(mailboxes)?.swap_remove(0);
         let driver = Driver::<P, _>::new(machine, driver_config)?;
-        let exposed = Exposed::new(&self.agent, self.clock);
+        let exposed = ExposedPorts::new(&self.agent, self.clock);
         Ok(async move {
             driver.await;
             drop((users, exposed));
@@ -204,7 +205,7 @@ impl Plan {
         mailboxes: Mailboxes<Message>,
         workers: u16,
         signals: bool,
-        exposed: &Arc<Exposed>,
+        exposed: &Arc<ExposedPorts>,
     ) -> io::Result<Vec<Watcher>> {
         let agent = &self.agent;
         let Some(reload) = self.reload.take() else {
@@ -220,7 +221,7 @@ impl Plan {
         #[cfg(unix)]
         if signals {
             let watcher = watcher.clone();
-            crate::sys::hangup::take_over(move || watcher.trigger())?;
+            crate::sys::hangup::install_handler(move || watcher.trigger())?;
         }
         Ok(vec![watcher])
     }

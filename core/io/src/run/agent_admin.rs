@@ -18,13 +18,13 @@ use std::net::TcpListener;
 use std::{io, mem};
 
 /// An admin port that is bound.
-pub(super) struct Bound {
+pub(super) struct BoundPort {
     listener: TcpListener,
     hosts: Option<Vec<String>>,
 }
 
 /// The thread of an admin port or an inspector, which serves requests until this value is dropped.
-pub struct Running {
+pub struct RunningServer {
     /// The mailbox of the thread's state machine.
     pub mailboxes: Mailboxes<Message>,
     /// The address of the thread's state machine.
@@ -33,7 +33,7 @@ pub struct Running {
     pub threads: Threads<()>,
 }
 
-impl Bound {
+impl BoundPort {
     pub(super) fn new(AdminAddress { address, name }: &AdminAddress) -> Result<Self, Refusal> {
         let listener = bind("admin.bind-addr", *address, listen::bind).map_err(Refusal)?;
         // Protect a loopback port against DNS rebinding, as a node does.
@@ -47,7 +47,7 @@ impl Bound {
         clock: Clock,
         mailboxes: &Mailboxes<Message>,
         workers: u16,
-    ) -> io::Result<Running> {
+    ) -> io::Result<RunningServer> {
         log::listening("admin", self.listener.local_addr()?, false);
         let started_ms = Clock::milliseconds_since_1970();
         let build_info = BuildInfo { runtime: P::NAME, started_ms, ..BuildInfo::default() };
@@ -58,11 +58,11 @@ impl Bound {
             DriverConfig { ports, ..DriverConfig::plain(clock, mailboxes, Address::Node) };
         let mut threads = Threads::default();
         threads.spawn::<P, _>("pico-admin", driver_config, || AdminPort::new(options), |_| ())?;
-        Ok(Running { mailboxes: mailboxes.clone(), address: Address::Node, threads })
+        Ok(RunningServer { mailboxes: mailboxes.clone(), address: Address::Node, threads })
     }
 }
 
-impl Drop for Running {
+impl Drop for RunningServer {
     fn drop(&mut self) {
         self.mailboxes.send(self.address, Message::Drain);
         // The workers determine the agent's result, so ignore a failure of this thread.

@@ -54,7 +54,7 @@ pub(super) fn for_node(
             (DriverRequest::RedeemCode(code), Recipients { login: Some(to), .. }) => {
                 to.redeem(code)
             }
-            (DriverRequest::LogLogin(notice), _) => crate::log::login::notice(&notice),
+            (DriverRequest::LogLogin(notice), _) => crate::log::login::event(&notice),
             (DriverRequest::PassthroughRules(snapshot), _) => {
                 to.passthrough.set_rules(&snapshot.rules)
             }

@@ -85,7 +85,7 @@ fn query<T>(
     kind: TYPE,
     read: impl Fn(ResourceRecord<'_>) -> Option<T>,
 ) -> Option<Vec<T>> {
-    srv::servers().into_iter().find_map(|server| {
+    srv::name_servers().into_iter().find_map(|server| {
         let bytes = srv::send_query(name, kind, server).ok()?;
         let response = Packet::parse(&bytes).ok()?;
         let is_final = [RCODE::NoError, RCODE::NameError].contains(&response.rcode());

@@ -6,7 +6,7 @@ pub mod agent_admin;
 pub mod agent_reload;
 mod dispatch;
 mod domain_lookup;
-pub mod exposed;
+pub mod exposed_ports;
 mod folders;
 mod invites;
 mod merged_sinks;

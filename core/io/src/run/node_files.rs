@@ -57,7 +57,7 @@ pub(super) fn watch(
     let mut bypass =
         server.passthrough_bypass().filter(|_| !server.node.endpoints.rules().uses_passthrough());
     let mut no_provider =
-        server.missing_provider().filter(|_| !server.node.endpoints.rules().uses_login());
+        server.missing_provider_warning().filter(|_| !server.node.endpoints.rules().uses_login());
     let poll = move || {
         let before = replace(&mut unusable, 0);
         for (port, monitor) in ports.iter().zip(&mut monitors) {
@@ -149,7 +149,7 @@ pub(super) fn file_rows(ports: &[Arc<TlsPort>]) -> Vec<Row> {
                 source: "file".into(),
                 file: Some(file),
                 not_before: Some(validity.0),
-                not_after: Some(expiry.at),
+                not_after: Some(expiry.expires_at),
                 ..Row::default()
             };
             rows.entry(row).or_insert_with(Vec::new).push(port.name().to_owned());
@@ -174,9 +174,12 @@ impl ExpiryMonitor {
         let earliest = earliest.chain(port.managed_expiry()).reduce(Expiry::earliest);
         if replace(&mut self.reported, earliest) != earliest {
             // The time 0 removes the port from the metrics.
-            let expiry = earliest.unwrap_or(Expiry { at: 0, renew_by: 0 });
+            let expiry = earliest.unwrap_or(Expiry { expires_at: 0, renew_by: 0 });
             mailboxes.to_node(ToNode::CertificateRenewal(port.name(), expiry.renew_by));
-            mailboxes.to_worker(WorkerId(0), ToWorker::CertificateExpiry(port.port(), expiry.at));
+            mailboxes.to_worker(
+                WorkerId(0),
+                ToWorker::CertificateExpiry(port.port(), expiry.expires_at),
+            );
         }
         // A daily warning alone could miss the last hours of a short-lived certificate.
         let now = Clock::unix_now();
@@ -186,7 +189,7 @@ impl ExpiryMonitor {
         }
         for (file, Summary { expiry, .. }) in certificates {
             if expiry.urgency(now) != Urgency::Fresh {
-                let days = expiry.at.checked_sub(now).map(|left| left / DAY);
+                let days = expiry.expires_at.checked_sub(now).map(|left| left / DAY);
                 log::tls::certificate_expiring(port.name(), &file, days);
             }
         }

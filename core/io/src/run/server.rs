@@ -46,7 +46,7 @@ pub struct Plan {
     proxy: TcpListener,
     redirect: Option<TcpListener>,
     /// The listeners of `server.fixed_ports`, in the same order.
-    fixed: Vec<TcpListener>,
+    fixed_listeners: Vec<TcpListener>,
     udp: Vec<UdpPort>,
     passthrough: Arc<Passthrough>,
     upstream: TcpListener,
@@ -59,7 +59,7 @@ pub struct Plan {
     transports: TransportFactory,
     /// The state directory and the records that were found in it.
     state: Option<(StateDir, Vec<Record>)>,
-    acme: Option<acme::Plan>,
+    acme: Option<acme::BoundClient>,
 }
 
 /// Binds a port. The error is a single line that starts with the configuration key of the address.
@@ -105,7 +105,7 @@ impl Plan {
             Some(UdpPort { socket, endpoint: endpoint.clone(), limits })
         });
         let udp = udp.collect();
-        let acme = acme::Plan::bind(&server).map_err(&mut report).ok().flatten();
+        let acme = acme::BoundClient::bind(&server).map_err(&mut report).ok().flatten();
         let (Ok(proxy), Ok(upstream), Ok(admin), Ok(gossip), Ok(redirect), true) =
             (proxy, upstream, admin, gossip, redirect, wrong.is_empty())
         else {
@@ -127,7 +127,8 @@ impl Plan {
         }
         server.options.udp_endpoints =
             server.udp_ports.iter().map(|it| it.endpoint.clone()).collect();
-        let mailboxes = Mailboxes::new(server.workers).balanced(server.node.limits.connections);
+        let mailboxes =
+            Mailboxes::new(server.workers).with_balancer(server.node.limits.connections);
         let clock = Clock::start();
         let seed = process::seed()?;
         // Generate the instance ID of this process. The ID 0 is reserved to mean no instance.
@@ -158,7 +159,7 @@ impl Plan {
             seed,
             proxy,
             redirect,
-            fixed,
+            fixed_listeners: fixed,
             udp,
             upstream,
             admin,
@@ -196,7 +197,7 @@ impl Plan {
         for port in &self.udp {
             log::listening_for_endpoint("udp", port.socket.address(), &port.endpoint);
         }
-        self.acme.iter().try_for_each(acme::Plan::log_port)?;
+        self.acme.iter().try_for_each(acme::BoundClient::log_port)?;
         if let Some(url) = self.server.login_callback() {
             log::login::enabled(&url);
         }
@@ -256,8 +257,8 @@ impl Plan {
         let recipients = dispatch::Recipients {
             login: login.clone(),
             storage: writer.as_ref().map(Writer::storage),
-            acme: self.acme.as_ref().map(acme::Plan::inbox),
-            webhook: self.webhook::<P>()?,
+            acme: self.acme.as_ref().map(acme::BoundClient::inbox),
+            webhook: self.start_webhook::<P>()?,
             passthrough: Arc::clone(&self.passthrough),
         };
         let dispatcher = dispatch::for_node(self.mailboxes.clone(), self.clock, recipients);
@@ -268,14 +269,16 @@ impl Plan {
         }
         let workers = (0..config.workers).map(WorkerId).map(|id| {
             let worker = Worker::new(self.clock.now(), id, &config, &self.seed);
-            Ok((worker, self.wiring(&config, &dispatcher, Address::Worker(id))?))
+            Ok((worker, self.driver_config(&config, &dispatcher, Address::Worker(id))?))
         });
         let mut workers = workers.collect::<io::Result<Vec<_>>>()?;
         let first = workers.remove(0);
         let datagrams = Some(self.gossip.1.try_clone()?);
-        let node =
-            (node, DriverConfig { datagrams, ..self.wiring(&config, &dispatcher, Address::Node)? });
-        let verifier = self.verifier::<P>()?;
+        let node = (
+            node,
+            DriverConfig { datagrams, ..self.driver_config(&config, &dispatcher, Address::Node)? },
+        );
+        let verifier = self.start_verifier::<P>()?;
         let files = Arc::clone(&config.certificate_files);
         drop(config);
         let (transports, mailboxes) = (self.transports.clone(), self.mailboxes.clone());
@@ -288,13 +291,13 @@ impl Plan {
         let acme = acme.transpose()?;
         #[cfg(unix)]
         if let Some(watcher) = watcher.clone().filter(|_| signals) {
-            hangup::take_over(move || watcher.trigger())?;
+            hangup::install_handler(move || watcher.trigger())?;
         }
         let drain = signals.then(|| self.drain());
         // Drop these handles so that the ports close when the workers drop their copies during a
         // drain.
-        let Self { gossip, proxy, redirect, fixed, upstream, admin, .. } = self;
-        drop((proxy, redirect, fixed, upstream, admin, gossip));
+        let Self { gossip, proxy, redirect, fixed_listeners, upstream, admin, .. } = self;
+        drop((proxy, redirect, fixed_listeners, upstream, admin, gossip));
         P::block_on(async {
             // Install the signal handlers before any worker starts, so that even an early signal
             // drains gracefully.
@@ -305,8 +308,11 @@ impl Plan {
             }
             let node = Box::pin(Driver::<P, _>::new(node.0, node.1)?);
             let first = Box::pin(Driver::<P, _>::new(first.0, first.1)?);
-            process::run_until_shutdown::<P>(vec![node, first, threads.ended()], signals.zip(drain))
-                .await
+            process::run_until_shutdown::<P>(
+                vec![node, first, threads.all_exited()],
+                signals.zip(drain),
+            )
+            .await
         })??;
         threads.join()?;
         drop((writer, acme, watcher));
@@ -337,7 +343,7 @@ impl Plan {
     }
 
     /// Starts the threads that send the webhook's requests, if there is a webhook.
-    fn webhook<P: Platform>(&self) -> io::Result<Option<Sender<Delivery>>> {
+    fn start_webhook<P: Platform>(&self) -> io::Result<Option<Sender<Delivery>>> {
         let mailboxes = self.mailboxes.clone();
         let report = move |endpoint, outcome| {
             mailboxes
@@ -348,7 +354,7 @@ impl Plan {
 
     /// Starts the token verifier thread, if any port requires tokens. Browser login needs it too,
     /// because it passes revocations to the workers.
-    fn verifier<P: Platform>(&self) -> io::Result<Threads<()>> {
+    fn start_verifier<P: Platform>(&self) -> io::Result<Threads<()>> {
         let (mut threads, ports) = (Threads::default(), self.server.auth_ports.clone());
         if !ports.is_empty() || self.server.login.is_some() {
             let (clock, workers, fetch) =
@@ -362,7 +368,7 @@ impl Plan {
 
     /// Builds the sockets and transports for one state machine. Every worker listens on the proxy,
     /// upstream and gossip ports. Only the first worker listens on the admin port.
-    fn wiring(
+    fn driver_config(
         &self,
         config: &NodeConfig,
         mailboxes: &Mailboxes<Message>,
@@ -371,7 +377,7 @@ impl Plan {
         let mut ports = Vec::new();
         if let Address::Worker(worker) = me {
             // Fixed ports count as listeners of the proxy port, and so share its limits and drain.
-            for listener in self.fixed.iter().chain([&self.proxy]) {
+            for listener in self.fixed_listeners.iter().chain([&self.proxy]) {
                 ports.push((Port::Proxy, listener.try_clone()?));
             }
             if let Some(redirect) = &self.redirect {
@@ -386,7 +392,8 @@ impl Plan {
         let at = u64::try_from(mailbox_index(me)).unwrap_or(u64::MAX);
         let seed = self.seed.fork_at("wires", at);
         let tls_ports = self.server.tls_ports.clone();
-        let transports = self.transports.fork(seed).with_tls(tls_ports, config.limits.connections);
+        let transports =
+            self.transports.clone_for_driver(seed).with_tls(tls_ports, config.limits.connections);
         let Server { proxy_protocol, fixed_ports, .. } = &self.server;
         let fixed =
             fixed_ports.iter().map(|port| (port.endpoint.clone(), port.proxy_protocol)).collect();

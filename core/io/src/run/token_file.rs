@@ -15,7 +15,7 @@ use std::time::Duration;
 pub(super) fn watch(agent: &Agent, mailboxes: Mailboxes<Message>) -> io::Result<Option<Watcher>> {
     let Some(mut current) = agent.settings.token.clone() else { return Ok(None) };
     let file = agent.token_file.clone();
-    let mut end = Expiry::of(&current);
+    let mut end = Expiry::from_token(&current);
     end.warn_if_due(file.as_deref());
     if file.is_none() && end.0.is_none() {
         return Ok(None);
@@ -25,7 +25,7 @@ pub(super) fn watch(agent: &Agent, mailboxes: Mailboxes<Message>) -> io::Result<
         let found = file.as_ref().and_then(|file| read_token(file).ok());
         if let Some(token) = found.filter(|found| *found != current) {
             mailboxes.send_to_workers(Message::Token(BearerToken(token.clone())));
-            end = Expiry::of(&token);
+            end = Expiry::from_token(&token);
             current = token;
         }
         end.warn_if_due(file.as_deref());
@@ -39,7 +39,7 @@ struct Expiry(Option<(u64, u64)>);
 
 impl Expiry {
     /// Schedules expiration warnings for `token`, if it has an expiration time.
-    fn of(token: &str) -> Self {
+    fn from_token(token: &str) -> Self {
         Self(auth::token_expiry(token, Clock::unix_time().as_unix()))
     }
 

@@ -42,7 +42,7 @@ impl UsersFiles {
     pub(super) fn track_only(&mut self, known: &BTreeMap<PathBuf, Users>) {
         self.0.retain(|path, _| known.contains_key(path));
         for (path, users) in known {
-            let loaded = || UsersFile::loaded(path.clone(), users.clone());
+            let loaded = || UsersFile::from_loaded(path.clone(), users.clone());
             self.0.entry(path.clone()).or_insert_with(loaded);
         }
     }

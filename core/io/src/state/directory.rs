@@ -1,6 +1,6 @@
 //! The files in the state directory.
 
-use super::file_system::{FileSystem, LockedDir, unwritable};
+use super::file_system::{FileSystem, LockedDir, unwritable_error};
 use pico_core::internal::records::Record;
 use pico_core::node::RecordBatch;
 use std::io::{self, Seek as _, SeekFrom, Write as _};
@@ -33,7 +33,7 @@ impl StateDir {
 impl<F: FileSystem> StateDir<F> {
     /// Reads the records in the directory `path` of `fs`, and prepares it for writing.
     pub fn recover(fs: F, path: &Path) -> Result<(Self, Vec<Record>), String> {
-        let unwritable = |error| unwritable(path, &error);
+        let unwritable = |error| unwritable_error(path, &error);
         let mut dir = Self { fs, path: path.into(), file: None };
         let file = path.join(FILE);
         let bytes = match dir.fs.read(&file) {

@@ -43,7 +43,7 @@ impl LockedDir {
     pub(super) fn open(path: &Path) -> Result<Self, String> {
         let shown = path.display();
         let lock = create_dir(path).and_then(|()| options().create(true).open(path.join("lock")));
-        let lock = lock.map_err(|error| unwritable(path, &error))?;
+        let lock = lock.map_err(|error| unwritable_error(path, &error))?;
         lock.try_lock().map_err(|error| match error {
             TryLockError::WouldBlock => {
                 format!("{shown} is in use by another process; give each node its own directory")
@@ -95,7 +95,7 @@ impl FileSystem for LockedDir {
 }
 
 /// Returns the error message for a directory that cannot be written.
-pub(super) fn unwritable(path: &Path, error: &io::Error) -> String {
+pub(super) fn unwritable_error(path: &Path, error: &io::Error) -> String {
     let shown = path.display();
     format!("cannot write to {shown}: {error}; choose a directory that this user can write to")
 }

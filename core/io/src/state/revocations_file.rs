@@ -17,7 +17,7 @@ pub(crate) struct RevocationsFile {
     path: PathBuf,
     entries: BTreeSet<Revocation>,
     /// Whether appending is not enough to make the file match `entries`.
-    outdated: bool,
+    needs_rewrite: bool,
 }
 
 impl RevocationsFile {
@@ -44,7 +44,7 @@ impl RevocationsFile {
                 }
             }
         }
-        Ok(Self { path, entries, outdated: true })
+        Ok(Self { path, entries, needs_rewrite: true })
     }
 
     /// Returns the revocations in the file.
@@ -67,12 +67,12 @@ impl RevocationsFile {
     pub(crate) fn write(&mut self, batch: &RecordBatch) -> Result<(), String> {
         if batch.replaces_all() {
             self.entries.clear();
-            self.outdated = true;
+            self.needs_rewrite = true;
         }
         let added = self.apply(batch.records());
-        let appended = !self.outdated && (added.is_empty() || self.append(&added).is_ok());
+        let appended = !self.needs_rewrite && (added.is_empty() || self.append(&added).is_ok());
         let written = if appended { Ok(()) } else { self.replace() };
-        self.outdated = written.is_err();
+        self.needs_rewrite = written.is_err();
         written.map_err(|error| format!("{}: cannot be written: {error}", self.path.display()))
     }
 
@@ -85,7 +85,7 @@ impl RevocationsFile {
                 continue;
             };
             if record.value.is_none() {
-                self.outdated |= self.entries.remove(&revocation);
+                self.needs_rewrite |= self.entries.remove(&revocation);
             } else if self.entries.insert(revocation.clone()) {
                 added += &line(&revocation);
             }

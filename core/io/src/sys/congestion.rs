@@ -14,8 +14,8 @@ use std::time::Duration;
 pub(super) enum Congestion {
     #[default]
     System,
-    /// BBR has replaced `original`. The last contention was `uncontended` busy periods ago.
-    Bbr { original: LossBased, uncontended: u8 },
+    /// BBR has replaced `original`. The last contention was `uncontended_periods` busy periods ago.
+    Bbr { original: LossBased, uncontended_periods: u8 },
     /// The system refuses BBR, or its administrator has chosen another algorithm.
     Fixed,
 }
@@ -35,18 +35,18 @@ impl Congestion {
                 *self = [LossBased::Cubic, LossBased::Reno]
                     .into_iter()
                     .find(|original| replace(socket, original.name(), b"bbr"))
-                    .map_or(Self::Fixed, |original| Self::Bbr { original, uncontended: 0 });
+                    .map_or(Self::Fixed, |original| Self::Bbr { original, uncontended_periods: 0 });
             }
-            Self::Bbr { uncontended, .. } => *uncontended = 0,
+            Self::Bbr { uncontended_periods, .. } => *uncontended_periods = 0,
             Self::System | Self::Fixed => {}
         }
     }
 
     /// Records a measurement period in which a single transfer filled the socket.
     pub(super) fn record_uncontended_period(&mut self, socket: &Socket) {
-        if let Self::Bbr { uncontended, .. } = self {
-            *uncontended += 1;
-            if *uncontended >= UNCONTENDED_PERIODS {
+        if let Self::Bbr { uncontended_periods, .. } = self {
+            *uncontended_periods += 1;
+            if *uncontended_periods >= UNCONTENDED_PERIODS {
                 self.restore(socket);
             }
         }

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 /// SIGHUP because the terminal was closed, the process shuts down as on SIGTERM.
 ///
 /// Call this before the runtime installs its signal handlers.
-pub(crate) fn take_over(reload: impl Fn() + Send + 'static) -> io::Result<()> {
+pub(crate) fn install_handler(reload: impl Fn() + Send + 'static) -> io::Result<()> {
     // A process started with SIGHUP ignored, as under `nohup`, must outlive its terminal.
     let outlives_terminal = crate::sys::platform::ignores_hangup();
     let mut signals = SignalsInfo::<WithOrigin>::new([SIGHUP])?;

@@ -164,11 +164,11 @@ pub fn ignores_hangup() -> bool {
         return true;
     }
     // SIGHUP is signal 1.
-    ignores(1)
+    ignores_signal(1)
 }
 
 /// Returns whether the process ignores the signal with this number. Always `false` on Windows.
-pub fn ignores(signal: i32) -> bool {
+pub fn ignores_signal(signal: i32) -> bool {
     #[cfg(unix)]
     if !cfg!(target_os = "linux") {
         return super::signal_probe::is_signal_ignored(signal);

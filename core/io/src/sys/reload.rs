@@ -14,22 +14,22 @@ use std::sync::{Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
 /// A value loaded from one or more files, which is reloaded when they change.
-pub(crate) struct Reloaded<T> {
+pub(crate) struct Reloadable<T> {
     files: Vec<PathBuf>,
-    make: Make<T>,
+    loader: Loader<T>,
     value: RwLock<T>,
     state: Mutex<State>,
 }
 
 /// Loads the value from the files, or returns all errors found in them.
-type Make<T> = Box<dyn Fn() -> Result<T, Vec<String>> + Send + Sync>;
+type Loader<T> = Box<dyn Fn() -> Result<T, Vec<String>> + Send + Sync>;
 
 /// Content hashes of the files, used to detect changes.
 struct State {
     /// The hash of the contents from which the current value was loaded.
-    loaded: u64,
+    loaded_hash: u64,
     /// The hash of contents that failed to load, and whether that failure has been reported.
-    unusable: Option<(u64, bool)>,
+    failed_hash: Option<(u64, bool)>,
 }
 
 /// A change detected while polling the files.
@@ -41,15 +41,15 @@ pub(crate) enum Change {
     Invalid(String),
 }
 
-impl<T: Clone + 'static> Reloaded<T> {
+impl<T: Clone + 'static> Reloadable<T> {
     /// Loads a value from `files` using `make`, or returns all errors found in the files.
     pub(crate) fn open(
         files: Vec<PathBuf>,
         make: impl Fn() -> Result<T, Vec<String>> + Send + Sync + 'static,
     ) -> Result<Self, Vec<String>> {
-        let state = State { loaded: hash(&files), unusable: None };
+        let state = State { loaded_hash: hash(&files), failed_hash: None };
         let value = RwLock::new(make()?);
-        Ok(Self { files, make: Box::new(make), value, state: Mutex::new(state) })
+        Ok(Self { files, loader: Box::new(make), value, state: Mutex::new(state) })
     }
 
     /// Loads a value from one file. Errors start with the file's path.
@@ -64,9 +64,9 @@ impl<T: Clone + 'static> Reloaded<T> {
 
     /// Wraps a value that is not backed by any file.
     pub(crate) fn fixed(value: T) -> Self {
-        let state = State { loaded: hash(&[]), unusable: None };
-        let make = Box::new(|| Err(Vec::new()));
-        Self { files: Vec::new(), make, value: RwLock::new(value), state: Mutex::new(state) }
+        let state = State { loaded_hash: hash(&[]), failed_hash: None };
+        let loader = Box::new(|| Err(Vec::new()));
+        Self { files: Vec::new(), loader, value: RwLock::new(value), state: Mutex::new(state) }
     }
 
     /// Returns the most recent valid value.
@@ -83,27 +83,29 @@ impl<T: Clone + 'static> Reloaded<T> {
     pub(crate) fn reload_if_changed(&self) -> Option<Change> {
         let mut state = lock(&self.state);
         let hash = hash(&self.files);
-        if hash == state.loaded {
+        if hash == state.loaded_hash {
             // The files again have the contents that the current value was loaded from. If a load
             // failure was reported in between, report that it is resolved.
             return state
-                .unusable
+                .failed_hash
                 .take()
                 .is_some_and(|(_, reported)| reported)
                 .then_some(Change::Applied);
         }
-        match (self.make)() {
+        match (self.loader)() {
             Ok(value) => {
                 self.set(value);
-                *state = State { loaded: hash, unusable: None };
+                *state = State { loaded_hash: hash, failed_hash: None };
                 Some(Change::Applied)
             }
             // Related files are usually updated one after another, so report a failure only when a
             // second poll finds the same contents.
             Err(errors) => {
-                let reported =
-                    state.unusable.filter(|(seen, _)| *seen == hash).map(|(_, reported)| reported);
-                state.unusable = Some((hash, reported.is_some()));
+                let reported = state
+                    .failed_hash
+                    .filter(|(seen, _)| *seen == hash)
+                    .map(|(_, reported)| reported);
+                state.failed_hash = Some((hash, reported.is_some()));
                 (reported == Some(false)).then(|| Change::Invalid(errors.join("; ")))
             }
         }
@@ -122,14 +124,14 @@ impl<T: Clone + 'static> Reloaded<T> {
 
     /// Returns whether the files failed to load at the last poll.
     pub(crate) fn is_unusable(&self) -> bool {
-        lock(&self.state).unusable.is_some()
+        lock(&self.state).failed_hash.is_some()
     }
 }
 
 /// Omits the value, which may be secret.
-impl<T> fmt::Debug for Reloaded<T> {
+impl<T> fmt::Debug for Reloadable<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Reloaded").finish_non_exhaustive()
+        f.debug_tuple("Reloadable").finish_non_exhaustive()
     }
 }
 
@@ -215,9 +217,9 @@ mod tests {
             }
         };
         write("one");
-        assert_eq!(Reloaded::open(vec![file.clone()], number.clone()).err().unwrap().len(), 1);
+        assert_eq!(Reloadable::open(vec![file.clone()], number.clone()).err().unwrap().len(), 1);
         write("1");
-        let reloaded = Reloaded::open(vec![file.clone()], number).unwrap();
+        let reloaded = Reloadable::open(vec![file.clone()], number).unwrap();
         assert_eq!((reloaded.reload_if_changed(), reloaded.get()), (None, 1));
         write("2");
         assert_eq!((reloaded.reload_if_changed(), reloaded.get()), (Some(Change::Applied), 2));
@@ -259,7 +261,7 @@ mod tests {
             let file = file.clone();
             move || read(&file).map_err(|why| vec![why])
         };
-        let reloaded = Reloaded::open(vec![file], make).unwrap();
+        let reloaded = Reloadable::open(vec![file], make).unwrap();
         assert_eq!((reloaded.reload_if_changed(), reloaded.get()), (None, b"key".to_vec()));
     }
 
@@ -276,7 +278,7 @@ mod tests {
     fn new_file_in_a_watched_directory_triggers_a_reload() {
         let dir = std::env::temp_dir().join(format!("pico-reloaded-dir-{}", std::process::id()));
         fs::create_dir_all(&dir).unwrap();
-        let reloaded = Reloaded::open(vec![dir.clone()], || Ok(())).unwrap();
+        let reloaded = Reloadable::open(vec![dir.clone()], || Ok(())).unwrap();
         assert_eq!(reloaded.reload_if_changed(), None);
         fs::write(dir.join("ca.pem"), "new").unwrap();
         assert_eq!(reloaded.reload_if_changed(), Some(Change::Applied));
@@ -285,7 +287,7 @@ mod tests {
 
     #[test]
     fn fixed_value_is_not_reloaded_but_can_be_set() {
-        let fixed = Reloaded::fixed(1);
+        let fixed = Reloadable::fixed(1);
         assert_eq!((fixed.reload_if_changed(), fixed.get()), (None, 1));
         fixed.set(2);
         assert_eq!((fixed.reload_if_changed(), fixed.get()), (None, 2));

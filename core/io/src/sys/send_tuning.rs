@@ -16,23 +16,23 @@ use std::time::Duration;
 pub struct SendTuning {
     lowat: NotSentLowat,
     /// The bytes written since the last check of whether the socket is a remote tunnel.
-    unchecked: u32,
+    bytes_since_check: u32,
     /// Present if the socket is a tunnel to another machine.
-    queue: Option<Box<ShortQueue>>,
+    queue: Option<Box<SendQueueLimit>>,
     congestion: Congestion,
 }
 
 /// Limits the unsent data in the kernel to what the link sends in [`QUEUE_TIME`].
-struct ShortQueue {
+struct SendQueueLimit {
     limit: u32,
     /// The start of the current measurement period.
-    since: Instant,
+    period_start: Instant,
     /// The bytes written in this period.
     written: u32,
     /// Whether a write blocked in this period. If none did, the link may be faster than measured.
     blocked: bool,
     /// The bytes written since the last write with `MSG_EOR`.
-    unmarked: usize,
+    bytes_since_eor: usize,
 }
 
 impl SendTuning {
@@ -56,7 +56,7 @@ impl SendTuning {
                 self.congestion.restore(&socket());
             } else if queue.blocked && is_contended() {
                 self.congestion.record_contention(&socket(), min_rtt());
-            } else if queue.blocked && now - queue.since >= PERIOD {
+            } else if queue.blocked && now - queue.period_start >= PERIOD {
                 self.congestion.record_uncontended_period(&socket());
             }
             queue.record_write(now, count);
@@ -64,7 +64,7 @@ impl SendTuning {
             && !peer.to_canonical().is_loopback()
             && min_rtt().is_some()
         {
-            self.queue = Some(Box::new(ShortQueue::new(now)));
+            self.queue = Some(Box::new(SendQueueLimit::new(now)));
         }
         if self.limit() != before {
             notsent_lowat::set(&socket(), self.limit());
@@ -91,13 +91,13 @@ impl SendTuning {
     ) -> Option<io::Result<usize>> {
         let queue = self.queue.as_mut().filter(|queue| queue.limit < DEFAULT_LIMIT)?;
         let count = slices.iter().map(|slice| slice.len()).sum();
-        queue.unmarked = queue.unmarked.saturating_add(count);
-        if queue.unmarked < MARK_BYTES {
+        queue.bytes_since_eor = queue.bytes_since_eor.saturating_add(count);
+        if queue.bytes_since_eor < EOR_INTERVAL_BYTES {
             return None;
         }
-        let sent = send_marked(&socket(), slices);
+        let sent = send_with_eor(&socket(), slices);
         match &sent {
-            Ok(_) => queue.unmarked = 0,
+            Ok(_) => queue.bytes_since_eor = 0,
             Err(error)
                 if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Unsupported) =>
             {
@@ -115,29 +115,35 @@ impl SendTuning {
     }
 
     const fn is_check_due(&mut self, count: u32) -> bool {
-        self.unchecked = self.unchecked.saturating_add(count);
-        let is_due = self.unchecked >= CHECK_BYTES;
+        self.bytes_since_check = self.bytes_since_check.saturating_add(count);
+        let is_due = self.bytes_since_check >= CHECK_BYTES;
         if is_due {
-            self.unchecked = 0;
+            self.bytes_since_check = 0;
         }
         is_due
     }
 }
 
-impl ShortQueue {
+impl SendQueueLimit {
     const fn new(now: Instant) -> Self {
-        Self { limit: LIMIT_INITIAL, since: now, written: 0, blocked: false, unmarked: 0 }
+        Self {
+            limit: LIMIT_INITIAL,
+            period_start: now,
+            written: 0,
+            blocked: false,
+            bytes_since_eor: 0,
+        }
     }
 
     /// Raises the limit immediately, to keep up with slow start. Lowers it by at most half per
     /// period, because a period can include a pause.
     fn record_write(&mut self, now: Instant, count: u32) {
-        let span = now - self.since;
+        let span = now - self.period_start;
         if span >= PERIOD {
             if self.blocked {
                 self.limit = self.measured_limit(span).max(self.limit / 2);
             }
-            (self.since, self.written, self.blocked) = (now, 0, false);
+            (self.period_start, self.written, self.blocked) = (now, 0, false);
         }
         self.written = self.written.saturating_add(count);
         if self.limit < DEFAULT_LIMIT {
@@ -154,14 +160,14 @@ impl ShortQueue {
 }
 
 #[cfg(any(target_os = "android", target_os = "linux"))]
-fn send_marked(socket: &Socket, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+fn send_with_eor(socket: &Socket, slices: &[IoSlice<'_>]) -> io::Result<usize> {
     use rustix::net::SendFlags;
     let flags = SendFlags::EOR | SendFlags::NOSIGNAL;
     socket.send_vectored_with_flags(slices, flags.bits().cast_signed())
 }
 
 #[cfg(not(any(target_os = "android", target_os = "linux")))]
-fn send_marked(_: &Socket, _: &[IoSlice<'_>]) -> io::Result<usize> {
+fn send_with_eor(_: &Socket, _: &[IoSlice<'_>]) -> io::Result<usize> {
     Err(ErrorKind::Unsupported.into())
 }
 
@@ -174,6 +180,6 @@ const LIMIT_INITIAL: u32 = 16 * 1024;
 /// The minimum limit on unsent bytes. Measurements are rounded to it, which saves system calls.
 const LIMIT_STEP: u32 = 4 * 1024;
 /// The minimum number of bytes from one `MSG_EOR` to the next.
-const MARK_BYTES: usize = 4 * 1024;
+const EOR_INTERVAL_BYTES: usize = 4 * 1024;
 /// The number of bytes between checks of whether a socket has become a tunnel.
 const CHECK_BYTES: u32 = 4 * 1024;

@@ -16,7 +16,7 @@ pub(super) fn is_local(host: &str) -> bool {
 }
 
 /// Returns whether any entry in a `NO_PROXY` list matches the host and port.
-pub(super) fn names(list: &str, host: &str, port: u16) -> bool {
+pub(super) fn list_matches(list: &str, host: &str, port: u16) -> bool {
     let entries = list.split(|c: char| c == ',' || c.is_whitespace());
     entries.filter(|entry| !entry.is_empty()).any(|entry| entry_matches(entry, host, port))
 }
@@ -111,7 +111,7 @@ mod tests {
             ("2001:db8::/32", "192.0.2.7", false),
             ("192.0.2.0/24", "::ffff:192.0.2.7", true),
         ] {
-            assert_eq!(names(list, host, 443), named, "{host} by {list:?}");
+            assert_eq!(list_matches(list, host, 443), named, "{host} by {list:?}");
         }
     }
 

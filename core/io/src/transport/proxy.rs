@@ -49,7 +49,7 @@ impl Proxy {
     fn parse(text: &str) -> Result<Self, String> {
         let (scheme, rest) = text.split_once("://").unwrap_or(("http", text));
         if let Some(other) = SOCKS_SCHEMES.iter().find(|other| scheme.eq_ignore_ascii_case(other)) {
-            return Err(format!("{other}:// proxies are not supported: {EXPECTED}"));
+            return Err(format!("{other}:// proxies are not supported: {INVALID_URL_MESSAGE}"));
         }
         let (user, authority) = match rest.rsplit_once('@') {
             Some((user, authority)) => (Some(user), authority),
@@ -63,7 +63,7 @@ impl Proxy {
         let fine = |byte: u8| byte.is_ascii_alphanumeric() || b"-._:".contains(&byte);
         let authority = authority.filter(|(host, _)| host.bytes().all(fine));
         let authority = authority.filter(|_| tls || scheme.eq_ignore_ascii_case("http"));
-        let (host, port) = authority.ok_or(EXPECTED)?;
+        let (host, port) = authority.ok_or(INVALID_URL_MESSAGE)?;
         let user = user.filter(|user| !user.is_empty()).map(|user| {
             let colon = if user.contains(':') { "" } else { ":" };
             percent_decode_str(user).chain(colon.bytes()).collect()
@@ -107,7 +107,7 @@ impl ProxyUrl {
             Self::Unset if tls => {}
             Self::Off | Self::Unset => return ProxyChoice::Direct,
         }
-        let bypassed = |list: &str| no_proxy::names(list, host, port);
+        let bypassed = |list: &str| no_proxy::list_matches(list, host, port);
         let mut lists = NO_PROXY.into_iter().filter_map(&variable);
         if no_proxy::is_local(host) || lists.any(|list| bypassed(&list)) {
             return ProxyChoice::Direct;
@@ -128,7 +128,7 @@ impl ProxyUrl {
 }
 
 /// Reads an environment variable of this process, for [`ProxyUrl::choose`].
-pub fn variable(name: &str) -> Option<String> {
+pub fn env_var(name: &str) -> Option<String> {
     Some(std::env::var_os(name)?.to_string_lossy().into_owned())
 }
 
@@ -140,7 +140,7 @@ const VARIABLES: [&str; 4] = ["https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PR
 const NO_PROXY: [&str; 2] = ["no_proxy", "NO_PROXY"];
 /// SOCKS URL schemes, which other tools support but Pico does not.
 const SOCKS_SCHEMES: [&str; 4] = ["socks4", "socks4a", "socks5", "socks5h"];
-const EXPECTED: &str = "expected http://host:port, or http://user:password@host:port";
+const INVALID_URL_MESSAGE: &str = "expected http://host:port, or http://user:password@host:port";
 
 #[cfg(test)]
 mod tests {

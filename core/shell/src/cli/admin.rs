@@ -77,7 +77,7 @@ impl Session {
         // The default address can belong to another server than the profile's.
         if let Source::UserProfile(name, profile) = &target.source
             && (!matches.contains_id(TOKEN_FILE)
-                || matches!(Selection::of(matches), Selection::Flag(_)))
+                || matches!(Selection::from_matches(matches), Selection::Flag(_)))
         {
             return Err(io::Error::other(no_admin_access(name, profile)).into());
         }

@@ -66,7 +66,7 @@ impl AdminTarget {
         url: Option<&str>,
         has_token: bool,
     ) -> Result<Self, Refusal> {
-        let selection = Selection::of(matches);
+        let selection = Selection::from_matches(matches);
         let is_explicit = matches!(selection, Selection::Flag(_));
         let named = LocalNode::named(matches)?;
         if let Some(url) = url {
@@ -144,7 +144,7 @@ impl AdminTarget {
     /// Returns the tenant API of a profile whose token is a credential that can use the API.
     fn of_tenant(name: &str, profile: &Profile) -> Option<Self> {
         let token = profile.token.clone().filter(|it| is_credential(it.as_bytes()))?;
-        token::claims(&token).filter(|it| token::credential_scope(it) != "connect")?;
+        token::unverified_claims(&token).filter(|it| token::credential_scope(it) != "connect")?;
         Some(Self {
             url: profile.tenant_api()?,
             credentials: Credentials::Tenant(token),
@@ -206,7 +206,7 @@ impl Credentials {
 /// Explains that the profile `name` cannot query the admin port.
 pub(super) fn no_admin_access(name: &str, profile: &Profile) -> String {
     let credential = profile.token.as_deref().filter(|it| is_credential(it.as_bytes()));
-    match credential.and_then(token::claims).as_ref().map(token::credential_scope) {
+    match credential.and_then(token::unverified_claims).as_ref().map(token::credential_scope) {
         Some("connect") => format!(
             "the credential of profile {name} has the scope connect; reading requires the scope \
              read, and changes require the scope manage; ask the server's operator for an invite"

@@ -120,7 +120,7 @@ pub(super) fn run<P: Platform>(
 /// rest for connections to services.
 fn fit_connections(settings: &mut Settings) -> Result<(), Refusal> {
     let endpoints = settings.listeners.len();
-    let most = process::raise_descriptors().and_then(|most| usize::try_from(most).ok());
+    let most = process::raise_descriptor_limit().and_then(|most| usize::try_from(most).ok());
     let most = most.unwrap_or(usize::MAX);
     if endpoints >= most {
         return Err(Refusal(format!(

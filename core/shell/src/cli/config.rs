@@ -77,7 +77,7 @@ fn check(matches: &ArgMatches) -> Result<String, Refusal> {
     let file = matches.get_one::<String>(FILE).or_else(|| matches.get_one(CONFIG));
     let file = file.map(String::as_str).unwrap_or_default();
     let named = matches.get_one::<String>(FOR).and_then(|name| kind(name));
-    let kind = named.unwrap_or_else(|| Kind::of(file));
+    let kind = named.unwrap_or_else(|| Kind::detect(file));
     kind.settings(&file_flag(kind, file)?, true)?;
     Ok(format!("{file}: valid configuration for pico {}", kind.name()))
 }
@@ -94,7 +94,7 @@ fn show(matches: &ArgMatches) -> Result<String, Refusal> {
     let (settings, matches) = if let Some((kind, matches)) = named {
         (kind.settings(matches, false)?, matches)
     } else if let Some(file) = matches.get_one::<String>(CONFIG) {
-        let kind = Kind::of(file);
+        let kind = Kind::detect(file);
         (kind.settings(&file_flag(kind, file)?, false)?, matches)
     } else {
         let names = alternatives(Kind::ALL.iter().map(|kind| kind.name()));

@@ -34,7 +34,7 @@ pub(super) fn temporary(token: Option<&str>) -> io::Result<Option<String>> {
 ///
 /// Webhooks store the resulting URL, so the result must be the same in every version.
 pub(super) fn stable(token: Option<&str>, key: &str) -> String {
-    let claims = token.and_then(token::claims).unwrap_or_default();
+    let claims = token.and_then(token::unverified_claims).unwrap_or_default();
     let subject = claims.get("sub").and_then(Value::as_str).map(str::to_owned);
     let account = ["USER", "USERNAME"].iter().find_map(|name| env::var(name).ok());
     let user = subject.clone().or(account).unwrap_or_default();
@@ -105,7 +105,7 @@ pub(super) fn chosen(token: Option<&str>, name: &str) -> Result<String, String> 
 
 /// Returns the endpoint patterns in the `endpoints` claim of a token that Pico issued.
 pub(super) fn patterns(token: Option<&str>) -> Vec<EndpointPattern> {
-    let claims = token.and_then(token::claims).unwrap_or_default();
+    let claims = token.and_then(token::unverified_claims).unwrap_or_default();
     let listed = claims.get("endpoints").and_then(Value::as_array).into_iter().flatten();
     listed.filter_map(|text| EndpointPattern::parse(text.as_str()?).ok()).collect()
 }
@@ -113,7 +113,7 @@ pub(super) fn patterns(token: Option<&str>) -> Vec<EndpointPattern> {
 /// Returns three pronounceable words (proquints) of 16 random bits each. See D. Wilkerson, "A
 /// Proposal for Proquints".
 fn words() -> io::Result<String> {
-    let random = process::random()?;
+    let random = process::random_bytes()?;
     let (pairs, _) = random.as_chunks();
     let words = pairs.iter().take(3).map(|bits| word(u16::from_be_bytes(*bits)));
     Ok(words.collect::<Vec<_>>().join("-"))

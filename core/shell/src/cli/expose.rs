@@ -44,7 +44,7 @@ impl Exposed {
             let folder = folder.map_err(|why| Refusal(format!("SERVICE: {why}")))?;
             Ok(Self::Folder(Agent::in_process_listener(endpoint)?, folder))
         } else {
-            config::listener(endpoint, addr).map(|(listener, tls)| Self::Http(listener, tls))
+            config::parse_listener(endpoint, addr).map(|(listener, tls)| Self::Http(listener, tls))
         }
     }
 }

@@ -10,7 +10,8 @@ use pico_io::config::Profile;
 pub(super) use pico_io::config::private_ca::read_certificates;
 use pico_io::parse::address::split_tls;
 use pico_io::parse::invite::{
-    ADMIN_TOKEN, ADMIN_URL, DAMAGED, Fields, PROXY_URL, PUBLIC_URL, ROOT_CA, TOKEN, URL, encode,
+    ADMIN_TOKEN, ADMIN_URL, DAMAGED_MESSAGE, Fields, PROXY_URL, PUBLIC_URL, ROOT_CA, TOKEN, URL,
+    encode,
 };
 use pico_io::transport::tls::x509;
 
@@ -45,7 +46,7 @@ impl Invite {
     /// Finds an invite in `text`, which may be a whole message with line breaks in the invite.
     /// Errors never quote the text.
     pub(super) fn decode(text: &str) -> Result<Self, String> {
-        let invite = Self::parse(Fields::find(text)?.ok_or(NOT_FOUND)?).ok_or(DAMAGED)?;
+        let invite = Self::parse(Fields::find(text)?.ok_or(NOT_FOUND)?).ok_or(DAMAGED_MESSAGE)?;
         invite.check().map_err(|why| format!("the invite is invalid: {why}"))?;
         Ok(invite)
     }
@@ -120,7 +121,7 @@ const NOT_FOUND: &str = "expected an invite, which starts with pico1; ask the se
 #[cfg(test)]
 mod tests {
     use super::*;
-    use pico_io::parse::invite::{NEWER, seal};
+    use pico_io::parse::invite::{NEWER_VERSION_MESSAGE, encode_with_checksum};
     use rcgen::generate_simple_self_signed;
 
     fn full() -> Invite {
@@ -168,13 +169,16 @@ mod tests {
             let other = if line[at..].starts_with('a') { "b" } else { "a" };
             assert!(Invite::decode(&[&line[..at], other, &line[at + 1..]].concat()).is_err());
         }
-        assert_eq!(Invite::decode(&line.replacen('1', "2", 1)).err().unwrap(), NEWER);
+        assert_eq!(
+            Invite::decode(&line.replacen('1', "2", 1)).err().unwrap(),
+            NEWER_VERSION_MESSAGE
+        );
     }
 
     #[test]
     fn unknown_fields_are_skipped_and_invalid_fields_are_errors() {
         let url = b"\x01\x00\x0ehttps://a.test";
-        let decode = |more: &[u8]| Invite::decode(&seal([url, more].concat()));
+        let decode = |more: &[u8]| Invite::decode(&encode_with_checksum([url, more].concat()));
         assert_eq!(decode(b"\x63\x00\x01\xff").unwrap().profile.url, "https://a.test");
         for wrong in [
             &b"\x02"[..],
@@ -187,6 +191,6 @@ mod tests {
         ] {
             assert!(decode(wrong).is_err(), "{wrong:?}");
         }
-        assert!(Invite::decode(&seal(b"\x02\x00\x05a.b.c".into())).is_err());
+        assert!(Invite::decode(&encode_with_checksum(b"\x02\x00\x05a.b.c".into())).is_err());
     }
 }

@@ -53,7 +53,7 @@ pub(super) fn commands() -> [Command; 3] {
 
 /// Runs `pico login`.
 pub(super) fn login(matches: &ArgMatches) -> Result<(), Failure> {
-    let profiles = Profiles::of_user().map_err(Refusal)?;
+    let profiles = Profiles::for_current_user().map_err(Refusal)?;
     let invite = read_invite(matches).map_err(Refusal)?;
     let profile = &invite.profile;
     // Only the server knows whether a credential was extended.
@@ -69,10 +69,11 @@ pub(super) fn login(matches: &ArgMatches) -> Result<(), Failure> {
     profiles.set_current(&name).map_err(io::Error::other)?;
     let user = subject(profile).map(|user| format!(" as {}", log::escape(&user)));
     let ca = if invite.root_cas.is_empty() { "" } else { ", with the server's private CA" };
-    let next = match credential.and_then(token::claims).as_ref().map(token::credential_scope) {
-        Some("read") => "To see your endpoints, run: pico status",
-        _ => "To expose a service on port 3000, run: pico http 3000",
-    };
+    let next =
+        match credential.and_then(token::unverified_claims).as_ref().map(token::credential_scope) {
+            Some("read") => "To see your endpoints, run: pico status",
+            _ => "To expose a service on port 3000, run: pico http 3000",
+        };
     log::write_stdout(&format!(
         "Logged in to {}{}; {}.\nSaved as the current profile, {name}, in {}{ca}.\n{next}",
         profile.url,
@@ -91,8 +92,8 @@ pub(super) fn login(matches: &ArgMatches) -> Result<(), Failure> {
 
 /// Runs `pico logout`.
 pub(super) fn logout(matches: &ArgMatches) -> Result<(), Failure> {
-    let profiles = Profiles::of_user().map_err(Refusal)?;
-    let name = match (matches.get_one::<String>(NAME), Selection::of_environment()) {
+    let profiles = Profiles::for_current_user().map_err(Refusal)?;
+    let name = match (matches.get_one::<String>(NAME), Selection::from_environment()) {
         (Some(name), _) => Some(name.clone()),
         (None, Selection::Variable(name) | Selection::Flag(name)) => Some(name),
         (None, Selection::Current) => profiles.current(),
@@ -117,7 +118,7 @@ pub(super) fn logout(matches: &ArgMatches) -> Result<(), Failure> {
 
 /// Runs `pico profile`.
 pub(super) fn profile(matches: &ArgMatches) -> Result<(), Failure> {
-    let profiles = Profiles::of_user().map_err(Refusal)?;
+    let profiles = Profiles::for_current_user().map_err(Refusal)?;
     let text = match matches.subcommand_matches("use").and_then(|it| it.get_one::<String>(NAME)) {
         Some(name) => {
             let url = profiles.load(name).map_err(Refusal)?.url;
@@ -175,7 +176,7 @@ fn read_invite(matches: &ArgMatches) -> Result<Invite, String> {
 fn paste() -> Result<Invite, String> {
     let (mut text, mut question) = (String::new(), "Paste the invite: ");
     loop {
-        let line = log::ask(question).map_err(|why| why.to_string())?;
+        let line = log::prompt(question).map_err(|why| why.to_string())?;
         text = format!("{text}\n{line}");
         match Invite::decode(&text) {
             Err(_) if !line.is_empty() => question = "Paste the rest, or press Enter: ",
@@ -238,12 +239,12 @@ pub(super) fn warn_if_unencrypted(profile: &Profile) {
 }
 
 fn subject(profile: &Profile) -> Option<String> {
-    Some(token::claims(profile.token.as_ref()?)?.get("sub")?.as_str()?.to_owned())
+    Some(token::unverified_claims(profile.token.as_ref()?)?.get("sub")?.as_str()?.to_owned())
 }
 
 /// Returns when a profile's token expires, in Unix seconds, if the token reveals that.
 fn expiry(profile: &Profile) -> Option<u64> {
-    auth::date(&token::claims(profile.token.as_ref()?)?, "exp")
+    auth::numeric_date(&token::unverified_claims(profile.token.as_ref()?)?, "exp")
 }
 
 const INVITE: &str = "invite";

@@ -50,7 +50,7 @@ use pico_io::driver::process;
 use pico_io::log::{self, Logs};
 use pico_io::parse::address::parse_authority;
 use pico_io::parse::file_name::{self, looks_secret};
-use pico_io::parse::invite::{MISPLACED, contains_invite};
+use pico_io::parse::invite::{MISPLACED_MESSAGE, contains_invite};
 use pico_io::parse::suggest::alternatives;
 use pico_io::run::Failure;
 use pico_io::sys::platform::Platform;
@@ -117,7 +117,7 @@ fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         Some(("cert", matches)) => cert::run::<P>(matches),
         Some(("config", matches)) => config::run(matches),
         Some(("keygen", _)) => {
-            Ok(log::write_stdout(&Key::new(process::random()?).reveal()).map(|_| ())?)
+            Ok(log::write_stdout(&Key::new(process::random_bytes()?).reveal()).map(|_| ())?)
         }
         Some(("token", matches)) => token::run::<P>(matches),
         Some(("revoke", matches)) => revoke::run::<P>(matches),
@@ -148,7 +148,7 @@ fn reject_misplaced_invite(name: &str, matches: &ArgMatches) -> Result<(), Refus
         );
         let mut values = matches.try_get_raw(id).ok().flatten().unwrap_or_default();
         if !takes_token && values.any(|value| contains_invite(&value.to_string_lossy())) {
-            return Err(Refusal(format!("{id}: {MISPLACED}")));
+            return Err(Refusal(format!("{id}: {MISPLACED_MESSAGE}")));
         }
     }
     matches.subcommand().map_or(Ok(()), |(name, matches)| reject_misplaced_invite(name, matches))
@@ -233,7 +233,7 @@ fn usage(error: &clap::Error, pico: &Command) -> Refusal {
     }
     if let Some(ContextValue::String(argument)) = error.get(ContextKind::InvalidArg) {
         if argument.contains("gossip.tls.") {
-            return Refusal(format!("{argument} {}", settings::UNAVAILABLE));
+            return Refusal(format!("{argument} {}", settings::UNAVAILABLE_MESSAGE));
         }
         if argument == "--config" && typed_command(argument, pico).get_name() == "agent" {
             let why = "expected a subcommand; did you mean pico agent start --config FILE?";

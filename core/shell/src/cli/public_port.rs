@@ -52,7 +52,8 @@ impl PortRequest {
             return Err(Refusal(format!("--{FLAG}: {why}; remove this flag or --private")));
         }
         let can_manage = |it: &String| {
-            let scope = token::claims(it).as_ref().map(token::credential_scope) == Some("manage");
+            let scope = token::unverified_claims(it).as_ref().map(token::credential_scope)
+                == Some("manage");
             scope && is_credential(it.as_bytes())
         };
         let access = agent.settings.token.clone().filter(can_manage).zip(agent.tenant_api());

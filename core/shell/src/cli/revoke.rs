@@ -7,7 +7,7 @@ use clap::builder::NonEmptyStringValueParser;
 use clap::{Arg, ArgMatches, Command};
 use pico_core::internal::revocations::{CLOCK_SKEW, PERMANENT_SECONDS, contains_jwt};
 use pico_io::admin::json::{Endpoint, Revocation};
-use pico_io::admin::receipt::{Ended, Extent, Removed};
+use pico_io::admin::receipt::{Propagation, RemovalReceipt, RevocationReceipt};
 use pico_io::auth::{self, Claims, token};
 use pico_io::config::{Refusal, long_duration};
 use pico_io::folder::target::encode;
@@ -124,7 +124,7 @@ impl<'a> Target<'a> {
         let invited = invite::tokens(&text).map_err(|why| Refusal(format!("ID: {why}")))?;
         if invited.is_none() && !contains_jwt(&text) && text == name {
             if is_part_of_invite(&name) {
-                return Err(Refusal(invite::DAMAGED.into()));
+                return Err(Refusal(invite::DAMAGED_MESSAGE.into()));
             }
             return Ok(vec![Self { of, name, issuer: issuer.cloned(), claims: None }]);
         }
@@ -140,7 +140,7 @@ impl<'a> Target<'a> {
     fn of_token(text: &str, issuer: Option<&String>) -> Result<Self, Refusal> {
         // Skip a prefix such as `Authorization: Bearer`.
         let text = text.split_whitespace().last().unwrap_or_default();
-        let claims = token::claims(text).ok_or_else(|| {
+        let claims = token::unverified_claims(text).ok_or_else(|| {
             Refusal("ID: expected a token ID, or one complete JSON Web Token (JWT)".into())
         })?;
         let actual = claims.get("iss").and_then(|issuer| issuer.as_str()).unwrap_or("-");
@@ -166,7 +166,7 @@ impl<'a> Target<'a> {
         // A credential need not expire, and can be extended.
         let claims = self.claims.as_ref()?;
         let is_signed = claims.get("iss").is_none_or(|it| it != "pico-credential");
-        let expires = auth::date(claims, "exp").filter(|_| is_signed).unwrap_or(u64::MAX);
+        let expires = auth::numeric_date(claims, "exp").filter(|_| is_signed).unwrap_or(u64::MAX);
         let expires = expires.saturating_add(CLOCK_SKEW);
         Some(expires.saturating_sub(Clock::unix_now()).min(u32::MAX.into()))
     }
@@ -197,7 +197,7 @@ impl<'a> Target<'a> {
     }
 
     /// Explains why the node has recorded the revocation without enforcing it, if that is the case.
-    fn ineffective(&self, extent: Option<&Extent>) -> Option<&'static str> {
+    fn ineffective(&self, extent: Option<&Propagation>) -> Option<&'static str> {
         let has_jti = |claims: &Claims| claims.get("jti").is_some_and(|id| *id == *self.name);
         let needs_upgrade = self.of == "token"
             && self.claims.as_ref().map_or(self.name.starts_with("sha256-"), |all| !has_jti(all));
@@ -249,7 +249,7 @@ fn revoke(target: &Target<'_>, asked: Option<u64>, session: &mut Session) -> Res
     }
     let sent = Clock::unix_now();
     let answer = session.post(&path)?;
-    let Ended { revocation, tunnels, extent } =
+    let RevocationReceipt { revocation, tunnels, extent } =
         serde_json::from_slice(answer.as_bytes()).map_err(io::Error::other)?;
     if let Some(why) = target.ineffective(extent.as_ref()) {
         let error = format!("the revocation was recorded, but is not in effect: {why}");
@@ -295,7 +295,7 @@ fn check_time(at: u64, sent: u64) -> io::Result<()> {
         "the revocation covers only tokens issued up to {}, because the node's clock is {} behind \
          this machine's; correct the clocks and repeat the command, or revoke the tokens by ID",
         Clock::utc(at).unwrap_or_default(),
-        log::units::span(late),
+        log::units::format_seconds(late),
     );
     if late > CLOCK_SKEW {
         return Err(io::Error::other(why));
@@ -307,7 +307,7 @@ fn check_time(at: u64, sent: u64) -> io::Result<()> {
 
 fn remove(target: &Target<'_>, session: &mut Session) -> Result<(), Failure> {
     let answer = session.delete(&target.path())?;
-    let Removed { removed, extent } =
+    let RemovalReceipt { removed, extent } =
         serde_json::from_slice(answer.as_bytes()).map_err(io::Error::other)?;
     if let Some(revocation) = removed.first() {
         log::write_stdout(&format!("Removed the revocation of {}.\n", describe(revocation)))?;

@@ -3,7 +3,7 @@
 use clap::ArgMatches;
 use pico_core::host::Fault;
 use pico_io::config::{Server, server_sources};
-use pico_io::driver::connection::fault;
+use pico_io::driver::connection::classify_error;
 use pico_io::driver::process;
 use pico_io::log;
 use pico_io::run::Failure;
@@ -23,7 +23,7 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     if let Some(file) = found {
         log::using_config(&file);
     }
-    if let Some(descriptors) = process::raise_descriptors() {
+    if let Some(descriptors) = process::raise_descriptor_limit() {
         server.fit(descriptors);
     }
     let (log_sink, end) = watch_for_exit(log::events(), server.join_timeout);
@@ -31,7 +31,7 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     let plan = Plan::bind(server, log_sink)?.with_events(|event| log::node_event(&event));
     plan.log_ports()?;
     plan.run::<P>(true).map_err(|error| {
-        if fault(&error) != Fault::Exhausted {
+        if classify_error(&error) != Fault::Exhausted {
             return error;
         }
         let hint = "raise ulimit -n or lower --workers";

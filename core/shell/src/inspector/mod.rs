@@ -23,8 +23,8 @@ use pico_io::driver::DriverConfig;
 use pico_io::driver::process::Threads;
 use pico_io::log;
 use pico_io::run::agent::Plan;
-use pico_io::run::agent_admin::Running;
-use pico_io::run::exposed::{self, USUAL_PORTS};
+use pico_io::run::agent_admin::RunningServer;
+use pico_io::run::exposed_ports::{self, USUAL_PORTS};
 use pico_io::run::server::bind;
 use pico_io::sys::clock::Clock;
 use pico_io::sys::listen;
@@ -56,7 +56,7 @@ impl Bound {
             let mut routes = listeners.iter().flat_map(|it| &it.routes);
             !listeners.iter().any(|it| it.service.port == *port)
                 && !routes.any(|it| it.backend.service.port == *port)
-                && !exposed::is_exposed(*port)
+                && !exposed_ports::is_exposed(*port)
         };
         let usual = USUAL_PORTS.filter(|_| settings.port.is_none()).filter(is_unused);
         let listener = match usual.map(loopback).find_map(|address| listen::bind(address).ok()) {
@@ -71,7 +71,7 @@ impl Bound {
             body_bytes: settings.body_bytes,
             store_bytes: settings.store_bytes(),
             unix_ms: Clock::milliseconds_since_1970,
-            is_exposed: exposed::is_exposed,
+            is_exposed: exposed_ports::is_exposed,
         };
         Ok(Some(Self { listener, address, options }))
     }
@@ -81,7 +81,7 @@ impl Bound {
     }
 
     /// Starts serving the calls of the workers of `plan` on a thread of its own.
-    pub(crate) fn run<P: Platform>(self, plan: &Plan) -> io::Result<Running> {
+    pub(crate) fn run<P: Platform>(self, plan: &Plan) -> io::Result<RunningServer> {
         log::inspector_listening(self.address, &self.url());
         let (mailboxes, options) = (plan.mailboxes(), self.options);
         let ports = vec![(Port::Admin, self.listener)];
@@ -95,6 +95,6 @@ impl Bound {
             move || Server::new(options),
             |_| (),
         )?;
-        Ok(Running { mailboxes, address, threads })
+        Ok(RunningServer { mailboxes, address, threads })
     }
 }

@@ -9,14 +9,14 @@ use std::fmt::Result;
 
 /// Encodes `status` in the given exposition format.
 pub(crate) fn write(build_info: &BuildInfo, status: &Status, format: Format) -> RenderedPage {
-    encode(Scrape(*build_info, status.clone()), format)
+    encode(MetricsCollector(*build_info, status.clone()), format)
 }
 
 /// A Prometheus collector that holds the values for one scrape.
 #[derive(Debug)]
-struct Scrape(BuildInfo, Status);
+struct MetricsCollector(BuildInfo, Status);
 
-impl Collector for Scrape {
+impl Collector for MetricsCollector {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> Result {
         let (Self(build_info, status), mut page) = (self, MetricWriter(encoder));
         page.process("pico_agent_build", build_info)?;

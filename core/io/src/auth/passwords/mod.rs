@@ -42,14 +42,14 @@ impl Hasher {
         let has_work = state.queue.push(self.clock.now(), check) || state.threads == 0;
         if has_work && state.threads < THREADS_MAX {
             let pool = Arc::clone(self);
-            match spawn("pico-passwords", move || pool.work()) {
+            match spawn("pico-passwords", move || pool.run_worker()) {
                 Ok(_) => state.threads += 1,
                 Err(error) => log::no_password_thread(&error),
             }
         }
     }
 
-    fn work(&self) {
+    fn run_worker(&self) {
         // Let the workers go first. Only Linux applies this to a single thread. Hashing works at
         // any priority, so a failure is ignored.
         #[cfg(target_os = "linux")]

@@ -11,13 +11,13 @@ use std::sync::Arc;
 /// Workers limit their pending checks, and expired checks are dropped, which bounds the queue.
 #[derive(Default, Debug)]
 pub(super) struct Queue {
-    parties: BTreeMap<Arc<str>, Party>,
+    owners: BTreeMap<Arc<str>, OwnerQueue>,
     /// The parties that have no check running, in the order of their turns.
     ready: VecDeque<Arc<str>>,
 }
 
 #[derive(Default, Debug)]
-struct Party {
+struct OwnerQueue {
     running: Option<PasswordCheck>,
     waiting: VecDeque<PasswordCheck>,
 }
@@ -26,10 +26,10 @@ impl Queue {
     /// Adds a check, unless an identical one is waiting or running. Returns `true` if the check's
     /// party was idle, so that another thread has work.
     pub(super) fn push(&mut self, now: Instant, check: PasswordCheck) -> bool {
-        let name = party_of(&check);
-        let was_idle = !self.parties.contains_key(name);
+        let name = owner_of(&check);
+        let was_idle = !self.owners.contains_key(name);
         self.ready.extend(was_idle.then(|| Arc::clone(name)));
-        let party = self.parties.entry(Arc::clone(name)).or_default();
+        let party = self.owners.entry(Arc::clone(name)).or_default();
         party.waiting.retain(|check| check.deadline > now);
         match party.running.iter_mut().chain(&mut party.waiting).find(|it| it.is_same(&check)) {
             Some(same) => same.deadline = same.deadline.max(check.deadline),
@@ -41,10 +41,10 @@ impl Queue {
     /// Starts the next check. Its party gets no other turn until [`finish`](Self::finish).
     pub(super) fn start(&mut self, now: Instant) -> Option<PasswordCheck> {
         while let Some(name) = self.ready.pop_front() {
-            let mut waiting = self.parties.remove(&name).unwrap_or_default().waiting;
+            let mut waiting = self.owners.remove(&name).unwrap_or_default().waiting;
             waiting.retain(|check| check.deadline > now);
             if let Some(check) = waiting.pop_front() {
-                self.parties.insert(name, Party { running: Some(check.clone()), waiting });
+                self.owners.insert(name, OwnerQueue { running: Some(check.clone()), waiting });
                 return Some(check);
             }
         }
@@ -53,15 +53,15 @@ impl Queue {
 
     /// Records that a running check is complete, and moves its party and its rule to the end.
     pub(super) fn finish(&mut self, check: &PasswordCheck) {
-        if let Some(party) = self.parties.get_mut(party_of(check)) {
+        if let Some(party) = self.owners.get_mut(owner_of(check)) {
             party.running = None;
             party.waiting.make_contiguous().sort_by_key(|it| it.rule == check.rule);
-            self.ready.push_back(Arc::clone(party_of(check)));
+            self.ready.push_back(Arc::clone(owner_of(check)));
         }
     }
 }
 
-fn party_of(check: &PasswordCheck) -> &Arc<str> {
+fn owner_of(check: &PasswordCheck) -> &Arc<str> {
     check.tenant.as_ref().unwrap_or(&check.rule)
 }
 
@@ -112,7 +112,7 @@ mod tests {
             queue.finish(check);
         }
         assert_eq!(run(&mut queue, 0), "2y3");
-        assert!(queue.parties.is_empty());
+        assert!(queue.owners.is_empty());
     }
 
     #[test]

@@ -1,5 +1,5 @@
 use super::*;
-use crate::auth::rules::{self, Endpoints};
+use crate::auth::rules::{self, EndpointsRequirement};
 use crate::auth::{AuthPort, Files, sign};
 use data_encoding::BASE64URL_NOPAD;
 use pico_core::auth::Revocation;
@@ -12,7 +12,7 @@ use std::path::Path;
 
 const KEY: Key = Key::new([7; 32]);
 const NOW: u64 = 1_800_000_000;
-const AGAIN: Context = Context { now: NOW, again: true };
+const AGAIN: Context = Context { now: NOW, is_recheck: true };
 
 /// Returns a token of the issuer `a`, with additional or replaced claims.
 fn token(more: &Value) -> Token {
@@ -34,7 +34,8 @@ fn rule(issuer: &str, keys: &str, more: &str) -> String {
 fn policy(text: &str) -> Policy {
     let mut sources = Vec::new();
     let rules =
-        rules::parse(Path::new("r"), text, Endpoints::Required, false, &mut sources).unwrap();
+        rules::parse(Path::new("r"), text, EndpointsRequirement::Required, false, &mut sources)
+            .unwrap();
     Policy { rules, sources, ..Policy::default() }
 }
 
@@ -61,7 +62,7 @@ fn a_revoked_subject_is_refused_whatever_form_its_claims_have() {
         (json!({"sub": 42, "iat": (NOW + 1) * 1_000}), true),
         (json!({"sub": 43, "iat": NOW + 30}), true),
     ] {
-        let found = policy.verify(&token(&claims), Context::first(NOW + 1), &index);
+        let found = policy.verify(&token(&claims), Context::first_use(NOW + 1), &index);
         assert_eq!(found.is_ok(), valid, "{claims}");
     }
 }
@@ -70,8 +71,13 @@ fn a_revoked_subject_is_refused_whatever_form_its_claims_have() {
 fn admin_token_has_the_widest_scope_of_its_rules() {
     let [read, full] = ["scope: read", "match: {sub: ann}"].map(|it| rule("a", &key_set(), it));
     for text in [format!("{read}{full}"), format!("{full}{read}")] {
-        let rules =
-            rules::parse(Path::new("r"), &text, Endpoints::Optional, false, &mut Vec::new());
+        let rules = rules::parse(
+            Path::new("r"),
+            &text,
+            EndpointsRequirement::Optional,
+            false,
+            &mut Vec::new(),
+        );
         let policy = Policy { rules: rules.unwrap(), ..Policy::default() };
         let grant =
             |sub: &str| policy.verify(&token(&json!({"sub": sub})), AGAIN, &Index::default());
@@ -85,7 +91,7 @@ fn admin_token_has_the_widest_scope_of_its_rules() {
 #[test]
 fn read_only_audience_is_valid_only_on_the_admin_port() {
     let claims = json!({"aud": "pico-admin-read", "exp": NOW + 600});
-    let grant = |audience| own(claims.as_object().unwrap(), audience, AGAIN);
+    let grant = |audience| check_cluster_token(claims.as_object().unwrap(), audience, AGAIN);
     assert_eq!(grant("pico-admin").unwrap().role, Role::Reader);
     assert!(grant("pico-proxy").is_err());
 }
@@ -93,7 +99,8 @@ fn read_only_audience_is_valid_only_on_the_admin_port() {
 #[test]
 fn every_token_has_an_id_and_a_revocation_can_name_the_issuer() {
     let policy = policy(&(rule("a", &key_set(), "") + &rule("b", &key_set(), "")));
-    let verify = |claims, index: &Index| policy.verify(&token(&claims), Context::first(NOW), index);
+    let verify =
+        |claims, index: &Index| policy.verify(&token(&claims), Context::first_use(NOW), index);
     for claims in [json!({"jti": "x"}), json!({"jti": 7}), json!({"jti": ""}), json!({})] {
         let id = verify(claims.clone(), &Index::default()).unwrap().grant.id.unwrap();
         let index = revocations(Revoked::Token, id);
@@ -116,7 +123,7 @@ fn expired_token_in_use_stays_valid_only_while_a_rule_accepts_it() {
     // The log is throttled per category, which must not depend on the token.
     let categories = ["one", "two"].map(|subject| {
         let token = token(&json!({"exp": 5, "sub": subject}));
-        kept.verify(&token, Context::first(NOW), &none).unwrap_err().category()
+        kept.verify(&token, Context::first_use(NOW), &none).unwrap_err().category()
     });
     assert_eq!(categories[0], categories[1]);
 }
@@ -153,7 +160,7 @@ fn removing_the_last_key_or_rule_from_a_file_takes_effect() {
         let policy = port.policy.get();
         // The same key signs both kinds of tokens, so check the rules on their own.
         if name == "keys" {
-            return policy.own.is_some();
+            return policy.cluster_keys.is_some();
         }
         let text = String::from_utf8(token(&json!({})).as_bytes().into()).unwrap();
         policy.explain(&text, NOW).unwrap().iter().any(|(_, verdict)| verdict.is_ok())

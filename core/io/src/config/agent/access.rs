@@ -2,7 +2,7 @@
 
 use super::Agent;
 use crate::config::listener_item::ListenerItem;
-use crate::config::tls::file;
+use crate::config::tls::set_file;
 use crate::config::users::read_users_file;
 use crate::config::value::{flag, long_duration};
 use pico_core::endpoints::{Authentication, Users};
@@ -43,7 +43,7 @@ impl Agent {
     }
 
     /// Applies `access` to the HTTP listener that is added next. An error starts with its key.
-    pub(super) fn guard_http(
+    pub(super) fn apply_http_access(
         &mut self,
         access: &ServiceAccess,
         endpoint: &EndpointId,
@@ -54,17 +54,17 @@ impl Agent {
             (false, true, true) => "allow: conflicts with a password (users-file, --basic-auth)",
             guards => {
                 if guards == (false, false, false) && access.has("public-paths") {
-                    self.warnings.push(format!("{endpoint}: access.{NEEDS_GUARD}"));
+                    self.warnings.push(format!("{endpoint}: access.{NEEDS_AUTHENTICATION}"));
                 }
                 let link = access.private.then(|| access.link_lifetime.unwrap_or(LINK_LIFETIME));
-                return self.guard(access, endpoint, link);
+                return self.set_access_rule(access, endpoint, link);
             }
         };
         Err(format!("{conflict}; set only one of them"))
     }
 
     /// Gives the listener that is added next its rule, and a private link with the lifetime `link`.
-    pub(super) fn guard(
+    pub(super) fn set_access_rule(
         &mut self,
         access: &ServiceAccess,
         endpoint: &EndpointId,
@@ -121,7 +121,7 @@ impl ServiceAccess {
             (_, Some(key)) => key.load(&mut self.keys, text)?,
             ("private", None) => self.private = flag(text)?,
             ("link-lifetime", None) => self.link_lifetime = Some(long_duration(text)?),
-            (_, None) => file(&mut self.users_file, text)?,
+            (_, None) => set_file(&mut self.users_file, text)?,
         }
         Ok(())
     }
@@ -139,7 +139,7 @@ impl ServiceAccess {
             self.set(key, &entry.text).map_err(|why| item.error(entry, why))?;
         }
         if before.contains("link-lifetime") && !self.private {
-            return Err(format!("{}: access.{NEEDS_PRIVATE}", item.location(item.at)));
+            return Err(format!("{}: access.{NEEDS_PRIVATE}", item.location(item.position)));
         }
         Ok(())
     }
@@ -166,7 +166,7 @@ impl ServiceAccess {
 }
 
 const LINK_LIFETIME: Duration = Duration::from_hours(24);
-const NEEDS_GUARD: &str = "public-paths has no effect without --allow, --private or a password; \
-    for a rule on the server, use pico rule set --public-paths";
+const NEEDS_AUTHENTICATION: &str = "public-paths has no effect without --allow, --private or a \
+    password; for a rule on the server, use pico rule set --public-paths";
 const NEEDS_PRIVATE: &str =
     "link-lifetime: applies only to a private link; also set access.private (--private)";

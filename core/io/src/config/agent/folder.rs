@@ -155,14 +155,18 @@ impl Agent {
         let mut folder = folder?;
         folder.site.spa = spa;
         let mut access = self.access.clone();
-        errors.take(access.apply_listener(item));
-        let guarded = self.guard_http(&access, &id);
-        errors.take(guarded.map_err(|why| format!("{}: access.{why}", item.location(item.at))))?;
-        let listener = errors.take(Self::in_process_listener(id.as_str()).map_err(|why| why.0))?;
+        errors.ok_or_record(access.apply_listener(item));
+        let guarded = self.apply_http_access(&access, &id);
+        errors.ok_or_record(
+            guarded.map_err(|why| format!("{}: access.{why}", item.location(item.position))),
+        )?;
+        let listener =
+            errors.ok_or_record(Self::in_process_listener(id.as_str()).map_err(|why| why.0))?;
         let service = Service { host: folder.name.clone(), port: 0 };
         self.folders.insert(self.settings.listeners.len(), folder);
-        errors.take(
-            self.serve(listener.clone(), None, HttpVersion::Http1).map_err(|why| why.concat()),
+        errors.ok_or_record(
+            self.add_listener(listener.clone(), None, HttpVersion::Http1)
+                .map_err(|why| why.concat()),
         );
         Some(Listener { service, ..listener })
     }

@@ -3,7 +3,7 @@
 use super::Agent;
 use crate::config::key::{Key, key};
 use crate::config::listener_item::ListenerItem;
-use crate::config::value::{count, positive};
+use crate::config::value::{count, positive_duration};
 use pico_core::agent::{HealthCheck, HealthProbe};
 
 /// The configured health check of a service. Its timing can be set while it is off, because a
@@ -24,19 +24,19 @@ impl ServiceHealth {
     pub(super) fn set(&mut self, name: &str, text: &str) -> Result<(), String> {
         match name {
             "health-check" => {
-                let probe = probe(text)?;
+                let probe = parse_probe(text)?;
                 self.enabled = probe.is_some();
                 self.check.probe = probe.unwrap_or(HealthProbe::Tcp);
             }
             "health-check-interval" => {
-                let interval = positive(text)?;
+                let interval = positive_duration(text)?;
                 if interval < HealthCheck::INTERVAL_MIN {
                     let least = HealthCheck::INTERVAL_MIN;
                     return Err(format!("expected at least {least:?}, not {text:?}"));
                 }
                 self.check.interval = interval;
             }
-            "health-check-timeout" => self.check.timeout = positive(text)?,
+            "health-check-timeout" => self.check.timeout = positive_duration(text)?,
             "health-check-failures" => self.check.unhealthy_threshold = count(text, THRESHOLD_MAX)?,
             "health-check-successes" => self.check.healthy_threshold = count(text, THRESHOLD_MAX)?,
             _ => unreachable!("{name} is not a health check key"),
@@ -87,7 +87,7 @@ impl Default for ServiceHealth {
 }
 
 /// Parses a `health-check` value. Returns `None` for `off`.
-fn probe(text: &str) -> Result<Option<HealthProbe>, String> {
+fn parse_probe(text: &str) -> Result<Option<HealthProbe>, String> {
     match text.to_ascii_lowercase().as_str() {
         "off" => Ok(None),
         "tcp" => Ok(Some(HealthProbe::Tcp)),

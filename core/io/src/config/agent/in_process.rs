@@ -1,6 +1,6 @@
 //! Listeners whose service runs in the agent's own process.
 
-use super::{Agent, listener};
+use super::{Agent, parse_listener};
 use crate::config::Refusal;
 use crate::driver::in_process::{self, Dialer};
 use pico_core::agent::Listener;
@@ -20,7 +20,7 @@ impl Agent {
     /// Builds a listener with a placeholder service, for `serve_in_process`.
     #[doc(hidden)]
     pub fn in_process_listener(endpoint: &str) -> Result<Listener, Refusal> {
-        Ok(listener(endpoint, "localhost:80")?.0)
+        Ok(parse_listener(endpoint, "localhost:80")?.0)
     }
 
     /// Makes the listener at `index` connect to the returned acceptor instead of to its service.

@@ -6,7 +6,7 @@ use super::{Agent, Folder, HttpVersion, KEYS, NEEDS_HTTPS, endpoint_id, folder, 
 use crate::config::ConfigErrors;
 use crate::config::layers::Layers;
 use crate::config::listener_item::ListenerItem;
-use crate::config::tls::{file, name};
+use crate::config::tls::{name, set_file};
 use crate::config::value::flag;
 use crate::parse::address::service;
 use crate::parse::yaml::Entry;
@@ -25,45 +25,48 @@ impl Agent {
         // the same endpoint and service twice is an error.
         let mut check_duplicate = |item: &ListenerItem, listener: &Listener, is_udp: bool| {
             let Service { host, port } = listener.service.clone();
-            let Some(at) = before.insert((listener.endpoint.clone(), host, port, is_udp), item.at)
+            let Some(at) =
+                before.insert((listener.endpoint.clone(), host, port, is_udp), item.position)
             else {
                 return Ok(());
             };
-            let location = item.location(item.at);
+            let location = item.location(item.position);
             Err(format!("{location}: duplicate listener: same endpoint and addr as at {at}"))
         };
         for item in &layers.listeners {
             let is_path = |entry: &&Entry| entry.name == "addr" && Folder::is_path(&entry.text);
             if let Some(addr) = item.entries.iter().find(is_path) {
                 let added = self.add_folder_item((item, addr), errors);
-                errors
-                    .take(added.map_or(Ok(()), |listener| check_duplicate(item, &listener, false)));
+                errors.ok_or_record(
+                    added.map_or(Ok(()), |listener| check_duplicate(item, &listener, false)),
+                );
                 continue;
             }
             if self.is_tcp(item) {
                 let added = self.add_tcp_item(item, errors);
                 let is_udp = self.protocol_of(item) == HttpVersion::Udp;
-                errors.take(added.map_or(Ok(()), |it| check_duplicate(item, &it, is_udp)));
+                errors.ok_or_record(added.map_or(Ok(()), |it| check_duplicate(item, &it, is_udp)));
                 continue;
             }
-            let found = item_listener(item, self, errors);
+            let found = parse_listener_item(item, self, errors);
             let Some((listener, tls, http_version)) = found else { continue };
             by_tls |= tls.is_some();
             let mut access = self.access.clone();
-            errors.take(access.apply_listener(item));
-            errors.take(check_duplicate(item, &listener, false));
-            errors.take(self.add_health_check(item, false));
-            if let Err(why) = self.guard_http(&access, &listener.endpoint) {
-                errors.add(format!("{}: access.{why}", item.location(item.at)));
+            errors.ok_or_record(access.apply_listener(item));
+            errors.ok_or_record(check_duplicate(item, &listener, false));
+            errors.ok_or_record(self.add_health_check(item, false));
+            if let Err(why) = self.apply_http_access(&access, &listener.endpoint) {
+                errors.add(format!("{}: access.{why}", item.location(item.position)));
             }
-            if let Err(wrong) = self.serve(listener, tls, http_version) {
+            if let Err(wrong) = self.add_listener(listener, tls, http_version) {
                 for why in wrong {
                     let key = format!("tls.{}", why.split([':', ' ']).next().unwrap_or_default());
                     let own = item.entries.iter().find(|entry| entry.name == key);
                     if own.is_none() && layers.is_given(&format!("service.{key}")) {
                         errors.add(format!("service.tls.{why}"));
                     } else {
-                        let location = item.location(own.map_or(item.at, |entry| entry.at));
+                        let location =
+                            item.location(own.map_or(item.position, |entry| entry.position));
                         errors.add(format!("{location}: tls.{why}"));
                     }
                 }
@@ -79,7 +82,7 @@ impl Agent {
 
 /// Parses one item of the `listeners` list. Returns `None` if its endpoint or address is missing or
 /// invalid.
-fn item_listener(
+fn parse_listener_item(
     item: &ListenerItem,
     agent: &mut Agent,
     errors: &mut ConfigErrors,
@@ -104,16 +107,20 @@ fn item_listener(
                 http_version =
                     item.parse(entry, errors, HttpVersion::parse).unwrap_or(http_version);
             }
-            "tls.root-cas" => drop(file(&mut tls.root_cas, &entry.text)),
-            "tls.cert" => drop(file(&mut tls.cert, &entry.text)),
-            "tls.key" => drop(file(&mut tls.key, &entry.text)),
+            "tls.root-cas" => drop(set_file(&mut tls.root_cas, &entry.text)),
+            "tls.cert" => drop(set_file(&mut tls.cert, &entry.text)),
+            "tls.key" => drop(set_file(&mut tls.key, &entry.text)),
             "tls.server-name" => drop(name(&mut tls.server_name, &entry.text)),
             "tls.insecure-skip-verify" => {
                 tls.insecure = item.parse(entry, errors, flag).unwrap_or(tls.insecure);
             }
             "spa" if entry.unset || flag(&entry.text) == Ok(false) => {}
             "spa" => {
-                errors.add(format!("{}: {}", item.location(entry.at), folder::SPA_NEEDS_FOLDER));
+                errors.add(format!(
+                    "{}: {}",
+                    item.location(entry.position),
+                    folder::SPA_NEEDS_FOLDER
+                ));
             }
             name if ServiceHealth::has_key(name) || routes::is_key(name) => {}
             name if super::headers::is_key(name) => {}

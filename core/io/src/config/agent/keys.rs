@@ -4,8 +4,10 @@ use super::{
     AdminAddress, Agent, HttpVersion, headers, health_check, host_header_of, inspector, tcp,
 };
 use crate::config::key::{Key, Keys, key};
-use crate::config::tls::{self, client_tls, file};
-use crate::config::value::{address, count, duration, flag, optional, positive, timeout, workers};
+use crate::config::tls::{self, client_tls, set_file};
+use crate::config::value::{
+    address, count, duration, flag, optional, positive_duration, timeout, workers,
+};
 use crate::log::{Format, Levels, Part};
 use crate::parse::address::split_tls;
 use crate::parse::secret::set_token;
@@ -99,11 +101,11 @@ const SERVER: &[Key<Agent>] = &[
             "File that contains the token on a single line. The agent reloads the file when it \
                changes",
         )
-        .set(|a, text| file(&mut a.token_file, text)),
+        .set(|a, text| set_file(&mut a.token_file, text)),
     key("connect.timeout", "DURATION", "(5s to connect, 10s for the handshake)")
         .help("Timeout for connecting to one server address and, separately, for the handshake")
         .set(|a, text| {
-            let found = positive(text)?;
+            let found = positive_duration(text)?;
             (a.limits.dial_timeout, a.limits.handshake_timeout) = (found, found);
             Ok(())
         }),
@@ -228,7 +230,7 @@ const TUNNEL: &[Key<Agent>] = &[
                without incoming data. Only with the default, its TCP connections and WebSockets \
                survive an outage of 90s",
         )
-        .set(|a, text| positive(text).map(|found| a.limits.heartbeat = found)),
+        .set(|a, text| positive_duration(text).map(|found| a.limits.heartbeat = found)),
     key("connect.write-timeout", "DURATION", "30s")
         .help(
             "Maximum time to wait for a server that has stopped reading from a tunnel, or off. A \
@@ -279,11 +281,11 @@ const LOGGING: &[Key<Agent>] = &[
                tunnel, service, process) as in warn,tunnel=info. If not set, events that the \
                agent prints on standard output are not also logged",
         )
-        .set(|a, text| Levels::parse(text, &PARTS).map(|found| a.logs.levels = found)),
+        .set(|a, text| Levels::parse(text, &LOG_COMPONENTS).map(|found| a.logs.levels = found)),
     Key::log_format(|a, text| Format::parse(text).map(|found| a.logs.format = found)),
     key("access-log.file", "FILE", "")
         .help("File to which the agent appends one line per request")
-        .set(|a, text| file(&mut a.access_log.file, text)),
+        .set(|a, text| set_file(&mut a.access_log.file, text)),
     key("access-log.format", "text|json", "text").help("Format of the access log").set(
         |a, text| {
             keyword(text, &[("text", false), ("json", true)]).map(|found| a.access_log.json = found)
@@ -306,4 +308,4 @@ const WORKERS: &[Key<Agent>] = &[key("workers", "NUMBER", "1")
     .set(|a, text| workers(text).map(|found| a.workers = found))];
 
 /// The log components that an agent has.
-const PARTS: [Part; 4] = [Part::Request, Part::Tunnel, Part::Service, Part::Process];
+const LOG_COMPONENTS: [Part; 4] = [Part::Request, Part::Tunnel, Part::Service, Part::Process];

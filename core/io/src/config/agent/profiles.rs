@@ -84,8 +84,8 @@ impl Agent {
     /// Selects the HTTP proxy and the TLS settings for the connection to the server.
     pub(super) fn check_server(&mut self, errors: &mut ConfigErrors) {
         let Server { host, port, .. } = self.settings.server.clone();
-        self.proxy = self.proxy_url.choose((&host, port), self.secure, proxy::variable);
-        let mut open = |profile| errors.take_all("connect.tls.", profile);
+        self.proxy = self.proxy_url.choose((&host, port), self.secure, proxy::env_var);
+        let mut open = |profile| errors.ok_or_record_all("connect.tls.", profile);
         let tls = self.secure.then(|| {
             if self.supplied_tls.is_empty() {
                 self.profile(&self.tls, &host)

@@ -7,7 +7,7 @@ use crate::config::listener_item::ListenerItem;
 use crate::config::{ConfigErrors, Refusal};
 use crate::parse::address::service;
 use crate::parse::yaml::{Entry, ROUTES};
-use draft::Draft;
+use draft::UnvalidatedRoute;
 use pico_core::agent::{PathPrefix, Protocol, RouteOptions, Service};
 use pico_core::endpoints::EndpointRule;
 use std::collections::BTreeMap;
@@ -18,7 +18,7 @@ pub(super) struct Routes {
     /// The routes of each listener that has any, by index in `settings.listeners`.
     of_listener: BTreeMap<usize, Vec<Route>>,
     /// The routes from the command line, until their listener is set.
-    flags: Vec<Draft>,
+    flags: Vec<UnvalidatedRoute>,
 }
 
 #[derive(Clone, Debug)]
@@ -40,7 +40,7 @@ impl Routes {
             options.backend.in_process = folder.as_ref().map(Folder::service);
             options
         };
-        self.of(index).iter().map(options).collect()
+        self.for_listener(index).iter().map(options).collect()
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &RouteOptions> {
@@ -61,7 +61,7 @@ impl Routes {
         addresses.map(service).any(|found| matches!(found, Ok((_, true))))
     }
 
-    fn of(&self, index: usize) -> &[Route] {
+    fn for_listener(&self, index: usize) -> &[Route] {
         self.of_listener.get(&index).map_or(&[], Vec::as_slice)
     }
 }
@@ -105,12 +105,12 @@ impl Agent {
                 a.name != ROUTES && a.name.split('.').next() == b.name.split('.').next()
             };
             for route in entries.chunk_by(is_same_route) {
-                errors.take(self.add_route_item(index, item, route));
+                errors.ok_or_record(self.add_route_item(index, item, route));
             }
             let endpoint = self.settings.listeners[index].endpoint.clone();
             let first = *first_of_endpoint.entry(endpoint).or_insert(index);
             if first != index && errors.0.is_empty() {
-                errors.take(self.check_replicas(items, first, index));
+                errors.ok_or_record(self.check_replicas(items, first, index));
             }
         }
     }
@@ -129,35 +129,35 @@ impl Agent {
                 Some((_, key)) if headers::is_key(key) => {
                     headers::set(&mut draft.headers, key, &entry.text)
                 }
-                Some(_) if entry.listed => Err("expected one value, not a list".into()),
+                Some(_) if entry.is_list_item => Err("expected one value, not a list".into()),
                 Some((_, key)) => draft.set(key, &entry.text),
             };
             result.map_err(|why| item.error(entry, why))?;
         }
-        let location = item.location(entries.first().map_or(item.at, |entry| entry.at));
+        let location = item.location(entries.first().map_or(item.position, |entry| entry.position));
         self.add_route(index, draft).map_err(|why| format!("{location}: {ROUTES}: {why}"))
     }
 
     /// Returns a route with the settings that it inherits from the agent and from its listener.
-    fn new_route(&self, listener: Option<usize>) -> Draft {
+    fn new_route(&self, listener: Option<usize>) -> UnvalidatedRoute {
         let listener = listener.filter(|index| !self.folders.contains_key(index));
         let host_header = listener.map(|index| &self.settings.listeners[index].host_header);
         let forwarding = listener.and_then(|index| self.listener_forwarding.get(&index));
         let is_http = self.http_version.raw_name().is_none();
-        Draft {
+        UnvalidatedRoute {
             host_header: host_header.unwrap_or(&self.host_header).clone(),
             forwarding: *forwarding.unwrap_or(&self.forwarding),
             http_version: if is_http { self.http_version } else { HttpVersion::Auto },
             tls: self.service_tls.clone(),
-            ..Draft::default()
+            ..UnvalidatedRoute::default()
         }
     }
 
-    fn add_route(&mut self, index: usize, draft: Draft) -> Result<(), String> {
+    fn add_route(&mut self, index: usize, draft: UnvalidatedRoute) -> Result<(), String> {
         let (Some(prefix), Some(addr)) = (draft.prefix.clone(), draft.addr.clone()) else {
             return Err("expected a route with the keys path and addr".into());
         };
-        let others = self.routes.of(index);
+        let others = self.routes.for_listener(index);
         if others.iter().any(|other| other.options.prefix == prefix) {
             return Err(format!("{prefix} has two routes; remove one of them"));
         }
@@ -179,7 +179,7 @@ impl Agent {
         index: usize,
         prefix: &PathPrefix,
         addr: &str,
-        draft: Draft,
+        draft: UnvalidatedRoute,
     ) -> Result<Route, String> {
         let (service, secure) = service(addr).map_err(|why| Folder::suggest(addr, why))?;
         if draft.spa {
@@ -217,14 +217,14 @@ impl Agent {
         let paths = rules.map(|rule| rule.map_or(&[][..], |rule: &EndpointRule| &rule.paths));
         let methods = rules.map(|rule| rule.map_or(&[][..], |rule: &EndpointRule| &rule.methods));
         let prefixes = [first, second].map(|index| -> Vec<_> {
-            self.routes.of(index).iter().map(|route| &route.options.prefix).collect()
+            self.routes.for_listener(index).iter().map(|route| &route.options.prefix).collect()
         });
         let describe = |key: &str| {
-            let (item, other) = (&items[second], items[first].at);
+            let (item, other) = (&items[second], items[first].position);
             format!(
                 "{}: this listener has the same endpoint as the one at {other} but different \
                  {key}, and each request goes to either of them at random",
-                item.location(item.at)
+                item.location(item.position)
             )
         };
         if !is_same_set(prefixes.each_ref().map(Vec::as_slice)) {
@@ -244,7 +244,11 @@ impl Agent {
 
 /// Creates a route to a folder. The folder's server removes the prefix itself, because it needs the
 /// prefix for its redirects and listings.
-fn folder_route(prefix: &PathPrefix, addr: &str, draft: &Draft) -> Result<Route, String> {
+fn folder_route(
+    prefix: &PathPrefix,
+    addr: &str,
+    draft: &UnvalidatedRoute,
+) -> Result<Route, String> {
     if let Some(key) = draft.service_keys.first() {
         return Err(format!("{key}: does not apply to a folder"));
     }

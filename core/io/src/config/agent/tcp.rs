@@ -159,18 +159,22 @@ impl Agent {
         let service = item.parse(addr, errors, if is_udp { udp_service } else { tcp_service });
         let listener = Listener { endpoint: id?, service: service?, host_header: HostHeader::Keep };
         let mut access = self.access.clone();
-        errors.take(access.apply_listener(item));
+        errors.ok_or_record(access.apply_listener(item));
         self.listener_forwarding.insert(self.settings.listeners.len(), forwarding);
         if is_udp {
             let added = self.serve_udp(listener.clone(), &access);
-            errors.take(added.map_err(|why| format!("{}: {why}", item.location(item.at))));
+            errors.ok_or_record(
+                added.map_err(|why| format!("{}: {why}", item.location(item.position))),
+            );
             return Some(listener);
         }
-        errors.take(self.add_health_check(item, true));
+        errors.ok_or_record(self.add_health_check(item, true));
         let added = self.serve_tcp(listener.clone(), &access, version);
         // The listener's own HTTP restrictions were reported above.
         if self.access.http_key().is_some() {
-            errors.take(added.map_err(|why| format!("{}: service.{why}", item.location(item.at))));
+            errors.ok_or_record(
+                added.map_err(|why| format!("{}: service.{why}", item.location(item.position))),
+            );
         }
         Some(listener)
     }
@@ -187,12 +191,12 @@ impl Agent {
         }
         let mut options = TcpOptions::default();
         options.private = access.private;
-        self.guard(access, &listener.endpoint, None)?;
+        self.set_access_rule(access, &listener.endpoint, None)?;
         options.proxy_protocol = proxy_protocol;
         options.half_open = crate::sys::half_open::IS_SUPPORTED;
         let Service { host, port } = listener.service.clone();
         self.tcp.options.insert((listener.endpoint.clone(), host, port), options);
-        self.serve(listener, None, HttpVersion::Tcp).map_err(|why| why.concat())
+        self.add_listener(listener, None, HttpVersion::Tcp).map_err(|why| why.concat())
     }
 
     /// Adds a UDP listener. Fails if `access` has a restriction that needs credentials.
@@ -202,21 +206,21 @@ impl Agent {
                 "access.{key}: cannot be enforced on a UDP listener; use access.networks"
             ));
         }
-        self.guard(access, &listener.endpoint, None)?;
+        self.set_access_rule(access, &listener.endpoint, None)?;
         self.tcp.udp.insert(self.settings.listeners.len());
-        self.serve(listener, None, HttpVersion::Udp).map_err(|why| why.concat())
+        self.add_listener(listener, None, HttpVersion::Udp).map_err(|why| why.concat())
     }
 }
 
 /// Builds a TCP listener from the `ENDPOINT` and `SERVICE` arguments.
 pub fn tcp_listener(endpoint: &str, addr: &str) -> Result<Listener, Refusal> {
-    let (endpoint, service) = super::arguments(tcp_endpoint(endpoint), tcp_service(addr))?;
+    let (endpoint, service) = super::parse_arguments(tcp_endpoint(endpoint), tcp_service(addr))?;
     Ok(Listener { endpoint, service, host_header: HostHeader::Keep })
 }
 
 /// Builds a UDP listener from the `ENDPOINT` and `SERVICE` arguments.
 pub fn udp_listener(endpoint: &str, addr: &str) -> Result<Listener, Refusal> {
-    let (endpoint, service) = super::arguments(tcp_endpoint(endpoint), udp_service(addr))?;
+    let (endpoint, service) = super::parse_arguments(tcp_endpoint(endpoint), udp_service(addr))?;
     Ok(Listener { endpoint, service, host_header: HostHeader::Keep })
 }
 

@@ -46,7 +46,7 @@ pub(crate) struct Secret(pub(crate) Vec<u8>);
 
 /// The values of the keys, before they are validated together.
 #[derive(Clone, Default, Debug)]
-pub(super) struct Unchecked {
+pub(super) struct RawSettings {
     domains: Vec<String>,
     accept_terms: bool,
     email: Option<String>,
@@ -93,7 +93,7 @@ pub(super) const KEYS: &[Key<Server>] = &[
         .set(|s, text| flag(text).map(|found| s.acme_keys.accept_terms = found)),
     key("acme.email", "EMAIL", "")
         .help("Contact address for the account at the CA")
-        .set(|s, text| optional(text, email).map(|found| s.acme_keys.email = found)),
+        .set(|s, text| optional(text, parse_email).map(|found| s.acme_keys.email = found)),
     key("acme.directory", "URL", LETS_ENCRYPT).help("Directory URL of the ACME CA").set(
         |s, text| {
             tls::name(&mut s.acme_keys.directory, if text == LETS_ENCRYPT { "" } else { text })
@@ -101,7 +101,7 @@ pub(super) const KEYS: &[Key<Server>] = &[
     ),
     key("acme.root-cas", "FILE", "")
         .help("CA certificates to trust for acme.directory, in addition to the system's root CAs")
-        .set(|s, text| tls::file(&mut s.acme_keys.root_cas, text)),
+        .set(|s, text| tls::set_file(&mut s.acme_keys.root_cas, text)),
     key("acme.profile", "NAME", "")
         .help("Certificate profile to request, such as shortlived. If not set, the CA chooses")
         .set(|s, text| tls::name(&mut s.acme_keys.profile, text)),
@@ -116,7 +116,7 @@ pub(super) const KEYS: &[Key<Server>] = &[
         }),
     key("acme.eab.hmac-key-file", "FILE", "")
         .help("File with the HMAC key, instead of acme.eab.hmac-key")
-        .set(|s, text| tls::file(&mut s.acme_keys.hmac_key_file, text)),
+        .set(|s, text| tls::set_file(&mut s.acme_keys.hmac_key_file, text)),
     key("acme.dns.bind-addr", "HOST:PORT", "")
         .help(
             "Address on which to answer DNS challenges (UDP and TCP), usually :53. Delegate \
@@ -131,13 +131,13 @@ pub(super) const KEYS: &[Key<Server>] = &[
             "Program that publishes DNS challenges, instead of acme.dns.bind-addr. It receives \
                the arguments present or cleanup, the name of the TXT record, and its value",
         )
-        .set(|s, text| command(text).map(|found| s.acme_keys.dns_command = found)),
+        .set(|s, text| parse_command(text).map(|found| s.acme_keys.dns_command = found)),
     key("acme.export-dir", "DIR", "")
         .help(
             "Directory that receives each certificate with its private key as NAME.pem, for a \
                web server in front of the node",
         )
-        .set(|s, text| tls::file(&mut s.acme_keys.export_dir, text)),
+        .set(|s, text| tls::set_file(&mut s.acme_keys.export_dir, text)),
 ];
 
 pub(super) const UPSTREAM: &[Key<Server>] = &[key("upstream.tls.acme", "true|false", "false")
@@ -156,7 +156,7 @@ impl Server {
         let for_rules = keys.accept_terms && (self.endpoints_file.is_some() || is_managed);
         // An invalid name was already reported, and must not cause errors about a missing one.
         if keys.domains.is_empty() && !for_rules && !errors.mentions("acme.domains") {
-            if let Some(key) = keys.first_given() {
+            if let Some(key) = keys.first_set_key() {
                 errors.add(format!(
                     "{key}: acme.domains is missing; list the names that need certificates, or \
                      remove this key"
@@ -183,7 +183,7 @@ impl Server {
         let others = [(Port::Upstream, keys.upstream), (Port::Admin, keys.admin)];
         let others = others.into_iter().filter_map(|(port, enabled)| enabled.then_some(port));
         self.acme = Some(Acme {
-            external_account: errors.take(keys.external_account()).flatten(),
+            external_account: errors.ok_or_record(keys.external_account()).flatten(),
             ports: [Port::Proxy].into_iter().chain(others).collect(),
             certificates: Arc::new(ManagedCertificates::new(keys.domains.clone())),
             domains: keys.domains,
@@ -242,9 +242,9 @@ impl Acme {
     }
 }
 
-impl Unchecked {
+impl RawSettings {
     /// Returns the name of a key that has no effect without names to order.
-    fn first_given(&self) -> Option<&'static str> {
+    fn first_set_key(&self) -> Option<&'static str> {
         let keys = [
             ("upstream.tls.acme", self.upstream),
             ("admin.tls.acme", self.admin),
@@ -280,7 +280,7 @@ impl Unchecked {
         }
         if self.root_cas.is_some() {
             let tls = ClientTls { root_cas: self.root_cas.clone(), ..ClientTls::default() };
-            errors.take_all("acme.", tls.open());
+            errors.ok_or_record_all("acme.", tls.open());
         }
     }
 
@@ -356,7 +356,7 @@ impl fmt::Debug for Secret {
 }
 
 /// Accepts one address that needs no escaping in a `mailto:` URL.
-fn email(text: &str) -> Result<String, String> {
+fn parse_email(text: &str) -> Result<String, String> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"!$'*+-._~=".contains(&byte);
     match text.split_once('@') {
         Some((user, host))
@@ -374,7 +374,7 @@ fn name_server(text: &str) -> Result<String, String> {
 }
 
 /// Splits a command at spaces, unless all of it names a file. No shell is involved.
-fn command(text: &str) -> Result<Vec<String>, String> {
+fn parse_command(text: &str) -> Result<Vec<String>, String> {
     if Path::new(text).is_file() {
         // Without a directory, the program would be searched in `PATH`.
         return Ok(vec![Path::new(".").join(text).to_string_lossy().into()]);

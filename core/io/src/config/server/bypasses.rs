@@ -21,7 +21,7 @@ impl Server {
     }
 
     /// Describes each bypass that is allowed, because it can be intended.
-    pub(super) fn bypasses(&self) -> impl Iterator<Item = String> {
+    pub(super) fn bypass_warnings(&self) -> impl Iterator<Item = String> {
         let fixed = self.client_ca_bypass("the ports in proxy.tcp");
         let all = [
             fixed.filter(|_| !self.fixed_ports.is_empty()),

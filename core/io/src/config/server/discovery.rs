@@ -38,7 +38,7 @@ fn is_for_server() -> bool {
     let is_shared =
         |name: &str| AGENT_KEYS.find(name).is_some() || FORWARD_KEYS.find(name).is_some();
     let is_own = |name: &str| SERVER_KEYS.find(name).is_some() && !is_shared(name);
-    Kind::of(FILE_NAME) == Kind::Server
+    Kind::detect(FILE_NAME) == Kind::Server
         || yaml::read(Path::new(FILE_NAME))
             .is_ok_and(|file| file.entries.iter().any(|it| is_own(&it.name)))
 }

@@ -3,7 +3,7 @@
 use super::Server;
 use crate::config::ConfigErrors;
 use crate::parse::text::decode;
-use crate::sys::reload::{Reloaded, read};
+use crate::sys::reload::{Reloadable, read};
 use pico_core::internal::server::ErrorPage;
 use std::path::Path;
 use std::sync::Arc;
@@ -13,8 +13,8 @@ impl Server {
     pub(super) fn open_error_page(&mut self, errors: &mut ConfigErrors) {
         let Some(file) = self.error_page_file.take() else { return };
         let opened =
-            Reloaded::from_file(file, load).map_err(|why| format!("proxy.error-page: {why}"));
-        if let Some(file) = errors.take(opened) {
+            Reloadable::from_file(file, load).map_err(|why| format!("proxy.error-page: {why}"));
+        if let Some(file) = errors.ok_or_record(opened) {
             self.options.error_page = file.get();
             self.error_page = Some(Arc::new(file));
         }

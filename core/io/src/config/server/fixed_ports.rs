@@ -3,7 +3,7 @@
 use super::Server;
 use crate::config::ConfigErrors;
 use crate::config::value::{address, flag};
-use crate::parse::suggest::unknown;
+use crate::parse::suggest::unknown_key_error;
 use pico_core::internal::server::{Protocol, RouteKey};
 use pico_core::routing::EndpointId;
 use std::net::{IpAddr, SocketAddr};
@@ -42,7 +42,7 @@ impl FixedPort {
                 "bind-addr" => address(value).map(|it| bind_addr.replace(it).is_some()),
                 "endpoint" => endpoint(value).map(|it| id.replace(it).is_some()),
                 "proxy-protocol" => flag(value).map(|it| proxy_protocol.replace(it).is_some()),
-                _ => return Err(unknown(key, KEYS.into_iter())),
+                _ => return Err(unknown_key_error(key, KEYS.into_iter())),
             };
             if is_repeated.map_err(|why| format!("{key}: {why}"))? {
                 return Err(format!("duplicate key {key}; separate several ports with semicolons"));
@@ -145,7 +145,7 @@ mod tests {
     fn load(text: &str) -> Result<Vec<FixedPort>, String> {
         let (mut server, mut errors) = (Server::default(), ConfigErrors::default());
         set(&mut server.fixed_ports, text)?;
-        server.check(&mut errors);
+        server.validate(&mut errors);
         errors.finish().map(|()| server.fixed_ports).map_err(|refusal| refusal.0)
     }
 

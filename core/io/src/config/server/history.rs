@@ -48,7 +48,7 @@ pub(super) const KEYS: &[Key<Server>] = &[
             "File with the secret that signs the webhook's requests, such as a key from pico \
                keygen",
         )
-        .set(|s, text| tls::file(&mut s.history.secret_file, text)),
+        .set(|s, text| tls::set_file(&mut s.history.secret_file, text)),
     key("webhook.delay", "DURATION", "30s")
         .help("How long an endpoint must stay offline or online before the change is reported")
         .set(|s, text| {
@@ -75,7 +75,7 @@ pub(super) const KEYS: &[Key<Server>] = &[
         .set(|s, text| flag(text).map(|found| s.history.webhook.is_text_only = found)),
     key("webhook.tls.root-cas", "FILE!", "")
         .help("PEM file with CAs to trust for webhook.url, in addition to the system's")
-        .set(|s, text| tls::file(&mut s.history.root_cas, text)),
+        .set(|s, text| tls::set_file(&mut s.history.root_cas, text)),
 ];
 
 impl History {
@@ -91,7 +91,7 @@ impl History {
                     .into(),
             );
         }
-        let url = errors.take(webhook::parse_url(&self.url));
+        let url = errors.ok_or_record(webhook::parse_url(&self.url));
         let Some(secret_file) = self.secret_file.clone() else {
             return errors.add(
                 "webhook.url: requests must be signed; set webhook.secret-file to a file with a \
@@ -99,7 +99,8 @@ impl History {
                     .into(),
             );
         };
-        let open = |url| errors.take(Receiver::open(url, secret_file, self.root_cas.clone()));
+        let open =
+            |url| errors.ok_or_record(Receiver::open(url, secret_file, self.root_cas.clone()));
         self.receiver = url.and_then(open);
     }
 

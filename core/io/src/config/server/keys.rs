@@ -5,8 +5,9 @@ use crate::config::auth::port_auth;
 use crate::config::key::{Key, Keys, key};
 use crate::config::tls::{self, port_tls};
 use crate::config::value::{
-    FOREVER, address, append, count, duration, flag, host_name, host_names, name, networks,
-    optional, or_off, permille, positive, reachable, seed_nodes, size, timeout, workers,
+    FOREVER, add_off_to_error, address, append, count, duration, flag, host_name, host_names, name,
+    networks, optional, permille, positive_duration, reachable_address, seed_nodes, size, timeout,
+    workers,
 };
 use crate::log::{Format, Levels, Part};
 use crate::parse::cluster_keys::keys;
@@ -163,7 +164,7 @@ const PROXY_TIMEOUTS: &[Key<Server>] = &[
     key("proxy.timeout.udp-idle", "DURATION", "2m")
         .help("End a UDP flow after it has carried no datagram for this long")
         .set(|s, text| {
-            crate::config::positive(text).map(|found| s.options.udp_idle_timeout = found)
+            crate::config::positive_duration(text).map(|found| s.options.udp_idle_timeout = found)
         }),
     key("proxy.timeout.discard", "DURATION", "1m")
         .help("Maximum time to discard the rest of a request body after the response has been sent")
@@ -186,7 +187,9 @@ const PROXY_LIMITS: &[Key<Server>] = &[
         .set(|s, text| count(text, 1 << 24).map(|found| s.limits.connections = found)),
     key("proxy.limit.head", "SIZE", "64KiB")
         .help("Maximum size of the start line and headers of a request or response")
-        .set(|s, text| size_within(text, 1024, HEAD_MAX).map(|found| s.limits.head_bytes = found)),
+        .set(|s, text| {
+            parse_size_within(text, 1024, HEAD_MAX).map(|found| s.limits.head_bytes = found)
+        }),
     key("proxy.limit.headers", "NUMBER", "1000")
         .help("Maximum number of headers in a request or response")
         .set(|s, text| count(text, FIELDS_MAX).map(|found| s.limits.head_fields = found)),
@@ -229,13 +232,13 @@ const PROXY_FORWARDING: &[Key<Server>] = &[
         .set(|s, text| flag(text).map(|found| s.proxy_protocol.proxy = found)),
     key("proxy.endpoints-file", "FILE!", "")
         .help("YAML file with per-endpoint rules: custom domains and access control")
-        .set(|s, text| tls::file(&mut s.endpoints_file, text)),
+        .set(|s, text| tls::set_file(&mut s.endpoints_file, text)),
     key("proxy.error-page", "FILE", "(a built-in page)")
         .help(
             "HTML template of the error page for browsers, with the placeholders {{status}}, \
                {{code}}, {{title}}, {{message}} and {{request_id}}",
         )
-        .set(|s, text| tls::file(&mut s.error_page_file, text)),
+        .set(|s, text| tls::set_file(&mut s.error_page_file, text)),
     key("proxy.endpoint-header", "true|false", "true")
         .help(
             "Let clients select the endpoint with the x-pico-endpoint header. If false, the \
@@ -284,7 +287,7 @@ const UPSTREAM: &[Key<Server>] = &[
                without incoming data. Only with the default, its TCP connections and WebSockets \
                survive an outage of 90s",
         )
-        .set(|s, text| positive(text).map(|found| s.limits.heartbeat = found)),
+        .set(|s, text| positive_duration(text).map(|found| s.limits.heartbeat = found)),
     key("upstream.timeout.write", "DURATION", "30s")
         .help(
             "Maximum time to wait for an agent or another node that has stopped reading. A \
@@ -297,7 +300,7 @@ const UPSTREAM: &[Key<Server>] = &[
     key("upstream.limit.stream-window", "SIZE", "16MiB")
         .help("Maximum flow-control window (bytes in flight) per request")
         .set(|s, text| {
-            size_within(text, 1 << 16, 1 << 30).map(|found| s.limits.window_bytes_max = found)
+            parse_size_within(text, 1 << 16, 1 << 30).map(|found| s.limits.window_bytes_max = found)
         }),
     key("upstream.limit.tunnel-window", "SIZE", "256MiB")
         .help(
@@ -305,7 +308,7 @@ const UPSTREAM: &[Key<Server>] = &[
                times upstream.limit.streams",
         )
         .set(|s, text| {
-            size_within(text, 1 << 17, 2_usize.saturating_pow(36))
+            parse_size_within(text, 1 << 17, 2_usize.saturating_pow(36))
                 .map(|found| s.limits.tunnel_bytes = found)
         }),
 ];
@@ -320,7 +323,7 @@ const REBALANCE: &[Key<Server>] = &[
         .set(|s, text| {
             s.node.rebalance.threshold_permille = match text.to_ascii_lowercase().as_str() {
                 "off" => None,
-                _ => Some(permille(text, 100).map_err(or_off)?),
+                _ => Some(permille(text, 100).map_err(add_off_to_error)?),
             };
             Ok(())
         }),
@@ -364,7 +367,7 @@ const ADMIN: &[Key<Server>] = &[
         .set(|s, text| {
             let is_off = text.eq_ignore_ascii_case("off");
             s.options.endpoint_metrics =
-                if is_off { 0 } else { count(text, 10_000).map_err(or_off)? };
+                if is_off { 0 } else { count(text, 10_000).map_err(add_off_to_error)? };
             Ok(())
         }),
     key("admin.allowed-hosts", "NAME...!", "")
@@ -392,7 +395,7 @@ const GOSSIP: &[Key<Server>] = &[
             "Address at which other nodes reach the gossip port, if it differs from \
                gossip.bind-addr. Must be an IP address, not a host name",
         )
-        .set(|s, text| reachable(text).map(|found| s.gossip_advertised = Some(found))),
+        .set(|s, text| reachable_address(text).map(|found| s.gossip_advertised = Some(found))),
 ];
 
 /// Keys for cluster identity, discovery and encryption.
@@ -418,7 +421,7 @@ const CLUSTER: &[Key<Server>] = &[
             "Maximum time to spend joining the cluster. After that, the node becomes ready \
                with the routes that it has received so far",
         )
-        .set(|s, text| positive(text).map(|found| s.join_timeout = found)),
+        .set(|s, text| positive_duration(text).map(|found| s.join_timeout = found)),
     key("cluster.abort-if-join-fails", "true|false", "false")
         .help("Exit with status 1 if no other node is found within cluster.join-timeout")
         .set(|s, text| flag(text).map(|found| s.abort = found)),
@@ -441,10 +444,10 @@ const CLUSTER: &[Key<Server>] = &[
         .set(|s, text| append(&mut s.keys, text, keys)),
     key("cluster.keys-file", "FILE!", "")
         .help("File with cluster keys, one per line, used in addition to cluster.keys")
-        .set(|s, text| tls::file(&mut s.keys_file, text)),
+        .set(|s, text| tls::set_file(&mut s.keys_file, text)),
     key("cluster.revocations-file", "FILE!", "")
         .help("File that stores token revocations (see pico revoke) across restarts")
-        .set(|s, text| tls::file(&mut s.revocations_file, text)),
+        .set(|s, text| tls::set_file(&mut s.revocations_file, text)),
     key("cluster.insecure", "true|false", "false")
         .help(
             "Allow the gossip port to listen on a non-loopback address without a cluster key. \
@@ -460,7 +463,7 @@ const STATE: &[Key<Server>] = &[key("state-dir", "DIR!", "")
            certificates and the history, across restarts. It is created if necessary. Each node \
            needs its own",
     )
-    .set(|s, text| tls::file(&mut s.state_dir, text))];
+    .set(|s, text| tls::set_file(&mut s.state_dir, text))];
 
 /// Keys for graceful shutdown and worker threads.
 const PROCESS: &[Key<Server>] = &[
@@ -488,15 +491,15 @@ const LOGGING: &[Key<Server>] = &[
             "Log level: off, error, warn, info or debug. Override it per component (request, \
                upstream, cluster, process) as in warn,request=info",
         )
-        .set(|s, text| Levels::parse(text, &PARTS).map(|found| s.logs.levels = found)),
+        .set(|s, text| Levels::parse(text, &LOG_COMPONENTS).map(|found| s.logs.levels = found)),
     Key::log_format(|s, text| Format::parse(text).map(|found| s.logs.format = found)),
 ];
 
 /// The log components that a node has.
-const PARTS: [Part; 4] = [Part::Request, Part::Upstream, Part::Cluster, Part::Process];
+const LOG_COMPONENTS: [Part; 4] = [Part::Request, Part::Upstream, Part::Cluster, Part::Process];
 
 /// Parses a size between `min` and `max` bytes, inclusive.
-fn size_within(text: &str, min: usize, max: usize) -> Result<usize, String> {
+fn parse_size_within(text: &str, min: usize, max: usize) -> Result<usize, String> {
     let bytes = size(text)?;
     if (min..=max).contains(&bytes) {
         Ok(bytes)

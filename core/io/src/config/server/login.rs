@@ -6,7 +6,7 @@ use crate::config::value::{append, flag, items, long_duration, optional};
 use crate::config::{ConfigErrors, tls};
 use crate::login::{Protocol, Provider, claims, secrets, secure_url};
 use crate::parse::suggest::keyword;
-use crate::sys::reload::Reloaded;
+use crate::sys::reload::Reloadable;
 use crate::transport::tls::{ClientTls, ReloadedConfig};
 use pico_core::internal::login;
 use pico_core::internal::rules::clean;
@@ -17,7 +17,7 @@ use std::time::Duration;
 
 /// The values of the `login` keys, before they are checked against each other.
 #[derive(Clone, Debug)]
-pub(super) struct Unchecked {
+pub(super) struct RawSettings {
     issuer: Option<String>,
     protocol: Option<Protocol>,
     client_id: Option<String>,
@@ -42,7 +42,7 @@ pub(super) const KEYS: &[Key<Server>] = &[
             "File with the application's client secret, which also protects the session cookies. \
                Further lines keep the sessions of earlier secrets valid",
         )
-        .set(|s, text| tls::file(&mut s.login_keys.secret_file, text)),
+        .set(|s, text| tls::set_file(&mut s.login_keys.secret_file, text)),
     key("login.session-lifetime", "DURATION", "12h")
         .help("How long a login lasts before the provider is asked again")
         .set(|s, text| {
@@ -80,7 +80,7 @@ pub(super) const KEYS: &[Key<Server>] = &[
         }),
     key("login.tls.root-cas", "FILE!", "")
         .help("PEM file with CAs to trust for the provider, in addition to the system's")
-        .set(|s, text| tls::file(&mut s.login_keys.root_cas, text)),
+        .set(|s, text| tls::set_file(&mut s.login_keys.root_cas, text)),
 ];
 
 impl Server {
@@ -108,12 +108,13 @@ impl Server {
              and one endpoint can set them for another; use https://"
                 .into()
         });
-        let unserved = self.missing_provider().filter(|_| self.node.endpoints.rules().uses_login());
+        let unserved =
+            self.missing_provider_warning().filter(|_| self.node.endpoints.rules().uses_login());
         plain.into_iter().chain(unserved)
     }
 
     /// Returns the warning that applies once a rule has `access: login`.
-    pub(crate) fn missing_provider(&self) -> Option<String> {
+    pub(crate) fn missing_provider_warning(&self) -> Option<String> {
         self.login.is_none().then(|| {
             "proxy.endpoints-file: a rule has access: login, but no provider is configured, so \
              nobody can log in; set login.issuer, login.client-id and login.client-secret-file"
@@ -134,7 +135,7 @@ impl Server {
     }
 }
 
-impl Unchecked {
+impl RawSettings {
     fn open(&self, errors: &mut ConfigErrors) -> Option<Provider> {
         let (Some(issuer), Some(client_id), Some(secret_file)) =
             (&self.issuer, &self.client_id, &self.secret_file)
@@ -142,7 +143,7 @@ impl Unchecked {
             self.report_missing(errors);
             return None;
         };
-        let protocol = self.protocol.unwrap_or_else(|| Protocol::of(issuer));
+        let protocol = self.protocol.unwrap_or_else(|| Protocol::from_issuer(issuer));
         if self.trusts_email && (protocol == Protocol::Github || issuer == claims::GOOGLE) {
             errors.add(
                 "login.trust-email: users of GitHub and Google can choose their addresses, so only \
@@ -152,13 +153,13 @@ impl Unchecked {
         let issuer = parse_issuer(issuer, protocol).map_err(|why| format!("login.issuer: {why}"));
         let id = client_id.clone();
         let secret_file =
-            Reloaded::from_file(secret_file.clone(), move |it| secrets::load(it, &id))
+            Reloadable::from_file(secret_file.clone(), move |it| secrets::load(it, &id))
                 .map_err(|why| format!("login.client-secret-file: {why}"));
         let tls = ClientTls { root_cas: self.root_cas.clone(), ..ClientTls::default() };
         if tls.root_cas.is_some() {
-            errors.take_all("login.tls.", ReloadedConfig::open(&tls));
+            errors.ok_or_record_all("login.tls.", ReloadedConfig::open(&tls));
         }
-        let (issuer, secret_file) = (errors.take(issuer), errors.take(secret_file));
+        let (issuer, secret_file) = (errors.ok_or_record(issuer), errors.ok_or_record(secret_file));
         Some(Provider {
             issuer: issuer?,
             protocol,
@@ -189,7 +190,7 @@ impl Unchecked {
     }
 }
 
-impl Default for Unchecked {
+impl Default for RawSettings {
     fn default() -> Self {
         Self {
             issuer: None,

@@ -33,7 +33,7 @@ impl LoginDigests {
             // A node without login is one problem, and not one for each key.
             return Self([("login.issuer", Source::Unset)].into());
         };
-        let keys = KEYS.rows().filter(|key| key.name.starts_with("login."));
+        let keys = KEYS.iter().filter(|key| key.name.starts_with("login."));
         let mut all: BTreeMap<_, _> = keys.map(|key| (key.name, Source::of(key, layers))).collect();
         // The effect of these keys depends on other keys.
         all.extend([
@@ -54,7 +54,8 @@ impl LoginDigests {
 impl Source {
     /// Reduces a key's value to a form that does not depend on its spelling.
     fn of(key: &Key<Server>, layers: &Layers) -> Self {
-        let texts = layers.given.get(key.name).map(|it| it.texts.as_slice()).unwrap_or_default();
+        let texts =
+            layers.assignments.get(key.name).map(|it| it.texts.as_slice()).unwrap_or_default();
         // An empty value clears the values before it.
         let given = texts.rsplit(String::is_empty).next().unwrap_or_default().join(",");
         let text = if given.is_empty() { key.default } else { given.as_str() };

@@ -9,7 +9,7 @@ use std::net::{IpAddr, SocketAddr};
 impl Server {
     /// Returns the warnings that the node logs at startup and that `pico config` prints.
     pub(crate) fn warnings(&self) -> Vec<Warning> {
-        let mut all: Vec<_> = self.doubtful.iter().cloned().map(Warning::Setting).collect();
+        let mut all: Vec<_> = self.value_warnings.iter().cloned().map(Warning::Setting).collect();
         all.extend(self.auth_ports.iter().flat_map(|port| port.warnings()).map(Warning::Setting));
         all.extend(self.endpoints.iter().flat_map(|file| file.warnings()).map(Warning::Setting));
         let ports = self.auth_ports.iter().filter(|_| self.node.public_url.is_some());
@@ -18,7 +18,7 @@ impl Server {
         all.extend(self.plain_text_tokens().map(Warning::Setting));
         all.extend(self.unusable_fixed_ports().map(Warning::Setting));
         all.extend(self.public_port_warnings().into_iter().map(Warning::Setting));
-        all.extend(self.bypasses().map(Warning::Setting));
+        all.extend(self.bypass_warnings().map(Warning::Setting));
         all.extend(self.forgeable_headers().map(Warning::Setting));
         all.extend(self.acme_warnings().into_iter().map(Warning::Setting));
         all.extend(self.login_warnings().map(Warning::Setting));

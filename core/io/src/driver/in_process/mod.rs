@@ -8,7 +8,7 @@ mod pipe;
 mod tests;
 
 pub use pipe::Stream;
-pub(crate) use pipe::{DriverEnd, Output};
+pub(crate) use pipe::{DriverEnd, OutputMonitor};
 
 use crate::sys::thread::lock;
 use std::collections::VecDeque;

@@ -4,7 +4,7 @@
 //! holds no buffer, and the driver forwards a service's output without another copy.
 
 use super::{block_on, lock};
-use crate::driver::departures::Departure;
+use crate::driver::disconnects::Disconnect;
 use crate::sys::platform::READ_MAX;
 use bytes::BytesMut;
 use std::collections::VecDeque;
@@ -31,7 +31,7 @@ pub struct DriverEnd(Pipe);
 
 /// Observes the output of a [`Stream`], also after the stream has been dropped.
 #[derive(Debug)]
-pub(crate) struct Output(Weak<Mutex<State>>);
+pub(crate) struct OutputMonitor(Weak<Mutex<State>>);
 
 #[derive(Clone, Default, Debug)]
 struct Pipe(Arc<Mutex<State>>);
@@ -44,11 +44,11 @@ struct State {
     /// Whether the program has called [`Stream::reset`].
     aborted: bool,
     /// Whether the program has neither read nor written since the driver began its latest request.
-    request_unseen: bool,
+    is_request_unread: bool,
     /// The output that the driver has read, but may have to send again.
     unacknowledged: usize,
     /// The tasks to wake once the lock is released.
-    woken: [Option<Waker>; 2],
+    pending_wakers: [Option<Waker>; 2],
 }
 
 #[derive(Default, Debug)]
@@ -60,7 +60,7 @@ struct Direction {
     /// Whether the reader has received a clean end.
     drained: bool,
     /// Whether the reader is gone.
-    abandoned: bool,
+    is_reader_closed: bool,
     reader: Option<Waker>,
     writer: Option<Waker>,
 }
@@ -86,9 +86,9 @@ impl Stream {
     /// Reads at most `most` bytes. An empty result means that the peer has finished sending, unless
     /// `most` is 0.
     pub fn poll_read(&self, cx: &mut Context<'_>, most: usize) -> Poll<io::Result<BytesMut>> {
-        self.pipe.with(|state| {
-            let result = state.to_program.read(cx, most, &mut state.woken[0]);
-            state.request_unseen &= result.is_pending();
+        self.pipe.with_lock(|state| {
+            let result = state.to_program.read(cx, most, &mut state.pending_wakers[0]);
+            state.is_request_unread &= result.is_pending();
             result
         })
     }
@@ -99,45 +99,46 @@ impl Stream {
         cx: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.pipe.with(|state| {
-            state.request_unseen = false;
-            state.to_driver.write(cx, slices, &mut state.woken[0])
+        self.pipe.with_lock(|state| {
+            state.is_request_unread = false;
+            state.to_driver.write(cx, slices, &mut state.pending_wakers[0])
         })
     }
 
     /// Ends the output after the bytes written so far. The stream can still be read.
     pub fn finish(&self) {
-        self.pipe.with(|state| state.woken[0] = state.to_driver.close(End::Finish));
+        self.pipe.with_lock(|state| state.pending_wakers[0] = state.to_driver.close(End::Finish));
     }
 
     /// Aborts the connection in both directions.
     pub fn reset(&self) {
-        self.pipe.with(|state| {
+        self.pipe.with_lock(|state| {
             state.aborted = true;
-            state.woken = [state.to_driver.close(End::Reset), state.to_program.abandon()];
+            state.pending_wakers =
+                [state.to_driver.close(End::Reset), state.to_program.close_reader()];
         });
     }
 
-    pub(crate) fn output(&self) -> Output {
-        Output(Arc::downgrade(&self.pipe.0))
+    pub(crate) fn output(&self) -> OutputMonitor {
+        OutputMonitor(Arc::downgrade(&self.pipe.0))
     }
 
     /// Completes the driver's dial. Returns `false` if the driver has given up.
     pub(super) fn accept(&self) -> bool {
-        self.pipe.with(|state| {
+        self.pipe.with_lock(|state| {
             state.accepted = true;
-            state.woken[0] = state.to_driver.reader.take();
-            !state.to_driver.abandoned
+            state.pending_wakers[0] = state.to_driver.reader.take();
+            !state.to_driver.is_reader_closed
         })
     }
 
     /// Returns whether the driver has closed its end.
     pub(super) fn is_abandoned(&self) -> bool {
-        self.pipe.with(|state| state.to_driver.abandoned)
+        self.pipe.with_lock(|state| state.to_driver.is_reader_closed)
     }
 }
 
-impl Output {
+impl OutputMonitor {
     /// Returns whether either end of the connection still exists.
     pub(crate) fn is_open(&self) -> bool {
         self.0.strong_count() > 0
@@ -147,10 +148,14 @@ impl Output {
     /// byte, because the driver reads it only after it has passed on the last chunk.
     pub(crate) fn remaining(&self) -> usize {
         let Some(pipe) = self.0.upgrade().map(Pipe) else { return 0 };
-        pipe.with(|state| match state.to_driver {
-            Direction { len, end: Some(End::Finish), drained: false, abandoned: false, .. } => {
-                len + 1 + state.unacknowledged
-            }
+        pipe.with_lock(|state| match state.to_driver {
+            Direction {
+                len,
+                end: Some(End::Finish),
+                drained: false,
+                is_reader_closed: false,
+                ..
+            } => len + 1 + state.unacknowledged,
             _ => state.unacknowledged,
         })
     }
@@ -158,9 +163,9 @@ impl Output {
 
 impl Drop for Stream {
     fn drop(&mut self) {
-        self.pipe.with(|state| {
+        self.pipe.with_lock(|state| {
             let end = if state.to_program.len > 0 { End::Reset } else { End::Finish };
-            state.woken = [state.to_driver.close(end), state.to_program.abandon()];
+            state.pending_wakers = [state.to_driver.close(end), state.to_program.close_reader()];
         });
     }
 }
@@ -215,10 +220,10 @@ impl DriverEnd {
 
     /// Waits until the service accepts or refuses the connection.
     pub(crate) fn poll_connect(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.0.with(|state| {
+        self.0.with_lock(|state| {
             if state.accepted {
                 Poll::Ready(Ok(()))
-            } else if state.to_program.abandoned {
+            } else if state.to_program.is_reader_closed {
                 Poll::Ready(Err(ErrorKind::ConnectionRefused.into()))
             } else {
                 state.to_driver.reader = Some(cx.waker().clone());
@@ -233,12 +238,14 @@ impl DriverEnd {
     /// that request and fails with `ConnectionRefused`. A socket cannot give this guarantee, which
     /// makes any request safe to retry when it races with the shutdown of a service.
     pub(crate) fn poll_read(&self, cx: &mut Context<'_>) -> Poll<io::Result<BytesMut>> {
-        self.0.with(|state| {
-            if state.request_unseen && state.to_driver.len == 0 && state.to_driver.end.is_some() {
-                state.woken = [state.to_program.abandon(), state.to_program.close(End::Reset)];
+        self.0.with_lock(|state| {
+            if state.is_request_unread && state.to_driver.len == 0 && state.to_driver.end.is_some()
+            {
+                state.pending_wakers =
+                    [state.to_program.close_reader(), state.to_program.close(End::Reset)];
                 return Poll::Ready(Err(ErrorKind::ConnectionRefused.into()));
             }
-            state.to_driver.read(cx, READ_MAX, &mut state.woken[0])
+            state.to_driver.read(cx, READ_MAX, &mut state.pending_wakers[0])
         })
     }
 
@@ -249,55 +256,56 @@ impl DriverEnd {
         slices: &[IoSlice<'_>],
         begins_request: bool,
     ) -> Poll<io::Result<usize>> {
-        self.0.with(|state| {
-            state.request_unseen |= begins_request && state.to_driver.len == 0;
-            state.to_program.write(cx, slices, &mut state.woken[0])
+        self.0.with_lock(|state| {
+            state.is_request_unread |= begins_request && state.to_driver.len == 0;
+            state.to_program.write(cx, slices, &mut state.pending_wakers[0])
         })
     }
 
     /// Returns a function that checks whether the program has dropped or reset its end.
     pub(crate) fn monitor(&self) -> impl Fn() -> bool + use<> {
         let pipe = self.0.clone();
-        move || pipe.with(|state| state.to_program.abandoned)
+        move || pipe.with_lock(|state| state.to_program.is_reader_closed)
     }
 
     /// Returns a function that records how much of the output awaits an acknowledgment.
     pub(crate) fn progress_reporter(&self) -> impl Fn(usize) + use<> {
         let pipe = self.0.clone();
-        move |count| pipe.with(|state| state.unacknowledged = count)
+        move |count| pipe.with_lock(|state| state.unacknowledged = count)
     }
 
     /// Returns how the program has given up its end, if it has.
-    pub(crate) fn departure(&self) -> Option<Departure> {
-        self.0.with(|state| {
-            Some(match state.to_driver.end.filter(|_| state.to_program.abandoned)? {
-                End::Reset => Departure::Reset,
-                End::Finish if state.aborted => Departure::Failed,
-                End::Finish => Departure::Closed,
+    pub(crate) fn check_disconnect(&self) -> Option<Disconnect> {
+        self.0.with_lock(|state| {
+            Some(match state.to_driver.end.filter(|_| state.to_program.is_reader_closed)? {
+                End::Reset => Disconnect::Reset,
+                End::Finish if state.aborted => Disconnect::Failed,
+                End::Finish => Disconnect::Closed,
             })
         })
     }
 
     /// Ends the output after the bytes written so far.
     pub(crate) fn finish(&self) {
-        self.0.with(|state| state.woken[0] = state.to_program.close(End::Finish));
+        self.0.with_lock(|state| state.pending_wakers[0] = state.to_program.close(End::Finish));
     }
 }
 
 impl Drop for DriverEnd {
     fn drop(&mut self) {
-        self.0.with(|state| {
-            state.woken = [state.to_program.close(End::Reset), state.to_driver.abandon()];
+        self.0.with_lock(|state| {
+            state.pending_wakers =
+                [state.to_program.close(End::Reset), state.to_driver.close_reader()];
         });
     }
 }
 
 impl Pipe {
     /// Runs `operation` under the lock, and then wakes the tasks that it has unblocked.
-    fn with<T>(&self, operation: impl FnOnce(&mut State) -> T) -> T {
+    fn with_lock<T>(&self, operation: impl FnOnce(&mut State) -> T) -> T {
         let mut state = lock(&self.0);
         let output = operation(&mut state);
-        let woken = mem::take(&mut state.woken);
+        let woken = mem::take(&mut state.pending_wakers);
         drop(state);
         woken.into_iter().flatten().for_each(Waker::wake);
         output
@@ -319,7 +327,7 @@ impl Direction {
             return Poll::Ready(Ok(bytes));
         }
         match self.end {
-            _ if self.abandoned => Poll::Ready(Err(ErrorKind::ConnectionReset.into())),
+            _ if self.is_reader_closed => Poll::Ready(Err(ErrorKind::ConnectionReset.into())),
             Some(End::Reset) => Poll::Ready(Err(ErrorKind::ConnectionReset.into())),
             Some(End::Finish) => {
                 self.drained = true;
@@ -339,7 +347,7 @@ impl Direction {
         slices: &[IoSlice<'_>],
         woken: &mut Option<Waker>,
     ) -> Poll<io::Result<usize>> {
-        if self.abandoned || self.end.is_some() {
+        if self.is_reader_closed || self.end.is_some() {
             return Poll::Ready(Err(ErrorKind::BrokenPipe.into()));
         }
         let offered = slices.iter().fold(0, |sum, slice| slice.len().saturating_add(sum));
@@ -374,8 +382,8 @@ impl Direction {
     }
 
     /// Ends the reader's side and discards the unread bytes. Returns the writer to wake.
-    fn abandon(&mut self) -> Option<Waker> {
-        (self.abandoned, self.len, self.chunks) = (true, 0, VecDeque::new());
+    fn close_reader(&mut self) -> Option<Waker> {
+        (self.is_reader_closed, self.len, self.chunks) = (true, 0, VecDeque::new());
         self.writer.take()
     }
 }

@@ -13,11 +13,11 @@ pub struct Usage {
     written: usize,
 }
 
-struct Metered<'a, S>(S, &'a mut Usage);
+struct MeteredSocket<'a, S>(S, &'a mut Usage);
 
 impl Usage {
     /// Returns the number of bytes read in the given turn.
-    pub const fn read_in(&self, turn: u64) -> usize {
+    pub const fn bytes_read_in(&self, turn: u64) -> usize {
         if self.turn == turn { self.read } else { 0 }
     }
 
@@ -26,11 +26,11 @@ impl Usage {
         if self.turn != turn {
             *self = Self { turn, read: 0, written: 0 };
         }
-        Metered(socket, self)
+        MeteredSocket(socket, self)
     }
 }
 
-impl<S: Socket> Socket for Metered<'_, S> {
+impl<S: Socket> Socket for MeteredSocket<'_, S> {
     fn read(&mut self) -> Result<BytesMut, Stop> {
         if self.1.read >= BYTES_PER_TURN {
             return Err(Stop::Later);

@@ -3,7 +3,7 @@
 use super::RETRY_DELAY;
 use super::scheduler::Scheduler;
 use crate::driver::acceptor::Acceptor;
-use crate::driver::connection::{fault, is_connection_error};
+use crate::driver::connection::{classify_error, is_connection_error};
 use crate::driver::connection_balancer::BalancerHandle;
 use crate::driver::ready::Token;
 use crate::log;
@@ -24,12 +24,12 @@ pub(super) struct Listeners<P: Platform> {
     /// The connection balancer, which decides whether this worker accepts on shared ports.
     balancer: Option<BalancerHandle>,
     /// The connection balancer's latest decision on whether this worker accepts.
-    listens: bool,
+    is_accepting: bool,
     /// Set after `accept` failed, usually for lack of file descriptors. Accepting resumes at this
     /// time, or earlier if a connection closes.
     retry_at: Option<Instant>,
     /// Rate limit for logging `accept` failures.
-    errors: Throttle,
+    error_throttle: Throttle,
     /// Ports whose listeners are closed but that still have handshakes in progress.
     closed: Vec<Port>,
 }
@@ -45,17 +45,29 @@ pub(super) struct Occupancy {
 
 impl<P: Platform> Listeners<P> {
     pub(super) fn new(acceptors: Vec<Acceptor<P>>, balancer: Option<BalancerHandle>) -> Self {
-        let (acceptors, errors) = (acceptors.into_iter().map(Some).collect(), Throttle::default());
-        Self { acceptors, balancer, listens: true, retry_at: None, errors, closed: Vec::new() }
+        let (acceptors, error_throttle) =
+            (acceptors.into_iter().map(Some).collect(), Throttle::default());
+        Self {
+            acceptors,
+            balancer,
+            is_accepting: true,
+            retry_at: None,
+            error_throttle,
+            closed: Vec::new(),
+        }
     }
 
     /// Starts an event loop turn. If the worker should shed load, returns the start of the latest
     /// load measurement.
-    pub(super) fn begin<L>(&mut self, now: Instant, queues: &mut Scheduler<L>) -> Option<Instant> {
+    pub(super) fn begin_turn<L>(
+        &mut self,
+        now: Instant,
+        queues: &mut Scheduler<L>,
+    ) -> Option<Instant> {
         if self.retry_at.take_if(|at| *at <= now).is_some() {
             self.wake_all(queues);
         }
-        self.balancer.as_mut()?.begin(now)
+        self.balancer.as_mut()?.sample_load(now)
     }
 
     /// Returns when a failed `accept` is retried.
@@ -89,7 +101,7 @@ impl<P: Platform> Listeners<P> {
                     let port = acceptor.port;
                     *slot = None;
                     // Fixed ports are additional listeners of the proxy port.
-                    if self.on(port).next().is_none() {
+                    if self.acceptors_on(port).next().is_none() {
                         self.closed.push(port);
                         self.handshake_ended(port, occupancy.handshakes, queues);
                     }
@@ -99,8 +111,8 @@ impl<P: Platform> Listeners<P> {
                 Poll::Ready(Err(error)) if is_connection_error(&error) => {}
                 Poll::Ready(Err(error)) => {
                     self.retry_at = Some(now + RETRY_DELAY);
-                    if self.errors.admit(now, LOG_INTERVAL).is_some() {
-                        log::accept_failed(fault(&error));
+                    if self.error_throttle.admit(now, LOG_INTERVAL).is_some() {
+                        log::accept_failed(classify_error(&error));
                     }
                 }
             }
@@ -125,8 +137,8 @@ impl<P: Platform> Listeners<P> {
             return has_capacity;
         };
         let full = self.acceptors.iter().flatten().any(|one| one.is_shared() && one.paused);
-        let accepts = handle.accepts(now, occupancy.connections, full);
-        match (mem::replace(&mut self.listens, accepts), accepts) {
+        let accepts = handle.should_accept(now, occupancy.connections, full);
+        match (mem::replace(&mut self.is_accepting, accepts), accepts) {
             (false, true) => self.wake_all(queues),
             (true, false) => self.acceptors.iter_mut().flatten().for_each(Acceptor::deregister),
             (false, false) | (true, true) => {}
@@ -145,7 +157,7 @@ impl<P: Platform> Listeners<P> {
         for port in self.closed.extract_if(.., |closed| *closed == port && left == 0) {
             queues.push(Input::Unlistened(port));
         }
-        for (index, acceptor) in self.on(port) {
+        for (index, acceptor) in self.acceptors_on(port) {
             if mem::take(&mut acceptor.paused) {
                 queues.wake(Token::Accept(index));
             }
@@ -166,18 +178,18 @@ impl<P: Platform> Listeners<P> {
     }
 
     /// Closes a port's listeners after accepting the connections in their backlogs.
-    pub(super) fn unlisten<L>(&mut self, now: Instant, port: Port, queues: &mut Scheduler<L>) {
+    pub(super) fn close_port<L>(&mut self, now: Instant, port: Port, queues: &mut Scheduler<L>) {
         self.balancer.iter().for_each(|handle| handle.drain(now));
-        if self.on(port).next().is_none() {
+        if self.acceptors_on(port).next().is_none() {
             queues.push(Input::Unlistened(port));
         }
-        for (index, acceptor) in self.on(port) {
+        for (index, acceptor) in self.acceptors_on(port) {
             acceptor.closing = true;
             queues.wake(Token::Accept(index));
         }
     }
 
-    fn on(&mut self, port: Port) -> impl Iterator<Item = (usize, &mut Acceptor<P>)> {
+    fn acceptors_on(&mut self, port: Port) -> impl Iterator<Item = (usize, &mut Acceptor<P>)> {
         let all = self.acceptors.iter_mut().enumerate();
         all.filter_map(move |(at, one)| Some((at, one.as_mut().filter(|one| one.port == port)?)))
     }

@@ -7,7 +7,7 @@ use std::{mem, vec};
 /// One state machine's access to the mailboxes of its process.
 pub(crate) struct Messages<L> {
     pub(crate) mailboxes: Mailboxes<L>,
-    me: Address,
+    address: Address,
     /// The rest of the batch that was last taken from the mailbox.
     incoming: Option<vec::IntoIter<L>>,
     /// The undelivered messages for each mailbox.
@@ -19,16 +19,19 @@ pub(crate) struct Messages<L> {
 pub(super) struct Aborted;
 
 impl<L> Messages<L> {
-    pub(super) fn new(mailboxes: Mailboxes<L>, me: Address) -> Self {
+    pub(super) fn new(mailboxes: Mailboxes<L>, address: Address) -> Self {
         let outgoing = (0..mailboxes.len()).map(|_| Vec::new()).collect();
-        Self { mailboxes, me, incoming: None, outgoing, has_outgoing: false }
+        Self { mailboxes, address, incoming: None, outgoing, has_outgoing: false }
     }
 
     /// Returns the next message, or `None` at the end of a batch. The next call takes a new batch.
     pub(super) fn receive(&mut self) -> Result<Option<L>, Aborted> {
         if self.incoming.is_none() {
             let mut messages = Vec::new();
-            if self.mailboxes.mailbox(self.me).is_some_and(|own| !own.take_messages(&mut messages))
+            if self
+                .mailboxes
+                .mailbox(self.address)
+                .is_some_and(|own| !own.take_messages(&mut messages))
             {
                 return Err(Aborted);
             }
@@ -68,6 +71,6 @@ impl<L> Messages<L> {
 
     /// Closes the state machine's own mailbox.
     pub(crate) fn close(&self) {
-        self.mailboxes.mailbox(self.me).inspect(|own| own.close());
+        self.mailboxes.mailbox(self.address).inspect(|own| own.close());
     }
 }

@@ -6,8 +6,8 @@ use super::RETRY_DELAY;
 use super::listeners::LOG_INTERVAL;
 use super::scheduler::Scheduler;
 use crate::driver::acceptor::Acceptor;
-use crate::driver::connection::{fault, is_connection_error};
-use crate::driver::ready::{Ready, Token};
+use crate::driver::connection::{classify_error, is_connection_error};
+use crate::driver::ready::{ReadyQueue, Token};
 use crate::log;
 use crate::sys::listen;
 use crate::sys::platform::Platform;
@@ -30,7 +30,7 @@ pub(super) struct PublicPorts<P: Platform> {
     stalled: BTreeSet<u16>,
     retry_at: Option<Instant>,
     /// Rate limit for logging those failures.
-    errors: Throttle,
+    error_throttle: Throttle,
 }
 
 struct Listener<P: Platform> {
@@ -44,7 +44,7 @@ impl<P: Platform> PublicPorts<P> {
             open: BTreeMap::new(),
             stalled: BTreeSet::new(),
             retry_at: None,
-            errors: Throttle::default(),
+            error_throttle: Throttle::default(),
         }
     }
 
@@ -52,7 +52,7 @@ impl<P: Platform> PublicPorts<P> {
         &mut self,
         address: SocketAddr,
         endpoint: EndpointId,
-        ready: &Arc<Ready>,
+        ready: &Arc<ReadyQueue>,
     ) -> io::Result<()> {
         let token = Token::PublicPort(address.port());
         let acceptor = Acceptor::open(token, Port::Proxy, listen::bind(address)?, ready)?;
@@ -93,8 +93,8 @@ impl<P: Platform> PublicPorts<P> {
                 Ok(accepted) => return accepted.ok_or(Stop::Pending),
                 Err(error) if is_connection_error(&error) => {}
                 Err(error) => {
-                    if self.errors.admit(now, LOG_INTERVAL).is_some() {
-                        log::accept_failed(fault(&error));
+                    if self.error_throttle.admit(now, LOG_INTERVAL).is_some() {
+                        log::accept_failed(classify_error(&error));
                     }
                     self.stalled.insert(number);
                     self.retry_at.get_or_insert(now + RETRY_DELAY);
@@ -106,7 +106,7 @@ impl<P: Platform> PublicPorts<P> {
     }
 
     /// Starts an event loop turn.
-    pub(super) fn begin<L>(&mut self, now: Instant, queues: &mut Scheduler<L>) {
+    pub(super) fn begin_turn<L>(&mut self, now: Instant, queues: &mut Scheduler<L>) {
         if self.retry_at.take_if(|at| *at <= now).is_some() {
             for number in mem::take(&mut self.stalled) {
                 queues.wake(Token::PublicPort(number));

@@ -21,7 +21,7 @@ pub trait Io<H: Host> {
     fn scheduler(&mut self) -> &mut Scheduler<H::Letter>;
 
     /// Returns a connection's transport and scheduling state, or `None` if it is closed.
-    fn connection(&mut self, conn: ConnId) -> Option<(&mut Channel, &mut Slot)>;
+    fn connection(&mut self, conn: ConnId) -> Option<(&mut Channel, &mut ScheduleState)>;
 
     /// Completes a pending connect, or calls [`Channel::read`] within the connection's budget.
     fn read(&mut self, host: &H, conn: ConnId) -> Result<Event, Stop>;
@@ -36,7 +36,7 @@ pub trait Io<H: Host> {
     fn deliver(&mut self) -> bool;
 
     /// Handles the successful end of a connection's handshake.
-    fn opened(&mut self, conn: ConnId, origin: Origin);
+    fn on_handshake_done(&mut self, conn: ConnId, origin: Origin);
 
     /// Drops a broken connection, and queues the input that reports it.
     fn fail(&mut self, conn: ConnId, fault: Fault);
@@ -49,11 +49,11 @@ pub struct Scheduler<L> {
     /// Inputs queued for the state machine.
     inputs: VecDeque<Input<L>>,
     /// Event sources that still have to be polled in this turn.
-    todo: VecDeque<Token>,
+    this_turn: VecDeque<Token>,
     /// Event sources to poll in the next turn without waiting for a wakeup.
-    later: Vec<Token>,
+    next_turn: Vec<Token>,
     /// Connections that may have data to write. May contain duplicates.
-    unwritten: VecDeque<ConnId>,
+    pending_writes: VecDeque<ConnId>,
     /// The connections of the current batch, whose results the state machine has not received yet.
     batch: Vec<ConnId>,
     /// Connections whose reading was paused in this turn for lack of read capacity.
@@ -61,18 +61,18 @@ pub struct Scheduler<L> {
     /// Connections whose reading is postponed until the data read so far has been written.
     deferred: VecDeque<ConnId>,
     /// The bytes read in the current burst.
-    burst: usize,
+    burst_bytes: usize,
     burst_max: usize,
     /// Whether the state machine has received input since it was last polled, and so may have more
     /// to write.
-    unpolled: bool,
+    needs_poll: bool,
     /// The number of reads that have advanced a TLS handshake in this turn.
     handshake_steps: usize,
 }
 
 /// The scheduling state of one connection.
 #[derive(Default, Debug)]
-pub struct Slot {
+pub struct ScheduleState {
     /// The bytes that the socket has transferred in the current turn.
     pub usage: Usage,
     in_batch: bool,
@@ -87,29 +87,29 @@ impl<L> Scheduler<L> {
         Self {
             turn: 0,
             inputs: VecDeque::new(),
-            todo: VecDeque::new(),
-            later: Vec::new(),
-            unwritten: VecDeque::new(),
+            this_turn: VecDeque::new(),
+            next_turn: Vec::new(),
+            pending_writes: VecDeque::new(),
             batch: Vec::new(),
             paused: Vec::new(),
             deferred: VecDeque::new(),
-            burst: 0,
+            burst_bytes: 0,
             burst_max,
-            unpolled: false,
+            needs_poll: false,
             handshake_steps: 0,
         }
     }
 
     /// Starts a turn.
-    pub fn begin(&mut self) {
+    pub fn begin_turn(&mut self) {
         self.turn += 1;
         self.paused.clear();
-        (self.burst, self.handshake_steps) = (0, 0);
+        (self.burst_bytes, self.handshake_steps) = (0, 0);
     }
 
     /// Ends a turn, and returns whether the next turn has work without a wakeup.
-    pub fn end(&mut self) -> bool {
-        self.todo.extend(self.later.drain(..));
+    pub fn end_turn(&mut self) -> bool {
+        self.this_turn.extend(self.next_turn.drain(..));
         !self.is_idle()
     }
 
@@ -120,12 +120,12 @@ impl<L> Scheduler<L> {
 
     /// Returns whether no event source waits to be polled.
     pub fn is_idle(&self) -> bool {
-        self.todo.is_empty()
+        self.this_turn.is_empty()
     }
 
     /// Queues an event source for polling.
     pub fn wake(&mut self, token: Token) {
-        self.todo.push_back(token);
+        self.this_turn.push_back(token);
     }
 
     /// Queues an input for the state machine.
@@ -134,8 +134,8 @@ impl<L> Scheduler<L> {
     }
 
     /// Queues a connection for writing.
-    pub fn want_write(&mut self, conn: ConnId) {
-        self.unwritten.push_back(conn);
+    pub fn queue_write(&mut self, conn: ConnId) {
+        self.pending_writes.push_back(conn);
     }
 }
 
@@ -145,35 +145,35 @@ pub fn next_input<H: Host>(io: &mut impl Io<H>, host: &H) -> Option<Input<H::Let
     loop {
         let queues = io.scheduler();
         if let Some(input) = queues.inputs.pop_front() {
-            queues.unpolled = true;
+            queues.needs_poll = true;
             return Some(input);
         }
-        match queues.todo.front().copied() {
+        match queues.this_turn.front().copied() {
             Some(Token::Read(_)) => read_batch(io, host),
             Some(Token::Write(conn)) => {
-                queues.todo.pop_front();
-                queues.want_write(conn);
+                queues.this_turn.pop_front();
+                queues.queue_write(conn);
             }
             Some(token) => match io.poll_source(host, token) {
                 Ok(input) => {
-                    io.scheduler().unpolled = true;
+                    io.scheduler().needs_poll = true;
                     return Some(input);
                 }
                 Err(stop) => {
                     let queues = io.scheduler();
-                    queues.todo.pop_front();
-                    queues.later.extend((stop == Stop::Later).then_some(token));
+                    queues.this_turn.pop_front();
+                    queues.next_turn.extend((stop == Stop::Later).then_some(token));
                 }
             },
             None if read_deferred(io) || io.deliver() => {}
-            None if !io.scheduler().unwritten.is_empty() => write_batch(io, host),
+            None if !io.scheduler().pending_writes.is_empty() => write_batch(io, host),
             None if resume_paused(io, host) => {}
             None => {
                 let queues = io.scheduler();
-                if mem::take(&mut queues.unpolled) || queues.deferred.is_empty() {
+                if mem::take(&mut queues.needs_poll) || queues.deferred.is_empty() {
                     return None;
                 }
-                queues.burst = 0;
+                queues.burst_bytes = 0;
             }
         }
     }
@@ -187,8 +187,8 @@ pub fn resume_reading<H: Host>(io: &mut impl Io<H>, conn: ConnId) {
 }
 
 /// Sends a FIN after the last byte of the connection's outbox.
-pub fn finish<H: Host>(io: &mut impl Io<H>, host: &H, conn: ConnId) {
-    let Some((channel, &mut Slot { deferred, .. })) = io.connection(conn) else { return };
+pub fn shutdown_write<H: Host>(io: &mut impl Io<H>, host: &H, conn: ConnId) {
+    let Some((channel, &mut ScheduleState { deferred, .. })) = io.connection(conn) else { return };
     channel.finish();
     // Send the FIN now if possible, so that the shutdown is clean even if the state machine closes
     // the connection next or has already dropped it.
@@ -198,20 +198,20 @@ pub fn finish<H: Host>(io: &mut impl Io<H>, host: &H, conn: ConnId) {
     {
         return io.fail(conn, fault);
     }
-    io.scheduler().want_write(conn);
+    io.scheduler().queue_write(conn);
 }
 
-/// Reads once from each of the next few connections in the `todo` queue. Connections that produced
-/// input stay in the queue, to be read again.
+/// Reads once from each of the next few connections in the `this_turn` queue. Connections that
+/// produced input stay in the queue, to be read again.
 fn read_batch<H: Host>(io: &mut impl Io<H>, host: &H) {
     let mut bytes = 0;
     while bytes < BATCH_BYTES
         && io.scheduler().batch.len() < BATCH
-        && let Some(&Token::Read(conn)) = io.scheduler().todo.front()
+        && let Some(&Token::Read(conn)) = io.scheduler().this_turn.front()
         && io.connection(conn).is_none_or(|(_, slot)| !slot.in_batch)
     {
-        io.scheduler().todo.pop_front();
-        if defer(io, conn) {
+        io.scheduler().this_turn.pop_front();
+        if defer_read(io, conn) {
             continue;
         }
         match read(io, host, conn) {
@@ -219,19 +219,19 @@ fn read_batch<H: Host>(io: &mut impl Io<H>, host: &H) {
             // Any input other than data ends the batch, because it may change how the state machine
             // treats the other connections.
             Ok(None) => break,
-            Err(Stop::Later) => io.scheduler().later.push(Token::Read(conn)),
+            Err(Stop::Later) => io.scheduler().next_turn.push(Token::Read(conn)),
             Err(Stop::Broken(fault)) => io.fail(conn, fault),
             Err(Stop::Pending) => {}
         }
     }
-    end_batch(io, |queues, conn| queues.todo.push_front(Token::Read(conn)));
+    end_batch(io, |queues, conn| queues.this_turn.push_front(Token::Read(conn)));
 }
 
 /// Reads from a connection and queues the resulting input. Returns its size if it is data.
 fn read<H: Host>(io: &mut impl Io<H>, host: &H, conn: ConnId) -> Result<Option<usize>, Stop> {
     let &mut Scheduler { turn, handshake_steps, .. } = io.scheduler();
     let (channel, slot) = io.connection(conn).ok_or(Stop::Pending)?;
-    let (was_open, before) = (channel.is_open(), slot.usage.read_in(turn));
+    let (was_open, before) = (channel.is_open(), slot.usage.bytes_read_in(turn));
     let is_handshaking = !was_open && channel.is_tls();
     // TLS handshakes that have already started get a larger budget per turn than new ones.
     // Otherwise, when many clients connect at once, all handshakes would advance slowly and time
@@ -243,7 +243,7 @@ fn read<H: Host>(io: &mut impl Io<H>, host: &H, conn: ConnId) -> Result<Option<u
     let found = io.read(host, conn);
     let (channel, slot) = io.connection(conn).ok_or(Stop::Pending)?;
     slot.in_batch = found.is_ok();
-    let stepped = is_handshaking && slot.usage.read_in(turn) > before;
+    let stepped = is_handshaking && slot.usage.bytes_read_in(turn) > before;
     let opened = matches!(found, Ok(Event::Open)) || channel.is_open() != was_open;
     // Schedule a write if the connection has just opened, to send the output buffered so far, or if
     // the transport has unsent bytes of its own.
@@ -258,7 +258,7 @@ fn read<H: Host>(io: &mut impl Io<H>, host: &H, conn: ConnId) -> Result<Option<u
         queues.paused.push(conn);
     }
     if write {
-        queues.want_write(conn);
+        queues.queue_write(conn);
     }
     if let Some(message) = notice.and_then(|notice| host.notice(notice)) {
         queues.push(Input::Letter(message));
@@ -266,13 +266,13 @@ fn read<H: Host>(io: &mut impl Io<H>, host: &H, conn: ConnId) -> Result<Option<u
     let size = input.map(|input| {
         let size =
             if let Input::Received { bytes, .. } = &input { Some(bytes.len()) } else { None };
-        queues.burst += size.unwrap_or(0);
+        queues.burst_bytes += size.unwrap_or(0);
         queues.batch.push(conn);
         queues.push(input);
         size
     });
     if opened {
-        io.opened(conn, origin);
+        io.on_handshake_done(conn, origin);
     }
     size
 }
@@ -282,13 +282,13 @@ fn read<H: Host>(io: &mut impl Io<H>, host: &H, conn: ConnId) -> Result<Option<u
 ///
 /// Connections that have read less are all read before anything is written, so that no request is
 /// sent to a peer whose FIN has already arrived.
-fn defer<H: Host>(io: &mut impl Io<H>, conn: ConnId) -> bool {
-    let &mut Scheduler { turn, burst, burst_max, .. } = io.scheduler();
-    if burst < burst_max {
+fn defer_read<H: Host>(io: &mut impl Io<H>, conn: ConnId) -> bool {
+    let &mut Scheduler { turn, burst_bytes, burst_max, .. } = io.scheduler();
+    if burst_bytes < burst_max {
         return false;
     }
     let Some((_, slot)) = io.connection(conn) else { return false };
-    let deferred = slot.usage.read_in(turn) >= burst_max / 8;
+    let deferred = slot.usage.bytes_read_in(turn) >= burst_max / 8;
     slot.deferred = deferred;
     io.scheduler().deferred.extend(deferred.then_some(conn));
     deferred
@@ -297,12 +297,12 @@ fn defer<H: Host>(io: &mut impl Io<H>, conn: ConnId) -> bool {
 /// Resumes reading from the next postponed connection, unless the burst is complete. Returns
 /// whether a connection was resumed.
 fn read_deferred<H: Host>(io: &mut impl Io<H>) -> bool {
-    let Scheduler { burst, burst_max, deferred, .. } = io.scheduler();
-    let Some(conn) = deferred.pop_front_if(|_| burst < burst_max) else { return false };
+    let Scheduler { burst_bytes, burst_max, deferred, .. } = io.scheduler();
+    let Some(conn) = deferred.pop_front_if(|_| burst_bytes < burst_max) else { return false };
     if let Some((_, slot)) = io.connection(conn) {
         slot.deferred = false;
         io.scheduler().wake(Token::Read(conn));
-        io.scheduler().want_write(conn);
+        io.scheduler().queue_write(conn);
     }
     true
 }
@@ -319,11 +319,11 @@ fn resume_paused<H: Host>(io: &mut impl Io<H>, host: &H) -> bool {
     !io.scheduler().is_idle()
 }
 
-/// Writes once to each of the next few connections in the `unwritten` queue. Connections that
+/// Writes once to each of the next few connections in the `pending_writes` queue. Connections that
 /// accepted bytes stay in the queue, to be written again.
 fn write_batch<H: Host>(io: &mut impl Io<H>, host: &H) {
     while io.scheduler().batch.len() < BATCH
-        && let Some(conn) = io.scheduler().unwritten.pop_front()
+        && let Some(conn) = io.scheduler().pending_writes.pop_front()
     {
         // Skip a connection that is already in this batch: the state machine has not advanced its
         // outbox yet, so the same bytes would be sent twice.
@@ -331,7 +331,7 @@ fn write_batch<H: Host>(io: &mut impl Io<H>, host: &H) {
             write(io, host, conn);
         }
     }
-    end_batch(io, |queues, conn| queues.unwritten.push_front(conn));
+    end_batch(io, |queues, conn| queues.pending_writes.push_front(conn));
 }
 
 /// Writes a connection's outbox to its socket and queues the resulting input.
@@ -349,7 +349,7 @@ fn write<H: Host>(io: &mut impl Io<H>, host: &H, conn: ConnId) {
             io.scheduler().batch.push(conn);
         }
         Err(Stop::Pending) => {}
-        Err(Stop::Later) => io.scheduler().later.push(Token::Write(conn)),
+        Err(Stop::Later) => io.scheduler().next_turn.push(Token::Write(conn)),
         // The peer may have sent data before it reset the connection. Read that data first; the
         // read then ends with the same error.
         Err(Stop::Broken(Fault::Reset)) if channel.is_reading() && host.read_capacity(conn) > 0 => {
@@ -372,7 +372,7 @@ fn end_batch<H: Host>(io: &mut impl Io<H>, requeue: impl Fn(&mut Scheduler<H::Le
 /// The number of bytes of large bodies that the production driver reads before it switches to
 /// writing. This much data is still in the CPU cache when it is written. A smaller value would make
 /// each write too small to be efficient.
-pub const BURST: usize = 512 * 1024;
+pub const BURST_BYTES: usize = 512 * 1024;
 /// The number of bytes at which a batch of reads ends: one full read buffer.
 const BATCH_BYTES: usize = crate::sys::platform::READ_MAX;
 /// The number of TLS handshake steps (reads that advance a handshake) per turn, after which new

@@ -5,7 +5,7 @@ mod mock_platform;
 
 use super::*;
 use crate::sys::listen;
-use crate::transport::stream::preface::{Facts, Preface, Verdict};
+use crate::transport::stream::preface::{ConnectionMetadata, Preface, Verdict};
 use crate::transport::tls::TlsPort;
 use bytes::Buf as _;
 use mock_platform::{ARRIVED, MockPlatform, READ};
@@ -89,8 +89,8 @@ impl Preface for PortByte {
         1
     }
 
-    fn inspect(&self, bytes: &[u8], facts: &mut Facts) -> Verdict {
-        let Some(port) = bytes.first() else { return Verdict::Need(1) };
+    fn inspect(&self, bytes: &[u8], facts: &mut ConnectionMetadata) -> Verdict {
+        let Some(port) = bytes.first() else { return Verdict::NeedBytes(1) };
         facts.peer.set_port((*port).into());
         Verdict::Continue(1)
     }
@@ -133,12 +133,12 @@ fn large_body_is_forwarded_in_bursts_after_other_connections_are_read() {
     let mut node = Node::new(1, &TransportFactory::plain());
     let peers = [PROXY; 2].map(|port| node.connect(port));
     let [large, small] = peers.each_ref().map(|peer| peer.local_addr().unwrap());
-    let burst = BURST / READ;
+    let burst = BURST_BYTES / READ;
     ARRIVED.set([(large, 3 * burst), (small, 1)].into());
     let worker = &mut node.workers[0];
     let [large, small] = [0, 1].map(|nth| Token::Read(worker.host.accepted[nth]));
     // Put a timer event between the two reads, so that the driver handles them in separate batches.
-    for token in [large, Token::Alarm, small] {
+    for token in [large, Token::Timer, small] {
         worker.sockets.scheduler.wake(token);
     }
     worker.turn();
@@ -150,7 +150,7 @@ fn large_body_is_forwarded_in_bursts_after_other_connections_are_read() {
 fn pending_input_is_read_before_writing_to_the_same_peer() {
     let mut node = Node::new(1, &TransportFactory::plain());
     let peer = node.connect(PROXY);
-    let reads = 3 * BURST / READ;
+    let reads = 3 * BURST_BYTES / READ;
     ARRIVED.set([(peer.local_addr().unwrap(), reads)].into());
     let Worker { sockets, host } = &mut node.workers[0];
     host.outbox.put(b"request");
@@ -170,7 +170,7 @@ impl Node {
     fn new(workers: u16, transports: &TransportFactory) -> Self {
         let bind = |port| (port, listen::bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap());
         let ports = [Port::Proxy, Port::Upstream, Port::Admin].map(bind);
-        let mailboxes = Mailboxes::new(workers).balanced(LIMIT);
+        let mailboxes = Mailboxes::new(workers).with_balancer(LIMIT);
         let worker = |number| {
             let me = Address::Worker(WorkerId(number));
             let ready = Arc::clone(&mailboxes.mailbox(me).unwrap().ready);
@@ -248,9 +248,9 @@ impl Worker {
         for source in sources {
             self.sockets.scheduler.wake(source.take());
         }
-        self.sockets.begin(Instant::ZERO, &self.host);
+        self.sockets.begin_turn(Instant::ZERO, &self.host);
         drive(&mut self.host, Instant::ZERO, &mut self.sockets);
-        self.sockets.scheduler.end();
+        self.sockets.scheduler.end_turn();
     }
 }
 

@@ -5,11 +5,11 @@ mod service;
 mod support;
 
 pub use ports::UdpPort;
-pub(super) use ports::{Opened, Ports};
+pub(super) use ports::{NewFlow, Ports};
 pub(super) use service::ServiceSocket;
 pub(crate) use support::check_support;
 
-use super::ready::Ready;
+use super::ready::ReadyQueue;
 use crate::sys::platform::Platform;
 use pico_core::Instant;
 use pico_core::internal::udp::{DropCounts, DropReason};
@@ -22,20 +22,20 @@ pub(crate) struct Udp<P: Platform> {
     pub(super) now: Instant,
     pub(super) ports: Ports<P>,
     /// The datagrams that the sockets to services have dropped in this turn.
-    losses: DropCounts,
+    drops: DropCounts,
     /// The space for one batch of datagrams. It is allocated on first use.
     buffer: Vec<u8>,
 }
 
 impl<P: Platform> Udp<P> {
-    pub(super) fn new(ready: &Arc<Ready>) -> Self {
-        let (ports, losses) = (Ports::new(ready), DropCounts::default());
-        Self { now: Instant::ZERO, ports, losses, buffer: Vec::new() }
+    pub(super) fn new(ready: &Arc<ReadyQueue>) -> Self {
+        let (ports, drops) = (Ports::new(ready), DropCounts::default());
+        Self { now: Instant::ZERO, ports, drops, buffer: Vec::new() }
     }
 
     /// Adds the datagrams that this turn has dropped to the process's counters.
-    pub(super) fn publish_losses(&mut self) {
-        for own in [&mut self.losses].into_iter().chain(self.ports.losses()) {
+    pub(super) fn publish_drops(&mut self) {
+        for own in [&mut self.drops].into_iter().chain(self.ports.drops()) {
             if *own != DropCounts::default() {
                 for (total, count) in DROPPED.iter().zip(mem::take(own).0) {
                     total.fetch_add(count, Ordering::Relaxed);
@@ -51,7 +51,7 @@ pub(crate) fn dropped() -> impl Iterator<Item = (&'static str, u64)> {
 }
 
 /// Returns space for `count` datagrams. The system maps only the pages that datagrams reach.
-fn space(buffer: &mut Vec<u8>, count: usize) -> &mut [u8] {
+fn batch_buffer(buffer: &mut Vec<u8>, count: usize) -> &mut [u8] {
     if buffer.len() < count * DATAGRAM_BYTES {
         *buffer = vec![0; count * DATAGRAM_BYTES];
     }

@@ -1,7 +1,7 @@
 //! A node's public UDP ports.
 
-use super::{DATAGRAM_BYTES, DATAGRAMS_PER_TURN, Udp, space, support};
-use crate::driver::ready::{Ready, Token};
+use super::{DATAGRAM_BYTES, DATAGRAMS_PER_TURN, Udp, batch_buffer, support};
+use crate::driver::ready::{ReadyQueue, Token};
 use crate::sys::platform::{Datagrams as _, Platform};
 use crate::sys::udp::PublicSocket;
 use crate::transport::stream::{self, Stop};
@@ -35,7 +35,7 @@ pub(crate) struct Ports<P: Platform> {
     open: BTreeMap<usize, Port<P>>,
     added: usize,
     flows: Option<Box<Flows>>,
-    ready: Arc<Ready>,
+    ready: Arc<ReadyQueue>,
 }
 
 struct Port<P: Platform> {
@@ -47,7 +47,7 @@ struct Port<P: Platform> {
 }
 
 /// A new flow, which the driver must report as a connection.
-pub(crate) struct Opened {
+pub(crate) struct NewFlow {
     pub(crate) conn: ConnId,
     pub(crate) peer: SocketAddr,
     pub(crate) info: ConnectionInfo,
@@ -56,7 +56,7 @@ pub(crate) struct Opened {
 }
 
 impl<P: Platform> Ports<P> {
-    pub(super) fn new(ready: &Arc<Ready>) -> Self {
+    pub(super) fn new(ready: &Arc<ReadyQueue>) -> Self {
         Self { open: BTreeMap::new(), added: 0, flows: None, ready: Arc::clone(ready) }
     }
 
@@ -79,7 +79,7 @@ impl<P: Platform> Ports<P> {
             .collect()
     }
 
-    pub(super) fn losses(&mut self) -> Option<&mut DropCounts> {
+    pub(super) fn drops(&mut self) -> Option<&mut DropCounts> {
         self.flows.as_mut().map(|flows| &mut flows.drops)
     }
 }
@@ -92,13 +92,14 @@ impl<P: Platform> Udp<P> {
         index: usize,
         ids: &mut ConnIds,
         mut wake: impl FnMut(ConnId),
-    ) -> (Vec<Opened>, Stop) {
+    ) -> (Vec<NewFlow>, Stop) {
         let mut opened = Vec::new();
         let (Some(port), Some(flows)) = (self.ports.open.get_mut(&index), &mut self.ports.flows)
         else {
             return (opened, Stop::Pending);
         };
-        let (space, mut metas) = (space(&mut self.buffer, BATCH), [RecvMeta::default(); BATCH]);
+        let (space, mut metas) =
+            (batch_buffer(&mut self.buffer, BATCH), [RecvMeta::default(); BATCH]);
         for _ in 0..DATAGRAMS_PER_TURN / BATCH {
             let mut slots = space.chunks_mut(DATAGRAM_BYTES);
             let mut slots = [(); BATCH].map(|()| IoSliceMut::new(slots.next().unwrap_or_default()));
@@ -123,7 +124,7 @@ impl<P: Platform> Udp<P> {
                         ReceiveOutcome::Opened { conn, evicted } => {
                             let peer =
                                 SocketAddr::new(key.peer.ip().to_canonical(), key.peer.port());
-                            opened.push(Opened { conn, peer, info: port.info(&key), evicted });
+                            opened.push(NewFlow { conn, peer, info: port.info(&key), evicted });
                         }
                     }
                 }

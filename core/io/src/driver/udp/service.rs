@@ -1,7 +1,7 @@
 //! An agent's socket for one flow.
 
-use super::{DATAGRAMS_PER_TURN, Udp, space};
-use crate::driver::connection::fault;
+use super::{DATAGRAMS_PER_TURN, Udp, batch_buffer};
+use crate::driver::connection::classify_error;
 use crate::sys::platform::{Datagrams as _, Platform};
 use crate::sys::udp;
 use crate::transport::stream::{self, Stop};
@@ -37,16 +37,16 @@ impl<P: Platform> ServiceSocket<P> {
     /// Moves the service's datagrams into the queue, even if the tunnel has no room. In the
     /// kernel's buffer, they could wait for any time.
     pub(crate) fn receive(&mut self, udp: &mut Udp<P>, waker: &Waker) {
-        let (space, cx) = (space(&mut udp.buffer, 1), &mut Context::from_waker(waker));
+        let (space, cx) = (batch_buffer(&mut udp.buffer, 1), &mut Context::from_waker(waker));
         for _ in 0..DATAGRAMS_PER_TURN {
             match self.socket.poll_read_with(cx, &mut |socket| (&*socket).read(space)) {
                 Poll::Pending => return,
                 Poll::Ready(Ok(length)) => {
                     self.is_answered = true;
                     let datagram = space.get(..length).unwrap_or_default();
-                    self.queue.push(udp.now, datagram, &mut udp.losses);
+                    self.queue.push(udp.now, datagram, &mut udp.drops);
                 }
-                Poll::Ready(Err(error)) => self.failure = self.failure.or(refusal(&error)),
+                Poll::Ready(Err(error)) => self.failure = self.failure.or(service_error(&error)),
             }
         }
         waker.wake_by_ref();
@@ -70,7 +70,7 @@ struct Io<'a, P: Platform> {
 
 impl<P: Platform> stream::Socket for Io<'_, P> {
     fn read(&mut self) -> Result<BytesMut, Stop> {
-        let bytes = self.service.queue.pop(self.udp.now, &mut self.udp.losses);
+        let bytes = self.service.queue.pop(self.udp.now, &mut self.udp.drops);
         bytes.ok_or(self.service.failure.map_or(Stop::Pending, Stop::Broken))
     }
 
@@ -80,14 +80,14 @@ impl<P: Platform> stream::Socket for Io<'_, P> {
         for piece in outbox.pieces() {
             decoder.push(piece, |datagram| {
                 if let Err(error) = socket.send(datagram) {
-                    self.udp.losses.add(DropReason::Socket, 1);
-                    *failure = failure.or(refusal(&error));
+                    self.udp.drops.add(DropReason::Socket, 1);
+                    *failure = failure.or(service_error(&error));
                 }
             });
         }
         // A local service refuses at once, but not every runtime wakes a reader for that.
         if !*is_answered && let Ok(Some(error)) = socket.take_error() {
-            *failure = failure.or(refusal(&error));
+            *failure = failure.or(service_error(&error));
         }
         if failure.is_some() {
             self.waker.wake_by_ref();
@@ -103,8 +103,8 @@ impl<P: Platform> stream::Socket for Io<'_, P> {
 
 /// Returns the fault if an error concerns the service, and not only one datagram. Windows reports
 /// a closed port as a reset.
-fn refusal(error: &io::Error) -> Option<Fault> {
-    let fault = fault(error);
+fn service_error(error: &io::Error) -> Option<Fault> {
+    let fault = classify_error(error);
     let is_closed = matches!(fault, Fault::Refused | Fault::Reset);
     is_closed.then_some(Fault::Refused).or(Some(fault).filter(|it| *it == Fault::Unreachable))
 }

@@ -10,7 +10,7 @@ use crate::sys::thread::lock;
 use pico_core::Instant;
 use pico_core::host::{Action, App, Event, Held, Input, Io, Raw};
 use pico_core::id::ConnId;
-use relay::{Key, Kind};
+use relay::{Kind, TimerKey};
 pub use runner::BalancerThread;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
@@ -28,7 +28,7 @@ pub struct Balancer {
     nodes: Vec<Node>,
     retires_late: Duration,
     /// The index of the next node in round-robin order.
-    turn: usize,
+    next_index: usize,
     /// The source of `nodes`, if the balancer does not probe them.
     directory: Option<Directory>,
     io: Io<Self>,
@@ -55,7 +55,7 @@ struct Node {
     ready: bool,
     /// The time until which the node still receives new connections even if it is not ready (the
     /// end of the deregistration delay).
-    until: Instant,
+    serve_until: Instant,
     probe: Option<ConnId>,
 }
 
@@ -64,17 +64,17 @@ impl Balancer {
     /// probe. `retires_late` is the deregistration delay.
     pub fn new(now: Instant, backends: Vec<Backend>, retires_late: Duration) -> Self {
         let (nodes, io) = (Vec::new(), Io::default());
-        let mut balancer = Self { nodes, retires_late, turn: 0, directory: None, io };
+        let mut balancer = Self { nodes, retires_late, next_index: 0, directory: None, io };
         let now = balancer.io.clock.advance(now);
         for (at, backend) in backends.into_iter().enumerate() {
-            balancer.nodes.push(Node { backend, ready: false, until: now, probe: None });
-            balancer.io.timers.set(Key::Ask(at), now);
+            balancer.nodes.push(Node { backend, ready: false, serve_until: now, probe: None });
+            balancer.io.timers.set(TimerKey::Probe(at), now);
         }
         balancer
     }
 
     /// Creates a load balancer that uses the nodes in `directory`, without probing them.
-    pub(crate) fn following(now: Instant, directory: Directory) -> Self {
+    pub(crate) fn with_directory(now: Instant, directory: Directory) -> Self {
         Self { directory: Some(directory), ..Self::new(now, Vec::new(), Duration::ZERO) }
     }
 
@@ -85,7 +85,7 @@ impl Balancer {
 
     /// Returns the incoming connection for which the backend connection `back` was dialed.
     pub fn front(&self, back: ConnId) -> Option<ConnId> {
-        if let Kind::Back { front } = self.io.conns.get(back)?.own { Some(front) } else { None }
+        if let Kind::Backend { front } = self.io.conns.get(back)?.own { Some(front) } else { None }
     }
 
     /// Starts a readiness probe of a node and schedules the next one.
@@ -94,12 +94,12 @@ impl Balancer {
         // If the previous probe is still unanswered, the node is not ready.
         let old = self.nodes.get(at).and_then(|node| node.probe);
         if let Some(end) = old.and_then(|old| self.drop_conn(old, true)) {
-            self.probe_ended(at, &end);
+            self.on_probe_ended(at, &end);
         }
         let Some(node) = self.nodes.get_mut(at) else { return };
-        let probe = Kind::Probe { node: at, answer: Some(Vec::new()) };
+        let probe = Kind::Probe { node: at, response: Some(Vec::new()) };
         node.probe = Some(self.io.dial(node.backend.admin, Raw::default(), probe));
-        self.io.timers.set(Key::Ask(at), now + PROBE_INTERVAL);
+        self.io.timers.set(TimerKey::Probe(at), now + PROBE_INTERVAL);
     }
 
     /// Records the result of a readiness probe. An unanswered probe counts as not ready.
@@ -107,7 +107,7 @@ impl Balancer {
         let late = self.io.clock.now() + self.retires_late;
         let Some(node) = self.nodes.get_mut(at) else { return };
         if node.ready && !ready {
-            node.until = late;
+            node.serve_until = late;
         }
         node.ready = ready;
     }
@@ -117,36 +117,38 @@ impl Balancer {
     /// [`DIALS_MAX`] attempts have been made.
     fn choose(&mut self, tried: &[usize]) -> Option<usize> {
         if let Some(directory) = &self.directory {
-            let ready = |&backend| Node { backend, ready: true, until: Instant::ZERO, probe: None };
+            let ready =
+                |&backend| Node { backend, ready: true, serve_until: Instant::ZERO, probe: None };
             let directory = lock(directory);
             self.nodes = directory.iter().flatten().map(ready).collect();
         }
         let count = self.nodes.len();
         let used = |at: &usize| self.uses(*at);
-        let mut in_turn = (self.turn..self.turn + count).map(|at| at % count).filter(used);
+        let mut in_turn =
+            (self.next_index..self.next_index + count).map(|at| at % count).filter(used);
         let again = in_turn.clone().next().filter(|_| tried.len() < DIALS_MAX);
         let chosen = in_turn.find(|at| !tried.contains(at)).or(again)?;
-        self.turn = chosen + 1;
+        self.next_index = chosen + 1;
         Some(chosen)
     }
 
     /// Removes a connection, and closes its socket if that is still open.
     fn drop_conn(&mut self, conn: ConnId, is_open: bool) -> Option<Held<Self>> {
-        self.io.timers.clear(Key::Connect(conn));
+        self.io.timers.clear(TimerKey::Connect(conn));
         if is_open { self.close(conn) } else { self.io.forget(conn) }
     }
 }
 
 impl Node {
     fn is_used(&self, now: Instant) -> bool {
-        self.ready || now < self.until
+        self.ready || now < self.serve_until
     }
 }
 
 impl App for Balancer {
     type Machine = Raw;
     type Own = Kind;
-    type Key = Key;
+    type Key = TimerKey;
     type Letter = ();
 
     fn io(&self) -> &Io<Self> {
@@ -159,11 +161,11 @@ impl App for Balancer {
 
     fn react(&mut self, input: Input<()>) {
         if let Input::Accepted { conn, port, .. } = input {
-            self.accepted(conn, port);
+            self.on_accepted(conn, port);
         } else if let Input::Connected { conn, .. } = input {
-            self.connected(conn);
+            self.on_connected(conn);
         } else if let Input::Unreachable { conn, .. } = input {
-            self.unreachable(conn, false);
+            self.on_dial_failed(conn, false);
         } else if let Input::Letter(()) = input {
             self.io.actions.push_back(Action::Done);
         }
@@ -171,24 +173,24 @@ impl App for Balancer {
 
     fn act(&mut self, conn: ConnId, event: Event) {
         match event {
-            Event::Received(bytes) => self.received(conn, &bytes),
-            Event::Sent(_) => self.sent(conn),
-            Event::Eof | Event::Truncated => self.eof(conn),
-            Event::Lost(_) => self.lost(conn),
+            Event::Received(bytes) => self.on_received(conn, &bytes),
+            Event::Sent(_) => self.on_sent(conn),
+            Event::Eof | Event::Truncated => self.on_eof(conn),
+            Event::Lost(_) => self.on_lost(conn),
         }
     }
 
-    fn fire(&mut self, key: Key) {
+    fn fire(&mut self, key: TimerKey) {
         match key {
-            Key::Ask(node) => self.start_probe(node),
-            Key::Connect(conn) => self.unreachable(conn, true),
+            TimerKey::Probe(node) => self.start_probe(node),
+            TimerKey::Connect(conn) => self.on_dial_failed(conn, true),
         }
     }
 
     /// Applies backpressure: the read capacity is the free space in the paired connection's outbox.
     fn room_for(&self, conn: ConnId) -> usize {
         let Some(end) = self.io.conns.get(conn) else { return 0 };
-        let other = end.other().and_then(|other| self.io.conns.get(other));
+        let other = end.paired_conn().and_then(|other| self.io.conns.get(other));
         BUFFER_MAX.saturating_sub(other.map_or(0, |other| other.machine.outbox.len()))
     }
 }

@@ -10,38 +10,38 @@ use pico_core::id::ConnId;
 pub enum Kind {
     /// An incoming connection accepted on `port`. `back` is the connection to the node that it is
     /// relayed to, and `tried` lists the nodes dialed so far, in order.
-    Front { back: Option<ConnId>, port: Port, tried: Vec<usize> },
+    Frontend { back: Option<ConnId>, port: Port, tried: Vec<usize> },
     /// A connection to a node, which relays the incoming connection `front`.
-    Back { front: ConnId },
-    /// A readiness probe of `node`. `answer` buffers the response until its status line is
+    Backend { front: ConnId },
+    /// A readiness probe of `node`. `response` buffers the response until its status line is
     /// complete.
-    Probe { node: usize, answer: Option<Vec<u8>> },
+    Probe { node: usize, response: Option<Vec<u8>> },
 }
 
 /// A timer of the load balancer.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Key {
+pub enum TimerKey {
     /// The next readiness probe of the node with this index.
-    Ask(usize),
+    Probe(usize),
     /// The connect timeout of a backend connection.
     Connect(ConnId),
 }
 
 impl Kind {
     /// Returns the paired connection to which this connection's bytes are relayed.
-    pub(super) fn other(&self) -> Option<ConnId> {
+    pub(super) fn paired_conn(&self) -> Option<ConnId> {
         match self {
-            Self::Front { back, .. } => *back,
-            Self::Back { front } => Some(*front),
+            Self::Frontend { back, .. } => *back,
+            Self::Backend { front } => Some(*front),
             Self::Probe { .. } => None,
         }
     }
 }
 
 impl Balancer {
-    pub(super) fn accepted(&mut self, conn: ConnId, port: Port) {
+    pub(super) fn on_accepted(&mut self, conn: ConnId, port: Port) {
         let full = self.io.conns.len() >= CONNS_MAX;
-        let front = Kind::Front { back: None, port, tried: Vec::new() };
+        let front = Kind::Frontend { back: None, port, tried: Vec::new() };
         self.io.accept(conn, Raw::default(), front);
         if full {
             self.drop_conn(conn, true);
@@ -53,7 +53,7 @@ impl Balancer {
     /// Dials a node for the incoming connection `front`, passing on the bytes already received from
     /// it. Resets `front` if no node is available.
     fn dial(&mut self, front: ConnId, buffered: Outbox) {
-        let Some(Kind::Front { port, tried, .. }) = self.io.conns.get(front).map(|end| &end.own)
+        let Some(Kind::Frontend { port, tried, .. }) = self.io.conns.get(front).map(|end| &end.own)
         else {
             return;
         };
@@ -73,95 +73,95 @@ impl Balancer {
             return;
         };
         tried.push(node);
-        let back = self.io.dial(to, Raw::new(buffered), Kind::Back { front });
+        let back = self.io.dial(to, Raw::new(buffered), Kind::Backend { front });
         if let Some(end) = self.io.conns.get_mut(front) {
-            end.own = Kind::Front { back: Some(back), port, tried };
+            end.own = Kind::Frontend { back: Some(back), port, tried };
         }
-        self.io.timers.set(Key::Connect(back), self.io.clock.now() + CONNECT_TIMEOUT);
+        self.io.timers.set(TimerKey::Connect(back), self.io.clock.now() + CONNECT_TIMEOUT);
     }
 
-    pub(super) fn connected(&mut self, conn: ConnId) {
-        self.io.timers.clear(Key::Connect(conn));
+    pub(super) fn on_connected(&mut self, conn: ConnId) {
+        self.io.timers.clear(TimerKey::Connect(conn));
         let Some(end) = self.io.conns.get_mut(conn) else { return };
         match end.own {
             Kind::Probe { .. } => end.machine.outbox.put(PROBE_REQUEST),
-            Kind::Back { front } => {
+            Kind::Backend { front } => {
                 if self.io.conns.get(front).is_some_and(|front| front.ended) {
                     self.finish(conn);
                 }
             }
-            Kind::Front { .. } => {}
+            Kind::Frontend { .. } => {}
         }
     }
 
     /// Handles a connect attempt that failed or timed out.
-    pub(super) fn unreachable(&mut self, conn: ConnId, late: bool) {
+    pub(super) fn on_dial_failed(&mut self, conn: ConnId, late: bool) {
         let Some(end) = self.drop_conn(conn, late) else { return };
         match end.own {
-            Kind::Probe { node, .. } => self.probe_ended(node, &end),
-            Kind::Back { front } => self.dial(front, end.machine.outbox),
-            Kind::Front { .. } => {}
+            Kind::Probe { node, .. } => self.on_probe_ended(node, &end),
+            Kind::Backend { front } => self.dial(front, end.machine.outbox),
+            Kind::Frontend { .. } => {}
         }
     }
 
-    pub(super) fn received(&mut self, conn: ConnId, bytes: &[u8]) {
+    pub(super) fn on_received(&mut self, conn: ConnId, bytes: &[u8]) {
         let Some(end) = self.io.conns.get_mut(conn) else { return };
         match &mut end.own {
-            Kind::Probe { node, answer: Some(answer) } => {
+            Kind::Probe { node, response: Some(answer) } => {
                 // Buffer the probe's response only until the status line is complete, and ignore
                 // the rest.
                 answer.extend_from_slice(bytes);
                 if answer.contains(&b'\n') {
                     let (node, ready) = (*node, answer.starts_with(PROBE_READY));
-                    end.own = Kind::Probe { node, answer: None };
+                    end.own = Kind::Probe { node, response: None };
                     self.set_ready(node, ready);
                 }
             }
-            Kind::Front { back: Some(other), .. } | Kind::Back { front: other } => {
+            Kind::Frontend { back: Some(other), .. } | Kind::Backend { front: other } => {
                 let other = *other;
                 if let Some(end) = self.io.conns.get_mut(other) {
                     end.machine.outbox.put(bytes);
                 }
                 self.tell(other);
             }
-            Kind::Probe { answer: None, .. } | Kind::Front { back: None, .. } => {}
+            Kind::Probe { response: None, .. } | Kind::Frontend { back: None, .. } => {}
         }
     }
 
     /// Handles a completed write, which frees buffer space so that the paired connection can be
     /// read again.
-    pub(super) fn sent(&mut self, conn: ConnId) {
-        let other = self.io.conns.get(conn).and_then(|end| end.other());
+    pub(super) fn on_sent(&mut self, conn: ConnId) {
+        let other = self.io.conns.get(conn).and_then(|end| end.paired_conn());
         self.tell(conn);
         if let Some(other) = other {
             self.tell(other);
         }
-        self.close_if_over(conn);
+        self.close_if_finished(conn);
     }
 
-    pub(super) fn eof(&mut self, conn: ConnId) {
+    pub(super) fn on_eof(&mut self, conn: ConnId) {
         let Some(end) = self.io.conns.get(conn) else { return };
         match end.own {
             Kind::Probe { node, .. } => {
                 self.finish(conn);
                 if let Some(end) = self.drop_conn(conn, true) {
-                    self.probe_ended(node, &end);
+                    self.on_probe_ended(node, &end);
                 }
             }
-            Kind::Front { .. } | Kind::Back { .. } => {
-                if let Some(other) = end.other() {
+            Kind::Frontend { .. } | Kind::Backend { .. } => {
+                if let Some(other) = end.paired_conn() {
                     self.finish(other);
                 }
-                self.close_if_over(conn);
+                self.close_if_finished(conn);
             }
         }
     }
 
     /// Closes both connections of a pair once each has received a FIN and flushed its outbox.
-    fn close_if_over(&mut self, conn: ConnId) {
+    fn close_if_finished(&mut self, conn: ConnId) {
         let over = |end: &Held<Self>| end.ended && end.machine.outbox.is_empty() && end.is_open();
         let Some(end) = self.io.conns.get(conn).filter(|end| over(end)) else { return };
-        let Some(other) = end.other() else { return };
+        let Some(other) = end.paired_conn() else { return };
         if self.io.conns.get(other).is_some_and(over) {
             self.drop_conn(conn, true);
             self.drop_conn(other, true);
@@ -169,23 +169,23 @@ impl Balancer {
     }
 
     /// Handles a broken connection by also closing its paired connection.
-    pub(super) fn lost(&mut self, conn: ConnId) {
+    pub(super) fn on_lost(&mut self, conn: ConnId) {
         let Some(end) = self.drop_conn(conn, false) else { return };
         match end.own {
-            Kind::Probe { node, .. } => self.probe_ended(node, &end),
-            Kind::Front { back: Some(other), .. } | Kind::Back { front: other } => {
+            Kind::Probe { node, .. } => self.on_probe_ended(node, &end),
+            Kind::Frontend { back: Some(other), .. } | Kind::Backend { front: other } => {
                 self.drop_conn(other, true);
             }
-            Kind::Front { back: None, .. } => {}
+            Kind::Frontend { back: None, .. } => {}
         }
     }
 
     /// Handles the end of a probe connection. If the probe got no response, the node is not ready.
-    pub(super) fn probe_ended(&mut self, node: usize, kind: &Kind) {
+    pub(super) fn on_probe_ended(&mut self, node: usize, kind: &Kind) {
         if let Some(node) = self.nodes.get_mut(node) {
             node.probe = None;
         }
-        if matches!(kind, Kind::Probe { answer: Some(_), .. }) {
+        if matches!(kind, Kind::Probe { response: Some(_), .. }) {
             self.set_ready(node, false);
         }
     }

@@ -93,7 +93,7 @@ impl Client {
             settings,
             outputs,
         };
-        client.settle();
+        client.perform_actions();
         client
     }
 
@@ -111,7 +111,7 @@ impl Client {
                 }
             }
             self.machine.tick(self.clock.now());
-            self.settle();
+            self.perform_actions();
         }
     }
 
@@ -120,7 +120,7 @@ impl Client {
     }
 
     /// Performs the pending actions.
-    fn settle(&mut self) {
+    fn perform_actions(&mut self) {
         while let Some(action) = self.machine.poll() {
             match action {
                 Action::ToNode(update) => {

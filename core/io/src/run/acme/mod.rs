@@ -25,22 +25,22 @@ use std::sync::{Mutex, PoisonError};
 use std::thread::JoinHandle;
 
 /// An ACME client whose port is bound and that is ready to run.
-pub(super) struct Plan {
+pub(super) struct BoundClient {
     /// The channel needs no limit: it carries changes of records and files, and one result for each
     /// of the client's own requests.
     events: Sender<Event>,
-    /// The mutex only keeps the node's public `Plan` type `Sync`.
+    /// The mutex only keeps the node's public `BoundClient` type `Sync`.
     receiver: Mutex<Receiver<Event>>,
     dns: Option<DnsPort>,
 }
 
 /// A running ACME client. Dropping it stops the client.
-pub(super) struct Running {
+pub(super) struct RunningClient {
     events: Sender<Event>,
     thread: Option<JoinHandle<()>>,
 }
 
-impl Plan {
+impl BoundClient {
     /// Binds the DNS port. Returns `None` if the node has no automatic certificates.
     pub(super) fn bind(server: &Server) -> Result<Option<Self>, String> {
         let Some(acme) = &server.acme else { return Ok(None) };
@@ -65,18 +65,18 @@ impl Plan {
         (clock, seed): (Clock, &Seed),
         (mailboxes, watcher): (Mailboxes<Message>, Option<Watcher>),
         node: &ControlPlane,
-    ) -> io::Result<Running> {
+    ) -> io::Result<RunningClient> {
         let events = self.events;
         let receiver = self.receiver.into_inner().unwrap_or_else(PoisonError::into_inner);
         let dns = self.dns.map(|sockets| DnsServer::start::<P>(clock, sockets)).transpose()?;
         let outputs = client::Outputs { mailboxes, watcher, dns, events: events.clone() };
         let client = Client::new::<P>(server, (clock, seed), outputs, node);
         let thread = spawn("pico-acme", move || client.run(&receiver))?;
-        Ok(Running { events, thread: Some(thread) })
+        Ok(RunningClient { events, thread: Some(thread) })
     }
 }
 
-impl Drop for Running {
+impl Drop for RunningClient {
     fn drop(&mut self) {
         _ = self.events.send(Event::Stop);
         _ = self.thread.take().map(JoinHandle::join);

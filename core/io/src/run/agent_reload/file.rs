@@ -14,7 +14,7 @@ use std::time::Duration;
 pub(super) struct WatchedFile {
     path: PathBuf,
     /// The contents at the last poll, or why they could not be read.
-    seen: Result<String, String>,
+    last_contents: Result<String, String>,
     state: State,
 }
 
@@ -31,7 +31,7 @@ enum State {
 impl WatchedFile {
     /// Tracks the file from which the configuration was loaded at startup.
     pub(super) fn new(path: PathBuf) -> Self {
-        Self { seen: text::read_once(&path), path, state: State::Applied }
+        Self { last_contents: text::read_once(&path), path, state: State::Applied }
     }
 
     /// Calls `load` if the file has new contents that have settled, and logs its error. Returns the
@@ -42,9 +42,9 @@ impl WatchedFile {
             Ok(metadata) if !metadata.is_file() => Err("not a regular file".into()),
             Ok(_) | Err(_) => text::read(&self.path, FILE_MAX),
         };
-        if found != self.seen {
-            (self.seen, self.state) = (found, State::Changed);
-            return SETTLE_TIME;
+        if found != self.last_contents {
+            (self.last_contents, self.state) = (found, State::Changed);
+            return DEBOUNCE_TIME;
         }
         if matches!(self.state, State::Applied) {
             return POLL_INTERVAL;
@@ -59,13 +59,13 @@ impl WatchedFile {
             let kept = "the previous configuration remains in effect";
             log::file_unusable("the configuration file", kept, &why.replace('\n', "; "));
         }
-        SETTLE_TIME
+        DEBOUNCE_TIME
     }
 }
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long new contents must stay unchanged.
-const SETTLE_TIME: Duration = Duration::from_secs(1);
+const DEBOUNCE_TIME: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {

@@ -4,12 +4,12 @@ mod file;
 mod profiles;
 mod table;
 
-use super::exposed::Exposed;
+use super::exposed_ports::ExposedPorts;
 use super::folders::Folders;
 use super::token_file;
 use super::users_file::UsersFiles;
 use super::watch::Watcher;
-use crate::config::{AGENT_KEYS, Agent, Gates, Refusal, Setting, Warning};
+use crate::config::{AGENT_KEYS, Agent, ListenerAccessRules, Refusal, Setting, Warning};
 use crate::driver::mail::Mailboxes;
 use crate::log;
 use crate::transport::stream::TransportFactory;
@@ -61,8 +61,8 @@ struct Reloader {
     table: Table,
     profiles: Profiles,
     folders: Folders,
-    gates: Gates,
-    exposed: Arc<Exposed>,
+    access_rules: ListenerAccessRules,
+    exposed_ports: Arc<ExposedPorts>,
     users: UsersFiles,
     token: TokenSource,
 }
@@ -79,7 +79,7 @@ struct TokenSource {
 pub(super) fn watch(
     reload: Reload,
     agent: &Agent,
-    exposed: Arc<Exposed>,
+    exposed_ports: Arc<ExposedPorts>,
     folders: Folders,
     (mailboxes, transports, workers): (Mailboxes<Message>, TransportFactory, u16),
 ) -> io::Result<Watcher> {
@@ -93,12 +93,12 @@ pub(super) fn watch(
         mailboxes,
         profiles,
         folders,
-        gates: agent.gates.clone(),
-        exposed,
+        access_rules: agent.gates.clone(),
+        exposed_ports,
     };
     Watcher::spawn_with_cause(Duration::ZERO, move |is_requested| {
         reloader.users.poll(&reloader.mailboxes);
-        reloader.exposed.remove_expired();
+        reloader.exposed_ports.remove_expired();
         let is_due = is_requested || reloader.reload.is_automatic;
         if is_due { file.poll(|| reloader.reload()) } else { file::POLL_INTERVAL }
     })
@@ -108,7 +108,7 @@ impl Reloader {
     /// Loads the configuration and applies it. Applies nothing if it is invalid.
     fn reload(&mut self) -> Result<(), String> {
         let (mut agent, settings) = (self.reload.load)().map_err(|Refusal(why)| why)?;
-        agent.gates.keep_links(&self.gates);
+        agent.gates.keep_links(&self.access_rules);
         let mut fixed = changed_fixed_keys(&self.reload.settings, &settings);
         self.folders.reload(&mut agent, &self.mailboxes).map_err(|why| why.to_string())?;
         let entries = entries(&agent, &mut self.profiles);
@@ -127,12 +127,12 @@ impl Reloader {
                 self.mailboxes.send_to_workers(Message::Token(BearerToken(token)));
             }
         }
-        self.gates.clone_from(&agent.gates);
+        self.access_rules.clone_from(&agent.gates);
         self.users.track_only(&agent.users);
         let differences = self.table.update(entries);
         let changes: Vec<_> =
             differences.iter().map(|(_, difference)| change(difference)).collect();
-        self.exposed.update(&agent);
+        self.exposed_ports.update(&agent);
         (self.reload.notify)(&agent, &changes);
         let count = |kind| changes.iter().filter(|(change, _)| *change == kind).count();
         log::config_reloaded([Change::Added, Change::Changed, Change::Removed].map(count));

@@ -55,8 +55,9 @@ impl Table {
     /// endpoint, those that keep their service are paired first.
     pub(super) fn update(&mut self, wanted: Vec<Entry>) -> Vec<(Location, Difference)> {
         let same_service = |entry: &Entry| (endpoint(entry), entry.options.service_name());
-        let (mut pairs, old, new) = pair(mem::take(&mut self.running), wanted, same_service);
-        let (more, removed, added) = pair(old, new, endpoint);
+        let (mut pairs, old, new) =
+            match_listeners(mem::take(&mut self.running), wanted, same_service);
+        let (more, removed, added) = match_listeners(old, new, endpoint);
         pairs.extend(more);
         let mut differences = Vec::new();
         for ((location, old), new) in pairs {
@@ -89,7 +90,7 @@ fn endpoint(entry: &Entry) -> (EndpointId, Option<bool>) {
 type Running = (Location, Entry);
 
 /// Pairs old and new listeners that have the same key. Also returns the rest of each list.
-fn pair<K: Ord>(
+fn match_listeners<K: Ord>(
     old: Vec<Running>,
     new: Vec<Entry>,
     key: impl Fn(&Entry) -> K,

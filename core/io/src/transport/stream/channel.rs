@@ -2,7 +2,7 @@
 //! drivers, including the simulator, share this read loop and write loop.
 
 use super::preface::{Preface, Rejection, Stage};
-use super::under_tls::ProxyTls;
+use super::proxy_tls::ProxyTls;
 use super::{Event, Session as _, Transport};
 use crate::transport::tls;
 use bytes::BytesMut;
@@ -66,26 +66,26 @@ pub struct Channel {
     info: Option<Box<ConnectionInfo>>,
     origin: Origin,
     /// Whether the state machine has been notified of this connection.
-    known: bool,
+    is_announced: bool,
     /// Whether the transport session has received any bytes.
     has_read: bool,
     /// Plaintext that was read ahead, either by a preface or together with a proxy's CONNECT
     /// response.
-    early: BytesMut,
-    reading: Reading,
-    finish: Finish,
+    read_ahead: BytesMut,
+    read_state: ReadState,
+    write_shutdown: WriteShutdown,
     /// The number of plaintext bytes that are encrypted but not yet fully written to the socket.
     /// They are reported as sent only afterwards, so that the state machine does not close the
     /// connection with output still buffered here.
-    sealed: usize,
+    encrypted_bytes: usize,
     /// The error of a failed write. It is held back until the data that the peer sent earlier has
     /// been read.
     write_error: Option<Fault>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Reading {
-    On,
+enum ReadState {
+    Active,
     /// Reading is paused until the state machine reports that it has read capacity again.
     Paused,
     /// The peer has closed its side of the stream.
@@ -98,8 +98,8 @@ enum Reading {
 
 /// The shutdown state of the write side.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Finish {
-    No,
+pub(super) enum WriteShutdown {
+    NotRequested,
     /// The FIN is sent once all output has been written.
     Requested,
     /// The transport's closing record is queued, but the socket has not accepted it yet.
@@ -109,7 +109,7 @@ pub(super) enum Finish {
 
 impl Channel {
     /// Creates the channel of a UDP flow, to which no preface or encryption applies.
-    pub(crate) fn of_flow(port: Port, peer: SocketAddr) -> Self {
+    pub(crate) fn for_udp_flow(port: Port, peer: SocketAddr) -> Self {
         Self::with_prefaces(Origin::Accepted(port, peer), Transport::Plain, VecDeque::new())
     }
 
@@ -121,10 +121,10 @@ impl Channel {
     ) -> Self {
         let (Origin::Dialled(peer) | Origin::Accepted(_, peer)) = origin;
         let preface = (!prefaces.is_empty()).then(|| Box::new(Stage::new(prefaces, peer)));
-        let known =
+        let is_announced =
             matches!(origin, Origin::Accepted(..)) && preface.is_none() && transport.is_open();
-        let (reading, finish) = (Reading::On, Finish::No);
-        let early = BytesMut::new();
+        let (read_state, write_shutdown) = (ReadState::Active, WriteShutdown::NotRequested);
+        let read_ahead = BytesMut::new();
         let proxy =
             if let Transport::Connect(connect) = &transport { connect.proxy_tls() } else { None };
         let proxy = proxy.map(Box::new);
@@ -134,12 +134,12 @@ impl Channel {
             preface,
             info: None,
             origin,
-            known,
+            is_announced,
             has_read: false,
-            early,
-            reading,
-            finish,
-            sealed: 0,
+            read_ahead,
+            read_state,
+            write_shutdown,
+            encrypted_bytes: 0,
             write_error: None,
         }
     }
@@ -147,7 +147,7 @@ impl Channel {
     /// Records that the TCP connect has completed. The state machine is notified before any
     /// handshake, so that it can estimate the round-trip time from the connect time.
     pub fn connected(&mut self) -> Event {
-        self.known = true;
+        self.is_announced = true;
         Event::Open
     }
 
@@ -157,15 +157,15 @@ impl Channel {
         if let Some(stage) = &mut self.preface {
             let rest = stage.run(socket, &mut self.transport)?;
             self.end_preface(rest);
-            if self.known {
+            if self.is_announced {
                 return Ok(Event::Open);
             }
         }
-        if self.proxy.as_mut().is_some_and(|proxy| mem::take(&mut proxy.expires)) {
+        if self.proxy.as_mut().is_some_and(|proxy| mem::take(&mut proxy.has_pending_expiry)) {
             return Ok(Event::Expiring);
         }
         let Some(mut proxy) = self.proxy.take() else { return self.read_from(socket, capacity) };
-        let found = self.read_from(&mut proxy.over(socket), capacity);
+        let found = self.read_from(&mut proxy.wrap(socket), capacity);
         self.proxy = Some(proxy);
         found
     }
@@ -173,7 +173,7 @@ impl Channel {
     /// Records the facts that the prefaces found, and passes the remaining bytes to the transport.
     fn end_preface(&mut self, rest: BytesMut) {
         if let (Some(stage), Origin::Accepted(_, peer)) = (self.preface.take(), &mut self.origin) {
-            let (mut info, direct) = (stage.facts.info, mem::replace(peer, stage.facts.peer));
+            let (mut info, direct) = (stage.metadata.info, mem::replace(peer, stage.metadata.peer));
             info.proxy = (direct != *peer).then_some(direct);
             self.info = (info != ConnectionInfo::default()).then(|| Box::new(info));
         }
@@ -183,13 +183,13 @@ impl Channel {
                 self.has_read = true;
                 session.received(rest);
             }
-            None => (self.early, self.known) = (rest, true),
+            None => (self.read_ahead, self.is_announced) = (rest, true),
         }
     }
 
     /// Records the socket's own address, if the connection is for a TCP endpoint and no proxy has
     /// supplied the address to which the client connected.
-    pub(crate) fn fill_local(&mut self, local: impl FnOnce() -> Option<SocketAddr>) {
+    pub(crate) fn record_local_address(&mut self, local: impl FnOnce() -> Option<SocketAddr>) {
         if let Some(info) = self.info.as_mut().filter(|info| info.endpoint.is_some()) {
             info.local = info.local.or_else(local);
         }
@@ -198,25 +198,25 @@ impl Channel {
     /// Takes the notice that must precede [`Input::Accepted`], if the connection has just opened
     /// and there are additional facts about it.
     pub fn take_notice(&mut self, conn: ConnId) -> Option<Notice> {
-        self.info.take_if(|_| self.known).map(|info| Notice::Accepting { conn, info })
+        self.info.take_if(|_| self.is_announced).map(|info| Notice::Accepting { conn, info })
     }
 
     fn read_from(&mut self, socket: &mut impl Socket, capacity: usize) -> Result<Event, Stop> {
         loop {
             // Handshakes proceed regardless of the state machine's read capacity.
             let full = capacity == 0 && self.transport.is_open();
-            if full && self.reading == Reading::On {
-                self.reading = Reading::Paused;
+            if full && self.read_state == ReadState::Active {
+                self.read_state = ReadState::Paused;
             }
-            if full || self.reading == Reading::Ended {
+            if full || self.read_state == ReadState::Ended {
                 return Err(self.write_error.map_or(Stop::Pending, Stop::Broken));
             }
-            if self.reading == Reading::Discard {
+            if self.read_state == ReadState::Discard {
                 return Err(discard(socket));
             }
             let Some(session) = self.transport.session() else {
-                if !self.early.is_empty() {
-                    return Ok(Event::Bytes(mem::take(&mut self.early)));
+                if !self.read_ahead.is_empty() {
+                    return Ok(Event::Bytes(mem::take(&mut self.read_ahead)));
                 }
                 let bytes = socket.read()?;
                 if !bytes.is_empty() {
@@ -225,14 +225,14 @@ impl Channel {
                 if let Some(fault) = self.write_error {
                     return Err(Stop::Broken(fault));
                 }
-                self.reading = Reading::Ended;
+                self.read_state = ReadState::Ended;
                 return Ok(Event::End);
             };
             match session.poll() {
                 Ok(Some(event)) => {
-                    let known = mem::replace(&mut self.known, true);
+                    let known = mem::replace(&mut self.is_announced, true);
                     if event == Event::End {
-                        self.reading = Reading::Ended;
+                        self.read_state = ReadState::Ended;
                     }
                     if !known || event != Event::Open {
                         return Ok(event);
@@ -247,7 +247,7 @@ impl Channel {
                         return Ok(event);
                     }
                 }
-                Ok(None) if self.pass_proxy() => {
+                Ok(None) if self.finish_proxy_handshake() => {
                     if self.transport.is_open() {
                         return Ok(Event::Negotiated(None));
                     }
@@ -262,11 +262,12 @@ impl Channel {
                             self.has_read = true;
                             session.received(bytes);
                         }
-                        Some(_) | None => return self.truncated(),
+                        Some(_) | None => return self.on_truncated(),
                     }
                 }
-                Err(_) if self.is_tls() && !self.known => {
-                    (self.reading, self.finish) = (Reading::Discard, Finish::Requested);
+                Err(_) if self.is_tls() && !self.is_announced => {
+                    (self.read_state, self.write_shutdown) =
+                        (ReadState::Discard, WriteShutdown::Requested);
                     let _ = self.flush(socket).and_then(|()| self.end(socket));
                 }
                 Err(why) => {
@@ -289,7 +290,7 @@ impl Channel {
             stage.flush(socket)?;
         }
         let Some(mut proxy) = self.proxy.take() else { return self.write_to(socket, outbox) };
-        let written = self.write_to(&mut proxy.over(socket), outbox);
+        let written = self.write_to(&mut proxy.wrap(socket), outbox);
         self.proxy = Some(proxy);
         written
     }
@@ -300,8 +301,8 @@ impl Channel {
         outbox: Option<&Outbox>,
     ) -> Result<usize, Stop> {
         self.flush(socket)?;
-        if self.sealed > 0 {
-            return self.take_sealed(socket, outbox.map_or(0, Outbox::len));
+        if self.encrypted_bytes > 0 {
+            return self.take_encrypted_bytes(socket, outbox.map_or(0, Outbox::len));
         }
         let Some(outbox) = outbox.filter(|outbox| !outbox.is_empty()) else {
             self.end(socket)?;
@@ -314,7 +315,7 @@ impl Channel {
         let Some(session) = self.transport.session() else {
             return socket.write(outbox).inspect_err(|stop| self.write_error = stop.fault());
         };
-        self.sealed = session.seal(outbox);
+        self.encrypted_bytes = session.seal(outbox);
         let (records, broken) = (session.outbox().len(), is_tls && session.cut().is_some());
         let flushed = self.flush(socket);
         // Mark the plaintext that was just encrypted as committed, meaning that it may reach the
@@ -324,10 +325,10 @@ impl Channel {
         if self.write_error.is_none()
             || left.map(|left| left.len() - left.committed()) != Some(records)
         {
-            outbox.commit(self.sealed);
+            outbox.commit(self.encrypted_bytes);
         }
         flushed?;
-        match self.take_sealed(socket, outbox.len())? {
+        match self.take_encrypted_bytes(socket, outbox.len())? {
             // The TLS session has failed and can send nothing more. Report that now, or the writer
             // would wait forever.
             0 if broken => Err(Stop::Broken(Fault::Reset)),
@@ -339,39 +340,43 @@ impl Channel {
     /// Returns the number of plaintext bytes whose records have been written, out of `unsent`. The
     /// last bytes before a requested FIN also wait for the closing record, because the state
     /// machine may close the connection as soon as they are reported.
-    fn take_sealed(&mut self, socket: &mut impl Socket, unsent: usize) -> Result<usize, Stop> {
-        if self.sealed == unsent {
+    fn take_encrypted_bytes(
+        &mut self,
+        socket: &mut impl Socket,
+        unsent: usize,
+    ) -> Result<usize, Stop> {
+        if self.encrypted_bytes == unsent {
             self.end(socket)?;
         }
-        Ok(mem::take(&mut self.sealed))
+        Ok(mem::take(&mut self.encrypted_bytes))
     }
 
     /// Requests a shutdown of the write side: [`write`](Self::write) sends the FIN after the last
     /// byte.
     pub fn finish(&mut self) {
-        if self.finish == Finish::No {
-            self.finish = Finish::Requested;
+        if self.write_shutdown == WriteShutdown::NotRequested {
+            self.write_shutdown = WriteShutdown::Requested;
         }
     }
 
     /// Sends the transport's closing record and the FIN, if a shutdown was requested. All of the
     /// state machine's output must have been written first.
     pub fn end(&mut self, socket: &mut impl Socket) -> Result<(), Stop> {
-        if !matches!(self.finish, Finish::Requested | Finish::Queued) {
+        if !matches!(self.write_shutdown, WriteShutdown::Requested | WriteShutdown::Queued) {
             return Ok(());
         }
         if let Some(session) = self.transport.session()
-            && self.reading != Reading::Discard
+            && self.read_state != ReadState::Discard
         {
             if !session.is_open() {
                 return Err(Stop::Pending);
             }
             session.finish();
-            self.finish = Finish::Queued;
+            self.write_shutdown = WriteShutdown::Queued;
             self.flush(socket)?;
         }
         socket.finish();
-        self.finish = Finish::Done;
+        self.write_shutdown = WriteShutdown::Done;
         Ok(())
     }
 
@@ -379,7 +384,7 @@ impl Channel {
     pub fn resume(&mut self) -> bool {
         let paused = self.is_paused();
         if paused {
-            self.reading = Reading::On;
+            self.read_state = ReadState::Active;
         }
         paused
     }
@@ -387,7 +392,7 @@ impl Channel {
     /// Returns the handshake or authentication error that broke the connection, if there was one.
     pub fn handshake_error(&mut self) -> Option<HandshakeError> {
         match self.origin {
-            Origin::Dialled(_) if !self.known => None,
+            Origin::Dialled(_) if !self.is_announced => None,
             Origin::Dialled(_) | Origin::Accepted(..) => self.transport.session()?.cut(),
         }
     }
@@ -395,7 +400,7 @@ impl Channel {
     /// Returns the notice about an accepted connection whose TLS handshake has failed.
     pub(crate) fn handshake_failure(&mut self) -> Option<Notice> {
         let (Origin::Accepted(port, peer), Transport::Tls(tls), false) =
-            (self.origin, &mut self.transport, self.known)
+            (self.origin, &mut self.transport, self.is_announced)
         else {
             return None;
         };
@@ -442,7 +447,7 @@ impl Channel {
     /// inbound connection that the state machine was never notified of.
     pub fn lost<L>(&self, conn: ConnId, fault: Fault) -> Option<Input<L>> {
         match self.origin {
-            _ if self.known => Some(Input::Lost { conn, fault }),
+            _ if self.is_announced => Some(Input::Lost { conn, fault }),
             Origin::Dialled(_) => Some(Input::Unreachable { conn, fault }),
             Origin::Accepted(..) => None,
         }
@@ -461,7 +466,7 @@ impl Channel {
 
     /// Returns whether the state machine has been notified of this connection.
     pub const fn is_known(&self) -> bool {
-        self.known
+        self.is_announced
     }
 
     /// Returns whether the transport is plain TCP, without encryption.
@@ -491,12 +496,12 @@ impl Channel {
 
     /// Returns whether reading is active: it is not paused, and the stream has not ended.
     pub fn is_reading(&self) -> bool {
-        self.reading == Reading::On
+        self.read_state == ReadState::Active
     }
 
     /// Returns whether the peer has closed its side of the stream.
     pub(crate) fn has_ended(&self) -> bool {
-        self.reading == Reading::Ended
+        self.read_state == ReadState::Ended
     }
 
     /// Returns the error that reading reports after the data that has already arrived.
@@ -511,26 +516,26 @@ impl Channel {
 
     /// Returns whether reading is paused because the state machine has no read capacity.
     pub fn is_paused(&self) -> bool {
-        self.reading == Reading::Paused
+        self.read_state == ReadState::Paused
     }
 
     /// Returns whether the FIN has been sent, or is waiting only for the transport's closing record
     /// to be written.
     pub fn is_finished(&self) -> bool {
-        matches!(self.finish, Finish::Queued | Finish::Done)
+        matches!(self.write_shutdown, WriteShutdown::Queued | WriteShutdown::Done)
     }
 
     /// Replaces the HTTP CONNECT handshake with the transport to the server (TLS or plain TCP) once
     /// the proxy has accepted the request. Returns whether the transport changed.
-    fn pass_proxy(&mut self) -> bool {
+    fn finish_proxy_handshake(&mut self) -> bool {
         let Transport::Connect(connect) = &mut self.transport else { return false };
         let Some(opened) = connect.opened() else { return false };
-        (self.transport, self.early) = opened;
+        (self.transport, self.read_ahead) = opened;
         true
     }
 
     /// Handles a FIN that was not preceded by the transport's authenticated closing record.
-    fn truncated(&mut self) -> Result<Event, Stop> {
+    fn on_truncated(&mut self) -> Result<Event, Stop> {
         if let Some(fault) = self.write_error {
             return Err(Stop::Broken(fault));
         }
@@ -542,7 +547,7 @@ impl Channel {
             if matches!(self.origin, Origin::Dialled(_)) && tls.has_partial_record() {
                 return Err(Stop::Broken(Fault::Reset));
             }
-            self.reading = Reading::Ended;
+            self.read_state = ReadState::Ended;
             return Ok(Event::Truncated);
         }
         let awaits_proxy = matches!(self.transport, Transport::Connect(_));

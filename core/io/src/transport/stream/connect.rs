@@ -1,7 +1,7 @@
 //! Connecting to the server through an HTTP proxy with CONNECT (`spec/proxies.md`).
 
-use super::inbox::Inbox;
-use super::under_tls::ProxyTls;
+use super::input_buffer::InputBuffer;
+use super::proxy_tls::ProxyTls;
 use super::{Event, Session, Transport};
 use crate::transport::tls::Profile;
 use bytes::{Buf as _, BytesMut};
@@ -19,7 +19,7 @@ pub struct ConnectRequest {
     /// The serialized request, which may contain a password.
     head: Arc<str>,
     /// Whether the request has a `Proxy-Authorization` header.
-    authorized: bool,
+    has_credentials: bool,
     /// The TLS settings for the server, if it uses TLS.
     tls: Option<Profile>,
     /// The TLS settings for the proxy itself, if it is an HTTPS proxy.
@@ -39,7 +39,7 @@ impl ConnectRequest {
             env!("CARGO_PKG_VERSION"),
             authorization.unwrap_or_default(),
         );
-        Self { head: head.into(), authorized: user.is_some(), tls, proxy_tls: None }
+        Self { head: head.into(), has_credentials: user.is_some(), tls, proxy_tls: None }
     }
 
     /// Enables TLS on the connection to the proxy itself (an HTTPS proxy).
@@ -61,11 +61,11 @@ impl fmt::Debug for ConnectRequest {
 /// response.
 #[derive(Debug)]
 pub struct Connect {
-    to: ConnectRequest,
+    request: ConnectRequest,
     stage: Stage,
     /// The remaining size budget for the proxy's response headers, in bytes.
-    left: usize,
-    inbox: Inbox,
+    header_bytes_remaining: usize,
+    input: InputBuffer,
     outbox: Outbox,
 }
 
@@ -78,21 +78,21 @@ enum Stage {
 
 impl Connect {
     /// Starts the handshake by queuing the CONNECT request in the outbox.
-    pub fn new(to: ConnectRequest) -> Self {
+    pub fn new(request: ConnectRequest) -> Self {
         let mut outbox = Outbox::new();
-        outbox.put(to.head.as_bytes());
+        outbox.put(request.head.as_bytes());
         Self {
-            to,
+            request,
             stage: Stage::AwaitingResponse,
-            left: HEADS_MAX,
-            inbox: Inbox::default(),
+            header_bytes_remaining: HEADS_MAX,
+            input: InputBuffer::default(),
             outbox,
         }
     }
 
     /// Creates the outer TLS session if the proxy is an HTTPS proxy.
     pub(super) fn proxy_tls(&self) -> Option<ProxyTls> {
-        self.to.proxy_tls.as_ref().map(|profile| ProxyTls::new(profile.dial()))
+        self.request.proxy_tls.as_ref().map(|profile| ProxyTls::new(profile.dial()))
     }
 
     /// Once the proxy has accepted the request, returns the transport to use with the server and
@@ -102,8 +102,8 @@ impl Connect {
         if self.stage != Stage::Open {
             return None;
         }
-        let early = self.inbox.take();
-        Some(match &self.to.tls {
+        let early = self.input.take();
+        Some(match &self.request.tls {
             Some(profile) => {
                 let mut tls = profile.dial();
                 tls.received(early);
@@ -116,8 +116,8 @@ impl Connect {
     /// Parses the next response from the inbox and returns the resulting stage, or `None` if the
     /// headers are incomplete.
     fn read_head(&mut self) -> Result<Option<Stage>, ProxyError> {
-        let received = &self.inbox.bytes;
-        let text = received.get(..self.left).unwrap_or(received);
+        let received = &self.input.bytes;
+        let text = received.get(..self.header_bytes_remaining).unwrap_or(received);
         let mut fields = [httparse::EMPTY_HEADER; FIELDS_MAX];
         let mut head = Response::new(&mut fields);
         // Parse leniently, because only the status code and `Proxy-Authenticate` matter.
@@ -127,7 +127,7 @@ impl Connect {
         config.ignore_invalid_headers_in_responses(true);
         let length = match config.parse_response(&mut head, text) {
             Ok(Status::Complete(length)) => length,
-            Ok(Status::Partial) if text.len() < self.left => return Ok(None),
+            Ok(Status::Partial) if text.len() < self.header_bytes_remaining => return Ok(None),
             Ok(Status::Partial) | Err(_) => return Err(ProxyError::Broken),
         };
         let stage = match head.code.unwrap_or_default() {
@@ -137,27 +137,27 @@ impl Connect {
             200..=299 => Stage::Failed(ProxyError::Broken),
             100 | 102..=199 => Stage::AwaitingResponse,
             407 => Stage::Failed(ProxyError::Unauthorized {
-                offered: offered(head.headers),
-                shown: self.to.authorized,
+                offered: offered_schemes(head.headers),
+                shown: self.request.has_credentials,
             }),
             status => Stage::Failed(ProxyError::Status(status)),
         };
-        self.inbox.bytes.advance(length);
-        self.left -= length;
+        self.input.bytes.advance(length);
+        self.header_bytes_remaining -= length;
         Ok(Some(stage))
     }
 }
 
 impl Session for Connect {
     fn received(&mut self, bytes: BytesMut) {
-        self.inbox.push(bytes);
+        self.input.push(bytes);
     }
 
     fn poll(&mut self) -> Result<Option<Event>, HandshakeError> {
         while self.stage == Stage::AwaitingResponse {
             match self.read_head() {
                 Ok(Some(stage)) => self.stage = stage,
-                Ok(None) if self.inbox.refill(|_| 0) => {}
+                Ok(None) if self.input.refill(|_| 0) => {}
                 Ok(None) => break,
                 Err(why) => self.stage = Stage::Failed(why),
             }
@@ -197,7 +197,7 @@ impl Session for Connect {
 
 /// Returns the authentication schemes in the `Proxy-Authenticate` headers (RFC 9110, section
 /// 11.7.1).
-fn offered(fields: &[Header<'_>]) -> AuthSchemes {
+fn offered_schemes(fields: &[Header<'_>]) -> AuthSchemes {
     let mut offered = AuthSchemes::default();
     let wanted = fields.iter().filter(|one| one.name.eq_ignore_ascii_case("proxy-authenticate"));
     for challenge in wanted.flat_map(|field| elements(field.value)) {

@@ -9,11 +9,11 @@
 mod channel;
 mod connect;
 mod handshakes;
-mod inbox;
+mod input_buffer;
 mod noise;
 pub mod preface;
+mod proxy_tls;
 mod tls;
-mod under_tls;
 
 pub use channel::{Channel, Origin, Socket, Stop};
 pub use connect::{Connect, ConnectRequest};
@@ -118,9 +118,9 @@ pub enum Event {
 #[derive(Clone, Debug)]
 pub struct TransportFactory {
     /// Shared by all drivers of a node, so that they switch to new keys together.
-    cluster: Option<Arc<RwLock<Cluster>>>,
+    cluster: Option<Arc<RwLock<ClusterSecrets>>>,
     seed: Seed,
-    made: u64,
+    created_count: u64,
     tls: Vec<Arc<TlsPort>>,
     /// The prefaces of all ports, in the order in which they run.
     prefaces: Vec<(Port, Arc<dyn Preface>)>,
@@ -130,12 +130,12 @@ pub struct TransportFactory {
     /// The settings for outbound connections, indexed by profile number. Shared by all clones.
     profiles: Arc<RwLock<Vec<DialProfile>>>,
     /// The driver's connection limit, which includes connections that are still in their handshake.
-    connections: usize,
+    connection_limit: usize,
 }
 
 /// The shared secrets with which the nodes of a cluster authenticate each other.
 #[derive(Clone, Debug)]
-struct Cluster {
+struct ClusterSecrets {
     keys: Keyring,
     /// The Noise prologue, which contains the cluster name and must match on both sides.
     prologue: Arc<[u8]>,
@@ -148,12 +148,12 @@ impl TransportFactory {
         Self {
             cluster: None,
             seed: Seed::new([0; 32]),
-            made: 0,
+            created_count: 0,
             tls: Vec::new(),
             prefaces: Vec::new(),
             listeners: BTreeMap::new(),
             profiles: Arc::default(),
-            connections: 0,
+            connection_limit: 0,
         }
     }
 
@@ -161,12 +161,12 @@ impl TransportFactory {
     /// driver must use a different `seed`.
     pub fn of(keys: &Keyring, name: &str, seed: Seed) -> Self {
         let prologue = [PROLOGUE, name.as_bytes()].concat().into();
-        let cluster = (!keys.is_empty()).then(|| Cluster { keys: keys.clone(), prologue });
+        let cluster = (!keys.is_empty()).then(|| ClusterSecrets { keys: keys.clone(), prologue });
         Self { cluster: cluster.map(RwLock::new).map(Arc::new), seed, ..Self::plain() }
     }
 
     /// Creates a factory for another driver, which shares only the cluster keys with this one.
-    pub(crate) fn fork(&self, seed: Seed) -> Self {
+    pub(crate) fn clone_for_driver(&self, seed: Seed) -> Self {
         Self { cluster: self.cluster.clone(), seed, ..Self::plain() }
     }
 
@@ -178,23 +178,23 @@ impl TransportFactory {
         }
     }
 
-    /// Enables TLS on the given ports. `connections` is the driver's connection limit.
+    /// Enables TLS on the given ports. `connection_limit` is the driver's connection limit.
     #[must_use]
-    pub fn with_tls(self, tls: Vec<Arc<TlsPort>>, connections: usize) -> Self {
-        Self { tls, connections, ..self }
+    pub fn with_tls(self, tls: Vec<Arc<TlsPort>>, connection_limit: usize) -> Self {
+        Self { tls, connection_limit, ..self }
     }
 
-    /// Appends a preface to those of `port`. `connections` is the driver's connection limit.
+    /// Appends a preface to those of `port`. `connection_limit` is the driver's connection limit.
     #[must_use]
     #[doc(hidden)]
     pub fn with_preface(
         mut self,
         port: Port,
         preface: Arc<dyn Preface>,
-        connections: usize,
+        connection_limit: usize,
     ) -> Self {
         self.prefaces.push((port, preface));
-        Self { connections, ..self }
+        Self { connection_limit, ..self }
     }
 
     /// Makes the driver's listener at `index` use plain TCP after `prefaces`, whatever its port.
@@ -229,8 +229,8 @@ impl TransportFactory {
     /// handshakes never stops, so that a new connection can reach the state machine, which can then
     /// evict another connection to make room.
     pub fn is_full(&self, handshakes: usize, connections: usize) -> bool {
-        let most = self.connections;
-        handshakes > 0 && (connections >= most + RESERVE || handshakes >= most / 2)
+        let most = self.connection_limit;
+        handshakes > 0 && (connections >= most + HANDSHAKE_RESERVE || handshakes >= most / 2)
     }
 
     /// Creates the transport for an outbound connection.
@@ -289,11 +289,11 @@ impl TransportFactory {
         }
     }
 
-    fn noise(&mut self, make: fn(&Cluster, Seed) -> Noise) -> Transport {
+    fn noise(&mut self, make: fn(&ClusterSecrets, Seed) -> Noise) -> Transport {
         let Some(cluster) = &self.cluster else { return Transport::Plain };
-        self.made += 1;
+        self.created_count += 1;
         let cluster = cluster.read().unwrap_or_else(PoisonError::into_inner).clone();
-        Transport::Noise(Box::new(make(&cluster, self.seed.fork_at("wire", self.made))))
+        Transport::Noise(Box::new(make(&cluster, self.seed.fork_at("wire", self.created_count))))
     }
 }
 
@@ -323,7 +323,7 @@ impl Transport {
 /// How far the number of connections may exceed the connection limit because of pending handshakes.
 /// The state machine can evict an old connection to make room for a new one only after the new
 /// one's handshake is complete.
-const RESERVE: usize = 32;
+const HANDSHAKE_RESERVE: usize = 32;
 
 /// The fixed prefix of the Noise prologue, which is followed by the cluster name.
 const PROLOGUE: &[u8] = b"pico.node.v1 ";

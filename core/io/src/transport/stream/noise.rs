@@ -1,8 +1,8 @@
 //! Encryption of connections between nodes with the cluster keys, using
 //! `Noise_NNpsk0_25519_ChaChaPoly_BLAKE2s` and length-prefixed records.
 
-use super::inbox::Inbox;
-use super::{Cluster, Event, Session};
+use super::input_buffer::InputBuffer;
+use super::{ClusterSecrets, Event, Session};
 use bytes::{Buf as _, BytesMut};
 use pico_core::gossip::Key;
 use pico_core::log_event::HandshakeError;
@@ -17,14 +17,14 @@ use std::fmt;
 pub struct Noise {
     stage: Stage,
     /// Received bytes that have not been processed yet: less than one read plus one record.
-    inbox: Inbox,
+    input: InputBuffer,
     /// Handshake messages and encrypted records waiting for the socket.
     pub(crate) outbox: Outbox,
 }
 
 enum Stage {
     /// The responder is waiting for the first handshake message.
-    Accepting(Cluster, Seed),
+    Accepting(ClusterSecrets, Seed),
     /// The initiator is waiting for the handshake response.
     Initiating(Box<HandshakeState>),
     /// The handshake is complete, and both sides have the transport keys.
@@ -36,23 +36,23 @@ enum Stage {
 struct Established {
     keys: TransportState,
     /// The number of records encrypted since the last rekey.
-    sealed: u64,
+    records_encrypted: u64,
     /// The number of records decrypted since the last rekey.
-    opened: u64,
+    records_decrypted: u64,
     /// Whether the peer has proven that it is live. The initiator's handshake message could be a
     /// replay, so the responder waits for the first valid record.
-    proven: bool,
+    is_peer_live: bool,
     /// A decrypted record that has not been returned yet.
     decrypted: Option<BytesMut>,
     /// Whether the peer has sent its end-of-stream record.
-    ended: bool,
+    has_received_end: bool,
     /// Whether we have queued our end-of-stream record.
-    finished: bool,
+    has_sent_end: bool,
 }
 
 impl Noise {
     /// Creates the initiator, with the first handshake message in its outbox.
-    pub(super) fn dial(cluster: &Cluster, seed: Seed) -> Self {
+    pub(super) fn dial(cluster: &ClusterSecrets, seed: Seed) -> Self {
         let key = cluster.keys.first().expect("the cluster key ring is not empty");
         let mut state = builder(cluster, key, seed).build_initiator().expect(VALID_PARAMS);
         let mut first = [0; HANDSHAKE_LEN];
@@ -63,33 +63,33 @@ impl Noise {
     }
 
     /// Creates the responder for an accepted connection.
-    pub(super) fn accept(cluster: &Cluster, seed: Seed) -> Self {
+    pub(super) fn accept(cluster: &ClusterSecrets, seed: Seed) -> Self {
         Self::new(Stage::Accepting(cluster.clone(), seed))
     }
 
     fn new(stage: Stage) -> Self {
-        Self { stage, inbox: Inbox::default(), outbox: Outbox::new() }
+        Self { stage, input: InputBuffer::default(), outbox: Outbox::new() }
     }
 }
 
 impl Session for Noise {
     fn received(&mut self, bytes: BytesMut) {
-        self.inbox.push(bytes);
+        self.input.push(bytes);
     }
 
     fn poll(&mut self) -> Result<Option<Event>, HandshakeError> {
         loop {
             if let Stage::Established(transport) = &mut self.stage {
-                if transport.ended {
-                    self.inbox = Inbox::default();
+                if transport.has_received_end {
+                    self.input = InputBuffer::default();
                     return Ok(None);
                 }
                 if let Some(bytes) = transport.decrypted.take() {
                     return Ok(Some(transport.event_for(bytes)));
                 }
             }
-            let Some(body) = self.record()? else {
-                if self.inbox.refill(record_length) {
+            let Some(body) = self.next_record()? else {
+                if self.input.refill(record_length) {
                     continue;
                 }
                 return Ok(None);
@@ -130,22 +130,22 @@ impl Session for Noise {
                 taken += front.len();
                 piece = rest;
                 if record.len() == RECORD_MAX {
-                    self.outbox.push(transport.seal(&record));
+                    self.outbox.push(transport.encrypt(&record));
                     record.clear();
                 }
             }
         }
         if !record.is_empty() {
-            self.outbox.push(transport.seal(&record));
+            self.outbox.push(transport.encrypt(&record));
         }
         taken
     }
 
     fn finish(&mut self) {
         if let Stage::Established(transport) = &mut self.stage
-            && !std::mem::replace(&mut transport.finished, true)
+            && !std::mem::replace(&mut transport.has_sent_end, true)
         {
-            let end = transport.seal(&[]);
+            let end = transport.encrypt(&[]);
             self.outbox.push(end);
         }
     }
@@ -159,19 +159,19 @@ impl Session for Noise {
     }
 
     fn is_open(&self) -> bool {
-        matches!(&self.stage, Stage::Established(transport) if transport.proven)
+        matches!(&self.stage, Stage::Established(transport) if transport.is_peer_live)
     }
 }
 
 impl Noise {
     /// Removes the next record from the inbox and returns its body, or `None` if it is incomplete.
-    fn record(&mut self) -> Result<Option<BytesMut>, HandshakeError> {
+    fn next_record(&mut self) -> Result<Option<BytesMut>, HandshakeError> {
         let wrong = match &self.stage {
             Stage::Failed(why) => return Err(*why),
             Stage::Accepting(..) | Stage::Initiating(_) => HandshakeError::Clear,
             Stage::Established(_) => HandshakeError::Forged,
         };
-        let Some(head) = self.inbox.bytes.first_chunk() else { return Ok(None) };
+        let Some(head) = self.input.bytes.first_chunk() else { return Ok(None) };
         let length = usize::from(u16::from_be_bytes(*head));
         let fits = match &self.stage {
             Stage::Established(_) => (TAG_LEN..=RECORD_MAX + TAG_LEN).contains(&length),
@@ -182,11 +182,11 @@ impl Noise {
         if !fits {
             return self.fail(wrong);
         }
-        if self.inbox.bytes.len() < head.len() + length {
+        if self.input.bytes.len() < head.len() + length {
             return Ok(None);
         }
-        self.inbox.bytes.advance(2);
-        Ok(Some(self.inbox.bytes.split_to(length)))
+        self.input.bytes.advance(2);
+        Ok(Some(self.input.bytes.split_to(length)))
     }
 
     fn process_record(&mut self, body: &[u8]) -> Result<(), HandshakeError> {
@@ -206,9 +206,9 @@ impl Noise {
                 let Some(keys) = keys else { return self.fail(HandshakeError::Key) };
                 self.stage = Stage::Established(Box::new(Established::new(keys, true)));
             }
-            Stage::Established(transport) => match transport.open(body) {
+            Stage::Established(transport) => match transport.decrypt(body) {
                 Some(bytes) => {
-                    transport.proven = true;
+                    transport.is_peer_live = true;
                     transport.decrypted = Some(bytes);
                 }
                 None => return self.fail(HandshakeError::Forged),
@@ -226,7 +226,7 @@ impl Noise {
 
     fn fail<T>(&mut self, why: HandshakeError) -> Result<T, HandshakeError> {
         self.stage = Stage::Failed(why);
-        self.inbox = Inbox::default();
+        self.input = InputBuffer::default();
         self.outbox.clear();
         Err(why)
     }
@@ -246,41 +246,49 @@ impl fmt::Debug for Noise {
 }
 
 impl Established {
-    const fn new(keys: TransportState, proven: bool) -> Self {
-        let (sealed, opened, decrypted) = (0, 0, None);
-        Self { keys, sealed, opened, proven, decrypted, ended: false, finished: false }
+    const fn new(keys: TransportState, is_peer_live: bool) -> Self {
+        let (records_encrypted, records_decrypted, decrypted) = (0, 0, None);
+        Self {
+            keys,
+            records_encrypted,
+            records_decrypted,
+            is_peer_live,
+            decrypted,
+            has_received_end: false,
+            has_sent_end: false,
+        }
     }
 
     fn event_for(&mut self, bytes: BytesMut) -> Event {
         if bytes.is_empty() {
-            self.ended = true;
+            self.has_received_end = true;
             return Event::End;
         }
         Event::Bytes(bytes)
     }
 
     /// Encrypts `plain` into a complete record, including the length prefix.
-    fn seal(&mut self, plain: &[u8]) -> BytesMut {
+    fn encrypt(&mut self, plain: &[u8]) -> BytesMut {
         let length = u16::try_from(plain.len() + TAG_LEN).expect("a record length fits in u16");
         let mut record = BytesMut::zeroed(2 + usize::from(length));
         let (head, body) = record.split_at_mut(2);
         head.copy_from_slice(&length.to_be_bytes());
         let sealed = self.keys.write_message(plain, body);
         assert_eq!(sealed, Ok(usize::from(length)), "failed to encrypt a record");
-        self.sealed += 1;
-        if self.sealed == REKEY_AFTER {
-            self.sealed = 0;
+        self.records_encrypted += 1;
+        if self.records_encrypted == REKEY_AFTER {
+            self.records_encrypted = 0;
             self.keys.rekey_outgoing();
         }
         record
     }
 
-    fn open(&mut self, body: &[u8]) -> Option<BytesMut> {
+    fn decrypt(&mut self, body: &[u8]) -> Option<BytesMut> {
         let mut plain = BytesMut::zeroed(body.len().saturating_sub(TAG_LEN));
         self.keys.read_message(body, &mut plain).ok()?;
-        self.opened += 1;
-        if self.opened == REKEY_AFTER {
-            self.opened = 0;
+        self.records_decrypted += 1;
+        if self.records_decrypted == REKEY_AFTER {
+            self.records_decrypted = 0;
             self.keys.rekey_incoming();
         }
         Some(plain)
@@ -295,7 +303,11 @@ fn record_length(record: &[u8]) -> usize {
 
 /// Tries each cluster key on the initiator's handshake message. Returns the transport keys and the
 /// handshake response if a key matches.
-fn respond(cluster: &Cluster, seed: &Seed, first: &[u8]) -> Option<(TransportState, Vec<u8>)> {
+fn respond(
+    cluster: &ClusterSecrets,
+    seed: &Seed,
+    first: &[u8],
+) -> Option<(TransportState, Vec<u8>)> {
     let fits = |key| {
         let mut state = builder(cluster, key, seed.clone()).build_responder().expect(VALID_PARAMS);
         state.read_message(first, &mut [0; HANDSHAKE_LEN]).ok().map(|_| state)
@@ -307,7 +319,7 @@ fn respond(cluster: &Cluster, seed: &Seed, first: &[u8]) -> Option<(TransportSta
     Some((state.into_transport_mode().ok()?, answer))
 }
 
-fn builder<'a>(cluster: &'a Cluster, key: &'a Key, seed: Seed) -> Builder<'a> {
+fn builder<'a>(cluster: &'a ClusterSecrets, key: &'a Key, seed: Seed) -> Builder<'a> {
     let params = PROTOCOL.parse().expect("the Noise protocol name is valid");
     let builder = Builder::with_resolver(params, Box::new(Resolver(seed)));
     builder.prologue(&cluster.prologue).and_then(|one| one.psk(0, key.bytes())).expect(VALID_PARAMS)

@@ -16,7 +16,7 @@ pub use passthrough::Passthrough;
 pub(crate) use proxy_header::ProxyHeader;
 pub use proxy_header::ProxyProtocol;
 
-use super::inbox::Inbox;
+use super::input_buffer::InputBuffer;
 use super::{Socket, Stop, Transport};
 use bytes::{Buf as _, BytesMut};
 use pico_core::Outbox;
@@ -42,11 +42,11 @@ pub trait Preface: Debug + Send + Sync + RefUnwindSafe {
     /// The first call has no bytes unless an earlier preface left some, so a preface can decide by
     /// the peer's address alone. `facts` should be changed only together with a reply or a final
     /// verdict.
-    fn inspect(&self, bytes: &[u8], facts: &mut Facts) -> Verdict;
+    fn inspect(&self, bytes: &[u8], facts: &mut ConnectionMetadata) -> Verdict;
 
     /// Returns what to log if a connection times out in this preface, or closes after sending only
     /// part of what the preface needs.
-    fn incomplete(&self) -> Option<Rejection> {
+    fn incomplete_rejection(&self) -> Option<Rejection> {
         None
     }
 }
@@ -54,7 +54,7 @@ pub trait Preface: Debug + Send + Sync + RefUnwindSafe {
 /// What is known about a connection so far.
 #[derive(Debug)]
 #[non_exhaustive]
-pub struct Facts {
+pub struct ConnectionMetadata {
     /// The client's address. If a preface replaces it, the socket's peer is reported as the proxy.
     pub peer: SocketAddr,
     /// Additional facts for the state machine.
@@ -66,7 +66,7 @@ pub struct Facts {
 #[non_exhaustive]
 pub enum Verdict {
     /// Inspect again once this many bytes have arrived in total, and at least one more than now.
-    Need(usize),
+    NeedBytes(usize),
     /// Consume this many bytes, and continue with the next preface or the port's transport.
     Continue(usize),
     /// Consume this many bytes, skip the remaining prefaces, and use this transport.
@@ -86,7 +86,7 @@ pub struct Rejection {
     /// The name of the port.
     pub port: &'static str,
     /// What is wrong with the connection.
-    pub why: &'static str,
+    pub reason: &'static str,
     /// What the operator can do about it.
     pub hint: &'static str,
 }
@@ -107,9 +107,9 @@ impl Preface for PlainHttp {
         1
     }
 
-    fn inspect(&self, bytes: &[u8], _: &mut Facts) -> Verdict {
+    fn inspect(&self, bytes: &[u8], _: &mut ConnectionMetadata) -> Verdict {
         match bytes {
-            [] => Verdict::Need(1),
+            [] => Verdict::NeedBytes(1),
             _ if Self::matches(bytes) => Verdict::Select(0, Transport::Plain),
             _ => Verdict::Continue(0),
         }
@@ -120,32 +120,32 @@ impl Preface for PlainHttp {
 #[derive(Debug)]
 pub(super) struct Stage {
     remaining: VecDeque<Arc<dyn Preface>>,
-    inbox: Inbox,
+    input: InputBuffer,
     /// The reply that the socket has not accepted yet.
     outbox: Outbox,
     /// The number of bytes that the current preface waits for.
     needed: usize,
     rejection: Option<Rejection>,
-    pub(super) facts: Facts,
+    pub(super) metadata: ConnectionMetadata,
 }
 
 impl Stage {
     pub(super) fn new(remaining: VecDeque<Arc<dyn Preface>>, peer: SocketAddr) -> Self {
-        let facts = Facts { peer, info: ConnectionInfo::default() };
+        let metadata = ConnectionMetadata { peer, info: ConnectionInfo::default() };
         Self {
             remaining,
-            inbox: Inbox::default(),
+            input: InputBuffer::default(),
             outbox: Outbox::new(),
             needed: 0,
             rejection: None,
-            facts,
+            metadata,
         }
     }
 
     /// Returns what to log about a connection that has ended in this stage.
     pub(super) fn rejection(&self, timed_out: bool) -> Option<Rejection> {
-        let waiting = self.remaining.front().filter(|_| timed_out || !self.inbox.bytes.is_empty());
-        self.rejection.or_else(|| waiting?.incomplete())
+        let waiting = self.remaining.front().filter(|_| timed_out || !self.input.bytes.is_empty());
+        self.rejection.or_else(|| waiting?.incomplete_rejection())
     }
 
     /// Writes the pending reply.
@@ -170,19 +170,19 @@ impl Stage {
             if self.needed > limit {
                 return Err(REJECTED);
             }
-            while self.inbox.bytes.len() < self.needed {
-                if !self.inbox.refill(|_| 0) {
+            while self.input.bytes.len() < self.needed {
+                if !self.input.refill(|_| 0) {
                     let bytes = socket.read()?;
                     if bytes.is_empty() || !self.outbox.is_empty() {
                         return Err(REJECTED);
                     }
-                    self.inbox.push(bytes);
+                    self.input.push(bytes);
                 }
             }
             // Hide the bytes beyond the limit, so that the verdict does not depend on read sizes.
-            let bytes = self.inbox.bytes.get(..limit).unwrap_or(&self.inbox.bytes);
-            let consumed = match preface.inspect(bytes, &mut self.facts) {
-                Verdict::Need(total) => {
+            let bytes = self.input.bytes.get(..limit).unwrap_or(&self.input.bytes);
+            let consumed = match preface.inspect(bytes, &mut self.metadata) {
+                Verdict::NeedBytes(total) => {
                     self.needed = total.max(bytes.len() + 1);
                     continue;
                 }
@@ -193,7 +193,7 @@ impl Stage {
                     consumed
                 }
                 Verdict::Reply(reply) => {
-                    self.inbox.bytes.advance(bytes.len());
+                    self.input.bytes.advance(bytes.len());
                     self.needed = 1;
                     self.outbox.put(reply);
                     // If the socket is not ready, the next write of the channel sends the reply.
@@ -215,11 +215,11 @@ impl Stage {
                 debug_assert!(false, "a preface consumed bytes that it has not seen");
                 return Err(REJECTED);
             }
-            self.inbox.bytes.advance(consumed);
+            self.input.bytes.advance(consumed);
             self.remaining.pop_front();
             self.needed = 0;
         }
         // Even an empty slice would keep the driver's read buffer allocated.
-        Ok(Some(self.inbox.take()).filter(|rest| !rest.is_empty()).unwrap_or_default())
+        Ok(Some(self.input.take()).filter(|rest| !rest.is_empty()).unwrap_or_default())
     }
 }

@@ -1,7 +1,7 @@
 //! TLS 1.2 and 1.3 sessions (`spec/tls.md`). This is the only module that drives rustls
 //! connections.
 
-use super::inbox::Inbox;
+use super::input_buffer::InputBuffer;
 use super::{Event, PlainHttp, Session};
 use crate::log;
 use crate::transport::tls::Rejection;
@@ -26,16 +26,16 @@ use std::sync::Arc;
 pub struct Tls {
     side: Side,
     stage: Stage,
-    /// Set by [`Self::or_plain`], for a session that is used without a channel.
-    pub(crate) or_plain: bool,
+    /// Set by [`Self::accepts_plain`], for a session that is used without a channel.
+    pub(crate) accepts_plain: bool,
     /// Whether the peer has sent `close_notify`.
-    ended: bool,
+    has_received_close_notify: bool,
     /// Whether we have queued `close_notify`.
-    finished: bool,
+    has_sent_close_notify: bool,
     /// The number of records that can still be encrypted before [`Event::Expiring`] is emitted.
     records_left: u64,
     /// Received bytes that rustls has not consumed yet, such as an incomplete record.
-    inbox: Inbox,
+    input: InputBuffer,
     /// TLS records waiting for the socket.
     outbox: Outbox,
     /// Events that `poll` has not returned yet.
@@ -54,7 +54,7 @@ enum Side {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Stage {
     /// No bytes have been received from the peer yet.
-    Fresh,
+    New,
     Handshake,
     Open,
     Failed(HandshakeError),
@@ -72,16 +72,16 @@ enum Output<'a> {
 /// The outcome of one step of the rustls state machine.
 enum Step {
     /// rustls has more work to do.
-    Again,
+    Continue,
     /// rustls encrypted this much output and is now waiting for more input.
-    Idle(Sealed),
+    Idle(EncryptedAmount),
     /// The peer has sent `close_notify`.
     End,
 }
 
 /// The amount of plaintext encrypted in one step.
 #[derive(Default)]
-struct Sealed {
+struct EncryptedAmount {
     bytes: usize,
     records: u64,
 }
@@ -109,12 +109,12 @@ impl Tls {
                 ParseResult::NoServerName
             },
             side,
-            stage: Stage::Fresh,
-            or_plain: false,
-            ended: false,
-            finished: false,
+            stage: Stage::New,
+            accepts_plain: false,
+            has_received_close_notify: false,
+            has_sent_close_notify: false,
             records_left: u64::MAX,
-            inbox: Inbox::default(),
+            input: InputBuffer::default(),
             outbox: Outbox::new(),
             events: VecDeque::new(),
             rejection: None,
@@ -123,17 +123,17 @@ impl Tls {
 
     /// Returns whether the input so far ends in the middle of a record.
     pub(super) fn has_partial_record(&self) -> bool {
-        !self.inbox.bytes.is_empty()
+        !self.input.bytes.is_empty()
     }
 }
 
 impl Session for Tls {
     fn received(&mut self, bytes: BytesMut) {
-        let is_first = self.stage == Stage::Fresh && self.inbox.bytes.is_empty();
-        if self.or_plain && is_first && PlainHttp::matches(&bytes) {
+        let is_first = self.stage == Stage::New && self.input.bytes.is_empty();
+        if self.accepts_plain && is_first && PlainHttp::matches(&bytes) {
             return self.events.push_back(Event::Plain(bytes));
         }
-        self.inbox.push(bytes);
+        self.input.push(bytes);
     }
 
     fn poll(&mut self) -> Result<Option<Event>, HandshakeError> {
@@ -146,18 +146,18 @@ impl Session for Tls {
             if let Stage::Failed(why) = self.stage {
                 return Err(why);
             }
-            if self.ended {
-                self.inbox = Inbox::default();
+            if self.has_received_close_notify {
+                self.input = InputBuffer::default();
                 return Ok(None);
             }
             self.run(Output::Nothing);
             if self.events.is_empty() && !matches!(self.stage, Stage::Failed(_)) {
                 // rustls waits for a complete message, however many records it spans, so limit the
                 // buffered input.
-                if self.inbox.bytes.len() > MESSAGE_BUFFER_MAX {
+                if self.input.bytes.len() > MESSAGE_BUFFER_MAX {
                     return Err(self.fail(TlsError::Broken));
                 }
-                if !self.inbox.refill(record_length) {
+                if !self.input.refill(record_length) {
                     return Ok(None);
                 }
             }
@@ -166,16 +166,16 @@ impl Session for Tls {
 
     fn seal(&mut self, outbox: &Outbox) -> usize {
         // After `close_notify`, rustls would accept data without sending it.
-        if !self.outbox.is_empty() || !self.is_open() || self.finished {
+        if !self.outbox.is_empty() || !self.is_open() || self.has_sent_close_notify {
             return 0;
         }
         self.run(Output::Bytes(outbox))
     }
 
     fn finish(&mut self) {
-        if self.is_open() && !self.finished {
+        if self.is_open() && !self.has_sent_close_notify {
             self.run(Output::End);
-            self.finished = true;
+            self.has_sent_close_notify = true;
         }
     }
 
@@ -196,7 +196,7 @@ impl Session for Tls {
     fn cut(&mut self) -> Option<HandshakeError> {
         match self.stage {
             Stage::Failed(why) => Some(why),
-            Stage::Fresh | Stage::Handshake | Stage::Open => None,
+            Stage::New | Stage::Handshake | Stage::Open => None,
         }
     }
 }
@@ -211,26 +211,26 @@ impl Tls {
         let sealed = loop {
             if self.is_plain_http() {
                 self.reject_plain_http();
-                break Sealed::default();
+                break EncryptedAmount::default();
             }
             // Only the first byte of the connection is used to detect plain HTTP.
-            if self.stage == Stage::Fresh && !self.inbox.bytes.is_empty() {
+            if self.stage == Stage::New && !self.input.bytes.is_empty() {
                 self.stage = Stage::Handshake;
             }
             if matches!(self.server_name, ParseResult::Incomplete(size)
-                if size <= self.inbox.bytes.len())
+                if size <= self.input.bytes.len())
             {
-                self.server_name = client_hello::parse(&self.inbox.bytes);
+                self.server_name = client_hello::parse(&self.input.bytes);
             }
             let step = self.step(output, &mut bytes);
-            if self.stage == Stage::Handshake && !self.common().is_handshaking() {
+            if self.stage == Stage::Handshake && !self.common_state().is_handshaking() {
                 (self.stage, self.server_name) = (Stage::Open, ParseResult::NoServerName);
                 self.records_left = self.records_max() / 2;
                 let certificate = self.certificate();
                 self.events.extend([Event::Open, Event::Negotiated(certificate)]);
             }
             match step {
-                Ok(Step::Again) => {}
+                Ok(Step::Continue) => {}
                 Ok(Step::Idle(sealed)) => break sealed,
                 Ok(Step::End) => end = true,
                 Err(error) => {
@@ -238,14 +238,15 @@ impl Tls {
                     // processing more input would fail on the same bytes again. Send nothing if the
                     // keys have reached their record limit: rustls would send `close_notify` and
                     // make the truncated stream look complete.
-                    let mut send_alert = !self.finished && error != Error::EncryptError;
-                    while send_alert && self.common().wants_write() {
+                    let mut send_alert =
+                        !self.has_sent_close_notify && error != Error::EncryptError;
+                    while send_alert && self.common_state().wants_write() {
                         send_alert = self.step(Output::Nothing, &mut BytesMut::new()).is_ok();
                     }
                     let is_client = matches!(self.side, Side::Client(_));
                     self.rejection = Rejection::of_session(&error, is_client).map(Box::new);
                     self.fail(reason(&error));
-                    break Sealed::default();
+                    break EncryptedAmount::default();
                 }
             }
         };
@@ -253,7 +254,7 @@ impl Tls {
             self.events.push_back(Event::Bytes(bytes));
         }
         if end {
-            self.ended = true;
+            self.has_received_close_notify = true;
             self.events.push_back(Event::End);
         }
         let before = self.records_left;
@@ -266,7 +267,7 @@ impl Tls {
 
     /// Returns whether the peer's first byte looks like plain HTTP rather than a TLS record.
     fn is_plain_http(&self) -> bool {
-        self.stage == Stage::Fresh && self.inbox.bytes.first().is_some_and(u8::is_ascii_alphabetic)
+        self.stage == Stage::New && self.input.bytes.first().is_some_and(u8::is_ascii_alphabetic)
     }
 
     fn reject_plain_http(&mut self) {
@@ -277,7 +278,7 @@ impl Tls {
     }
 
     /// Returns the state that a client and a server have in common.
-    fn common(&self) -> &CommonState {
+    fn common_state(&self) -> &CommonState {
         match &self.side {
             Side::Server(server) => server,
             Side::Client(client) => client,
@@ -287,7 +288,7 @@ impl Tls {
     /// Returns the number of records that the session keys can safely encrypt. TLS 1.3 has no
     /// limit, because it updates its keys in time.
     fn records_max(&self) -> u64 {
-        match self.common().negotiated_cipher_suite() {
+        match self.common_state().negotiated_cipher_suite() {
             Some(SupportedCipherSuite::Tls12(suite)) => suite.common.confidentiality_limit,
             Some(SupportedCipherSuite::Tls13(_)) | None => u64::MAX,
         }
@@ -302,13 +303,13 @@ impl Tls {
     /// Fails the session and stores the error, because rustls reports an error only once.
     fn fail(&mut self, why: TlsError) -> HandshakeError {
         self.stage = Stage::Failed(HandshakeError::Tls(why));
-        self.inbox = Inbox::default();
+        self.input = InputBuffer::default();
         HandshakeError::Tls(why)
     }
 
     /// Runs one step of the rustls state machine, appending any decrypted data to `bytes`.
     fn step(&mut self, output: Output<'_>, bytes: &mut BytesMut) -> Result<Step, Error> {
-        let (records, outbox) = (&mut self.inbox.bytes, &mut self.outbox);
+        let (records, outbox) = (&mut self.input.bytes, &mut self.outbox);
         let most = records.len();
         let read = |record: &[u8]| {
             // Allocate once for the plaintext of all buffered records.
@@ -351,24 +352,24 @@ fn handle_state<D>(
                 discard += record.discard;
                 read(record.payload);
             }
-            Ok(Step::Again)
+            Ok(Step::Continue)
         }
-        ConnectionState::EncodeTlsData(message) => encode(message, outbox).map(|()| Step::Again),
+        ConnectionState::EncodeTlsData(message) => encode(message, outbox).map(|()| Step::Continue),
         ConnectionState::TransmitTlsData(message) => {
             message.done();
-            Ok(Step::Again)
+            Ok(Step::Continue)
         }
         ConnectionState::WriteTraffic(mut traffic) => match output {
-            Output::Nothing => Ok(Step::Idle(Sealed::default())),
-            Output::Bytes(bytes) => seal(&mut traffic, bytes, outbox).map(Step::Idle),
+            Output::Nothing => Ok(Step::Idle(EncryptedAmount::default())),
+            Output::Bytes(bytes) => encrypt_records(&mut traffic, bytes, outbox).map(Step::Idle),
             Output::End => {
-                put(outbox, ALERT, |capacity| traffic.queue_close_notify(capacity))?;
-                Ok(Step::Idle(Sealed::default()))
+                append_record(outbox, ALERT_LEN, |capacity| traffic.queue_close_notify(capacity))?;
+                Ok(Step::Idle(EncryptedAmount::default()))
             }
         },
         ConnectionState::PeerClosed => Ok(Step::End),
         ConnectionState::BlockedHandshake | ConnectionState::Closed => {
-            Ok(Step::Idle(Sealed::default()))
+            Ok(Step::Idle(EncryptedAmount::default()))
         }
         // Early data (0-RTT) is not supported.
         ConnectionState::ReadEarlyData(_) | _ => Err(Error::General("unexpected TLS state".into())),
@@ -398,16 +399,16 @@ fn encode<D>(mut message: EncodeTlsData<'_, D>, outbox: &mut Outbox) -> Result<(
 
 /// Encrypts up to [`ENCRYPT_AHEAD`] bytes of `from` into `to`. Long segments are encrypted directly
 /// from the outbox, and short ones are copied together to share a record.
-fn seal<D>(
+fn encrypt_records<D>(
     traffic: &mut WriteTraffic<'_, D>,
     from: &Outbox,
     to: &mut Outbox,
-) -> Result<Sealed, Error> {
-    let mut sealed = Sealed::default();
+) -> Result<EncryptedAmount, Error> {
+    let mut sealed = EncryptedAmount::default();
     let mut encrypt = |plain: &[u8]| {
         sealed.bytes += plain.len();
         sealed.records += 1;
-        put(to, plain.len(), |capacity| traffic.encrypt(plain, capacity))
+        append_record(to, plain.len(), |capacity| traffic.encrypt(plain, capacity))
     };
     let mut short = Vec::new();
     let mut left = ENCRYPT_AHEAD;
@@ -435,7 +436,7 @@ fn seal<D>(
 
 /// Appends the record that `write` produces for `length` bytes of plaintext. Retries with a larger
 /// buffer if the estimated size is too small.
-fn put(
+fn append_record(
     outbox: &mut Outbox,
     length: usize,
     mut write: impl FnMut(&mut [u8]) -> Result<usize, EncryptError>,
@@ -492,7 +493,7 @@ const OVERHEAD: usize = 64;
 /// Segments up to this size are copied into a shared record instead of getting their own.
 const COALESCE_MAX: usize = 4 * 1024;
 /// The payload size of a TLS alert.
-const ALERT: usize = 2;
+const ALERT_LEN: usize = 2;
 /// The response to a client that sends plain HTTP to a TLS port, in the format of `spec/errors.md`.
 const USE_HTTPS: &str = "HTTP/1.1 400 Bad Request\r\n\
     content-type: application/json\r\n\

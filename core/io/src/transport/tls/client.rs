@@ -6,7 +6,7 @@ use super::verifier::{self, Verifier};
 use super::{SuppliedTls, pair, provider};
 use crate::log;
 use crate::sys::clock::Clock;
-use crate::sys::reload::{POLL_INTERVAL, Reloaded, read};
+use crate::sys::reload::{POLL_INTERVAL, Reloadable, read};
 use crate::transport::stream::Tls;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::ServerName;
@@ -48,7 +48,7 @@ impl Profile {
     /// Creates a profile from an existing rustls configuration and a server name.
     pub fn ready(config: Arc<ClientConfig>, name: ServerName<'static>) -> Self {
         let config =
-            ReloadedConfig::new(ClientTls::default(), None, false, Reloaded::fixed(config));
+            ReloadedConfig::new(ClientTls::default(), None, false, Reloadable::fixed(config));
         Self { config, name }
     }
 
@@ -71,7 +71,7 @@ impl Profile {
         };
         Tls::dial(Arc::clone(&config), name.clone())
             .map_err(|why| vec![format!("*: tls_config is invalid: {why}")])?;
-        let config = ReloadedConfig::new(tls.clone(), None, true, Reloaded::fixed(config));
+        let config = ReloadedConfig::new(tls.clone(), None, true, Reloadable::fixed(config));
         Ok(Self { config, name })
     }
 
@@ -96,7 +96,7 @@ pub struct ReloadedConfig {
     pub(crate) alias: Option<ServerName<'static>>,
     /// Whether it has settings from a [`SuppliedTls`], and so must not be used for other hosts.
     pub(crate) is_supplied: bool,
-    config: Reloaded<Arc<ClientConfig>>,
+    config: Reloadable<Arc<ClientConfig>>,
     /// When the files were last checked for changes, in Unix milliseconds.
     last_checked: AtomicU64,
 }
@@ -125,7 +125,7 @@ impl ReloadedConfig {
         let files =
             files.chain(if tls.insecure { Vec::new() } else { system_ca_paths() }).collect();
         let (own, name, is_supplied) = (tls.clone(), alias.clone(), !supplied.is_empty());
-        let config = Reloaded::open(files, move || own.load(name.clone(), &supplied))?;
+        let config = Reloadable::open(files, move || own.load(name.clone(), &supplied))?;
         Ok(Self::new(tls.clone(), alias, is_supplied, config))
     }
 
@@ -133,7 +133,7 @@ impl ReloadedConfig {
         tls: ClientTls,
         alias: Option<ServerName<'static>>,
         is_supplied: bool,
-        config: Reloaded<Arc<ClientConfig>>,
+        config: Reloadable<Arc<ClientConfig>>,
     ) -> Arc<Self> {
         Arc::new(Self {
             tls,
@@ -213,7 +213,7 @@ impl ClientTls {
             let pinned = pinned.cloned().collect();
             let roots = self.roots(roots, supplied)?;
             let uses_system = !supplied.skips_system_cas && named_ca_paths().is_empty();
-            let system = verifier::of_system(&provider).filter(|_| uses_system);
+            let system = verifier::system_verifier(&provider).filter(|_| uses_system);
             if roots.is_empty() && system.is_none() {
                 return Err(NO_ROOTS.into());
             }
@@ -248,14 +248,15 @@ impl ClientTls {
         }
         for ca in &supplied.cas {
             // The CAs of a program were validated when it supplied them.
-            pair::trust(&mut roots, ca).map_err(|why| format!("{ROOT_CAS}: the invite: {why}"))?;
+            pair::add_root(&mut roots, ca)
+                .map_err(|why| format!("{ROOT_CAS}: the invite: {why}"))?;
         }
         if let Some((pem, file)) = more.zip(self.root_cas.as_ref()) {
             if pem.certificates.is_empty() {
                 return Err(file_error(ROOT_CAS, file, pair::NO_CA));
             }
             for certificate in pem.certificates {
-                pair::trust(&mut roots, &certificate)
+                pair::add_root(&mut roots, &certificate)
                     .map_err(|why| file_error(ROOT_CAS, file, &why))?;
             }
         }
@@ -271,7 +272,7 @@ pub(super) fn identity(
 ) -> Result<CertifiedKey, String> {
     let keys = cert.keys.iter().chain(key.into_iter().flat_map(|pem| &pem.keys));
     let keys = keys.map(|key| pair::key(key, provider)).collect::<Result<Vec<_>, _>>()?;
-    pair::certify(&cert.certificates, &keys)
+    pair::build_certified_key(&cert.certificates, &keys)
 }
 
 /// Returns the files and directories from which the system's CAs are loaded, as far as they are

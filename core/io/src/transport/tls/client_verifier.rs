@@ -2,7 +2,7 @@
 
 use super::crl::Crls;
 use super::provider;
-use super::rejection::blame_key;
+use super::rejection::attribute_to_unsupported_key;
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
@@ -32,7 +32,9 @@ impl ClientVerifier {
         optional: bool,
     ) -> Option<Self> {
         let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(cas.into_iter().filter(|ca| !crls.revoke_trusted(ca)));
+        roots.add_parsable_certificates(
+            cas.into_iter().filter(|ca| !crls.is_trusted_ca_revoked(ca)),
+        );
         let roots = Arc::new(roots);
         let mut chains =
             WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), provider());
@@ -47,7 +49,7 @@ impl ClientVerifier {
         let issuers = path.intermediate_certificates().map(Cert::subject_public_key_info);
         let issuers = issuers.chain([spki_for_anchor(path.anchor())]);
         let mut links = once(leaf).chain(path.intermediate_certificates()).zip(issuers);
-        let revoked = links.any(|(certificate, issuer)| self.crls.revoke(certificate, &issuer));
+        let revoked = links.any(|(certificate, issuer)| self.crls.is_revoked(certificate, &issuer));
         if revoked { Err(webpki::Error::CertRevoked) } else { Ok(()) }
     }
 }
@@ -61,8 +63,11 @@ impl ClientCertVerifier for ClientVerifier {
     ) -> Result<ClientCertVerified, Error> {
         let chain = once(end_entity).chain(intermediates);
         let verified = self.chains.verify_client_cert(end_entity, intermediates, now);
-        let verified = verified.map_err(|error| blame_key(error, chain, Some(&self.roots)))?;
-        if !self.crls.mention(end_entity) && !intermediates.iter().any(|ca| self.crls.mention(ca)) {
+        let verified = verified
+            .map_err(|error| attribute_to_unsupported_key(error, chain, Some(&self.roots)))?;
+        if !self.crls.lists_serial(end_entity)
+            && !intermediates.iter().any(|ca| self.crls.lists_serial(ca))
+        {
             return Ok(verified);
         }
         // rustls does not return the chain, so build it again to learn the key of each issuer.
@@ -96,7 +101,7 @@ impl ClientCertVerifier for ClientVerifier {
     ) -> Result<HandshakeSignatureValid, Error> {
         self.chains
             .verify_tls12_signature(message, cert, signed)
-            .map_err(|error| blame_key(error, [cert], None))
+            .map_err(|error| attribute_to_unsupported_key(error, [cert], None))
     }
 
     fn verify_tls13_signature(
@@ -107,7 +112,7 @@ impl ClientCertVerifier for ClientVerifier {
     ) -> Result<HandshakeSignatureValid, Error> {
         self.chains
             .verify_tls13_signature(message, cert, signed)
-            .map_err(|error| blame_key(error, [cert], None))
+            .map_err(|error| attribute_to_unsupported_key(error, [cert], None))
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

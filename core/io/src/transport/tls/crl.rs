@@ -20,7 +20,7 @@ pub(super) struct Crls(BTreeMap<Vec<u8>, Vec<Crl>>);
 #[derive(Debug)]
 struct Crl {
     entries: CertRevocationList<'static>,
-    signed: Signed,
+    signed: SignedData,
     /// The key of the trusted CA that signed the list. Intermediate CAs are not known until a
     /// client presents them.
     signer: Option<SubjectPublicKeyInfoDer<'static>>,
@@ -31,7 +31,7 @@ impl Crls {
     pub(super) fn add(&mut self, der: &[u8], roots: &[TrustAnchor<'_>]) -> Result<(), String> {
         let entries = OwnedCertRevocationList::from_der(der).map_err(|error| describe(&error, der));
         let entries = CertRevocationList::from(entries?);
-        let signed = Signed::parse(der).ok_or(MALFORMED)?;
+        let signed = SignedData::parse(der).ok_or(MALFORMED_MESSAGE)?;
         let named = roots.iter().filter(|root| *root.subject == *entries.issuer());
         let signer = named.map(spki_for_anchor).find(|key| signed.is_signed_by(key));
         self.0.entry(entries.issuer().to_vec()).or_default().push(Crl { entries, signed, signer });
@@ -40,22 +40,22 @@ impl Crls {
 
     /// Returns whether a list has the certificate's issuer name and serial number. If none has,
     /// the certificate is not revoked.
-    pub(super) fn mention(&self, certificate: &CertificateDer<'_>) -> bool {
-        EndEntityCert::try_from(certificate).is_ok_and(|it| self.listing(&it).next().is_some())
+    pub(super) fn lists_serial(&self, certificate: &CertificateDer<'_>) -> bool {
+        EndEntityCert::try_from(certificate).is_ok_and(|it| self.crls_listing(&it).next().is_some())
     }
 
     /// Returns whether the CA with the key `issuer` has revoked a certificate that it issued.
-    pub(super) fn revoke(
+    pub(super) fn is_revoked(
         &self,
         certificate: &Cert<'_>,
         issuer: &SubjectPublicKeyInfoDer<'_>,
     ) -> bool {
-        self.listing(certificate).any(|list| {
+        self.crls_listing(certificate).any(|list| {
             if let Some(signer) = &list.signer {
                 return **signer == **issuer;
             }
             // A wrong signature does not prove that the list is another CA's: it may be damaged.
-            let own = Signed::parse(&certificate.der()).and_then(|signed| signed.key_id);
+            let own = SignedData::parse(&certificate.der()).and_then(|signed| signed.key_id);
             let differs = own.zip(list.signed.key_id.as_ref()).is_some_and(|(own, id)| own != *id);
             !differs || list.signed.is_signed_by(issuer)
         })
@@ -63,14 +63,15 @@ impl Crls {
 
     /// Returns whether a trusted CA has revoked `ca`, which is itself trusted. This happens if the
     /// file of CAs contains both a root and its intermediate CAs.
-    pub(super) fn revoke_trusted(&self, ca: &CertificateDer<'_>) -> bool {
+    pub(super) fn is_trusted_ca_revoked(&self, ca: &CertificateDer<'_>) -> bool {
         let Ok(parsed) = EndEntityCert::try_from(ca) else { return false };
         let own = parsed.subject_public_key_info();
-        let mut signers = self.listing(&parsed).filter_map(|list| list.signer.as_ref());
-        signers.any(|key| *key != own && Signed::parse(ca).is_some_and(|ca| ca.is_signed_by(key)))
+        let mut signers = self.crls_listing(&parsed).filter_map(|list| list.signer.as_ref());
+        signers
+            .any(|key| *key != own && SignedData::parse(ca).is_some_and(|ca| ca.is_signed_by(key)))
     }
 
-    fn listing<'a>(&'a self, certificate: &'a Cert<'_>) -> impl Iterator<Item = &'a Crl> {
+    fn crls_listing<'a>(&'a self, certificate: &'a Cert<'_>) -> impl Iterator<Item = &'a Crl> {
         let (named, serial) = (self.0.get(certificate.issuer()), certificate.serial());
         let named = named.into_iter().flatten();
         named.filter(move |list| !matches!(list.entries.find_serial(serial), Ok(None)))
@@ -79,7 +80,7 @@ impl Crls {
 
 /// The outer structure that certificates and CRLs share (RFC 5280, sections 4.1 and 5.1).
 #[derive(Debug)]
-struct Signed {
+struct SignedData {
     message: Vec<u8>,
     algorithm: Vec<u8>,
     signature: Vec<u8>,
@@ -87,7 +88,7 @@ struct Signed {
     key_id: Option<Vec<u8>>,
 }
 
-impl Signed {
+impl SignedData {
     fn parse(der: &[u8]) -> Option<Self> {
         let [message, algorithm, signature] = elements(der)?.try_into().ok()?;
         #[expect(clippy::redundant_closure_for_method_calls, reason = "the lifetimes differ")]
@@ -112,7 +113,7 @@ impl Signed {
 #[expect(clippy::wildcard_enum_match_arm, reason = "all other errors mean a malformed list")]
 fn describe(error: &Error, der: &[u8]) -> String {
     let Some(fields) = elements(der).and_then(|parts| elements(parts.first()?)) else {
-        return MALFORMED.into();
+        return MALFORMED_MESSAGE.into();
     };
     let tag = |index: usize| fields.get(index).and_then(|field| field.first().copied());
     let text = match error {
@@ -153,8 +154,8 @@ fn describe(error: &Error, der: &[u8]) -> String {
     text.into()
 }
 
-const MALFORMED: &str = "a CRL is truncated, is not valid DER, or is followed by other data: \
-    download it again. To combine several CRLs in one file, use PEM";
+const MALFORMED_MESSAGE: &str = "a CRL is truncated, is not valid DER, or is followed by other \
+    data: download it again. To combine several CRLs in one file, use PEM";
 /// The position of `nextUpdate` in a version 2 list.
 const NEXT_UPDATE: usize = 4;
 const UTC_TIME: u8 = 0x17;

@@ -9,7 +9,7 @@ use webpki::{EndEntityCert, KeyUsage};
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Expiry {
     /// The earliest expiry time.
-    pub(crate) at: u64,
+    pub(crate) expires_at: u64,
     /// The earliest time at which a renewal is overdue.
     pub(crate) renew_by: u64,
 }
@@ -27,30 +27,37 @@ pub enum Urgency {
 
 impl Expiry {
     /// Returns the deadlines of a chain, or `None` if none of its certificates can be parsed.
-    pub(super) fn of(chain: &[CertificateDer<'static>]) -> Option<Self> {
+    pub(super) fn from_chain(chain: &[CertificateDer<'static>]) -> Option<Self> {
         chain.iter().filter_map(validity).map(Self::new).reduce(Self::earliest)
     }
 
     /// ACME clients and cert-manager renew a certificate when a third of its lifetime remains, or
     /// earlier. The renewal is therefore overdue when a quarter remains.
-    fn new((not_before, at): (u64, u64)) -> Self {
-        Self { at, renew_by: at - (at.saturating_sub(not_before) / 4).min(NOTICE_MAX) }
+    fn new((not_before, expires_at): (u64, u64)) -> Self {
+        Self {
+            expires_at,
+            renew_by: expires_at
+                - (expires_at.saturating_sub(not_before) / 4).min(WARNING_PERIOD_MAX),
+        }
     }
 
     /// Adapts the deadlines to an automatic certificate with this validity. Its renewal can be
     /// planned for when a sixth of the lifetime remains, so it is overdue only at an eighth.
-    pub(super) fn of_automatic(self, (start, end): (u64, u64)) -> Self {
-        let notice = (end.saturating_sub(start) / 8).min(NOTICE_MAX);
-        Self { renew_by: self.at.saturating_sub(notice), ..self }
+    pub(super) fn for_automatic(self, (start, end): (u64, u64)) -> Self {
+        let notice = (end.saturating_sub(start) / 8).min(WARNING_PERIOD_MAX);
+        Self { renew_by: self.expires_at.saturating_sub(notice), ..self }
     }
 
     /// Combines the deadlines of two sets of certificates.
     pub(crate) fn earliest(self, other: Self) -> Self {
-        Self { at: self.at.min(other.at), renew_by: self.renew_by.min(other.renew_by) }
+        Self {
+            expires_at: self.expires_at.min(other.expires_at),
+            renew_by: self.renew_by.min(other.renew_by),
+        }
     }
 
     pub(crate) const fn urgency(self, now: u64) -> Urgency {
-        if now > self.at {
+        if now > self.expires_at {
             Urgency::Expired
         } else if now >= self.renew_by {
             Urgency::Overdue
@@ -97,7 +104,7 @@ pub(super) fn check_dates(
 }
 
 /// The longest time before its expiry at which a certificate's renewal is overdue, in seconds.
-const NOTICE_MAX: u64 = 14 * 24 * 60 * 60;
+const WARNING_PERIOD_MAX: u64 = 14 * 24 * 60 * 60;
 
 #[cfg(test)]
 mod tests {
@@ -126,7 +133,7 @@ mod tests {
             (365 * DAY, 14 * DAY),
             (END, 14 * DAY),
         ] {
-            let expiry = Expiry::of(&[certificate(lifetime, 0)]).unwrap();
+            let expiry = Expiry::from_chain(&[certificate(lifetime, 0)]).unwrap();
             let urgency = [END - notice - 1, END - notice, END, END + 1].map(|t| expiry.urgency(t));
             let expected = [Urgency::Fresh, Urgency::Overdue, Urgency::Overdue, Urgency::Expired];
             assert_eq!(urgency, expected, "with a lifetime of {lifetime} s");
@@ -136,8 +143,8 @@ mod tests {
     #[test]
     fn the_latest_planned_renewal_of_an_automatic_certificate_is_not_overdue() {
         for lifetime in [160 * HOUR, 45 * DAY, 90 * DAY] {
-            let expiry = Expiry::of(&[certificate(lifetime, 0)]).unwrap();
-            let expiry = expiry.of_automatic((END - lifetime, END));
+            let expiry = Expiry::from_chain(&[certificate(lifetime, 0)]).unwrap();
+            let expiry = expiry.for_automatic((END - lifetime, END));
             let urgency = [6, 8].map(|part| expiry.urgency(END - lifetime / part));
             assert_eq!(urgency, [Urgency::Fresh, Urgency::Overdue]);
         }
@@ -146,6 +153,9 @@ mod tests {
     #[test]
     fn an_old_intermediate_is_overdue_even_if_a_fresh_certificate_expires_first() {
         let chain = [certificate(4 * DAY, DAY), certificate(1_000 * DAY, 0)];
-        assert_eq!(Expiry::of(&chain), Some(Expiry { at: END - DAY, renew_by: END - 14 * DAY }));
+        assert_eq!(
+            Expiry::from_chain(&chain),
+            Some(Expiry { expires_at: END - DAY, renew_by: END - 14 * DAY })
+        );
     }
 }

@@ -1,12 +1,12 @@
 //! Loads a port's certificate files into a rustls server configuration.
 
-use super::choice::SniResolver;
 use super::client_verifier::ClientVerifier;
 use super::crl::Crls;
-use super::pair::{self, Pair};
+use super::pair::{self, CertifiedPair};
 use super::pem::Pem;
+use super::sni_resolver::SniResolver;
 use super::{ManagedCertificates, provider};
-use crate::sys::reload::{Reloaded, read};
+use crate::sys::reload::{Reloadable, read};
 use rustls::crypto::aws_lc_rs::Ticketer;
 use rustls::server::NoServerSessionStorage;
 use rustls::version::{TLS12, TLS13};
@@ -54,7 +54,7 @@ pub(super) struct Loaded {
 
 impl Loaded {
     /// Wraps a configuration that was not loaded from files.
-    pub(super) fn of(config: Arc<ServerConfig>) -> Arc<Self> {
+    pub(super) fn from_config(config: Arc<ServerConfig>) -> Arc<Self> {
         Arc::new(Self { config, files: Vec::new() })
     }
 }
@@ -103,9 +103,9 @@ impl Files {
     }
 
     /// Loads the files into a reloadable configuration, or returns all errors.
-    pub(super) fn open(&self, managed: Managed) -> Result<Reloaded<Arc<Loaded>>, Vec<String>> {
+    pub(super) fn open(&self, managed: Managed) -> Result<Reloadable<Arc<Loaded>>, Vec<String>> {
         let (files, all) = (self.clone(), self.all().map(|(_, file)| file.clone()));
-        Reloaded::open(all.collect(), move || files.load(managed.clone()).map(Arc::new))
+        Reloadable::open(all.collect(), move || files.load(managed.clone()).map(Arc::new))
     }
 
     fn load(&self, managed: Managed) -> Result<Loaded, Vec<String>> {
@@ -154,7 +154,7 @@ impl Files {
                 }
                 CLIENT_CA => {
                     for certificate in pem.certificates {
-                        take(pair::trust(&mut roots, &certificate));
+                        take(pair::add_root(&mut roots, &certificate));
                         cas.push(certificate);
                     }
                 }
@@ -175,7 +175,7 @@ impl Files {
         }
         let (mut pairs, mut files) = (Vec::new(), Vec::new());
         for (file, chain) in chains {
-            match Pair::new(&chain, &keys) {
+            match CertifiedPair::new(&chain, &keys) {
                 Ok(pair) => {
                     files.push((file.clone(), pair.summary.clone()));
                     pairs.push(pair);

@@ -1,6 +1,6 @@
 //! The certificates that a node obtains by itself, as opposed to those in files.
 
-use super::pair::{self, Pair, Summary};
+use super::pair::{self, CertifiedPair, Summary};
 use super::pem::Pem;
 use super::{Expiry, provider};
 use rustls::pki_types::PrivateKeyDer;
@@ -29,7 +29,7 @@ impl ManagedCertificate {
     pub(crate) fn new(chain: &str, key: &[u8]) -> Result<Self, String> {
         let chain = Pem::read(chain.as_bytes())?.certificates;
         let key = pair::key(&PrivateKeyDer::Pkcs8(key.to_vec().into()), &provider())?;
-        let Pair { certified, summary } = Pair::new(&chain, &[key])?;
+        let CertifiedPair { certified, summary } = CertifiedPair::new(&chain, &[key])?;
         Ok(Self { certified, summary })
     }
 
@@ -59,7 +59,7 @@ impl ManagedCertificates {
         let by_name = self.by_name.read().unwrap_or_else(PoisonError::into_inner);
         by_name
             .values()
-            .map(|one| one.summary.expiry.of_automatic(one.summary.validity))
+            .map(|one| one.summary.expiry.for_automatic(one.summary.validity))
             .reduce(Expiry::earliest)
     }
 

@@ -1,7 +1,6 @@
 //! TLS configuration (`spec/tls.md`): server certificates, client certificate verification (mTLS),
 //! outgoing connections, and reloading when files change.
 
-mod choice;
 mod client;
 mod client_verifier;
 mod crl;
@@ -11,6 +10,7 @@ mod managed;
 mod pair;
 mod pem;
 mod rejection;
+mod sni_resolver;
 mod supplied;
 #[cfg(test)]
 mod tests;
@@ -28,7 +28,7 @@ pub(crate) use rejection::Rejection;
 pub use supplied::SuppliedTls;
 
 use crate::log;
-use crate::sys::reload::Reloaded;
+use crate::sys::reload::Reloadable;
 use files::Loaded;
 use pico_core::host::Port;
 use rustls::ServerConfig;
@@ -55,7 +55,7 @@ pub struct TlsPort {
     name: &'static str,
     port: Port,
     accept_plain: bool,
-    loaded: Reloaded<Arc<Loaded>>,
+    loaded: Reloadable<Arc<Loaded>>,
     managed: Option<Arc<ManagedCertificates>>,
 }
 
@@ -87,13 +87,13 @@ impl TlsPort {
 
     /// Creates a TLS port from an existing rustls configuration instead of files.
     pub fn ready(port: Port, config: Arc<ServerConfig>) -> Arc<Self> {
-        let loaded = Reloaded::fixed(Loaded::of(config));
+        let loaded = Reloadable::fixed(Loaded::from_config(config));
         Arc::new(Self { name: "", port, accept_plain: false, loaded, managed: None })
     }
 
     /// Replaces the configuration used for new connections.
     pub fn renew(&self, config: Arc<ServerConfig>) {
-        self.loaded.set(Loaded::of(config));
+        self.loaded.set(Loaded::from_config(config));
     }
 
     /// Returns the port that this configuration applies to.

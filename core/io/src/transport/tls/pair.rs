@@ -13,7 +13,7 @@ use webpki::EndEntityCert;
 
 /// A server certificate chain with its private key, names and expiry time.
 #[derive(Debug)]
-pub(super) struct Pair {
+pub(super) struct CertifiedPair {
     pub(super) certified: Arc<CertifiedKey>,
     pub(super) summary: Summary,
 }
@@ -29,7 +29,7 @@ pub(crate) struct Summary {
     pub(crate) expiry: Expiry,
 }
 
-impl Pair {
+impl CertifiedPair {
     /// Pairs a certificate chain with the matching key from `keys`.
     pub(super) fn new(
         chain: &[CertificateDer<'static>],
@@ -38,15 +38,15 @@ impl Pair {
         let leaf = chain.first().ok_or(NO_CERTIFICATE)?;
         let first = EndEntityCert::try_from(leaf).map_err(|error| describe(&error))?;
         let names = first.valid_dns_names().map(str::to_ascii_lowercase).collect();
-        let expiry = Expiry::of(chain).ok_or(BAD_DATES)?;
-        let validity = validity(leaf).unwrap_or((0, expiry.at));
-        let certified = certify(chain, keys)?;
+        let expiry = Expiry::from_chain(chain).ok_or(BAD_DATES)?;
+        let validity = validity(leaf).unwrap_or((0, expiry.expires_at));
+        let certified = build_certified_key(chain, keys)?;
         Ok(Self { certified: Arc::new(certified), summary: Summary { names, validity, expiry } })
     }
 
     /// Returns how the certificate matches an SNI name: exactly, by a wildcard in the first label,
     /// or not at all.
-    pub(super) fn fits(&self, name: &str) -> NameMatch {
+    pub(super) fn match_name(&self, name: &str) -> NameMatch {
         let rest = name.split_once('.').map(|(_, rest)| rest);
         let wild = |own: &&String| own.strip_prefix("*.").is_some_and(|own| Some(own) == rest);
         if self.summary.names.iter().any(|own| own == name) {
@@ -54,7 +54,7 @@ impl Pair {
         } else if self.summary.names.iter().any(|own| wild(&own)) {
             NameMatch::Wildcard
         } else {
-            NameMatch::No
+            NameMatch::None
         }
     }
 }
@@ -63,11 +63,11 @@ impl Pair {
 pub(super) enum NameMatch {
     Exact,
     Wildcard,
-    No,
+    None,
 }
 
 /// Pairs a chain with the key of its first certificate, which may have any X.509 version.
-pub(super) fn certify(
+pub(super) fn build_certified_key(
     chain: &[CertificateDer<'static>],
     keys: &[Arc<dyn SigningKey>],
 ) -> Result<CertifiedKey, String> {
@@ -101,7 +101,7 @@ pub(super) fn key(
 }
 
 /// Adds a CA certificate to `roots`, or describes why it is invalid.
-pub(super) fn trust(roots: &mut RootCertStore, ca: &CertificateDer<'_>) -> Result<(), String> {
+pub(super) fn add_root(roots: &mut RootCertStore, ca: &CertificateDer<'_>) -> Result<(), String> {
     let anchor = webpki::anchor_from_trusted_cert(ca).map_err(|error| describe(&error))?;
     roots.roots.push(anchor.to_owned());
     Ok(())

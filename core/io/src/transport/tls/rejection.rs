@@ -41,10 +41,10 @@ impl Rejection {
             ),
             Error::PeerIncompatible(error) => Self::of_incompatibility(error),
             Error::PeerMisbehaved(PeerMisbehaved::SelectedUnofferedCipherSuite) => {
-                Self::new("the peer selected an unsupported cipher suite", CIPHERS)
+                Self::new("the peer selected an unsupported cipher suite", CIPHERS_HINT)
             }
             Error::NoApplicationProtocol => {
-                Self::new("the peer offers no supported protocol", ALPN)
+                Self::new("the peer offers no supported protocol", ALPN_HINT)
             }
             // rustls has no other way to report that the resolver returned no certificate.
             Error::General(why) if why == "no server certificate chain resolved" => {
@@ -62,7 +62,7 @@ impl Rejection {
 
     /// Explains that `owner` has the unsupported `key`.
     pub(super) fn of_key(owner: &str, key: &str) -> Self {
-        Self::new(format!("{owner} has {key}, which is not supported"), KEYS)
+        Self::new(format!("{owner} has {key}, which is not supported"), KEY_TYPES_HINT)
     }
 
     #[expect(clippy::wildcard_enum_match_arm, reason = "rustls errors are non-exhaustive")]
@@ -77,10 +77,10 @@ impl Rejection {
                 "correct the clock of this machine or of the CA",
             ),
             CertificateError::Expired => {
-                Self::new("the certificate's validity period ends before it begins", REISSUE)
+                Self::new("the certificate's validity period ends before it begins", REISSUE_HINT)
             }
             CertificateError::Revoked => {
-                Self::new("a CRL lists the certificate or one of its CAs", REISSUE)
+                Self::new("a CRL lists the certificate or one of its CAs", REISSUE_HINT)
             }
             CertificateError::NotValidForNameContext { presented, .. } if presented.is_empty() => {
                 Self::new(
@@ -109,7 +109,7 @@ impl Rejection {
                 "reissue it with an RSA or ECDSA signature that uses SHA-256, SHA-384 or SHA-512",
             ),
             CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
-                Self::new("a signature's algorithm does not match the signer's key", KEYS)
+                Self::new("a signature's algorithm does not match the signer's key", KEY_TYPES_HINT)
             }
             CertificateError::InvalidPurposeContext { required, .. } => Self::new(
                 format!("the certificate's extended key usage does not allow {required}"),
@@ -120,7 +120,7 @@ impl Rejection {
                 Some(error) => Self::of_webpki(error),
                 None => other.downcast_ref::<Self>()?.clone(),
             },
-            other => Self::new(format!("the certificate is invalid ({other})"), REISSUE),
+            other => Self::new(format!("the certificate is invalid ({other})"), REISSUE_HINT),
         })
     }
 
@@ -154,15 +154,17 @@ impl Rejection {
                 "the name constraints of a CA exclude a name in the certificate",
                 "reissue the certificate with only the permitted names",
             ),
-            E::EmptyEkuExtension => ("the certificate's extended key usage is empty", REISSUE),
+            E::EmptyEkuExtension => ("the certificate's extended key usage is empty", REISSUE_HINT),
             E::ExtensionValueInvalid => {
-                ("the certificate has a duplicate or invalid extension", REISSUE)
+                ("the certificate has a duplicate or invalid extension", REISSUE_HINT)
             }
             E::BadDer | E::BadDerTime | E::TrailingData(_) => (
                 "the certificate is not valid DER, or has obsolete fields such as unique IDs",
                 "inspect it with openssl x509 -text, and reissue it",
             ),
-            other => return Self::new(format!("the certificate is invalid ({other})"), REISSUE),
+            other => {
+                return Self::new(format!("the certificate is invalid ({other})"), REISSUE_HINT);
+            }
         };
         Self::new(reason, remedy)
     }
@@ -176,11 +178,11 @@ impl Rejection {
             | P::SignatureAlgorithmsExtensionRequired
             | P::Tls12NotOffered
             | P::Tls12NotOfferedOrEnabled => {
-                Self::new("the peer supports only TLS 1.1 or older", VERSIONS)
+                Self::new("the peer supports only TLS 1.1 or older", TLS_VERSIONS_HINT)
             }
             P::NoCipherSuitesInCommon => Self::new(
                 "the peer offers no cipher suite that is supported with this certificate's key",
-                CIPHERS,
+                CIPHERS_HINT,
             ),
             P::NoKxGroupsInCommon => Self::new(
                 "the peer offers no supported key exchange group",
@@ -192,7 +194,7 @@ impl Rejection {
                     "enable SHA-256 signatures on the peer, or use another key type, such as RSA",
                 )
             }
-            other => Self::new(format!("the peer lacks a TLS feature ({other:?})"), CIPHERS),
+            other => Self::new(format!("the peer lacks a TLS feature ({other:?})"), CIPHERS_HINT),
         }
     }
 
@@ -203,10 +205,14 @@ impl Rejection {
             A::HandshakeFailure | A::InsufficientSecurity => (
                 "the peer accepts none of the offered cipher suites and key types, or requires a client \
                  certificate or another server name (SNI)",
-                CIPHERS,
+                CIPHERS_HINT,
             ),
-            A::ProtocolVersion => ("the peer accepts neither TLS 1.2 nor TLS 1.3", VERSIONS),
-            A::NoApplicationProtocol => ("the peer accepts none of the offered protocols", ALPN),
+            A::ProtocolVersion => {
+                ("the peer accepts neither TLS 1.2 nor TLS 1.3", TLS_VERSIONS_HINT)
+            }
+            A::NoApplicationProtocol => {
+                ("the peer accepts none of the offered protocols", ALPN_HINT)
+            }
             A::UnrecognisedName => (
                 "the peer has no certificate for the server name (SNI)",
                 "set tls.server-name to a name that the peer serves",
@@ -238,7 +244,7 @@ impl Rejection {
 
 /// Replaces a signature error if its cause is an unsupported key in `chain`, or in a CA of `roots`
 /// that the chain names. webpki reports a short RSA key as a wrong signature.
-pub(super) fn blame_key<'a>(
+pub(super) fn attribute_to_unsupported_key<'a>(
     error: Error,
     chain: impl IntoIterator<Item = &'a CertificateDer<'a>>,
     roots: Option<&RootCertStore>,
@@ -272,13 +278,13 @@ fn date(time: UnixTime) -> String {
 /// The number of certificates that are inspected, which is webpki's limit for a path.
 const CHAIN_MAX: usize = 7;
 const NOT_ISSUED: &str = "no automatic certificate has been issued for the requested name yet";
-const REISSUE: &str = "issue a new certificate";
-const KEYS: &str = "use an RSA key of 2048 to 8192 bits, ECDSA with P-256, P-384 or P-521, or \
-    Ed25519";
-const VERSIONS: &str = "enable TLS 1.2 or TLS 1.3 on the peer";
-const CIPHERS: &str = "enable TLS 1.3 on the peer, or TLS 1.2 with ECDHE and AES-GCM or ChaCha20; \
-    CBC ciphers, DHE and RSA key exchange are not supported";
-const ALPN: &str = "configure both sides for the same HTTP version in ALPN (http/1.1 or h2)";
+const REISSUE_HINT: &str = "issue a new certificate";
+const KEY_TYPES_HINT: &str = "use an RSA key of 2048 to 8192 bits, ECDSA with P-256, P-384 or \
+    P-521, or Ed25519";
+const TLS_VERSIONS_HINT: &str = "enable TLS 1.2 or TLS 1.3 on the peer";
+const CIPHERS_HINT: &str = "enable TLS 1.3 on the peer, or TLS 1.2 with ECDHE and AES-GCM or \
+    ChaCha20; CBC ciphers, DHE and RSA key exchange are not supported";
+const ALPN_HINT: &str = "configure both sides for the same HTTP version in ALPN (http/1.1 or h2)";
 const TRUST_SERVER: &str = "add the CA or the self-signed certificate to the trusted CAs, such as \
     tls.root-cas, and make the peer send its intermediate CAs";
 const TRUST_CLIENT: &str = "add the CA to tls.client-ca, and make the client send its \

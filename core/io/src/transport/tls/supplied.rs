@@ -32,7 +32,7 @@ impl SuppliedTls {
         if cas.is_empty() {
             return Err(describe(pair::NO_CA));
         }
-        cas.iter().try_for_each(|ca| pair::trust(&mut RootCertStore::empty(), ca))?;
+        cas.iter().try_for_each(|ca| pair::add_root(&mut RootCertStore::empty(), ca))?;
         self.cas.extend(cas);
         Ok(())
     }

@@ -1,10 +1,10 @@
 //! Handshakes and files with certificates that rustls rejects or accepts only without verification.
 
 use super::crl::Crls;
-use super::pair::{self, Pair};
+use super::pair::{self, CertifiedPair};
 use super::verifier::Verifier;
 use super::x509::elements;
-use super::{choice::SniResolver, provider};
+use super::{provider, sni_resolver::SniResolver};
 use crate::transport::stream::{Session as _, Tls};
 use bytes::BytesMut;
 use rcgen::{
@@ -69,7 +69,7 @@ impl Ca {
 
     fn verifier(&self) -> Verifier {
         let mut roots = RootCertStore::empty();
-        pair::trust(&mut roots, &self.0).unwrap();
+        pair::add_root(&mut roots, &self.0).unwrap();
         Verifier::new(provider(), roots, None, Vec::new(), None).unwrap()
     }
 }
@@ -91,12 +91,12 @@ fn handshake(
 ) -> Result<(), [String; 2]> {
     let client = ClientConfig::builder_with_provider(client).with_protocol_versions(&[version]);
     let client = client.unwrap().dangerous().with_custom_certificate_verifier(Arc::new(verifier));
-    let pair = Pair {
+    let pair = CertifiedPair {
         certified: Arc::new(certified),
         summary: super::Summary {
             names: Vec::new(),
             validity: (0, 0),
-            expiry: super::Expiry { at: 0, renew_by: 0 },
+            expiry: super::Expiry { expires_at: 0, renew_by: 0 },
         },
     };
     let server = ServerConfig::builder_with_provider(provider()).with_protocol_versions(&[version]);
@@ -167,8 +167,8 @@ fn both_sides_explain_a_cipher_mismatch() {
 fn a_version_1_certificate_can_be_presented_by_a_client_but_not_served() {
     let CertifiedKey { cert, key, .. } = Ca::new().version_1();
     let keys = [key];
-    assert!(pair::certify(&cert, &keys).is_ok());
-    assert!(Pair::new(&cert, &keys).unwrap_err().contains("version 1"));
+    assert!(pair::build_certified_key(&cert, &keys).is_ok());
+    assert!(CertifiedPair::new(&cert, &keys).unwrap_err().contains("version 1"));
 }
 
 #[test]

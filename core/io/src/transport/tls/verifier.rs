@@ -1,7 +1,7 @@
 //! Server certificate verification for outgoing connections.
 
 use super::expiry::check_dates;
-use super::rejection::blame_key;
+use super::rejection::attribute_to_unsupported_key;
 use super::x509;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{WebPkiServerVerifier, verify_server_name};
@@ -113,7 +113,7 @@ impl ServerCertVerifier for Verifier {
         {
             Ok(HandshakeSignatureValid::assertion())
         } else {
-            Err(blame_key(CertificateError::BadSignature.into(), [cert], None))
+            Err(attribute_to_unsupported_key(CertificateError::BadSignature.into(), [cert], None))
         }
     }
 
@@ -126,7 +126,7 @@ impl ServerCertVerifier for Verifier {
         let algorithms = &self.provider.signature_verification_algorithms;
         let key = x509::public_key(cert).ok_or(CertificateError::BadEncoding)?;
         verify_tls13_signature_with_raw_key(message, &key, signed, algorithms)
-            .map_err(|error| blame_key(error, [cert], None))
+            .map_err(|error| attribute_to_unsupported_key(error, [cert], None))
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -149,7 +149,11 @@ impl Issuers {
                 if is_ca_certificate(&error) && x509::is_self_issued(end_entity) {
                     return UNKNOWN;
                 }
-                blame_key(error, once(end_entity).chain(chain), Some(&self.roots))
+                attribute_to_unsupported_key(
+                    error,
+                    once(end_entity).chain(chain),
+                    Some(&self.roots),
+                )
             })
         });
         let is_unknown = result.as_ref().is_err_and(|error| *error == UNKNOWN);
@@ -167,7 +171,9 @@ impl Issuers {
     not(any(windows, target_os = "macos")),
     expect(unused_variables, reason = "other systems keep all their CAs in files")
 )]
-pub(super) fn of_system(provider: &Arc<CryptoProvider>) -> Option<Arc<dyn ServerCertVerifier>> {
+pub(super) fn system_verifier(
+    provider: &Arc<CryptoProvider>,
+) -> Option<Arc<dyn ServerCertVerifier>> {
     // Wine 8 accepts a chain that ends without a trusted root. It downloads no roots either.
     #[cfg(windows)]
     if windows_registry::LOCAL_MACHINE.open(r"Software\Wine").is_ok() {

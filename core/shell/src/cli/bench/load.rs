@@ -371,7 +371,7 @@ impl Load {
     fn failed(&mut self, id: ConnId, stream: StreamId, reason: Reason) {
         let Some(conn) = self.io.conns.get_mut(id) else { return };
         let Some(asked) = conn.remove(&stream) else { return };
-        if conn.machine.outlives_failures() {
+        if conn.machine.is_reusable_after_failure() {
             self.idle.push_back(id);
         }
         // The response is truncated if its headers arrived and the connection closed before the

@@ -15,7 +15,7 @@ use pico_core::id::WorkerId;
 use pico_io::config::Refusal;
 use pico_io::driver::mail::Mailboxes;
 use pico_io::driver::process::{self, Threads};
-use pico_io::driver::{DriverConfig, names};
+use pico_io::driver::{DriverConfig, resolver};
 use pico_io::log;
 use pico_io::run::Failure;
 use pico_io::sys::clock::Clock;
@@ -51,8 +51,8 @@ pub(crate) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
              benchmark with cargo run --release or an installed pico",
         );
     }
-    process::raise_descriptors();
-    let addresses = names::resolve_blocking::<P>(&plan.host, plan.port)?;
+    process::raise_descriptor_limit();
+    let addresses = resolver::resolve_blocking::<P>(&plan.host, plan.port)?;
     let (clock, mailboxes) = (Clock::start(), Mailboxes::new(plan.workers));
     let (sender, reports) = channel();
     let mut threads = Threads::default();
@@ -82,7 +82,7 @@ pub(crate) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     mailboxes.send_to_workers(Control::Start);
     P::block_on(async {
         let stop = (P::signals()?, || mailboxes.send_to_workers(Control::Stop));
-        process::run_until_shutdown::<P>(vec![threads.ended()], Some(stop)).await
+        process::run_until_shutdown::<P>(vec![threads.all_exited()], Some(stop)).await
     })
     .flatten()?;
     threads.join()?;

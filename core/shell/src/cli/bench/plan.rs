@@ -5,7 +5,7 @@ use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint};
 use http::Method;
 use pico_core::head::{Fields, RequestHead};
 use pico_core::host::Transport;
-use pico_io::config::{Refusal, count, positive, size};
+use pico_io::config::{Refusal, count, positive_duration, size};
 use pico_io::parse::address::{format_host_port, split_tls};
 use pico_io::transport::tls::Profile;
 use std::time::Duration;
@@ -93,8 +93,8 @@ impl Plan {
             connections,
             streams,
             rate: rate.map(|rate| u64::try_from(rate).unwrap_or(u64::MAX)),
-            duration: positive(word(DURATION)).map_err(flag_error(DURATION))?,
-            timeout: positive(word(TIMEOUT)).map_err(flag_error(TIMEOUT))?,
+            duration: positive_duration(word(DURATION)).map_err(flag_error(DURATION))?,
+            timeout: positive_duration(word(TIMEOUT)).map_err(flag_error(TIMEOUT))?,
             workers: u16::try_from(workers.min(connections)).unwrap_or(1),
             json: matches.get_flag(JSON),
         })

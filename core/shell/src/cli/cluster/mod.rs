@@ -50,7 +50,7 @@ enum Event {
 /// Runs a cluster until the user types `quit`, standard input closes, or a signal arrives.
 pub(crate) fn run<P: Platform>(settings: &Cluster) -> Result<(), Failure> {
     log::start(Logs::quiet());
-    process::raise_descriptors();
+    process::raise_descriptor_limit();
     let bind = |key, address| server::bind(key, address, listen::bind).map_err(Refusal);
     let proxy = bind("proxy.bind-addr", settings.proxy)?;
     let upstream = bind("upstream.bind-addr", settings.upstream)?;
@@ -253,7 +253,7 @@ fn spawn_input_threads<P: Platform>(sender: &Sender<Event>) -> io::Result<()> {
     })?;
     let signalled = sender.clone();
     spawn("pico-signals", move || {
-        let _ = P::block_on(process::signal::<P>());
+        let _ = P::block_on(process::wait_for_signal::<P>());
         let _ = signalled.send(Event::Stop);
     })?;
     if io::stdin().is_terminal() {

@@ -85,7 +85,7 @@ impl Caller {
 
     /// Sends raw bytes on an upgraded connection.
     pub(super) fn raw(&self, exchange: &Exchange, bytes: &[u8], end: bool) {
-        self.client.raw(exchange, bytes, end);
+        self.client.send_raw(exchange, bytes, end);
     }
 
     /// Sends a request and waits for the complete response.

@@ -83,7 +83,7 @@ fn retry_until_routed(
     let clock = Clock::start();
     loop {
         let reply = ask()?;
-        let unknown = reply.text() + &reply.field("grpc-message");
+        let unknown = reply.text() + &reply.header_value("grpc-message");
         let late = clock.now() >= Instant::ZERO + TIMEOUT;
         if late || !unknown.contains("no_upstream") {
             return Ok(reply);
@@ -172,7 +172,7 @@ fn grpc(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
     // A gRPC frame: the compression flag (0), a four-byte length, and the message.
     let message = b"\0\0\0\0\x05hello";
     let reply = retry_until_routed(|| caller.ask("grpc", Method::POST, GRPC, Some(message)))?;
-    let (status, why) = (reply.field("grpc-status"), reply.field("grpc-message"));
+    let (status, why) = (reply.header_value("grpc-status"), reply.header_value("grpc-message"));
     expect(status == "0" && reply.body == message, || format!("grpc-status {status}: {why}"))?;
     Ok(format!("hello, grpc-status 0, {route}"))
 }

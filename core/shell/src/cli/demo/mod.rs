@@ -58,7 +58,7 @@ pub(crate) fn run<P: Platform>(once: bool, logs: Logs) -> Result<(), Failure> {
             setup.balancer.proxy
         ));
         log::flush();
-        P::block_on(process::signal::<P>())??;
+        P::block_on(process::wait_for_signal::<P>())??;
     }
     setup.stop::<P>()?;
     if wrong == 0 {

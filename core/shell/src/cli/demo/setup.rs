@@ -173,7 +173,7 @@ impl Agent {
         server: SocketAddr,
         service: SocketAddr,
     ) -> Result<(Self, Thread), Failure> {
-        let (mut listener, _) = config::listener(endpoint, &service.to_string())?;
+        let (mut listener, _) = config::parse_listener(endpoint, &service.to_string())?;
         listener.host_header = HostHeader::Value(name.into());
         let mut settings = config::Agent::default();
         settings.settings.server.host = server.ip().to_string();

@@ -14,7 +14,7 @@ use pico_io::config::Acme;
 use pico_io::http_client::Client;
 use pico_io::run::Failure;
 use pico_io::sys::platform::Platform;
-use pico_io::transport::proxy::{ProxyChoice, ProxyUrl, variable};
+use pico_io::transport::proxy::{ProxyChoice, ProxyUrl, env_var};
 use std::net::IpAddr;
 
 /// The state that the checks share.
@@ -93,7 +93,7 @@ impl Context {
     /// Skips a check that needs direct access to the internet, if HTTPS goes through a proxy.
     pub(super) fn behind_proxy(&self) -> Option<Outcome> {
         let Origin { host, port, secure, .. } = &self.origins[0];
-        match ProxyUrl::Unset.choose((host, *port), *secure, variable) {
+        match ProxyUrl::Unset.choose((host, *port), *secure, env_var) {
             ProxyChoice::By(proxy, _) if self.resolver.is_system() => {
                 Some(Outcome::Skipped(format!("connections go through the proxy {proxy}")))
             }

@@ -5,7 +5,7 @@ use super::origin::Origin;
 use super::probe::connect;
 use super::{Outcome, Problem, caa, list};
 use crate::cli::local_node::reachable;
-use pico_io::driver::names::resolve_blocking;
+use pico_io::driver::resolver::resolve_blocking;
 use pico_io::driver::srv;
 use pico_io::sys::platform::Platform;
 use simple_dns::rdata::RData;
@@ -217,7 +217,7 @@ impl Resolver {
     /// Returns the first response from any of the name servers. Each gets two attempts, because a
     /// resolver can take long to give up on a delegation.
     fn query(&self, name: &str, kind: TYPE) -> io::Result<Vec<u8>> {
-        let servers = self.server.map_or_else(srv::servers, |server| vec![server]);
+        let servers = self.server.map_or_else(srv::name_servers, |server| vec![server]);
         let mut result = Err(io::ErrorKind::NotFound.into());
         for server in servers.iter().chain(&servers) {
             result = result.or_else(|_| srv::send_query(name, kind, *server));

@@ -34,7 +34,7 @@ impl Subject {
         if let Some(node) = LocalNode::named(matches)? {
             return Self::of_node(node);
         }
-        let selection = Selection::of(matches);
+        let selection = Selection::from_matches(matches);
         let found = match selection {
             Selection::Current => LocalNode::discover(),
             Selection::Flag(_) | Selection::Variable(_) => Ok(None),

@@ -13,7 +13,7 @@ use pico_core::log_event::{DisconnectReason, LogEvent};
 use pico_io::config::{self, Agent, Sources};
 use pico_io::driver::LogSink;
 use pico_io::http_client::Response;
-use pico_io::log::outage::{describe_outage, refusal};
+use pico_io::log::outage::{describe_outage, describe_rejection};
 use pico_io::parse::address::{format_host_port, split_tls};
 use pico_io::run::Failure;
 use pico_io::run::agent::Plan;
@@ -121,7 +121,7 @@ impl TestTunnel {
                 Ok(LogEvent::Online { .. }) => return Ok(tunnel),
                 Ok(LogEvent::Rejected { status, code, .. }) => {
                     let cause = code.is_empty().then(find_cause).flatten();
-                    (refusal(status, &code, endpoint), status, cause)
+                    (describe_rejection(status, &code, endpoint), status, cause)
                 }
                 Ok(LogEvent::Offline { why, .. }) => {
                     let status = if let DisconnectReason::Status(it) = why { it } else { 0 };
@@ -174,7 +174,7 @@ impl TestTunnel {
         let secret = endpoint_name::random(None)?;
         let (service_address, service) = serve::<P, Service>("doctor-service")?;
         let mut agent = Agent::load(Sources::values(keys), false)?.0;
-        let (mut listener, _) = config::listener(endpoint, &service_address.to_string())?;
+        let (mut listener, _) = config::parse_listener(endpoint, &service_address.to_string())?;
         listener.host_header = HostHeader::Value(secret.clone());
         agent.settings.listeners = vec![listener];
         agent.report_gateways = true;

@@ -33,7 +33,7 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     let mut config = Forward::load(FORWARD_KEYS.sources(matches))?.0;
     if let Some(endpoint) = endpoint(matches)?.filter(|_| matches.get_flag(STDIO)) {
         config.warnings.iter().for_each(Warning::print);
-        if let Some(profile) = &config.login {
+        if let Some(profile) = &config.login_profile {
             log::write_stderr(&format!("using profile {} ({})", profile.name, profile.url));
         }
         return stdio::run::<P>(&config, &endpoint);
@@ -41,10 +41,10 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     set_listeners(&mut config, matches)?;
     log::start(config.logs);
     config.warnings.iter().for_each(Warning::log);
-    if let Some(profile) = &config.login {
+    if let Some(profile) = &config.login_profile {
         log::using_profile(&profile.name, &profile.url);
     }
-    process::raise_descriptors();
+    process::raise_descriptor_limit();
     Ok(Ports::bind(config)?.run::<P>(true)?)
 }
 

@@ -79,8 +79,9 @@ fn stop_on_signal(
     use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
     /// How long the reset may delay the exit.
     const DELAY_MAX: std::time::Duration = std::time::Duration::from_millis(500);
-    let fatal =
-        [SIGHUP, SIGINT, SIGTERM].into_iter().filter(|it| !pico_io::sys::platform::ignores(*it));
+    let fatal = [SIGHUP, SIGINT, SIGTERM]
+        .into_iter()
+        .filter(|it| !pico_io::sys::platform::ignores_signal(*it));
     let mut signals = signal_hook::iterator::Signals::new(fatal)?;
     let (sender, receiver) = std::sync::mpsc::channel();
     spawn("pico-signals", move || {

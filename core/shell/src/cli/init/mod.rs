@@ -78,7 +78,7 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let mut plan = plan(matches)?;
     let mut files = Vec::new();
     for name in [TOKEN_KEYS, CLUSTER_KEYS] {
-        files.push(NewFile::secret(name, Key::new(process::random()?).reveal() + "\n"));
+        files.push(NewFile::secret(name, Key::new(process::random_bytes()?).reveal() + "\n"));
     }
     if let Some(file) = matches.get_one::<PathBuf>(ISSUER_CA) {
         let all =
@@ -284,7 +284,7 @@ fn ask(plan: &mut Plan) -> Result<(), Failure> {
         return Err(refusal());
     }
     while !plan.keys.contains_key(EMAIL) {
-        let email = log::ask("Email address for the CA (optional): ")?;
+        let email = log::prompt("Email address for the CA (optional): ")?;
         if email.is_empty() {
             break;
         }
@@ -293,7 +293,7 @@ fn ask(plan: &mut Plan) -> Result<(), Failure> {
             Err(why) => log::write_stderr(&why),
         }
     }
-    let answer = log::ask(&format!("Do you agree to {terms}? [y/N] "))?.to_lowercase();
+    let answer = log::prompt(&format!("Do you agree to {terms}? [y/N] "))?.to_lowercase();
     if ["y", "yes"].contains(&answer.as_str()) { Ok(()) } else { Err(refusal()) }
 }
 

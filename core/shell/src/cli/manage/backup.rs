@@ -12,7 +12,7 @@ use pico_core::internal::api::management::{BackupPage, RestoreCounts};
 use pico_core::internal::management::is_bookkeeping;
 use pico_core::internal::records::Kind;
 use pico_io::config::{Refusal, create_private};
-use pico_io::driver::process::random;
+use pico_io::driver::process::random_bytes;
 use pico_io::run::Failure;
 use pico_io::sys::clock::Clock;
 use serde_json::{Value, json};
@@ -143,7 +143,7 @@ fn replace_file<T>(path: &Path, fill: impl FnOnce(&mut File) -> io::Result<T>) -
     if path.symlink_metadata().is_ok_and(|it| !it.is_file()) {
         return Err(io::Error::other("expected a regular file, or - for standard output"));
     }
-    let random: [u8; 32] = random()?;
+    let random: [u8; 32] = random_bytes()?;
     let temporary = path.with_file_name(format!(".pico-backup-{}", HEXLOWER.encode(&random[..8])));
     let mut file = create_private(&temporary)?;
     let written = fill(&mut file).and_then(|result| {

@@ -126,7 +126,7 @@ fn confirm_deletion(name: &str, matches: &ArgMatches) -> io::Result<()> {
     let question = format!(
         "Delete {name} with its credentials, rules, domains, ports, history and usage? [y/N] "
     );
-    let is_confirmed = matches!(&*log::ask(&question)?.to_lowercase(), "y" | "yes");
+    let is_confirmed = matches!(&*log::prompt(&question)?.to_lowercase(), "y" | "yes");
     is_confirmed.then_some(()).ok_or_else(|| io::Error::other("nothing was deleted"))
 }
 

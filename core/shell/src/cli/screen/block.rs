@@ -5,7 +5,8 @@
 mod tests;
 
 use super::{
-    Listed, Shared, access, describe_outage, millis, node_only_log_events, plain, refusal, url,
+    Listed, Shared, access, describe_outage, describe_rejection, millis, node_only_log_events,
+    plain, url,
 };
 use crate::cli::table::wrapped;
 use console::{Style, measure_text_width, truncate_str};
@@ -195,7 +196,11 @@ impl Block {
                 if self.rows.len() > 1 { self.line(event) } else { None }
             }
             LogEvent::Rejected { endpoint, service, status, code } => {
-                self.set(endpoint, service, Status::Refused(refusal(*status, code, endpoint)));
+                self.set(
+                    endpoint,
+                    service,
+                    Status::Refused(describe_rejection(*status, code, endpoint)),
+                );
                 self.line(event)
             }
             LogEvent::Draining { .. } => {

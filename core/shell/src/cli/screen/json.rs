@@ -1,6 +1,6 @@
 //! JSON output, with one object per event.
 
-use super::{Listed, describe_outage, millis, node_only_log_events, refusal, url};
+use super::{Listed, describe_outage, describe_rejection, millis, node_only_log_events, url};
 use pico_core::event::{ListenerAccess, Restriction};
 use pico_core::log_event::{LogEvent, Request};
 use pico_io::log::outage::micros;
@@ -98,12 +98,13 @@ pub(super) fn line(event: &LogEvent) -> Option<String> {
             of_listener("public", endpoint, service, json!({ "urls": urls }))
         }
         LogEvent::Rejected { endpoint, service, status, code } => {
-            let why = refusal(*status, code, endpoint);
+            let why = describe_rejection(*status, code, endpoint);
             let fields = json!({ "status": status, "code": code, "why": why });
             of_listener("refused", endpoint, service, fields)
         }
         LogEvent::ServiceUnreachable { endpoint, service, fault } => {
-            let fields = json!({ "why": pico_io::log::outage::service_fault(service, *fault) });
+            let fields =
+                json!({ "why": pico_io::log::outage::describe_service_error(service, *fault) });
             of_listener("service_unreachable", endpoint, service, fields)
         }
         LogEvent::BadResponse { endpoint, service, defect } => {

@@ -19,7 +19,7 @@ use pico_core::agent::ListenerOptions;
 use pico_core::event::{ListenerAccess, Mismatch, ServiceRole};
 use pico_core::log_event::{LogEvent, Request};
 use pico_io::log;
-use pico_io::log::outage::{describe_fault, describe_outage, millis, refusal};
+use pico_io::log::outage::{describe_fault, describe_outage, describe_rejection, millis};
 use pico_io::run::agent_reload::Change;
 use pico_io::sys::clock::Clock;
 use std::collections::BTreeSet;

@@ -1,7 +1,8 @@
 //! Plain text output, with one line per event.
 
 use super::{
-    Listed, Shared, describe_fault, describe_outage, millis, node_only_log_events, refusal, url,
+    Listed, Shared, describe_fault, describe_outage, describe_rejection, millis,
+    node_only_log_events, url,
 };
 use pico_core::Reason;
 use pico_core::internal::agent::socket_fault;
@@ -57,7 +58,7 @@ pub(super) fn line(event: &LogEvent, shared: &Shared) -> Option<String> {
         LogEvent::PublicUrls { service, urls, .. } => public(urls, service),
         LogEvent::Rejected { endpoint, service, status, code } => {
             let name = shared.name(endpoint, service);
-            format!("Status     {name} refused  {}", refusal(*status, code, endpoint))
+            format!("Status     {name} refused  {}", describe_rejection(*status, code, endpoint))
         }
         LogEvent::ServiceUnreachable { endpoint, service, fault } => {
             let why = socket_fault(service, *fault)

@@ -1,6 +1,6 @@
 //! The status file, from which `pico service` learns what the screen of a service would show.
 
-use super::{Listed, access, describe_outage, refusal};
+use super::{Listed, access, describe_outage, describe_rejection};
 use crate::cli::{daemon, service};
 use pico_core::event::ListenerAccess;
 use pico_core::log_event::LogEvent;
@@ -122,7 +122,7 @@ pub(super) fn record(event: &LogEvent) {
         });
     } else if let LogEvent::Rejected { endpoint, service, status, code } = event {
         change_one(endpoint, service, |it| {
-            it.set_offline(format!("refused with {}", refusal(*status, code, endpoint)));
+            it.set_offline(format!("refused with {}", describe_rejection(*status, code, endpoint)));
         });
     } else if let LogEvent::PublicUrls { endpoint, service, urls } = event {
         change_one(endpoint, service, |it| it.urls.clone_from(urls));

@@ -14,7 +14,7 @@ use clap::ArgMatches;
 use pico_core::agent::ListenerOptions;
 use pico_io::config::{
     AGENT_KEYS, Agent, FORWARD_KEYS, Forward, Kind, Refusal, Selection, Setting, WRITTEN_FILES,
-    Warning, positive,
+    Warning, positive_duration,
 };
 use pico_io::log;
 use pico_io::run::Failure;
@@ -165,7 +165,9 @@ pub(super) fn report(matches: &ArgMatches) -> Result<(), Failure> {
     let needs = Needs {
         paths,
         drains_briefly: daemon::grace_period(&settings).is_some(),
-        grace_period: value("grace-period").and_then(|it| positive(it).ok()).unwrap_or_default(),
+        grace_period: value("grace-period")
+            .and_then(|it| positive_duration(it).ok())
+            .unwrap_or_default(),
         state_directory,
         writable: WRITTEN_FILES.into_iter().filter_map(parent).chain(exported).collect(),
         lowest_port: ports.filter(|port| *port != 0).min(),
@@ -237,7 +239,10 @@ fn forwarder(matches: &ArgMatches) -> Result<(Vec<Setting>, Needs), Refusal> {
     forward::set_listeners(&mut config, matches)?;
     require_server(&settings, "url")?;
     config.warnings.iter().for_each(Warning::print);
-    Ok((settings, Needs { profile: config.login.map(|login| login.name), ..Needs::default() }))
+    Ok((
+        settings,
+        Needs { profile: config.login_profile.map(|login| login.name), ..Needs::default() },
+    ))
 }
 
 /// Returns `acme.export-dir` if it is outside the state directory. It must then exist, because the

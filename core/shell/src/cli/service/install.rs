@@ -116,7 +116,7 @@ fn missing_variables(old: &Record, new: &Record) -> String {
 /// Returns the command that runs the configuration in `file`, or else the server.
 fn default_words(file: Option<&String>) -> Vec<String> {
     let Some(file) = file else { return vec!["server".into()] };
-    let kind = Kind::of(file);
+    let kind = Kind::detect(file);
     let start = (kind == Kind::Agent).then(|| "start".to_owned());
     [kind.name().to_owned()].into_iter().chain(start).chain([format!("--config={file}")]).collect()
 }

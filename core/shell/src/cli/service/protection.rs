@@ -44,8 +44,9 @@ impl Protection {
     }
 
     pub(super) fn of_server(settings: &[Setting]) -> Self {
-        let guards =
-            settings.iter().filter(|it| SERVER_KEYS.is_guard(&it.key) && !it.value.is_empty());
+        let guards = settings
+            .iter()
+            .filter(|it| SERVER_KEYS.is_security_setting(&it.key) && !it.value.is_empty());
         Self { restrictions: guards.map(|it| it.key.clone()).collect(), ..Self::default() }
     }
 
@@ -96,8 +97,8 @@ pub(super) fn all(record: &Record) -> Vec<String> {
 
 /// Returns the flags and variables that restrict access, for a record of an older version.
 fn guard_names(record: &Record) -> BTreeSet<String> {
-    let keys = AGENT_KEYS.names().filter(|key| AGENT_KEYS.is_guard(key));
-    let keys = keys.chain(SERVER_KEYS.names().filter(|key| SERVER_KEYS.is_guard(key)));
+    let keys = AGENT_KEYS.names().filter(|key| AGENT_KEYS.is_security_setting(key));
+    let keys = keys.chain(SERVER_KEYS.names().filter(|key| SERVER_KEYS.is_security_setting(key)));
     let is_given = |name: &&str| {
         let variable = format!("PICO_{}", name.to_uppercase().replace(['.', '-'], "_"));
         let mut flags =

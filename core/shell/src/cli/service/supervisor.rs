@@ -27,7 +27,7 @@ struct Log {
 pub(super) fn run<P: pico_io::sys::platform::Platform>(directory: &Path) -> io::Result<()> {
     let (supervisor, input) = Supervisor::start(&ServiceDirectory(directory.into()))?;
     spawn("pico-signals", move || {
-        let _ = P::block_on(pico_io::driver::process::signal::<P>());
+        let _ = P::block_on(pico_io::driver::process::wait_for_signal::<P>());
         drop(input);
     })?;
     supervisor.wait()

@@ -7,7 +7,7 @@ use crate::cli::table::{Table, wrapped};
 use pico_core::internal::api::Envelope;
 use pico_core::internal::certificates::{Entry, Page, Row};
 use pico_io::log;
-use pico_io::log::units::span;
+use pico_io::log::units::format_seconds;
 use pico_io::sys::clock::Clock;
 use std::fmt::Write as _;
 use std::io;
@@ -47,7 +47,7 @@ pub(super) fn view(fetch: Fetch<'_>, limit: usize, width: Option<usize>) -> io::
 fn cells(Entry { row, nodes, nodes_total }: Entry, now: u64) -> [String; 7] {
     let next = match (row.ordering_node, row.next_attempt) {
         (Some(node), _) => format!("now, on {node}"),
-        (None, Some(at)) if at > now => format!("in {}", span(at - now)),
+        (None, Some(at)) if at > now => format!("in {}", format_seconds(at - now)),
         (None, Some(_)) => "due".into(),
         (None, None) => String::new(),
     };

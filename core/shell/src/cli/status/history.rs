@@ -16,7 +16,7 @@ use pico_core::internal::history::Cause;
 use pico_core::routing::EndpointId;
 use pico_io::config::{Refusal, long_duration};
 use pico_io::log::escape;
-use pico_io::log::units::span;
+use pico_io::log::units::format_seconds;
 use pico_io::sys::clock::Clock;
 use serde::de::DeserializeOwned;
 use std::fmt::Write as _;
@@ -242,7 +242,7 @@ fn offline_table(page: &Page<Option<OfflineEndpoint>>) -> (Table, Vec<String>) {
         {
             _ = write!(reason, "; then {}", message(refusal));
         }
-        let lasted = span(page.now_ms.saturating_sub(row.since_ms) / 1_000);
+        let lasted = format_seconds(page.now_ms.saturating_sub(row.since_ms) / 1_000);
         let [_, agent, address, _, subject] = cells(&row.who);
         table.row([
             row.endpoint.clone(),
@@ -271,9 +271,11 @@ fn agents_table(page: &Page<Agent>) -> (Table, Vec<String>) {
             if is_marked { format!("{text} ({mark})") } else { text.into() }
         };
         let expires = agent.token_expires_ms.map(|at| match at.checked_sub(page.now_ms) {
-            Some(left) => {
-                marked(&format!("in {}", span(left / 1_000)), "soon", agent.token_expiring)
-            }
+            Some(left) => marked(
+                &format!("in {}", format_seconds(left / 1_000)),
+                "soon",
+                agent.token_expiring,
+            ),
             None => "expired".into(),
         });
         table.row([
@@ -284,7 +286,7 @@ fn agents_table(page: &Page<Agent>) -> (Table, Vec<String>) {
             agent.subject.clone().unwrap_or_default(),
             expires.unwrap_or_default(),
             agent.nodes.join(", "),
-            span(page.now_ms.saturating_sub(agent.connected_ms) / 1_000),
+            format_seconds(page.now_ms.saturating_sub(agent.connected_ms) / 1_000),
         ]);
     }
     (table, Vec::new())

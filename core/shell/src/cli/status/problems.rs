@@ -8,7 +8,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use pico_core::internal::api::Envelope;
 use pico_core::internal::api::problems::{AffectedResource, Problem, Problems};
 use pico_io::log::escape;
-use pico_io::log::units::span;
+use pico_io::log::units::format_seconds;
 use serde_json::{Map, Value};
 use std::io;
 
@@ -59,10 +59,10 @@ fn headline(problem: &Problem, now: u64) -> String {
         _ => String::new(),
     };
     let time = match problem.time_ms.map(|ms| ms / 1_000) {
-        Some(at) if at <= now => format!(" ({} ago)", span(now - at)),
+        Some(at) if at <= now => format!(" ({} ago)", format_seconds(now - at)),
         // A past event has a future time only because of clock skew.
         Some(at) if !matches!(&**kind, "offline" | "refused") => {
-            format!(" (in {})", span(at - now))
+            format!(" (in {})", format_seconds(at - now))
         }
         Some(_) | None => String::new(),
     };

@@ -5,7 +5,7 @@ use super::{is_name_byte, missing, problems, reach, view};
 use crate::cli::admin::Session;
 use crate::cli::option;
 use crate::cli::table::{Table, entries, wrapped};
-use pico_io::config::{Refusal, count, positive};
+use pico_io::config::{Refusal, count, positive_duration};
 
 use clap::{Arg, ArgMatches, Command};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -166,7 +166,8 @@ pub(super) fn problems(session: &mut Session, search: &str) -> Problems {
 
 /// Converts the value of `--since` to seconds.
 fn window(since: &str) -> Result<String, Refusal> {
-    let seconds = positive(since).map_err(|why| Refusal(format!("--since: {why}")))?.as_secs();
+    let seconds =
+        positive_duration(since).map_err(|why| Refusal(format!("--since: {why}")))?.as_secs();
     if !(10..=900).contains(&seconds) {
         return Err(Refusal(format!("--since: expected 10s to 15m, not {since:?}")));
     }

@@ -29,7 +29,7 @@ pub(super) fn size(bytes: u64) -> String {
 /// Formats an age in milliseconds in its largest unit, rounded down.
 pub(super) fn age(millis: f64) -> String {
     let age = Duration::try_from_secs_f64(millis / 1e3);
-    units::span(age.unwrap_or_default().as_secs())
+    units::format_seconds(age.unwrap_or_default().as_secs())
 }
 
 /// Formats the end of a list from which `count` items are omitted.

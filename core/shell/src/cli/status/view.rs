@@ -8,7 +8,7 @@ use crate::cli::table::{Table, entries};
 use pico_io::admin::json::{
     Cluster, Endpoint, Endpoints, Gossip, Links, Nodes, Revocations, Tunnels,
 };
-use pico_io::log::units::{latency, span};
+use pico_io::log::units::{format_seconds, latency};
 use pico_io::sys::clock::Clock;
 use serde::de::DeserializeOwned;
 use std::fmt::{Display, Write as _};
@@ -45,7 +45,7 @@ pub(super) fn nodes(fetch: Fetch<'_>, limit: Limit, width: Width) -> io::Result<
                 node.endpoints.to_string(),
                 node.rtt_ms.map(latency).unwrap_or_default(),
                 counts([("up", up), ("dialing", dialing), ("avoided", avoided)]),
-                node.age_seconds.map(span).unwrap_or_default(),
+                node.age_seconds.map(format_seconds).unwrap_or_default(),
             ]);
         }
         Page { total: found.total, next: found.next, complete: found.complete }
@@ -147,7 +147,7 @@ pub(super) fn tunnels(fetch: Fetch<'_>, limit: Limit, width: Width) -> io::Resul
                 tunnel.subject.unwrap_or_default(),
                 tunnel.calls.to_string(),
                 tunnel.rtt_ms.map(latency).unwrap_or_default(),
-                span(tunnel.age_seconds),
+                format_seconds(tunnel.age_seconds),
             ]);
         }
         Page { total: found.total, next: found.next, complete: found.complete }

@@ -5,7 +5,7 @@ use clap::ArgMatches;
 use pico_core::auth::EndpointPattern;
 use pico_core::internal::management::is_credential;
 use pico_core::internal::{Principal, Role};
-use pico_io::auth::{self, Claims, date, token};
+use pico_io::auth::{self, Claims, numeric_date, token};
 use pico_io::config::Refusal;
 use pico_io::log::{self, escape};
 use pico_io::parse::cluster_keys::read_key_file;
@@ -29,13 +29,13 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         keys_file.map(|file| read_key_file("--keys-file", file)).transpose().map_err(Refusal)?;
     let invited = invite::tokens(&text).map_err(|why| Refusal(why.into()))?.unwrap_or_default();
     let text = invited.first().unwrap_or(&text).trim();
-    let claims = token::claims(text).ok_or_else(|| {
+    let claims = token::unverified_claims(text).ok_or_else(|| {
         let why = "expected one JSON Web Token (JWT): three parts separated by dots";
         Refusal(format!("{}: {why}", file.display()))
     })?;
     let mut output = format_claims(&claims, &auth::token_id(&claims, text.as_bytes()));
     if let Some(admin) = invited.get(1)
-        && let Some(claims) = token::claims(admin)
+        && let Some(claims) = token::unverified_claims(admin)
     {
         row(&mut output, "Admin ID", &auth::token_id(&claims, admin.as_bytes()));
     }
@@ -58,13 +58,13 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         log::write_stdout(&output)?;
         return Ok(());
     };
-    let signer = token::signer(&keys, text);
+    let signer = token::signing_key_index(&keys, text);
     let flaw = match signer {
         None => Some("it was not signed with any key in --keys-file".into()),
         Some(_) => token::rejection_reason(&claims, Clock::unix_now()),
     };
     if let (Some(number), None) = (signer, &flaw) {
-        let over = date(&claims, "exp").is_some_and(|at| at <= Clock::unix_now());
+        let over = numeric_date(&claims, "exp").is_some_and(|at| at <= Clock::unix_now());
         let yes = if over { "expired, but within the allowed clock skew" } else { "yes" };
         row(&mut output, "Valid", &format!("{yes}, signed with key {} in the file", number + 1));
     }
@@ -129,7 +129,8 @@ fn format_claims(claims: &Claims, id: &str) -> String {
             row(&mut output, label, id);
         } else if let Some(value) = claims.get(name) {
             let mut text = time(claims, name).unwrap_or_else(|| format_value(value));
-            if name == "exp" && date(claims, name).is_some_and(|at| at <= Clock::unix_now()) {
+            if name == "exp" && numeric_date(claims, name).is_some_and(|at| at <= Clock::unix_now())
+            {
                 text += " (expired)";
             }
             row(&mut output, label, &text);
@@ -151,7 +152,7 @@ fn row(output: &mut String, label: &str, value: &str) {
 fn time(claims: &Claims, name: &str) -> Option<String> {
     Clock::utc(match name {
         "iat" => auth::issue_time(claims)?,
-        "exp" | "nbf" => date(claims, name)?,
+        "exp" | "nbf" => numeric_date(claims, name)?,
         _ => return None,
     })
 }

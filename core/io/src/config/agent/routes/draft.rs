@@ -3,9 +3,9 @@
 use crate::config::agent::forwarding::Forwarding;
 use crate::config::agent::host_header::host_header_of;
 use crate::config::agent::http_version::HttpVersion;
-use crate::config::tls::{file, name};
+use crate::config::tls::{name, set_file};
 use crate::config::value::flag;
-use crate::parse::suggest::unknown;
+use crate::parse::suggest::unknown_key_error;
 use crate::transport::tls::ClientTls;
 use pico_core::agent::{HostHeader, PathPrefix};
 use pico_core::internal::agent::HeaderRules;
@@ -13,7 +13,7 @@ use pico_core::internal::rules::{check_literal_path, clean};
 
 /// The settings of a route, before they are checked against each other.
 #[derive(Clone, Default, Debug)]
-pub(super) struct Draft {
+pub(super) struct UnvalidatedRoute {
     pub(super) prefix: Option<PathPrefix>,
     pub(super) addr: Option<String>,
     pub(super) strip_prefix: Option<bool>,
@@ -27,7 +27,7 @@ pub(super) struct Draft {
     pub(super) service_keys: Vec<String>,
 }
 
-impl Draft {
+impl UnvalidatedRoute {
     /// Applies `PATH=SERVICE`, followed by options after commas. An option is `KEY=VALUE`, or `KEY`
     /// for `KEY=true`.
     pub(super) fn set_all(&mut self, text: &str) -> Result<(), String> {
@@ -66,7 +66,7 @@ impl Draft {
     /// Applies one key.
     pub(super) fn set(&mut self, key: &str, text: &str) -> Result<(), String> {
         match key {
-            "path" => self.prefix = Some(prefix(&clean(text))?),
+            "path" => self.prefix = Some(parse_prefix(&clean(text))?),
             "addr" => self.addr = Some(clean(text)),
             "strip-prefix" | "strip" => self.strip_prefix = Some(flag(text)?),
             "spa" => self.spa = flag(text)?,
@@ -88,15 +88,15 @@ impl Draft {
                 let wrong = || format!("expected auto, http1, h2c or h2, not {text:?}");
                 version.map(|found| self.http_version = found).ok_or_else(wrong)
             }
-            "tls.root-cas" => file(&mut self.tls.root_cas, text),
-            "tls.cert" => file(&mut self.tls.cert, text),
-            "tls.key" => file(&mut self.tls.key, text),
+            "tls.root-cas" => set_file(&mut self.tls.root_cas, text),
+            "tls.cert" => set_file(&mut self.tls.cert, text),
+            "tls.key" => set_file(&mut self.tls.key, text),
             "tls.server-name" => name(&mut self.tls.server_name, text),
             "tls.insecure-skip-verify" => flag(text).map(|found| self.tls.insecure = found),
             _ if key.starts_with("access.") || key.starts_with("health-check") => {
                 Err("applies to a whole listener, not to one of its routes".into())
             }
-            _ => Err(unknown(key, KEYS.iter().copied())),
+            _ => Err(unknown_key_error(key, KEYS.iter().copied())),
         }
     }
 }
@@ -107,7 +107,7 @@ fn with_key(key: &str, why: String) -> String {
 }
 
 /// Parses a path prefix. `api`, `/api`, `/api/` and `/api/*` are the same.
-fn prefix(text: &str) -> Result<PathPrefix, String> {
+fn parse_prefix(text: &str) -> Result<PathPrefix, String> {
     if matches!(text.as_bytes(), [drive, b':', b'/' | b'\\', ..] if drive.is_ascii_alphabetic()) {
         return Err(format!(
             "expected a URL path, not {text:?}; Git Bash turns a leading slash into a Windows \

@@ -1,7 +1,7 @@
 //! The preface that assigns the connections of a fixed port to its TCP endpoint
 //! (`spec/fixed-ports.md`).
 
-use super::{Facts, Preface, Verdict};
+use super::{ConnectionMetadata, Preface, Verdict};
 use pico_core::routing::EndpointId;
 
 /// Assigns every connection to this endpoint. It does not wait for the client, because the service
@@ -14,7 +14,7 @@ impl Preface for FixedEndpoint {
         1
     }
 
-    fn inspect(&self, _: &[u8], facts: &mut Facts) -> Verdict {
+    fn inspect(&self, _: &[u8], facts: &mut ConnectionMetadata) -> Verdict {
         facts.info.endpoint = Some(self.0.clone());
         Verdict::Continue(0)
     }

@@ -1,6 +1,6 @@
 //! The preface that selects TLS passthrough by server name (`spec/passthrough.md`).
 
-use super::{Facts, Preface, Rejection, Transport, Verdict};
+use super::{ConnectionMetadata, Preface, Rejection, Transport, Verdict};
 use pico_core::endpoints::Rules;
 use pico_core::internal::client_hello::{self, HELLO_MAX, ParseResult};
 use pico_core::internal::postgres::{self, FirstMessage};
@@ -46,7 +46,7 @@ impl Preface for Passthrough {
         HELLO_MAX
     }
 
-    fn inspect(&self, bytes: &[u8], facts: &mut Facts) -> Verdict {
+    fn inspect(&self, bytes: &[u8], facts: &mut ConnectionMetadata) -> Verdict {
         if !facts.info.is_postgres
             && let Some(verdict) = negotiate_postgres(bytes, facts)
         {
@@ -59,7 +59,7 @@ impl Preface for Passthrough {
             Verdict::Continue(0)
         };
         let name = match client_hello::parse(bytes) {
-            ParseResult::Incomplete(total) => return Verdict::Need(total),
+            ParseResult::Incomplete(total) => return Verdict::NeedBytes(total),
             ParseResult::ServerName(name) => name,
             ParseResult::NoServerName => return otherwise,
         };
@@ -74,10 +74,10 @@ impl Preface for Passthrough {
 
 /// Answers the messages that a PostgreSQL client sends before its `ClientHello`. Returns `None` for
 /// other protocols.
-fn negotiate_postgres(bytes: &[u8], facts: &mut Facts) -> Option<Verdict> {
+fn negotiate_postgres(bytes: &[u8], facts: &mut ConnectionMetadata) -> Option<Verdict> {
     Some(match postgres::parse(bytes) {
         FirstMessage::Other => return None,
-        FirstMessage::Incomplete => Verdict::Need(bytes.len() + 1),
+        FirstMessage::Incomplete => Verdict::NeedBytes(bytes.len() + 1),
         FirstMessage::Plaintext => Verdict::RejectWith(PLAINTEXT, error_response()),
         // Someone on the path may have injected these bytes (CVE-2021-23214).
         FirstMessage::Tls | FirstMessage::Gssapi if bytes.len() > postgres::REQUEST_BYTES => {
@@ -104,18 +104,18 @@ fn error_response() -> Vec<u8> {
 
 const UNKNOWN_NAME: Rejection = Rejection {
     port: "proxy",
-    why: "the server name of a PostgreSQL client selects no passthrough endpoint",
+    reason: "the server name of a PostgreSQL client selects no passthrough endpoint",
     hint: "connect by host name with a client that sends SNI, such as libpq 14 or later, and set \
            passthrough: true in the endpoint's rule",
 };
 const PLAINTEXT: Rejection = Rejection {
     port: "proxy",
-    why: "a PostgreSQL client sent a startup or cancel request without TLS",
+    reason: "a PostgreSQL client sent a startup or cancel request without TLS",
     hint: "passthrough needs a TLS server name; connect with sslmode=require, and cancel queries \
            with pg_cancel_backend, or use pico forward or a fixed port",
 };
 const EARLY_DATA: Rejection = Rejection {
     port: "proxy",
-    why: "a PostgreSQL client sent data before the answer to its request for encryption",
+    reason: "a PostgreSQL client sent data before the answer to its request for encryption",
     hint: "the client must wait for the answer, or use sslnegotiation=direct",
 };

@@ -1,6 +1,6 @@
 //! The preface that reads a PROXY protocol header (`spec/proxy-protocol.md`).
 
-use super::{Facts, Preface, Rejection, Verdict};
+use super::{ConnectionMetadata, Preface, Rejection, Verdict};
 use ipnet::IpNet;
 use pico_core::internal::proxy_protocol::{Error, HEADER_MAX, ParseResult, parse};
 
@@ -32,13 +32,13 @@ impl ProxyHeader {
         OptionalHeader(self)
     }
 
-    fn trusts(&self, facts: &Facts) -> bool {
+    fn trusts(&self, facts: &ConnectionMetadata) -> bool {
         let peer = facts.peer.ip().to_canonical();
         self.trusted.iter().any(|network| network.contains(&peer))
     }
 
-    const fn rejection(&self, (why, hint): (&'static str, &'static str)) -> Rejection {
-        Rejection { port: self.port, why, hint }
+    const fn rejection(&self, (reason, hint): (&'static str, &'static str)) -> Rejection {
+        Rejection { port: self.port, reason, hint }
     }
 }
 
@@ -47,12 +47,12 @@ impl Preface for ProxyHeader {
         HEADER_MAX
     }
 
-    fn inspect(&self, bytes: &[u8], facts: &mut Facts) -> Verdict {
+    fn inspect(&self, bytes: &[u8], facts: &mut ConnectionMetadata) -> Verdict {
         if !self.trusts(facts) {
             return Verdict::Reject(self.rejection(UNTRUSTED));
         }
         match parse(bytes) {
-            Ok(ParseResult::Incomplete(total)) => Verdict::Need(total),
+            Ok(ParseResult::Incomplete(total)) => Verdict::NeedBytes(total),
             Ok(ParseResult::Header { length, addresses }) => {
                 if let Some(addresses) = addresses {
                     facts.peer = addresses.source;
@@ -66,7 +66,7 @@ impl Preface for ProxyHeader {
         }
     }
 
-    fn incomplete(&self) -> Option<Rejection> {
+    fn incomplete_rejection(&self) -> Option<Rejection> {
         Some(self.rejection(INCOMPLETE))
     }
 }
@@ -81,12 +81,12 @@ impl Preface for OptionalHeader {
         HEADER_MAX
     }
 
-    fn inspect(&self, bytes: &[u8], facts: &mut Facts) -> Verdict {
+    fn inspect(&self, bytes: &[u8], facts: &mut ConnectionMetadata) -> Verdict {
         if !self.0.trusts(facts) {
             return Verdict::Continue(0);
         }
         match parse(bytes) {
-            Ok(ParseResult::Incomplete(total)) => Verdict::Need(total),
+            Ok(ParseResult::Incomplete(total)) => Verdict::NeedBytes(total),
             Ok(ParseResult::Header { length, .. }) => Verdict::Continue(length),
             Err(Error::Missing) => Verdict::Continue(0),
             Err(Error::Malformed) => Verdict::Reject(self.0.rejection(MALFORMED)),

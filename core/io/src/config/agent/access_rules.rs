@@ -12,7 +12,7 @@ use std::time::Duration;
 
 /// The complete rules of those listeners that need one, and the secrets of their links.
 #[derive(Clone, Default, Debug)]
-pub struct Gates {
+pub struct ListenerAccessRules {
     /// Each rule with the lifetime of its link, by index in `settings.listeners`.
     rules: BTreeMap<usize, (Rule, Option<Duration>)>,
     /// Listeners that share an endpoint also share its requests, and so need the same link.
@@ -26,7 +26,7 @@ struct Secret {
     created: u64,
 }
 
-impl Gates {
+impl ListenerAccessRules {
     /// Sets the rule of the listener at `index`, and generates its link if that has a lifetime.
     /// Returns the released part of the rule, unless that part restricts nothing.
     pub(super) fn add(
@@ -36,7 +36,7 @@ impl Gates {
         link: Option<Duration>,
     ) -> Result<Option<EndpointRule>, String> {
         if link.is_some() && !self.secrets.contains_key(&rule.endpoint) {
-            let random = process::random();
+            let random = process::random_bytes();
             let random = random.map_err(|why| format!("private: cannot generate a link: {why}"))?;
             self.secrets
                 .insert(rule.endpoint.clone(), Secret { random, created: Clock::unix_now() });

@@ -1,7 +1,7 @@
 //! DNS lookups.
 
-use super::connection::fault;
-use super::ready::{Ready, Token};
+use super::connection::classify_error;
+use super::ready::{ReadyQueue, Token};
 use super::srv;
 use crate::sys::platform::Platform;
 use pico_core::host::Fault;
@@ -35,7 +35,7 @@ pub(crate) struct Resolver<P> {
 type LookupResult = Result<Vec<SocketAddr>, Fault>;
 
 struct Lookup {
-    answer: Pin<Box<dyn Future<Output = io::Result<Vec<SocketAddr>>>>>,
+    future: Pin<Box<dyn Future<Output = io::Result<Vec<SocketAddr>>>>>,
     waker: Waker,
 }
 
@@ -51,26 +51,26 @@ impl<P: Platform> Resolver<P> {
         ask: QueryId,
         host: String,
         port: u16,
-        ready: &Arc<Ready>,
+        ready: &Arc<ReadyQueue>,
     ) -> Option<LookupResult> {
         let bare = host.strip_prefix('[').and_then(|h| h.strip_suffix(']')).unwrap_or(&host);
         if let Ok(address) = bare.parse() {
             return Some(Ok(vec![SocketAddr::new(address, port)]));
         }
-        let waker = ready.waker(Token::Ask(ask));
-        let answer: Pin<Box<dyn Future<Output = _>>> = if srv::is_service(&host) {
+        let waker = ready.waker(Token::DnsLookup(ask));
+        let future: Pin<Box<dyn Future<Output = _>>> = if srv::is_srv_name(&host) {
             Box::pin(srv::look_up(host, waker.clone()))
         } else {
             Box::pin(P::resolve(host, port))
         };
-        self.lookups.insert(ask, Lookup { answer, waker });
+        self.lookups.insert(ask, Lookup { future, waker });
         None
     }
 
     /// Returns the result of a DNS lookup if it has completed.
     pub(crate) fn poll(&mut self, ask: QueryId) -> Option<LookupResult> {
         let open = self.lookups.get_mut(&ask)?;
-        let answer = open.answer.as_mut().poll(&mut Context::from_waker(&open.waker));
+        let answer = open.future.as_mut().poll(&mut Context::from_waker(&open.waker));
         let Poll::Ready(answer) = answer else { return None };
         self.lookups.remove(&ask);
         Some(match answer {
@@ -78,10 +78,10 @@ impl<P: Platform> Resolver<P> {
             Ok(addresses) => Ok(addresses),
             // The system resolver reports failures only as text, and uses the same text for an
             // unknown host and for running out of file descriptors.
-            Err(error) if fault(&error) == Fault::Other => {
+            Err(error) if classify_error(&error) == Fault::Other => {
                 Err(if is_exhausted() { Fault::Exhausted } else { Fault::NoSuchHost })
             }
-            Err(error) => Err(fault(&error)),
+            Err(error) => Err(classify_error(&error)),
         })
     }
 }
@@ -89,5 +89,5 @@ impl<P: Platform> Resolver<P> {
 /// Returns whether the process is out of file descriptors or memory, by trying to open a socket.
 fn is_exhausted() -> bool {
     Socket::new(Domain::IPV4, Type::DGRAM, None)
-        .is_err_and(|error| fault(&error) == Fault::Exhausted)
+        .is_err_and(|error| classify_error(&error) == Fault::Exhausted)
 }

@@ -1,7 +1,7 @@
 //! The outer TLS layer of a connection to an HTTPS proxy (`spec/proxies.md`). It implements
 //! [`Socket`], so that any other transport can run on top of it.
 
-use super::channel::{Finish, Socket, Stop};
+use super::channel::{Socket, Stop, WriteShutdown};
 use super::{Event, Session as _, Tls};
 use crate::transport::tls::Rejection;
 use bytes::BytesMut;
@@ -14,27 +14,32 @@ use pico_core::log_event::{HandshakeError, ProxyError};
 pub(super) struct ProxyTls {
     tls: Tls,
     /// The number of plaintext bytes that are encrypted but not yet fully written to the socket.
-    sealed: usize,
-    finish: Finish,
+    encrypted_bytes: usize,
+    write_shutdown: WriteShutdown,
     /// Whether an [`Event::Expiring`] from this session still has to be passed to the state
     /// machine.
-    pub(super) expires: bool,
+    pub(super) has_pending_expiry: bool,
 }
 
 /// A socket adapter that transparently encrypts and decrypts with the proxy's TLS session.
-pub(super) struct UnderTls<'a, S> {
+pub(super) struct TlsSocket<'a, S> {
     proxy: &'a mut ProxyTls,
     socket: &'a mut S,
 }
 
 impl ProxyTls {
     pub(super) const fn new(tls: Tls) -> Self {
-        Self { tls, sealed: 0, finish: Finish::No, expires: false }
+        Self {
+            tls,
+            encrypted_bytes: 0,
+            write_shutdown: WriteShutdown::NotRequested,
+            has_pending_expiry: false,
+        }
     }
 
     /// Wraps `socket` in this TLS session, after trying to flush pending output.
-    pub(super) fn over<'a, S: Socket>(&'a mut self, socket: &'a mut S) -> UnderTls<'a, S> {
-        let mut under = UnderTls { proxy: self, socket };
+    pub(super) fn wrap<'a, S: Socket>(&'a mut self, socket: &'a mut S) -> TlsSocket<'a, S> {
+        let mut under = TlsSocket { proxy: self, socket };
         // A write error is reported by a later read.
         let _ = under.flush();
         under
@@ -50,21 +55,21 @@ impl ProxyTls {
     }
 }
 
-impl<S: Socket> UnderTls<'_, S> {
+impl<S: Socket> TlsSocket<'_, S> {
     fn flush(&mut self) -> Result<(), Stop> {
         while !self.proxy.tls.outbox().is_empty() {
             let written = self.socket.write(self.proxy.tls.outbox())?;
             self.proxy.tls.sent(written);
         }
-        if self.proxy.finish == Finish::Requested {
+        if self.proxy.write_shutdown == WriteShutdown::Requested {
             self.socket.finish();
-            self.proxy.finish = Finish::Done;
+            self.proxy.write_shutdown = WriteShutdown::Done;
         }
         Ok(())
     }
 }
 
-impl<S: Socket> Socket for UnderTls<'_, S> {
+impl<S: Socket> Socket for TlsSocket<'_, S> {
     fn read(&mut self) -> Result<BytesMut, Stop> {
         loop {
             match self.proxy.tls.poll() {
@@ -74,7 +79,7 @@ impl<S: Socket> Socket for UnderTls<'_, S> {
                 // response is read.
                 Ok(Some(Event::Open)) => return Err(Stop::Later),
                 Ok(Some(Event::Negotiated(_))) => {}
-                Ok(Some(Event::Expiring)) => self.proxy.expires = true,
+                Ok(Some(Event::Expiring)) => self.proxy.has_pending_expiry = true,
                 Ok(None) => {
                     let _ = self.flush();
                     let bytes = self.socket.read()?;
@@ -100,21 +105,21 @@ impl<S: Socket> Socket for UnderTls<'_, S> {
     /// Reports plaintext as written only after the socket has accepted all records that contain it.
     fn write(&mut self, outbox: &Outbox) -> Result<usize, Stop> {
         self.flush()?;
-        if self.proxy.sealed == 0 {
-            self.proxy.sealed = self.proxy.tls.seal(outbox);
-            outbox.commit(self.proxy.sealed);
+        if self.proxy.encrypted_bytes == 0 {
+            self.proxy.encrypted_bytes = self.proxy.tls.seal(outbox);
+            outbox.commit(self.proxy.encrypted_bytes);
             self.flush()?;
         }
-        match std::mem::take(&mut self.proxy.sealed) {
+        match std::mem::take(&mut self.proxy.encrypted_bytes) {
             0 => Err(Stop::Pending),
             taken => Ok(taken),
         }
     }
 
     fn finish(&mut self) {
-        if self.proxy.finish == Finish::No {
+        if self.proxy.write_shutdown == WriteShutdown::NotRequested {
             self.proxy.tls.finish();
-            self.proxy.finish = Finish::Requested;
+            self.proxy.write_shutdown = WriteShutdown::Requested;
             let _ = self.flush();
         }
     }

@@ -10,7 +10,7 @@ use std::mem;
 /// idle connection does not pin a read buffer. When more input arrives, only the rest of that
 /// record is copied.
 #[derive(Debug, Default)]
-pub(super) struct Inbox {
+pub(super) struct InputBuffer {
     /// The contiguous bytes that are available for parsing.
     pub(super) bytes: BytesMut,
     /// Whether `bytes` has been copied out of the driver's read buffer.
@@ -19,7 +19,7 @@ pub(super) struct Inbox {
     next: BytesMut,
 }
 
-impl Inbox {
+impl InputBuffer {
     /// Adds bytes received from the socket.
     pub(super) fn push(&mut self, bytes: BytesMut) {
         if self.bytes.is_empty() {

@@ -17,7 +17,7 @@ pub(super) struct OutputQueue {
     sleeping: AtomicBool,
     started: Once,
     /// Signaled when there is output to write.
-    filled: Condvar,
+    not_empty: Condvar,
     /// Signaled when all output has been written.
     empty: Condvar,
     /// How long the writer waits between batches when lines arrive faster than a person can read.
@@ -52,7 +52,7 @@ impl OutputQueue {
             dirty: AtomicBool::new(false),
             sleeping: AtomicBool::new(false),
             started: Once::new(),
-            filled: Condvar::new(),
+            not_empty: Condvar::new(),
             empty: Condvar::new(),
             long_batch_delay,
         }
@@ -68,7 +68,7 @@ impl OutputQueue {
         let before = state.text.len();
         state.add(parts);
         if before < WAKE_THRESHOLD && WAKE_THRESHOLD <= state.text.len() {
-            self.filled.notify_one();
+            self.not_empty.notify_one();
         }
         self.dirty.store(true, Ordering::Release);
     }
@@ -92,7 +92,7 @@ impl OutputQueue {
                 let _ = spawn("pico-log", move || self.write_loop(&mut to()));
             });
             if self.sleeping.swap(false, Ordering::Relaxed) {
-                self.filled.notify_one();
+                self.not_empty.notify_one();
             }
         }
     }
@@ -104,7 +104,7 @@ impl OutputQueue {
         loop {
             while state.text.is_empty() {
                 self.sleeping.store(true, Ordering::Relaxed);
-                state = self.filled.wait(state).unwrap_or_else(PoisonError::into_inner);
+                state = self.not_empty.wait(state).unwrap_or_else(PoisonError::into_inner);
             }
             self.sleeping.store(false, Ordering::Relaxed);
             state.writing = true;
@@ -114,7 +114,7 @@ impl OutputQueue {
             // A write error does not stop the writer. A closed pipe is reported to the callback.
             let written = to.write_all(&text).and_then(|()| to.flush());
             let pipe_closed = written.is_err_and(|error| is_broken_pipe(&error));
-            let delay = if text.len() < SCREENFUL { BATCH_DELAY } else { self.long_batch_delay };
+            let delay = if text.len() < SCREEN_BYTES { BATCH_DELAY } else { self.long_batch_delay };
             text.clear();
             text.shrink_to(RETAINED_CAPACITY);
             if dropped > 0 {
@@ -139,7 +139,7 @@ impl OutputQueue {
             }
             // Waking up for each line costs more than writing it, so wait and write a batch.
             if state.text.len() < WAKE_THRESHOLD && !state.finishing {
-                let waited = self.filled.wait_timeout(state, delay);
+                let waited = self.not_empty.wait_timeout(state, delay);
                 state = waited.unwrap_or_else(PoisonError::into_inner).0;
             }
         }
@@ -156,7 +156,7 @@ impl OutputQueue {
         let busy = |state: &mut State| state.writing || !state.text.is_empty();
         if self.started.is_completed() {
             state.finishing = true;
-            self.filled.notify_one();
+            self.not_empty.notify_one();
             let waited = self.empty.wait_timeout_while(state, EXIT_TIMEOUT, busy);
             waited.unwrap_or_else(PoisonError::into_inner).0.finishing = false;
         }
@@ -192,9 +192,9 @@ const QUEUE_MAX: usize = 4 * 1024 * 1024;
 const RETAINED_CAPACITY: usize = 128 * 1024;
 /// How long the writer thread collects lines between two writes when there is little output.
 pub(super) const BATCH_DELAY: Duration = Duration::from_millis(50);
-/// How long the writer thread collects lines after it has written at least `SCREENFUL` bytes.
+/// How long the writer thread collects lines after it has written at least `SCREEN_BYTES` bytes.
 pub(super) const LONG_BATCH_DELAY: Duration = Duration::from_millis(250);
-const SCREENFUL: usize = 2 * 1024;
+const SCREEN_BYTES: usize = 2 * 1024;
 /// Number of queued bytes at which the writer is woken before its delay ends.
 const WAKE_THRESHOLD: usize = RETAINED_CAPACITY / 2;
 /// Maximum time to wait for the remaining lines when the process exits.
@@ -227,7 +227,7 @@ mod tests {
             .started
             .call_once(|| drop(thread::spawn(|| pending.write_loop(&mut Counted(sender)))));
         let written = || writes.recv_timeout(Duration::from_mins(1)).unwrap();
-        for bytes in [1, SCREENFUL - 1, SCREENFUL] {
+        for bytes in [1, SCREEN_BYTES - 1, SCREEN_BYTES] {
             pending.add(&"x".repeat(bytes - 1));
             pending.flush(io::sink);
             assert_eq!(written(), bytes);

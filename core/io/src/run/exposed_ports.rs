@@ -15,10 +15,10 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 /// The marks of one agent.
-pub(super) struct Exposed {
+pub(super) struct ExposedPorts {
     clock: Clock,
     /// The port of the agent's own inspector, which needs no mark because the agent never dials it.
-    own: Option<u16>,
+    inspector_port: Option<u16>,
     /// How long a removed listener can still have connections.
     linger: Duration,
     marks: Mutex<BTreeMap<u16, Mark>>,
@@ -30,10 +30,11 @@ struct Mark {
     expires: Option<Instant>,
 }
 
-impl Exposed {
+impl ExposedPorts {
     pub(super) fn new(agent: &Agent, clock: Clock) -> Self {
-        let (own, linger) = (agent.inspector.bound, agent.settings.grace + HANDOVER_MARGIN);
-        let exposed = Self { clock, own, linger, marks: Mutex::default() };
+        let (inspector_port, linger) =
+            (agent.inspector.bound, agent.settings.grace + HANDOVER_MARGIN);
+        let exposed = Self { clock, inspector_port, linger, marks: Mutex::default() };
         exposed.update(agent);
         exposed
     }
@@ -55,7 +56,7 @@ impl Exposed {
     }
 
     fn mark(&self, ports: impl Iterator<Item = u16>, now: Instant) {
-        let ports = ports.filter(|port| Some(*port) != self.own);
+        let ports = ports.filter(|port| Some(*port) != self.inspector_port);
         let ports: BTreeSet<_> = ports.map(|port| (!USUAL_PORTS.contains(&port), port)).collect();
         let mut marks = lock(&self.marks);
         for mark in marks.values_mut() {
@@ -148,7 +149,7 @@ mod tests {
         let service = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let port = service.local_addr().unwrap().port();
         let (clock, linger) = (Clock::start(), Duration::from_secs(10));
-        let exposed = Exposed { clock, own: None, linger, marks: Mutex::default() };
+        let exposed = ExposedPorts { clock, inspector_port: None, linger, marks: Mutex::default() };
         // The listener is removed, added again, and removed for good after 21 seconds.
         for (seconds, has_listener, is_marked) in [
             (0, true, true),

@@ -10,14 +10,14 @@ use std::time::Duration;
 
 /// The connections whose sockets are not being read, each with the time of its last progress.
 #[derive(Default)]
-pub(super) struct Departures {
+pub(super) struct DisconnectMonitor {
     watched: BTreeMap<ConnId, Instant>,
-    due: Option<Instant>,
+    deadline: Option<Instant>,
 }
 
 /// How a peer has gone.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Departure {
+pub(crate) enum Disconnect {
     /// The peer reset the connection without sending a FIN.
     Reset,
     /// The connection failed, possibly after the peer's FIN. The unread data may be complete.
@@ -26,26 +26,26 @@ pub(crate) enum Departure {
     Closed,
 }
 
-impl Departures {
+impl DisconnectMonitor {
     /// Records that reading from `conn` has just stopped.
     pub(super) fn watch(&mut self, now: Instant, conn: ConnId) {
         self.watched.insert(conn, now);
-        self.due.get_or_insert(now + POLL_INTERVAL);
+        self.deadline.get_or_insert(now + POLL_INTERVAL);
     }
 
     pub(super) const fn deadline(&self) -> Option<Instant> {
-        self.due
+        self.deadline
     }
 
     /// Calls `keep` for each connection, with the time since its last progress, and stops watching
     /// the connections for which it returns `false`.
     pub(super) fn poll(&mut self, now: Instant, mut keep: impl FnMut(ConnId, Duration) -> bool) {
         self.watched.retain(|conn, since| keep(*conn, now - *since));
-        self.due = (!self.watched.is_empty()).then(|| now + POLL_INTERVAL);
+        self.deadline = (!self.watched.is_empty()).then(|| now + POLL_INTERVAL);
     }
 }
 
-impl Departure {
+impl Disconnect {
     /// Returns how long the connection may make no progress before it is reported as lost.
     /// `has_ended` is set if all data up to the FIN has been read.
     pub(super) const fn timeout(self, has_ended: bool) -> Duration {
