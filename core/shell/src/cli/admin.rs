@@ -22,12 +22,15 @@ use std::time::Duration;
 /// Returns the flags for the admin URL, the token file and TLS.
 pub(super) fn arguments() -> impl Iterator<Item = Arg> {
     let help = "URL of the admin port [default: from the profile or pico.yaml, or 127.0.0.1:8003]";
-    let url =
-        option(URL, "URL", help).visible_alias("url").env("PICO_ADMIN_URL").hide_env_values(true);
-    let token = option(TOKEN_FILE, "FILE", "File with the admin token, if the port requires one")
-        .value_hint(ValueHint::FilePath)
-        .env("PICO_ADMIN_TOKEN_FILE")
+    let url = option(URL_ARG, "URL", help)
+        .visible_alias("url")
+        .env("PICO_ADMIN_URL")
         .hide_env_values(true);
+    let token =
+        option(TOKEN_FILE_ARG, "FILE", "File with the admin token, if the port requires one")
+            .value_hint(ValueHint::FilePath)
+            .env("PICO_ADMIN_TOKEN_FILE")
+            .hide_env_values(true);
     [url, token].into_iter().chain(admin_target::arguments()).chain(tls::arguments())
 }
 
@@ -65,8 +68,8 @@ impl Session {
 
     /// Returns the admin port that [`open`](Self::open) would use.
     pub(super) fn target(matches: &ArgMatches) -> Result<AdminTarget, Refusal> {
-        let url = matches.get_one::<String>(URL).map(String::as_str);
-        AdminTarget::select(matches, url, matches.contains_id(TOKEN_FILE))
+        let url = matches.get_one::<String>(URL_ARG).map(String::as_str);
+        AdminTarget::select(matches, url, matches.contains_id(TOKEN_FILE_ARG))
     }
 
     /// Creates a client for `target`, whose token and TLS settings the flags override.
@@ -76,7 +79,7 @@ impl Session {
     ) -> Result<Self, Failure> {
         // The default address can belong to another server than the profile's.
         if let Source::UserProfile(name, profile) = &target.source
-            && (!matches.contains_id(TOKEN_FILE)
+            && (!matches.contains_id(TOKEN_FILE_ARG)
                 || matches!(Selection::from_matches(matches), Selection::Flag(_)))
         {
             return Err(io::Error::other(no_admin_access(name, profile)).into());
@@ -90,11 +93,11 @@ impl Session {
                 ..given
             };
         }
-        if let Some(file) = matches.get_one::<String>(TOKEN_FILE) {
+        if let Some(file) = matches.get_one::<String>(TOKEN_FILE_ARG) {
             let token = secret::admin_token("--token-file", file.as_ref()).map_err(Refusal)?;
             target.credentials = Credentials::Token(token);
         }
-        if let Source::Found(source) = &target.source {
+        if let Source::Discovered(source) = &target.source {
             log::write_stderr(&format!("using {source}"));
         } else if let Source::Tenant(name, _) = &target.source {
             log::write_stderr(&format!("using profile {name}"));
@@ -110,10 +113,10 @@ impl Session {
         (client.timeout, client.body_max) = (TIMEOUT, RESPONSE_MAX);
         (client.redirects_max, client.use_proxy) = (0, false);
         let hint = match &target.source {
-            Source::Plain | Source::UserProfile(..) => {
+            Source::FlagOrDefault | Source::UserProfile(..) => {
                 "check --url and that the node is running".into()
             }
-            Source::Found(_) => "check that the node is running".into(),
+            Source::Discovered(_) => "check that the node is running".into(),
             Source::Tenant(..) | Source::Agent => "run pico doctor to find the cause".into(),
         };
         let host = format_host_port(&host, port);
@@ -233,8 +236,8 @@ fn parse_url(url: &str) -> Result<((String, u16), String, bool), Refusal> {
 
 const NO_TENANT_API: &str = "the server does not offer the API to tenants; ask its operator to \
     enable proxy.tenant-api on all nodes";
-const URL: &str = "admin.url";
-const TOKEN_FILE: &str = "token-file";
+const URL_ARG: &str = "admin.url";
+const TOKEN_FILE_ARG: &str = "token-file";
 /// Maximum time to wait for a response. Longer than a node's own timeout for querying another node.
 const TIMEOUT: Duration = Duration::from_secs(15);
 /// Maximum size of a response body in bytes. No page of a list is larger.

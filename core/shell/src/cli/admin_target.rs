@@ -26,9 +26,9 @@ pub(super) struct AdminTarget {
 /// Where the URL of an [`AdminTarget`] comes from.
 pub(super) enum Source {
     /// A flag or a variable, or the default.
-    Plain,
+    FlagOrDefault,
     /// A profile or a configuration file, as this text describes it.
-    Found(String),
+    Discovered(String),
     /// The default, because the selected profile, which is attached, has no admin URL.
     UserProfile(String, Box<Profile>),
     /// The tenant API of the selected profile, which is attached.
@@ -68,7 +68,7 @@ impl AdminTarget {
     ) -> Result<Self, Refusal> {
         let selection = Selection::from_matches(matches);
         let is_explicit = matches!(selection, Selection::Flag(_));
-        let named = LocalNode::named(matches)?;
+        let named = LocalNode::from_config_flag(matches)?;
         if let Some(url) = url {
             if is_explicit {
                 return Err(Refusal("--profile: conflicts with the admin URL; remove one".into()));
@@ -76,12 +76,12 @@ impl AdminTarget {
             let target = named.map(|node| Self::of_node(&node, has_token)).transpose()?;
             return Ok(Self {
                 url: url.into(),
-                source: Source::Plain,
+                source: Source::FlagOrDefault,
                 ..target.unwrap_or_default()
             });
         }
         if let Some(node) = named {
-            return Ok(Self { source: Source::Plain, ..Self::of_node(&node, has_token)? });
+            return Ok(Self { source: Source::FlagOrDefault, ..Self::of_node(&node, has_token)? });
         }
         let profile = selection.load().map_err(Refusal)?;
         if let Some(target) = profile.as_ref().and_then(|(name, it)| Self::of_profile(name, it)) {
@@ -89,7 +89,7 @@ impl AdminTarget {
         }
         // A file that was only found must not direct a token to another machine.
         let is_usable = |node: &LocalNode| {
-            local_node::reachable(node.server.admin).ip().is_loopback()
+            local_node::reachable_address(node.server.admin).ip().is_loopback()
                 && node.get("admin.auth.keys-file").is_some()
         };
         if !is_explicit
@@ -110,7 +110,7 @@ impl AdminTarget {
             return Self::of_node(&node, false);
         }
         let user = |(name, profile)| Source::UserProfile(name, Box::new(profile));
-        Ok(Self { source: profile.map_or(Source::Plain, user), ..Self::default() })
+        Ok(Self { source: profile.map_or(Source::FlagOrDefault, user), ..Self::default() })
     }
 
     /// Returns the admin port of the node on this machine. Reads its signing key unless the user
@@ -125,7 +125,7 @@ impl AdminTarget {
                 server_name: node.domain(),
                 ..ClientTls::default()
             },
-            source: Source::Found(format!("the node configured in {}", node.path.display())),
+            source: Source::Discovered(format!("the node configured in {}", node.path.display())),
         })
     }
 
@@ -136,7 +136,7 @@ impl AdminTarget {
         Some(Self {
             credentials: profile.admin_token.clone().map_or(Credentials::None, credentials),
             tls: ClientTls { root_cas: profile.root_cas.clone(), ..ClientTls::default() },
-            source: Source::Found(format!("profile {name} ({url})")),
+            source: Source::Discovered(format!("profile {name} ({url})")),
             url,
         })
     }
@@ -164,7 +164,7 @@ fn warn_if_ignored(Refusal(why): &Refusal) {
 impl Default for AdminTarget {
     fn default() -> Self {
         let (url, tls) = ("http://127.0.0.1:8003".into(), ClientTls::default());
-        Self { url, credentials: Credentials::None, tls, source: Source::Plain }
+        Self { url, credentials: Credentials::None, tls, source: Source::FlagOrDefault }
     }
 }
 
@@ -197,7 +197,7 @@ impl Credentials {
                     ["SUDO_USER", "USER", "USERNAME"].iter().find_map(|it| env::var(it).ok());
                 let subject = format!("local:{}", user.as_deref().unwrap_or("unknown"));
                 let claims = json!({ "aud": token::audience(ADMIN), "sub": subject });
-                issue_token(key, claims, LIFETIME).map(Some)
+                issue_token(key, claims, TOKEN_LIFETIME).map(Some)
             }
         }
     }
@@ -219,4 +219,4 @@ pub(super) fn no_admin_access(name: &str, profile: &Profile) -> String {
 }
 
 /// The lifetime of a token that is signed for one request.
-const LIFETIME: Duration = Duration::from_mins(1);
+const TOKEN_LIFETIME: Duration = Duration::from_mins(1);

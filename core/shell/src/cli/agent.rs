@@ -3,7 +3,7 @@
 use super::cert::quoted;
 use super::pause::Pause;
 use super::public_port::PortRequest;
-use super::screen::{Screen, Show, access_line, report};
+use super::screen::{OutputMode, Screen, access_line, report};
 use super::token_hint::PresentedToken;
 use super::watch::Watch;
 use crate::inspector;
@@ -24,12 +24,12 @@ use std::sync::Arc;
 
 pub(super) fn run<P: Platform>(
     mut agent: Agent,
-    show: Show,
+    show: OutputMode,
     watch: Option<Watch>,
     port: Option<PortRequest>,
 ) -> Result<(), Failure> {
     log::start(agent.logs);
-    fit_connections(&mut agent.settings)?;
+    limit_tunnels_to_descriptors(&mut agent.settings)?;
     agent.warnings().iter().for_each(Warning::log);
     let has_port = port.map(PortRequest::send::<P>).transpose()?.is_some();
     let access_log = agent.access_log.clone();
@@ -38,17 +38,17 @@ pub(super) fn run<P: Platform>(
         AccessFile::start(file.clone()).map_err(|why| Refusal(wrong(why)))?;
     }
     let logged = access_log.file.is_some() || agent.logs.levels.of(Part::Request) >= Level::Info;
-    agent.settings.log_requests &= logged || show != Show::Nothing;
+    agent.settings.log_requests &= logged || show != OutputMode::Quiet;
     agent.report_access = true;
     agent.diagnose_services = true;
     agent.report_gateways = true;
-    let set_token = PresentedToken::of(&agent).explain();
+    let set_token = PresentedToken::from_config(&agent).install_diagnosis();
     let listeners = agent.options().listeners;
-    let inspector = inspector::Bound::new(&mut agent, &listeners)?;
+    let inspector = inspector::BoundInspector::new(&mut agent, &listeners)?;
     report::start()?;
     let screen = Arc::new(Screen::open(show, &listeners, curl_target(&agent)));
     if let Some(profile) = &agent.login {
-        screen.using_profile(&profile.name, &profile.url);
+        screen.show_profile(&profile.name, &profile.url);
         log::using_profile(&profile.name, &profile.url);
         if let [only] = &listeners[..]
             && let Some(tcp) = only.tcp.filter(|it| !it.udp && !has_port)
@@ -60,15 +60,15 @@ pub(super) fn run<P: Platform>(
                 Some(file) => format!(" --url {url} --tls.root-cas {}", quoted(file)),
                 None => format!(" --url {url}"),
             };
-            screen.hint(&format!("Connect    pico forward {endpoint} LOCAL_PORT{server}"));
+            screen.show_hint(&format!("Connect    pico forward {endpoint} LOCAL_PORT{server}"));
         }
     }
     drop(listeners);
     if let Some(inspector) = &inspector {
-        screen.inspector(&inspector.url());
+        screen.show_inspector(&inspector.url());
     }
     if let ProxyChoice::By(proxy, from) = &agent.proxy {
-        screen.using_proxy(&proxy.to_string(), from);
+        screen.show_proxy(&proxy.to_string(), from);
         log::using_proxy(&proxy.to_string(), from);
     }
     let shown = Arc::clone(&screen);
@@ -82,14 +82,14 @@ pub(super) fn run<P: Platform>(
     let shown = Arc::clone(&screen);
     let mut plan = Plan::new(agent, log_sink)?.with_events(move |event| {
         if let Event::AccessChanged { endpoint, service, access, .. } = &event {
-            shown.access(endpoint.as_str(), service, access);
+            shown.show_access(endpoint.as_str(), service, access);
         } else if let Event::LinkChanged { endpoint, service, url, link, .. } = &event {
-            shown.link(endpoint.as_str(), service, url, link);
+            shown.show_link(endpoint.as_str(), service, url, link);
         } else if let Event::LinkExpired { endpoint, service, .. } = &event {
-            shown.link_expired(endpoint.as_str(), service);
+            shown.show_link_expired(endpoint.as_str(), service);
         }
         if let Event::ServiceMismatch { endpoint, service, mismatch, role, .. } = &event {
-            shown.mismatch(endpoint.as_str(), service, *mismatch, *role);
+            shown.show_mismatch(endpoint.as_str(), service, *mismatch, *role);
         }
         log::agent_event(&event);
     });
@@ -118,7 +118,7 @@ pub(super) fn run<P: Platform>(
 /// Each tunnel needs one descriptor, so this fails if the limit does not allow one tunnel per
 /// endpoint. Beyond that minimum, tunnels may use only half of the descriptors, which leaves the
 /// rest for connections to services.
-fn fit_connections(settings: &mut Settings) -> Result<(), Refusal> {
+fn limit_tunnels_to_descriptors(settings: &mut Settings) -> Result<(), Refusal> {
     let endpoints = settings.listeners.len();
     let most = process::raise_descriptor_limit().and_then(|most| usize::try_from(most).ok());
     let most = most.unwrap_or(usize::MAX);

@@ -7,7 +7,7 @@ use pico_io::log::{self, Level};
 use std::io;
 
 pub(super) fn command() -> Command {
-    let shell = Arg::new(SHELL)
+    let shell = Arg::new(SHELL_ARG)
         .value_name("SHELL")
         .value_parser(value_parser!(Shell))
         .ignore_case(true)
@@ -20,7 +20,7 @@ pub(super) fn command() -> Command {
 }
 
 pub(super) fn run(matches: &ArgMatches, pico: &Command) -> io::Result<()> {
-    if let Some(shell) = matches.get_one::<Shell>(SHELL) {
+    if let Some(shell) = matches.get_one::<Shell>(SHELL_ARG) {
         let mut script = Vec::new();
         generate(*shell, &mut for_completion(pico), "pico", &mut script);
         log::write_stdout(&String::from_utf8_lossy(&script))?;
@@ -66,7 +66,7 @@ fn keywords(shape: &str) -> Vec<String> {
     }
 }
 
-const SHELL: &str = "shell";
+const SHELL_ARG: &str = "shell";
 
 const EXAMPLES: &str = "\
 Examples:

@@ -13,17 +13,21 @@ use serde_json::json;
 /// Defines `pico config` and its subcommands.
 pub(super) fn command() -> Command {
     let names = || PossibleValuesParser::new(Kind::ALL.iter().map(|kind| kind.name()));
-    let file = Arg::new(FILE)
+    let file = Arg::new(FILE_ARG)
         .value_name("FILE")
         .value_hint(ValueHint::FilePath)
         .help("YAML configuration file to check")
-        .required_unless_present(CONFIG);
-    let config = Arg::new(CONFIG).long(CONFIG).value_name("FILE").value_hint(ValueHint::FilePath);
-    let kind =
-        option(FOR, "KIND", "Command that the file configures [default: detected from its keys]")
-            .value_parser(names())
-            .ignore_case(true);
-    let json = flag(JSON, "Print JSON");
+        .required_unless_present(CONFIG_ARG);
+    let config =
+        Arg::new(CONFIG_ARG).long(CONFIG_ARG).value_name("FILE").value_hint(ValueHint::FilePath);
+    let kind = option(
+        FOR_ARG,
+        "KIND",
+        "Command that the file configures [default: detected from its keys]",
+    )
+    .value_parser(names())
+    .ignore_case(true);
+    let json = flag(JSON_ARG, "Print JSON");
     let show = Kind::ALL.iter().map(|kind| {
         Command::new(kind.name())
             .about(format!("Print the effective configuration of pico {}", kind.name()))
@@ -37,17 +41,17 @@ pub(super) fn command() -> Command {
         .after_help(EXAMPLES)
         .subcommand_required(true)
         .subcommand(
-            Command::new(CHECK)
+            Command::new(CHECK_COMMAND)
                 .about(
                     "Report all errors in a configuration file; exit with status 2 if there \
                         are any",
                 )
                 .after_help(EXAMPLES)
                 .args([file, kind])
-                .arg(config.clone().conflicts_with(FILE).help("The same as FILE")),
+                .arg(config.clone().conflicts_with(FILE_ARG).help("The same as FILE")),
         )
         .subcommand(
-            Command::new(SHOW)
+            Command::new(SHOW_COMMAND)
                 .about("Print the effective value of each key and its source")
                 .after_help(EXAMPLES)
                 .args_conflicts_with_subcommands(true)
@@ -56,7 +60,7 @@ pub(super) fn command() -> Command {
                 .subcommands(show),
         )
         .subcommand(
-            Command::new(REFERENCE)
+            Command::new(REFERENCE_COMMAND)
                 .about("Print the reference of all configuration keys as Markdown")
                 .after_help(EXAMPLES),
         )
@@ -64,9 +68,9 @@ pub(super) fn command() -> Command {
 
 pub(super) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let text = match matches.subcommand() {
-        Some((CHECK, matches)) => check(matches)?,
-        Some((SHOW, matches)) => show(matches)?,
-        Some((REFERENCE, _)) => reference(),
+        Some((CHECK_COMMAND, matches)) => check(matches)?,
+        Some((SHOW_COMMAND, matches)) => show(matches)?,
+        Some((REFERENCE_COMMAND, _)) => reference(),
         Some(_) | None => return Err(Refusal("expected check, show or reference".into()).into()),
     };
     log::write_stdout(&text)?;
@@ -74,9 +78,9 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), Failure> {
 }
 
 fn check(matches: &ArgMatches) -> Result<String, Refusal> {
-    let file = matches.get_one::<String>(FILE).or_else(|| matches.get_one(CONFIG));
+    let file = matches.get_one::<String>(FILE_ARG).or_else(|| matches.get_one(CONFIG_ARG));
     let file = file.map(String::as_str).unwrap_or_default();
-    let named = matches.get_one::<String>(FOR).and_then(|name| kind(name));
+    let named = matches.get_one::<String>(FOR_ARG).and_then(|name| kind(name));
     let kind = named.unwrap_or_else(|| Kind::detect(file));
     kind.settings(&file_flag(kind, file)?, true)?;
     Ok(format!("{file}: valid configuration for pico {}", kind.name()))
@@ -84,8 +88,8 @@ fn check(matches: &ArgMatches) -> Result<String, Refusal> {
 
 /// Returns the command line of `kind` that names only the configuration file.
 pub(super) fn file_flag(kind: Kind, file: &str) -> Result<ArgMatches, Refusal> {
-    let flags = Command::new(CHECK).args(kind.arguments());
-    let given = flags.try_get_matches_from([CHECK, &format!("--config={file}")]);
+    let flags = Command::new(CHECK_COMMAND).args(kind.arguments());
+    let given = flags.try_get_matches_from([CHECK_COMMAND, &format!("--config={file}")]);
     given.map_err(|error| Refusal(error.to_string()))
 }
 
@@ -93,14 +97,14 @@ fn show(matches: &ArgMatches) -> Result<String, Refusal> {
     let named = matches.subcommand().and_then(|(name, rest)| Some((kind(name)?, rest)));
     let (settings, matches) = if let Some((kind, matches)) = named {
         (kind.settings(matches, false)?, matches)
-    } else if let Some(file) = matches.get_one::<String>(CONFIG) {
+    } else if let Some(file) = matches.get_one::<String>(CONFIG_ARG) {
         let kind = Kind::detect(file);
         (kind.settings(&file_flag(kind, file)?, false)?, matches)
     } else {
         let names = alternatives(Kind::ALL.iter().map(|kind| kind.name()));
         return Err(Refusal(format!("expected {names}; see pico config show --help")));
     };
-    if matches.get_flag(JSON) {
+    if matches.get_flag(JSON_ARG) {
         let all = settings.iter().map(|Setting { key, value, from }| {
             json!({ "key": key, "value": json_value(value), "from": from })
         });
@@ -108,7 +112,7 @@ fn show(matches: &ArgMatches) -> Result<String, Refusal> {
     }
     let mut table = Table::new(&["KEY", "VALUE", "FROM"]);
     for Setting { key, value, from } in settings {
-        table.row([key, value, from]);
+        table.add_row([key, value, from]);
     }
     Ok(table.text(None))
 }
@@ -130,13 +134,13 @@ fn kind(name: &str) -> Option<Kind> {
     Kind::ALL.iter().copied().find(|kind| kind.name().eq_ignore_ascii_case(name))
 }
 
-const CHECK: &str = "check";
-const SHOW: &str = "show";
-const REFERENCE: &str = "reference";
-const FILE: &str = "file";
-const CONFIG: &str = "config";
-const FOR: &str = "for";
-const JSON: &str = "json";
+const CHECK_COMMAND: &str = "check";
+const SHOW_COMMAND: &str = "show";
+const REFERENCE_COMMAND: &str = "reference";
+const FILE_ARG: &str = "file";
+const CONFIG_ARG: &str = "config";
+const FOR_ARG: &str = "for";
+const JSON_ARG: &str = "json";
 
 const EXAMPLES: &str = "\
 Examples:
@@ -155,7 +159,8 @@ mod tests {
     fn json_keeps_the_released_descriptions_of_defaults() {
         let mut values = Vec::new();
         for kind in Kind::ALL {
-            let matches = Command::new(SHOW).args(kind.arguments()).get_matches_from([SHOW]);
+            let matches =
+                Command::new(SHOW_COMMAND).args(kind.arguments()).get_matches_from([SHOW_COMMAND]);
             values.extend(kind.settings(&matches, false).unwrap().into_iter().map(|it| it.value));
         }
         for released in [

@@ -2,7 +2,7 @@
 //! `pico tcp` and `pico udp`.
 
 use super::public_port::{self, PortRequest};
-use super::screen::Show;
+use super::screen::OutputMode;
 use super::watch::Watch;
 use super::{agent, endpoint_name, flag, option};
 use clap::{Arg, ArgAction, ArgMatches, Command};
@@ -16,7 +16,7 @@ use std::time::Duration;
 
 /// How a command line names its endpoint.
 #[derive(Clone, Copy)]
-pub(super) enum Form {
+pub(super) enum CommandForm {
     /// `pico agent`: an optional argument, or else a random name.
     Long,
     /// `pico http` and `pico tcp`: `--name`, or else a name that is the same in every run.
@@ -24,7 +24,7 @@ pub(super) enum Form {
 }
 
 /// The service that a command line names.
-enum Exposed {
+enum ExposedService {
     /// An HTTP service, and whether it uses TLS.
     Http(Listener, bool),
     Tcp(Listener),
@@ -32,7 +32,7 @@ enum Exposed {
     Folder(Listener, Folder),
 }
 
-impl Exposed {
+impl ExposedService {
     fn parse(protocol: &str, endpoint: &str, addr: &str) -> Result<Self, Refusal> {
         if protocol == TCP {
             config::tcp_listener(endpoint, addr).map(Self::Tcp)
@@ -56,19 +56,23 @@ pub(super) fn agent_command() -> Command {
             .after_help(AGENT_KEYS.summary() + AGENT_EXAMPLES)
             .after_long_help(format!("{AGENT_NOTES}\n\n{AGENT_EXAMPLES}"))
     };
-    let start = Command::new(START).about("Expose the services listed in a configuration file");
+    let start =
+        Command::new(START_COMMAND).about("Expose the services listed in a configuration file");
     Command::new("agent")
         .about("Run an agent that exposes local services through a server")
         .after_help(format!("{AGENT_EXAMPLES}\n\nUse pico agent http --help to list all options."))
         .subcommand_required(true)
-        .subcommand(help(single(HTTP, Form::Long)).about("Expose one HTTP service as an endpoint"))
         .subcommand(
-            help(single(TCP, Form::Long))
+            help(single_service_command(HTTP, CommandForm::Long))
+                .about("Expose one HTTP service as an endpoint"),
+        )
+        .subcommand(
+            help(single_service_command(TCP, CommandForm::Long))
                 .about("Expose one TCP service, such as SSH or a database")
                 .after_help(TCP_EXAMPLES),
         )
         .subcommand(
-            help(single(UDP, Form::Long))
+            help(single_service_command(UDP, CommandForm::Long))
                 .about("Expose one UDP service, such as WireGuard or a game server")
                 .after_help(UDP_EXAMPLES),
         )
@@ -83,7 +87,7 @@ pub(super) fn short_commands() -> [Command; 3] {
         (UDP, "Expose a local UDP service, such as WireGuard or a game server", UDP_EXAMPLES),
     ]
     .map(|(name, about, examples)| {
-        single(name, Form::Short)
+        single_service_command(name, CommandForm::Short)
             .about(about)
             .after_help(format!("{examples}\n\nUse --help to list all options."))
             .after_long_help(format!("{SHORT_NOTES}\n\n{examples}"))
@@ -91,32 +95,34 @@ pub(super) fn short_commands() -> [Command; 3] {
 }
 
 /// Defines a command that exposes one service. `protocol` is `http`, `tcp` or `udp`.
-fn single(protocol: &'static str, form: Form) -> Command {
-    let endpoint = Arg::new(ENDPOINT);
+fn single_service_command(protocol: &'static str, form: CommandForm) -> Command {
+    let endpoint = Arg::new(ENDPOINT_ARG);
     let endpoint = match form {
-        Form::Long => endpoint
+        CommandForm::Long => endpoint
             .value_name("ENDPOINT")
             .help("Endpoint name that clients use to reach the service [default: a random name]"),
-        Form::Short => endpoint
+        CommandForm::Short => endpoint
             .long("name")
             .value_name("NAME")
             .help("Endpoint name [default: your user name and a suffix derived from the port]"),
     };
-    let service = Arg::new(ADDR).value_name("SERVICE").required(true).help(if protocol == UDP {
-        "Address of the service: a port or HOST:PORT"
-    } else if protocol == TCP {
-        "Address of the service: a port, HOST:PORT or unix:PATH"
-    } else {
-        "A port, HOST:PORT, an http(s):// URL, unix:PATH, or a folder such as ./public"
-    });
-    let basic_auth = option(BASIC_AUTH, "USER:PASSWORD", "Require HTTP Basic authentication")
+    let service =
+        Arg::new(ADDR_ARG).value_name("SERVICE").required(true).help(if protocol == UDP {
+            "Address of the service: a port or HOST:PORT"
+        } else if protocol == TCP {
+            "Address of the service: a port, HOST:PORT or unix:PATH"
+        } else {
+            "A port, HOST:PORT, an http(s):// URL, unix:PATH, or a folder such as ./public"
+        });
+    let basic_auth = option(BASIC_AUTH_ARG, "USER:PASSWORD", "Require HTTP Basic authentication")
         .action(ArgAction::Append)
         .env("PICO_BASIC_AUTH")
         .hide_env_values(true);
-    let route = option(ROUTE, "PATH=SERVICE", "Send a path to another service, as in /api=8000")
-        .long_help(ROUTE_HELP)
-        .action(ArgAction::Append);
-    let spa = flag(SPA, "Serve a folder's index.html for the pages of a single-page app");
+    let route =
+        option(ROUTE_ARG, "PATH=SERVICE", "Send a path to another service, as in /api=8000")
+            .long_help(ROUTE_HELP)
+            .action(ArgAction::Append);
+    let spa = flag(SPA_ARG, "Serve a folder's index.html for the pages of a single-page app");
     Command::new(protocol)
         .allow_missing_positional(true)
         .args([endpoint, service])
@@ -132,39 +138,47 @@ fn access_flags(protocol: &str) -> Vec<Arg> {
     if protocol == UDP {
         return Vec::new();
     } else if protocol == TCP {
-        return vec![flag(PRIVATE, "Allow only clients that are logged in as the same user")];
+        return vec![flag(PRIVATE_ARG, "Allow only clients that are logged in as the same user")];
     }
     vec![
-        flag(PRIVATE, "Print a link, and allow only clients that have opened it"),
-        option(ALLOW, "ACCOUNT", "Require a browser login, such as '*@example.com' or group:NAME")
-            .action(ArgAction::Append),
+        flag(PRIVATE_ARG, "Print a link, and allow only clients that have opened it"),
         option(
-            PUBLIC_PATHS,
+            ALLOW_ARG,
+            "ACCOUNT",
+            "Require a browser login, such as '*@example.com' or group:NAME",
+        )
+        .action(ArgAction::Append),
+        option(
+            PUBLIC_PATHS_ARG,
             "PATH,...",
             "Require no credentials for these paths, as in '/hooks/*'",
         )
         .alias("public-path")
         .action(ArgAction::Append),
-        option(LINK_LIFETIME, "DURATION", "Time after which the link expires [default: 24h]")
+        option(LINK_LIFETIME_ARG, "DURATION", "Time after which the link expires [default: 24h]")
             .hide_short_help(true),
-        option(CORS_PREFLIGHT, "true|false", "Pass CORS preflight requests without credentials")
-            .num_args(0..=1)
-            .require_equals(true)
-            .default_missing_value("true")
-            .hide_short_help(true),
+        option(
+            CORS_PREFLIGHT_ARG,
+            "true|false",
+            "Pass CORS preflight requests without credentials",
+        )
+        .num_args(0..=1)
+        .require_equals(true)
+        .default_missing_value("true")
+        .hide_short_help(true),
     ]
 }
 
 /// Applies the flags of [`access_flags`].
 fn set_access(agent: &mut Agent, name: &str, matches: &ArgMatches) -> Result<(), Refusal> {
-    if matches!(matches.try_get_one::<bool>(PRIVATE), Ok(Some(true))) {
+    if matches!(matches.try_get_one::<bool>(PRIVATE_ARG), Ok(Some(true))) {
         if name == TCP && agent.settings.token.is_none() {
             let why = "--private requires a token; run pico login, or set connect.token-file";
             return Err(Refusal(why.into()));
         }
-        agent.set_access(PRIVATE, ["true"].into_iter()).map_err(Refusal)?;
+        agent.set_access(PRIVATE_ARG, ["true"].into_iter()).map_err(Refusal)?;
     }
-    for key in [ALLOW, PUBLIC_PATHS, LINK_LIFETIME, CORS_PREFLIGHT] {
+    for key in [ALLOW_ARG, PUBLIC_PATHS_ARG, LINK_LIFETIME_ARG, CORS_PREFLIGHT_ARG] {
         if let Ok(Some(values)) = matches.try_get_many::<String>(key) {
             let set = agent.set_access(key, values.map(String::as_str));
             set.map_err(|why| Refusal(format!("--{key}: {why}")))?;
@@ -177,29 +191,29 @@ fn set_access(agent: &mut Agent, name: &str, matches: &ArgMatches) -> Result<(),
 pub(super) fn wrong_protocol(command: &Command, flag: &str) -> Option<&'static str> {
     let has = |name: &str| command.get_arguments().any(|it| it.get_id() == name);
     match flag.strip_prefix("--")? {
-        ALLOW | BASIC_AUTH | PRIVATE if command.get_name() == UDP => {
+        ALLOW_ARG | BASIC_AUTH_ARG | PRIVATE_ARG if command.get_name() == UDP => {
             Some("UDP clients cannot present credentials; use --service.access.networks")
         }
-        ALLOW if has(PRIVATE) => Some(
+        ALLOW_ARG if has(PRIVATE_ARG) => Some(
             "--allow applies only to HTTP, because it needs a browser; for TCP, use --private or \
              --service.access.networks",
         ),
-        LINK_LIFETIME if has(PRIVATE) => {
+        LINK_LIFETIME_ARG if has(PRIVATE_ARG) => {
             Some("--link-lifetime applies only to HTTP; a private TCP endpoint has no link")
         }
-        public_port::FLAG if has(BASIC_AUTH) => {
+        public_port::FLAG if has(BASIC_AUTH_ARG) => {
             Some("--public-port applies only to TCP and UDP; an HTTP endpoint has a public URL")
         }
-        public_port::FLAG if command.get_name() == START => {
+        public_port::FLAG if command.get_name() == START_COMMAND => {
             Some("give each listener its port once, with pico port add ENDPOINT")
         }
         UDP | TCP if has(public_port::FLAG) => {
             Some("the command selects the protocol: pico tcp or pico udp")
         }
-        ROUTE | SPA if has(PRIVATE) => Some("--route and --spa apply only to HTTP"),
-        CORS_PREFLIGHT if has(PRIVATE) => Some("--cors-preflight applies only to HTTP"),
-        PUBLIC_PATHS if has(PRIVATE) => Some("--public-paths applies only to HTTP"),
-        BASIC_AUTH if has(PRIVATE) => Some(
+        ROUTE_ARG | SPA_ARG if has(PRIVATE_ARG) => Some("--route and --spa apply only to HTTP"),
+        CORS_PREFLIGHT_ARG if has(PRIVATE_ARG) => Some("--cors-preflight applies only to HTTP"),
+        PUBLIC_PATHS_ARG if has(PRIVATE_ARG) => Some("--public-paths applies only to HTTP"),
+        BASIC_AUTH_ARG if has(PRIVATE_ARG) => Some(
             "--basic-auth applies only to HTTP; for TCP, use --private or --service.access.networks",
         ),
         _ => None,
@@ -209,8 +223,8 @@ pub(super) fn wrong_protocol(command: &Command, flag: &str) -> Option<&'static s
 /// Returns the flags of every command that starts an agent.
 fn options() -> Vec<Arg> {
     let mut all = vec![
-        flag(JSON, "Print events as JSON, one object per line"),
-        flag(QUIET, "Print only the log").conflicts_with(JSON),
+        flag(JSON_ARG, "Print events as JSON, one object per line"),
+        flag(QUIET_ARG, "Print only the log").conflicts_with(JSON_ARG),
     ];
     all.extend(AGENT_KEYS.arguments());
     all
@@ -222,22 +236,22 @@ pub(super) fn run_agent<P: Platform>(matches: &ArgMatches) -> Result<(), Failure
         let why = "expected pico agent http, pico agent tcp, pico agent udp or pico agent start";
         return Err(Refusal(why.into()).into());
     };
-    if name == START && !matches.contains_id("config") {
+    if name == START_COMMAND && !matches.contains_id("config") {
         let why = "pico agent start requires --config FILE with a list of listeners";
         return Err(Refusal(why.into()).into());
     }
     // Ignoring the variable would expose services that the user believes to be protected.
-    if name == START && std::env::var_os("PICO_BASIC_AUTH").is_some() {
+    if name == START_COMMAND && std::env::var_os("PICO_BASIC_AUTH").is_some() {
         let why = "PICO_BASIC_AUTH does not apply to pico agent start; unset it, and set \
                    access.users-file for each listener that needs a password";
         return Err(Refusal(why.into()).into());
     }
-    run::<P>(name, Form::Long, matches)
+    run::<P>(name, CommandForm::Long, matches)
 }
 
 pub(super) fn run<P: Platform>(
     name: &str,
-    form: Form,
+    form: CommandForm,
     matches: &ArgMatches,
 ) -> Result<(), Failure> {
     if matches!(name, TCP | UDP) && std::env::var_os("PICO_BASIC_AUTH").is_some() {
@@ -246,69 +260,72 @@ pub(super) fn run<P: Platform>(
         return Err(Refusal(why.into()).into());
     }
     let (mut agent, show) = settings(name, form, matches)?;
-    if let (HTTP, Form::Short) = (name, form) {
+    if let (HTTP, CommandForm::Short) = (name, form) {
         agent.password_wins = true;
         agent.inspector.enabled.get_or_insert_with(|| io::stdout().is_terminal());
     }
-    let port = PortRequest::of(&agent, matches)?;
-    agent::run::<P>(agent, show, Watch::of(matches)?, port)
+    let port = PortRequest::from_matches(&agent, matches)?;
+    agent::run::<P>(agent, show, Watch::from_matches(matches)?, port)
 }
 
 /// Loads the configuration for the command `name`, which is `http`, `tcp` or `start`.
 pub(super) fn settings(
     name: &str,
-    form: Form,
+    form: CommandForm,
     matches: &ArgMatches,
-) -> Result<(Agent, Show), Refusal> {
-    let loaded = Agent::load(AGENT_KEYS.sources(matches), name == START);
+) -> Result<(Agent, OutputMode), Refusal> {
+    let loaded = Agent::load(AGENT_KEYS.sources(matches), name == START_COMMAND);
     let token = loaded.as_ref().ok().and_then(|(agent, _)| agent.settings.token.as_deref());
-    let named = matches.try_get_one::<String>(ADDR).ok().flatten().map(|addr| {
+    let named = matches.try_get_one::<String>(ADDR_ARG).ok().flatten().map(|addr| {
         let endpoint = endpoint(name, form, matches, addr, token)?;
-        Exposed::parse(name, &endpoint, addr)
+        ExposedService::parse(name, &endpoint, addr)
     });
     let ((mut agent, effective), named) = match (loaded, named.transpose()) {
         (Ok(loaded), Ok(named)) => (loaded, named),
         (Err(Refusal(other)), Err(Refusal(one))) => return Err(Refusal(format!("{one}\n{other}"))),
         (Err(one), Ok(_)) | (Ok(_), Err(one)) => return Err(one),
     };
-    for credentials in matches.try_get_many::<String>(BASIC_AUTH).ok().flatten().unwrap_or_default()
+    for credentials in
+        matches.try_get_many::<String>(BASIC_AUTH_ARG).ok().flatten().unwrap_or_default()
     {
-        agent.add_user(credentials).map_err(|why| Refusal(format!("--{BASIC_AUTH}: {why}")))?;
+        agent.add_user(credentials).map_err(|why| Refusal(format!("--{BASIC_AUTH_ARG}: {why}")))?;
     }
     set_access(&mut agent, name, matches)?;
-    for route in matches.try_get_many::<String>(ROUTE).ok().flatten().unwrap_or_default() {
+    for route in matches.try_get_many::<String>(ROUTE_ARG).ok().flatten().unwrap_or_default() {
         agent.add_route_flag(route)?;
     }
     match named {
-        Some(Exposed::Http(listener, tls)) => agent.set_only_listener(listener, tls)?,
-        Some(Exposed::Tcp(listener)) => agent.set_only_tcp_listener(listener)?,
-        Some(Exposed::Udp(listener)) => agent.set_only_udp_listener(listener)?,
-        Some(Exposed::Folder(listener, folder)) => agent.set_only_folder(listener, folder)?,
+        Some(ExposedService::Http(listener, tls)) => agent.set_only_listener(listener, tls)?,
+        Some(ExposedService::Tcp(listener)) => agent.set_only_tcp_listener(listener)?,
+        Some(ExposedService::Udp(listener)) => agent.set_only_udp_listener(listener)?,
+        Some(ExposedService::Folder(listener, folder)) => {
+            agent.set_only_folder(listener, folder)?
+        }
         None => {}
     }
-    if matches!(matches.try_get_one::<bool>(SPA), Ok(Some(true))) {
+    if matches!(matches.try_get_one::<bool>(SPA_ARG), Ok(Some(true))) {
         agent.set_spa()?;
     }
-    let show = match (matches.get_flag(QUIET), matches.get_flag(JSON)) {
-        (true, _) => Show::Nothing,
-        (_, true) => Show::Json,
-        (false, false) => Show::Auto,
+    let show = match (matches.get_flag(QUIET_ARG), matches.get_flag(JSON_ARG)) {
+        (true, _) => OutputMode::Quiet,
+        (_, true) => OutputMode::Json,
+        (false, false) => OutputMode::Auto,
     };
-    if show == Show::Nothing && agent.gates.has_links() {
+    if show == OutputMode::Quiet && agent.gates.has_links() {
         let why = "--quiet would hide the private link, which is never logged; use --json instead";
         return Err(Refusal(why.into()));
     }
     // Do not also log the events that the screen shows, unless `log.level` was set explicitly.
     let is_set = |key: &str| effective.iter().any(|row| row.key == key && row.from != "default");
-    if show != Show::Nothing && !is_set("log.level") {
+    if show != OutputMode::Quiet && !is_set("log.level") {
         agent.logs.levels.silence(&[Part::Tunnel, Part::Service]);
     }
     agent.settings.grace = super::daemon::grace_period(&effective).unwrap_or(agent.settings.grace);
     // A browser tab keeps WebSockets and long polls open for as long as the agent would wait.
-    if matches!(form, Form::Short) && io::stdout().is_terminal() && !is_set("grace-period") {
+    if matches!(form, CommandForm::Short) && io::stdout().is_terminal() && !is_set("grace-period") {
         agent.settings.grace = TERMINAL_GRACE;
     }
-    if matches!((form, show), (Form::Short, Show::Auto)) && !is_set("connect.url") {
+    if matches!((form, show), (CommandForm::Short, OutputMode::Auto)) && !is_set("connect.url") {
         log::write_stderr("using the server on this machine; to use another, run pico login");
     }
     Ok((agent, show))
@@ -317,22 +334,24 @@ pub(super) fn settings(
 /// Returns the endpoint name for the service at `addr`.
 fn endpoint(
     protocol: &str,
-    form: Form,
+    form: CommandForm,
     matches: &ArgMatches,
     addr: &str,
     token: Option<&str>,
 ) -> Result<String, Refusal> {
-    match (form, matches.get_one::<String>(ENDPOINT)) {
-        (Form::Long, Some(name)) => Ok(name.clone()),
-        (Form::Long, None) if public_port::is_given(matches) => Err(Refusal(
+    match (form, matches.get_one::<String>(ENDPOINT_ARG)) {
+        (CommandForm::Long, Some(name)) => Ok(name.clone()),
+        (CommandForm::Long, None) if public_port::is_given(matches) => Err(Refusal(
             "--public-port: a random name would take another port in every run; name the endpoint"
                 .into(),
         )),
-        (Form::Long, None) => endpoint_name::random(token).map_err(|why| Refusal(why.to_string())),
-        (Form::Short, Some(name)) => {
+        (CommandForm::Long, None) => {
+            endpoint_name::random(token).map_err(|why| Refusal(why.to_string()))
+        }
+        (CommandForm::Short, Some(name)) => {
             endpoint_name::chosen(token, name).map_err(|why| Refusal(format!("--name: {why}")))
         }
-        (Form::Short, None) => {
+        (CommandForm::Short, None) => {
             Ok(endpoint_name::stable(token, &endpoint_name::service_key(protocol, addr)))
         }
     }
@@ -344,19 +363,19 @@ const TERMINAL_GRACE: Duration = Duration::from_secs(1);
 const HTTP: &str = "http";
 const TCP: &str = "tcp";
 const UDP: &str = "udp";
-const START: &str = "start";
-const ADDR: &str = "addr";
-const ALLOW: &str = "allow";
-const BASIC_AUTH: &str = "basic-auth";
-const CORS_PREFLIGHT: &str = "cors-preflight";
-const ENDPOINT: &str = "endpoint";
-const JSON: &str = "json";
-const LINK_LIFETIME: &str = "link-lifetime";
-const PRIVATE: &str = "private";
-const PUBLIC_PATHS: &str = "public-paths";
-const QUIET: &str = "quiet";
-const ROUTE: &str = "route";
-const SPA: &str = "spa";
+const START_COMMAND: &str = "start";
+const ADDR_ARG: &str = "addr";
+const ALLOW_ARG: &str = "allow";
+const BASIC_AUTH_ARG: &str = "basic-auth";
+const CORS_PREFLIGHT_ARG: &str = "cors-preflight";
+const ENDPOINT_ARG: &str = "endpoint";
+const JSON_ARG: &str = "json";
+const LINK_LIFETIME_ARG: &str = "link-lifetime";
+const PRIVATE_ARG: &str = "private";
+const PUBLIC_PATHS_ARG: &str = "public-paths";
+const QUIET_ARG: &str = "quiet";
+const ROUTE_ARG: &str = "route";
+const SPA_ARG: &str = "spa";
 
 const ROUTE_HELP: &str = "\
 Send a path and everything below it to another service or to a folder, as in /api=8000. Options \

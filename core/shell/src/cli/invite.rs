@@ -23,35 +23,40 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 pub(super) fn command() -> Command {
-    let name = Arg::new(NAME).value_name("NAME").required(true).value_parser(tenant_name);
+    let name = Arg::new(NAME_ARG).value_name("NAME").required(true).value_parser(tenant_name);
     Command::new("invite")
         .about("Print the line with which a user logs in to this server")
         .after_help(HELP)
         .args([
             name.help("Name of the user, who may register the endpoints NAME and NAME-*"),
-            option(LIFETIME, "DURATION", "Time until expiry [default: never, or 1y if signed]")
+            option(LIFETIME_ARG, "DURATION", "Time until expiry [default: never, or 1y if signed]")
                 .value_parser(lifetime),
-            option(ENDPOINT, "PATTERN", "Also allow this endpoint; * matches any characters")
+            option(ENDPOINT_ARG, "PATTERN", "Also allow this endpoint; * matches any characters")
                 .value_parser(pattern)
                 .action(ArgAction::Append),
-            flag(PLAIN_NAMES, "Also allow every name that no other tenant owns, such as git")
-                .conflicts_with(ENDPOINT),
+            flag(PLAIN_NAMES_ARG, "Also allow every name that no other tenant owns, such as git")
+                .conflicts_with(ENDPOINT_ARG),
             flag(ADMIN, "Also grant full admin access, including all tenants and backups"),
-            option(URL, "URL", "URL at which agents connect [default: from the configuration]")
+            option(URL_ARG, "URL", "URL at which agents connect [default: from the configuration]")
                 .value_parser(check_url),
-            option(ADMIN_URL, "URL", "URL at which the user reaches the admin port")
+            option(ADMIN_URL_ARG, "URL", "URL at which the user reaches the admin port")
                 .value_parser(check_url)
                 .requires(ADMIN),
-            option(ROOT_CAS, "FILE", "Private CA to include [default: ca.pem next to pico.yaml]")
-                .value_hint(ValueHint::FilePath)
-                .value_parser(super::path_parser()),
+            option(
+                ROOT_CAS_ARG,
+                "FILE",
+                "Private CA to include [default: ca.pem next to pico.yaml]",
+            )
+            .value_hint(ValueHint::FilePath)
+            .value_parser(super::path_parser()),
             local_node::argument(),
         ])
 }
 
 pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     let text = |name| matches.get_one::<String>(name).map(String::as_str);
-    let node = LocalNode::named(matches)?.map_or_else(LocalNode::discover, |it| Ok(Some(it)))?;
+    let node = LocalNode::from_config_flag(matches)?
+        .map_or_else(LocalNode::discover, |it| Ok(Some(it)))?;
     let node = node.map_or_else(LocalNode::of_service, |it| Ok(Some(it)))?;
     let node = node.ok_or_else(|| Refusal(NO_CONFIGURATION.into()))?;
     let unset = |key: &str, fix: &str| {
@@ -62,11 +67,11 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         node.signing_key(port)?.ok_or_else(|| unset(&format!("{port}.auth.keys-file"), fix))
     };
     let upstream_key = key("upstream")?;
-    let profile = node.profile(text(URL));
+    let profile = node.profile(text(URL_ARG));
     let mut profile = profile.ok_or_else(|| unset("proxy.public-url", "set it, or pass --url"))?;
-    let name = text(NAME).unwrap_or_default();
-    let lifetime = matches.get_one::<Duration>(LIFETIME).copied().unwrap_or(SIGNED_LIFETIME);
-    let more = matches.get_many::<EndpointPattern>(ENDPOINT).unwrap_or_default();
+    let name = text(NAME_ARG).unwrap_or_default();
+    let lifetime = matches.get_one::<Duration>(LIFETIME_ARG).copied().unwrap_or(SIGNED_LIFETIME);
+    let more = matches.get_many::<EndpointPattern>(ENDPOINT_ARG).unwrap_or_default();
     let mut endpoints = vec![format!("{name}-*"), name.to_owned()];
     endpoints.extend(more.map(|pattern| pattern.as_str().to_owned()));
     let ports = ["upstream", "proxy"].map(audience);
@@ -75,9 +80,10 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     if matches.get_flag(ADMIN) {
         let claims = json!({ "aud": audience(ADMIN), "sub": name });
         profile.admin_token = Some(issue_token(&key(ADMIN)?, claims, lifetime)?);
-        profile.admin_url = Some(text(ADMIN_URL).map_or_else(|| admin_url(&node), str::to_owned));
+        profile.admin_url =
+            Some(text(ADMIN_URL_ARG).map_or_else(|| admin_url(&node), str::to_owned));
     }
-    let issuer_ca = matches.get_one::<PathBuf>(ROOT_CAS).cloned().or_else(|| node.private_ca());
+    let issuer_ca = matches.get_one::<PathBuf>(ROOT_CAS_ARG).cloned().or_else(|| node.private_ca());
     let ca_file = issuer_ca.clone().or_else(|| directory_ca(&node));
     let is_guessed = ca_file != issuer_ca;
     let root_cas = ca_file.as_deref().map(read_certificates).transpose().map_err(Refusal)?;
@@ -91,8 +97,9 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
             format!("created the credential {id} of the tenant {name}{}", ports.unwrap_or_default())
         }
         // A signed token for all names would include those of other tenants.
-        Err(why) if matches.get_flag(PLAIN_NAMES) => {
-            let why = format!("--{PLAIN_NAMES} requires a credential from the running node: {why}");
+        Err(why) if matches.get_flag(PLAIN_NAMES_ARG) => {
+            let why =
+                format!("--{PLAIN_NAMES_ARG} requires a credential from the running node: {why}");
             return Err(io::Error::other(why).into());
         }
         Err(why) => format!("signed a token instead of creating a credential: {why}"),
@@ -111,8 +118,8 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     if is_guessed {
         log::write_stderr(&format!(
             "warning: that CA is from acme.root-cas, and may not be the root of the issued \
-             certificates; if it is not, pass that root as --{ROOT_CAS}, or save it as {} (as pico \
-             init --issuer-ca does)",
+             certificates; if it is not, pass that root as --{ROOT_CAS_ARG}, or save it as {} (as \
+             pico init --issuer-ca does)",
             node.path.with_file_name(CA_FILE_NAME).display()
         ));
     }
@@ -127,7 +134,7 @@ fn create_credential<P: Platform>(
     name: &str,
     matches: &ArgMatches,
 ) -> io::Result<(String, String, Option<String>)> {
-    if let Some(why) = credential_obstacle(node, name, matches) {
+    if let Some(why) = credential_unavailable_reason(node, name, matches) {
         return Err(io::Error::other(why));
     }
     let target = AdminTarget::of_node(node, false).map_err(io::Error::other)?;
@@ -142,9 +149,9 @@ fn create_credential<P: Platform>(
     if tenant["suspended"] == true {
         warn(&format!("{name} is suspended until you run: pico tenant resume {name}"));
     }
-    let lifetime = matches.get_one::<Duration>(LIFETIME).map(Duration::as_secs);
+    let lifetime = matches.get_one::<Duration>(LIFETIME_ARG).map(Duration::as_secs);
     let mut body = json!({ "scope": "manage", "description": "pico invite", "lifetime": lifetime });
-    if matches.get_flag(PLAIN_NAMES) {
+    if matches.get_flag(PLAIN_NAMES_ARG) {
         body["plain_names"] = true.into();
     }
     let created = call(session, Method::POST, &format!("/tenants/{name}/credentials"), &body)?;
@@ -157,8 +164,12 @@ fn create_credential<P: Platform>(
 
 /// Reserves public ports for a tenant, and returns them. The invite is useful without ports too.
 fn reserve_ports(session: &mut Session, name: &str) -> Option<String> {
-    let tenant =
-        call(session, Method::PATCH, &format!("/tenants/{name}"), &json!({ "ports": PORTS }));
+    let tenant = call(
+        session,
+        Method::PATCH,
+        &format!("/tenants/{name}"),
+        &json!({ "ports": PORTS_PER_INVITE }),
+    );
     let tenant =
         tenant.inspect_err(|why| warn(&format!("{name} has no public ports: {why}"))).ok()?;
     let codes = tenant["warning_codes"].as_array().into_iter().flatten();
@@ -167,8 +178,12 @@ fn reserve_ports(session: &mut Session, name: &str) -> Option<String> {
 }
 
 /// Returns why the flags or the configuration rule out a credential.
-fn credential_obstacle(node: &LocalNode, name: &str, matches: &ArgMatches) -> Option<String> {
-    let more = matches.get_many::<EndpointPattern>(ENDPOINT).unwrap_or_default();
+fn credential_unavailable_reason(
+    node: &LocalNode,
+    name: &str,
+    matches: &ArgMatches,
+) -> Option<String> {
+    let more = matches.get_many::<EndpointPattern>(ENDPOINT_ARG).unwrap_or_default();
     // `NAME-*` does not cover names with dots.
     let is_outside = |pattern: &&str| owner(pattern) != name || pattern.contains('.');
     if let Some(pattern) = more.map(EndpointPattern::as_str).find(is_outside) {
@@ -179,7 +194,7 @@ fn credential_obstacle(node: &LocalNode, name: &str, matches: &ArgMatches) -> Op
         return Some(format!("{} does not set {key}", node.path.display()));
     }
     // A file that was only found must not direct an admin token to another machine.
-    let is_local = local_node::reachable(node.server.admin).ip().is_loopback();
+    let is_local = local_node::reachable_address(node.server.admin).ip().is_loopback();
     (!is_local && !matches.contains_id("config"))
         .then(|| "the admin port is not on loopback; pass --config to use it".into())
 }
@@ -201,15 +216,15 @@ fn directory_ca(node: &LocalNode) -> Option<PathBuf> {
     node.get("acme.root-cas").map(PathBuf::from).filter(is_one_root)
 }
 
-const NAME: &str = "name";
-const LIFETIME: &str = "lifetime";
-const ENDPOINT: &str = "endpoint";
-const PLAIN_NAMES: &str = "plain-names";
-const URL: &str = "url";
-const ADMIN_URL: &str = "admin-url";
-const ROOT_CAS: &str = "root-cas";
+const NAME_ARG: &str = "name";
+const LIFETIME_ARG: &str = "lifetime";
+const ENDPOINT_ARG: &str = "endpoint";
+const PLAIN_NAMES_ARG: &str = "plain-names";
+const URL_ARG: &str = "url";
+const ADMIN_URL_ARG: &str = "admin-url";
+const ROOT_CAS_ARG: &str = "root-cas";
 /// The number of public ports that an invited user gets.
-const PORTS: usize = 16;
+const PORTS_PER_INVITE: usize = 16;
 /// The default lifetime of a signed token.
 const SIGNED_LIFETIME: Duration = Duration::from_hours(365 * 24);
 

@@ -24,13 +24,15 @@ pub(super) struct LocalNode {
 /// Defines the flag that names the node's configuration file.
 pub(super) fn argument() -> Arg {
     let help = "The node's configuration file [default: pico.yaml, here or in /etc/pico]";
-    option(CONFIG, "FILE", help).value_hint(ValueHint::FilePath).value_parser(super::path_parser())
+    option(CONFIG_ARG, "FILE", help)
+        .value_hint(ValueHint::FilePath)
+        .value_parser(super::path_parser())
 }
 
 impl LocalNode {
     /// Reads the file in `--config`, if that flag is present.
-    pub(super) fn named(matches: &ArgMatches) -> Result<Option<Self>, Refusal> {
-        matches.get_one::<PathBuf>(CONFIG).map(|path| Self::read(path)).transpose()
+    pub(super) fn from_config_flag(matches: &ArgMatches) -> Result<Option<Self>, Refusal> {
+        matches.get_one::<PathBuf>(CONFIG_ARG).map(|path| Self::read(path)).transpose()
     }
 
     /// Reads the first configuration file that exists in the usual places.
@@ -126,7 +128,7 @@ impl LocalNode {
 
     /// Returns the URL at which this machine reaches the port `name`, which listens on `bound`.
     pub(super) fn local_url(&self, name: &str, bound: SocketAddr) -> String {
-        let address = reachable(bound);
+        let address = reachable_address(bound);
         self.url(name, &address.ip().to_string(), address.port())
     }
 
@@ -145,7 +147,7 @@ fn sources(path: &Path) -> Result<Sources, Refusal> {
 }
 
 /// Returns the address at which this machine reaches a socket that listens on `bound`.
-pub(super) fn reachable(bound: SocketAddr) -> SocketAddr {
+pub(super) fn reachable_address(bound: SocketAddr) -> SocketAddr {
     if bound.ip().is_unspecified() { (Ipv4Addr::LOCALHOST, bound.port()).into() } else { bound }
 }
 
@@ -154,4 +156,4 @@ pub(super) fn https_url(host: &str, port: u16) -> String {
     if port == 443 { format!("https://{host}") } else { format!("https://{host}:{port}") }
 }
 
-const CONFIG: &str = "config";
+const CONFIG_ARG: &str = "config";

@@ -24,17 +24,19 @@ pub(super) fn commands() -> [Command; 3] {
         let file = Arg::new(name).long(name).value_name("FILE").value_hint(ValueHint::FilePath);
         file.value_parser(super::path_parser()).help(help)
     };
-    let name = |help: &'static str| Arg::new(NAME).value_name("NAME").help(help);
+    let name = |help: &'static str| Arg::new(NAME_ARG).value_name("NAME").help(help);
     let login = Command::new("login").about("Save a server's URL and token as a profile").args([
-        Arg::new(INVITE)
+        Arg::new(INVITE_ARG)
             .value_name("INVITE")
             .num_args(1..)
             .help("The line from pico invite [default: read from standard input]"),
         name("Name of the profile [default: USER@HOST]").long(Selection::FLAG),
-        option(URL, "URL", "Log in without an invite: the URL at which agents connect")
+        option(URL_ARG, "URL", "Log in without an invite: the URL at which agents connect")
             .value_parser(check_url)
-            .conflicts_with(INVITE),
-        file(TOKEN_FILE, "File with the token for --url").requires(URL).conflicts_with(INVITE),
+            .conflicts_with(INVITE_ARG),
+        file(TOKEN_FILE, "File with the token for --url")
+            .requires(URL_ARG)
+            .conflicts_with(INVITE_ARG),
         file(ROOT_CAS, "CA certificates to trust for this server"),
     ]);
     let logout = Command::new("logout")
@@ -63,7 +65,7 @@ pub(super) fn login(matches: &ArgMatches) -> Result<(), Failure> {
         let (at, fix) = (Clock::utc(at).unwrap_or_default(), "ask for a new invite");
         return Err(Refusal(format!("the token expired at {at}; {fix}")).into());
     }
-    let name = matches.get_one::<String>(NAME).cloned();
+    let name = matches.get_one::<String>(NAME_ARG).cloned();
     let name = name.unwrap_or_else(|| default_name(&profiles, profile));
     let file = profiles.save(&name, profile, invite.root_cas_pem().as_deref()).map_err(Refusal)?;
     profiles.set_current(&name).map_err(io::Error::other)?;
@@ -93,7 +95,7 @@ pub(super) fn login(matches: &ArgMatches) -> Result<(), Failure> {
 /// Runs `pico logout`.
 pub(super) fn logout(matches: &ArgMatches) -> Result<(), Failure> {
     let profiles = Profiles::for_current_user().map_err(Refusal)?;
-    let name = match (matches.get_one::<String>(NAME), Selection::from_environment()) {
+    let name = match (matches.get_one::<String>(NAME_ARG), Selection::from_environment()) {
         (Some(name), _) => Some(name.clone()),
         (None, Selection::Variable(name) | Selection::Flag(name)) => Some(name),
         (None, Selection::Current) => profiles.current(),
@@ -119,7 +121,8 @@ pub(super) fn logout(matches: &ArgMatches) -> Result<(), Failure> {
 /// Runs `pico profile`.
 pub(super) fn profile(matches: &ArgMatches) -> Result<(), Failure> {
     let profiles = Profiles::for_current_user().map_err(Refusal)?;
-    let text = match matches.subcommand_matches("use").and_then(|it| it.get_one::<String>(NAME)) {
+    let text = match matches.subcommand_matches("use").and_then(|it| it.get_one::<String>(NAME_ARG))
+    {
         Some(name) => {
             let url = profiles.load(name).map_err(Refusal)?.url;
             profiles.set_current(name).map_err(io::Error::other)?;
@@ -141,16 +144,16 @@ fn list(profiles: &Profiles) -> String {
         let profile = profile.unwrap_or_default();
         let expires = expiry(&profile).and_then(Clock::utc).unwrap_or_default();
         let user = subject(&profile).unwrap_or_default();
-        table.row([mark.to_owned(), name, profile.url, user, expires]);
+        table.add_row([mark.to_owned(), name, profile.url, user, expires]);
     }
     table.text(None)
 }
 
 /// Builds the invite from the arguments, the flags or standard input.
 fn read_invite(matches: &ArgMatches) -> Result<Invite, String> {
-    let words = matches.get_many::<String>(INVITE).unwrap_or_default();
+    let words = matches.get_many::<String>(INVITE_ARG).unwrap_or_default();
     let words = words.cloned().collect::<Vec<_>>().join(" ");
-    let mut invite = match matches.get_one::<String>(URL) {
+    let mut invite = match matches.get_one::<String>(URL_ARG) {
         Some(url) => {
             let file = matches.get_one::<PathBuf>(TOKEN_FILE);
             let token = file.map(|file| secret::token("--token-file", file)).transpose()?;
@@ -158,7 +161,7 @@ fn read_invite(matches: &ArgMatches) -> Result<Invite, String> {
             Invite { profile, root_cas: Vec::new() }
         }
         None if !["", "-"].contains(&words.as_str()) => Invite::decode(&words)?,
-        None if io::stdin().is_terminal() => paste()?,
+        None if io::stdin().is_terminal() => read_pasted_invite()?,
         None => {
             let bytes = read_all(io::stdin(), INPUT_MAX);
             Invite::decode(&text::decode(&bytes.map_err(|why| format!("standard input: {why}"))?)?)?
@@ -173,7 +176,7 @@ fn read_invite(matches: &ArgMatches) -> Result<Invite, String> {
 }
 
 /// Reads lines from the terminal until they form an invite, or until a line is empty.
-fn paste() -> Result<Invite, String> {
+fn read_pasted_invite() -> Result<Invite, String> {
     let (mut text, mut question) = (String::new(), "Paste the invite: ");
     loop {
         let line = log::prompt(question).map_err(|why| why.to_string())?;
@@ -247,9 +250,9 @@ fn expiry(profile: &Profile) -> Option<u64> {
     auth::numeric_date(&token::unverified_claims(profile.token.as_ref()?)?, "exp")
 }
 
-const INVITE: &str = "invite";
-const NAME: &str = "name";
-const URL: &str = "url";
+const INVITE_ARG: &str = "invite";
+const NAME_ARG: &str = "name";
+const URL_ARG: &str = "url";
 const TOKEN_FILE: &str = "token-file";
 const ROOT_CAS: &str = "root-cas";
 /// Maximum size of standard input in bytes.

@@ -7,7 +7,7 @@ use std::io;
 use std::path::PathBuf;
 
 pub(super) fn command() -> Command {
-    let folder = Arg::new(FOLDER)
+    let folder = Arg::new(FOLDER_ARG)
         .value_name("DIR")
         .value_hint(ValueHint::DirPath)
         .value_parser(super::new_path_parser())
@@ -20,14 +20,14 @@ pub(super) fn command() -> Command {
 }
 
 pub(super) fn run(matches: &ArgMatches, pico: Command) -> io::Result<()> {
-    let Some(folder) = matches.get_one::<PathBuf>(FOLDER) else { return Ok(()) };
+    let Some(folder) = matches.get_one::<PathBuf>(FOLDER_ARG) else { return Ok(()) };
     let written = fs::create_dir_all(folder).and_then(|()| clap_mangen::generate_to(pico, folder));
     written.map_err(|error| {
         io::Error::new(error.kind(), format!("{}: cannot write man pages: {error}", quoted(folder)))
     })
 }
 
-const FOLDER: &str = "folder";
+const FOLDER_ARG: &str = "folder";
 
 const EXAMPLES: &str = "\
 Examples:

@@ -43,7 +43,7 @@ use clap::builder::styling::Styles;
 use clap::builder::{PathBufValueParser, TypedValueParser};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, ArgAction, ArgMatches, Command};
-use expose::Form;
+use expose::CommandForm;
 use pico_core::gossip::Key;
 use pico_io::config::{self as settings, Refusal};
 use pico_io::driver::process;
@@ -74,7 +74,7 @@ pub fn main<P: Platform>() -> ExitCode {
             let _ = error.print();
             return ExitCode::SUCCESS;
         }
-        Err(error) => Err(Failure::Usage(usage(&error, &command(P::NAME)))),
+        Err(error) => Err(Failure::Usage(usage_error(&error, &command(P::NAME)))),
     };
     log::finish();
     match result {
@@ -103,7 +103,7 @@ fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         Some(("cluster", matches)) => cluster::run::<P>(&settings::Cluster::load(matches)?.0),
         Some(("agent", matches)) => expose::run_agent::<P>(matches),
         Some((name @ ("http" | "tcp" | "udp"), matches)) => {
-            expose::run::<P>(name, Form::Short, matches)
+            expose::run::<P>(name, CommandForm::Short, matches)
         }
         Some(("init", matches)) => init::run(matches),
         Some(("invite", matches)) => invite::run::<P>(matches),
@@ -186,7 +186,7 @@ fn command(runtime: &'static str) -> Command {
         .subcommand(
             Command::new("keygen")
                 .about("Generate a key for encrypting cluster traffic or signing tokens")
-                .after_help(KEYGEN),
+                .after_help(KEYGEN_HELP),
         )
         .subcommand(token::command())
         .subcommand(revoke::command())
@@ -194,12 +194,12 @@ fn command(runtime: &'static str) -> Command {
         .subcommand(
             Command::new("demo")
                 .about("Run a demo in one process: three nodes, agents, a service and requests")
-                .after_help(DEMO)
+                .after_help(DEMO_HELP)
                 .arg(flag("once", "Exit after the checks, even on a terminal")),
         );
     #[cfg(unix)]
     let pico = pico
-        .mut_subcommand("server", |server| server.arg(cluster::parent()))
+        .mut_subcommand("server", |server| server.arg(cluster::parent_flag()))
         .subcommand(cluster::command());
     help::group_commands(pico)
 }
@@ -221,7 +221,7 @@ fn option(name: &'static str, value: &'static str, help: &'static str) -> Arg {
 }
 
 /// Converts a clap error into a one-line usage error.
-fn usage(error: &clap::Error, pico: &Command) -> Refusal {
+fn usage_error(error: &clap::Error, pico: &Command) -> Refusal {
     if error.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand
         || error.kind() == ErrorKind::MissingSubcommand
     {
@@ -379,7 +379,7 @@ Examples:
   pico server --proxy.bind-addr :80 --upstream.bind-addr 10.0.0.1:8002
   pico server --config pico.yaml --log.format json";
 
-const KEYGEN: &str = "\
+const KEYGEN_HELP: &str = "\
 A key is 32 random bytes in base64. Keep it secret: anyone with a key from cluster.keys can join
 the cluster and read traffic between nodes, and anyone with a key from an auth.keys-file can
 create tokens.
@@ -388,7 +388,7 @@ Examples:
   pico keygen > keys
   pico server --cluster.keys-file keys --gossip.bind-addr 10.0.0.1:8004";
 
-const DEMO: &str = "\
+const DEMO_HELP: &str = "\
 Each line of output is a check that sends real requests over real sockets. The exit status is 0
 only if all checks pass. On a terminal, the demo keeps running until you press Ctrl-C.
 

@@ -55,7 +55,7 @@ impl Pause {
         let next = next(*paused);
         if std::mem::replace(&mut *paused, next) != next {
             self.mailboxes.send_to_workers(Message::Pause(*paused));
-            self.screen.paused(*paused);
+            self.screen.show_paused(*paused);
             log::paused(*paused);
             log::flush();
         }

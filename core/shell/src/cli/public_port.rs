@@ -40,7 +40,10 @@ pub(super) fn is_given(matches: &ArgMatches) -> bool {
 
 impl PortRequest {
     /// Returns the request, if the command line has the flag.
-    pub(super) fn of(agent: &Agent, matches: &ArgMatches) -> Result<Option<Self>, Refusal> {
+    pub(super) fn from_matches(
+        agent: &Agent,
+        matches: &ArgMatches,
+    ) -> Result<Option<Self>, Refusal> {
         let Ok(Some(number)) = matches.try_get_one::<Option<u16>>(FLAG) else { return Ok(None) };
         let listener = agent.options().listeners.pop();
         let Some((endpoint, tcp)) = listener.and_then(|it| Some((it.endpoint, it.tcp?))) else {
@@ -97,7 +100,7 @@ impl PortRequest {
         warn(&format!("--{FLAG}: {error}; retrying in the background"));
         spawn("pico-port", move || {
             for earlier in 0.. {
-                thread::park_timeout(RETRIES.delay(earlier));
+                thread::park_timeout(RETRY_BACKOFF.delay(earlier));
                 match attempt() {
                     Err(error) if is_transient(&error) => {}
                     Err(error) => return warn(&format!("--{FLAG}: {error}")),
@@ -116,4 +119,4 @@ fn is_transient(error: &io::Error) -> bool {
 
 pub(super) const FLAG: &str = "public-port";
 const ANY: &str = "any";
-const RETRIES: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(30));
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(30));

@@ -26,13 +26,13 @@ use std::time::Duration;
 pub(super) fn command() -> Command {
     let help =
         "Lift the revocation after this time, which makes its tokens valid again [default: never]";
-    let lasts = option(LASTS, "DURATION", help).value_parser(long_duration);
+    let lasts = option(LASTS_ARG, "DURATION", help).value_parser(long_duration);
     let revoke = subcommands([
         "Revoke one token",
         "Revoke all tokens issued so far to a subject (sub)",
         "Revoke access to an endpoint for all tokens issued so far",
     ]);
-    let remove = Command::new(REMOVE)
+    let remove = Command::new(REMOVE_COMMAND)
         .about("Remove a revocation, which makes its tokens valid again")
         .after_help(HELP)
         .subcommand_required(true)
@@ -52,10 +52,10 @@ pub(super) fn command() -> Command {
 /// Defines the subcommands `token`, `subject` and `endpoint`, with these descriptions.
 fn subcommands([token, subject, endpoint]: [&'static str; 3]) -> [Command; 3] {
     let help = "Only tokens with this issuer (iss); - for tokens without one, '*' for all issuers";
-    let issuer = option(ISSUER, "ISSUER", help).value_parser(NonEmptyStringValueParser::new());
+    let issuer = option(ISSUER_ARG, "ISSUER", help).value_parser(NonEmptyStringValueParser::new());
     let command =
         |of: &'static str, shown: &'static str, help: &'static str, about: &'static str| {
-            let name = Arg::new(NAME).value_name(shown).required(true).help(help);
+            let name = Arg::new(NAME_ARG).value_name(shown).required(true).help(help);
             Command::new(of)
                 .about(about)
                 .after_help(HELP)
@@ -73,20 +73,22 @@ fn subcommands([token, subject, endpoint]: [&'static str; 3]) -> [Command; 3] {
 pub(super) fn disconnect_command() -> Command {
     Command::new("disconnect")
         .about("Close an endpoint's tunnels on all nodes; its agents may reconnect")
-        .after_help(DISCONNECT)
-        .arg(Arg::new(NAME).value_name("ENDPOINT").required(true).help("Endpoint to disconnect"))
+        .after_help(DISCONNECT_HELP)
+        .arg(
+            Arg::new(NAME_ARG).value_name("ENDPOINT").required(true).help("Endpoint to disconnect"),
+        )
         .args(admin::arguments())
 }
 
 pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
-    let removal = matches.subcommand_matches(REMOVE);
+    let removal = matches.subcommand_matches(REMOVE_COMMAND);
     let Some((of, matches)) = removal.unwrap_or(matches).subcommand() else {
         return Err(Refusal("expected pico revoke token, subject or endpoint".into()).into());
     };
     let targets = Target::read(of, matches)?;
-    let asked = matches.try_get_one::<Duration>(LASTS).ok().flatten();
+    let asked = matches.try_get_one::<Duration>(LASTS_ARG).ok().flatten();
     let asked = asked.map(|lasts| lasts.as_secs().max(1));
-    if asked.is_some() && targets.iter().any(|target| asked < target.remaining()) {
+    if asked.is_some() && targets.iter().any(|target| asked < target.seconds_remaining()) {
         let why = "--lasts: the token would be valid again when the revocation expires; choose a \
             longer duration, or omit --lasts";
         return Err(Refusal(why.into()).into());
@@ -104,7 +106,7 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
 
 /// What the command line asks to revoke.
 struct Target<'a> {
-    of: &'a str,
+    kind: &'a str,
     /// The token ID, subject or endpoint. It is never a token.
     name: String,
     issuer: Option<String>,
@@ -116,8 +118,8 @@ impl<'a> Target<'a> {
     /// Returns one target, or one for each token of an invite. An admin token comes last, because
     /// the command itself may be using it.
     fn read(of: &'a str, matches: &ArgMatches) -> Result<Vec<Self>, Refusal> {
-        let issuer = matches.try_get_one::<String>(ISSUER).ok().flatten();
-        let name = matches.get_one::<String>(NAME).cloned().unwrap_or_default();
+        let issuer = matches.try_get_one::<String>(ISSUER_ARG).ok().flatten();
+        let name = matches.get_one::<String>(NAME_ARG).cloned().unwrap_or_default();
         let file = token_file(&name).filter(|_| of == "token" && !contains_invite(&name));
         let in_file = file.map(|file| line_or_invite("ID", file));
         let text = in_file.transpose().map_err(Refusal)?.unwrap_or_else(|| name.clone());
@@ -126,7 +128,7 @@ impl<'a> Target<'a> {
             if is_part_of_invite(&name) {
                 return Err(Refusal(invite::DAMAGED_MESSAGE.into()));
             }
-            return Ok(vec![Self { of, name, issuer: issuer.cloned(), claims: None }]);
+            return Ok(vec![Self { kind: of, name, issuer: issuer.cloned(), claims: None }]);
         }
         if of != "token" {
             return Err(Refusal(format!(
@@ -152,17 +154,17 @@ impl<'a> Target<'a> {
         if actual != "-" && !actual.is_empty() && claims.contains_key("jti") {
             issuer.get_or_insert_with(|| actual.to_owned());
         }
-        Ok(Self { of: "token", name, issuer, claims: Some(claims) })
+        Ok(Self { kind: "token", name, issuer, claims: Some(claims) })
     }
 
     /// Returns the request target for the admin port.
     fn path(&self) -> String {
         let issuer = self.issuer.as_ref().map(|issuer| format!("&issuer={}", encode(issuer)));
-        format!("/revocations?{}={}{}", self.of, encode(&self.name), issuer.unwrap_or_default())
+        format!("/revocations?{}={}{}", self.kind, encode(&self.name), issuer.unwrap_or_default())
     }
 
     /// Returns the number of seconds until the token is no longer accepted, if that is known.
-    fn remaining(&self) -> Option<u64> {
+    fn seconds_remaining(&self) -> Option<u64> {
         // A credential need not expire, and can be extended.
         let claims = self.claims.as_ref()?;
         let is_signed = claims.get("iss").is_none_or(|it| it != "pico-credential");
@@ -172,10 +174,10 @@ impl<'a> Target<'a> {
     }
 
     /// Returns the warning for a name that matches no tunnel, with what the user may have meant.
-    fn unmatched(&self) -> String {
+    fn unmatched_warning(&self) -> String {
         let user = self.name.split_once('@').map(|(user, _)| user);
         let subject = quoted(Path::new(user.unwrap_or(&self.name)));
-        let advice = match (self.of, user) {
+        let advice = match (self.kind, user) {
             ("token", None) if self.name.contains(['.', '/']) => {
                 "no such file exists, so the argument was used as a token ID; check the path".into()
             }
@@ -193,13 +195,13 @@ impl<'a> Target<'a> {
             }
             _ => "check the name with pico status tunnels".into(),
         };
-        format!("no tunnel on this node matches the {} {}; {advice}", self.of, self.name)
+        format!("no tunnel on this node matches the {} {}; {advice}", self.kind, self.name)
     }
 
     /// Explains why the node has recorded the revocation without enforcing it, if that is the case.
-    fn ineffective(&self, extent: Option<&Propagation>) -> Option<&'static str> {
+    fn ineffective_warning(&self, extent: Option<&Propagation>) -> Option<&'static str> {
         let has_jti = |claims: &Claims| claims.get("jti").is_some_and(|id| *id == *self.name);
-        let needs_upgrade = self.of == "token"
+        let needs_upgrade = self.kind == "token"
             && self.claims.as_ref().map_or(self.name.starts_with("sha256-"), |all| !has_jti(all));
         if needs_upgrade && extent.is_none_or(|extent| extent.older_nodes > 0) {
             return Some(
@@ -211,7 +213,7 @@ impl<'a> Target<'a> {
         let is_open = |port: &&str| open.iter().any(|open| open == port);
         let is_affected = |port: &&str| match &self.claims {
             Some(claims) => auth::has_audience(claims, &token::audience(port)),
-            None => self.of == "endpoint" && *port != token::ADMIN,
+            None => self.kind == "endpoint" && *port != token::ADMIN,
         };
         let mut ports = token::PORTS.into_iter().filter(is_affected).peekable();
         (ports.peek().is_some() && ports.all(|port| is_open(&port))).then_some(
@@ -242,8 +244,8 @@ fn token_file(argument: &str) -> Option<&Path> {
 
 fn revoke(target: &Target<'_>, asked: Option<u64>, session: &mut Session) -> Result<(), Failure> {
     let mut path = target.path();
-    if let Some(lasts) =
-        asked.or(target.remaining().filter(|remaining| *remaining > PERMANENT_SECONDS.into()))
+    if let Some(lasts) = asked
+        .or(target.seconds_remaining().filter(|remaining| *remaining > PERMANENT_SECONDS.into()))
     {
         let _ = write!(path, "&lasts={lasts}");
     }
@@ -251,11 +253,11 @@ fn revoke(target: &Target<'_>, asked: Option<u64>, session: &mut Session) -> Res
     let answer = session.post(&path)?;
     let RevocationReceipt { revocation, tunnels, extent } =
         serde_json::from_slice(answer.as_bytes()).map_err(io::Error::other)?;
-    if let Some(why) = target.ineffective(extent.as_ref()) {
+    if let Some(why) = target.ineffective_warning(extent.as_ref()) {
         let error = format!("the revocation was recorded, but is not in effect: {why}");
         return Err(io::Error::other(error).into());
     }
-    if target.of != "token" {
+    if target.kind != "token" {
         check_time(revocation.at.into(), sent)?;
         wait_for_next_second();
     }
@@ -277,7 +279,7 @@ fn revoke(target: &Target<'_>, asked: Option<u64>, session: &mut Session) -> Res
         describe(&revocation)
     ))?;
     if tunnels == Some(0) && target.claims.is_none() {
-        warn(&target.unmatched());
+        warn(&target.unmatched_warning());
     }
     if u64::from(revocation.at) > Clock::unix_now() {
         let at = Clock::utc(revocation.at.into()).unwrap_or_default();
@@ -364,10 +366,10 @@ pub(super) fn disconnect<P: Platform>(matches: &ArgMatches) -> Result<(), Failur
     Ok(())
 }
 
-const NAME: &str = "name";
-const LASTS: &str = "lasts";
-const ISSUER: &str = "issuer";
-const REMOVE: &str = "remove";
+const NAME_ARG: &str = "name";
+const LASTS_ARG: &str = "lasts";
+const ISSUER_ARG: &str = "issuer";
+const REMOVE_COMMAND: &str = "remove";
 
 const HELP: &str = "\
 All nodes apply a revocation within a second or two and close the connections that used a revoked
@@ -381,7 +383,7 @@ Examples:
   pico revoke remove endpoint shop --token-file admin.token
   pico status revocations --token-file admin.token";
 
-const DISCONNECT: &str = "\
+const DISCONNECT_HELP: &str = "\
 Requests in flight on the tunnels are aborted. To keep an agent from reconnecting, revoke its
 token. The admin port must have authentication enabled (admin.auth.keys-file), and this command
 needs an admin token.

@@ -6,8 +6,8 @@ use std::io::{self, IsTerminal as _};
 
 /// A table with a heading for each column and one cell per column in each row.
 pub(crate) struct Table {
-    heads: &'static [&'static str],
-    spare: &'static [&'static str],
+    headings: &'static [&'static str],
+    optional_columns: &'static [&'static str],
     rows: Vec<Vec<String>>,
     /// Whether the last column is prose, which must not be truncated.
     has_prose: bool,
@@ -15,13 +15,13 @@ pub(crate) struct Table {
 
 impl Table {
     /// Creates an empty table. A heading that ends in `>` marks a right-aligned numeric column.
-    pub(crate) const fn new(heads: &'static [&'static str]) -> Self {
-        Self { heads, spare: &[], rows: Vec::new(), has_prose: false }
+    pub(crate) const fn new(headings: &'static [&'static str]) -> Self {
+        Self { headings, optional_columns: &[], rows: Vec::new(), has_prose: false }
     }
 
     /// Sets the columns to omit, in order, when the terminal is too narrow.
-    pub(crate) fn with_optional_columns(self, spare: &'static [&'static str]) -> Self {
-        Self { spare, ..self }
+    pub(crate) fn with_optional_columns(self, optional_columns: &'static [&'static str]) -> Self {
+        Self { optional_columns, ..self }
     }
 
     /// Marks the last column as prose. Optional columns make way for it, and the terminal wraps
@@ -31,7 +31,7 @@ impl Table {
     }
 
     /// Adds a row, and escapes its cells.
-    pub(crate) fn row(&mut self, cells: impl IntoIterator<Item = String>) {
+    pub(crate) fn add_row(&mut self, cells: impl IntoIterator<Item = String>) {
         self.rows.push(cells.into_iter().map(|cell| escape(&cell).into()).collect());
     }
 
@@ -44,12 +44,13 @@ impl Table {
     /// cells are truncated.
     pub(crate) fn text(&self, width: Option<usize>) -> String {
         let mut columns: Vec<Column> =
-            self.heads.iter().enumerate().map(|of| self.column(of)).collect();
+            self.headings.iter().enumerate().map(|of| self.column(of)).collect();
         if let Some(most) = width {
             let is_empty = |spare: &&&str| {
                 columns.iter().any(|column| column.title == **spare && column.is_empty)
             };
-            let (empty, full): (Vec<&&str>, Vec<&&str>) = self.spare.iter().partition(is_empty);
+            let (empty, full): (Vec<&&str>, Vec<&&str>) =
+                self.optional_columns.iter().partition(is_empty);
             let legible = if self.has_prose { PROSE_WIDTH } else { LEGIBLE_WIDTH };
             for least in empty.into_iter().chain(full) {
                 if width_of(&columns, legible) > most {
@@ -64,29 +65,29 @@ impl Table {
                 widest.width -= 1;
             }
         }
-        let heads = self.heads.iter().map(|head| title(head).to_owned()).collect();
+        let heads = self.headings.iter().map(|head| title(head).to_owned()).collect();
         [&heads].into_iter().chain(&self.rows).map(|row| line(row, &columns)).collect()
     }
 
-    fn column(&self, (at, head): (usize, &&'static str)) -> Column {
+    fn column(&self, (index, head): (usize, &&'static str)) -> Column {
         let title = title(head);
-        let cells = || self.rows.iter().filter_map(move |row| row.get(at));
+        let cells = || self.rows.iter().filter_map(move |row| row.get(index));
         let is_empty = cells().all(String::is_empty);
         let width = cells().map(|cell| measure_text_width(cell)).fold(title.len(), usize::max);
-        let side = if head.ends_with('>') { Alignment::Right } else { Alignment::Left };
-        Column { at, title, is_empty, width, side }
+        let alignment = if head.ends_with('>') { Alignment::Right } else { Alignment::Left };
+        Column { index, title, is_empty, width, alignment }
     }
 }
 
 /// The layout of a visible column.
 struct Column {
     /// The column's index among all columns, including omitted ones.
-    at: usize,
+    index: usize,
     title: &'static str,
     /// Whether all cells in the column are empty.
     is_empty: bool,
     width: usize,
-    side: Alignment,
+    alignment: Alignment,
 }
 
 /// Returns the width of a line if each column is limited to `most` characters.
@@ -97,8 +98,8 @@ fn width_of(columns: &[Column], most: usize) -> usize {
 
 fn line(cells: &[String], columns: &[Column]) -> String {
     let cells = columns.iter().map(|column| {
-        let cell = cells.get(column.at).map(String::as_str).unwrap_or_default();
-        pad_str(cell, column.width, column.side, Some("…"))
+        let cell = cells.get(column.index).map(String::as_str).unwrap_or_default();
+        pad_str(cell, column.width, column.alignment, Some("…"))
     });
     cells.collect::<Vec<_>>().join(GAP).trim_end().to_owned() + "\n"
 }
@@ -159,7 +160,7 @@ mod tests {
     fn columns_are_aligned_with_numbers_on_the_right() {
         let mut table = Table::new(&["NAME", "COUNT>", "WHERE"]);
         for row in [["a", "7", "here"], ["longer", "1200", ""]] {
-            table.row(row.map(str::to_owned));
+            table.add_row(row.map(str::to_owned));
         }
         assert_eq!(table.text(None), "NAME    COUNT  WHERE\na           7  here\nlonger   1200\n");
     }
@@ -167,7 +168,7 @@ mod tests {
     #[test]
     fn widest_column_is_truncated_to_fit_the_terminal() {
         let mut table = Table::new(&["NAME", "COUNT>"]);
-        table.row(["x".repeat(100), "7".into()]);
+        table.add_row(["x".repeat(100), "7".into()]);
         let text = table.text(Some(40));
         assert!(text.lines().all(|line| line.chars().count() <= 40), "{text}");
         assert!(text.contains("x…      7"), "{text}");
@@ -178,14 +179,14 @@ mod tests {
     fn optional_columns_are_dropped_in_order_to_fit_the_terminal() {
         let heads = &["NAME", "TUNNEL", "FROM", "FOR>"];
         let mut table = Table::new(heads).with_optional_columns(&["TUNNEL", "FROM"]);
-        table.row(["shop", "7f3a9c2e51d04b68", "192.0.2.7:51234", "12s"].map(str::to_owned));
+        table.add_row(["shop", "7f3a9c2e51d04b68", "192.0.2.7:51234", "12s"].map(str::to_owned));
         let first = |width| table.text(Some(width)).lines().next().map(str::to_owned);
         assert_eq!(first(80).unwrap(), "NAME  TUNNEL            FROM             FOR");
         assert_eq!(first(43).unwrap(), "NAME  FROM             FOR");
         assert_eq!(first(20).unwrap(), "NAME  FOR");
         // An empty optional column is omitted first.
         let mut table = Table::new(heads).with_optional_columns(&["TUNNEL", "FROM"]);
-        table.row(["shop", "7f3a9c2e51d04b68", "", "12s"].map(str::to_owned));
+        table.add_row(["shop", "7f3a9c2e51d04b68", "", "12s"].map(str::to_owned));
         assert_eq!(
             table.text(Some(30)),
             "NAME  TUNNEL            FOR\nshop  7f3a9c2e51d04b68  12s\n"
@@ -210,7 +211,7 @@ mod tests {
     #[test]
     fn cells_and_values_are_escaped() {
         let mut table = Table::new(&["NAME"]);
-        table.row(["a\x1b[2J\nb".into()]);
+        table.add_row(["a\x1b[2J\nb".into()]);
         assert_eq!(table.text(None), "NAME\na\\u001b[2J\\nb\n");
         assert_eq!(entries(&[("node", "a\nb".into())], None), "node         a\\nb\n");
     }

@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex};
 /// The token that the agent presents, kept to diagnose authentication failures.
 pub(crate) struct PresentedToken {
     /// The token at startup, if any.
-    pub(crate) first: Option<String>,
+    pub(crate) initial_token: Option<String>,
     /// The file from which the agent reloads its token.
     pub(crate) file: Option<PathBuf>,
     /// Whether the agent uses a profile.
@@ -21,9 +21,9 @@ pub(crate) struct PresentedToken {
 
 impl PresentedToken {
     /// Returns the token of an agent's configuration.
-    pub(crate) fn of(agent: &Agent) -> Self {
+    pub(crate) fn from_config(agent: &Agent) -> Self {
         Self {
-            first: agent.settings.token.clone(),
+            initial_token: agent.settings.token.clone(),
             file: agent.token_file.clone(),
             is_logged_in: agent.login.is_some(),
         }
@@ -31,7 +31,7 @@ impl PresentedToken {
 
     /// Makes messages about a refused token inspect this token and explain the cause. Returns a
     /// function that replaces the token.
-    pub(crate) fn explain(self) -> impl Fn(Self) + Send + Sync {
+    pub(crate) fn install_diagnosis(self) -> impl Fn(Self) + Send + Sync {
         let current = Arc::new(Mutex::new(self));
         let shared = Arc::clone(&current);
         log::outage::diagnose_token_with(move |status, endpoint| {
@@ -42,7 +42,7 @@ impl PresentedToken {
 
     fn now(&self) -> Option<String> {
         let file = self.file.as_ref().filter(|file| file.is_file());
-        file.and_then(|file| read_token(file).ok()).or_else(|| self.first.clone())
+        file.and_then(|file| read_token(file).ok()).or_else(|| self.initial_token.clone())
     }
 
     /// Inspects the agent's token to explain a 401 or 403 response. Returns a suffix for the message,
@@ -60,8 +60,8 @@ impl PresentedToken {
         let now = Clock::unix_now();
         let why = token::diagnose(&token, endpoint, now).unwrap_or_else(|| {
             match endpoint.rsplit_once('.') {
-                _ if status == 401 && is_credential(token.as_bytes()) => DELETED.into(),
-                _ if status == 401 => UNKNOWN.into(),
+                _ if status == 401 && is_credential(token.as_bytes()) => DELETED_MESSAGE.into(),
+                _ if status == 401 => UNKNOWN_MESSAGE.into(),
                 Some((_, parent)) => format!("{NOT_ALLOWED}, which is a name below {parent}"),
                 None => NOT_ALLOWED.into(),
             }
@@ -79,5 +79,6 @@ impl PresentedToken {
 }
 
 const NOT_ALLOWED: &str = "the token does not allow this endpoint";
-const DELETED: &str = "the credential was deleted or revoked, or belongs to another server";
-const UNKNOWN: &str = "the token is revoked or signed with an unknown key (see the server's log)";
+const DELETED_MESSAGE: &str = "the credential was deleted or revoked, or belongs to another server";
+const UNKNOWN_MESSAGE: &str =
+    "the token is revoked or signed with an unknown key (see the server's log)";

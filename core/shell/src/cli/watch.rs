@@ -18,12 +18,14 @@ pub(super) struct Watch {
 impl Watch {
     /// Defines the flag.
     pub(super) fn flag() -> Arg {
-        super::flag(WATCH, "Apply changes to the file's listeners without a restart")
+        super::flag(WATCH_ARG, "Apply changes to the file's listeners without a restart")
     }
 
     /// Returns `None` unless the command line has the flag, or a service could have it.
-    pub(super) fn of(matches: &ArgMatches) -> Result<Option<Self>, Refusal> {
-        let Ok(Some(&is_automatic)) = matches.try_get_one::<bool>(WATCH) else { return Ok(None) };
+    pub(super) fn from_matches(matches: &ArgMatches) -> Result<Option<Self>, Refusal> {
+        let Ok(Some(&is_automatic)) = matches.try_get_one::<bool>(WATCH_ARG) else {
+            return Ok(None);
+        };
         let file = AGENT_KEYS.sources(matches).path().map(PathBuf::from);
         let file = file.filter(|file| file.is_file());
         if is_automatic && file.is_none() {
@@ -56,11 +58,11 @@ impl Watch {
             settings,
             load: Box::new(load),
             notify: Box::new(move |agent, changes| {
-                set_token(PresentedToken::of(agent));
-                screen.reloaded(&agent.options().listeners, changes);
+                set_token(PresentedToken::from_config(agent));
+                screen.show_reloaded(&agent.options().listeners, changes);
             }),
         })
     }
 }
 
-const WATCH: &str = "watch";
+const WATCH_ARG: &str = "watch";

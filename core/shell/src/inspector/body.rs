@@ -71,7 +71,8 @@ impl<'a> Content<'a> {
         });
         let mut capacity = SHOWN_MAX.max(self.body.bytes.len().saturating_mul(6));
         if is_text {
-            let (mut shown, is_exhausted) = mask.limited(|mask| text(&self.masked(mask)));
+            let (mut shown, is_exhausted) =
+                mask.with_placeholder_limit(|mask| text(&self.masked(mask)));
             if is_exhausted {
                 value["warning"] = too_many_credentials();
             }
@@ -88,7 +89,7 @@ impl<'a> Content<'a> {
             value["base64"] = BASE64.encode(&self.bytes).into();
         }
         if let (Some((parts, has_more)), is_exhausted) =
-            mask.limited(|mask| self.parts(mask, capacity))
+            mask.with_placeholder_limit(|mask| self.parts(mask, capacity))
         {
             if has_more {
                 value["warning"] = format!("only the first {} parts are shown", parts.len()).into();
@@ -107,13 +108,13 @@ impl<'a> Content<'a> {
     pub(super) fn masked(&self, mask: &mut Mask) -> Vec<u8> {
         match self.format {
             Format::Json | Format::Text => mask.text(&self.bytes),
-            Format::Form => mask.form(&self.bytes),
+            Format::Form => mask.mask_form(&self.bytes),
             Format::Multipart { boundary } => {
                 let (mut masked, mut copied) = (Vec::new(), 0);
                 for section in parts::sections(&self.bytes, boundary) {
                     masked.extend_from_slice(&self.bytes[copied..section.content.start]);
                     if mask.is_exhausted() {
-                        masked.extend(mask.hide(&self.bytes[section.content.start..]));
+                        masked.extend(mask.mask_value(&self.bytes[section.content.start..]));
                         return masked;
                     }
                     masked.extend(self.masked_section(&section, mask));
@@ -129,7 +130,7 @@ impl<'a> Content<'a> {
     fn masked_section(&self, section: &Section<'_>, mask: &mut Mask) -> Vec<u8> {
         let (name, content) =
             (section.name.unwrap_or_default(), &self.bytes[section.content.clone()]);
-        if is_text(content) { mask.field(name, content) } else { content.to_vec() }
+        if is_text(content) { mask.mask_field(name, content) } else { content.to_vec() }
     }
 
     /// Describes up to [`PARTS_MAX`] parts in `capacity` bytes of JSON, if the format has parts.
@@ -140,7 +141,7 @@ impl<'a> Content<'a> {
             Format::Json | Format::Text | Format::Binary => return None,
             Format::Form => Box::new(pairs(bytes).map(|(name, value)| {
                 let (name, value) = (form_decode(name), form_decode(value.unwrap_or_default()));
-                part(&mask.text(&name), value.len(), &mask.field(&name, &value))
+                part(&mask.text(&name), value.len(), &mask.mask_field(&name, &value))
             })),
             Format::Multipart { boundary } => {
                 Box::new(parts::sections(bytes, boundary).map(|it| {

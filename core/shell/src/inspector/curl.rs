@@ -11,12 +11,12 @@ use std::fmt::Write as _;
 
 /// Returns a command that sends the request to its service, or `None` if it cannot be repeated.
 pub(super) fn command(entry: &Entry, mask: &mut Mask, shell: Shell) -> Option<String> {
-    if entry.replay_obstacle().is_some() {
+    if entry.not_replayable_reason().is_some() {
         return None;
     }
     let (start, fields) = (&entry.start, &entry.start.head.fields);
     let content = Content::of_request(entry);
-    let masked = Some(mask.limited(|mask| content.masked(mask)).0)
+    let masked = Some(mask.with_placeholder_limit(|mask| content.masked(mask)).0)
         .filter(|masked| *masked != *content.bytes);
     let body = masked.as_ref().unwrap_or(&entry.progress.request.bytes);
     let (options, url) = request_line(entry, &mask.url(start.head.target()), body);
@@ -35,7 +35,7 @@ pub(super) fn command(entry: &Entry, mask: &mut Mask, shell: Shell) -> Option<St
             continue;
         }
         let separator: &[u8] = if value.is_empty() { b";" } else { b": " };
-        headers.push([name, separator, &mask.header(name, value)].concat());
+        headers.push([name, separator, &mask.mask_header(name, value)].concat());
     }
     // A header without a value stops curl from adding its own.
     let own =

@@ -28,7 +28,7 @@ pub(super) fn replay(
     edits: &[u8],
     body_max: usize,
 ) -> Result<Replay, Error> {
-    if let Some(why) = entry.replay_obstacle() {
+    if let Some(why) = entry.not_replayable_reason() {
         return Err(Error::not_replayable(why));
     }
     let edits: Edits = match edits.trim_ascii() {

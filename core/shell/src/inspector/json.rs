@@ -48,7 +48,7 @@ pub(super) fn detail(entry: &Entry, reveal: bool) -> Value {
             "trailers": fields(body.trailers.as_ref(), &mut mask),
         })
     }));
-    value["not_replayable"] = entry.replay_obstacle().into();
+    value["not_replayable"] = entry.not_replayable_reason().into();
     value["curl"] = curl::command(entry, &mut mask, Shell::Posix).into();
     if cfg!(windows) {
         value["curl_powershell"] = curl::command(entry, &mut mask, Shell::PowerShell).into();
@@ -107,7 +107,7 @@ fn summary(entry: &Entry, mask: &mut Mask) -> Value {
 /// Lists headers or trailers as pairs of name and value.
 fn fields(fields: Option<&Fields>, mask: &mut Mask) -> Value {
     let all = fields.into_iter().flat_map(Fields::iter);
-    all.map(|(name, value)| json!([text(name), text(&mask.header(name, value))])).collect()
+    all.map(|(name, value)| json!([text(name), text(&mask.mask_header(name, value))])).collect()
 }
 
 /// Converts bytes to a string, replacing invalid UTF-8.

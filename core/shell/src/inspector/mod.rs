@@ -34,13 +34,13 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 
 /// An inspector whose port is bound.
-pub(crate) struct Bound {
+pub(crate) struct BoundInspector {
     listener: TcpListener,
     address: SocketAddr,
     options: Options,
 }
 
-impl Bound {
+impl BoundInspector {
     /// Binds the inspector's port and makes `agent` capture its calls, if the inspector is enabled.
     pub(crate) fn new(
         agent: &mut Agent,

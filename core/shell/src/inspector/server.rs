@@ -46,7 +46,7 @@ pub struct Options {
 #[derive(Debug)]
 pub struct Client {
     /// The time of the accept or of the last request.
-    active: Instant,
+    last_active: Instant,
     is_head: bool,
     state: State,
 }
@@ -59,7 +59,7 @@ enum State {
     /// The request's body is arriving.
     Reading(Route, Vec<u8>),
     /// The request waits for a change that matches the filter.
-    Watching(Filter),
+    LongPolling(Filter),
     /// The request waits for the start of a replay, and with `wait` for its end.
     Replaying { id: u64, reveal: bool, wait: bool },
 }
@@ -95,14 +95,14 @@ impl Server {
     fn on_request(&mut self, conn: ConnId, head: &RequestHead, has_body: bool) {
         let now = self.io.clock.now();
         if let Some(client) = self.io.conns.get_mut(conn) {
-            (client.active, client.is_head) = (now, head.method == Method::HEAD);
+            (client.last_active, client.is_head) = (now, head.method == Method::HEAD);
         }
         let is_exposed = (self.options.is_exposed)(self.options.port);
         if is_exposed {
             // The connection may come from a tunnel, so it must not outlast the port's mark.
             self.io.say(conn, http1::Input::Drain);
         }
-        match if is_exposed { Err(Error::forbidden(EXPOSED)) } else { route(head) } {
+        match if is_exposed { Err(Error::forbidden(EXPOSED_MESSAGE)) } else { route(head) } {
             Err(error) => self.respond(conn, error.into()),
             Ok(route) if has_body => {
                 if head.fields.has_token("expect", "100-continue") {
@@ -136,7 +136,7 @@ impl Server {
                 Ok(Reply::new(StatusCode::OK, kind, parts.concat().as_bytes()))
             }
             Route::List(filter) if filter.since.is_some() => {
-                return self.wait(conn, State::Watching(filter));
+                return self.wait(conn, State::LongPolling(filter));
             }
             Route::List(filter) => Ok(self.list(&filter)),
             Route::Show { id, reveal } => self
@@ -185,10 +185,10 @@ impl Server {
 
     /// Returns the response to a waiting request, if it is ready or has waited long enough.
     fn reply_if_due(&self, client: &Client) -> Option<Reply> {
-        let is_late = client.active + WAIT_MAX <= self.io.clock.now();
+        let is_late = client.last_active + WAIT_MAX <= self.io.clock.now();
         match client.state {
             State::Idle | State::Reading(..) => None,
-            State::Watching(ref filter) => {
+            State::LongPolling(ref filter) => {
                 // A version from the future belongs to an earlier run of the agent.
                 let is_outdated =
                     |since| self.store.has_deleted_since(since) || since > self.store.version();
@@ -251,8 +251,9 @@ impl App for Server {
 
     fn react(&mut self, input: Input<Message>) {
         if let Input::Accepted { conn, .. } = input {
-            let client = Client { active: self.io.clock.now(), is_head: false, state: State::Idle };
-            accept_http(self, conn, client, |client| client.active);
+            let client =
+                Client { last_active: self.io.clock.now(), is_head: false, state: State::Idle };
+            accept_http(self, conn, client, |client| client.last_active);
         } else if let Input::Letter(Message::Captured(worker, batch)) = input {
             self.on_batch(worker, *batch);
         } else if let Input::Letter(Message::ReplayRefused(id)) = input {
@@ -286,8 +287,8 @@ impl App for Server {
             if let Some(reply) = self.reply_if_due(client) {
                 self.respond(conn, reply);
                 self.run(conn);
-            } else if matches!(client.state, State::Watching(_) | State::Replaying { .. }) {
-                self.check_within((client.active + WAIT_MAX).since(self.io.clock.now()));
+            } else if matches!(client.state, State::LongPolling(_) | State::Replaying { .. }) {
+                self.check_within((client.last_active + WAIT_MAX).since(self.io.clock.now()));
             }
         }
     }
@@ -298,7 +299,7 @@ const WAIT_MAX: Duration = Duration::from_secs(30);
 /// How long after a batch the waiting requests are checked, so that one check covers many batches.
 const CHECK_DELAY: Duration = Duration::from_millis(20);
 
-const EXPOSED: &str =
+const EXPOSED_MESSAGE: &str =
     "the inspector is disabled while a Pico agent exposes its port as a TCP endpoint";
 const REPLAY_REFUSED: &str =
     "the agent no longer has this request's listener, or is too busy to capture the replay";

@@ -20,7 +20,7 @@ pub(super) struct Store {
     /// A counter that increases with every change.
     version: u64,
     /// The version of the latest deletion.
-    deleted: u64,
+    last_deletion_version: u64,
     missed: u64,
 }
 
@@ -57,17 +57,17 @@ impl Store {
                 let id = start.replay.map_or_else(|| self.issue_id(), |ids| ids.id);
                 let (unix_ms, start, progress) = (unix_ms(start.time), *start, Progress::default());
                 let entry = Entry { id, version: 0, unix_ms, worker, number, start, progress };
-                self.bytes += entry.memory();
+                self.bytes += entry.memory_usage();
                 self.entries.insert(id, Box::new(entry));
                 self.open.insert((worker, number), id);
             }
             // A call in flight can have been deleted or discarded.
             let id = self.open.get(&(worker, number));
             let Some(entry) = id.and_then(|id| self.entries.get_mut(id)) else { continue };
-            self.bytes -= entry.memory();
+            self.bytes -= entry.memory_usage();
             entry.progress.merge(progress, self.body_bytes);
             entry.version = self.version;
-            self.bytes += entry.memory();
+            self.bytes += entry.memory_usage();
             if entry.progress.end.is_some() {
                 self.open.remove(&(worker, number));
             }
@@ -88,7 +88,7 @@ impl Store {
     /// Deletes one request, or all of them.
     pub(super) fn delete(&mut self, id: Option<u64>) {
         self.version += 1;
-        self.deleted = self.version;
+        self.last_deletion_version = self.version;
         if let Some(id) = id {
             return self.remove(id);
         }
@@ -110,7 +110,7 @@ impl Store {
     }
 
     pub(super) const fn has_deleted_since(&self, version: u64) -> bool {
-        self.deleted > version
+        self.last_deletion_version > version
     }
 
     /// Returns the number of requests that the workers did not capture.
@@ -125,7 +125,7 @@ impl Store {
 
     fn remove(&mut self, id: u64) {
         if let Some(entry) = self.entries.remove(&id) {
-            self.bytes -= entry.memory();
+            self.bytes -= entry.memory_usage();
             self.open.remove(&(entry.worker, entry.number));
         }
     }
@@ -154,7 +154,7 @@ impl Entry {
     }
 
     /// Returns why the request cannot be sent again, if it cannot.
-    pub(super) fn replay_obstacle(&self) -> Option<&'static str> {
+    pub(super) fn not_replayable_reason(&self) -> Option<&'static str> {
         if self.start.head.fields.get("upgrade").is_some() {
             Some("an upgrade request, such as a WebSocket handshake, cannot be replayed")
         } else if self.progress.request.truncated {
@@ -166,7 +166,7 @@ impl Entry {
         }
     }
 
-    fn memory(&self) -> usize {
+    fn memory_usage(&self) -> usize {
         ENTRY_OVERHEAD_BYTES + self.start.memory_usage() + self.progress.memory_usage()
     }
 }

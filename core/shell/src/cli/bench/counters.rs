@@ -36,8 +36,10 @@ pub struct Counters {
 impl Default for Counters {
     /// Returns empty counters.
     fn default() -> Self {
-        let histogram =
-            || Histogram::new_with_bounds(1, LONGEST, 3).expect("the histogram bounds are valid");
+        let histogram = || {
+            Histogram::new_with_bounds(1, LATENCY_MAX_MICROS, 3)
+                .expect("the histogram bounds are valid")
+        };
         Self {
             latency: histogram(),
             service: histogram(),
@@ -93,7 +95,7 @@ impl Counters {
     }
 
     /// Returns the number of responses of any status that arrived before sending stopped.
-    pub(super) fn in_time(&self) -> u64 {
+    pub(super) fn responses_in_time(&self) -> u64 {
         self.answers().saturating_sub(self.late)
     }
 
@@ -109,7 +111,7 @@ impl Counters {
 }
 
 /// The largest latency that the histograms distinguish, in microseconds: one hour.
-const LONGEST: u64 = 3_600_000_000;
+const LATENCY_MAX_MICROS: u64 = 3_600_000_000;
 /// Maximum number of distinct error codes. The server controls the codes, so further ones count as
 /// `other`.
 const CODES_MAX: usize = 64;

@@ -81,14 +81,14 @@ pub struct Load {
     /// Connections that are established but have not finished the TLS handshake.
     handshaking: BTreeSet<ConnId>,
     /// Number of finished connection attempts, successful or not.
-    tried: usize,
+    finished_dials: usize,
     stage: Stage,
     /// When the first request was scheduled.
-    from: Instant,
+    started_at: Instant,
     /// The sequence number of this worker's next request.
-    next: u64,
+    next_sequence: u64,
     counters: Counters,
-    report: Instant,
+    next_report_at: Instant,
     reports: Sender<Report>,
     /// Total number of failed connection attempts.
     failures: usize,
@@ -105,7 +105,7 @@ enum Stage {
     /// Sending requests until the given time.
     Sending(Instant),
     /// Waiting for outstanding responses until the given deadline.
-    Ending(Instant),
+    Draining(Instant),
     Done,
 }
 
@@ -113,8 +113,8 @@ enum Stage {
 #[doc(alias = "request")]
 #[derive(Debug)]
 pub struct Asked {
-    due: Instant,
-    sent: Instant,
+    scheduled_at: Instant,
+    sent_at: Instant,
     status: u16,
     /// The start of an error response's body, which may contain an error code.
     body: Vec<u8>,
@@ -138,12 +138,12 @@ impl Load {
             pending_dials: VecDeque::new(),
             dialing: 0,
             handshaking: BTreeSet::new(),
-            tried: 0,
+            finished_dials: 0,
             stage: Stage::New,
-            from: Instant::ZERO,
-            next: 0,
+            started_at: Instant::ZERO,
+            next_sequence: 0,
             counters: Counters::default(),
-            report: Instant::ZERO,
+            next_report_at: Instant::ZERO,
             reports,
             failures: 0,
             consecutive_failures: 0,
@@ -154,7 +154,7 @@ impl Load {
         if self.stage == Stage::New {
             let now = self.io.clock.now();
             self.stage = Stage::Opening(now + OPENING_TIMEOUT);
-            self.report = now + REPORT;
+            self.next_report_at = now + REPORT_INTERVAL;
             self.pending_dials = std::iter::repeat_n(now, self.share.connections).collect();
         }
     }
@@ -162,24 +162,24 @@ impl Load {
     fn stop(&mut self) {
         let now = self.io.clock.now();
         match self.stage {
-            Stage::Sending(to) => self.end(now.min(to)),
-            Stage::New | Stage::Opening(_) | Stage::Ending(_) => self.finish(),
+            Stage::Sending(to) => self.stop_sending(now.min(to)),
+            Stage::New | Stage::Opening(_) | Stage::Draining(_) => self.finish(),
             Stage::Done => {}
         }
     }
 
     /// Stops sending, counts the unsent requests, and starts waiting for outstanding responses.
-    fn end(&mut self, to: Instant) {
-        while self.due().is_some_and(|due| due < to) {
+    fn stop_sending(&mut self, to: Instant) {
+        while self.next_request_at().is_some_and(|due| due < to) {
             self.counters.unsent += 1;
-            self.next += 1;
+            self.next_sequence += 1;
         }
-        self.counters.span = self.counters.span.max(to.since(self.from));
-        self.stage = Stage::Ending(self.io.clock.now() + self.share.plan.timeout);
+        self.counters.span = self.counters.span.max(to.since(self.started_at));
+        self.stage = Stage::Draining(self.io.clock.now() + self.share.plan.timeout);
     }
 
     fn finish(&mut self) {
-        for _ in 0..self.waiting() {
+        for _ in 0..self.in_flight() {
             self.counters.error(UNANSWERED);
         }
         self.stage = Stage::Done;
@@ -192,18 +192,18 @@ impl Load {
 
     /// Returns whether sending has stopped, so that responses no longer count toward throughput.
     fn is_late(&self) -> bool {
-        matches!(self.stage, Stage::Ending(_))
+        matches!(self.stage, Stage::Draining(_))
     }
 
     /// Returns the number of requests in flight.
-    fn waiting(&self) -> usize {
+    fn in_flight(&self) -> usize {
         self.io.conns.iter().map(|(_, conn)| conn.len()).sum()
     }
 
     fn count(&mut self) {
         let counters = std::mem::take(&mut self.counters);
-        let late = if let Stage::Ending(until) = self.stage {
-            Some(Late { answers: self.waiting(), patience: until.since(self.io.clock.now()) })
+        let late = if let Stage::Draining(until) = self.stage {
+            Some(Late { answers: self.in_flight(), patience: until.since(self.io.clock.now()) })
         } else {
             None
         };
@@ -212,44 +212,44 @@ impl Load {
     }
 
     /// Returns when the next request is scheduled, or `None` if there is no fixed rate.
-    fn due(&self) -> Option<Instant> {
+    fn next_request_at(&self) -> Option<Instant> {
         let rate = u128::from(self.share.plan.rate?);
         let (me, all) = self.share.me;
-        let number = u128::from(self.next) * u128::from(all) + u128::from(me);
-        let after = number * NANOS / rate.max(1);
-        Some(self.from + Duration::from_nanos(u64::try_from(after).unwrap_or(u64::MAX / 4)))
+        let number = u128::from(self.next_sequence) * u128::from(all) + u128::from(me);
+        let after = number * NANOS_PER_SECOND / rate.max(1);
+        Some(self.started_at + Duration::from_nanos(u64::try_from(after).unwrap_or(u64::MAX / 4)))
     }
 
     /// Does all work that is due: reporting, connecting, sending and changing phase.
     fn advance(&mut self) {
         let now = self.io.clock.now();
-        if self.stage != Stage::New && self.stage != Stage::Done && self.report <= now {
+        if self.stage != Stage::New && self.stage != Stage::Done && self.next_report_at <= now {
             self.count();
-            self.report = now + REPORT;
+            self.next_report_at = now + REPORT_INTERVAL;
         }
         self.dial(now);
         if let Stage::Opening(until) = self.stage
-            && (self.tried >= self.share.connections || now >= until)
+            && (self.finished_dials >= self.share.connections || now >= until)
         {
-            self.from = now;
+            self.started_at = now;
             self.stage = Stage::Sending(now + self.share.plan.duration);
         }
         if let Stage::Sending(to) = self.stage {
             if now >= to {
-                self.end(to);
+                self.stop_sending(to);
             } else {
                 self.send(now);
             }
         }
-        if let Stage::Ending(until) = self.stage
-            && (now >= until || self.waiting() == 0)
+        if let Stage::Draining(until) = self.stage
+            && (now >= until || self.in_flight() == 0)
         {
             self.finish();
         }
     }
 
     fn dial(&mut self, now: Instant) {
-        if matches!(self.stage, Stage::Ending(_) | Stage::Done) {
+        if matches!(self.stage, Stage::Draining(_) | Stage::Done) {
             self.pending_dials.clear();
         }
         while self.dialing < DIALS_MAX && self.pending_dials.front().is_some_and(|at| *at <= now) {
@@ -267,17 +267,17 @@ impl Load {
         }
     }
 
-    fn connected(&mut self, id: ConnId) {
+    fn on_connected(&mut self, id: ConnId) {
         self.dialing -= 1;
-        self.tried += 1;
+        self.finished_dials += 1;
         self.consecutive_failures = 0;
         self.idle.extend(std::iter::repeat_n(id, self.share.plan.streams.max(1)));
     }
 
-    fn unreachable(&mut self, id: ConnId, fault: Fault) {
+    fn on_dial_failed(&mut self, id: ConnId, fault: Fault) {
         self.dialing -= 1;
         self.failures += 1;
-        self.tried += 1;
+        self.finished_dials += 1;
         if let Fault::Tls(why) = fault {
             // The server is reachable, so report the specific TLS error, which the user can fix.
             self.counters.error(tls_errors::key(why));
@@ -289,13 +289,13 @@ impl Load {
         let rounds = self.consecutive_failures / self.share.connections.max(1);
         self.consecutive_failures += 1;
         let rounds = u32::try_from(rounds).unwrap_or(u32::MAX);
-        self.replace(id, BACKOFF.delay(rounds));
+        self.schedule_reconnect(id, BACKOFF.delay(rounds));
     }
 
     fn send(&mut self, now: Instant) {
         while let Some(id) = self.idle.front().copied() {
-            let due = self.due().unwrap_or(now);
-            if due > now {
+            let scheduled_at = self.next_request_at().unwrap_or(now);
+            if scheduled_at > now {
                 return;
             }
             self.idle.pop_front();
@@ -306,16 +306,16 @@ impl Load {
                 *self.blocked.entry(id).or_default() += 1;
                 continue;
             };
-            let asked = Asked { due, sent: now, status: 0, body: Vec::new() };
+            let asked = Asked { scheduled_at, sent_at: now, status: 0, body: Vec::new() };
             conn.insert(stream, asked);
             let plan = Arc::clone(&self.share.plan);
             let (me, all) = self.share.me;
-            let number = self.next.wrapping_mul(all).wrapping_add(me);
+            let number = self.next_sequence.wrapping_mul(all).wrapping_add(me);
             let count = u64::try_from(plan.endpoints.len()).unwrap_or(u64::MAX);
             let turn = number.checked_rem(count).and_then(|turn| usize::try_from(turn).ok());
             let endpoint = turn.and_then(|turn| plan.endpoints.get(turn));
             let head = plan.head(endpoint.map(String::as_str));
-            self.next += 1;
+            self.next_sequence += 1;
             let end = plan.body == 0;
             self.counters.bytes_out += u64::try_from(plan.body).unwrap_or(u64::MAX);
             let mut say = |input| self.io.say(id, machine::Input(stream, input));
@@ -329,30 +329,30 @@ impl Load {
     }
 
     /// Returns the request in flight on a stream.
-    fn asked(&mut self, id: ConnId, stream: StreamId) -> Option<&mut Asked> {
+    fn request_on(&mut self, id: ConnId, stream: StreamId) -> Option<&mut Asked> {
         self.io.conns.get_mut(id)?.get_mut(&stream)
     }
 
     fn response(&mut self, id: ConnId, stream: StreamId, head: &ResponseHead, end: bool) {
-        if let Some(asked) = self.asked(id, stream)
+        if let Some(asked) = self.request_on(id, stream)
             && !head.status.is_informational()
         {
             asked.status = head.status.as_u16();
             if end {
-                self.answered(id, stream);
+                self.on_response(id, stream);
             }
         }
     }
 
-    fn answered(&mut self, id: ConnId, stream: StreamId) {
+    fn on_response(&mut self, id: ConnId, stream: StreamId) {
         let now = self.io.clock.now();
         let asked = self.io.conns.get_mut(id).and_then(|conn| conn.remove(&stream));
         let Some(asked) = asked else { return };
-        self.counters.answer(asked.status, now.since(asked.due), now.since(asked.sent));
+        self.counters.answer(asked.status, now.since(asked.scheduled_at), now.since(asked.sent_at));
         if self.is_late() {
             self.counters.late += 1;
         } else {
-            self.counters.span = self.counters.span.max(now.since(self.from));
+            self.counters.span = self.counters.span.max(now.since(self.started_at));
         }
         if asked.status >= 400 {
             let text = String::from_utf8_lossy(&asked.body);
@@ -368,7 +368,7 @@ impl Load {
     }
 
     /// Records a request that got no response or an incomplete one.
-    fn failed(&mut self, id: ConnId, stream: StreamId, reason: Reason) {
+    fn on_failure(&mut self, id: ConnId, stream: StreamId, reason: Reason) {
         let Some(conn) = self.io.conns.get_mut(id) else { return };
         let Some(asked) = conn.remove(&stream) else { return };
         if conn.machine.is_reusable_after_failure() {
@@ -382,26 +382,26 @@ impl Load {
         // instead.
         let late = reason == Reason::UpstreamTimeout;
         let other = if late { UNANSWERED } else { reason.codes().code };
-        self.counters.error(if cut { CUT } else { other });
+        self.counters.error(if cut { TRUNCATED } else { other });
     }
 
     /// Schedules a new connection to replace a closed or failed one.
-    fn replace(&mut self, id: ConnId, after: Duration) {
+    fn schedule_reconnect(&mut self, id: ConnId, after: Duration) {
         self.idle.retain(|idle| *idle != id);
         self.blocked.remove(&id);
         self.pending_dials.push_back(self.io.clock.now() + after);
     }
 
     /// Returns the next time at which the machine has scheduled work.
-    fn wake(&self) -> Option<Instant> {
+    fn next_wakeup(&self) -> Option<Instant> {
         let stage = match self.stage {
             Stage::New | Stage::Done => return None,
             Stage::Sending(to) if self.idle.is_empty() => to,
-            Stage::Sending(to) => self.due().map_or(to, |due| due.min(to)),
-            Stage::Opening(until) | Stage::Ending(until) => until,
+            Stage::Sending(to) => self.next_request_at().map_or(to, |due| due.min(to)),
+            Stage::Opening(until) | Stage::Draining(until) => until,
         };
         let dial = self.pending_dials.front().copied().filter(|_| self.dialing < DIALS_MAX);
-        Some(dial.unwrap_or(stage).min(stage).min(self.report))
+        Some(dial.unwrap_or(stage).min(stage).min(self.next_report_at))
     }
 }
 
@@ -429,16 +429,16 @@ impl App for Load {
             self.stop();
         } else if let Input::Connected { conn, .. } = input {
             if self.share.plan.transport() == Transport::Plain {
-                self.connected(conn);
+                self.on_connected(conn);
             } else {
                 self.handshaking.insert(conn);
             }
         } else if let Input::Negotiated { conn, .. } = input {
             self.handshaking.remove(&conn);
-            self.connected(conn);
+            self.on_connected(conn);
         } else if let Input::Unreachable { conn, fault } = input {
             self.io.forget(conn);
-            self.unreachable(conn, fault);
+            self.on_dial_failed(conn, fault);
         }
     }
 
@@ -452,22 +452,23 @@ impl App for Load {
                 self.counters.bytes_in += count;
                 self.counters.late_bytes_in += if self.is_late() { count } else { 0 };
                 self.io.say(id, machine::Input(stream, http1::Input::Credit(bytes.len())));
-                if let Some(asked) = self.asked(id, stream).filter(|asked| asked.status >= 400) {
+                if let Some(asked) = self.request_on(id, stream).filter(|asked| asked.status >= 400)
+                {
                     let capacity = BODY_KEPT.saturating_sub(asked.body.len());
                     asked.body.extend(bytes.iter().take(capacity));
                 }
                 if end {
-                    self.answered(id, stream);
+                    self.on_response(id, stream);
                 }
             }
-            http1::Action::Trailers(_) => self.answered(id, stream),
-            http1::Action::Failed { reason, .. } => self.failed(id, stream, reason),
+            http1::Action::Trailers(_) => self.on_response(id, stream),
+            http1::Action::Failed { reason, .. } => self.on_failure(id, stream, reason),
             http1::Action::Idle => self.idle.push_back(id),
             http1::Action::Closed(_) if self.handshaking.remove(&id) => {
                 let fault = self.io.conns.get(id).and_then(|conn| conn.fault);
-                self.unreachable(id, fault.unwrap_or(Fault::Reset));
+                self.on_dial_failed(id, fault.unwrap_or(Fault::Reset));
             }
-            http1::Action::Closed(_) => self.replace(id, Duration::ZERO),
+            http1::Action::Closed(_) => self.schedule_reconnect(id, Duration::ZERO),
             http1::Action::Finish | http1::Action::Taken(_) => {}
         }
     }
@@ -476,7 +477,7 @@ impl App for Load {
         if self.stage != Stage::Done {
             self.advance();
         }
-        match self.wake() {
+        match self.next_wakeup() {
             Some(at) => self.io.timers.set((), at),
             None => self.io.timers.clear(()),
         }
@@ -491,15 +492,15 @@ const OPENING_TIMEOUT: Duration = Duration::from_secs(5);
 /// The delay after a failed connection attempt.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
 /// Interval between a worker's reports.
-const REPORT: Duration = Duration::from_millis(250);
+const REPORT_INTERVAL: Duration = Duration::from_millis(250);
 /// Flow-control credit for each response, in bytes.
 const CREDIT: usize = 1 << 20;
 /// Number of bytes of an error response's body that are searched for an error code.
 const BODY_KEPT: usize = 512;
 /// An idle timeout long enough that idle connections are never closed.
 const FOREVER: Duration = Duration::from_hours(24 * 365);
-const NANOS: u128 = 1_000_000_000;
+const NANOS_PER_SECOND: u128 = 1_000_000_000;
 const UNREACHABLE: &str = "unreachable";
 /// The error code for a truncated response.
-const CUT: &str = "cut";
+const TRUNCATED: &str = "cut";
 const UNANSWERED: &str = "unanswered";

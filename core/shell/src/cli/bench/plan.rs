@@ -52,34 +52,35 @@ impl Plan {
         let word = |name: &str| matches.get_one::<String>(name).map_or("", String::as_str);
         let flag_error = |name: &'static str| move |why| Refusal(format!("--{name}: {why}"));
         let ((host, port), target, secure) =
-            split_tls(word(URL), &["http"]).map_err(|why| Refusal(format!("URL: {why}")))?;
+            split_tls(word(URL_ARG), &["http"]).map_err(|why| Refusal(format!("URL: {why}")))?;
         let tls = tls::profile(matches, &host, secure, "URL")?;
         let target = if target.is_empty() { "/" } else { target }.to_owned();
-        let body = size(word(BODY)).map_err(flag_error(BODY))?;
+        let body = size(word(BODY_ARG)).map_err(flag_error(BODY_ARG))?;
         if body > BODY_MAX {
-            return Err(Refusal(format!("--{BODY}: expected at most {BODY_MAX} bytes")));
+            return Err(Refusal(format!("--{BODY_ARG}: expected at most {BODY_MAX} bytes")));
         }
-        let method = match word(METHOD) {
+        let method = match word(METHOD_ARG) {
             "" if body > 0 => Method::POST,
             "" => Method::GET,
             text => Method::from_bytes(text.to_ascii_uppercase().as_bytes())
-                .map_err(|_| Refusal(format!("--{METHOD}: expected a method, not {text:?}")))?,
+                .map_err(|_| Refusal(format!("--{METHOD_ARG}: expected a method, not {text:?}")))?,
         };
         let mut endpoints = Vec::new();
-        for text in matches.get_many::<String>(ENDPOINT).into_iter().flatten() {
-            endpoints.extend(expand_range(text).map_err(flag_error(ENDPOINT))?);
+        for text in matches.get_many::<String>(ENDPOINT_ARG).into_iter().flatten() {
+            endpoints.extend(expand_range(text).map_err(flag_error(ENDPOINT_ARG))?);
         }
         let mut fields = Vec::new();
-        for text in matches.get_many::<String>(HEADER).into_iter().flatten() {
-            fields.push(field(text).map_err(flag_error(HEADER))?);
+        for text in matches.get_many::<String>(HEADER_ARG).into_iter().flatten() {
+            fields.push(parse_header(text).map_err(flag_error(HEADER_ARG))?);
         }
-        let rate = matches.get_one::<String>(RATE).map(|text| count(text, RATE_MAX));
-        let rate = rate.transpose().map_err(flag_error(RATE))?;
-        let workers = count(word(WORKERS), 64).map_err(flag_error(WORKERS))?;
-        let connections = count(word(CONNECTIONS), 65_536).map_err(flag_error(CONNECTIONS))?;
-        let streams = match word(STREAMS) {
+        let rate = matches.get_one::<String>(RATE_ARG).map(|text| count(text, RATE_MAX));
+        let rate = rate.transpose().map_err(flag_error(RATE_ARG))?;
+        let workers = count(word(WORKERS_ARG), 64).map_err(flag_error(WORKERS_ARG))?;
+        let connections =
+            count(word(CONNECTIONS_ARG), 65_536).map_err(flag_error(CONNECTIONS_ARG))?;
+        let streams = match word(STREAMS_ARG) {
             "" => usize::from(matches.get_flag(tls::HTTP2)),
-            text => count(text, 1000).map_err(flag_error(STREAMS))?,
+            text => count(text, 1000).map_err(flag_error(STREAMS_ARG))?,
         };
         Ok(Self {
             host,
@@ -93,10 +94,10 @@ impl Plan {
             connections,
             streams,
             rate: rate.map(|rate| u64::try_from(rate).unwrap_or(u64::MAX)),
-            duration: positive_duration(word(DURATION)).map_err(flag_error(DURATION))?,
-            timeout: positive_duration(word(TIMEOUT)).map_err(flag_error(TIMEOUT))?,
+            duration: positive_duration(word(DURATION_ARG)).map_err(flag_error(DURATION_ARG))?,
+            timeout: positive_duration(word(TIMEOUT_ARG)).map_err(flag_error(TIMEOUT_ARG))?,
             workers: u16::try_from(workers.min(connections)).unwrap_or(1),
-            json: matches.get_flag(JSON),
+            json: matches.get_flag(JSON_ARG),
         })
     }
 
@@ -139,7 +140,7 @@ fn expand_range(text: &str) -> Result<Vec<String>, String> {
 }
 
 /// Parses a `name: value` header, rejecting headers that control framing or the connection.
-fn field(text: &str) -> Result<(String, String), String> {
+fn parse_header(text: &str) -> Result<(String, String), String> {
     let wrong = || format!("expected NAME: VALUE, not {text:?}");
     let (name, value) = text.split_once(':').ok_or_else(wrong)?;
     let (name, value) = (name.trim(), value.trim());
@@ -161,45 +162,49 @@ pub(super) fn command() -> Command {
         .about("Send HTTP requests and measure latency and throughput")
         .after_help(EXAMPLES)
         .arg(
-            Arg::new(URL)
+            Arg::new(URL_ARG)
                 .value_name("URL")
                 .value_hint(ValueHint::Url)
                 .default_value("http://localhost:8001/")
                 .help("URL to send requests to"),
         )
         .args([
-            option(ENDPOINT, "NAME", "Endpoint, or a range such as 'shop-{1..100}'; repeatable")
-                .action(ArgAction::Append),
-            option(CONNECTIONS, "NUMBER", "Number of connections").default_value("64"),
+            option(
+                ENDPOINT_ARG,
+                "NAME",
+                "Endpoint, or a range such as 'shop-{1..100}'; repeatable",
+            )
+            .action(ArgAction::Append),
+            option(CONNECTIONS_ARG, "NUMBER", "Number of connections").default_value("64"),
             flag(tls::HTTP2, "Use HTTP/2"),
-            option(STREAMS, "NUMBER", "Concurrent requests per HTTP/2 connection [default: 1]")
+            option(STREAMS_ARG, "NUMBER", "Concurrent requests per HTTP/2 connection [default: 1]")
                 .requires(tls::HTTP2),
-            option(RATE, "NUMBER", "Fixed rate in requests per second [default: unlimited]"),
-            option(DURATION, "DURATION", "How long to send requests").default_value("10s"),
-            option(METHOD, "METHOD", "HTTP method [default: GET, or POST with a body]"),
-            option(BODY, "SIZE", "Size of each request body").default_value("0"),
-            option(HEADER, "HEADER", "Extra request header, as NAME: VALUE; repeatable")
+            option(RATE_ARG, "NUMBER", "Fixed rate in requests per second [default: unlimited]"),
+            option(DURATION_ARG, "DURATION", "How long to send requests").default_value("10s"),
+            option(METHOD_ARG, "METHOD", "HTTP method [default: GET, or POST with a body]"),
+            option(BODY_ARG, "SIZE", "Size of each request body").default_value("0"),
+            option(HEADER_ARG, "HEADER", "Extra request header, as NAME: VALUE; repeatable")
                 .action(ArgAction::Append),
-            option(TIMEOUT, "DURATION", "Maximum time to wait for response headers")
+            option(TIMEOUT_ARG, "DURATION", "Maximum time to wait for response headers")
                 .default_value("30s"),
-            option(WORKERS, "NUMBER", "Number of worker threads").default_value("1"),
-            flag(JSON, "Print the result as JSON"),
+            option(WORKERS_ARG, "NUMBER", "Number of worker threads").default_value("1"),
+            flag(JSON_ARG, "Print the result as JSON"),
         ])
         .args(tls::arguments())
 }
 
-const URL: &str = "url";
-const ENDPOINT: &str = "endpoint";
-const CONNECTIONS: &str = "connections";
-const STREAMS: &str = "streams";
-const RATE: &str = "rate";
-const DURATION: &str = "duration";
-const METHOD: &str = "method";
-const BODY: &str = "body";
-const HEADER: &str = "header";
-const TIMEOUT: &str = "timeout";
-const WORKERS: &str = "workers";
-const JSON: &str = "json";
+const URL_ARG: &str = "url";
+const ENDPOINT_ARG: &str = "endpoint";
+const CONNECTIONS_ARG: &str = "connections";
+const STREAMS_ARG: &str = "streams";
+const RATE_ARG: &str = "rate";
+const DURATION_ARG: &str = "duration";
+const METHOD_ARG: &str = "method";
+const BODY_ARG: &str = "body";
+const HEADER_ARG: &str = "header";
+const TIMEOUT_ARG: &str = "timeout";
+const WORKERS_ARG: &str = "workers";
+const JSON_ARG: &str = "json";
 
 /// Maximum request body size. The body is allocated for each request.
 const BODY_MAX: usize = 64 << 20;
@@ -246,9 +251,9 @@ mod tests {
 
     #[test]
     fn malformed_and_framing_headers_are_rejected() {
-        assert_eq!(field("A: b: c"), Ok(("A".into(), "b: c".into())));
+        assert_eq!(parse_header("A: b: c"), Ok(("A".into(), "b: c".into())));
         for wrong in ["A", "A b: c", "Content-Length: 3", "A: \u{7}"] {
-            assert!(field(wrong).is_err(), "{wrong:?}");
+            assert!(parse_header(wrong).is_err(), "{wrong:?}");
         }
     }
 }

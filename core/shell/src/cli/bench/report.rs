@@ -26,11 +26,12 @@ pub(super) fn gather(reports: &Receiver<Report>, clock: Clock, plan: &Plan) -> C
         recent.add(&report.tally);
         late.insert(report.worker, report.late);
         let now = clock.now();
-        let waiting = waiting(&late);
+        let waiting = waiting_line(&late);
         // Ignore write errors: the benchmark continues if the terminal is closed.
         if terminal && now.since(shown) >= SECOND {
-            let line = waiting
-                .unwrap_or_else(|| progress(&recent, now.since(shown), now.since(began), plan));
+            let line = waiting.unwrap_or_else(|| {
+                progress_line(&recent, now.since(shown), now.since(began), plan)
+            });
             let _ = write!(io::stderr(), "\r\u{1b}[K{line}");
             (shown, recent) = (now, Counters::default());
         } else if let Some(line) = waiting.filter(|_| !terminal && !announced) {
@@ -45,7 +46,7 @@ pub(super) fn gather(reports: &Receiver<Report>, clock: Clock, plan: &Plan) -> C
 }
 
 /// Returns a progress line if all workers have stopped sending and responses are outstanding.
-fn waiting(late: &BTreeMap<u64, Option<Late>>) -> Option<String> {
+fn waiting_line(late: &BTreeMap<u64, Option<Late>>) -> Option<String> {
     let late = late.values().copied().collect::<Option<Vec<Late>>>()?;
     let answers: usize = late.iter().map(|late| late.answers).sum();
     let patience = late.iter().map(|late| late.patience).max()?.as_secs();
@@ -53,7 +54,7 @@ fn waiting(late: &BTreeMap<u64, Option<Late>>) -> Option<String> {
     (answers > 0).then(|| format!("waiting for {answers} late {word}, {patience} s at most"))
 }
 
-fn progress(recent: &Counters, span: Duration, since: Duration, plan: &Plan) -> String {
+fn progress_line(recent: &Counters, span: Duration, since: Duration, plan: &Plan) -> String {
     let rate = per_second(recent.answers(), span);
     let quantile = |q| millis(&recent.latency, recent.latency.value_at_quantile(q));
     let (p50, p99) = (quantile(0.5), quantile(0.99));
@@ -64,20 +65,20 @@ fn progress(recent: &Counters, span: Duration, since: Duration, plan: &Plan) -> 
 
 /// Formats the result as text or, with `--json`, as JSON.
 pub(super) fn text(counters: &Counters, plan: &Plan) -> String {
-    if plan.json { json(counters, plan).to_string() } else { plain(counters, plan) }
+    if plan.json { json(counters, plan).to_string() } else { format_text(counters, plan) }
 }
 
-fn plain(counters: &Counters, plan: &Plan) -> String {
-    let (answers, span) = (counters.in_time(), counters.span);
+fn format_text(counters: &Counters, plan: &Plan) -> String {
+    let (answers, span) = (counters.responses_in_time(), counters.span);
     let (seconds, rate) = (span.as_secs_f64(), per_second(answers, span));
     let mut text = format!("Responses  {answers} in {seconds:.1} s, {rate:.0} per second\n");
     if counters.late > 0 {
         let _ = writeln!(text, "Late       {} more arrived after sending stopped", counters.late);
     }
     let statuses = counters.statuses.iter().map(|(status, count)| format!("{status}: {count}"));
-    let _ = writeln!(text, "Statuses   {}", listed(statuses));
+    let _ = writeln!(text, "Statuses   {}", join_or_none(statuses));
     let errors = counters.errors.iter().map(|(key, count)| format!("{}: {count}", label(key)));
-    let _ = writeln!(text, "Failures   {}", listed(errors));
+    let _ = writeln!(text, "Failures   {}", join_or_none(errors));
     if counters.unsent > 0 {
         let unsent = counters.unsent;
         let _ = writeln!(text, "Unsent     {unsent} scheduled requests had no free connection");
@@ -100,7 +101,7 @@ fn json(counters: &Counters, plan: &Plan) -> Value {
         "rate": plan.rate,
         "endpoints": plan.endpoints.len(),
         "answers": counters.answers(),
-        "answers_per_second": per_second(counters.in_time(), counters.span),
+        "answers_per_second": per_second(counters.responses_in_time(), counters.span),
         "late": counters.late,
         "failures": counters.failures(),
         "unsent": counters.unsent,
@@ -108,12 +109,12 @@ fn json(counters: &Counters, plan: &Plan) -> Value {
         "errors": counters.errors,
         "bytes_sent": counters.bytes_out,
         "bytes_received": counters.bytes_in,
-        "latency_us": times(&counters.latency),
-        "latency_as_sent_us": times(&counters.service),
+        "latency_us": latency_json(&counters.latency),
+        "latency_as_sent_us": latency_json(&counters.service),
     })
 }
 
-fn listed(parts: impl Iterator<Item = String>) -> String {
+fn join_or_none(parts: impl Iterator<Item = String>) -> String {
     let all: Vec<String> = parts.collect();
     if all.is_empty() { "none".into() } else { all.join("   ") }
 }
@@ -122,10 +123,10 @@ fn quantiles(histogram: &Histogram<u64>) -> String {
     let parts = QUANTILES.iter().map(|(name, quantile)| {
         format!("{name} {}", millis(histogram, histogram.value_at_quantile(*quantile)))
     });
-    format!("{}   max {}", listed(parts), millis(histogram, histogram.max()))
+    format!("{}   max {}", join_or_none(parts), millis(histogram, histogram.max()))
 }
 
-fn times(histogram: &Histogram<u64>) -> Value {
+fn latency_json(histogram: &Histogram<u64>) -> Value {
     let any = !histogram.is_empty();
     let mut times = json!({
         "max": any.then(|| histogram.max()),

@@ -99,7 +99,7 @@ impl Authority {
                 (name.clone(), Vec::new(), ExtendedKeyUsagePurpose::ClientAuth)
             }
         };
-        let mut params = valid(now, expires);
+        let mut params = params_with_validity(now, expires);
         // A common name is limited to 64 characters (RFC 5280, appendix A). Omitting it is
         // harmless, because clients ignore a server's common name.
         if common_name.len() <= 64 {
@@ -130,7 +130,7 @@ fn subject_alt_name(name: &Name) -> Result<SanType, rcgen::Error> {
 
 /// Returns the certificate parameters of the CA that has this key.
 fn params(key: &KeyPair, now: u64, expires: u64) -> CertificateParams {
-    let mut params = valid(now, expires);
+    let mut params = params_with_validity(now, expires);
     let digits = params.key_identifier(key);
     let digits = data_encoding::HEXLOWER.encode(digits.get(..4).unwrap_or_default());
     params.distinguished_name.push(DnType::CommonName, format!("Pico CA {digits}"));
@@ -139,7 +139,7 @@ fn params(key: &KeyPair, now: u64, expires: u64) -> CertificateParams {
     params
 }
 
-fn valid(now: u64, expires: u64) -> CertificateParams {
+fn params_with_validity(now: u64, expires: u64) -> CertificateParams {
     let at = |seconds| date_time_ymd(1970, 1, 1) + Duration::from_secs(seconds);
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();

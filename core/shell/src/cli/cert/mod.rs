@@ -26,24 +26,24 @@ use std::time::Duration;
 use subject::{Name, Subject};
 
 pub(super) fn command() -> Command {
-    let dir = option(DIR, "DIR", "Directory for the CA, certificate and key files")
+    let dir = option(DIR_ARG, "DIR", "Directory for the CA, certificate and key files")
         .value_hint(ValueHint::DirPath)
         .default_value(CURRENT_DIR)
         .value_parser(super::new_path_parser());
-    let days = option(DAYS, "NUMBER", "Validity period in days")
+    let days = option(DAYS_ARG, "NUMBER", "Validity period in days")
         .default_value("365")
         .value_parser(value_parser!(u64).range(1..=825));
     let issue = [
         dir.clone(),
         days,
-        flag(FORCE, "Overwrite an existing certificate, to renew it or change its names"),
+        flag(FORCE_ARG, "Overwrite an existing certificate, to renew it or change its names"),
     ];
-    let names = Arg::new(NAME)
+    let names = Arg::new(NAME_ARG)
         .value_name("NAME")
         .num_args(1..)
         .required(true)
         .help("Host name, wildcard such as *.example.com, or IP address");
-    let name = Arg::new(NAME).value_name("NAME").required(true).help("Name of the client");
+    let name = Arg::new(NAME_ARG).value_name("NAME").required(true).help("Name of the client");
     let sub =
         |name: &'static str, about: &'static str| Command::new(name).about(about).after_help(HELP);
     Command::new("cert")
@@ -73,14 +73,14 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     if kind == renew::COMMAND {
         return renew::run::<P>(matches);
     }
-    let names = matches.try_get_many::<String>(NAME).ok().flatten().unwrap_or_default();
+    let names = matches.try_get_many::<String>(NAME_ARG).ok().flatten().unwrap_or_default();
     let subject = match kind {
         SERVER => Some(Subject::server(names)),
         _ => names.map(|name| Subject::client(name)).next(),
     };
     let subject = subject.transpose().map_err(Refusal)?;
     // Use an empty path for the default directory, so that printed paths have no `./` prefix.
-    let dir = matches.get_one::<PathBuf>(DIR).filter(|dir| dir.as_os_str() != CURRENT_DIR);
+    let dir = matches.get_one::<PathBuf>(DIR_ARG).filter(|dir| dir.as_os_str() != CURRENT_DIR);
     let dir = dir.cloned().unwrap_or_default();
     fs::create_dir_all(&dir).map_err(|error| file_error(&dir, &error))?;
     let mut output = String::new();
@@ -91,37 +91,38 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
                        use another --dir for a new CA";
             return Err(Refusal(format!("{} {why}", file.display())).into());
         }
-        authority(&dir, &mut output)?;
+        load_ca(&dir, &mut output)?;
         let there = if dir.as_os_str().is_empty() { "" } else { " --dir " };
         let _ = writeln!(output, "\nNext:\n  pico cert server localhost{there}{}", quoted(&dir));
         log::write_stdout(&output)?;
         return Ok(());
     };
-    let [cert, key] = ["pem", "key"].map(|kind| dir.join(format!("{}.{kind}", subject.stem())));
-    let replaces = matches.get_flag(FORCE);
+    let [cert, key] =
+        ["pem", "key"].map(|kind| dir.join(format!("{}.{kind}", subject.file_stem())));
+    let replaces = matches.get_flag(FORCE_ARG);
     if let Some(file) = [&cert, &key].into_iter().find(|file| !replaces && file.exists()) {
         let why = "already exists; use --force to overwrite it";
         return Err(Refusal(format!("{} {why}", file.display())).into());
     }
-    let authority = authority(&dir, &mut output)?;
-    let days = matches.get_one::<u64>(DAYS).copied().unwrap_or(365);
+    let authority = load_ca(&dir, &mut output)?;
+    let days = matches.get_one::<u64>(DAYS_ARG).copied().unwrap_or(365);
     let issued =
         authority.issue(&subject, Clock::unix_now(), Duration::from_secs(days * 24 * 60 * 60));
     let issued = issued.map_err(io::Error::other)?;
     list_file(
         &mut output,
         &cert,
-        &format!("certificate for {subject}, expires {}", day(issued.expires)),
+        &format!("certificate for {subject}, expires {}", format_date(issued.expires)),
     );
     list_file(&mut output, &key, "private key");
     save(&issued, &cert, &key)?;
-    output.push_str(&next(&subject, &dir.join(CA_CERT), &cert, &key));
+    output.push_str(&next_steps(&subject, &dir.join(CA_CERT), &cert, &key));
     log::write_stdout(&output)?;
     Ok(())
 }
 
 /// Returns example commands that use the new certificate.
-fn next(subject: &Subject, ca: &Path, cert: &Path, key: &Path) -> String {
+fn next_steps(subject: &Subject, ca: &Path, cert: &Path, key: &Path) -> String {
     let [ca, cert, key] = [ca, cert, key].map(quoted);
     let names = if let Subject::Server(names) = subject { &names[..] } else { &[] };
     let host = names.iter().map(Name::to_string).find(|name| !name.contains('*'));
@@ -161,11 +162,11 @@ fn next(subject: &Subject, ca: &Path, cert: &Path, key: &Path) -> String {
 }
 
 /// Loads the CA in `dir`. If there is none, creates a CA and appends its files to the output.
-fn authority(dir: &Path, output: &mut String) -> Result<Authority, Failure> {
+fn load_ca(dir: &Path, output: &mut String) -> Result<Authority, Failure> {
     let (cert, key) = (dir.join(CA_CERT), dir.join(CA_KEY));
     if !cert.exists() && !key.exists() {
         let (authority, issued) = Authority::new(Clock::unix_now()).map_err(io::Error::other)?;
-        let until = day(issued.expires);
+        let until = format_date(issued.expires);
         list_file(
             output,
             &cert,
@@ -208,7 +209,7 @@ fn list_file(output: &mut String, file: &Path, what: &str) {
 }
 
 /// Formats a Unix time as a UTC date.
-fn day(seconds: u64) -> String {
+fn format_date(seconds: u64) -> String {
     let at = i64::try_from(seconds).ok().and_then(|at| jiff::Timestamp::from_second(at).ok());
     at.map(|at| at.strftime("%Y-%m-%d").to_string()).unwrap_or_default()
 }
@@ -216,11 +217,11 @@ fn day(seconds: u64) -> String {
 const SERVER: &str = "server";
 const CLIENT: &str = "client";
 const CA: &str = "ca";
-const NAME: &str = "name";
-const DIR: &str = "dir";
+const NAME_ARG: &str = "name";
+const DIR_ARG: &str = "dir";
 const CURRENT_DIR: &str = ".";
-const DAYS: &str = "days";
-const FORCE: &str = "force";
+const DAYS_ARG: &str = "days";
+const FORCE_ARG: &str = "force";
 const CA_CERT: &str = "ca.pem";
 const CA_KEY: &str = "ca.key";
 

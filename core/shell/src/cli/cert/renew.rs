@@ -18,22 +18,22 @@ use std::{io, thread};
 
 pub(super) fn command() -> Command {
     let help = "Name of the certificate, as in pico status certificates";
-    let timeout = option(TIMEOUT, "DURATION", "Maximum time to wait for the result");
+    let timeout = option(TIMEOUT_ARG, "DURATION", "Maximum time to wait for the result");
     Command::new(COMMAND)
         .about("Order a new automatic (ACME) certificate now, and wait for the result")
         .after_help(HELP)
-        .arg(Arg::new(NAME).value_name("NAME").required(true).help(help))
+        .arg(Arg::new(NAME_ARG).value_name("NAME").required(true).help(help))
         .arg(timeout.default_value("10m").value_parser(long_duration))
         .args(admin::arguments())
 }
 
 pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
-    let name = matches.get_one::<String>(NAME).map_or("", String::as_str);
+    let name = matches.get_one::<String>(NAME_ARG).map_or("", String::as_str);
     if contains_jwt(name) {
         return Err(Refusal("expected the name of a certificate, not a token".into()).into());
     }
     let name = certificate_name(name).map_err(Refusal)?;
-    let timeout = matches.get_one::<Duration>(TIMEOUT).copied().unwrap_or_default();
+    let timeout = matches.get_one::<Duration>(TIMEOUT_ARG).copied().unwrap_or_default();
     let mut session = Session::open::<P>(matches)?;
     let receipt = request(&mut session, &name)?;
     log::write_stderr(&format!("ordering a certificate for {name}"));
@@ -88,8 +88,8 @@ fn await_result(
 }
 
 pub(super) const COMMAND: &str = "renew";
-const NAME: &str = "name";
-const TIMEOUT: &str = "timeout";
+const NAME_ARG: &str = "name";
+const TIMEOUT_ARG: &str = "timeout";
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 const HELP: &str = "\

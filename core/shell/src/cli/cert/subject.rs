@@ -49,7 +49,7 @@ impl Subject {
     }
 
     /// Returns the name of the certificate and key files without the extension.
-    pub(super) fn stem(&self) -> String {
+    pub(super) fn file_stem(&self) -> String {
         match self {
             Self::Client(name) => format!("{name}-client"),
             Self::Server(names) => {
@@ -148,11 +148,11 @@ mod tests {
 
     #[test]
     fn file_names_cannot_overwrite_the_ca_or_leave_the_directory() {
-        let server = |name| Subject::Server(vec![Name::parse(name).unwrap()]).stem();
+        let server = |name| Subject::Server(vec![Name::parse(name).unwrap()]).file_stem();
         assert_eq!(["CA", "*.a.b", "::1"].map(server), ["ca-server", "wildcard.a.b", "__1"]);
         for wrong in ["", ".", "../x", "-x", "a/b", "a b", "a\nb"] {
             assert!(Subject::client(wrong).is_err(), "{wrong:?}");
         }
-        assert_eq!(Subject::client("ca").unwrap().stem(), "ca-client");
+        assert_eq!(Subject::client("ca").unwrap().file_stem(), "ca-client");
     }
 }

@@ -29,7 +29,7 @@ pub(crate) fn command() -> clap::Command {
 }
 
 /// Defines the hidden `--parent` flag, which passes the process ID of `pico cluster` to a node.
-pub(crate) fn parent() -> clap::Arg {
+pub(crate) fn parent_flag() -> clap::Arg {
     let number = clap::value_parser!(u32);
     clap::Arg::new("parent").long("parent").hide(true).value_parser(number)
 }
@@ -37,12 +37,12 @@ pub(crate) fn parent() -> clap::Arg {
 /// An input to the main loop of `pico cluster`.
 enum Event {
     /// A node's process wrote a log line.
-    Line { node: usize, text: String },
+    LogLine { node: usize, text: String },
     /// A node's process exited.
     /// This is the last event of a process, so it never overlaps with a restarted one.
     Exited { node: usize },
     /// The user typed a line.
-    Typed(String),
+    Input(String),
     /// The cluster should stop: standard input or output was closed, or a signal arrived.
     Stop,
 }
@@ -66,16 +66,16 @@ pub(crate) fn run<P: Platform>(settings: &Cluster) -> Result<(), Failure> {
         return Err(Refusal(why.into()).into());
     }
     let balancer = BalancerThread::start::<P>(proxy, upstream, backends)?;
-    announce(settings.nodes, (balancer.proxy, proxy_tls), (balancer.upstream, upstream_tls));
+    print_urls(settings.nodes, (balancer.proxy, proxy_tls), (balancer.upstream, upstream_tls));
     spawn_input_threads::<P>(&sender)?;
     log::on_stdout_closed(move || {
         let _ = sender.send(Event::Stop);
     });
     for event in &events {
         match event {
-            Event::Line { node, text } => supervisor.line(node, &text),
-            Event::Exited { node } => supervisor.ended(node),
-            Event::Typed(line) => {
+            Event::LogLine { node, text } => supervisor.on_log_line(node, &text),
+            Event::Exited { node } => supervisor.on_exit(node),
+            Event::Input(line) => {
                 if supervisor.execute_line(&line) {
                     break;
                 }
@@ -106,7 +106,7 @@ impl Supervisor<'_> {
             while !self.nodes.iter().all(Node::has_been_ready) {
                 let late = |_| io::Error::other(format!("node-{} did not become ready", at + 1));
                 match events.recv_timeout(START_TIMEOUT).map_err(late)? {
-                    Event::Line { node, text } => self.line(node, &text),
+                    Event::LogLine { node, text } => self.on_log_line(node, &text),
                     Event::Exited { node } => {
                         let why = format!(
                             "node-{} exited before it was ready; see its log above",
@@ -115,7 +115,7 @@ impl Supervisor<'_> {
                         return Err(io::Error::other(why).into());
                     }
                     // The input and signal threads have not started yet.
-                    Event::Typed(_) | Event::Stop => {}
+                    Event::Input(_) | Event::Stop => {}
                 }
                 log::flush();
             }
@@ -132,23 +132,23 @@ impl Supervisor<'_> {
         spawn(&format!("pico-log-{at}"), move || {
             for text in io::BufReader::new(log).lines().map_while(Result::ok) {
                 // The receiver is dropped only when the cluster is exiting, so ignore send errors.
-                let _ = sender.send(Event::Line { node: at, text });
+                let _ = sender.send(Event::LogLine { node: at, text });
             }
             let _ = sender.send(Event::Exited { node: at });
         })?;
         Ok(())
     }
 
-    fn line(&mut self, at: usize, text: &str) {
+    fn on_log_line(&mut self, at: usize, text: &str) {
         let Some(node) = self.nodes.get_mut(at) else { return };
         if let Some(summary) = node.handle_log_line(text) {
             report(at, &summary);
         }
     }
 
-    fn ended(&mut self, at: usize) {
+    fn on_exit(&mut self, at: usize) {
         let Some(node) = self.nodes.get_mut(at) else { return };
-        let Some(again) = node.ended() else { return };
+        let Some(again) = node.on_exit() else { return };
         report(at, node.state());
         if again {
             self.start_and_report(at);
@@ -169,15 +169,15 @@ impl Supervisor<'_> {
             Ok(Some(Command::Quit)) => return true,
             Ok(Some(Command::Help)) => log::print_unescaped(HELP),
             Ok(Some(Command::Status)) => self.status(),
-            Ok(Some(Command::Kill(at))) => self.order(at, Node::kill),
-            Ok(Some(Command::Pause(at))) => self.order(at, Node::pause),
-            Ok(Some(Command::Resume(at))) => self.order(at, Node::resume),
-            Ok(Some(Command::Drain(at))) => self.order(at, |node| node.drain(false)),
+            Ok(Some(Command::Kill(at))) => self.apply_to_node(at, Node::kill),
+            Ok(Some(Command::Pause(at))) => self.apply_to_node(at, Node::pause),
+            Ok(Some(Command::Resume(at))) => self.apply_to_node(at, Node::resume),
+            Ok(Some(Command::Drain(at))) => self.apply_to_node(at, |node| node.drain(false)),
             Ok(Some(Command::Restart(at))) => {
                 if self.nodes.get(at).is_some_and(Node::is_down) {
                     self.start_and_report(at);
                 } else {
-                    self.order(at, |node| node.drain(true));
+                    self.apply_to_node(at, |node| node.drain(true));
                 }
             }
             Err(why) => log::print(&why),
@@ -185,7 +185,11 @@ impl Supervisor<'_> {
         false
     }
 
-    fn order(&mut self, at: usize, order: impl FnOnce(&mut Node) -> Result<&'static str, String>) {
+    fn apply_to_node(
+        &mut self,
+        at: usize,
+        order: impl FnOnce(&mut Node) -> Result<&'static str, String>,
+    ) {
         let Some(node) = self.nodes.get_mut(at) else { return };
         match order(node) {
             Ok(done) => report(at, done),
@@ -194,9 +198,9 @@ impl Supervisor<'_> {
     }
 
     fn status(&self) {
-        let mut table = Table::new(node::COLUMNS).with_optional_columns(node::SPARE);
+        let mut table = Table::new(node::COLUMNS).with_optional_columns(node::OPTIONAL_COLUMNS);
         for node in &self.nodes {
-            table.row(node.row());
+            table.add_row(node.row());
         }
         log::print_unescaped(table.text(width()).trim_end());
     }
@@ -209,7 +213,7 @@ fn report(at: usize, text: &str) {
 
 /// Prints the URLs that clients and agents connect to. The `bool` paired with each address is true
 /// if that port uses TLS.
-fn announce(nodes: usize, clients: (SocketAddr, bool), agents: (SocketAddr, bool)) {
+fn print_urls(nodes: usize, clients: (SocketAddr, bool), agents: (SocketAddr, bool)) {
     let url = |(address, tls): (SocketAddr, bool)| {
         if !tls {
             format!("http://{address}")
@@ -245,7 +249,7 @@ fn spawn_input_threads<P: Platform>(sender: &Sender<Event>) -> io::Result<()> {
     let typed = sender.clone();
     spawn("pico-input", move || {
         for line in io::stdin().lines().map_while(Result::ok) {
-            if typed.send(Event::Typed(line)).is_err() {
+            if typed.send(Event::Input(line)).is_err() {
                 return;
             }
         }

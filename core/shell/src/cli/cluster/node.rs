@@ -46,7 +46,7 @@ enum State {
 
 /// The fields of a node's JSON log line that `pico cluster` uses.
 #[derive(Deserialize)]
-struct Line {
+struct LogLine {
     level: String,
     message: String,
     port: Option<String>,
@@ -114,7 +114,7 @@ impl Node {
     /// Processes a line of the node's log, recording any listening address. Returns the text to
     /// show to the user, if any.
     pub(super) fn handle_log_line(&mut self, text: &str) -> Option<String> {
-        let Ok(line) = serde_json::from_slice::<Line>(text.as_bytes()) else {
+        let Ok(line) = serde_json::from_slice::<LogLine>(text.as_bytes()) else {
             // Pass through output that is not JSON, such as a fatal error message.
             return Some(text.to_owned());
         };
@@ -130,7 +130,7 @@ impl Node {
         // Match only the prefix "ready", because a node that could not fully join the cluster logs
         // a longer message that starts with that word.
         self.was_ready |= line.message.starts_with("ready");
-        let Line { level, message, node, endpoint, reason, why, hint, .. } = line;
+        let LogLine { level, message, node, endpoint, reason, why, hint, .. } = line;
         let summary = if level == "INFO" { message } else { format!("{level} {message}") };
         let all = [Some(summary), node, endpoint, reason, why, hint];
         Some(all.into_iter().flatten().collect::<Vec<_>>().join("  "))
@@ -138,7 +138,7 @@ impl Node {
 
     /// Handles the exit of the node's process. Returns whether to restart the node, or `None` if
     /// no process was running.
-    pub(super) fn ended(&mut self) -> Option<bool> {
+    pub(super) fn on_exit(&mut self) -> Option<bool> {
         let mut process = std::mem::replace(&mut self.process, Err(String::new())).ok()?;
         let how = match process.child.wait() {
             Ok(status) => {
@@ -288,7 +288,7 @@ const ANY_PORT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0)
 pub(super) const COLUMNS: &[&str] =
     &["NODE", "STATE", "READINESS", "PID", "PROXY", "UPSTREAM", "ADMIN", "GOSSIP"];
 /// The columns to omit, in order, when the terminal is too narrow.
-pub(super) const SPARE: &[&str] = &["GOSSIP", "PID", "ADMIN", "UPSTREAM", "PROXY"];
+pub(super) const OPTIONAL_COLUMNS: &[&str] = &["GOSSIP", "PID", "ADMIN", "UPSTREAM", "PROXY"];
 
 /// Timeout for a node's readiness check.
 const READY_TIMEOUT: Duration = Duration::from_millis(300);

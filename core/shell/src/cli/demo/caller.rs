@@ -11,7 +11,7 @@ use std::time::Duration;
 /// A blocking HTTP client that supports concurrent requests.
 pub(super) struct Caller {
     client: Handle,
-    to: SocketAddr,
+    address: SocketAddr,
 }
 
 /// Waits for a response with the demo's timeout, and describes a failure as text.
@@ -50,14 +50,14 @@ pub(super) const GRPC: &str = "/demo.Echo/Say";
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 impl Caller {
-    /// Starts a client that sends requests to the proxy port at `to`.
-    pub(super) fn start<P: Platform>(to: SocketAddr) -> io::Result<Self> {
-        Ok(Self { client: Handle::start::<P>(None, TIMEOUT)?, to })
+    /// Starts a client that sends requests to the proxy port at `address`.
+    pub(super) fn start<P: Platform>(address: SocketAddr) -> io::Result<Self> {
+        Ok(Self { client: Handle::start::<P>(None, TIMEOUT)?, address })
     }
 
     /// Sends subsequent requests to a different proxy port.
     pub(super) fn set_proxy(&mut self, to: SocketAddr) {
-        self.to = to;
+        self.address = to;
     }
 
     /// Sends a request without waiting for the response.
@@ -69,7 +69,7 @@ impl Caller {
         body: Option<&[u8]>,
     ) -> Exchange {
         let mut fields = Fields::new();
-        fields.push(b"Host", self.to.to_string().as_bytes());
+        fields.push(b"Host", self.address.to_string().as_bytes());
         fields.push(b"x-pico-endpoint", endpoint.as_bytes());
         if let Some(body) = body {
             fields.push(b"Content-Length", body.len().to_string().as_bytes());
@@ -80,16 +80,16 @@ impl Caller {
             fields.push(b"Content-Type", b"application/grpc");
             fields.push(b"TE", b"trailers");
         }
-        self.client.send(&[self.to], RequestHead::new(method, target.as_bytes(), fields), body)
+        self.client.send(&[self.address], RequestHead::new(method, target.as_bytes(), fields), body)
     }
 
     /// Sends raw bytes on an upgraded connection.
-    pub(super) fn raw(&self, exchange: &Exchange, bytes: &[u8], end: bool) {
+    pub(super) fn send_raw(&self, exchange: &Exchange, bytes: &[u8], end: bool) {
         self.client.send_raw(exchange, bytes, end);
     }
 
     /// Sends a request and waits for the complete response.
-    pub(super) fn ask(
+    pub(super) fn request(
         &mut self,
         endpoint: &str,
         method: Method,

@@ -26,25 +26,25 @@ pub(super) const CHECKS: [Check; 13] = [
     Check { name: "other nodes forward to the node with the tunnel", run: via_other_node },
     Check { name: "a 1 MiB body is echoed intact across two nodes", run: echo },
     Check { name: "100 concurrent requests get the right responses", run: concurrent_requests },
-    Check { name: "two agents share one endpoint", run: share },
-    Check { name: "server-sent events stream without buffering", run: events },
+    Check { name: "two agents share one endpoint", run: load_balancing },
+    Check { name: "server-sent events stream without buffering", run: server_sent_events },
     Check { name: "an upgraded connection works across two nodes", run: upgrade },
     Check { name: "a gRPC call with trailers works across two nodes", run: grpc },
     Check { name: "a TCP connection half-closes across two nodes", run: raw_tcp },
     Check { name: "an endpoint without an agent returns an error", run: no_upstream },
-    Check { name: "a node is killed under load, and no request fails", run: kill },
+    Check { name: "a node is killed under load, and no request fails", run: kill_node },
     Check { name: "that node's agent stays online and reconnects", run: recovery },
-    Check { name: "an agent drains under load, and no request fails", run: leave },
+    Check { name: "an agent drains under load, and no request fails", run: drain_agent },
 ];
 
 fn hello(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
-    let seen = pages(caller, setup, "demo", "", &["agent-1", "agent-2"])?;
+    let seen = fetch_via_all_nodes(caller, setup, "demo", "", &["agent-1", "agent-2"])?;
     Ok(format!("200 from {}", seen.join(", ")))
 }
 
 fn via_other_node(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
     let owning_node = owning_node(setup, 2);
-    let seen = pages(caller, setup, "far", &owning_node, &["agent-3"])?;
+    let seen = fetch_via_all_nodes(caller, setup, "far", &owning_node, &["agent-3"])?;
     expect(seen.len() == 2, || {
         format!("expected 2 nodes besides {owning_node}, found {}", seen.len())
     })?;
@@ -53,7 +53,7 @@ fn via_other_node(caller: &mut Caller, setup: &mut Setup) -> Result<String, Stri
 
 /// Requests an endpoint's home page through every node except the one named `but`, and checks that
 /// one of `agents` served it. Returns the names of the nodes queried.
-fn pages(
+fn fetch_via_all_nodes(
     caller: &mut Caller,
     setup: &Setup,
     endpoint: &str,
@@ -63,7 +63,7 @@ fn pages(
     let mut seen = Vec::new();
     for node in setup.nodes.iter().filter(|node| node.name != but) {
         caller.set_proxy(node.backend.proxy);
-        let reply = retry_until_routed(|| caller.ask(endpoint, Method::GET, "/", None))?;
+        let reply = retry_until_routed(|| caller.request(endpoint, Method::GET, "/", None))?;
         let text = reply.text();
         let agent = text.strip_prefix("hello via ").and_then(|rest| rest.strip_suffix('\n'));
         let known = agent.is_some_and(|agent| agents.contains(&agent));
@@ -102,8 +102,8 @@ fn use_other_node(caller: &mut Caller, setup: &mut Setup, agent: usize) -> Resul
 
 fn echo(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
     let route = use_other_node(caller, setup, 2)?;
-    let body = pattern(1 << 20, 7);
-    let reply = caller.ask("far", Method::POST, "/echo", Some(&body))?;
+    let body = pseudorandom_bytes(1 << 20, 7);
+    let reply = caller.request("far", Method::POST, "/echo", Some(&body))?;
     expect(reply.status() == 200, || format!("status {}", reply.status()))?;
     expect(reply.body == body, || {
         format!("the echo ({} bytes) differs from the request", reply.body.len())
@@ -114,7 +114,7 @@ fn echo(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
 fn concurrent_requests(caller: &mut Caller, _stage: &mut Setup) -> Result<String, String> {
     let sent: Vec<_> = (0..100_u8)
         .map(|i| {
-            let body = pattern(100 + 40 * usize::from(i), i);
+            let body = pseudorandom_bytes(100 + 40 * usize::from(i), i);
             (caller.send("demo", Method::POST, "/echo", Some(&body)), body)
         })
         .collect();
@@ -125,7 +125,7 @@ fn concurrent_requests(caller: &mut Caller, _stage: &mut Setup) -> Result<String
     Ok("100 of 100".into())
 }
 
-fn share(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
+fn load_balancing(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
     let mut seen: BTreeMap<String, u32> = BTreeMap::new();
     let mut sent = Vec::new();
     for node in setup.nodes.iter().cycle().take(300) {
@@ -145,10 +145,10 @@ fn share(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
     Ok(summary)
 }
 
-fn events(caller: &mut Caller, _stage: &mut Setup) -> Result<String, String> {
+fn server_sent_events(caller: &mut Caller, _stage: &mut Setup) -> Result<String, String> {
     let mut stream = caller.send("demo", Method::GET, "/events", None);
     stream.wait(|reply| reply.text() == "data: first\n\n")?;
-    let released = caller.ask("demo", Method::POST, "/release", Some(b""))?;
+    let released = caller.request("demo", Method::POST, "/release", Some(b""))?;
     expect(released.status() == 200, || format!("status {}", released.status()))?;
     let reply = stream.finish()?;
     expect(reply.text().ends_with("data: second\n\n"), || reply.text())?;
@@ -159,9 +159,9 @@ fn upgrade(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
     let route = use_other_node(caller, setup, 2)?;
     let mut raw = caller.send("far", Method::GET, "/upgrade", None);
     raw.wait(|reply| reply.status() == 101)?;
-    caller.raw(&raw, b"ping", false);
+    caller.send_raw(&raw, b"ping", false);
     raw.wait(|reply| reply.body == b"ping")?;
-    caller.raw(&raw, b"pong", true);
+    caller.send_raw(&raw, b"pong", true);
     let reply = raw.finish()?;
     expect(reply.body == b"pingpong", || reply.text())?;
     Ok(format!("101, ping, pong, FIN, {route}"))
@@ -171,7 +171,7 @@ fn grpc(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
     let route = use_other_node(caller, setup, 3)?;
     // A gRPC frame: the compression flag (0), a four-byte length, and the message.
     let message = b"\0\0\0\0\x05hello";
-    let reply = retry_until_routed(|| caller.ask("grpc", Method::POST, GRPC, Some(message)))?;
+    let reply = retry_until_routed(|| caller.request("grpc", Method::POST, GRPC, Some(message)))?;
     let (status, why) = (reply.header_value("grpc-status"), reply.header_value("grpc-message"));
     expect(status == "0" && reply.body == message, || format!("grpc-status {status}: {why}"))?;
     Ok(format!("hello, grpc-status 0, {route}"))
@@ -179,7 +179,7 @@ fn grpc(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
 
 /// Sends data through `pico forward` to a service that speaks first and replies after the FIN.
 fn raw_tcp(_caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
-    let (clock, data) = (Clock::start(), pattern(1 << 20, 11));
+    let (clock, data) = (Clock::start(), pseudorandom_bytes(1 << 20, 11));
     let socket = loop {
         // Connections are reset until the node has a route to the endpoint.
         match tcp::connect(setup.forwarder.address) {
@@ -193,14 +193,14 @@ fn raw_tcp(_caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
 }
 
 fn no_upstream(caller: &mut Caller, _stage: &mut Setup) -> Result<String, String> {
-    let reply = caller.ask("nobody", Method::GET, "/", None)?;
+    let reply = caller.request("nobody", Method::GET, "/", None)?;
     let refused = reply.status() == 502 && reply.text().contains("\"code\":\"no_upstream\"");
     expect(refused, || format!("{} {}", reply.status(), reply.text()))?;
     Ok("502 no_upstream".into())
 }
 
 /// Kills one of the second agent's nodes while sending requests through the other nodes.
-fn kill(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
+fn kill_node(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
     let name = owning_node(setup, 1);
     let others = setup.nodes.iter().filter(|node| node.name != name);
     let proxies: Vec<_> = others.map(|node| node.backend.proxy).collect();
@@ -247,7 +247,7 @@ fn recovery(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
     let old = owning_node(setup, 1);
     let agent = setup.agent(1).ok_or("there is no second agent")?;
     let kept = agent.nodes.get(1).cloned().unwrap_or_default();
-    let waited = agent.await_loss(&old).and_then(|()| {
+    let waited = agent.await_tunnel_closed(&old).and_then(|()| {
         let there = agent.nodes.first() == Some(&kept);
         agent.await_tunnels(2).map(|()| there)
     });
@@ -257,7 +257,7 @@ fn recovery(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
     caller.set_proxy(node.ok_or_else(|| format!("{nodes:?} are not running"))?.backend.proxy);
     let clock = Clock::start();
     loop {
-        let reply = caller.ask("demo", Method::GET, "/", None)?;
+        let reply = caller.request("demo", Method::GET, "/", None)?;
         expect(reply.status() == 200, || format!("{} {}", reply.status(), reply.text()))?;
         if reply.text().trim_end().ends_with(name) {
             return Ok(format!("{name} on {} after losing {old}", nodes.join(" and ")));
@@ -273,8 +273,8 @@ fn owning_node(setup: &mut Setup, agent: usize) -> String {
 }
 
 /// Drains the first agent while sending requests through all nodes.
-fn leave(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
-    let body = pattern(100_000, 3);
+fn drain_agent(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
+    let body = pseudorandom_bytes(100_000, 3);
     let proxies: Vec<_> = setup.nodes.iter().map(|node| node.backend.proxy).collect();
     let send = |caller: &mut Caller| caller.send("demo", Method::POST, "/echo", Some(&body));
     let verify = |reply: &Exchange| {
@@ -285,12 +285,12 @@ fn leave(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
         })
     };
     let agent = setup.agent(0).ok_or("there is no first agent")?;
-    under_load(caller, &proxies, send, || agent.leave(), verify)?;
+    under_load(caller, &proxies, send, || agent.start_shutdown(), verify)?;
     Ok("300 of 300 requests, 100 kB each way".into())
 }
 
 /// Generates `len` pseudorandom bytes with a linear congruential generator seeded by `salt`.
-fn pattern(len: usize, salt: u8) -> Vec<u8> {
+fn pseudorandom_bytes(len: usize, salt: u8) -> Vec<u8> {
     let mut state = u32::from(salt).wrapping_add(1);
     std::iter::repeat_with(|| {
         state = state.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);

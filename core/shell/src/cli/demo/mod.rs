@@ -32,7 +32,8 @@ pub(crate) fn run<P: Platform>(once: bool, logs: Logs) -> Result<(), Failure> {
     setup.announce();
     let mut caller = Caller::start::<P>(setup.balancer.proxy)?;
     let mut wrong = 0;
-    let wide = Term::stdout().size_checked().is_none_or(|(_, columns)| columns >= WIDE);
+    let wide =
+        Term::stdout().size_checked().is_none_or(|(_, columns)| columns >= ONE_LINE_MIN_WIDTH);
     let (width, gap) = if wide { (52, "  ") } else { (0, "\n          ") };
     for check in &checks::CHECKS {
         let clock = Clock::start();
@@ -69,4 +70,4 @@ pub(crate) fn run<P: Platform>(once: bool, logs: Logs) -> Result<(), Failure> {
 }
 
 /// Minimum terminal width for printing a check and its result on one line instead of two.
-const WIDE: u16 = 120;
+const ONE_LINE_MIN_WIDTH: u16 = 120;

@@ -36,12 +36,12 @@ impl Service {
                 // response.
                 let host = String::from_utf8_lossy(head.fields.get("host").unwrap_or_default());
                 let text = format!("hello via {host}\n");
-                self.answer(id, 200, &text);
+                self.respond(id, 200, &text);
             }
             (Method::GET, b"/forwarded") => {
                 let values = ["x-forwarded-for", "x-forwarded-proto"]
                     .map(|name| String::from_utf8_lossy(head.fields.get(name).unwrap_or_default()));
-                self.answer(id, 200, &values.join("\n"));
+                self.respond(id, 200, &values.join("\n"));
             }
             (Method::POST, b"/echo") => {
                 let length = head.fields.get("content-length").map(String::from_utf8_lossy);
@@ -54,13 +54,13 @@ impl Service {
                 self.set(id, Task::Events);
             }
             (Method::POST, b"/release") => {
-                self.release();
-                self.answer(id, 200, "released\n");
+                self.send_second_event();
+                self.respond(id, 200, "released\n");
             }
             (Method::GET, b"/upgrade") if request.upgrade => {
                 self.echo(id, StatusCode::SWITCHING_PROTOCOLS, &[("upgrade", "echo")], false);
             }
-            _ => self.answer(id, 404, "no such page\n"),
+            _ => self.respond(id, 404, "no such page\n"),
         }
     }
 
@@ -71,7 +71,7 @@ impl Service {
     }
 
     /// Sends the second event on every waiting event stream.
-    fn release(&mut self) {
+    fn send_second_event(&mut self) {
         let waits = |(id, held): (ConnId, &Held<Self>)| (held.own == Task::Events).then_some(id);
         let waiting: Vec<ConnId> = self.io.conns.iter().filter_map(waits).collect();
         for id in waiting {
@@ -81,7 +81,7 @@ impl Service {
         }
     }
 
-    fn answer(&mut self, id: ConnId, status: u16, text: &str) {
+    fn respond(&mut self, id: ConnId, status: u16, text: &str) {
         let status = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
         let length = text.len().to_string();
         let lines = [("content-type", "text/plain"), ("content-length", &*length)];
@@ -138,7 +138,7 @@ impl App for Service {
         match action {
             http1::Action::Request(request) => self.serve(id, &request),
             http1::Action::Malformed(reason) => {
-                self.answer(id, reason.codes().status, "malformed\n");
+                self.respond(id, reason.codes().status, "malformed\n");
             }
             http1::Action::Data { bytes, end } if task == Task::Echo => {
                 self.io.say(id, http1::Input::Data { bytes, end });

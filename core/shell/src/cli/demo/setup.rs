@@ -67,7 +67,8 @@ impl Setup {
         for at in 1..=NODES {
             nodes.push(P::block_on(Node::start::<P>(at, nodes.first().map(|node| node.gossip)))??);
         }
-        let (proxy, upstream) = (listen::bind(any())?, listen::bind(any())?);
+        let (proxy, upstream) =
+            (listen::bind(ephemeral_address())?, listen::bind(ephemeral_address())?);
         let backends = nodes.iter().map(|node| node.backend).collect();
         let balancer = BalancerThread::start::<P>(proxy, upstream, backends)?;
         let (mut agents, mut threads) = (Vec::new(), Vec::new());
@@ -123,7 +124,7 @@ impl Setup {
     /// Shuts down all components gracefully.
     pub(super) fn stop<P: Platform>(self) -> Result<(), Failure> {
         for agent in &self.agents {
-            agent.leave();
+            agent.start_shutdown();
         }
         for node in &self.nodes {
             node.handle.drain();
@@ -155,7 +156,9 @@ impl Node {
             ("drain-delay".into(), "0s".into()),
         ];
         let ports = ["proxy", "upstream", "admin", "gossip"];
-        settings.extend(ports.map(|port| (format!("{port}.bind-addr"), any().to_string())));
+        settings.extend(
+            ports.map(|port| (format!("{port}.bind-addr"), ephemeral_address().to_string())),
+        );
         settings.extend(join.map(|seed| ("cluster.join".into(), seed.to_string())));
         let handle = embed::Node::start::<P>(None, settings).await?;
         handle.ready().await?;
@@ -208,7 +211,7 @@ impl Agent {
     }
 
     /// Processes the agent's events until it has no tunnel to `node`.
-    pub(super) fn await_loss(&mut self, node: &str) -> io::Result<()> {
+    pub(super) fn await_tunnel_closed(&mut self, node: &str) -> io::Result<()> {
         while self.nodes.iter().any(|at| at == node) {
             self.await_event()?;
         }
@@ -233,7 +236,7 @@ impl Agent {
     }
 
     /// Starts a graceful shutdown of the agent.
-    pub(super) fn leave(&self) {
+    pub(super) fn start_shutdown(&self) {
         (self.drain)();
     }
 }
@@ -242,7 +245,7 @@ impl Agent {
 pub(in crate::cli) fn serve<P: Platform, S: App<Letter = ()> + Default + 'static>(
     name: &str,
 ) -> io::Result<(SocketAddr, MachineThread<()>)> {
-    let socket = listen::bind(any())?;
+    let socket = listen::bind(ephemeral_address())?;
     let at = socket.local_addr()?;
     let ports = vec![(Port::Proxy, socket)];
     Ok((
@@ -252,7 +255,7 @@ pub(in crate::cli) fn serve<P: Platform, S: App<Letter = ()> + Default + 'static
 }
 
 /// Returns a loopback address with port 0, so that the operating system picks a free port.
-fn any() -> SocketAddr {
+fn ephemeral_address() -> SocketAddr {
     (Ipv4Addr::LOCALHOST, 0).into()
 }
 

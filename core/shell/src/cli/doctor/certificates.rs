@@ -4,7 +4,7 @@ use super::context::Context;
 use super::dns::Resolver;
 use super::origin::Origin;
 use super::probe::ACCESS_DENIED;
-use super::subject::Subject;
+use super::target::TargetServer;
 use super::{Outcome, Problem, caa, cluster, list};
 use crate::cli::admin::Session;
 use crate::cli::cert::quoted;
@@ -23,14 +23,14 @@ use std::collections::BTreeSet;
 pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
     let all = cx.admin.as_mut().map(fetch).unwrap_or_default();
     let (known, custom): (Vec<_>, _) = all.into_iter().partition(|row| is_own(cx, row));
-    cx.custom.certificates = custom;
+    cx.custom_domains.certificates = custom;
     if let Some((row, problem)) =
         known.iter().find_map(|row| Some((row, problem(row, &cx.resolver)?)))
     {
-        let problem = problem.caused_by(cx.obstacles().of_order(row, &cx.resolver));
-        return Err(match (&mut cx.admin, cx.subject.node()) {
+        let problem = problem.caused_by(cx.path_diagnostics().explain_order(row, &cx.resolver));
+        return Err(match (&mut cx.admin, cx.target.node()) {
             (Some(admin), Some(node)) if row.file.is_none() => {
-                cluster::blame_join(problem, admin, &node.server, &cx.resolver)
+                cluster::add_join_failure_cause(problem, admin, &node.server, &cx.resolver)
             }
             _ => problem,
         });
@@ -45,9 +45,9 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
             let origin =
                 Origin { addresses, host: format!("{prefix}{}", origin.host), ..origin.clone() };
             let Err(error) = cx.requester.get(&origin, &[]) else { continue };
-            if cx.subject.tls.cert.is_some() || !requires_mtls(&error) {
-                let problem = handshake_problem(&cx.subject, &origin, &error);
-                return Err(problem.caused_by(cx.obstacles().of_request(&origin)));
+            if cx.target.tls.cert.is_some() || !requires_mtls(&error) {
+                let problem = handshake_problem(&cx.target, &origin, &error);
+                return Err(problem.caused_by(cx.path_diagnostics().explain_request(&origin)));
             }
             cx.lacks_certificate = true;
         }
@@ -63,7 +63,7 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
 
 /// Returns `false` for the automatic certificate of a custom domain.
 pub(super) fn is_own(cx: &Context, row: &Row) -> bool {
-    let mut domains = cx.subject.node().into_iter().flat_map(LocalNode::acme_domains);
+    let mut domains = cx.target.node().into_iter().flat_map(LocalNode::acme_domains);
     row.file.is_some()
         || cx.origins.iter().any(|origin| origin.name == row.name)
         || domains.any(|name| name.eq_ignore_ascii_case(&row.name))
@@ -132,7 +132,7 @@ pub(super) const fn requires_mtls(error: &Error) -> bool {
 }
 
 /// Explains a failed HTTPS request to `origin`.
-fn handshake_problem(subject: &Subject, origin: &Origin, error: &Error) -> Problem {
+fn handshake_problem(subject: &TargetServer, origin: &Origin, error: &Error) -> Problem {
     let at = if origin.addresses.is_empty() { "the proxy".into() } else { list(&origin.addresses) };
     let what = format!("HTTPS for {} fails at {at}: {error}", origin.name);
     let (Error::Connect(Fault::Tls(error)) | Error::Transport(Fault::Tls(error))) = error else {

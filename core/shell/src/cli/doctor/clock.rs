@@ -7,7 +7,7 @@ use pico_io::sys::clock::Clock;
 
 /// Compares this machine's clock with the `Date` header of the CA or of the server.
 pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
-    let (peer, response) = match cx.subject.node() {
+    let (peer, response) = match cx.target.node() {
         Some(node) if node.get("acme.domains").is_none() => {
             return Ok(Outcome::Skipped("no ACME CA is configured to compare with".into()));
         }

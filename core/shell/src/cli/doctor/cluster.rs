@@ -11,10 +11,10 @@ use std::net::SocketAddr;
 
 /// Checks that no member has failed, and that the node is alone only if its seeds name no other.
 pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
-    let Context { admin: Some(admin), subject, resolver, .. } = cx else {
+    let Context { admin: Some(admin), target, resolver, .. } = cx else {
         return Ok(Outcome::Skipped("the profile has no admin access".into()));
     };
-    let seeds = subject.node().map_or(&[][..], |node| &node.server.join);
+    let seeds = target.node().map_or(&[][..], |node| &node.server.join);
     let nodes = members(admin).map_err(|why| Problem::new(why.to_string(), FIX_ADMIN))?;
     let alive: Vec<_> = nodes.iter().filter(|node| node.state == "alive").collect();
     let is_alive_at =
@@ -37,7 +37,7 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
 }
 
 /// Names a failed join as the likely cause of `problem`, if the node is alone.
-pub(super) fn blame_join(
+pub(super) fn add_join_failure_cause(
     problem: Problem,
     admin: &mut Session,
     server: &Server,
@@ -47,7 +47,7 @@ pub(super) fn blame_join(
         return problem;
     }
     Problem::new(
-        format!("{}. The likely cause is that {NOT_JOINED}", problem.what),
+        format!("{}. The likely cause is that {NOT_JOINED}", problem.description),
         format!(
             "open the gossip port ({}, TCP and UDP) between the nodes, and check that the other \
              nodes run with the same cluster keys. If this is the first node of a new cluster, {}",

@@ -7,7 +7,7 @@ use crate::cli::cert::quoted;
 
 /// Checks that the node would start with its configuration.
 pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
-    let Some(node) = cx.subject.node() else {
+    let Some(node) = cx.target.node() else {
         return Ok(Outcome::Skipped("the configuration is on the server".into()));
     };
     let path = quoted(&node.path);
@@ -15,7 +15,7 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
         let fix = format!("correct the file until pico config check {path} succeeds");
         Problem::new(why.0.replace('\n', "; "), fix)
     })?;
-    if WebServer::of(&cx.subject).is_some() && node.get("proxy.forwarded-for").is_none() {
+    if WebServer::detect(&cx.target).is_some() && node.get("proxy.forwarded-for").is_none() {
         return Err(Problem::new(
             "X-Forwarded-For ends with the web server's loopback address, so services that trust \
              one proxy treat every visitor as local",
@@ -25,7 +25,7 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
             ),
         ));
     }
-    cx.custom.hosts =
+    cx.custom_domains.hosts =
         server.node.endpoints.rules().exact_hosts().map(|(host, _)| host.into()).collect();
     cx.acme = server.acme;
     Ok(Outcome::Passed(format!("{path} is valid")))

@@ -3,10 +3,10 @@
 use super::Outcome;
 use super::dns::Resolver;
 use super::domains::Domains;
-use super::obstacles::Obstacles;
 use super::origin::Origin;
+use super::path_diagnostics::PathDiagnostics;
 use super::requests::Requester;
-use super::subject::Subject;
+use super::target::TargetServer;
 use super::tunnel::{Open, TestTunnel};
 use crate::cli::admin::Session;
 use crate::cli::endpoint_name;
@@ -19,7 +19,7 @@ use std::net::IpAddr;
 
 /// The state that the checks share.
 pub(super) struct Context {
-    pub(super) subject: Subject,
+    pub(super) target: TargetServer,
     pub(super) resolver: Resolver,
     pub(super) admin: Option<Session>,
     pub(super) requester: Requester,
@@ -30,7 +30,7 @@ pub(super) struct Context {
     pub(super) origins: Vec<Origin>,
     /// Each delegated challenge zone, with the addresses of its servers if they are known.
     pub(super) zones: Vec<(String, Vec<IpAddr>)>,
-    pub(super) custom: Domains,
+    pub(super) custom_domains: Domains,
     pub(super) acme: Option<Acme>,
     /// Whether a port requires a client certificate, and none was given.
     pub(super) lacks_certificate: bool,
@@ -39,8 +39,11 @@ pub(super) struct Context {
 }
 
 impl Context {
-    pub(super) fn new<P: Platform>(subject: Subject, resolver: Resolver) -> Result<Self, Failure> {
-        let profile = &subject.profile;
+    pub(super) fn new<P: Platform>(
+        target: TargetServer,
+        resolver: Resolver,
+    ) -> Result<Self, Failure> {
+        let profile = &target.profile;
         let endpoint = endpoint_name::temporary(profile.token.as_deref())?;
         let mut origins = vec![Origin::parse(&profile.url)?];
         origins.extend(profile.proxy_url.as_deref().map(Origin::parse).transpose()?);
@@ -50,20 +53,20 @@ impl Context {
                 wildcard.host.replace('*', endpoint.as_deref().unwrap_or("pico-doctor"));
             origins.push(wildcard);
         }
-        let admin = subject.admin()?.map(Session::connect::<P>).transpose()?;
+        let admin = target.admin()?.map(Session::connect::<P>).transpose()?;
         let mut client = Client::new::<P>();
         client.redirects_max = 0;
         client.use_proxy = resolver.is_system();
-        client.tls.clone_from(&subject.tls);
+        client.tls.clone_from(&target.tls);
         Ok(Self {
-            subject,
+            target,
             resolver,
             admin,
             requester: Requester::new(client),
             endpoint,
             origins,
             zones: Vec::new(),
-            custom: Domains::default(),
+            custom_domains: Domains::default(),
             acme: None,
             lacks_certificate: false,
             new_client: Client::new::<P>,
@@ -71,7 +74,7 @@ impl Context {
         })
     }
 
-    pub(super) fn public(&self) -> &Origin {
+    pub(super) fn public_origin(&self) -> &Origin {
         &self.origins[self.origins.len() - 1]
     }
 
@@ -79,11 +82,11 @@ impl Context {
         self.acme.iter().flat_map(|acme| &acme.domains).map(String::as_str)
     }
 
-    pub(super) fn obstacles(&self) -> Obstacles<'_> {
-        let redirect = self.subject.node().and_then(|node| node.server.redirect);
-        Obstacles {
-            subject: &self.subject,
-            public: self.public(),
+    pub(super) fn path_diagnostics(&self) -> PathDiagnostics<'_> {
+        let redirect = self.target.node().and_then(|node| node.server.redirect);
+        PathDiagnostics {
+            target: &self.target,
+            probe_url: self.public_origin(),
             http_port: redirect.map(|bound| self.public_port(bound.port(), 80)),
             dns_address: self.acme.as_ref().and_then(|acme| acme.dns_address),
             new_client: self.new_client,
@@ -91,7 +94,7 @@ impl Context {
     }
 
     /// Skips a check that needs direct access to the internet, if HTTPS goes through a proxy.
-    pub(super) fn behind_proxy(&self) -> Option<Outcome> {
+    pub(super) fn skip_if_proxied(&self) -> Option<Outcome> {
         let Origin { host, port, secure, .. } = &self.origins[0];
         match ProxyUrl::Unset.choose((host, *port), *secure, env_var) {
             ProxyChoice::By(proxy, _) if self.resolver.is_system() => {
@@ -104,7 +107,7 @@ impl Context {
     /// Returns the port at which the internet reaches a listener on the port `bound`. If the HTTPS
     /// port is mapped to another, as in a container, the others presumably are too.
     pub(super) fn public_port(&self, bound: u16, standard: u16) -> u16 {
-        let https = self.subject.node().map(|node| node.server.proxy.port());
+        let https = self.target.node().map(|node| node.server.proxy.port());
         if self.origins.last().map(|origin| origin.port) == https { bound } else { standard }
     }
 }

@@ -4,7 +4,7 @@ use super::context::Context;
 use super::origin::Origin;
 use super::probe::connect;
 use super::{Outcome, Problem, caa, list};
-use crate::cli::local_node::reachable;
+use crate::cli::local_node::reachable_address;
 use pico_io::driver::resolver::resolve_blocking;
 use pico_io::driver::srv;
 use pico_io::sys::platform::Platform;
@@ -17,7 +17,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 /// Checks that the server's names resolve, that the challenge zones are delegated, and that
 /// CAA records allow the CA.
 pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
-    if let Some(skipped) = cx.behind_proxy() {
+    if let Some(skipped) = cx.skip_if_proxied() {
         return Ok(skipped);
     }
     let (mut found, mut origins) = (Vec::new(), cx.origins.clone());
@@ -33,7 +33,7 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
         found.push(format!("{} is {}", origin.name, list(&origin.addresses)));
         cx.origins.insert(1, origin);
     }
-    let node = cx.subject.node().filter(|node| node.get("acme.dns.bind-addr").is_some());
+    let node = cx.target.node().filter(|node| node.get("acme.dns.bind-addr").is_some());
     let wildcards = node.iter().flat_map(|node| node.acme_domains());
     for domain in wildcards.filter_map(|name| name.strip_prefix("*.")) {
         let zone = format!("_acme-challenge.{}", domain.trim_end_matches('.')).to_lowercase();
@@ -54,10 +54,10 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
 fn other_wildcards(cx: &Context) -> Result<Vec<Origin>, Problem> {
     let is_needed = |domain: &&str| {
         let is_below = |host: &String| host.split_once('.').is_some_and(|it| it.1 == *domain);
-        !is_below(&cx.public().name) && !cx.custom.hosts.iter().any(is_below)
+        !is_below(&cx.public_origin().name) && !cx.custom_domains.hosts.iter().any(is_below)
     };
     let domains = cx.acme_domains().filter_map(|name| name.strip_prefix("*."));
-    domains.filter(is_needed).map(|it| cx.public().for_wildcard(it, &cx.resolver)).collect()
+    domains.filter(is_needed).map(|it| cx.public_origin().for_wildcard(it, &cx.resolver)).collect()
 }
 
 /// Describes the delegation of `zone`, and returns the addresses of its servers.
@@ -66,13 +66,13 @@ fn delegation(cx: &Context, zone: &str, expected: &str) -> Result<(String, Vec<I
     let delegation = cx.resolver.delegation(zone);
     // A stopped node does not answer for its zone. The check of the ports reports that.
     if matches!(delegation, Ok(Delegation::Unanswered) | Err(_))
-        && cx.subject.node().is_some_and(|it| connect(reachable(it.server.admin)).is_err())
+        && cx.target.node().is_some_and(|it| connect(reachable_address(it.server.admin)).is_err())
     {
         return Ok((format!("{zone} cannot be checked until the node runs"), Vec::new()));
     }
     let cause = || {
         let addresses = cx.resolver.addresses(expected).ok()?;
-        addresses.iter().find_map(|ip| cx.obstacles().of_name_server(expected, *ip))
+        addresses.iter().find_map(|ip| cx.path_diagnostics().explain_name_server(expected, *ip))
     };
     let unanswered = |why: &dyn Display| {
         let fix = format!("open port 53 (UDP and TCP) in the firewall, and check {record}");
@@ -97,7 +97,7 @@ fn delegation(cx: &Context, zone: &str, expected: &str) -> Result<(String, Vec<I
         Delegation::Unanswered => Err(unanswered(&"SERVFAIL")),
         Delegation::Missing => Err(Problem::new(
             format!("{zone} is not delegated, so the CA cannot validate the wildcard"),
-            format!("create {record} If it exists, {PROPAGATION}"),
+            format!("create {record} If it exists, {PROPAGATION_HINT}"),
         )),
     }
 }
@@ -107,7 +107,7 @@ fn resolve(cx: &Context, host: &str, name: &str) -> Result<Vec<IpAddr>, Problem>
     let addresses = cx.resolver.addresses(host).map_err(|why| resolver_failed(host, &why))?;
     if addresses.is_empty() {
         let fix = format!("create the DNS record: {name}. A <the server's public address>");
-        let fix = format!("{}. If it exists, {PROPAGATION}", cx.subject.for_operator(&fix));
+        let fix = format!("{}. If it exists, {PROPAGATION_HINT}", cx.target.for_operator(&fix));
         return Err(Problem::new(format!("{name} does not resolve"), fix));
     }
     Ok(addresses)
@@ -254,7 +254,7 @@ fn explain_timeout(error: io::Error) -> io::Error {
     if error.kind() == io::ErrorKind::WouldBlock { io::ErrorKind::TimedOut.into() } else { error }
 }
 
-pub(super) const PROPAGATION: &str = "wait until DNS caches expire";
+pub(super) const PROPAGATION_HINT: &str = "wait until DNS caches expire";
 pub(super) const PORT: u16 = 53;
 /// Maximum number of a zone's name servers that are checked.
 const SERVERS_MAX: usize = 16;

@@ -13,22 +13,25 @@ use std::net::IpAddr;
 
 /// Checks the DNS records and the certificates of the custom domains.
 pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
-    if cx.behind_proxy().is_some() {
-        cx.custom.hosts.clear();
+    if cx.skip_if_proxied().is_some() {
+        cx.custom_domains.hosts.clear();
     } else if let Some(admin) = &mut cx.admin {
-        cx.custom.add_managed(admin)?;
+        cx.custom_domains.add_managed(admin)?;
     }
     // Without a public URL, the server's public addresses are unknown.
-    let is_needed = cx.subject.profile.public_url.is_some() && !cx.custom.hosts.is_empty();
+    let is_needed = cx.target.profile.public_url.is_some() && !cx.custom_domains.hosts.is_empty();
     let origins = cx.origins.iter().filter(|_| is_needed);
     let server: BTreeSet<_> =
         origins.flat_map(|it| cx.resolver.addresses(&it.host).unwrap_or_default()).collect();
-    let outcome = cx.custom.check(&Vec::from_iter(server), &cx.resolver)?;
-    if cx.behind_proxy().is_none() {
-        caa::check(cx, cx.custom.certificates.iter().take(LOOKUPS_MAX).map(|it| &*it.name))?;
+    let outcome = cx.custom_domains.check(&Vec::from_iter(server), &cx.resolver)?;
+    if cx.skip_if_proxied().is_none() {
+        caa::check(
+            cx,
+            cx.custom_domains.certificates.iter().take(LOOKUPS_MAX).map(|it| &*it.name),
+        )?;
     }
-    if let Some(front) = WebServer::of(&cx.subject) {
-        front.check_certificates(cx.custom.hosts.iter().take(LOOKUPS_MAX).cloned())?;
+    if let Some(front) = WebServer::detect(&cx.target) {
+        front.check_certificates(cx.custom_domains.hosts.iter().take(LOOKUPS_MAX).cloned())?;
     }
     Ok(outcome)
 }
@@ -82,8 +85,8 @@ impl Domains {
         let mut broken = broken.into_iter();
         if let Some((_, mut first)) = broken.next() {
             if broken.len() > 0 {
-                first.what =
-                    format!("{}. Also broken: {}", first.what, list(broken.map(|it| it.0)));
+                first.description =
+                    format!("{}. Also broken: {}", first.description, list(broken.map(|it| it.0)));
             }
             return Err(first);
         }

@@ -5,7 +5,7 @@ use super::{Outcome, Problem};
 
 /// Reports the callback URL, and checks that the provider responds and accepts the client.
 pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
-    let Some(node) = cx.subject.node() else {
+    let Some(node) = cx.target.node() else {
         return Ok(Outcome::Skipped("the configuration is on the server".into()));
     };
     let server = node.load().map_err(|why| Problem::new(why.0, "correct the configuration"))?;

@@ -10,13 +10,13 @@ mod context;
 mod dns;
 mod domains;
 mod login;
-mod obstacles;
 mod origin;
+mod path_diagnostics;
 mod ports;
 mod probe;
 mod public_ports;
 mod requests;
-mod subject;
+mod target;
 mod tunnel;
 mod web_server;
 
@@ -30,7 +30,7 @@ use pico_io::run::Failure;
 use pico_io::sys::platform::Platform;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use subject::{IDENTITY, Subject};
+use target::{IDENTITY, TargetServer};
 
 /// The result of a check that found no problem.
 enum Outcome {
@@ -44,7 +44,7 @@ enum Outcome {
 
 /// A failed check.
 struct Problem {
-    what: String,
+    description: String,
     fix: String,
 }
 
@@ -52,13 +52,13 @@ type Check = fn(&mut Context) -> Result<Outcome, Problem>;
 
 impl Problem {
     fn new(what: impl Into<String>, fix: impl Into<String>) -> Self {
-        Self { what: what.into(), fix: fix.into() }
+        Self { description: what.into(), fix: fix.into() }
     }
 
     /// Adds the likely cause, if there is one. Its fix comes first.
     fn caused_by(self, cause: Option<Self>) -> Self {
         let Some(cause) = cause else { return self };
-        let what = format!("{}. The likely cause is that {}", self.what, cause.what);
+        let what = format!("{}. The likely cause is that {}", self.description, cause.description);
         Self::new(what, format!("{}. Otherwise, {}", cause.fix, self.fix))
     }
 }
@@ -71,16 +71,16 @@ pub(super) fn command() -> Command {
         .args([
             local_node::argument().conflicts_with(Selection::FLAG),
             Selection::argument(),
-            option(DNS_SERVER, "IP[:PORT]", help).value_parser(dns_server),
+            option(DNS_SERVER_ARG, "IP[:PORT]", help).value_parser(dns_server),
         ])
         .args(tls::arguments().filter(|flag| IDENTITY.contains(&flag.get_id().as_str())))
 }
 
 pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
-    let subject = Subject::select(matches)?.with_tls(matches)?;
+    let subject = TargetServer::select(matches)?.with_tls(matches)?;
     log::write_stdout(&escape(&format!("Checking {}", subject.title())))?;
-    let resolver = Resolver::new::<P>(matches.get_one(DNS_SERVER).copied());
-    let is_behind = web_server::WebServer::of(&subject).is_some();
+    let resolver = Resolver::new::<P>(matches.get_one(DNS_SERVER_ARG).copied());
+    let is_behind = web_server::WebServer::detect(&subject).is_some();
     let mut cx = Context::new::<P>(subject, resolver)?;
     let all: &[(&str, Check)] = &[
         ("Config", config::check),
@@ -105,8 +105,8 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
             Ok(Outcome::Passed(text)) => print("ok", name, &text)?,
             Ok(Outcome::Skipped(text)) => print("skipped", name, &text)?,
             Ok(Outcome::Omitted) => continue,
-            Err(Problem { what, fix }) => {
-                print("FAILED", name, &what)?;
+            Err(Problem { description, fix }) => {
+                print("FAILED", name, &description)?;
                 print("", "Fix:", &fix)?;
                 let rest = if index + 1 < all.len() { "; later checks did not run" } else { "" };
                 return Err(io::Error::other(format!("the {name} check failed{rest}")).into());
@@ -127,7 +127,7 @@ fn list(items: impl IntoIterator<Item = impl ToString>) -> String {
 }
 
 const WEB_SERVER: &str = "Web server";
-const DNS_SERVER: &str = "dns-server";
+const DNS_SERVER_ARG: &str = "dns-server";
 
 const HELP: &str = "\
 Checks the node in pico.yaml if this machine has that file, and otherwise the server of the current

@@ -1,6 +1,6 @@
 //! One of the URLs at which `pico doctor` expects the server.
 
-use super::dns::{PROPAGATION, Resolver, resolver_failed};
+use super::dns::{PROPAGATION_HINT, Resolver, resolver_failed};
 use super::{Problem, list};
 use pico_io::config::Refusal;
 use pico_io::parse::address::{format_host_port, split_tls};
@@ -46,7 +46,7 @@ impl Origin {
             self.addresses.iter().map(move |ip| format!("{name}. {} {ip}", kind(ip)))
         });
         let fix =
-            format!("create the DNS records: {}. If they exist, {PROPAGATION}", list(records));
+            format!("create the DNS records: {}. If they exist, {PROPAGATION_HINT}", list(records));
         Err(Problem::new(what, fix))
     }
 

@@ -10,8 +10,8 @@ use std::net::SocketAddr;
 
 /// Checks that every address of the server accepts connections on every public port.
 pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
-    cx.obstacles().check_running()?;
-    if let Some(skipped) = cx.behind_proxy() {
+    cx.path_diagnostics().check_running()?;
+    if let Some(skipped) = cx.skip_if_proxied() {
         return Ok(skipped);
     }
     let mut targets: Vec<SocketAddr> = Vec::new();
@@ -19,9 +19,9 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
         targets.extend(addresses.iter().map(|ip| SocketAddr::from((*ip, *port))));
     }
     let mut plain = BTreeMap::new();
-    if let Some(port) = cx.obstacles().http_port {
+    if let Some(port) = cx.path_diagnostics().http_port {
         // The upstream port may have addresses of its own.
-        let proxies = cx.origins.iter().filter(|origin| origin.port == cx.public().port);
+        let proxies = cx.origins.iter().filter(|origin| origin.port == cx.public_origin().port);
         for Origin { addresses, host, .. } in proxies {
             plain.extend(addresses.iter().map(|ip| (SocketAddr::new(*ip, port), host.clone())));
         }
@@ -38,7 +38,7 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
             .contains(&why.kind());
         if !(target.is_ipv6() && is_unroutable && reached.iter().any(SocketAddr::is_ipv4)) {
             let what = format!("cannot connect to {target}: {why}");
-            let cause = cx.obstacles().of_connection(target);
+            let cause = cx.path_diagnostics().explain_connection(target);
             return Err(Problem::new(what, firewall_fix(cx, target, "TCP")).caused_by(cause));
         }
     }
@@ -46,7 +46,7 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
         origin.addresses.retain(|ip| reached.contains(&(*ip, origin.port).into()));
     }
     let mut found = format!("connected to {}", list(&reached));
-    let obstacles = cx.obstacles();
+    let obstacles = cx.path_diagnostics();
     for (target, host) in plain.iter().filter(|(target, _)| reached.contains(*target)) {
         obstacles.check_http(host, *target)?;
     }
@@ -61,7 +61,7 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
                 let host = cx.acme.as_ref().and_then(|acme| acme.name_server.as_deref());
                 let host = host.unwrap_or(zone.trim_start_matches("_acme-challenge."));
                 Problem::new(what, firewall_fix(cx, server, "UDP and TCP"))
-                    .caused_by(obstacles.of_name_server(host, server.ip()))
+                    .caused_by(obstacles.explain_name_server(host, server.ip()))
             })?;
         }
     }
@@ -72,7 +72,7 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
 }
 
 fn firewall_fix(cx: &Context, target: SocketAddr, protocols: &str) -> String {
-    cx.subject.for_operator(&format!(
+    cx.target.for_operator(&format!(
         "check that a node runs at {}, or correct the DNS record, and open port {} \
          ({protocols}) in the firewall",
         target.ip(),

@@ -20,7 +20,8 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
     }
     let mut tcp = all.iter().filter(|it| it.protocols.iter().any(|it| it == "tcp"));
     let numbers = [tcp.next(), tcp.next_back()].into_iter().flatten().map(|it| it.port);
-    let addresses = if cx.behind_proxy().is_some() { &[][..] } else { &cx.public().addresses };
+    let addresses =
+        if cx.skip_if_proxied().is_some() { &[][..] } else { &cx.public_origin().addresses };
     let targets =
         numbers.flat_map(|port| addresses.iter().map(move |ip| SocketAddr::new(*ip, port)));
     let targets: Vec<_> = targets.collect();
@@ -28,7 +29,7 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
         connect(*target).map_err(|why| {
             let fix = "open the range in proxy.ports (TCP and UDP) in the firewall and in any load \
                 balancer, and check the address in that key";
-            Problem::new(format!("cannot connect to {target}: {why}"), cx.subject.for_operator(fix))
+            Problem::new(format!("cannot connect to {target}: {why}"), cx.target.for_operator(fix))
         })?;
     }
     Ok(match (all.len(), targets.len()) {

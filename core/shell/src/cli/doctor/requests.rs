@@ -55,8 +55,8 @@ impl Requester {
 
 /// Fetches the ACME directory, as the node does.
 pub(super) fn get_directory(cx: &Context) -> Result<Response, Problem> {
-    let get = |key| cx.subject.node().and_then(|node| node.get(key));
-    let url = cx.subject.node().map_or("", LocalNode::acme_directory);
+    let get = |key| cx.target.node().and_then(|node| node.get(key));
+    let url = cx.target.node().map_or("", LocalNode::acme_directory);
     let problem = |why: String| {
         let fix = "allow outbound HTTPS, and check acme.directory and acme.root-cas";
         Problem::new(format!("cannot get the time from the CA at {url}: {why}"), fix)
@@ -76,7 +76,7 @@ pub(super) fn get_directory(cx: &Context) -> Result<Response, Problem> {
 
 pub(super) fn request_problem(cx: &Context, origin: &Origin, error: &Error) -> Problem {
     let what = format!("the request to {} failed: {error}", origin.url());
-    Problem::new(what, cx.subject.connection_fix(origin.port, "check the server's log"))
+    Problem::new(what, cx.target.connection_fix(origin.port, "check the server's log"))
 }
 
 pub(super) const NEEDS_MTLS: &str =

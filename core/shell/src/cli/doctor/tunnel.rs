@@ -2,7 +2,7 @@
 
 use super::context::Context;
 use super::requests::{NEEDS_MTLS, request_problem};
-use super::subject::Subject;
+use super::target::TargetServer;
 use super::web_server::{self, WebServer};
 use super::{Outcome, Problem};
 use crate::cli::demo::{Service, serve};
@@ -33,21 +33,20 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
     let Some(endpoint) = cx.endpoint.clone() else {
         return Ok(Outcome::Skipped("the token allows no temporary endpoint name".into()));
     };
-    let has_rules =
-        cx.subject.node().is_some_and(|it| it.get("upstream.auth.rules-file").is_some());
-    if has_rules && cx.subject.profile.token.is_none() {
+    let has_rules = cx.target.node().is_some_and(|it| it.get("upstream.auth.rules-file").is_some());
+    if has_rules && cx.target.profile.token.is_none() {
         return Ok(Outcome::Skipped("agents need a token from an identity provider".into()));
     }
     let server = &cx.origins[0];
     let address = server.addresses.first().filter(|_| !cx.resolver.is_system());
-    let tunnel = (cx.open_tunnel)(&cx.subject, &endpoint, address.copied(), &|| {
-        cx.obstacles().of_request(server)
+    let tunnel = (cx.open_tunnel)(&cx.target, &endpoint, address.copied(), &|| {
+        cx.path_diagnostics().explain_request(server)
     })?;
-    let profile = &cx.subject.profile;
+    let profile = &cx.target.profile;
     let bearer = profile.token.as_ref().map(|token| format!("Bearer {token}"));
     let mut headers = Vec::new();
     headers.extend(profile.public_url.is_none().then_some(("x-pico-endpoint", &*endpoint)));
-    let origin = cx.public().clone();
+    let origin = cx.public_origin().clone();
     let mut response = cx.requester.get(&origin, &headers);
     for _ in 0..RETRIES {
         let status = response.as_ref().map_or(0, |response| response.head.status.as_u16());
@@ -70,15 +69,15 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
         let what = format!("{} returned {}: {error}", origin.url(), head.status.as_u16());
         // The test service must not answer the probe.
         drop(tunnel);
-        let cause = cx.obstacles().of_request(&origin);
-        return Err(Problem::new(what, cx.subject.for_operator(fix)).caused_by(cause));
+        let cause = cx.path_diagnostics().explain_request(&origin);
+        return Err(Problem::new(what, cx.target.for_operator(fix)).caused_by(cause));
     }
-    if WebServer::of(&cx.subject).is_some() {
-        headers.extend(web_server::FORGED);
+    if WebServer::detect(&cx.target).is_some() {
+        headers.extend(web_server::FORGED_HEADERS);
         let response = cx.requester.get_path(&origin, "/forwarded", &headers);
         if let Some(Response { body, .. }) = response.ok().filter(|it| it.head.status == 200) {
             let only_client = cx
-                .subject
+                .target
                 .node()
                 .and_then(|it| it.get("proxy.forwarded-for"))
                 .is_some_and(|it| it.eq_ignore_ascii_case("client"));
@@ -96,14 +95,18 @@ pub(super) struct TestTunnel {
 }
 
 /// [`TestTunnel::open`] for one runtime.
-pub(super) type Open =
-    fn(&Subject, &str, Option<IpAddr>, &dyn Fn() -> Option<Problem>) -> Result<TestTunnel, Problem>;
+pub(super) type Open = fn(
+    &TargetServer,
+    &str,
+    Option<IpAddr>,
+    &dyn Fn() -> Option<Problem>,
+) -> Result<TestTunnel, Problem>;
 
 impl TestTunnel {
     /// Registers `endpoint` and waits until it is online. `address` replaces the DNS lookup of the
     /// server. `find_cause` explains a failure other than a rejection by a node.
     pub(super) fn open<P: Platform>(
-        subject: &Subject,
+        subject: &TargetServer,
         endpoint: &str,
         address: Option<IpAddr>,
         find_cause: &dyn Fn() -> Option<Problem>,
@@ -143,7 +146,7 @@ impl TestTunnel {
     }
 
     fn start<P: Platform>(
-        subject: &Subject,
+        subject: &TargetServer,
         endpoint: &str,
         address: Option<IpAddr>,
     ) -> Result<Self, Failure> {
@@ -178,7 +181,7 @@ impl TestTunnel {
         listener.host_header = HostHeader::Value(secret.clone());
         agent.settings.listeners = vec![listener];
         agent.report_gateways = true;
-        let _ = PresentedToken::of(&agent).explain();
+        let _ = PresentedToken::from_config(&agent).install_diagnosis();
         let (sender, log_events) = channel();
         let sink: LogSink = Arc::new(move |event| drop(sender.send(event)));
         let plan = Plan::new(agent, sink)?.with_authority(authority);

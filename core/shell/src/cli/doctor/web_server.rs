@@ -4,7 +4,7 @@
 use super::context::Context;
 use super::origin::Origin;
 use super::probe::connect;
-use super::subject::Subject;
+use super::target::TargetServer;
 use super::{Outcome, Problem, certificates};
 use http::Method;
 use pico_core::Reason;
@@ -21,8 +21,9 @@ use std::time::Duration;
 
 /// Checks that the web server in front of the node forwards its names.
 pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
-    cx.obstacles().check_running()?;
-    let Some(front) = WebServer::of(&cx.subject).filter(|_| cx.behind_proxy().is_none()) else {
+    cx.path_diagnostics().check_running()?;
+    let Some(front) = WebServer::detect(&cx.target).filter(|_| cx.skip_if_proxied().is_none())
+    else {
         return Ok(Outcome::Skipped("connections go through a proxy".into()));
     };
     front.check(&cx.origins, (cx.new_client)()).map_err(|problem| {
@@ -47,7 +48,7 @@ pub(super) struct WebServer {
 
 impl WebServer {
     /// Returns `None` unless the subject is a node that only a proxy on its machine can reach.
-    pub(super) fn of(subject: &Subject) -> Option<Self> {
+    pub(super) fn detect(subject: &TargetServer) -> Option<Self> {
         let local = subject.node()?;
         let (node, port) = (local.server.proxy, Origin::parse(&local.public_url()?).ok()?.port);
         let mut trusted = local.server.node.trusted_proxies.iter();
@@ -74,7 +75,7 @@ impl WebServer {
             let url = Url::parse(&(Origin { host, ..origin.clone() }.url() + "/pico-doctor"));
             let url = url.map_err(|why| Error::Io(io::Error::other(why)));
             let response = url.and_then(|url| client.send(Request::new(Method::GET, url)));
-            match self.obstacle(origin, &response)? {
+            match self.describe_foreign_response(origin, &response)? {
                 Some(evidence) => missing.push((origin, evidence)),
                 None => forwarded.push(origin),
             }
@@ -85,7 +86,7 @@ impl WebServer {
         if forwarded.is_empty() {
             if self.local_address().is_none() {
                 let what = format!("no web server listens on port {} of this machine", self.port);
-                return Err(Problem::new(what, RELOAD));
+                return Err(Problem::new(what, RELOAD_HINT));
             }
             return Ok(Outcome::Skipped("this machine cannot reach its public address".into()));
         }
@@ -115,7 +116,7 @@ impl WebServer {
     }
 
     /// Describes the response if it did not come from the node.
-    fn obstacle(
+    fn describe_foreign_response(
         &self,
         origin: &Origin,
         response: &Result<Response, Error>,
@@ -168,8 +169,8 @@ impl WebServer {
     }
 }
 
-/// Checks what the test service has received for a request with the [`FORGED`] headers. `received`
-/// has one line for each of them.
+/// Checks what the test service has received for a request with the [`FORGED_HEADERS`] headers.
+/// `received` has one line for each of them.
 pub(super) fn check_forwarding(
     received: &str,
     origin: &Origin,
@@ -187,7 +188,7 @@ pub(super) fn check_forwarding(
             && !origin.addresses.iter().any(IpAddr::is_loopback)
     };
     let client = addresses.rsplit(',').nth(usize::from(!only_client)).map(str::trim);
-    let is_forged = client.is_none_or(|it| it == FORGED[0].1 || is_missing(it));
+    let is_forged = client.is_none_or(|it| it == FORGED_HEADERS[0].1 || is_missing(it));
     let (what, directive) = if is_forged {
         ("X-Forwarded-For, so clients can forge their address", "X-Forwarded-For $remote_addr")
     } else if origin.secure && scheme.trim() != "https" {
@@ -223,18 +224,20 @@ fn not_forwarded(name: &str, evidence: &str, forwards_others: bool) -> Problem {
              another site needs the name, give Pico a subdomain such as tunnels.{name}"
         ),
         (false, _) if evidence == NO_CERTIFICATE => {
-            format!("{RELOAD}. If Caddy has the lines, its log shows why it gets no certificate")
+            format!(
+                "{RELOAD_HINT}. If Caddy has the lines, its log shows why it gets no certificate"
+            )
         }
-        (false, _) => RELOAD.into(),
+        (false, _) => RELOAD_HINT.into(),
     };
     Problem::new(format!("the web server does not forward {name} to the node: {evidence}"), fix)
 }
 
 /// The headers that a client could send to pose as another.
-pub(super) const FORGED: [(&str, &str); 2] =
+pub(super) const FORGED_HEADERS: [(&str, &str); 2] =
     [("x-forwarded-for", "192.0.2.1"), ("x-forwarded-proto", "http")];
-const RELOAD: &str = "add the lines that pico init has saved in pico-nginx.conf or pico.caddy to \
-    the web server's configuration, and reload it: sudo systemctl reload nginx (or caddy)";
+const RELOAD_HINT: &str = "add the lines that pico init has saved in pico-nginx.conf or pico.caddy \
+    to the web server's configuration, and reload it: sudo systemctl reload nginx (or caddy)";
 const NO_CERTIFICATE: &str = "it has no certificate for the name";
 /// The TLS `internal_error` alert.
 const INTERNAL_ERROR: u8 = 80;

@@ -23,15 +23,15 @@ pub(super) fn command() -> Command {
         .about("Connect a local port to a TCP endpoint")
         .after_help(FORWARD_KEYS.summary() + EXAMPLES)
         .after_long_help(format!("{NOTES}\n\n{EXAMPLES}"))
-        .arg(Arg::new(ENDPOINT).value_name("ENDPOINT").help("Name of the TCP endpoint"))
-        .arg(Arg::new(ADDR).value_name("PORT").help(addr))
-        .arg(flag(STDIO, stdio).requires(ENDPOINT).conflicts_with(ADDR))
+        .arg(Arg::new(ENDPOINT_ARG).value_name("ENDPOINT").help("Name of the TCP endpoint"))
+        .arg(Arg::new(ADDR_ARG).value_name("PORT").help(addr))
+        .arg(flag(STDIO_ARG, stdio).requires(ENDPOINT_ARG).conflicts_with(ADDR_ARG))
         .args(keys)
 }
 
 pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     let mut config = Forward::load(FORWARD_KEYS.sources(matches))?.0;
-    if let Some(endpoint) = endpoint(matches)?.filter(|_| matches.get_flag(STDIO)) {
+    if let Some(endpoint) = endpoint(matches)?.filter(|_| matches.get_flag(STDIO_ARG)) {
         config.warnings.iter().for_each(Warning::print);
         if let Some(profile) = &config.login_profile {
             log::write_stderr(&format!("using profile {} ({})", profile.name, profile.url));
@@ -51,18 +51,20 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
 /// Replaces the listeners with the one on the command line, if any. Fails if there is no listener.
 pub(super) fn set_listeners(config: &mut Forward, matches: &ArgMatches) -> Result<(), Refusal> {
     if let Some(endpoint) = endpoint(matches)? {
-        let addr = matches.get_one::<String>(ADDR).ok_or_else(|| Refusal(INCOMPLETE.into()))?;
+        let addr = matches
+            .get_one::<String>(ADDR_ARG)
+            .ok_or_else(|| Refusal(INCOMPLETE_MESSAGE.into()))?;
         let addr = local_addresses(addr).map_err(|why| Refusal(format!("PORT: {why}")))?;
         config.listeners = vec![(endpoint, addr)];
     }
     if config.listeners.is_empty() {
-        return Err(Refusal(INCOMPLETE.into()));
+        return Err(Refusal(INCOMPLETE_MESSAGE.into()));
     }
     Ok(())
 }
 
 fn endpoint(matches: &ArgMatches) -> Result<Option<EndpointId>, Refusal> {
-    let endpoint = matches.get_one::<String>(ENDPOINT).map(|name| tcp_endpoint(name));
+    let endpoint = matches.get_one::<String>(ENDPOINT_ARG).map(|name| tcp_endpoint(name));
     endpoint.transpose().map_err(|why| Refusal(format!("ENDPOINT: {why}")))
 }
 
@@ -72,12 +74,12 @@ fn full_name(config: &Forward, endpoint: &EndpointId) -> Option<String> {
     name.filter(|name| name != endpoint.as_str())
 }
 
-const ENDPOINT: &str = "endpoint";
-const ADDR: &str = "addr";
-const STDIO: &str = "stdio";
+const ENDPOINT_ARG: &str = "endpoint";
+const ADDR_ARG: &str = "addr";
+const STDIO_ARG: &str = "stdio";
 
-const INCOMPLETE: &str = "expected ENDPOINT PORT, ENDPOINT --stdio, or --config FILE with a list \
-    of listeners; see pico forward --help";
+const INCOMPLETE_MESSAGE: &str = "expected ENDPOINT PORT, ENDPOINT --stdio, or --config FILE with \
+    a list of listeners; see pico forward --help";
 
 const NOTES: &str = "\
 Each connection travels over its own WebSocket to the server's proxy port, so it passes HTTP load

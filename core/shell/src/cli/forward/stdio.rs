@@ -140,9 +140,9 @@ fn send_stdin(stream: &Stream) {
             #[cfg(unix)]
             reset_when_abandoned(stream);
         }
-        Err(Broken::Source) => stream.reset(),
+        Err(FailedSide::Source) => stream.reset(),
         // The connection has failed, or `fill_stdout` has ended the input.
-        Err(Broken::Sink) => {
+        Err(FailedSide::Sink) => {
             #[cfg(unix)]
             close_stdin();
         }
@@ -164,7 +164,7 @@ fn reset_when_abandoned(stream: &Stream) {
     }
 }
 
-fn fill_stdout(stream: &Stream) -> Result<(), Broken> {
+fn fill_stdout(stream: &Stream) -> Result<(), FailedSide> {
     copy(stream, io::stdout()).inspect_err(|_| stream.reset())?;
     // Do not wait for input from a person, or from a program that cannot see the end.
     if close_stdout().is_err() || io::stdin().is_terminal() {
@@ -174,22 +174,24 @@ fn fill_stdout(stream: &Stream) -> Result<(), Broken> {
 }
 
 /// The side of a copy that failed.
-enum Broken {
+enum FailedSide {
     Source,
     Sink,
 }
 
 /// Like [`io::copy`], but flushes each write, which an interactive protocol needs.
-fn copy(mut source: impl Read, mut sink: impl Write) -> Result<(), Broken> {
+fn copy(mut source: impl Read, mut sink: impl Write) -> Result<(), FailedSide> {
     let mut buffer = vec![0; READ_MAX];
     loop {
         let count = match source.read(&mut buffer) {
             Ok(0) => return Ok(()),
             Ok(count) => count,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-            Err(_) => return Err(Broken::Source),
+            Err(_) => return Err(FailedSide::Source),
         };
-        sink.write_all(&buffer[..count]).and_then(|()| sink.flush()).map_err(|_| Broken::Sink)?;
+        sink.write_all(&buffer[..count])
+            .and_then(|()| sink.flush())
+            .map_err(|_| FailedSide::Sink)?;
     }
 }
 

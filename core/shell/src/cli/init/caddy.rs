@@ -9,7 +9,7 @@ pub(super) fn files(plan: &Plan) -> Vec<NewFile> {
 }
 
 /// Returns the step that connects Caddy to the node.
-pub(super) fn step(plan: &Plan) -> String {
+pub(super) fn setup_step(plan: &Plan) -> String {
     format!(
         "\
 Add these lines at the top of /etc/caddy/Caddyfile ({FILE} has a copy). If that file

@@ -44,22 +44,26 @@ const KEY_FLAGS: [(&str, &str, &str); 12] = [
 ];
 
 pub(super) fn command() -> Command {
-    let domain = Arg::new(DOMAIN).value_name("DOMAIN").required(true).value_parser(domain);
+    let domain = Arg::new(DOMAIN_ARG).value_name("DOMAIN").required(true).value_parser(domain);
     Command::new("init")
         .about("Write the configuration and keys of a new server with automatic HTTPS")
         .after_help(format!("{EXAMPLES}\n\nUse --help to list the options for ports and the CA."))
         .after_long_help(format!("{NOTES}\n\n{EXAMPLES}"))
         .args([
             domain.help("Domain of the server; endpoints get the names under it"),
-            option(DIR, "DIR", "Directory for the files; /etc/pico sets up the systemd service")
-                .value_hint(ValueHint::DirPath)
-                .value_parser(super::new_path_parser())
-                .default_value("."),
-            flag(ACCEPT_TERMS, "Agree to the CA's terms of service").alias("acme.accept-terms"),
-            option(ADDRESS, "IP", "Public address for the DNS records [default: detected]")
+            option(
+                DIR_ARG,
+                "DIR",
+                "Directory for the files; /etc/pico sets up the systemd service",
+            )
+            .value_hint(ValueHint::DirPath)
+            .value_parser(super::new_path_parser())
+            .default_value("."),
+            flag(ACCEPT_TERMS_ARG, "Agree to the CA's terms of service").alias("acme.accept-terms"),
+            option(ADDRESS_ARG, "IP", "Public address for the DNS records [default: detected]")
                 .value_parser(value_parser!(IpAddr))
                 .action(ArgAction::Append),
-            option(WEB_SERVER, "NAME", "Program that has ports 80 and 443 [default: detected]")
+            option(WEB_SERVER_ARG, "NAME", "Program that has ports 80 and 443 [default: detected]")
                 .value_parser(WebServer::NAMES),
         ])
         .args(KEY_FLAGS.map(|(key, shown, help)| option(key, shown, help).hide_short_help(true)))
@@ -67,10 +71,14 @@ pub(super) fn command() -> Command {
         .mut_arg(PORTS, |ports| ports.long("ports").alias(PORTS).hide_short_help(false))
         .mut_arg(DNS_COMMAND, |command| command.conflicts_with(DNS_ADDRESS))
         .arg(
-            option(ISSUER_CA, "FILE", "Root certificate of a private CA, to include in invites")
-                .value_hint(ValueHint::FilePath)
-                .value_parser(super::path_parser())
-                .hide_short_help(true),
+            option(
+                ISSUER_CA_ARG,
+                "FILE",
+                "Root certificate of a private CA, to include in invites",
+            )
+            .value_hint(ValueHint::FilePath)
+            .value_parser(super::path_parser())
+            .hide_short_help(true),
         )
 }
 
@@ -80,9 +88,9 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     for name in [TOKEN_KEYS, CLUSTER_KEYS] {
         files.push(NewFile::secret(name, Key::new(process::random_bytes()?).reveal() + "\n"));
     }
-    if let Some(file) = matches.get_one::<PathBuf>(ISSUER_CA) {
+    if let Some(file) = matches.get_one::<PathBuf>(ISSUER_CA_ARG) {
         let all =
-            read_certificates(file).map_err(|why| Refusal(format!("--{ISSUER_CA}: {why}")))?;
+            read_certificates(file).map_err(|why| Refusal(format!("--{ISSUER_CA_ARG}: {why}")))?;
         if read_certificates(&plan.directory.join(CA_FILE_NAME)).ok().as_ref() != Some(&all) {
             files.push(NewFile::public(CA_FILE_NAME, to_pem(&all)));
         }
@@ -101,8 +109,8 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let owner = plan.is_system().then(files::service_user).transpose()?;
     // This precedes the questions, whose answers are checked as they are given.
     check_configuration(&plan, &files)?;
-    if plan.uses_acme() && !matches.get_flag(ACCEPT_TERMS) {
-        ask(&mut plan)?;
+    if plan.uses_acme() && !matches.get_flag(ACCEPT_TERMS_ARG) {
+        prompt_email_and_terms(&mut plan)?;
     }
     files.insert(0, NewFile::public(FILE_NAME, plan.configuration()));
     files::create(&plan.directory, &files, owner)?;
@@ -125,7 +133,7 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), Failure> {
         log::write_stderr(&format!(
             "warning: --{ACME_ROOT_CAS} verifies the CA's directory, and may not be the root of \
              the issued certificates, which users must trust; if it is not, save that root as {} \
-             (as --{ISSUER_CA} does)",
+             (as --{ISSUER_CA_ARG} does)",
             ca_file.display()
         ));
     }
@@ -156,28 +164,31 @@ fn plan(matches: &ArgMatches) -> Result<Plan, Failure> {
         let Some(text) = matches.get_one::<String>(key) else { continue };
         let flag =
             if [EMAIL, PORTS].contains(&key) { key.rsplit('.').next().unwrap_or(key) } else { key };
-        keys.insert(key, checked(key, text).map_err(|why| Refusal(format!("--{flag}: {why}")))?);
+        keys.insert(
+            key,
+            validate_value(key, text).map_err(|why| Refusal(format!("--{flag}: {why}")))?,
+        );
     }
-    let directory = matches.get_one::<PathBuf>(DIR).cloned().unwrap_or_default();
+    let directory = matches.get_one::<PathBuf>(DIR_ARG).cloned().unwrap_or_default();
     let directory = directory.canonicalize().or_else(|_| path::absolute(&directory))?;
     let directory: PathBuf = directory.components().collect();
     let text = directory.to_str().ok_or_else(|| "expected a path in UTF-8".to_owned());
-    text.and_then(check_literal).map_err(|why| Refusal(format!("--{DIR}: {why}")))?;
-    let given = matches.get_many::<IpAddr>(ADDRESS).unwrap_or_default();
+    text.and_then(check_literal).map_err(|why| Refusal(format!("--{DIR_ARG}: {why}")))?;
+    let given = matches.get_many::<IpAddr>(ADDRESS_ARG).unwrap_or_default();
     let mut addresses: Vec<_> = given.copied().collect();
     let mut behind_nat = public_address::behind_nat();
-    let domain = matches.get_one::<String>(DOMAIN).cloned().unwrap_or_default();
+    let domain = matches.get_one::<String>(DOMAIN_ARG).cloned().unwrap_or_default();
     let listeners = Listeners::read();
-    let web_server = match matches.get_one::<String>(WEB_SERVER) {
-        Some(name) => WebServer::named(name),
+    let web_server = match matches.get_one::<String>(WEB_SERVER_ARG) {
+        Some(name) => WebServer::from_name(name),
         None if keys.contains_key(PROXY_ADDRESS) => WebServer::None,
-        None if keys.contains_key(REDIRECT_ADDRESS) && listeners.on(HTTPS).is_empty() => {
+        None if keys.contains_key(REDIRECT_ADDRESS) && listeners.addresses_on(HTTPS).is_empty() => {
             WebServer::None
         }
         None => WebServer::detect(&listeners, &domain),
     };
     if web_server == WebServer::Nginx {
-        nginx::check_directory(&directory).map_err(|why| Refusal(format!("--{DIR}: {why}")))?;
+        nginx::check_directory(&directory).map_err(|why| Refusal(format!("--{DIR_ARG}: {why}")))?;
     }
     if addresses.is_empty() {
         addresses = public_address::detect();
@@ -206,7 +217,10 @@ fn choose_ports(
     let (proxy, redirect) = match web_server {
         WebServer::None => (format!(":{HTTPS}"), Some(format!(":{HTTP}"))),
         // Port 443 is the better choice if the other program has only port 80.
-        WebServer::Other if listeners.on(HTTPS).is_empty() && !listeners.on(HTTP).is_empty() => {
+        WebServer::Other
+            if listeners.addresses_on(HTTPS).is_empty()
+                && !listeners.addresses_on(HTTP).is_empty() =>
+        {
             (format!(":{HTTPS}"), None)
         }
         WebServer::Other => (format!(":{}", listeners.free_port(8443, 8444)), None),
@@ -235,7 +249,7 @@ fn choose_ports(
         if !keys.get(key).is_none_or(is_loopback) {
             return Err(Refusal(format!(
                 "--{key}: behind {name}, expected a loopback address such as 127.0.0.1:8001; for a \
-                 public port, pass --{WEB_SERVER} other"
+                 public port, pass --{WEB_SERVER_ARG} other"
             )));
         }
     }
@@ -243,7 +257,7 @@ fn choose_ports(
 }
 
 /// Checks a value as the server will, and returns the text for the configuration file.
-fn checked(key: &str, text: &str) -> Result<String, String> {
+fn validate_value(key: &str, text: &str) -> Result<String, String> {
     check_literal(text)?;
     SERVER_KEYS.check_value(key, text)?;
     if key.ends_with("-addr") && plan::port(text) == 0 {
@@ -271,13 +285,13 @@ fn check_literal(text: &str) -> Result<(), String> {
 }
 
 /// Asks for the email address and for agreement to the CA's terms, which has no default.
-fn ask(plan: &mut Plan) -> Result<(), Failure> {
+fn prompt_email_and_terms(plan: &mut Plan) -> Result<(), Failure> {
     let terms = match plan.keys.get(DIRECTORY) {
         Some(url) => format!("the terms of service of the CA at {url}"),
         None => "Let's Encrypt's Subscriber Agreement (https://letsencrypt.org/repository/)".into(),
     };
     let refusal = || {
-        let fix = format!("to agree, pass --{ACCEPT_TERMS}");
+        let fix = format!("to agree, pass --{ACCEPT_TERMS_ARG}");
         Refusal(format!("certificates require that you agree to {terms}; {fix}")).into()
     };
     if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
@@ -288,7 +302,7 @@ fn ask(plan: &mut Plan) -> Result<(), Failure> {
         if email.is_empty() {
             break;
         }
-        match checked(EMAIL, &email) {
+        match validate_value(EMAIL, &email) {
             Ok(email) => plan.keys.extend([(EMAIL, email)]),
             Err(why) => log::write_stderr(&why),
         }
@@ -305,12 +319,12 @@ fn domain(text: &str) -> Result<String, String> {
     }
 }
 
-const DOMAIN: &str = "domain";
-const DIR: &str = "dir";
-const ACCEPT_TERMS: &str = "accept-terms";
-const ADDRESS: &str = "address";
-const WEB_SERVER: &str = "web-server";
-const ISSUER_CA: &str = "issuer-ca";
+const DOMAIN_ARG: &str = "domain";
+const DIR_ARG: &str = "dir";
+const ACCEPT_TERMS_ARG: &str = "accept-terms";
+const ADDRESS_ARG: &str = "address";
+const WEB_SERVER_ARG: &str = "web-server";
+const ISSUER_CA_ARG: &str = "issuer-ca";
 const EMAIL: &str = "acme.email";
 const DIRECTORY: &str = "acme.directory";
 const ACME_ROOT_CAS: &str = "acme.root-cas";

@@ -17,16 +17,16 @@ pub(super) fn files(plan: &Plan) -> Vec<NewFile> {
         plan.export_directory().display()
     );
     vec![
-        NewFile::public(SERVERS, servers(plan)),
-        NewFile::public(PROXY, proxy(&plan.domain)),
+        NewFile::public(SERVERS_FILE, servers(plan)),
+        NewFile::public(PROXY_FILE, proxy(&plan.domain)),
         NewFile::public(PATH_UNIT, path_unit),
-        NewFile::public(SERVICE_UNIT, RELOAD.into()),
+        NewFile::public(SERVICE_UNIT, RELOAD_UNIT.into()),
     ]
 }
 
 /// Returns the step that connects nginx to the node. `status` is the command that lists the
 /// certificates.
-pub(super) fn step(plan: &Plan, status: &str) -> String {
+pub(super) fn setup_step(plan: &Plan, status: &str) -> String {
     let units = [PATH_UNIT, SERVICE_UNIT].map(|name| quoted(&plan.directory.join(name))).join(" ");
     format!(
         "\
@@ -35,7 +35,7 @@ Wait until both certificates are valid, because nginx does not start without the
      {status}
 
    Add these lines at the end of the http block in /etc/nginx/nginx.conf, so that your default
-   site stays the default ({SERVERS} has a copy):
+   site stays the default ({SERVERS_FILE} has a copy):
 
 {}
    Reload nginx now, and after each renewal:
@@ -57,9 +57,9 @@ pub(super) fn check_directory(directory: &Path) -> Result<(), String> {
 /// Returns the addresses for the `listen` directives of `port`. They are those of the existing
 /// sites: nginx ignores a server on all addresses where another server names the address.
 pub(super) fn addresses(listeners: &Listeners, port: u16, has_ipv6: bool) -> Vec<IpAddr> {
-    let mut all = listeners.on(port);
+    let mut all = listeners.addresses_on(port);
     if all.is_empty() {
-        all = listeners.on(if port == HTTP { HTTPS } else { HTTP });
+        all = listeners.addresses_on(if port == HTTP { HTTPS } else { HTTP });
         if all.is_empty() && has_ipv6 {
             all.push(Ipv6Addr::UNSPECIFIED.into());
         }
@@ -83,7 +83,7 @@ fn servers(plan: &Plan) -> String {
     };
     // Only this form of `http2` works both before and after nginx 1.25.1.
     let (http, https) = (listen(HTTP, ""), listen(HTTPS, " ssl http2"));
-    let (domain, proxy) = (&plan.domain, plan.directory.join(PROXY));
+    let (domain, proxy) = (&plan.domain, plan.directory.join(PROXY_FILE));
     let (node, redirect) = (plan.value(PROXY_ADDRESS), plan.value(REDIRECT_ADDRESS));
     let mut text = format!(
         "\
@@ -121,7 +121,7 @@ server {{
 fn proxy(domain: &str) -> String {
     let [http, grpc] = ["proxy", "grpc"].map(|module| {
         let mut text = String::new();
-        for (name, value) in HEADERS.into_iter().chain(REMOVED.map(|name| (name, "''"))) {
+        for (name, value) in HEADERS.into_iter().chain(REMOVED_HEADERS.map(|name| (name, "''"))) {
             let _ = writeln!(text, "{module}_set_header {name} {value};");
         }
         format!(
@@ -173,8 +173,8 @@ send_timeout 6m;
     )
 }
 
-const SERVERS: &str = "pico-nginx.conf";
-const PROXY: &str = "pico-nginx-proxy.conf";
+const SERVERS_FILE: &str = "pico-nginx.conf";
+const PROXY_FILE: &str = "pico-nginx-proxy.conf";
 const PATH_UNIT: &str = "pico-nginx.path";
 const SERVICE_UNIT: &str = "pico-nginx.service";
 
@@ -183,7 +183,7 @@ const HEADERS: [(&str, &str); 3] =
     [("Host", "$http_host"), ("X-Forwarded-For", "$remote_addr"), ("X-Forwarded-Proto", "$scheme")];
 /// The headers that a node accepts from a trusted proxy and that services commonly rely on. nginx
 /// cannot remove headers by prefix.
-const REMOVED: [&str; 16] = [
+const REMOVED_HEADERS: [&str; 16] = [
     "X-Forwarded-Host",
     "X-Forwarded-Port",
     "X-Forwarded-Prefix",
@@ -202,7 +202,7 @@ const REMOVED: [&str; 16] = [
     "Client-Cert-Chain",
 ];
 
-const RELOAD: &str = "\
+const RELOAD_UNIT: &str = "\
 [Unit]
 Description=Reload nginx after Pico has renewed a certificate
 

@@ -162,7 +162,7 @@ acme:
         } else {
             (format!("pico server --config {file}"), "pico".into(), config)
         };
-        let (records, ports, notes) = (self.records(), self.ports(), self.notes());
+        let (records, ports, notes) = (self.dns_records(), self.ports(), self.notes());
         let at_boot = if self.is_system() {
             String::new()
         } else {
@@ -170,11 +170,12 @@ acme:
         };
         let status = format!("{pico} status certificates{config}");
         let (connect, last) = match self.web_server {
-            WebServer::Nginx => (format!("3. {}\n", nginx::step(self, &status)), 4),
-            WebServer::Caddy => (format!("3. {}\n", caddy::step(self)), 4),
+            WebServer::Nginx => (format!("3. {}\n", nginx::setup_step(self, &status)), 4),
+            WebServer::Caddy => (format!("3. {}\n", caddy::setup_step(self)), 4),
             WebServer::None | WebServer::Other => (String::new(), 3),
         };
-        let (domain, placement, second_node) = (&self.domain, self.placement(), self.second_node());
+        let (domain, placement, second_node) =
+            (&self.domain, self.describe_web_server_setup(), self.second_node());
         format!(
             "\
 Wrote {names} to {directory}.
@@ -198,7 +199,7 @@ Wrote {names} to {directory}.
     }
 
     /// Explains how Pico shares the machine with a web server.
-    fn placement(&self) -> String {
+    fn describe_web_server_setup(&self) -> String {
         let Some(name) = self.web_server.proxy_name() else {
             if self.web_server == WebServer::None {
                 return String::new();
@@ -234,7 +235,7 @@ To add a second node, which shares the certificates and accepts the same invites
     }
 
     /// Formats the DNS records as in a zone file.
-    fn records(&self) -> String {
+    fn dns_records(&self) -> String {
         let domain = &self.domain;
         let record = |ip: &IpAddr| (if ip.is_ipv4() { "A" } else { "AAAA" }, ip.to_string());
         let mut addresses: Vec<_> = self.addresses.iter().map(record).collect();

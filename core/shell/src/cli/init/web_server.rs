@@ -24,7 +24,7 @@ impl WebServer {
     /// The values of the flag. Without it, the web server is detected.
     pub(super) const NAMES: [&str; 4] = ["nginx", "caddy", "other", "none"];
 
-    pub(super) fn named(name: &str) -> Self {
+    pub(super) fn from_name(name: &str) -> Self {
         match name {
             "nginx" => Self::Nginx,
             "caddy" => Self::Caddy,
@@ -37,7 +37,7 @@ impl WebServer {
     /// root, and so is whether a port below 1024 can be bound.
     pub(super) fn detect(listeners: &Listeners, domain: &str) -> Self {
         let [http, https] = [HTTP, HTTPS].map(|port| {
-            let ip = *listeners.on(port).first()?;
+            let ip = *listeners.addresses_on(port).first()?;
             Some(server_header((ip, port).into(), domain).unwrap_or_default())
         });
         let is_nginx = |name: &str| name.starts_with("nginx") || name.starts_with("openresty");
@@ -68,23 +68,23 @@ impl Listeners {
             return Self(all.into_iter().filter(|it| connect(*it).is_some()).collect());
         };
         table += &fs::read_to_string("/proc/net/tcp6").unwrap_or_default();
-        Self(table.lines().filter_map(listener).collect())
+        Self(table.lines().filter_map(parse_listener).collect())
     }
 
     /// Returns the addresses on which `port` is in use, with IPv4 first.
-    pub(super) fn on(&self, port: u16) -> Vec<IpAddr> {
+    pub(super) fn addresses_on(&self, port: u16) -> Vec<IpAddr> {
         self.0.iter().filter(|it| it.port() == port).map(SocketAddr::ip).collect()
     }
 
     /// Returns `preferred`, or else the first free port from `next` on.
     pub(super) fn free_port(&self, preferred: u16, next: u16) -> u16 {
         let mut ports = [preferred].into_iter().chain(next..u16::MAX);
-        ports.find(|port| self.on(*port).is_empty()).unwrap_or(preferred)
+        ports.find(|port| self.addresses_on(*port).is_empty()).unwrap_or(preferred)
     }
 }
 
 /// Parses a line of `/proc/net/tcp` or `tcp6`, in which an address consists of native 32-bit words.
-fn listener(line: &str) -> Option<SocketAddr> {
+fn parse_listener(line: &str) -> Option<SocketAddr> {
     let mut fields = line.split_whitespace();
     let ((hex, port), state) = (fields.nth(1)?.split_once(':')?, fields.nth(1)?);
     let mut bytes = Vec::new();

@@ -1,8 +1,8 @@
 //! `pico status audit`.
 
 use super::output::{self, Row, time};
-use super::requests::pages;
-use super::{action, row_limit, tenant_filter};
+use super::requests::fetch_pages;
+use super::{api_command, row_limit, tenant_filter};
 use crate::cli::admin::Session;
 use crate::cli::flag;
 use clap::{ArgMatches, Command};
@@ -12,7 +12,7 @@ use pico_io::run::Failure;
 pub(in crate::cli) fn command() -> Command {
     let limit = row_limit().help("Maximum number of rows").default_value("100");
     let watch = flag("watch", "Refresh every two seconds until Ctrl-C");
-    action("audit", "List recent changes and who made them", [tenant_filter(), limit, watch])
+    api_command("audit", "List recent changes and who made them", [tenant_filter(), limit, watch])
         .after_help("Example:\n  pico status audit --tenant acme")
 }
 
@@ -21,7 +21,7 @@ pub(in crate::cli) fn fetch(
     matches: &ArgMatches,
     session: &mut Session,
 ) -> Result<String, Failure> {
-    let page = pages(session, ("/status/audit", AuditEntry::KEY), &["tenant"], matches)?;
+    let page = fetch_pages(session, ("/status/audit", AuditEntry::KEY), &["tenant"], matches)?;
     Ok(if matches.get_flag("json") {
         format!("{page:#}")
     } else {

@@ -2,7 +2,7 @@
 
 use super::backup_file::{self, Writer};
 use super::requests::{call, collect_warnings, parse, warn, warnings};
-use super::{action, operand, output};
+use super::{api_command, output, positional_arg};
 use crate::cli::admin::Session;
 use crate::cli::{flag, new_path_parser, path_parser};
 use clap::{ArgMatches, Command, ValueHint};
@@ -23,10 +23,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// The lowest version of each record that a backup must contain.
-type Required = BTreeMap<(Kind, Arc<[u8]>), u64>;
+type RequiredVersions = BTreeMap<(Kind, Arc<[u8]>), u64>;
 
 pub(super) fn commands() -> [Command; 2] {
-    let file = |help| operand("file", help).value_hint(ValueHint::FilePath);
+    let file = |help| positional_arg("file", help).value_hint(ValueHint::FilePath);
     let force = flag("force", "Replace the file even if it has data that the node lacks");
     let save =
         [file("File to write, or - for standard output").value_parser(new_path_parser()), force];
@@ -34,8 +34,8 @@ pub(super) fn commands() -> [Command; 2] {
     let restore =
         [file("File from pico backup, or - for standard input").value_parser(path_parser()), check];
     [
-        action("backup", "Save a running cluster's state to a file", save).after_help(HELP),
-        action("restore", "Merge a backup into a running cluster", restore).after_help(HELP),
+        api_command("backup", "Save a running cluster's state to a file", save).after_help(HELP),
+        api_command("restore", "Merge a backup into a running cluster", restore).after_help(HELP),
     ]
 }
 
@@ -45,12 +45,12 @@ pub(super) fn save(matches: &ArgMatches, session: &mut Session) -> Result<(), Fa
             let why = "a backup contains private keys; name a file, or redirect the output";
             return Err(Refusal(why.into()).into());
         }
-        warnings(&export(session, &mut io::stdout(), Required::new())?).for_each(warn);
+        warnings(&export(session, &mut io::stdout(), RequiredVersions::new())?).for_each(warn);
         return Ok(());
     };
     let name = path.display();
     let is_replacing = path.is_file() && !matches.get_flag("force");
-    let required = is_replacing.then_some(path).and_then(lasting_records).unwrap_or_default();
+    let required = is_replacing.then_some(path).and_then(required_records).unwrap_or_default();
     let summary = replace_file(path, |file| export(session, file, required))
         .map_err(|why| io::Error::other(format!("cannot save {name}: {why}")))?;
     let text = format!("Saved {} records to {name}. Keep the file secret.", summary["records"]);
@@ -98,7 +98,7 @@ fn load(matches: &ArgMatches) -> Result<Vec<Value>, Refusal> {
 
 /// Returns the records of an intact backup that any later backup of its cluster also has. Even a
 /// deletion leaves a record, so only a node that is behind or has lost its state lacks one.
-fn lasting_records(path: &Path) -> Option<Required> {
+fn required_records(path: &Path) -> Option<RequiredVersions> {
     let pages = backup_file::read(&mut File::open(path).ok()?).ok()?;
     let (all, now) = (pages.iter().flat_map(backup_file::records).flatten(), Clock::unix_now());
     let lasting = all.filter(|it| it.expires.as_unix() > now && !is_bookkeeping(it));
@@ -112,7 +112,11 @@ fn file(matches: &ArgMatches) -> Option<&Path> {
 }
 
 /// Writes all pages, and returns the output of `--json`.
-fn export(session: &mut Session, out: &mut dyn Write, mut required: Required) -> io::Result<Value> {
+fn export(
+    session: &mut Session,
+    out: &mut dyn Write,
+    mut required: RequiredVersions,
+) -> io::Result<Value> {
     let mut writer = Writer::start(out)?;
     let (mut after, mut records, mut notes) = (None, 0, Vec::new());
     loop {
@@ -129,7 +133,7 @@ fn export(session: &mut Session, out: &mut dyn Write, mut required: Required) ->
         (records, after) = (records + page.count, page.next);
         if after.is_none() {
             if !required.is_empty() {
-                return Err(io::Error::other(format!("{} {BEHIND}", required.len())));
+                return Err(io::Error::other(format!("{} {NODE_BEHIND_MESSAGE}", required.len())));
             }
             return writer.finish().map(|()| json!({ "records": records, "warnings": notes }));
         }
@@ -162,8 +166,9 @@ fn replace_file<T>(path: &Path, fill: impl FnOnce(&mut File) -> io::Result<T>) -
 /// How far the usage of a healthy node can lag behind that of another.
 const USAGE_LAG_MILLIS: u64 = 60_000;
 
-const BEHIND: &str = "of the file's records are missing or older on this node, which may have lost \
-    its state or belong to another cluster; back up another node, name another file, or pass --force";
+const NODE_BEHIND_MESSAGE: &str = "of the file's records are missing or older on this node, which \
+    may have lost its state or belong to another cluster; back up another node, name another file, \
+    or pass --force";
 const HELP: &str = "\
 A backup contains tenants, credentials, rules, domains, usage, the audit log, revocations, and
 certificates with their private keys. It is not encrypted. Save the configuration and key files

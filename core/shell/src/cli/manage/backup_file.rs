@@ -43,17 +43,17 @@ pub(super) fn read(input: &mut dyn Read) -> io::Result<Vec<Value>> {
     let mut bytes = Vec::new();
     input.take(HEADER_MAX_BYTES).read_to_end(&mut bytes)?;
     if !String::from_utf8_lossy(&bytes).replace('\0', "").contains(FORMAT_KEY) {
-        return Err(io::Error::other(FOREIGN));
+        return Err(io::Error::other(NOT_A_BACKUP_MESSAGE));
     }
     input.read_to_end(&mut bytes)?;
-    let text = text::decode(&bytes).map_err(|_| io::Error::other(DAMAGED))?;
+    let text = text::decode(&bytes).map_err(|_| io::Error::other(DAMAGED_MESSAGE))?;
     drop(bytes);
     let mut lines = text.split(['\r', '\n']).map(str::trim).filter(|line| !line.is_empty());
     let mut hash = Context::new(&SHA256);
     match parse_line(lines.next(), &mut hash)[FORMAT_KEY].as_u64() {
         Some(FORMAT) => {}
-        Some(_) => return Err(io::Error::other(NEWER)),
-        None => return Err(io::Error::other(FOREIGN)),
+        Some(_) => return Err(io::Error::other(NEWER_VERSION_MESSAGE)),
+        None => return Err(io::Error::other(NOT_A_BACKUP_MESSAGE)),
     }
     let mut pages: Vec<Value> = Vec::new();
     while pages.last().is_none_or(|page| !page["next"].is_null()) {
@@ -63,13 +63,13 @@ pub(super) fn read(input: &mut dyn Read) -> io::Result<Vec<Value>> {
     }
     let expected = trailer(hash.clone());
     if parse_line(lines.next(), &mut hash) != expected || lines.next().is_some() {
-        return Err(io::Error::other(DAMAGED));
+        return Err(io::Error::other(DAMAGED_MESSAGE));
     }
     Ok(pages)
 }
 
 pub(super) fn records(page: &Value) -> io::Result<Vec<Record>> {
-    let page = BackupPage::deserialize(page).map_err(|_| io::Error::other(DAMAGED))?;
+    let page = BackupPage::deserialize(page).map_err(|_| io::Error::other(DAMAGED_MESSAGE))?;
     decode_page(&page).map_err(io::Error::other)
 }
 
@@ -90,6 +90,7 @@ const FORMAT: u64 = 1;
 const LINE_MAX_BYTES: usize = 1 << 20;
 const HEADER_MAX_BYTES: u64 = 256;
 
-const FOREIGN: &str = "expected a file from pico backup";
-const NEWER: &str = "the backup is from a newer version of Pico; upgrade to restore it";
-const DAMAGED: &str = "the backup is truncated or damaged";
+const NOT_A_BACKUP_MESSAGE: &str = "expected a file from pico backup";
+const NEWER_VERSION_MESSAGE: &str =
+    "the backup is from a newer version of Pico; upgrade to restore it";
+const DAMAGED_MESSAGE: &str = "the backup is truncated or damaged";

@@ -2,7 +2,7 @@
 
 use super::output::{self, Row, details, time};
 use super::requests::{call, get, parse, update, warn};
-use super::{action, group, list, operand, text};
+use super::{api_command, command_group, list, positional_arg, text};
 use crate::cli::admin::Session;
 use crate::cli::token::{lifetime, pattern};
 use crate::cli::{flag, option};
@@ -18,8 +18,8 @@ use std::io::{self, IsTerminal as _};
 use std::time::Duration;
 
 pub(super) fn command() -> Command {
-    let tenant = || operand("tenant", "Name of the tenant").value_parser(tenant_name);
-    let id = || operand("id", "ID of the credential").value_parser(credential_id);
+    let tenant = || positional_arg("tenant", "Name of the tenant").value_parser(tenant_name);
+    let id = || positional_arg("id", "ID of the credential").value_parser(credential_id);
     let description = || option("description", "TEXT", "What the credential is used for");
     let create = [
         tenant(),
@@ -42,23 +42,23 @@ pub(super) fn command() -> Command {
         .value_parser(|it: &str| (it != "never").then(|| lifetime(it)).transpose());
     let changes = ArgGroup::new("changes").args(["description", "lifetime"]);
     let actions = [
-        action("create", "Create a credential, and print its token once", create),
+        api_command("create", "Create a credential, and print its token once", create),
         list(
             "List a tenant's credentials and their last use",
             tenant(),
             &["active", "expired", "revoked"],
         ),
-        action("show", "Show a credential, without its token", [tenant(), id()]),
-        action(
+        api_command("show", "Show a credential, without its token", [tenant(), id()]),
+        api_command(
             "set",
             "Extend or describe a credential",
             [tenant(), id(), description(), extension],
         )
         .group(changes.required(true).multiple(true)),
-        action("delete", "Delete a credential, and close its tunnels", [tenant(), id()])
+        api_command("delete", "Delete a credential, and close its tunnels", [tenant(), id()])
             .alias("revoke"),
     ];
-    group(("credential", "Create and delete the tokens of a tenant"), HELP, actions)
+    command_group(("credential", "Create and delete the tokens of a tenant"), HELP, actions)
 }
 
 pub(super) fn run(verb: &str, matches: &ArgMatches, session: &mut Session) -> Result<(), Failure> {

@@ -2,7 +2,7 @@
 
 use super::output::{self, Row, details};
 use super::requests::{find, get, parse, replace, warn_if_unchanged};
-use super::{action, group, list, operand, tenant_filter, text};
+use super::{api_command, command_group, list, positional_arg, tenant_filter, text};
 use crate::cli::admin::Session;
 use crate::cli::flag;
 use crate::cli::table::Table;
@@ -16,21 +16,26 @@ use serde_json::{Value, json};
 use std::io;
 
 pub(super) fn command() -> Command {
-    let host = || operand("host", "The domain, such as api.example.org or '*.example.org'");
-    let endpoint = operand("endpoint", "Full name of the endpoint, such as acme-api");
+    let host = || positional_arg("host", "The domain, such as api.example.org or '*.example.org'");
+    let endpoint = positional_arg("endpoint", "Full name of the endpoint, such as acme-api");
     let take = flag("move", "Take the domain even if it serves another tenant");
     let actions = [
-        action("add", "Add a domain, or move it to another endpoint", [host(), endpoint, take])
-            .aliases(["set", "update"]),
+        api_command(
+            "add",
+            "Add a domain, or move it to another endpoint",
+            [host(), endpoint, take],
+        )
+        .aliases(["set", "update"]),
         list(
             "List the domains and their status",
             tenant_filter(),
             &["active", "pending", "failed"],
         ),
-        action("show", "Show a domain's status and missing DNS records", [host()]).alias("status"),
-        action("remove", "Remove a domain", [host()]),
+        api_command("show", "Show a domain's status and missing DNS records", [host()])
+            .alias("status"),
+        api_command("remove", "Remove a domain", [host()]),
     ];
-    group(("domain", "Serve an endpoint on a custom domain"), HELP, actions)
+    command_group(("domain", "Serve an endpoint on a custom domain"), HELP, actions)
 }
 
 pub(super) fn run(verb: &str, matches: &ArgMatches, session: &mut Session) -> Result<(), Failure> {
@@ -47,7 +52,7 @@ pub(super) fn run(verb: &str, matches: &ArgMatches, session: &mut Session) -> Re
     let domain: Domain = parse(&response)?;
     let (mut text, mut records) = (details(&domain), Table::new(&["NAME", "TYPE", "VALUE"]));
     for record in domain.missing_records {
-        records.row([record.name, record.kind, record.value]);
+        records.add_row([record.name, record.kind, record.value]);
     }
     if records.len() > 0 {
         // People copy these values, so they must not be truncated.

@@ -46,7 +46,7 @@ pub(super) fn run<P: Platform>(name: &str, matches: &ArgMatches) -> Result<(), F
 }
 
 /// Defines the command for a type of object, whose subcommands share the notes in `help`.
-fn group(
+fn command_group(
     (name, about): (&'static str, &'static str),
     help: &'static str,
     actions: impl IntoIterator<Item = Command>,
@@ -57,7 +57,7 @@ fn group(
 }
 
 /// Defines a command that calls a node.
-fn action(
+fn api_command(
     name: &'static str,
     about: &'static str,
     arguments: impl IntoIterator<Item = Arg>,
@@ -73,7 +73,7 @@ fn action(
 }
 
 /// Defines a required positional argument.
-fn operand(id: &'static str, help: &'static str) -> Arg {
+fn positional_arg(id: &'static str, help: &'static str) -> Arg {
     let argument = Arg::new(id).value_name(id.to_uppercase()).required(true).help(help);
     argument.value_parser(NonEmptyStringValueParser::new())
 }
@@ -86,7 +86,7 @@ fn tenant_filter() -> Arg {
 fn list(about: &'static str, selector: Arg, states: &[&'static str]) -> Command {
     let prefix = option("prefix", "TEXT", "Show only names that start with this text");
     let state = option("state", "STATE", "Show only this state").value_parser(states.to_vec());
-    action("list", about, [selector, prefix, state, row_limit()])
+    api_command("list", about, [selector, prefix, state, row_limit()])
 }
 
 fn row_limit() -> Arg {
@@ -100,7 +100,7 @@ fn text<'a>(matches: &'a ArgMatches, id: &str) -> Option<&'a str> {
 }
 
 /// Returns the values of a repeatable flag.
-fn texts<'a>(matches: &'a ArgMatches, id: &str) -> Vec<&'a str> {
+fn flag_values<'a>(matches: &'a ArgMatches, id: &str) -> Vec<&'a str> {
     matches.get_many::<String>(id).unwrap_or_default().map(String::as_str).collect()
 }
 

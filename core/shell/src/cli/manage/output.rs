@@ -43,7 +43,7 @@ pub(super) fn list<T: Row>(
     filters: &[&str],
     matches: &ArgMatches,
 ) -> Result<(), Failure> {
-    let page = requests::pages(
+    let page = requests::fetch_pages(
         session,
         (path, T::KEY),
         &[filters, &["prefix", "state"]].concat(),
@@ -76,7 +76,7 @@ pub(super) fn delete(
 pub(super) fn table<T: Row>(page: &Value) -> io::Result<String> {
     let mut table = Table::new(T::COLUMNS).with_optional_columns(T::OPTIONAL);
     for item in parse::<Vec<T>>(&page[T::KEY])? {
-        table.row(item.cells());
+        table.add_row(item.cells());
     }
     let more = if page["next"].is_null() { "" } else { "Raise --limit to see more." };
     Ok(if table.len() == 0 { format!("No {}.", T::KEY) } else { table.text(width()) + more })

@@ -2,7 +2,7 @@
 
 use super::output::{self, Row};
 use super::requests::{call, get};
-use super::{action, group, list, operand, tenant_filter, text};
+use super::{api_command, command_group, list, positional_arg, tenant_filter, text};
 use crate::cli::admin::Session;
 use crate::cli::flag;
 use clap::{ArgMatches, Command};
@@ -13,25 +13,25 @@ use serde_json::{Value, json};
 use std::io;
 
 pub(super) fn command() -> Command {
-    let port = || operand(NUMBER, "The port number").value_parser(number);
+    let port = || positional_arg(NUMBER_ARG, "The port number").value_parser(number);
     let add = [
-        operand("endpoint", "Full name of the endpoint, such as acme-db"),
+        positional_arg("endpoint", "Full name of the endpoint, such as acme-db"),
         port().required(false).help("The port number [default: chosen by the server]"),
         flag("tcp", "Open the port for TCP, which is the default without --udp"),
         flag("udp", "Open the port for UDP"),
         flag("force", "Take a port that is resting or has another holder (operators only)"),
     ];
     let actions = [
-        action("add", "Give an endpoint a port, unless it has one", add),
+        api_command("add", "Give an endpoint a port, unless it has one", add),
         list("List the ports and their status", tenant_filter(), &["active", "failed"]),
-        action("show", "Show a port's addresses and status", [port()]).alias("status"),
-        action("delete", "Close a port", [port()]),
+        api_command("show", "Show a port's addresses and status", [port()]).alias("status"),
+        api_command("delete", "Close a port", [port()]),
     ];
-    group(("port", "Open a public port for a TCP or UDP endpoint"), HELP, actions)
+    command_group(("port", "Open a public port for a TCP or UDP endpoint"), HELP, actions)
 }
 
 pub(super) fn run(verb: &str, matches: &ArgMatches, session: &mut Session) -> Result<(), Failure> {
-    let given = matches.try_get_one::<u16>(NUMBER).ok().flatten();
+    let given = matches.try_get_one::<u16>(NUMBER_ARG).ok().flatten();
     let number = given.copied().unwrap_or_default();
     let target = format!("/ports/{number}");
     let response = match verb {
@@ -84,7 +84,7 @@ impl Row for Port {
     }
 }
 
-const NUMBER: &str = "number";
+const NUMBER_ARG: &str = "number";
 const TOO_OLD: &str =
     "the node has no public ports; the operator must upgrade all nodes to 0.1.4 or later";
 

@@ -80,7 +80,7 @@ pub(in crate::cli) fn ensure_tenant(
 
 /// Fetches up to `--limit` items of a list, and returns them as one page. The items are under
 /// `key`, and the flags in `filters` become query parameters.
-pub(super) fn pages(
+pub(super) fn fetch_pages(
     session: &mut Session,
     (path, key): (&str, &str),
     filters: &[&str],
@@ -116,7 +116,7 @@ pub(super) fn pages(
 }
 
 pub(in crate::cli) fn parse<'a, T: Deserialize<'a>>(json: &'a Value) -> io::Result<T> {
-    T::deserialize(json).map_err(|_| io::Error::other(UNEXPECTED))
+    T::deserialize(json).map_err(|_| io::Error::other(UNEXPECTED_MESSAGE))
 }
 
 /// Adds the warnings of a response that `all` does not contain yet.
@@ -150,14 +150,15 @@ fn send(
     if result.as_ref().is_err_and(is_missing)
         && session.get("/tenants?limit=1").as_ref().is_err_and(is_missing)
     {
-        return Err(io::Error::other(UNSUPPORTED));
+        return Err(io::Error::other(UNSUPPORTED_MESSAGE));
     }
     let json = serde_json::from_str(&result?).ok().filter(Value::is_object);
-    json.ok_or_else(|| io::Error::other(UNEXPECTED))
+    json.ok_or_else(|| io::Error::other(UNEXPECTED_MESSAGE))
 }
 
 /// The number of items per request.
 const PAGE_ITEMS: usize = 100;
 
-const UNSUPPORTED: &str = "the node has no management API; upgrade it to Pico 0.1.3 or later";
-const UNEXPECTED: &str = "unexpected response; check that --url points to an admin port";
+const UNSUPPORTED_MESSAGE: &str =
+    "the node has no management API; upgrade it to Pico 0.1.3 or later";
+const UNEXPECTED_MESSAGE: &str = "unexpected response; check that --url points to an admin port";

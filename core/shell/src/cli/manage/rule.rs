@@ -2,7 +2,7 @@
 
 use super::output::{self, Row};
 use super::requests::{find, get, parse, replace, warn, warn_if_unchanged};
-use super::{action, group, list, operand, tenant_filter, text, texts};
+use super::{api_command, command_group, flag_values, list, positional_arg, tenant_filter, text};
 use crate::cli::admin::Session;
 use crate::cli::{flag, option};
 use clap::builder::NonEmptyStringValueParser;
@@ -19,20 +19,20 @@ use std::io::{self, IsTerminal as _};
 
 pub(super) fn command() -> Command {
     let endpoint =
-        || operand("endpoint", "An endpoint, or 'NAME-*' for those without their own rule");
+        || positional_arg("endpoint", "An endpoint, or 'NAME-*' for those without their own rule");
     let ids = settings().map(|it| it.get_id().clone());
     let about = "Create a rule, or change some of its keys";
-    let set = action("set", about, [endpoint()].into_iter().chain(settings()))
+    let set = api_command("set", about, [endpoint()].into_iter().chain(settings()))
         .aliases(["create", "add"])
         .override_usage("pico rule set <ENDPOINT> <OPTIONS>")
         .group(ArgGroup::new("keys").args(ids).required(true).multiple(true));
     let actions = [
         set,
         list("List the rules", tenant_filter(), &["active", "overridden", "conflict"]),
-        action("show", "Show a rule, without its passwords", [endpoint()]),
-        action("delete", "Delete a rule with all its restrictions", [endpoint()]),
+        api_command("show", "Show a rule, without its passwords", [endpoint()]),
+        api_command("delete", "Delete a rule with all its restrictions", [endpoint()]),
     ];
-    group(
+    command_group(
         ("rule", "Restrict an endpoint by login, password, network, method or path"),
         HELP,
         actions,
@@ -112,12 +112,12 @@ fn set(name: &str, matches: &ArgMatches, session: &mut Session) -> Result<(), Fa
 
 /// Applies the flags to a rule. Keys without a flag keep their values.
 fn edit(rule: &mut Map<String, Value>, matches: &ArgMatches) -> Result<(), Failure> {
-    let unset = texts(matches, "unset");
+    let unset = flag_values(matches, "unset");
     rule.retain(|key, _| !unset.contains(&key.as_str()));
     let mut keys = RuleKeys::default();
     for key in KEYS {
         let values = match key.placeholder() {
-            Some(_) => texts(matches, key.name),
+            Some(_) => flag_values(matches, key.name),
             None => Vec::from_iter(matches.get_flag(key.name).then_some("true")),
         };
         for value in values {
@@ -161,12 +161,12 @@ fn edit_users(users: &mut Vec<String>, matches: &ArgMatches) -> Result<(), Failu
     if let Some(file) = text(matches, "users-file") {
         *users = read_users(file).map_err(Refusal)?;
     }
-    for name in texts(matches, "remove-user") {
+    for name in flag_values(matches, "remove-user") {
         let position = users.iter().position(|line| user_name(line) == name);
         let why = "--remove-user: the rule has no such user; see pico rule show";
         users.remove(position.ok_or_else(|| Refusal(why.into()))?);
     }
-    for user in &texts(matches, "user").into_iter().map(clean_user).collect::<Vec<_>>() {
+    for user in &flag_values(matches, "user").into_iter().map(clean_user).collect::<Vec<_>>() {
         if user.split_once(',').is_some_and(|(a, b)| a.contains(':') && b.contains(':')) {
             warn("--user: the comma is part of the password; repeat the flag for several users");
         }

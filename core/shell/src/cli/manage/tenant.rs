@@ -2,7 +2,7 @@
 
 use super::output::{self, Row, time};
 use super::requests::{ensure_tenant, find, get, replace, update, warn, warn_if_unchanged};
-use super::{action, group, list, operand, text, texts};
+use super::{api_command, command_group, flag_values, list, positional_arg, text};
 use crate::cli::admin::Session;
 use crate::cli::{flag, option};
 use clap::{Arg, ArgAction, ArgMatches, Command};
@@ -16,23 +16,29 @@ use serde_json::{Map, Value, json};
 use std::io::{self, IsTerminal as _};
 
 pub(super) fn command() -> Command {
-    let name = || operand("name", "The tenant, who owns NAME and NAME-*").value_parser(tenant_name);
-    let editing = |verb, about| action(verb, about, [name()].into_iter().chain(settings()));
-    let unset = option(UNSET, "KEY", "Remove this key from the metadata").action(ArgAction::Append);
+    let name =
+        || positional_arg("name", "The tenant, who owns NAME and NAME-*").value_parser(tenant_name);
+    let editing = |verb, about| api_command(verb, about, [name()].into_iter().chain(settings()));
+    let unset =
+        option(UNSET_ARG, "KEY", "Remove this key from the metadata").action(ArgAction::Append);
     let yes = flag("yes", "Do not ask for confirmation on a terminal").short('y');
     let having = option("metadata", "KEY=VALUE", "Show only tenants with this metadata");
     let actions = [
         editing("create", "Create a tenant; an existing one keeps its other settings")
             .arg(flag("new", "Fail if the tenant already exists").help_heading(None)),
         list("List the tenants", having, &["active", "suspended"]),
-        action("show", "Show a tenant's limits and metadata", [name()]),
+        api_command("show", "Show a tenant's limits and metadata", [name()]),
         editing("set", "Change some of a tenant's limits or metadata")
             .arg(unset.help_heading(None)),
-        action("suspend", "Close a tenant's tunnels, and refuse its agents and clients", [name()]),
-        action("resume", "End a suspension", [name()]).alias("unsuspend"),
-        action("delete", "Delete a tenant and everything that it owns", [name(), yes]),
+        api_command(
+            "suspend",
+            "Close a tenant's tunnels, and refuse its agents and clients",
+            [name()],
+        ),
+        api_command("resume", "End a suspension", [name()]).alias("unsuspend"),
+        api_command("delete", "Delete a tenant and everything that it owns", [name(), yes]),
     ];
-    group(("tenant", "Create, limit, suspend and delete customers"), HELP, actions)
+    command_group(("tenant", "Create, limit, suspend and delete customers"), HELP, actions)
 }
 
 fn settings() -> [Arg; 6] {
@@ -72,11 +78,11 @@ pub(super) fn run(verb: &str, matches: &ArgMatches, session: &mut Session) -> Re
             return output::delete(session, &target, &format!("the tenant {name}"), matches);
         }
         "create" if matches.get_flag("new") => {
-            replace(session, &target, None, &changes(matches, &[]))?
+            replace(session, &target, None, &merge_patch(matches, &[]))?
         }
         "create" => {
             let before = find(session, &target)?;
-            let (tenant, is_new) = ensure_tenant(session, name, &changes(matches, &[]))?;
+            let (tenant, is_new) = ensure_tenant(session, name, &merge_patch(matches, &[]))?;
             warn_if_unchanged(before.as_ref(), &tenant);
             if !is_new {
                 warn(&format!("{name} already exists, and keeps its other settings; see --new"));
@@ -84,7 +90,7 @@ pub(super) fn run(verb: &str, matches: &ArgMatches, session: &mut Session) -> Re
             tenant
         }
         "set" => {
-            let changes = changes(matches, &texts(matches, UNSET));
+            let changes = merge_patch(matches, &flag_values(matches, UNSET_ARG));
             if changes == json!({}) {
                 return Err(Refusal("nothing to change; see pico tenant set --help".into()).into());
             }
@@ -99,7 +105,7 @@ pub(super) fn run(verb: &str, matches: &ArgMatches, session: &mut Session) -> Re
 }
 
 /// Returns the flags as a JSON merge patch, which also removes the metadata keys in `unset`.
-fn changes(matches: &ArgMatches, unset: &[&str]) -> Value {
+fn merge_patch(matches: &ArgMatches, unset: &[&str]) -> Value {
     let mut patch = json!({});
     for name in ["endpoints", "tunnels", "requests", "bandwidth"] {
         if let Some(limit) = matches.get_one::<Option<usize>>(name) {
@@ -170,7 +176,7 @@ impl Row for Tenant {
     }
 }
 
-const UNSET: &str = "unset-metadata";
+const UNSET_ARG: &str = "unset-metadata";
 const COUNT_MAX: usize = 1_000_000_000;
 
 const HELP: &str = "\

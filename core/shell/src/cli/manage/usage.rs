@@ -1,8 +1,8 @@
 //! `pico usage`.
 
 use super::output::{self, Row};
-use super::requests::{pages, parse};
-use super::{action, row_limit, tenant_filter};
+use super::requests::{fetch_pages, parse};
+use super::{api_command, row_limit, tenant_filter};
 use crate::cli::admin::Session;
 use crate::cli::{flag, option};
 use clap::{Arg, ArgAction, ArgMatches, Command};
@@ -29,7 +29,7 @@ pub(super) fn command() -> Command {
         row_limit(),
         flag("csv", "Print CSV with exact numbers").conflicts_with("json"),
     ];
-    action("usage", "Show each tenant's requests, connections and bytes", arguments)
+    api_command("usage", "Show each tenant's requests, connections and bytes", arguments)
         .after_help(HELP)
 }
 
@@ -38,7 +38,7 @@ pub(super) fn run(matches: &ArgMatches, session: &mut Session) -> Result<(), Fai
     if !matches.get_flag("csv") {
         return output::list::<Usage>(session, "/usage", &filters, matches);
     }
-    let page = pages(session, ("/usage", Usage::KEY), &filters, matches)?;
+    let page = fetch_pages(session, ("/usage", Usage::KEY), &filters, matches)?;
     let mut csv = Usage::CSV_HEADER.to_owned();
     for row in parse::<Vec<Usage>>(&page[Usage::KEY])? {
         csv.extend(["\n", &escape(&row.to_csv())]);

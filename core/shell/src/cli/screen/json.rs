@@ -1,6 +1,8 @@
 //! JSON output, with one object per event.
 
-use super::{Listed, describe_outage, describe_rejection, millis, node_only_log_events, url};
+use super::{
+    DisplayedListener, describe_outage, describe_rejection, millis, node_only_log_events, url,
+};
 use pico_core::event::{ListenerAccess, Restriction};
 use pico_core::log_event::{LogEvent, Request};
 use pico_io::log::outage::micros;
@@ -9,28 +11,31 @@ use pico_io::sys::clock::Clock;
 use serde_json::{Value, json};
 
 /// Formats the event for a listener that was added, changed or removed.
-pub(super) fn changed(change: Change, Listed { endpoint, service }: &Listed) -> String {
+pub(super) fn changed(
+    change: Change,
+    DisplayedListener { endpoint, service }: &DisplayedListener,
+) -> String {
     let event = match change {
         Change::Added => "endpoint",
         Change::Changed => "endpoint_changed",
         Change::Removed => "endpoint_removed",
     };
-    stamped(json!({ "event": event, "endpoint": endpoint, "service": url(service) }))
+    with_timestamp(json!({ "event": event, "endpoint": endpoint, "service": url(service) }))
 }
 
 /// Formats the `profile` event, which names the profile that supplies the server.
 pub(super) fn using_profile(name: &str, url: &str) -> String {
-    stamped(json!({ "event": "profile", "profile": name, "url": url }))
+    with_timestamp(json!({ "event": "profile", "profile": name, "url": url }))
 }
 
 /// Formats the `proxy` event, which names the HTTP proxy that the agent connects through.
 pub(super) fn using_proxy(proxy: &str, from: &str) -> String {
-    stamped(json!({ "event": "proxy", "proxy": proxy, "from": from }))
+    with_timestamp(json!({ "event": "proxy", "proxy": proxy, "from": from }))
 }
 
 /// Formats the `inspector` event, which announces the URL of the request inspector.
 pub(super) fn inspector(url: &str) -> String {
-    stamped(json!({ "event": "inspector", "url": url }))
+    with_timestamp(json!({ "event": "inspector", "url": url }))
 }
 
 /// Formats the `access` event, which describes who can reach a listener.
@@ -45,70 +50,70 @@ pub(super) fn access(endpoint: &str, service: &str, access: &ListenerAccess) -> 
         "shared": shared,
         "standby": standby,
     });
-    stamped(of_listener("access", endpoint, service, fields))
+    with_timestamp(listener_event("access", endpoint, service, fields))
 }
 
 /// Formats the `hint` event, which names a setting that does not suit a service.
 pub(super) fn hint(endpoint: &str, service: &str, code: &str, hint: &str) -> String {
-    stamped(of_listener("hint", endpoint, service, json!({ "code": code, "hint": hint })))
+    with_timestamp(listener_event("hint", endpoint, service, json!({ "code": code, "hint": hint })))
 }
 
 /// Formats the `link` event, which announces a private link that `expires` at this Unix time.
 pub(super) fn link(endpoint: &str, service: &str, url: &str, expires: u64) -> String {
     let fields = json!({ "url": url, "expires_ms": expires.saturating_mul(1000) });
-    stamped(of_listener("link", endpoint, service, fields))
+    with_timestamp(listener_event("link", endpoint, service, fields))
 }
 
 /// Formats the `link_expired` event.
 pub(super) fn link_expired(endpoint: &str, service: &str) -> String {
-    stamped(of_listener("link_expired", endpoint, service, json!({})))
+    with_timestamp(listener_event("link_expired", endpoint, service, json!({})))
 }
 
 /// Formats the `paused` or `resumed` event.
 pub(super) fn paused(paused: bool) -> String {
-    stamped(json!({ "event": if paused { "paused" } else { "resumed" } }))
+    with_timestamp(json!({ "event": if paused { "paused" } else { "resumed" } }))
 }
 
 /// Formats an event, or returns `None` if the agent does not display it.
 pub(super) fn line(event: &LogEvent) -> Option<String> {
-    Some(stamped(match event {
+    Some(with_timestamp(match event {
         LogEvent::Request(request) => self::request(request),
         LogEvent::Online { endpoint, service, node, rtt } => {
             let fields = json!({ "node": node, "rtt_us": micros(*rtt) });
-            of_listener("online", endpoint, service, fields)
+            listener_event("online", endpoint, service, fields)
         }
         LogEvent::Moving { endpoint, service, node } => {
-            of_listener("moving", endpoint, service, json!({ "node": node }))
+            listener_event("moving", endpoint, service, json!({ "node": node }))
         }
         LogEvent::Offline { endpoint, service, server, why, retry } => {
             let (why, retry) = (describe_outage(*why, endpoint), millis(*retry));
             let fields = json!({ "server": server, "why": why, "retry_ms": retry });
-            of_listener("offline", endpoint, service, fields)
+            listener_event("offline", endpoint, service, fields)
         }
         LogEvent::TunnelUp { endpoint, service, node, rtt } => {
             let fields = json!({ "node": node, "rtt_us": micros(*rtt) });
-            of_listener("tunnel_up", endpoint, service, fields)
+            listener_event("tunnel_up", endpoint, service, fields)
         }
         LogEvent::TunnelDown { endpoint, service, node, server, why, retry } => {
             let (why, retry) = (describe_outage(*why, endpoint), millis(*retry));
             let fields = json!({ "node": node, "server": server, "why": why, "retry_ms": retry });
-            of_listener("tunnel_down", endpoint, service, fields)
+            listener_event("tunnel_down", endpoint, service, fields)
         }
         LogEvent::PublicUrls { endpoint, service, urls } => {
-            of_listener("public", endpoint, service, json!({ "urls": urls }))
+            listener_event("public", endpoint, service, json!({ "urls": urls }))
         }
         LogEvent::Rejected { endpoint, service, status, code } => {
             let why = describe_rejection(*status, code, endpoint);
             let fields = json!({ "status": status, "code": code, "why": why });
-            of_listener("refused", endpoint, service, fields)
+            listener_event("refused", endpoint, service, fields)
         }
         LogEvent::ServiceUnreachable { endpoint, service, fault } => {
             let fields =
                 json!({ "why": pico_io::log::outage::describe_service_error(service, *fault) });
-            of_listener("service_unreachable", endpoint, service, fields)
+            listener_event("service_unreachable", endpoint, service, fields)
         }
         LogEvent::BadResponse { endpoint, service, defect } => {
-            of_listener("bad_response", endpoint, service, json!({ "why": defect.to_string() }))
+            listener_event("bad_response", endpoint, service, json!({ "why": defect.to_string() }))
         }
         LogEvent::Draining { calls } => json!({ "event": "stopping", "requests": calls }),
         LogEvent::Drained { cut } => json!({ "event": "stopped", "cut": cut }),
@@ -117,7 +122,7 @@ pub(super) fn line(event: &LogEvent) -> Option<String> {
 }
 
 /// Completes an event with its name and the listener that it concerns.
-fn of_listener(event: &str, endpoint: &str, service: &str, mut fields: Value) -> Value {
+fn listener_event(event: &str, endpoint: &str, service: &str, mut fields: Value) -> Value {
     fields["event"] = event.into();
     fields["endpoint"] = endpoint.into();
     fields["service"] = url(service).into();
@@ -156,7 +161,7 @@ pub(super) fn request(request: &Request) -> Value {
 }
 
 /// Adds the current time to an event and serializes it.
-pub(super) fn stamped(mut event: Value) -> String {
+pub(super) fn with_timestamp(mut event: Value) -> String {
     event["time_ms"] = Clock::milliseconds_since_1970().into();
     event.to_string()
 }

@@ -18,7 +18,7 @@ mod unix {
     use std::sync::Mutex;
 
     /// Tracks whether the terminal modes must be restored on exit.
-    enum Modes {
+    enum TerminalModes {
         /// The modes have not been changed.
         Untouched,
         /// Line buffering and echo are disabled. Holds the original modes.
@@ -27,7 +27,7 @@ mod unix {
         Restored,
     }
 
-    static MODES: Mutex<Modes> = Mutex::new(Modes::Untouched);
+    static MODES: Mutex<TerminalModes> = Mutex::new(TerminalModes::Untouched);
 
     /// Calls `pressed` for each key press, on a dedicated thread, until the terminal is closed.
     pub(in crate::cli::screen) fn spawn_listener(pressed: impl Fn(char) + Send + 'static) {
@@ -88,10 +88,10 @@ mod unix {
         let lines = LocalModes::ICANON | LocalModes::ECHO;
         if let Ok(mut now) = tcgetattr(&stdin)
             && now.local_modes.intersects(lines)
-            && !matches!(*modes, Modes::Restored)
+            && !matches!(*modes, TerminalModes::Restored)
         {
-            if matches!(*modes, Modes::Untouched) {
-                *modes = Modes::Changed(now.clone());
+            if matches!(*modes, TerminalModes::Untouched) {
+                *modes = TerminalModes::Changed(now.clone());
             }
             now.local_modes.remove(lines);
             let _ = tcsetattr(&stdin, OptionalActions::Now, &now);
@@ -100,8 +100,8 @@ mod unix {
 
     /// Restores the original terminal modes.
     pub(in crate::cli::screen) fn restore() {
-        let before = std::mem::replace(&mut *lock(&MODES), Modes::Restored);
-        if let Modes::Changed(before) = before
+        let before = std::mem::replace(&mut *lock(&MODES), TerminalModes::Restored);
+        if let TerminalModes::Changed(before) = before
             && is_foreground()
         {
             let _ = tcsetattr(stdin(), OptionalActions::Now, &before);

@@ -1,14 +1,14 @@
 //! Shows the private link of a listener.
 
 use super::live::Event;
-use super::{Listed, Screen, json, print, stamped};
+use super::{DisplayedListener, Screen, json, print, with_timestamp};
 use pico_core::event::PrivateLink;
 use pico_io::log::escape;
 use pico_io::sys::clock::Clock;
 
 impl Screen {
     /// Shows a listener's link, which is relative to `url`.
-    pub(crate) fn link(&self, endpoint: &str, service: &str, url: &str, link: &PrivateLink) {
+    pub(crate) fn show_link(&self, endpoint: &str, service: &str, url: &str, link: &PrivateLink) {
         let (address, expires) = (url.to_owned() + &link.target(), link.expires().as_unix());
         let time = Clock::local(expires).unwrap_or_else(|| "never".into());
         let place =
@@ -17,26 +17,28 @@ impl Screen {
             [format!("Link       {}{place}", escape(&address)), format!("Expires    {time}")];
         match self {
             Self::Live(live) => {
-                let listed = Listed { endpoint: endpoint.into(), service: service.into() };
+                let listed =
+                    DisplayedListener { endpoint: endpoint.into(), service: service.into() };
                 live.send(Event::Link(listed, lines.into()));
             }
-            Self::Plain(..) => print(lines.iter().map(|line| stamped(line))),
+            Self::Plain(..) => print(lines.iter().map(|line| with_timestamp(line))),
             Self::Json => print(std::iter::once(json::link(endpoint, service, &address, expires))),
-            Self::Nothing => {}
+            Self::Quiet => {}
         }
     }
 
     /// Shows that a listener's link has expired.
-    pub(crate) fn link_expired(&self, endpoint: &str, service: &str) {
+    pub(crate) fn show_link_expired(&self, endpoint: &str, service: &str) {
         let line = format!("Link       {endpoint}: expired; restart the agent for a new link");
         match self {
             Self::Live(live) => {
-                let listed = Listed { endpoint: endpoint.into(), service: service.into() };
+                let listed =
+                    DisplayedListener { endpoint: endpoint.into(), service: service.into() };
                 live.send(Event::Link(listed, vec![line]));
             }
-            Self::Plain(..) => print(std::iter::once(stamped(&line))),
+            Self::Plain(..) => print(std::iter::once(with_timestamp(&line))),
             Self::Json => print(std::iter::once(json::link_expired(endpoint, service))),
-            Self::Nothing => {}
+            Self::Quiet => {}
         }
     }
 }

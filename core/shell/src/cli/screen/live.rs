@@ -1,8 +1,8 @@
 //! The live terminal screen. A dedicated thread draws it, so that a suspended terminal never blocks
 //! a worker.
 
-use super::block::{Block, Viewport};
-use super::{Listed, is_foreground, keys};
+use super::panel::{StatusPanel, Viewport};
+use super::{DisplayedListener, is_foreground, keys};
 use console::{Term, measure_text_width, truncate_str};
 use pico_core::event::ListenerAccess;
 use pico_core::log_event::LogEvent;
@@ -17,7 +17,7 @@ use std::time::Duration;
 
 /// A handle for sending updates to the drawing thread.
 #[derive(Clone)]
-pub(crate) struct Live {
+pub(crate) struct LiveScreen {
     events: SyncSender<Event>,
     dropped: Arc<AtomicU64>,
 }
@@ -27,9 +27,9 @@ pub(super) enum Event {
     /// An event from the agent.
     Log(Box<LogEvent>),
     /// Who can reach a listener.
-    Access(Listed, ListenerAccess),
+    Access(DisplayedListener, ListenerAccess),
     /// The lines that describe a listener's private link.
-    Link(Listed, Vec<String>),
+    Link(DisplayedListener, Vec<String>),
     /// The agent was paused (`true`) or resumed (`false`).
     Paused(bool),
     /// A line to keep in the status block, below the listeners.
@@ -37,23 +37,23 @@ pub(super) enum Event {
     /// The lines that list the routes of all listeners.
     Routes(Vec<String>),
     /// The listeners of a reloaded configuration.
-    Listeners(Vec<Listed>),
+    Listeners(Vec<DisplayedListener>),
     /// A log line to print above the status block.
     Line(String),
     /// The process is exiting. The thread replies after drawing everything.
     End(SyncSender<()>),
 }
 
-impl Live {
+impl LiveScreen {
     /// Starts the drawing thread.
-    pub(super) fn start(block: Block) -> io::Result<Self> {
+    pub(super) fn start(panel: StatusPanel) -> io::Result<Self> {
         let (events, inbox) = sync_channel(EVENTS_MAX);
         let dropped = Arc::new(AtomicU64::new(0));
-        let painter = Painter {
+        let painter = ScreenRenderer {
             term: Term::stdout(),
-            block,
+            panel,
             clock: Clock::start(),
-            drawn: Vec::new(),
+            last_frame: Vec::new(),
             dropped: Arc::clone(&dropped),
         };
         spawn("pico-screen", move || painter.run(&inbox))?;
@@ -78,7 +78,7 @@ impl Live {
 }
 
 /// This process's live screen, if any.
-static SCREEN: OnceLock<Live> = OnceLock::new();
+static SCREEN: OnceLock<LiveScreen> = OnceLock::new();
 
 /// Prints log lines above the status block. Returns `false` if there is no live screen.
 pub(crate) fn scroll(text: &str) -> bool {
@@ -96,41 +96,41 @@ pub(crate) fn finish() {
     let end = clock.now() + EXIT_TIMEOUT;
     // Retry, because the queue may be full if the terminal is slow.
     while screen.events.try_send(Event::End(done.clone())).is_err() && clock.now() < end {
-        let _ = answer.recv_timeout(FRAME);
+        let _ = answer.recv_timeout(FRAME_INTERVAL);
     }
     let _ = answer.recv_timeout(end.since(clock.now()));
 }
 
-struct Painter {
+struct ScreenRenderer {
     term: Term,
-    block: Block,
+    panel: StatusPanel,
     clock: Clock,
     /// The status block as last drawn, which the next frame erases.
-    drawn: Vec<String>,
+    last_frame: Vec<String>,
     dropped: Arc<AtomicU64>,
 }
 
-impl Painter {
+impl ScreenRenderer {
     fn run(mut self, inbox: &Receiver<Event>) {
         let mut lines = Vec::new();
         self.draw(&lines);
         loop {
-            let timeout = if self.block.counts_down() { SECOND } else { IDLE_REDRAW };
+            let timeout = if self.panel.has_countdown() { SECOND } else { IDLE_REDRAW };
             let mut done = None;
             match inbox.recv_timeout(timeout) {
-                Ok(event) => done = self.take(event, &mut lines),
+                Ok(event) => done = self.handle_event(event, &mut lines),
                 // Redraw on timeout: the window may have been resized, or a countdown may have
                 // advanced.
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return,
             }
             // Batch the events that arrive within one frame.
-            let end = self.clock.now() + FRAME;
+            let end = self.clock.now() + FRAME_INTERVAL;
             while done.is_none()
                 && self.clock.now() < end
                 && let Ok(event) = inbox.recv_timeout(end.since(self.clock.now()))
             {
-                done = self.take(event, &mut lines);
+                done = self.handle_event(event, &mut lines);
             }
             let dropped = self.dropped.swap(0, Ordering::Relaxed);
             if dropped > 0 {
@@ -145,31 +145,31 @@ impl Painter {
         }
     }
 
-    fn take(&mut self, event: Event, lines: &mut Vec<String>) -> Option<SyncSender<()>> {
+    fn handle_event(&mut self, event: Event, lines: &mut Vec<String>) -> Option<SyncSender<()>> {
         match event {
             Event::Log(log_event) => {
                 let viewport = self.viewport();
-                if let Some(line) = self.block.on_log_event(self.clock.now(), &log_event, viewport)
+                if let Some(line) = self.panel.on_log_event(self.clock.now(), &log_event, viewport)
                 {
                     let line = format!("  {}   {line}", Clock::time_of_day());
                     self.scroll(truncate_str(&line, viewport.width, "…").into_owned(), lines);
                 }
             }
             Event::Access(listed, access) => {
-                for line in self.block.set_access(&listed, access) {
+                for line in self.panel.set_access(&listed, access) {
                     self.scroll(format!("  {}   {line}", Clock::time_of_day()), lines);
                 }
             }
             Event::Link(listed, link) => {
                 let viewport = self.viewport();
-                for line in self.block.set_link(&listed, link, viewport) {
+                for line in self.panel.set_link(&listed, link, viewport) {
                     self.scroll(format!("  {}   {line}", Clock::time_of_day()), lines);
                 }
             }
-            Event::Paused(paused) => self.block.paused = paused,
-            Event::Footer(line) => self.block.footer = Some(line),
-            Event::Routes(lines) => self.block.routes = lines,
-            Event::Listeners(listed) => self.block.set_listeners(listed),
+            Event::Paused(paused) => self.panel.paused = paused,
+            Event::Footer(line) => self.panel.footer = Some(line),
+            Event::Routes(lines) => self.panel.routes = lines,
+            Event::Listeners(listed) => self.panel.set_listeners(listed),
             // Never truncate log lines: the screen has the only copy.
             Event::Line(line) => self.scroll(line, lines),
             Event::End(done) => return Some(done),
@@ -189,12 +189,12 @@ impl Painter {
     /// Erases the previous status block, prints `lines`, and draws the new block below them.
     fn draw(&mut self, lines: &[String]) {
         let viewport = self.viewport();
-        let mut block = self.block.lines(self.clock.now(), viewport);
+        let mut block = self.panel.lines(self.clock.now(), viewport);
         // Separate the status block from the output above it with a blank line, if there is space.
         if block.len() + 2 < viewport.height {
             block.insert(0, String::new());
         }
-        if lines.is_empty() && block == self.drawn {
+        if lines.is_empty() && block == self.last_frame {
             return;
         }
         // A line wraps onto several rows if the window has become narrower since the last frame.
@@ -203,9 +203,9 @@ impl Painter {
         if !foreground {
             // This process is in the background, so do not erase the previously drawn status block:
             // another program may have written below it.
-            self.drawn.clear();
+            self.last_frame.clear();
         }
-        let above: usize = self.drawn.iter().map(rows).sum();
+        let above: usize = self.last_frame.iter().map(rows).sum();
         let mut text = if above > 0 { format!("\u{1b}[{above}A\r\u{1b}[J") } else { String::new() };
         let block = if foreground { block } else { Vec::new() };
         for line in lines.iter().chain(&block) {
@@ -214,13 +214,13 @@ impl Painter {
         }
         // Ignore write errors: the agent keeps serving if the terminal is closed.
         let _ = (&self.term).write_all(text.as_bytes()).and_then(|()| self.term.flush());
-        self.drawn = block;
+        self.last_frame = block;
     }
 
     fn viewport(&self) -> Viewport {
         let (height, width) = self.term.size();
         let (height, width) = (usize::from(height), usize::from(width));
-        Viewport { width, height, colour: console::colors_enabled() }
+        Viewport { width, height, has_color: console::colors_enabled() }
     }
 }
 
@@ -229,7 +229,7 @@ const EVENTS_MAX: usize = 4096;
 /// Maximum number of scrolling lines per frame.
 const LINES_MAX: usize = 50;
 /// How long events are batched before a frame is drawn.
-const FRAME: Duration = Duration::from_millis(50);
+const FRAME_INTERVAL: Duration = Duration::from_millis(50);
 const SECOND: Duration = Duration::from_secs(1);
 /// Redraw interval when there are no events and no countdown.
 const IDLE_REDRAW: Duration = Duration::from_secs(5);

@@ -2,17 +2,17 @@
 //! otherwise, or nothing.
 
 mod access;
-mod block;
 mod json;
 mod keys;
 mod link;
 mod live;
 mod outages;
+mod panel;
 mod plain;
 pub(super) mod report;
 mod routes;
 
-use live::{Event, Live};
+use live::{Event, LiveScreen};
 use outages::Outages;
 use pico_core::Reason;
 use pico_core::agent::ListenerOptions;
@@ -55,46 +55,54 @@ use node_only_log_events;
 
 /// The output mode that the user selected.
 #[derive(Clone, Copy, PartialEq)]
-pub(crate) enum Show {
+pub(crate) enum OutputMode {
     /// A live screen on a terminal, and plain lines otherwise.
     Auto,
     /// One JSON object per line.
     Json,
     /// No output.
-    Nothing,
+    Quiet,
 }
 
 /// The destination for an agent's events.
 pub(crate) enum Screen {
     /// A live screen on a terminal.
-    Live(Live),
+    Live(LiveScreen),
     /// Plain text, one line per event.
-    Plain(RwLock<Shared>, Outages),
+    Plain(RwLock<AmbiguousListeners>, Outages),
     /// One JSON object per line.
     Json,
     /// No output.
-    Nothing,
+    Quiet,
 }
 
 impl Screen {
     /// Opens a screen for the agent's listeners. `clients` is the likely URL of the server's proxy
     /// port, for the example `curl` command.
-    pub(crate) fn open(show: Show, listeners: &[ListenerOptions], clients: Option<String>) -> Self {
-        let listed: Vec<Listed> = listeners.iter().map(Listed::new).collect();
+    pub(crate) fn open(
+        show: OutputMode,
+        listeners: &[ListenerOptions],
+        clients: Option<String>,
+    ) -> Self {
+        let listed: Vec<DisplayedListener> = listeners.iter().map(DisplayedListener::new).collect();
         report::set_listeners(&listed);
-        let screen = Self::open_listed(show, &listed, clients);
-        screen.routes(listeners, listeners.iter());
+        let screen = Self::open_with_listeners(show, &listed, clients);
+        screen.show_routes(listeners, listeners.iter());
         screen
     }
 
-    fn open_listed(show: Show, listed: &[Listed], clients: Option<String>) -> Self {
+    fn open_with_listeners(
+        show: OutputMode,
+        listed: &[DisplayedListener],
+        clients: Option<String>,
+    ) -> Self {
         match show {
-            Show::Auto => {
+            OutputMode::Auto => {
                 if io::stdout().is_terminal()
                     && supports_cursor_movement()
                     && is_foreground()
-                    && let Ok(live) = Live::start(
-                        block::Block::new(listed.to_vec(), clients)
+                    && let Ok(live) = LiveScreen::start(
+                        panel::StatusPanel::new(listed.to_vec(), clients)
                             .with_keys(io::stdin().is_terminal()),
                     )
                 {
@@ -103,94 +111,101 @@ impl Screen {
                 }
                 // Fall back to plain lines without a suitable terminal, or if the drawing thread
                 // did not start.
-                print(listed.iter().map(|one| stamped(&plain::listed(one))));
-                Self::Plain(RwLock::new(Shared::of(listed)), Outages::default())
+                print(listed.iter().map(|one| with_timestamp(&plain::listener_line(one))));
+                Self::Plain(RwLock::new(AmbiguousListeners::of(listed)), Outages::default())
             }
-            Show::Json => {
+            OutputMode::Json => {
                 print(listed.iter().map(|one| json::changed(Change::Added, one)));
                 Self::Json
             }
-            Show::Nothing => Self::Nothing,
+            OutputMode::Quiet => Self::Quiet,
         }
     }
 
     /// Shows the profile from which the agent takes its server and token.
-    pub(crate) fn using_profile(&self, name: &str, url: &str) {
-        self.hint(&format!("Profile    {name} ({url})"));
+    pub(crate) fn show_profile(&self, name: &str, url: &str) {
+        self.show_hint(&format!("Profile    {name} ({url})"));
         if let Self::Json = self {
             log::print(&json::using_profile(name, url));
         }
     }
 
     /// Shows a line that is only for people, and so not part of the JSON output.
-    pub(crate) fn hint(&self, line: &str) {
+    pub(crate) fn show_hint(&self, line: &str) {
         match self {
             Self::Live(live) => live.print_line(line),
-            Self::Plain(..) => log::print(&stamped(line)),
-            Self::Json | Self::Nothing => {}
+            Self::Plain(..) => log::print(&with_timestamp(line)),
+            Self::Json | Self::Quiet => {}
         }
     }
 
     /// Shows the HTTP proxy that the agent connects through, and the setting or variable that named
     /// it.
-    pub(crate) fn using_proxy(&self, proxy: &str, from: &str) {
-        self.hint(&format!("Proxy      {proxy} (from {from})"));
+    pub(crate) fn show_proxy(&self, proxy: &str, from: &str) {
+        self.show_hint(&format!("Proxy      {proxy} (from {from})"));
         if let Self::Json = self {
             log::print(&json::using_proxy(proxy, from));
         }
     }
 
     /// Shows the URL of the request inspector.
-    pub(crate) fn inspector(&self, url: &str) {
+    pub(crate) fn show_inspector(&self, url: &str) {
         let line = format!("Inspector  {url}");
         match self {
             Self::Live(live) => live.send(Event::Footer(line)),
-            Self::Plain(..) => print(std::iter::once(stamped(&line))),
+            Self::Plain(..) => print(std::iter::once(with_timestamp(&line))),
             Self::Json => print(std::iter::once(json::inspector(url))),
-            Self::Nothing => {}
+            Self::Quiet => {}
         }
     }
 
     /// Shows the changes of a reloaded configuration, which has these `listeners`.
-    pub(crate) fn reloaded(
+    pub(crate) fn show_reloaded(
         &self,
         listeners: &[ListenerOptions],
         changes: &[(Change, &ListenerOptions)],
     ) {
-        let listed: Vec<Listed> = listeners.iter().map(Listed::new).collect();
+        let listed: Vec<DisplayedListener> = listeners.iter().map(DisplayedListener::new).collect();
         report::set_listeners(&listed);
         let current = changes.iter().filter(|(change, _)| *change != Change::Removed);
-        let changes = changes.iter().map(|(change, listener)| (*change, Listed::new(listener)));
+        let changes =
+            changes.iter().map(|(change, listener)| (*change, DisplayedListener::new(listener)));
         match self {
             Self::Live(live) => {
                 live.send(Event::Listeners(listed));
-                changes.for_each(|(change, one)| live.print_line(&plain::changed(change, &one)));
+                changes
+                    .for_each(|(change, one)| live.print_line(&plain::change_line(change, &one)));
             }
             Self::Plain(shared, _) => {
-                *shared.write().unwrap_or_else(PoisonError::into_inner) = Shared::of(&listed);
-                print(changes.map(|(change, one)| stamped(&plain::changed(change, &one))));
+                *shared.write().unwrap_or_else(PoisonError::into_inner) =
+                    AmbiguousListeners::of(&listed);
+                print(
+                    changes.map(|(change, one)| with_timestamp(&plain::change_line(change, &one))),
+                );
             }
             Self::Json => print(changes.map(|(change, one)| json::changed(change, &one))),
-            Self::Nothing => {}
+            Self::Quiet => {}
         }
-        self.routes(listeners, current.map(|(_, listener)| *listener));
+        self.show_routes(listeners, current.map(|(_, listener)| *listener));
     }
 
     /// Shows the routes of the `changed` listeners, or on a live screen those of `all`.
-    fn routes<'a>(
+    fn show_routes<'a>(
         &self,
         all: &[ListenerOptions],
         changed: impl Iterator<Item = &'a ListenerOptions>,
     ) {
         match self {
-            Self::Live(live) => live.send(Event::Routes(routes::block(all))),
+            Self::Live(live) => live.send(Event::Routes(routes::panel_lines(all))),
             Self::Plain(..) => {
                 print(
-                    changed.flat_map(|it| routes::lines(it, all.len() > 1)).map(|it| stamped(&it)),
+                    changed
+                        .flat_map(|it| routes::lines(it, all.len() > 1))
+                        .map(|it| with_timestamp(&it)),
                 );
             }
             Self::Json => print(changed.flat_map(routes::events)),
-            Self::Nothing => {}
+            Self::Quiet => {}
         }
     }
 
@@ -198,44 +213,45 @@ impl Screen {
     pub(crate) fn on_key_press(&self, pressed: impl Fn(char) + Send + 'static) {
         match self {
             Self::Live(_) => keys::spawn_listener(pressed),
-            Self::Plain(..) | Self::Json | Self::Nothing => {}
+            Self::Plain(..) | Self::Json | Self::Quiet => {}
         }
     }
 
     /// Shows that the agent was paused or resumed.
-    pub(crate) fn paused(&self, paused: bool) {
+    pub(crate) fn show_paused(&self, paused: bool) {
         report::set_paused(paused);
         let words = if paused { "Paused     clients receive 503" } else { "Resumed" };
         match self {
             Self::Live(live) => live.send(Event::Paused(paused)),
-            Self::Plain(..) => log::print(&stamped(words)),
+            Self::Plain(..) => log::print(&with_timestamp(words)),
             Self::Json => log::print(&json::paused(paused)),
-            Self::Nothing => {}
+            Self::Quiet => {}
         }
     }
 
     /// Shows who can reach a listener.
-    pub(crate) fn access(&self, endpoint: &str, service: &str, access: &ListenerAccess) {
+    pub(crate) fn show_access(&self, endpoint: &str, service: &str, access: &ListenerAccess) {
         report::set_access(endpoint, service, access);
         match self {
             Self::Live(live) => {
-                let listed = Listed { endpoint: endpoint.into(), service: service.into() };
+                let listed =
+                    DisplayedListener { endpoint: endpoint.into(), service: service.into() };
                 live.send(Event::Access(listed, access.clone()));
             }
             Self::Plain(shared, _) => {
                 let shared = shared.read().unwrap_or_else(PoisonError::into_inner);
                 for line in access::lines(&(shared.name(endpoint, service) + ": "), service, access)
                 {
-                    log::print(&stamped(&line));
+                    log::print(&with_timestamp(&line));
                 }
             }
             Self::Json => log::print(&json::access(endpoint, service, access)),
-            Self::Nothing => {}
+            Self::Quiet => {}
         }
     }
 
     /// Shows how to correct a listener whose settings do not suit its service.
-    pub(crate) fn mismatch(
+    pub(crate) fn show_mismatch(
         &self,
         endpoint: &str,
         service: &str,
@@ -243,7 +259,7 @@ impl Screen {
         role: ServiceRole,
     ) {
         let advice = log::mismatch::advice(mismatch, service, role);
-        self.hint(&format!("Hint       {endpoint} -> {service}: {advice}"));
+        self.show_hint(&format!("Hint       {endpoint} -> {service}: {advice}"));
         if let Self::Json = self {
             log::print(&json::hint(endpoint, service, mismatch.name(), &advice));
         }
@@ -257,15 +273,15 @@ impl Screen {
             Self::Plain(shared, outages) => {
                 let shared = shared.read().unwrap_or_else(PoisonError::into_inner);
                 if let LogEvent::Request(request) = event {
-                    log::print(&plain::request(stamped(""), request, shared.many));
+                    log::print(&plain::request(with_timestamp(""), request, shared.has_multiple));
                 } else if let Some(line) =
                     plain::line(event, &shared).filter(|_| outages.should_print(event))
                 {
-                    log::print(&stamped(&line));
+                    log::print(&with_timestamp(&line));
                 }
             }
             Self::Json => json::line(event).iter().for_each(|line| log::print(line)),
-            Self::Nothing => {}
+            Self::Quiet => {}
         }
     }
 }
@@ -273,9 +289,9 @@ impl Screen {
 /// Formats a request as an access log line.
 pub(crate) fn access_line(request: &Request, json: bool) -> String {
     if json {
-        json::stamped(json::request(request))
+        json::with_timestamp(json::request(request))
     } else {
-        plain::request(stamped(""), request, true) + "  " + &request.id
+        plain::request(with_timestamp(""), request, true) + "  " + &request.id
     }
 }
 
@@ -300,7 +316,7 @@ fn supports_cursor_movement() -> bool {
 }
 
 /// Prefixes a plain line with the current date and time.
-fn stamped(line: &str) -> String {
+fn with_timestamp(line: &str) -> String {
     Clock::date_and_time() + "   " + line
 }
 
@@ -313,13 +329,13 @@ fn print(lines: impl Iterator<Item = String>) {
 
 /// A listener as the screen displays it. Several listeners may share an endpoint.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-struct Listed {
+struct DisplayedListener {
     endpoint: String,
     /// The service's name as it appears in events.
     service: String,
 }
 
-impl Listed {
+impl DisplayedListener {
     fn new(listener: &ListenerOptions) -> Self {
         Self { endpoint: listener.endpoint.to_string(), service: listener.service_name() }
     }
@@ -351,22 +367,22 @@ fn is_udp(request: &Request) -> bool {
 
 /// Tracks which listeners cannot be identified by their endpoint alone.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Shared {
+pub(crate) struct AmbiguousListeners {
     /// Endpoints that have more than one service. Their display names include the service.
     endpoints: BTreeSet<String>,
     /// Whether the agent has more than one listener.
-    many: bool,
+    has_multiple: bool,
 }
 
-impl Shared {
-    fn of(listed: &[Listed]) -> Self {
+impl AmbiguousListeners {
+    fn of(listed: &[DisplayedListener]) -> Self {
         let (mut seen, mut shared) = (BTreeSet::new(), BTreeSet::new());
-        for Listed { endpoint, .. } in listed {
+        for DisplayedListener { endpoint, .. } in listed {
             if !seen.insert(endpoint) {
                 shared.insert(endpoint.clone());
             }
         }
-        Self { endpoints: shared, many: listed.len() > 1 }
+        Self { endpoints: shared, has_multiple: listed.len() > 1 }
     }
 
     /// Returns a listener's display name.

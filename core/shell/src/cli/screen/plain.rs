@@ -1,8 +1,8 @@
 //! Plain text output, with one line per event.
 
 use super::{
-    Listed, Shared, describe_fault, describe_outage, describe_rejection, millis,
-    node_only_log_events, url,
+    AmbiguousListeners, DisplayedListener, describe_fault, describe_outage, describe_rejection,
+    millis, node_only_log_events, url,
 };
 use pico_core::Reason;
 use pico_core::internal::agent::socket_fault;
@@ -11,12 +11,12 @@ use pico_io::log::units::append_size;
 use pico_io::run::agent_reload::Change;
 
 /// Formats the line that announces a listener.
-pub(super) fn listed(listed: &Listed) -> String {
+pub(super) fn listener_line(listed: &DisplayedListener) -> String {
     format!("Endpoint   {}  ->  {}", listed.endpoint, url(&listed.service))
 }
 
 /// Formats the line for a listener that a reload has added, changed or removed.
-pub(super) fn changed(change: Change, listed: &Listed) -> String {
+pub(super) fn change_line(change: Change, listed: &DisplayedListener) -> String {
     let label = match change {
         Change::Added => "Added",
         Change::Changed => "Changed",
@@ -26,9 +26,9 @@ pub(super) fn changed(change: Change, listed: &Listed) -> String {
 }
 
 /// Formats an event, or returns `None` if the agent does not display it.
-pub(super) fn line(event: &LogEvent, shared: &Shared) -> Option<String> {
+pub(super) fn line(event: &LogEvent, shared: &AmbiguousListeners) -> Option<String> {
     Some(match event {
-        LogEvent::Request(request) => self::request(String::new(), request, shared.many),
+        LogEvent::Request(request) => self::request(String::new(), request, shared.has_multiple),
         LogEvent::Online { endpoint, service, node, rtt } => {
             let name = shared.name(endpoint, service);
             format!("Status     {name} online   node {node}   rtt {} ms", millis(*rtt))
@@ -55,7 +55,7 @@ pub(super) fn line(event: &LogEvent, shared: &Shared) -> Option<String> {
         LogEvent::PublicUrls { endpoint, service, urls } if urls.is_empty() => {
             format!("Public     {} no longer has a public URL", shared.name(endpoint, service))
         }
-        LogEvent::PublicUrls { service, urls, .. } => public(urls, service),
+        LogEvent::PublicUrls { service, urls, .. } => public_urls(urls, service),
         LogEvent::Rejected { endpoint, service, status, code } => {
             let name = shared.name(endpoint, service);
             format!("Status     {name} refused  {}", describe_rejection(*status, code, endpoint))
@@ -75,7 +75,7 @@ pub(super) fn line(event: &LogEvent, shared: &Shared) -> Option<String> {
 }
 
 /// Formats a service's public URLs.
-pub(super) fn public(urls: &[String], service: &str) -> String {
+pub(super) fn public_urls(urls: &[String], service: &str) -> String {
     format!("Public     {}  ->  {}", urls.join(", "), url(service))
 }
 
@@ -89,7 +89,7 @@ pub(super) fn request(mut line: String, request: &Request, many: bool) -> String
         line.extend([endpoint, "  "]);
     }
     if super::is_tcp(request) {
-        return line + &connection(request);
+        return line + &connection_line(request);
     }
     line += method;
     line += &"       "[method.len().min(6)..];
@@ -114,7 +114,7 @@ pub(super) fn request(mut line: String, request: &Request, many: bool) -> String
 }
 
 /// Formats a finished TCP connection: its client, its duration, and the bytes in each direction.
-pub(super) fn connection(request: &Request) -> String {
+pub(super) fn connection_line(request: &Request) -> String {
     let Request { path, reason, bytes_in, bytes_out, took, .. } = request;
     let kind = if super::is_udp(request) { "UDP" } else { "TCP" };
     let line = append_size(format!("{kind}    {path}  {} ms  in ", millis(*took)), *bytes_in);

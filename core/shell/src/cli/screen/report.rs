@@ -1,6 +1,6 @@
 //! The status file, from which `pico service` learns what the screen of a service would show.
 
-use super::{Listed, access, describe_outage, describe_rejection};
+use super::{DisplayedListener, access, describe_outage, describe_rejection};
 use crate::cli::{daemon, service};
 use pico_core::event::ListenerAccess;
 use pico_core::log_event::LogEvent;
@@ -56,7 +56,7 @@ struct Writer {
 
 #[derive(Default)]
 struct State {
-    endpoints: BTreeMap<Listed, Endpoint>,
+    endpoints: BTreeMap<DisplayedListener, Endpoint>,
     /// The reason why all listeners refuse clients, despite their tunnels.
     interruption: Option<&'static str>,
 }
@@ -93,11 +93,11 @@ pub(crate) fn write() {
 }
 
 /// Replaces the listeners. Those that remain keep their status.
-pub(super) fn set_listeners(listed: &[Listed]) {
+pub(super) fn set_listeners(listed: &[DisplayedListener]) {
     change(|state| {
         let mut old = mem::take(&mut state.endpoints);
         for one in listed {
-            let Listed { endpoint, service } = one.clone();
+            let DisplayedListener { endpoint, service } = one.clone();
             let new = Endpoint { name: endpoint, service, ..Endpoint::default() };
             state.endpoints.entry(one.clone()).or_insert(old.remove(one).unwrap_or(new));
         }
@@ -139,7 +139,7 @@ impl Endpoint {
 
 fn change_one(endpoint: &str, service: &str, apply: impl FnOnce(&mut Endpoint)) {
     change(|state| {
-        let listed = Listed { endpoint: endpoint.into(), service: service.into() };
+        let listed = DisplayedListener { endpoint: endpoint.into(), service: service.into() };
         if let Some(found) = state.endpoints.get_mut(&listed) {
             apply(found);
         }

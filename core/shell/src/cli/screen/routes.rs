@@ -14,9 +14,9 @@ pub(super) fn lines(listener: &ListenerOptions, many: bool) -> impl Iterator<Ite
 }
 
 /// Formats the routes for the status block, which has space for only a few.
-pub(super) fn block(listeners: &[ListenerOptions]) -> Vec<String> {
+pub(super) fn panel_lines(listeners: &[ListenerOptions]) -> Vec<String> {
     let mut all = listeners.iter().flat_map(|listener| lines(listener, listeners.len() > 1));
-    let mut shown: Vec<_> = all.by_ref().take(BLOCK_ROWS_MAX).collect();
+    let mut shown: Vec<_> = all.by_ref().take(PANEL_ROWS_MAX).collect();
     let hidden = all.count();
     shown.extend((hidden > 0).then(|| format!("           and {hidden} more")));
     shown
@@ -25,7 +25,7 @@ pub(super) fn block(listeners: &[ListenerOptions]) -> Vec<String> {
 /// Formats one `route` event for each route.
 pub(super) fn events(listener: &ListenerOptions) -> impl Iterator<Item = String> {
     listener.routes.iter().map(|RouteOptions { prefix, strip_prefix, backend, .. }| {
-        json::stamped(json!({
+        json::with_timestamp(json!({
             "event": "route",
             "endpoint": listener.endpoint.as_str(),
             "path": prefix.as_str(),
@@ -35,4 +35,4 @@ pub(super) fn events(listener: &ListenerOptions) -> impl Iterator<Item = String>
     })
 }
 
-const BLOCK_ROWS_MAX: usize = 6;
+const PANEL_ROWS_MAX: usize = 6;

@@ -1,6 +1,6 @@
 //! The account under which a service runs.
 
-use super::RUN_AS;
+use super::RUN_AS_ARG;
 use super::invocation::Invocation;
 use super::step::output;
 use pico_io::config::{Refusal, SYSTEM_DIRECTORY};
@@ -31,7 +31,9 @@ impl Account {
     pub(super) fn choose(named: Option<&str>, command: &Invocation) -> Result<Self, Refusal> {
         let unknown = |name: &str| {
             let name = pico_io::log::escape(name);
-            Refusal(format!("cannot find the user {name}; pass an existing one with --{RUN_AS}"))
+            Refusal(format!(
+                "cannot find the user {name}; pass an existing one with --{RUN_AS_ARG}"
+            ))
         };
         let config = command.config.as_deref();
         if named.is_none()

@@ -2,12 +2,12 @@
 //! with the service's account, directory and environment.
 
 use super::account::Account;
-use super::invocation::{Invocation, innermost};
+use super::invocation::{Invocation, innermost_subcommand};
 use super::manager::Service;
 use super::protection::Protection;
 use super::record::Record;
-use super::{CHECK, CONFIG, RUN_AS};
-use crate::cli::expose::{self, Form};
+use super::{CHECK, CONFIG_ARG, RUN_AS_ARG};
+use crate::cli::expose::{self, CommandForm};
 use crate::cli::watch::Watch;
 use crate::cli::{cert::quoted, daemon, forward};
 use clap::ArgMatches;
@@ -28,7 +28,7 @@ use std::time::Duration;
 
 /// The facts about a configuration that affect its service.
 #[derive(Default, Serialize, Deserialize)]
-pub(super) struct Needs {
+pub(super) struct Requirements {
     /// The profile that supplies the server.
     pub(super) profile: Option<String>,
     /// The public URL, if the command exposes one HTTP service and the profile has the domain.
@@ -50,7 +50,7 @@ pub(super) struct Needs {
     pub(super) protection: Vec<Protection>,
 }
 
-impl Needs {
+impl Requirements {
     /// Returns whether a path depends on the working directory.
     pub(super) fn uses_directory(&self) -> bool {
         self.paths.iter().any(|path| path.is_relative())
@@ -66,7 +66,7 @@ pub(super) fn run(
     program: &Path,
     command: &mut Invocation,
     account: &Account,
-) -> Result<Needs, Failure> {
+) -> Result<Requirements, Failure> {
     let needed = command.config.as_deref().and_then(Path::parent);
     let needed = needed.or(command.directory.ancestors().last()).map(Path::to_owned);
     let needed = needed.filter(|it| *it != command.directory);
@@ -87,7 +87,7 @@ pub(super) fn run(
 /// Loads the command of `old` with the account and environment of `new`, if the record may lack a
 /// restriction: older versions recorded none, and a configuration file can have been edited.
 pub(super) fn current_protection(old: &Record, new: &Service) -> Vec<Protection> {
-    if old.protection.is_some() && old.flag(CONFIG).is_none() {
+    if old.protection.is_some() && old.flag(CONFIG_ARG).is_none() {
         return Vec::new();
     }
     run_in(&old.directory, &new.program, &old.arguments, &new.environment, &new.account)
@@ -102,7 +102,7 @@ fn run_in(
     arguments: &[String],
     environment: &BTreeMap<String, String>,
     account: &Account,
-) -> Result<(Needs, String), Failure> {
+) -> Result<(Requirements, String), Failure> {
     let attempt = |group| {
         let mut child = account.command(program, group);
         // Windows programs need the system's variables, which its services also receive.
@@ -122,7 +122,7 @@ fn run_in(
         let (program, directory) = (quoted(program), quoted(directory));
         Refusal(format!(
             "the user {user} cannot run {program} in {directory}: {why}; copy the program to \
-             /usr/local/bin, change the directory, or pass --{RUN_AS}"
+             /usr/local/bin, change the directory, or pass --{RUN_AS_ARG}"
         ))
     })?;
     let messages = String::from_utf8_lossy(&output.stderr);
@@ -132,7 +132,8 @@ fn run_in(
         let needs = serde_json::from_slice(&output.stdout).map_err(io::Error::other)?;
         return Ok((needs, lines.join("\n")));
     }
-    let hint = format!("the service would run as {user}; to use another account, pass --{RUN_AS}");
+    let hint =
+        format!("the service would run as {user}; to use another account, pass --{RUN_AS_ARG}");
     if groups != [None] {
         lines.push(&hint);
     }
@@ -140,17 +141,18 @@ fn run_in(
     Err(Refusal(if lines.is_empty() { ended } else { lines.join("\n") }).into())
 }
 
-/// Loads the configuration of a command, and prints its [`Needs`]. This runs in the child process.
+/// Loads the configuration of a command, and prints its [`Requirements`]. This runs in the child
+/// process.
 pub(super) fn report(matches: &ArgMatches) -> Result<(), Failure> {
-    let (path, matches) = innermost(matches);
+    let (path, matches) = innermost_subcommand(matches);
     let (settings, needs) = match path[..] {
         ["forward"] => forwarder(matches)?,
-        ["agent", name] => agent(name, Form::Long, matches)?,
-        [name @ ("http" | "tcp" | "udp")] => agent(name, Form::Short, matches)?,
+        ["agent", name] => agent(name, CommandForm::Long, matches)?,
+        [name @ ("http" | "tcp" | "udp")] => agent(name, CommandForm::Short, matches)?,
         _ => {
             let settings = Kind::Server.settings(matches, true)?;
             let protection = vec![Protection::of_server(&settings)];
-            (settings, Needs { protection, ..Needs::default() })
+            (settings, Requirements { protection, ..Requirements::default() })
         }
     };
     let value = |key: &str| settings.iter().find(|it| it.key == key).map(|it| it.value.as_str());
@@ -162,7 +164,7 @@ pub(super) fn report(matches: &ArgMatches) -> Result<(), Failure> {
     let state_directory = file("state-dir");
     let exported = export_directory(file("acme.export-dir"), state_directory.as_deref())?;
     let paths: Vec<_> = needs.paths.iter().cloned().chain(files(&settings)).collect();
-    let needs = Needs {
+    let needs = Requirements {
         paths,
         drains_briefly: daemon::grace_period(&settings).is_some(),
         grace_period: value("grace-period")
@@ -180,8 +182,12 @@ pub(super) fn report(matches: &ArgMatches) -> Result<(), Failure> {
     Ok(())
 }
 
-fn agent(name: &str, form: Form, matches: &ArgMatches) -> Result<(Vec<Setting>, Needs), Refusal> {
-    if name == "start" && !matches.contains_id(CONFIG) {
+fn agent(
+    name: &str,
+    form: CommandForm,
+    matches: &ArgMatches,
+) -> Result<(Vec<Setting>, Requirements), Refusal> {
+    if name == "start" && !matches.contains_id(CONFIG_ARG) {
         return Err(Refusal("agent start requires --config FILE with a list of listeners".into()));
     }
     if name != "http" && std::env::var_os("PICO_BASIC_AUTH").is_some() {
@@ -190,13 +196,13 @@ fn agent(name: &str, form: Form, matches: &ArgMatches) -> Result<(Vec<Setting>, 
     let (_, settings) = Agent::load(AGENT_KEYS.sources(matches), false)?;
     require_server(&settings, "connect.url")?;
     let (agent, _) = expose::settings(name, form, matches)?;
-    crate::cli::public_port::PortRequest::of(&agent, matches)?;
+    crate::cli::public_port::PortRequest::from_matches(&agent, matches)?;
     if agent.gates.has_links() {
         let why = "a service cannot have a private link, which would appear in the system's log and \
             change at each restart; use --allow or --basic-auth instead";
         return Err(Refusal(why.into()));
     }
-    Watch::of(matches)?;
+    Watch::from_matches(matches)?;
     agent.warnings().iter().for_each(Warning::print);
     let profile = agent.login.as_ref().map(|login| login.name.clone());
     let url = profile.clone().filter(|_| name == "http").and_then(|profile| {
@@ -207,13 +213,13 @@ fn agent(name: &str, form: Form, matches: &ArgMatches) -> Result<(Vec<Setting>, 
     let services: Vec<_> = listeners.iter().flat_map(services).collect();
     let is_local =
         |host: &str| host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
-    let needs = Needs {
+    let needs = Requirements {
         profile,
         url,
         paths: services.iter().filter_map(|(_, path)| path.map(PathBuf::from)).collect(),
         uses_network: services.iter().any(|(host, path)| path.is_none() && !is_local(host)),
         protection: listeners.iter().map(Protection::of_listener).collect(),
-        ..Needs::default()
+        ..Requirements::default()
     };
     Ok((settings, needs))
 }
@@ -234,14 +240,17 @@ fn files(settings: &[Setting]) -> impl Iterator<Item = PathBuf> {
     given.filter(is_file).flat_map(|it| it.value.split(", ")).map(PathBuf::from)
 }
 
-fn forwarder(matches: &ArgMatches) -> Result<(Vec<Setting>, Needs), Refusal> {
+fn forwarder(matches: &ArgMatches) -> Result<(Vec<Setting>, Requirements), Refusal> {
     let (mut config, settings) = Forward::load(FORWARD_KEYS.sources(matches))?;
     forward::set_listeners(&mut config, matches)?;
     require_server(&settings, "url")?;
     config.warnings.iter().for_each(Warning::print);
     Ok((
         settings,
-        Needs { profile: config.login_profile.map(|login| login.name), ..Needs::default() },
+        Requirements {
+            profile: config.login_profile.map(|login| login.name),
+            ..Requirements::default()
+        },
     ))
 }
 

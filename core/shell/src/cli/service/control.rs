@@ -4,7 +4,7 @@ use super::manager::{Flags, Manager, State};
 use super::record::Record;
 use super::status::{self, Installed};
 use super::step::{Step, pause, wait_until};
-use super::{DRY_RUN, NAME, protection};
+use super::{DRY_RUN_ARG, NAME_ARG, protection};
 use crate::cli::screen::report::{Endpoint, Status};
 use clap::ArgMatches;
 use pico_io::config::Refusal;
@@ -39,7 +39,8 @@ pub(super) fn stop(matches: &ArgMatches) -> Result<(), Failure> {
 
 pub(super) fn uninstall(matches: &ArgMatches) -> Result<(), Failure> {
     with_service(matches, |service @ Installed { manager, name }, flags| {
-        let restrictions = service.record().filter(Record::is_agent).map(|it| protection::all(&it));
+        let restrictions =
+            service.record().filter(Record::is_agent).map(|it| protection::describe_all(&it));
         if apply(manager.uninstall(name), flags, *manager)? {
             log::write_stdout(&format!("Stopped and removed {name}."))?;
             if let Some(all) = restrictions.filter(|all| !all.is_empty()) {
@@ -58,7 +59,7 @@ pub(super) fn with_service(
 ) -> Result<(), Failure> {
     let flags = Flags(vec![matches]);
     let managers = flags.managers()?;
-    match &status::find(&managers, flags.get::<String>(NAME).as_deref())?[..] {
+    match &status::find(&managers, flags.get::<String>(NAME_ARG).as_deref())?[..] {
         [service] => {
             service.manager.check_ownership(&service.name)?;
             action(service, &flags)
@@ -79,7 +80,7 @@ pub(super) fn apply(
     flags: &Flags<'_>,
     manager: &dyn Manager,
 ) -> Result<bool, Failure> {
-    if flags.is_set(DRY_RUN) {
+    if flags.is_set(DRY_RUN_ARG) {
         let descriptions: Vec<_> = steps.into_iter().map(|step| step.description).collect();
         log::write_stdout(&descriptions.join("\n"))?;
         return Ok(false);
@@ -91,7 +92,7 @@ pub(super) fn apply(
 
 /// Waits for the outcome of a start that began at `since_ms`. Prints `headline`, `details` and the
 /// endpoints, or fails if the process has exited, for example because its port is in use.
-pub(super) fn confirm(
+pub(super) fn wait_for_start(
     service: &Installed<'_>,
     since_ms: u64,
     headline: &str,
@@ -119,7 +120,7 @@ pub(super) fn confirm(
             service.command("stop")
         )));
     }
-    let outage = status::outage(endpoints.as_deref());
+    let outage = status::outage_summary(endpoints.as_deref());
     let caveat = outage.map(|it| format!(", but it is {it}")).unwrap_or_default();
     let mut lines = vec![format!("{headline}{caveat}.\n")];
     lines.extend(details(endpoints.as_deref().unwrap_or_default()));
@@ -131,7 +132,7 @@ pub(super) fn confirm(
 fn launch(service: &Installed<'_>, flags: &Flags<'_>, verb: &str) -> Result<(), Failure> {
     let (Installed { manager, name }, now) = (service, Clock::milliseconds_since_1970());
     if apply(manager.restart(name)?, flags, *manager)? {
-        confirm(service, now, &format!("{verb} {name}"), |_| Vec::new())?;
+        wait_for_start(service, now, &format!("{verb} {name}"), |_| Vec::new())?;
     }
     Ok(())
 }

@@ -1,13 +1,14 @@
 //! `pico service install`.
 
 use super::account::Account;
-use super::control::{apply, confirm};
-use super::invocation::{self, Invocation, plain};
+use super::control::{apply, wait_for_start};
+use super::invocation::{self, Invocation, path_to_text};
 use super::manager::{Flags, Manager, Scope, Service};
 use super::record::{Record, full_name};
 use super::status::{self, Installed};
 use super::{
-    CONFIG, ENV, REMOVE_PROTECTION, REPLACE, RUN_AS, SERVICE_NAME, check, protection, windows,
+    CONFIG_ARG, ENV_ARG, REMOVE_PROTECTION_ARG, REPLACE_ARG, RUN_AS_ARG, SERVICE_NAME_ARG, check,
+    protection, windows,
 };
 use crate::cli::daemon;
 use crate::cli::screen::report::Endpoint;
@@ -22,11 +23,11 @@ use std::env;
 pub(super) fn install(matches: &ArgMatches, pico: &Command) -> Result<(), Failure> {
     let typed = super::words(matches);
     let is_default = typed.is_empty();
-    let words = if is_default { default_words(matches.get_one(CONFIG)) } else { typed };
+    let words = if is_default { default_words(matches.get_one(CONFIG_ARG)) } else { typed };
     let inner = invocation::parse(pico, &words)?;
     let flags = Flags(vec![matches, &inner]);
     let manager = flags.manager()?;
-    let command = Invocation::new(pico, &inner, &flags.all::<String>(ENV))?;
+    let command = Invocation::new(pico, &inner, &flags.all::<String>(ENV_ARG))?;
     // With its defaults, a server accepts any agent.
     if is_default && command.config.is_none() {
         return Err(Refusal(format!(
@@ -38,24 +39,24 @@ pub(super) fn install(matches: &ArgMatches, pico: &Command) -> Result<(), Failur
     let service = validate(command, &flags, &*manager)?;
     let installed = Installed { manager: &*manager, name: service.name.clone() };
     manager.check_ownership(&service.name)?;
-    if !flags.is_set(REMOVE_PROTECTION) {
-        keep_protection(&service, &installed, &flags)?;
+    if !flags.is_set(REMOVE_PROTECTION_ARG) {
+        check_protection_kept(&service, &installed, &flags)?;
     }
-    if !flags.is_set(REPLACE) {
-        keep_settings(&service, &installed)?;
+    if !flags.is_set(REPLACE_ARG) {
+        check_settings_kept(&service, &installed)?;
     }
     let now = Clock::milliseconds_since_1970();
     if apply(manager.install(&service)?, &flags, &*manager)? {
         let (name, scope) = (&service.name, manager.scope().name());
         let headline = format!("Installed and started {name}, a {scope} service");
-        confirm(&installed, now, &headline, |endpoints| details(&service, endpoints))?;
+        wait_for_start(&installed, now, &headline, |endpoints| details(&service, endpoints))?;
     }
     Ok(())
 }
 
 /// Rejects a service that lacks a restriction of the service that it replaces, or of another
 /// service with the same endpoint. A forgotten variable must not publish a site.
-fn keep_protection(
+fn check_protection_kept(
     service: &Service,
     target: &Installed<'_>,
     flags: &Flags<'_>,
@@ -68,18 +69,19 @@ fn keep_protection(
             Err(why) if replaces => {
                 return Err(Refusal(format!(
                     "{why}\nthe service may have had a password or another restriction; if this \
-                     command has all that it needs, pass --{REMOVE_PROTECTION}"
+                     command has all that it needs, pass --{REMOVE_PROTECTION_ARG}"
                 )));
             }
             Ok(_) | Err(_) => continue,
         };
         let current = check::current_protection(&record, service);
-        let lost = Vec::from_iter(protection::lost(&record, &current, &service.record, replaces));
+        let lost =
+            Vec::from_iter(protection::describe_lost(&record, &current, &service.record, replaces));
         if !lost.is_empty() {
             return Err(Refusal(format!(
                 "this command lacks {}, which protects {}; nothing was changed\nto restart the \
                  service as it is, run {}\nto change it, repeat the missing flags or \
-                 variables{}\nto admit more clients, pass --{REMOVE_PROTECTION}",
+                 variables{}\nto admit more clients, pass --{REMOVE_PROTECTION_ARG}",
                 lost.join(" and "),
                 old.name,
                 old.command("restart"),
@@ -91,15 +93,15 @@ fn keep_protection(
 }
 
 /// Rejects a service that differs from the installed one in more than the values of its variables.
-fn keep_settings(service: &Service, target: &Installed<'_>) -> Result<(), Refusal> {
+fn check_settings_kept(service: &Service, target: &Installed<'_>) -> Result<(), Refusal> {
     let (Some(old), new) = (target.record(), &service.record) else { return Ok(()) };
-    let has_moved = service.needs.uses_directory() && old.directory != new.directory;
+    let has_moved = service.requirements.uses_directory() && old.directory != new.directory;
     if old.arguments == new.arguments && old.variables == new.variables && !has_moved {
         return Ok(());
     }
     Err(Refusal(format!(
         "{} is installed with other settings: {}{}\nto restart it as it is, run {}\npass \
-         --{REPLACE} to change it, or --{SERVICE_NAME} to add a service",
+         --{REPLACE_ARG} to change it, or --{SERVICE_NAME_ARG} to add a service",
         target.name,
         old.command_line(),
         missing_variables(&old, new),
@@ -127,28 +129,28 @@ fn validate(
     flags: &Flags<'_>,
     manager: &dyn Manager,
 ) -> Result<Service, Failure> {
-    let named = flags.get::<String>(RUN_AS);
+    let named = flags.get::<String>(RUN_AS_ARG);
     let has_choice = manager.scope() == Scope::System && flags.manager_name() != windows::NAME;
     let account = match (has_choice, named) {
         (true, named) => Account::choose(named.as_deref(), &command)?,
         (false, None) => Account::current(),
         (false, Some(_)) => {
-            let why = format!("--{RUN_AS} applies only to system services on Linux and macOS");
+            let why = format!("--{RUN_AS_ARG} applies only to system services on Linux and macOS");
             return Err(Refusal(why).into());
         }
     };
     command.environment.extend(account.variables());
     let program = env::current_exe()?;
-    let name = full_name(&flags.get(SERVICE_NAME).unwrap_or_else(|| command.name.clone()))?;
-    let status_file = plain(&manager.status_file(&name))?.into();
+    let name = full_name(&flags.get(SERVICE_NAME_ARG).unwrap_or_else(|| command.name.clone()))?;
+    let status_file = path_to_text(&manager.status_file(&name))?.into();
     command.environment.insert(daemon::VARIABLE.into(), status_file);
-    let needs = check::run(&program, &mut command, &account)?;
-    let written = needs.writable.iter().chain(&needs.state_directory);
+    let requirements = check::run(&program, &mut command, &account)?;
+    let written = requirements.writable.iter().chain(&requirements.state_directory);
     for path in [&program, &command.directory].into_iter().chain(written) {
-        plain(path)?;
+        path_to_text(path)?;
     }
     // A later `pico login` must not move the service to another server.
-    if let Some(profile) = &needs.profile {
+    if let Some(profile) = &requirements.profile {
         let flag = format!("--{}={profile}", Selection::FLAG);
         if !command.arguments.contains(&flag) {
             command.arguments.push(flag);
@@ -160,19 +162,20 @@ fn validate(
         arguments: command.arguments,
         directory: command.directory,
         variables: variables.cloned().collect(),
-        stop_seconds: needs.grace_period.as_secs().saturating_add(STOP_MARGIN_SECONDS),
-        protection: Some(needs.protection.clone()),
+        stop_seconds: requirements.grace_period.as_secs().saturating_add(STOP_MARGIN_SECONDS),
+        protection: Some(requirements.protection.clone()),
     };
     if let Some(proxy) = (flags.manager_name() == windows::NAME).then(SystemProxy::read).flatten() {
         command.environment.insert(SystemProxy::VARIABLE.into(), proxy.to_variable());
     }
-    Ok(Service { name, program, record, environment: command.environment, account, needs })
+    Ok(Service { name, program, record, environment: command.environment, account, requirements })
 }
 
 /// Describes a new service. The URL that the profile predicts stands in for that of the server.
 fn details(service: &Service, endpoints: &[Endpoint]) -> Vec<String> {
     let user = if cfg!(windows) { windows::ACCOUNT } else { &service.account.name };
-    let url = service.needs.url.iter().filter(|_| endpoints.iter().all(|it| it.urls.is_empty()));
+    let url =
+        service.requirements.url.iter().filter(|_| endpoints.iter().all(|it| it.urls.is_empty()));
     [format!("Command    {}", service.record.command_line()), format!("User       {user}")]
         .into_iter()
         .chain(url.map(|url| format!("URL        {}", log::escape(url))))

@@ -1,6 +1,6 @@
 //! The command that a service runs, separated into public arguments and a private environment.
 
-use super::{CONFIG, ENV, install_flags};
+use super::{CONFIG_ARG, ENV_ARG, install_flags};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command, ValueHint};
 use pico_io::config::{
@@ -39,14 +39,14 @@ pub(super) fn parse(pico: &Command, words: &[String]) -> Result<ArgMatches, Refu
         if !error.use_stderr() {
             error.exit();
         }
-        crate::cli::usage(&error, &parser)
+        crate::cli::usage_error(&error, &parser)
     })?;
     crate::cli::reject_misplaced_invite("", &matches)?;
     Ok(matches)
 }
 
 /// Returns the names of the subcommands in `matches`, and the matches of the innermost one.
-pub(super) fn innermost(mut matches: &ArgMatches) -> (Vec<&str>, &ArgMatches) {
+pub(super) fn innermost_subcommand(mut matches: &ArgMatches) -> (Vec<&str>, &ArgMatches) {
     let mut path = Vec::new();
     while let Some((name, inner)) = matches.subcommand() {
         path.push(name);
@@ -62,7 +62,7 @@ impl Invocation {
         matches: &ArgMatches,
         variables: &[String],
     ) -> Result<Self, Refusal> {
-        let (path, matches) = innermost(matches);
+        let (path, matches) = innermost_subcommand(matches);
         let command = path.iter().fold(pico, |it, name| it.find_subcommand(name).unwrap_or(it));
         reject_transient(&path, matches)?;
         let config = config_file(&path, matches)?;
@@ -75,13 +75,13 @@ impl Invocation {
         };
         let is_typed = |it: &&Arg| {
             let id = it.get_id().as_str();
-            id != CONFIG && matches.value_source(id) == Some(ValueSource::CommandLine)
+            id != CONFIG_ARG && matches.value_source(id) == Some(ValueSource::CommandLine)
         };
         for argument in command.get_arguments().filter(is_typed) {
             invocation.add(argument, values(matches, argument))?;
         }
         if let Some(file) = &invocation.config {
-            invocation.arguments.push(format!("--{CONFIG}={}", plain(file)?));
+            invocation.arguments.push(format!("--{CONFIG_ARG}={}", path_to_text(file)?));
         }
         if invocation.arguments.iter().any(|word| word.contains(char::is_control)) {
             return Err(Refusal("COMMAND: expected arguments without control characters".into()));
@@ -125,7 +125,7 @@ impl Invocation {
 }
 
 /// Returns a path as text that every service manager's files can hold.
-pub(super) fn plain(path: &Path) -> Result<&str, Refusal> {
+pub(super) fn path_to_text(path: &Path) -> Result<&str, Refusal> {
     path.to_str().filter(|text| !text.contains(char::is_control)).ok_or_else(|| {
         let path = pico_io::log::escape(&path.to_string_lossy()).into_owned();
         Refusal(format!("{path}: expected a path in UTF-8 without control characters"))
@@ -157,7 +157,7 @@ fn reject_transient(path: &[&str], matches: &ArgMatches) -> Result<(), Refusal> 
     }
     for id in matches.ids().map(clap::Id::as_str) {
         let mut values = matches.try_get_raw(id).ok().flatten().unwrap_or_default();
-        if values.any(|value| PIPES.iter().any(|pipe| Path::new(value).starts_with(pipe))) {
+        if values.any(|value| PIPE_PATHS.iter().any(|pipe| Path::new(value).starts_with(pipe))) {
             return Err(Refusal(format!("{id}: a service cannot read a pipe; name a file")));
         }
     }
@@ -171,14 +171,14 @@ fn config_file(path: &[&str], matches: &ArgMatches) -> Result<Option<PathBuf>, R
         let found = server_sources(matches)?.path().map(PathBuf::from);
         found.or_else(|| system.is_file().then_some(system))
     } else {
-        let is_typed = matches.value_source(CONFIG) == Some(ValueSource::CommandLine);
-        text(matches, CONFIG).filter(|file| is_typed || !file.is_empty()).map(PathBuf::from)
+        let is_typed = matches.value_source(CONFIG_ARG) == Some(ValueSource::CommandLine);
+        text(matches, CONFIG_ARG).filter(|file| is_typed || !file.is_empty()).map(PathBuf::from)
     };
     let absolute = |file: PathBuf| {
         let file = file_name::expand_home(&file);
         file_name::check(&file).and_then(|()| path::absolute(&file).map_err(|why| why.to_string()))
     };
-    file.map(absolute).transpose().map_err(|why| Refusal(format!("--{CONFIG}: {why}")))
+    file.map(absolute).transpose().map_err(|why| Refusal(format!("--{CONFIG_ARG}: {why}")))
 }
 
 /// Returns the working directory. It is the current one only if a relative path may depend on it.
@@ -198,7 +198,7 @@ fn directory(
         let is_secret = id == BASIC_AUTH || AGENT_KEYS.is_secret(id);
         values(matches, argument).iter().any(|it| !is_secret && (is_path || resembles_path(it)))
     };
-    let has_path = command.get_arguments().filter(|it| it.get_id() != CONFIG).any(may_be_path);
+    let has_path = command.get_arguments().filter(|it| it.get_id() != CONFIG_ARG).any(may_be_path);
     let here = env::current_dir()
         .map_err(|why| Refusal(format!("cannot find the current directory: {why}")))?;
     Ok(match config {
@@ -216,7 +216,7 @@ fn environment(
 ) -> Result<BTreeMap<String, String>, Refusal> {
     let is_name = |c: char| c.is_ascii_alphanumeric() || c == '_';
     if !named.iter().all(|name| name.chars().all(is_name) && env::var_os(name).is_some()) {
-        return Err(Refusal(format!("--{ENV}: expected the name of a variable that is set")));
+        return Err(Refusal(format!("--{ENV_ARG}: expected the name of a variable that is set")));
     }
     let file = config.and_then(|file| text::read_once(file).ok()).unwrap_or_default();
     let expanded = file.split("${").skip(1).filter_map(|rest| rest.split(|c| !is_name(c)).next());
@@ -233,7 +233,7 @@ fn environment(
     if let Some(directory) = all.get_mut("PICO_CONFIG_DIR")
         && let Ok(absolute) = path::absolute(&*directory)
     {
-        *directory = plain(&absolute)?.into();
+        *directory = path_to_text(&absolute)?.into();
     }
     Ok(all)
 }
@@ -263,7 +263,7 @@ const COMMANDS: [&str; 6] = ["server", "http", "tcp", "udp", "agent", "forward"]
 const BASIC_AUTH: &str = "basic-auth";
 const ENDPOINT: &str = "endpoint";
 /// The paths of a shell's pipes and process substitutions.
-const PIPES: [&str; 3] = ["/dev/stdin", "/dev/fd", "/proc/self/fd"];
+const PIPE_PATHS: [&str; 3] = ["/dev/stdin", "/dev/fd", "/proc/self/fd"];
 /// The variables without Pico's prefix that select profiles, proxies, CAs and programs.
 const VARIABLES: [&str; 11] = [
     "XDG_CONFIG_HOME",

@@ -89,14 +89,14 @@ impl Launchd {
     /// Warns about what macOS denies to a service but not to the check, which has the permissions
     /// of the terminal.
     fn warn_about_limits(&self, service: &Service) {
-        let Service { needs, record, .. } = service;
+        let Service { requirements, record, .. } = service;
         let home = PathBuf::from(service.environment.get("HOME").map_or("/", String::as_str));
         let own = [&service.program, &record.directory].map(PathBuf::as_path);
-        let paths = needs
+        let paths = requirements
             .paths
             .iter()
             .map(PathBuf::as_path)
-            .chain(record.flag(super::CONFIG).map(Path::new));
+            .chain(record.flag(super::CONFIG_ARG).map(Path::new));
         let paths: Vec<_> = paths.chain(own).map(|path| record.directory.join(path)).collect();
         let folders = PROTECTED_FOLDERS.iter().map(|name| home.join(name));
         for folder in folders.filter(|folder| paths.iter().any(|path| path.starts_with(folder))) {
@@ -107,14 +107,14 @@ impl Launchd {
                 quoted(&service.program)
             ));
         }
-        if self.scope == Scope::User && needs.uses_network {
+        if self.scope == Scope::User && requirements.uses_network {
             log::write_stderr(
                 "warning: to reach other machines on your network, a user service needs the Local \
                  Network permission in System Settings > Privacy & Security; a system service does not",
             );
         }
-        let is_long =
-            !needs.drains_briefly && needs.grace_period.as_secs() >= USER_STOP_SECONDS_MAX;
+        let is_long = !requirements.drains_briefly
+            && requirements.grace_period.as_secs() >= USER_STOP_SECONDS_MAX;
         if self.scope == Scope::User && is_long {
             log::write_stderr(&format!(
                 "warning: launchd waits at most {USER_STOP_SECONDS_MAX}s for a user service to \
@@ -129,7 +129,7 @@ impl Manager for Launchd {
         self.scope
     }
 
-    fn services(&self) -> PathBuf {
+    fn services_directory(&self) -> PathBuf {
         self.library.join("Application Support/Pico/services")
     }
 

@@ -2,7 +2,7 @@
 
 use super::control::with_service;
 use super::step::pause;
-use super::{FOLLOW, LINES};
+use super::{FOLLOW_ARG, LINES_ARG};
 use crate::cli::sudo;
 use clap::ArgMatches;
 use pico_io::log;
@@ -14,8 +14,8 @@ use std::time::Duration;
 
 pub(super) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     with_service(matches, |service, flags| {
-        let lines = flags.get(LINES).unwrap_or_default();
-        Ok(service.manager.print_log(&service.name, lines, flags.is_set(FOLLOW))?)
+        let lines = flags.get(LINES_ARG).unwrap_or_default();
+        Ok(service.manager.print_log(&service.name, lines, flags.is_set(FOLLOW_ARG))?)
     })
 }
 

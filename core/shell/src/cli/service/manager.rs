@@ -1,13 +1,13 @@
 //! The interface of service managers, and the choice of one.
 
 use super::account::{Account, is_root, sudo_user};
-use super::check::Needs;
+use super::check::Requirements;
 use super::launchd::{self, Launchd};
 use super::record::{Record, ServiceDirectory, full_name};
 use super::step::Step;
 use super::systemd::{self, Systemd};
 use super::windows::{self, Windows};
-use super::{DRY_RUN, MANAGER, ROOT, SYSTEM, USER};
+use super::{DRY_RUN_ARG, MANAGER_ARG, ROOT_ARG, SYSTEM_ARG, USER_ARG};
 use crate::cli::sudo;
 use clap::ArgMatches;
 use pico_io::config::Refusal;
@@ -20,7 +20,7 @@ pub(super) trait Manager {
     fn scope(&self) -> Scope;
 
     /// Returns the parent of the services' directories.
-    fn services(&self) -> PathBuf;
+    fn services_directory(&self) -> PathBuf;
 
     /// Fails if the manager has a service `name` that `pico service` has not installed.
     fn check_ownership(&self, name: &str) -> Result<(), Refusal>;
@@ -55,12 +55,12 @@ pub(super) trait Manager {
     }
 
     fn directory(&self, name: &str) -> ServiceDirectory {
-        ServiceDirectory(self.services().join(name))
+        ServiceDirectory(self.services_directory().join(name))
     }
 
     /// Returns the names of the installed services, in order.
     fn names(&self) -> Vec<String> {
-        let entries = fs::read_dir(self.services()).into_iter().flatten().flatten();
+        let entries = fs::read_dir(self.services_directory()).into_iter().flatten().flatten();
         let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
         let mut names: Vec<_> = names.filter(|it| full_name(it).as_ref() == Ok(it)).collect();
         names.sort_unstable();
@@ -75,7 +75,7 @@ pub(super) struct Service {
     pub(super) record: Record,
     pub(super) environment: BTreeMap<String, String>,
     pub(super) account: Account,
-    pub(super) needs: Needs,
+    pub(super) requirements: Requirements,
 }
 
 /// Whether a service belongs to the machine or to one account.
@@ -102,8 +102,8 @@ pub(super) struct Flags<'a>(pub(super) Vec<&'a ArgMatches>);
 impl Scope {
     pub(super) fn name(self) -> &'static str {
         match self {
-            Self::System => SYSTEM,
-            Self::User => USER,
+            Self::System => SYSTEM_ARG,
+            Self::User => USER_ARG,
         }
     }
 }
@@ -134,7 +134,7 @@ impl Flags<'_> {
     }
 
     pub(super) fn manager_name(&self) -> String {
-        self.get(MANAGER).unwrap_or_else(|| NATIVE.into())
+        self.get(MANAGER_ARG).unwrap_or_else(|| NATIVE.into())
     }
 
     /// Returns the manager with which to install a service.
@@ -156,7 +156,8 @@ impl Flags<'_> {
 
     /// Fails if this process is not allowed to change the services of `manager`.
     pub(super) fn check_privileges(&self, manager: &dyn Manager) -> Result<(), Refusal> {
-        let needs_root = manager.scope() == Scope::System && self.get::<PathBuf>(ROOT).is_none();
+        let needs_root =
+            manager.scope() == Scope::System && self.get::<PathBuf>(ROOT_ARG).is_none();
         if cfg!(unix) && needs_root && !is_root() {
             return Err(Refusal(format!("this is a system service; {}", sudo::advice())));
         }
@@ -164,10 +165,10 @@ impl Flags<'_> {
     }
 
     fn scope(&self) -> Result<Option<Scope>, Refusal> {
-        match (self.is_set(SYSTEM), self.is_set(USER)) {
-            (true, true) => Err(Refusal(format!("--{SYSTEM} conflicts with --{USER}"))),
+        match (self.is_set(SYSTEM_ARG), self.is_set(USER_ARG)) {
+            (true, true) => Err(Refusal(format!("--{SYSTEM_ARG} conflicts with --{USER_ARG}"))),
             (false, true) if sudo_user().is_some() => {
-                Err(Refusal(format!("--{USER} would use the services of root; omit sudo")))
+                Err(Refusal(format!("--{USER_ARG} would use the services of root; omit sudo")))
             }
             (true, false) => Ok(Some(Scope::System)),
             (false, true) => Ok(Some(Scope::User)),
@@ -176,20 +177,20 @@ impl Flags<'_> {
     }
 
     fn open(&self, scope: Scope) -> Result<Box<dyn Manager>, Refusal> {
-        let (name, root) = (self.manager_name(), self.get::<PathBuf>(ROOT));
-        if name != NATIVE && root.is_none() && !self.is_set(DRY_RUN) {
+        let (name, root) = (self.manager_name(), self.get::<PathBuf>(ROOT_ARG));
+        if name != NATIVE && root.is_none() && !self.is_set(DRY_RUN_ARG) {
             return Err(Refusal(format!(
-                "--{MANAGER}: this system uses {NATIVE}; add --{DRY_RUN} to print the steps"
+                "--{MANAGER_ARG}: this system uses {NATIVE}; add --{DRY_RUN_ARG} to print the steps"
             )));
         }
         let base = match scope {
             Scope::System => root.unwrap_or_else(|| "/".into()),
             Scope::User if name == windows::NAME => {
-                return Err(Refusal(format!("--{USER}: Windows has only system services")));
+                return Err(Refusal(format!("--{USER_ARG}: Windows has only system services")));
             }
-            Scope::User => user_base(name == systemd::NAME)?,
+            Scope::User => user_base_directory(name == systemd::NAME)?,
         };
-        super::invocation::plain(&base)?;
+        super::invocation::path_to_text(&base)?;
         Ok(match name.as_str() {
             systemd::NAME => Box::new(Systemd::new(scope, base)),
             launchd::NAME => Box::new(Launchd::new(scope, &base)),
@@ -204,18 +205,18 @@ pub(super) fn check_marker(file: &Path) -> Result<(), Refusal> {
     if metadata.is_file() && fs::read_to_string(file).is_ok_and(|text| text.contains(MARKER)) {
         return Ok(());
     }
-    Err(foreign(&file.display().to_string()))
+    Err(not_managed_error(&file.display().to_string()))
 }
 
 /// Returns the error for a service that Pico must not change.
-pub(super) fn foreign(what: &str) -> Refusal {
+pub(super) fn not_managed_error(what: &str) -> Refusal {
     Refusal(format!(
         "{what} was not written by pico service; remove it, or install with another --service-name"
     ))
 }
 
 /// Returns the user's configuration directory if `is_xdg`, and otherwise the home directory.
-fn user_base(is_xdg: bool) -> Result<PathBuf, Refusal> {
+fn user_base_directory(is_xdg: bool) -> Result<PathBuf, Refusal> {
     let variable = |name| env::var_os(name).map(PathBuf::from).filter(|it| it.is_absolute());
     let home = variable("HOME");
     let base = if is_xdg {

@@ -31,21 +31,25 @@ use std::path::PathBuf;
 
 /// Defines `pico service`.
 pub(super) fn command() -> Command {
-    let words = Arg::new(COMMAND)
+    let words = Arg::new(COMMAND_ARG)
         .value_name("COMMAND")
         .num_args(1..)
         .trailing_var_arg(true)
         .help("server, http, tcp, agent or forward, with its arguments [default: server]");
-    let name = Arg::new(NAME).value_name("NAME");
+    let name = Arg::new(NAME_ARG).value_name("NAME");
     let install = Command::new("install")
         .about("Start a command now and at every boot, and restart it if it fails")
         .after_help(EXAMPLES)
         .after_long_help(format!("{NOTES}\n\n{EXAMPLES}"))
         .arg(words.clone())
         .arg(
-            option(CONFIG, "FILE", "Run the server, agent or forwarder that this file configures")
-                .value_hint(ValueHint::FilePath)
-                .conflicts_with(COMMAND),
+            option(
+                CONFIG_ARG,
+                "FILE",
+                "Run the server, agent or forwarder that this file configures",
+            )
+            .value_hint(ValueHint::FilePath)
+            .conflicts_with(COMMAND_ARG),
         )
         .args(install_flags());
     let for_one = |command: &'static str, about: &'static str| {
@@ -59,25 +63,25 @@ pub(super) fn command() -> Command {
         ("uninstall", "Stop and remove a service"),
     ]
     .map(|(command, about)| for_one(command, about).arg(dry_run()));
-    let lines = option(LINES, "NUMBER", "Number of recent lines to print").short('n');
+    let lines = option(LINES_ARG, "NUMBER", "Number of recent lines to print").short('n');
     let logs = for_one("logs", "Print the log of a service")
         .alias("log")
         .arg(lines.value_parser(clap::value_parser!(usize)).default_value("100"))
-        .arg(flag(FOLLOW, "Keep printing new lines").short('f'));
+        .arg(flag(FOLLOW_ARG, "Keep printing new lines").short('f'));
     let status = Command::new("status")
         .about("List the installed services, and whether their endpoints are online")
         .visible_alias("list")
         .arg(name.help("Show only this service, and exit with status 1 unless it is running"))
-        .arg(flag(JSON, "Print JSON"))
+        .arg(flag(JSON_ARG, "Print JSON"))
         .args(manager_flags());
-    let directory = Arg::new(DIRECTORY).value_parser(path_parser()).required(true);
+    let directory = Arg::new(DIRECTORY_ARG).value_parser(path_parser()).required(true);
     Command::new("service")
         .about("Run a server or an agent in the background, and at boot")
         .after_help(EXAMPLES)
         .subcommands([install, status, logs])
         .subcommands(controls)
         // Only service managers and Pico itself run the following commands.
-        .subcommand(Command::new(RUN).hide(true).arg(directory))
+        .subcommand(Command::new(RUN_COMMAND).hide(true).arg(directory))
         .subcommands([CHECK, EXEC].map(|name| Command::new(name).hide(true).arg(words.clone())))
 }
 
@@ -91,8 +95,8 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         Some(("uninstall", matches)) => control::uninstall(matches),
         Some(("logs", matches)) => logs::run(matches),
         Some(("status", matches)) => status::run(matches),
-        Some((RUN, matches)) => {
-            let directory = matches.get_one::<PathBuf>(DIRECTORY).cloned().unwrap_or_default();
+        Some((RUN_COMMAND, matches)) => {
+            let directory = matches.get_one::<PathBuf>(DIRECTORY_ARG).cloned().unwrap_or_default();
             #[cfg(windows)]
             return Ok(scm::dispatch(directory)?);
             #[cfg(not(windows))]
@@ -113,18 +117,18 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
 
 /// Returns the command line that follows the subcommand.
 fn words(matches: &ArgMatches) -> Vec<String> {
-    matches.get_many::<String>(COMMAND).unwrap_or_default().cloned().collect()
+    matches.get_many::<String>(COMMAND_ARG).unwrap_or_default().cloned().collect()
 }
 
 /// Defines the flags of `install`, which can stand before or after the command.
 fn install_flags() -> Vec<Arg> {
     let mut all = vec![
-        option(SERVICE_NAME, "NAME", "Name of the service [default: derived from the command]"),
-        option(RUN_AS, "USER", "Account for a system service [default: the user of sudo]"),
-        option(ENV, "NAME", "Also pass this environment variable to the service")
+        option(SERVICE_NAME_ARG, "NAME", "Name of the service [default: derived from the command]"),
+        option(RUN_AS_ARG, "USER", "Account for a system service [default: the user of sudo]"),
+        option(ENV_ARG, "NAME", "Also pass this environment variable to the service")
             .action(ArgAction::Append),
-        flag(REPLACE, "Replace a service that has the same name and another command"),
-        flag(REMOVE_PROTECTION, "Allow dropping a password or another access restriction"),
+        flag(REPLACE_ARG, "Replace a service that has the same name and another command"),
+        flag(REMOVE_PROTECTION_ARG, "Allow dropping a password or another access restriction"),
         dry_run(),
     ];
     all.extend(manager_flags());
@@ -133,39 +137,39 @@ fn install_flags() -> Vec<Arg> {
 
 fn manager_flags() -> [Arg; 4] {
     [
-        flag(SYSTEM, "Use the system's services [default for root]"),
-        flag(USER, "Use your own account's services").conflicts_with(SYSTEM),
-        option(MANAGER, "MANAGER", "Service manager; another system's requires --dry-run")
+        flag(SYSTEM_ARG, "Use the system's services [default for root]"),
+        flag(USER_ARG, "Use your own account's services").conflicts_with(SYSTEM_ARG),
+        option(MANAGER_ARG, "MANAGER", "Service manager; another system's requires --dry-run")
             .value_parser([systemd::NAME, launchd::NAME, windows::NAME]),
         // For tests, which also replace the manager's programs.
-        option(ROOT, "DIR", "Prefix of all paths").value_parser(new_path_parser()).hide(true),
+        option(ROOT_ARG, "DIR", "Prefix of all paths").value_parser(new_path_parser()).hide(true),
     ]
 }
 
 fn dry_run() -> Arg {
-    flag(DRY_RUN, "Print the files and commands, and change nothing").alias("print")
+    flag(DRY_RUN_ARG, "Print the files and commands, and change nothing").alias("print")
 }
 
-const RUN: &str = "run";
+const RUN_COMMAND: &str = "run";
 const CHECK: &str = "check";
 const EXEC: &str = "exec";
-const COMMAND: &str = "command";
-const CONFIG: &str = "config";
-const DIRECTORY: &str = "directory";
-const DRY_RUN: &str = "dry-run";
-const ENV: &str = "env";
-const FOLLOW: &str = "follow";
-const JSON: &str = "json";
-const LINES: &str = "lines";
-const MANAGER: &str = "manager";
-const NAME: &str = "name";
-const REMOVE_PROTECTION: &str = "remove-protection";
-const REPLACE: &str = "replace";
-const ROOT: &str = "root";
-const RUN_AS: &str = "run-as";
-const SERVICE_NAME: &str = "service-name";
-const SYSTEM: &str = "system";
-const USER: &str = "user";
+const COMMAND_ARG: &str = "command";
+const CONFIG_ARG: &str = "config";
+const DIRECTORY_ARG: &str = "directory";
+const DRY_RUN_ARG: &str = "dry-run";
+const ENV_ARG: &str = "env";
+const FOLLOW_ARG: &str = "follow";
+const JSON_ARG: &str = "json";
+const LINES_ARG: &str = "lines";
+const MANAGER_ARG: &str = "manager";
+const NAME_ARG: &str = "name";
+const REMOVE_PROTECTION_ARG: &str = "remove-protection";
+const REPLACE_ARG: &str = "replace";
+const ROOT_ARG: &str = "root";
+const RUN_AS_ARG: &str = "run-as";
+const SERVICE_NAME_ARG: &str = "service-name";
+const SYSTEM_ARG: &str = "system";
+const USER_ARG: &str = "user";
 
 const NOTES: &str = "\
 Uses systemd, launchd or the Windows service manager. The command is validated first. The service

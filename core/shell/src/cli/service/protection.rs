@@ -62,7 +62,7 @@ impl Protection {
 
 /// Describes the restrictions of `old` that `new` lacks. `current` is the result of loading the
 /// command of `old` again. If `new` does not replace `old`, only shared endpoints are compared.
-pub(super) fn lost(
+pub(super) fn describe_lost(
     old: &Record,
     current: &[Protection],
     new: &Record,
@@ -84,19 +84,21 @@ pub(super) fn lost(
         }
     }
     if old.protection.is_none() && overlaps {
-        lost.extend(&guard_names(old) - &guard_names(new));
+        lost.extend(&security_setting_names(old) - &security_setting_names(new));
     }
     lost
 }
 
 /// Describes all restrictions of a service.
-pub(super) fn all(record: &Record) -> Vec<String> {
-    let Some(all) = &record.protection else { return Vec::from_iter(guard_names(record)) };
+pub(super) fn describe_all(record: &Record) -> Vec<String> {
+    let Some(all) = &record.protection else {
+        return Vec::from_iter(security_setting_names(record));
+    };
     all.iter().flat_map(|it| it.restrictions.iter().map(|kind| it.describe(kind))).collect()
 }
 
 /// Returns the flags and variables that restrict access, for a record of an older version.
-fn guard_names(record: &Record) -> BTreeSet<String> {
+fn security_setting_names(record: &Record) -> BTreeSet<String> {
     let keys = AGENT_KEYS.names().filter(|key| AGENT_KEYS.is_security_setting(key));
     let keys = keys.chain(SERVER_KEYS.names().filter(|key| SERVER_KEYS.is_security_setting(key)));
     let is_given = |name: &&str| {

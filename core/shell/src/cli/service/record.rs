@@ -64,16 +64,16 @@ impl ServiceDirectory {
     }
 
     pub(super) fn record(&self) -> io::Result<Record> {
-        read(&self.0.join(RECORD))
+        read(&self.0.join(RECORD_FILE))
     }
 
     pub(super) fn environment(&self) -> io::Result<BTreeMap<String, String>> {
-        read(&self.private().join(ENVIRONMENT))
+        read(&self.private().join(ENVIRONMENT_FILE))
     }
 
     /// Returns the step that stores `record`.
     pub(super) fn write_record(&self, record: &Record) -> Step {
-        Step::write(self.0.join(RECORD), json(record))
+        Step::write(self.0.join(RECORD_FILE), json(record))
     }
 
     /// Returns the step that stores the environment for `pico service run`.
@@ -82,7 +82,12 @@ impl ServiceDirectory {
         environment: &BTreeMap<String, String>,
         owner: Option<u32>,
     ) -> Step {
-        Step::write_secret(self.private().join(ENVIRONMENT), json(environment), environment, owner)
+        Step::write_secret(
+            self.private().join(ENVIRONMENT_FILE),
+            json(environment),
+            environment,
+            owner,
+        )
     }
 }
 
@@ -112,5 +117,5 @@ fn json(value: &impl Serialize) -> String {
 
 pub(super) const NAME_MAX: usize = 64;
 const PREFIX: &str = "pico-";
-const RECORD: &str = "service.json";
-const ENVIRONMENT: &str = "environment.json";
+const RECORD_FILE: &str = "service.json";
+const ENVIRONMENT_FILE: &str = "environment.json";

@@ -35,7 +35,7 @@ pub(super) fn install(
         start_type: ServiceStartType::AutoStart,
         error_control: ServiceErrorControl::Normal,
         executable_path: program.into(),
-        launch_arguments: vec!["service".into(), super::RUN.into(), directory.into()],
+        launch_arguments: vec!["service".into(), super::RUN_COMMAND.into(), directory.into()],
         dependencies: Vec::new(),
         account_name: None,
         account_password: None,

@@ -2,7 +2,7 @@
 
 use super::manager::{Flags, Manager, Scope, State};
 use super::record::{Record, full_name};
-use super::{CONFIG, JSON, NAME};
+use super::{CONFIG_ARG, JSON_ARG, NAME_ARG};
 use crate::cli::screen::report::{Endpoint, Report, Status};
 use crate::cli::sudo;
 use crate::cli::table::Table;
@@ -24,7 +24,7 @@ pub(super) struct Installed<'a> {
 
 pub(super) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let flags = Flags(vec![matches]);
-    let (managers, named) = (flags.managers()?, flags.get::<String>(NAME));
+    let (managers, named) = (flags.managers()?, flags.get::<String>(NAME_ARG));
     let mut table = Table::new(&["NAME", "STATE", "SCOPE", "COMMAND"]);
     let (mut objects, mut details, mut idle) = (Vec::new(), Vec::new(), None);
     for service in find(&managers, named.as_deref())? {
@@ -37,10 +37,10 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), Failure> {
             State::Stopped | State::Unknown => false,
         };
         let endpoints = service.report().map(|it| it.endpoints).filter(is_current);
-        let outage = outage(endpoints.as_deref());
+        let outage = outage_summary(endpoints.as_deref());
         let summary = outage.map_or(state.name().into(), |it| format!("{}, {it}", state.name()));
         let command = record.as_ref().map(Record::command_line).unwrap_or_default();
-        table.row([name.clone(), summary, scope.into(), command]);
+        table.add_row([name.clone(), summary, scope.into(), command]);
         let mut lines = Vec::new();
         if state == State::Running || endpoints.is_some() {
             lines = service.describe(endpoints.as_deref());
@@ -63,7 +63,7 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), Failure> {
             idle = Some(io::Error::other(format!("{name} is not running")));
         }
     }
-    log::write_stdout(&if flags.is_set(JSON) {
+    log::write_stdout(&if flags.is_set(JSON_ARG) {
         Value::Array(objects).to_string()
     } else if objects.is_empty() {
         "No service is installed. See pico service install --help.".into()
@@ -74,7 +74,7 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), Failure> {
 }
 
 /// Summarizes the endpoints, unless all are online or their status is unknown.
-pub(super) fn outage(endpoints: Option<&[Endpoint]>) -> Option<&'static str> {
+pub(super) fn outage_summary(endpoints: Option<&[Endpoint]>) -> Option<&'static str> {
     let online = endpoints?.iter().filter(|it| it.status == Status::Online).count();
     (online < endpoints?.len()).then_some(if online == 0 { "offline" } else { "partly offline" })
 }
@@ -113,7 +113,7 @@ pub(in crate::cli) fn using_profile(profile: &str, verb: &str) -> Vec<(String, S
 /// installed.
 pub(in crate::cli) fn server_config() -> Option<(PathBuf, PathBuf)> {
     let mut all = select(|_, record| {
-        let file = record.flag(CONFIG).filter(|_| record.arguments[0] == "server")?;
+        let file = record.flag(CONFIG_ARG).filter(|_| record.arguments[0] == "server")?;
         Some((file.into(), record.directory.clone()))
     });
     all.pop().filter(|_| all.is_empty())

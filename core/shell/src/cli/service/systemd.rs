@@ -1,7 +1,7 @@
 //! Services of systemd. The units follow those in `docs/deploy/systemd`.
 
 use super::account::user_id;
-use super::manager::{MARKER, Manager, Scope, Service, State, check_marker, foreign};
+use super::manager::{MARKER, Manager, Scope, Service, State, check_marker, not_managed_error};
 use super::step::{Step, output};
 use crate::cli::cert::quoted;
 use crate::cli::sudo;
@@ -54,7 +54,7 @@ impl Systemd {
             log::write_stderr(&format!("warning: SELinux may not allow {program}; {fix}"));
         }
         let unprivileged = read("/proc/sys/net/ipv4/ip_unprivileged_port_start").unwrap_or(1024);
-        match service.needs.lowest_port {
+        match service.requirements.lowest_port {
             Some(port) if self.scope == Scope::User && port < unprivileged => {
                 Err(Refusal(format!(
                     "a user service cannot listen on port {port}, but a system service can, even \
@@ -78,10 +78,10 @@ impl Systemd {
             directory.push('/');
         }
         let reload = match &record.arguments[..] {
-            [server, ..] if server == "server" => RELOAD.into(),
+            [server, ..] if server == "server" => EXEC_RELOAD.into(),
             // The check makes `systemctl reload` fail if the agent would reject the file.
             [agent, start, ..] if agent == "agent" && start == "start" => {
-                format!("ExecReload={program} service check {arguments}\n{RELOAD}")
+                format!("ExecReload={program} service check {arguments}\n{EXEC_RELOAD}")
             }
             _ => String::new(),
         };
@@ -122,7 +122,7 @@ impl Manager for Systemd {
         self.scope
     }
 
-    fn services(&self) -> PathBuf {
+    fn services_directory(&self) -> PathBuf {
         self.base.join(self.select("etc/pico/services", "pico/services"))
     }
 
@@ -138,7 +138,7 @@ impl Manager for Systemd {
             let other = self.base.join(format!("{directory}/systemd/system/{name}.service"));
             let Ok(text) = fs::read_to_string(&other) else { continue };
             if !text.contains("Documentation=man:pico-") {
-                return Err(foreign(&other.display().to_string()));
+                return Err(not_managed_error(&other.display().to_string()));
             }
             if link.is_symlink() {
                 return Err(Refusal(format!(
@@ -238,9 +238,9 @@ impl Manager for Systemd {
 
 /// Returns the settings that confine a system service.
 fn sandbox(service: &Service) -> String {
-    let Service { account, needs, record, .. } = service;
+    let Service { account, requirements, record, .. } = service;
     let listens = ["server", "forward"].contains(&record.arguments[0].as_str())
-        || needs.lowest_port.is_some_and(|port| port < 1024);
+        || requirements.lowest_port.is_some_and(|port| port < 1024);
     let bind = if listens { "CAP_NET_BIND_SERVICE" } else { "" };
     // Without this capability, root cannot enter another user's directory.
     let files = if account.id == 0 { " CAP_DAC_OVERRIDE" } else { "" };
@@ -250,8 +250,8 @@ fn sandbox(service: &Service) -> String {
     }
     lines.extend(listens.then(|| format!("AmbientCapabilities={bind}")));
     lines.push(format!("CapabilityBoundingSet={}", [bind, files].concat().trim()));
-    let mut writable: Vec<_> = needs.writable.iter().collect();
-    match &needs.state_directory {
+    let mut writable: Vec<_> = requirements.writable.iter().collect();
+    match &requirements.state_directory {
         Some(path) if path == Path::new(STATE_DIRECTORY) => {
             lines.push("StateDirectory=pico\nStateDirectoryMode=0700".into());
         }
@@ -261,7 +261,7 @@ fn sandbox(service: &Service) -> String {
         lines.push(format!("ReadWritePaths={}", quote(&path.to_string_lossy())));
     }
     let mut paths = writable.into_iter().chain([&service.program, &record.directory]);
-    let uses_tmp = needs.uses_tmp
+    let uses_tmp = requirements.uses_tmp
         || paths.any(|path| path.starts_with("/tmp") || path.starts_with("/var/tmp"))
         || record.arguments.iter().any(|word| word.contains("/tmp"))
         || service
@@ -274,7 +274,7 @@ fn sandbox(service: &Service) -> String {
 
 /// Creates the state directory under the service's account, because the sandbox does not allow it.
 fn create_state_directory(service: &Service) -> Option<Step> {
-    let path = service.needs.state_directory.clone();
+    let path = service.requirements.state_directory.clone();
     let path = path.filter(|path| path != Path::new(STATE_DIRECTORY) && !path.exists())?;
     let account = service.account.clone();
     Some(Step::new(format!("# Create {} as {}", quoted(&path), account.name), move || {
@@ -317,7 +317,7 @@ pub(super) const NAME: &str = "systemd";
 /// The state directory that systemd creates, as for the packaged unit.
 pub(super) const STATE_DIRECTORY: &str = "/var/lib/pico";
 
-const RELOAD: &str = "ExecReload=/bin/kill -HUP $MAINPID\n";
+const EXEC_RELOAD: &str = "ExecReload=/bin/kill -HUP $MAINPID\n";
 const NO_SYSTEMD: &str = "pico service requires systemd on this system; in a container, run the \
     command directly, with a restart policy";
 const NO_USER_INSTANCE: &str = "a user service requires systemd and a login session; to install a \

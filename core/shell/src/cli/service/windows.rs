@@ -1,6 +1,6 @@
 //! Services of Windows. The steps can be printed on any system.
 
-use super::manager::{Manager, Scope, Service, State, foreign};
+use super::manager::{Manager, Scope, Service, State, not_managed_error};
 #[cfg(windows)]
 use super::scm;
 use super::step::{Step, wait_until};
@@ -48,14 +48,14 @@ impl Manager for Windows {
     }
 
     /// Any user can create directories in `ProgramData`, and could prepare a service's files there.
-    fn services(&self) -> PathBuf {
+    fn services_directory(&self) -> PathBuf {
         self.program_files.join("Pico").join("services")
     }
 
     fn check_ownership(&self, name: &str) -> Result<(), Refusal> {
         let directory = self.directory(name).0.to_string_lossy().into_owned();
         if scm::command_line(name).is_some_and(|line| !line.contains(&directory)) {
-            return Err(foreign(&format!("the service {name}")));
+            return Err(not_managed_error(&format!("the service {name}")));
         }
         Ok(())
     }

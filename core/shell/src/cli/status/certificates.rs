@@ -23,7 +23,7 @@ pub(super) fn view(fetch: Fetch<'_>, limit: usize, width: Option<usize>) -> io::
         notes.extend(missing::warning(&missing));
         for entry in page.certificates {
             notes.extend(error(&entry.row));
-            table.row(cells(entry, time));
+            table.add_row(cells(entry, time));
         }
         (left, after) = (left.saturating_sub(PAGE_MAX), page.next.as_deref().map(encode));
         if left == 0 || after.is_none() {

@@ -45,7 +45,7 @@ pub(in crate::cli) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failu
     }
     if requests.is_empty() {
         let warning = warning.map(|line| format!("\n{line}")).unwrap_or_default();
-        let why = format!("no record of request {}\n{UNKNOWN}{warning}", log::escape(id));
+        let why = format!("no record of request {}\n{UNKNOWN_MESSAGE}{warning}", log::escape(id));
         return Err(io::Error::other(why).into());
     }
     Ok(())
@@ -112,9 +112,9 @@ fn describe_attempt(attempt: &Hop, request: &Request) -> String {
 /// The time after the last attempt from which the wait for another upstream is shown.
 const WAIT_SHOWN_MS: f64 = 100.0;
 
-const UNKNOWN: &str = "Nodes keep only the latest requests that failed or were slow, until they \
-    restart. This request may have succeeded, may still be in progress, or may be too old. pico \
-    status failures lists the latest ones.";
+const UNKNOWN_MESSAGE: &str = "Nodes keep only the latest requests that failed or were slow, until \
+    they restart. This request may have succeeded, may still be in progress, or may be too old. \
+    pico status failures lists the latest ones.";
 
 const HELP: &str = "\
 Searches all nodes of the cluster. Exits with status 1 if no node has a record of the request.

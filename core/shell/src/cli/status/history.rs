@@ -39,14 +39,14 @@ enum View {
     Agents,
 }
 
-fn since() -> Arg {
+fn since_flag() -> Arg {
     option("since", "DURATION", "Show only this much of the past, such as 12h [default: all]")
 }
 
 /// Adds the arguments of `pico status history`.
 pub(super) fn history(command: Command) -> Command {
     let endpoint = Arg::new("endpoint").value_name("ENDPOINT").help("Show this endpoint's history");
-    command.args([endpoint, since()]).after_help(HISTORY_HELP)
+    command.args([endpoint, since_flag()]).after_help(HISTORY_HELP)
 }
 
 /// Adds the arguments of `pico status agents`.
@@ -76,7 +76,7 @@ pub(super) fn offline(command: Command) -> Command {
         option("reason", "REASON", "With --offline: only this reason, such as token_expired")
             .value_parser(Cause::ALL.iter().map(|cause| cause.name()).collect::<Vec<_>>())
             .hide_possible_values(true);
-    let since = since().help("With --offline: only endpoints with activity in this period");
+    let since = since_flag().help("With --offline: only endpoints with activity in this period");
     command.args([
         offline.conflicts_with("node"),
         reason.requires("offline"),
@@ -187,7 +187,7 @@ fn endpoint_table(found: &Endpoint) -> (Table, Vec<String>) {
     let Endpoint { endpoint, state, page: Page { items, .. }, .. } = found;
     for item in items.iter().rev() {
         let first = [time(item.at_ms), item.event.to_string()];
-        table.row(first.into_iter().chain(cells(&item.who)).chain([details(item)]));
+        table.add_row(first.into_iter().chain(cells(&item.who)).chain([details(item)]));
     }
     if state == "unknown" {
         let note =
@@ -202,7 +202,7 @@ fn endpoint_table(found: &Endpoint) -> (Table, Vec<String>) {
     let verified = items.iter().find(|item| !is_unverified(item));
     let latest = verified.filter(|item| item.hint.is_some()).or_else(|| items.first());
     notes.extend(hints(latest.filter(|_| state == "offline").and_then(hint)));
-    notes.extend(items.iter().any(is_unverified).then(|| UNVERIFIED.into()));
+    notes.extend(items.iter().any(is_unverified).then(|| UNVERIFIED_MESSAGE.into()));
     (table, notes)
 }
 
@@ -224,7 +224,7 @@ fn unattributed_table(page: &Page<UnattributedEvent>) -> (Table, Vec<String>) {
         }
         let name = row.server_name.clone().unwrap_or_default();
         let endpoints = endpoints(&row.endpoints, row.endpoints_total);
-        table.row([time(item.last_ms), node, address, name, subject, endpoints, details]);
+        table.add_row([time(item.last_ms), node, address, name, subject, endpoints, details]);
     }
     (table, hints(page.items.iter().filter_map(|row| hint(&row.item))))
 }
@@ -244,7 +244,7 @@ fn offline_table(page: &Page<Option<OfflineEndpoint>>) -> (Table, Vec<String>) {
         }
         let lasted = format_seconds(page.now_ms.saturating_sub(row.since_ms) / 1_000);
         let [_, agent, address, _, subject] = cells(&row.who);
-        table.row([
+        table.add_row([
             row.endpoint.clone(),
             time(row.since_ms),
             lasted,
@@ -257,7 +257,7 @@ fn offline_table(page: &Page<Option<OfflineEndpoint>>) -> (Table, Vec<String>) {
     let mut refusals = rows.clone().filter_map(|row| row.last_refusal.as_ref());
     let own = rows.filter_map(|row| Some((&row.reason, row.hint.as_ref()?)));
     let mut notes = hints(own.chain(refusals.clone().filter_map(hint)));
-    notes.extend(refusals.any(is_unverified).then(|| UNVERIFIED.into()));
+    notes.extend(refusals.any(is_unverified).then(|| UNVERIFIED_MESSAGE.into()));
     (table, notes)
 }
 
@@ -278,7 +278,7 @@ fn agents_table(page: &Page<Agent>) -> (Table, Vec<String>) {
             ),
             None => "expired".into(),
         });
-        table.row([
+        table.add_row([
             marked(&agent.name, &agent.state, agent.state != "available"),
             endpoints(&agent.endpoints, agent.endpoints_total),
             marked(&agent.version, "outdated", agent.outdated),
@@ -339,7 +339,7 @@ fn time(millis: u64) -> String {
 /// The maximum number of endpoints in one cell.
 const ENDPOINTS_SHOWN: usize = 3;
 const TOO_OLD: &str = "this node has no history, because its version is too old; upgrade it";
-const UNVERIFIED: &str =
+const UNVERIFIED_MESSAGE: &str =
     "* unverified: matched only by address or by the requested name, so it may be another agent";
 
 const HISTORY_HELP: &str = "\

@@ -1,11 +1,11 @@
 //! `pico status`: queries a node's status API and prints the result as a table or JSON.
 
 mod certificates;
+mod endpoint_access;
 pub(super) mod explain;
 mod history;
 mod missing;
 mod problems;
-mod reach;
 mod summary;
 mod traffic;
 mod units;
@@ -16,11 +16,11 @@ use super::manage::audit;
 use super::{flag, option};
 use crate::cli::table::width;
 use clap::{Arg, ArgMatches, Command};
+use endpoint_access::EndpointAccess;
 use pico_io::config::Refusal;
 use pico_io::log;
 use pico_io::run::Failure;
 use pico_io::sys::platform::Platform;
-use reach::Reach;
 use std::fmt::Write as _;
 use std::io::{self, IsTerminal as _};
 use std::sync::mpsc::channel;
@@ -163,7 +163,8 @@ impl Query {
         let search = self.path.strip_prefix("endpoints").filter(|_| !self.json);
         let search = search.map(|id| id.trim_start_matches('/'));
         let problems = search.map(|id| traffic::problems(session, id)).unwrap_or_default();
-        let reach = search.map(|id| Reach::fetch(session, id, self.limit)).unwrap_or_default();
+        let reach =
+            search.map(|id| EndpointAccess::fetch(session, id, self.limit)).unwrap_or_default();
         let ask = &mut |limit: Option<usize>, after: Option<&str>| {
             let answer = session.get(&self.target(limit, after));
             answer.map_err(|error| match self.path.strip_prefix("endpoints/") {

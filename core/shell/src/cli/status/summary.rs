@@ -20,7 +20,7 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     let login = match &target.source {
         Source::UserProfile(name, profile) => return describe_login(name, profile, NO_ACCESS),
         Source::Tenant(name, profile) => Some((name.clone(), profile.clone())),
-        Source::Agent | Source::Plain | Source::Found(_) => None,
+        Source::Agent | Source::FlagOrDefault | Source::Discovered(_) => None,
     };
     let overview = traffic::Query::new(None, matches)?;
     let mut session = Session::open_target::<P>(matches, target)?;

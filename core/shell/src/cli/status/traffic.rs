@@ -1,7 +1,7 @@
 //! `pico status`, `pico status top` and `pico status failures`: the traffic of the whole cluster.
 
 use super::units::{age, latency, percent, rate, size};
-use super::{is_name_byte, missing, problems, reach, view};
+use super::{endpoint_access, is_name_byte, missing, problems, view};
 use crate::cli::admin::Session;
 use crate::cli::option;
 use crate::cli::table::{Table, entries, wrapped};
@@ -191,14 +191,14 @@ fn overview(
             missing = list.missing;
         }
     } else {
-        sections.extend(attention(&found, width).into_iter().chain([TOO_OLD.into()]));
+        sections.extend(problem_endpoints(&found, width).into_iter().chain([TOO_OLD.into()]));
     }
     sections.insert(0, entries(&totals(&found), width));
     let lists =
         [("Busiest", &found.busiest), ("Slowest", &found.slowest), ("Most errors", &found.failing)];
     let lists = lists.into_iter().filter(|(_, rows)| with_lists && !rows.is_empty());
     sections.extend(lists.map(|(title, rows)| format!("{title}:\n{}", table(rows, width))));
-    sections.extend(found.approximate.then(|| APPROXIMATE.into()));
+    sections.extend(found.approximate.then(|| APPROXIMATE_MESSAGE.into()));
     Ok(join(sections, &missing))
 }
 
@@ -208,14 +208,15 @@ fn list(found: &List, width: Width) -> Vec<String> {
     if found.next.is_some() {
         sections.push(format!("showing {} of {total} rows; use --limit or --search", rows.len()));
     }
-    sections.extend(found.approximate.then(|| APPROXIMATE.into()));
+    sections.extend(found.approximate.then(|| APPROXIMATE_MESSAGE.into()));
     sections
 }
 
 /// Summarizes the endpoints and the traffic of the cluster.
 fn totals(found: &Summary) -> Vec<(&'static str, String)> {
     let states = ["offline", "failing", "unhealthy", "slow", "ok", "idle"];
-    let states = view::counts(states.map(|state| (state, *found.states.get(state).unwrap_or(&0))));
+    let states =
+        view::format_counts(states.map(|state| (state, *found.states.get(state).unwrap_or(&0))));
     let mut lines = vec![("endpoints", if states.is_empty() { "none".into() } else { states })];
     lines.extend(traffic(&found.traffic, found.window_seconds));
     let unknown = found.unknown_requests;
@@ -242,7 +243,7 @@ fn traffic(traffic: &Traffic, window_seconds: f64) -> Vec<(&'static str, String)
     }
     let mut causes: Vec<_> = traffic.causes.iter().map(|(code, count)| (&**code, *count)).collect();
     causes.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
-    lines.extend((!causes.is_empty()).then(|| ("causes", view::counts(causes))));
+    lines.extend((!causes.is_empty()).then(|| ("causes", view::format_counts(causes))));
     if traffic.max_ms.is_some() {
         let [p50, p95, p99, max] =
             [totals.p50_ms, totals.p95_ms, totals.p99_ms, traffic.max_ms].map(latency);
@@ -254,7 +255,7 @@ fn traffic(traffic: &Traffic, window_seconds: f64) -> Vec<(&'static str, String)
 }
 
 /// Lists the endpoints whose traffic needs attention, for a node that has no list of problems.
-fn attention(found: &Summary, width: Width) -> Option<String> {
+fn problem_endpoints(found: &Summary, width: Width) -> Option<String> {
     found.attention.first()?;
     let mut section = "Needs attention:\n".to_owned();
     for row in &found.attention {
@@ -292,7 +293,7 @@ fn table(rows: &[Row], width: Width) -> String {
         Table::new(heads).with_optional_columns(&["P99", "IN", "P50", "OPEN", "OUT", "REQ/S"]);
     for row in rows {
         let Traffic { totals, current_rate, error_ratio, open, .. } = &row.traffic;
-        table.row([
+        table.add_row([
             name(row),
             totals.requests.to_string(),
             rate(*current_rate),
@@ -314,7 +315,7 @@ fn details(Detail { row, window_seconds, .. }: &Detail, width: Width) -> String 
         ("endpoint", name(row)),
         ("state", if row.state == "ok" { state(row) } else { row.state.to_string() }),
     ];
-    lines.extend(reach::lines(row));
+    lines.extend(endpoint_access::lines(row));
     lines.extend(row.diagnosis.clone().map(|text| ("diagnosis", text)));
     lines.extend(row.remedy.as_deref().map(|text| ("remedy", text.into())));
     let on = if row.nodes.is_empty() { "" } else { " on " };
@@ -327,7 +328,7 @@ fn failure_list(found: &Requests, width: Width) -> String {
     let heads = &["AGE>", "REQUEST ID", "ENDPOINT", "STATUS>", "CAUSE", "TIME>", "NODE", "REQUEST"];
     let mut table = Table::new(heads).with_optional_columns(&["NODE", "REQUEST", "TIME", "STATUS"]);
     for request in &found.requests {
-        table.row([
+        table.add_row([
             age(request.age_ms),
             request.id.clone(),
             endpoint_of(request),
@@ -369,7 +370,7 @@ const fn is_all_4xx(traffic: &Traffic) -> bool {
 
 const TOO_OLD: &str =
     "this node is too old to list all problems; see pico status endpoints --offline";
-const APPROXIMATE: &str =
+const APPROXIMATE_MESSAGE: &str =
     "approximate result: so many endpoints are active that each node reported only its top ones";
 
 const TOP_HELP: &str = "\

@@ -1,7 +1,7 @@
 //! Formats status API responses as tables.
 
 use super::PAGE_MAX;
-use super::reach::{self, Reach};
+use super::endpoint_access::{self, EndpointAccess};
 use super::traffic::Problems;
 use super::units::and_more;
 use crate::cli::table::{Table, entries};
@@ -37,14 +37,14 @@ pub(super) fn nodes(fetch: Fetch<'_>, limit: Limit, width: Width) -> io::Result<
     list(fetch, limit, width, table, |table, found: Nodes| {
         for node in found.nodes {
             let Links { up, dialing, avoided } = node.links;
-            table.row([
-                marked(node.id, node.this),
+            table.add_row([
+                mark_local_node(node.id, node.this),
                 node.state,
                 node.address.unwrap_or_default(),
                 node.version.unwrap_or_default(),
                 node.endpoints.to_string(),
                 node.rtt_ms.map(latency).unwrap_or_default(),
-                counts([("up", up), ("dialing", dialing), ("avoided", avoided)]),
+                format_counts([("up", up), ("dialing", dialing), ("avoided", avoided)]),
                 node.age_seconds.map(format_seconds).unwrap_or_default(),
             ]);
         }
@@ -58,7 +58,7 @@ pub(super) fn endpoints(
     limit: Limit,
     width: Width,
     problems: &Problems,
-    reach: &Reach,
+    reach: &EndpointAccess,
 ) -> io::Result<String> {
     let table = Table::new(&["ENDPOINT", "UPSTREAMS>", "NODES", "URL", "ACCESS"])
         .with_optional_columns(&["NODES"]);
@@ -70,10 +70,10 @@ pub(super) fn endpoints(
             let problem = problem.map(|state| format!(" ({state})")).unwrap_or_default();
             let known = reach.get(&row.endpoint, row.protocol.as_deref());
             let url = known.and_then(|it| it.urls.first().cloned()).unwrap_or_default();
-            let access = known.and_then(reach::access).unwrap_or_default();
+            let access = known.and_then(endpoint_access::access).unwrap_or_default();
             let endpoint = with_protocol(row.endpoint, row.protocol.as_deref());
-            let endpoint = endpoint + &problem + &avoided(row.unavailable, row.ejected);
-            table.row([endpoint, row.upstreams.to_string(), nodes, url, access]);
+            let endpoint = endpoint + &problem + &format_avoided(row.unavailable, row.ejected);
+            table.add_row([endpoint, row.upstreams.to_string(), nodes, url, access]);
         }
         Page { total: found.total, next: found.next, complete: true }
     })
@@ -84,19 +84,19 @@ pub(super) fn endpoint(
     fetch: Fetch<'_>,
     width: Width,
     problems: &Problems,
-    reach: &Reach,
+    reach: &EndpointAccess,
 ) -> io::Result<String> {
     let table = Table::new(&["NODE", "STATE", "UPSTREAMS>"]);
     let (mut note, mut lines) = (None, Vec::new());
     let text = list(fetch, None, width, table, |table, found: Endpoint| {
         let (id, protocol) = (&found.endpoint, found.protocol.as_deref());
-        lines = reach.get(id, protocol).map(reach::lines).unwrap_or_default();
+        lines = reach.get(id, protocol).map(endpoint_access::lines).unwrap_or_default();
         let state = problem(problems, id, protocol);
         note = state.map(|state| format!("{id} is {state}; see pico status top {id}"));
         for target in found.places {
-            let node = marked(target.node, target.this);
-            let state = target.state + &avoided(target.unavailable, target.ejected);
-            table.row([node, state, target.upstreams.to_string()]);
+            let node = mark_local_node(target.node, target.this);
+            let state = target.state + &format_avoided(target.unavailable, target.ejected);
+            table.add_row([node, state, target.upstreams.to_string()]);
         }
         Page { total: found.nodes_total, next: None, complete: true }
     })?;
@@ -118,7 +118,7 @@ pub(super) fn revocations(fetch: Fetch<'_>, limit: Limit, width: Width) -> io::R
             let date = |seconds| Clock::utc(u64::from(seconds)).unwrap_or_default();
             let until = if one.is_permanent() { "never".into() } else { date(one.until) };
             let issuer = one.issuer.unwrap_or_else(|| "*".into());
-            table.row([one.of, one.name, date(one.at), until, issuer]);
+            table.add_row([one.of, one.name, date(one.at), until, issuer]);
         }
         Page { total: found.total, next: found.next, complete: true }
     })
@@ -136,7 +136,7 @@ pub(super) fn tunnels(fetch: Fetch<'_>, limit: Limit, width: Width) -> io::Resul
             let state = tunnel.state.or(tunnel.paused.and_then(|is| is.then(|| "paused".into())));
             let state = state.filter(|one| one != "available").map(|one| format!(" ({one})"));
             let shortcut = tunnel.shortcut.map(|kind| format!(" ({kind} shortcut)"));
-            table.row([
+            table.add_row([
                 with_protocol(tunnel.endpoint, tunnel.protocol.as_deref())
                     + &shortcut.unwrap_or_default()
                     + &state.unwrap_or_default(),
@@ -196,14 +196,16 @@ pub(super) fn with_protocol(endpoint: String, protocol: Option<&str>) -> String 
 }
 
 /// Formats the numbers of avoided upstreams as in ` (1 unavailable)`, or as nothing if both are 0.
-fn avoided(unavailable: Option<u64>, ejected: Option<u64>) -> String {
-    let text =
-        counts([("unavailable", unavailable.unwrap_or(0)), ("ejected", ejected.unwrap_or(0))]);
+fn format_avoided(unavailable: Option<u64>, ejected: Option<u64>) -> String {
+    let text = format_counts([
+        ("unavailable", unavailable.unwrap_or(0)),
+        ("ejected", ejected.unwrap_or(0)),
+    ]);
     if text.is_empty() { text } else { format!(" ({text})") }
 }
 
 /// Appends `*` to the ID of the node that answered the query.
-fn marked(node: String, this: bool) -> String {
+fn mark_local_node(node: String, this: bool) -> String {
     if this { node + "*" } else { node }
 }
 
@@ -239,7 +241,7 @@ fn of_cluster(cluster: &Cluster) -> Vec<(&'static str, String)> {
         ("cluster", cluster.name.clone()),
         ("address", cluster.address.clone()),
         ("instance", format!("{}, incarnation {}", cluster.boot, cluster.incarnation)),
-        ("nodes", counts(states.iter().map(|(of, count)| (&**of, *count)))),
+        ("nodes", format_counts(states.iter().map(|(of, count)| (&**of, *count)))),
         ("health", format!("{} (0 is healthy, 8 is worst)", cluster.health)),
         ("directories", behind),
         ("sent", format!("{} datagrams, {} bytes", sent.datagrams, sent.bytes)),
@@ -268,7 +270,7 @@ pub(super) fn read<T: DeserializeOwned>(text: &str) -> io::Result<T> {
 }
 
 /// Formats labeled counts as in `2 up, 1 dialing`, omitting zeros.
-pub(super) fn counts<'a, N: Display + Default + PartialOrd>(
+pub(super) fn format_counts<'a, N: Display + Default + PartialOrd>(
     all: impl IntoIterator<Item = (&'a str, N)>,
 ) -> String {
     let some = all.into_iter().filter(|(_, count)| *count > N::default());

@@ -33,7 +33,7 @@ pub(super) fn command() -> Command {
     let port = "Port that accepts the token: upstream for agents, proxy for clients, admin for \
                 operators";
     let create = Command::new("create").about("Create a token and print it").args([
-        Arg::new(ENDPOINT)
+        Arg::new(ENDPOINT_ARG)
             .value_name("ENDPOINT")
             .num_args(0..)
             .value_parser(pattern)
@@ -41,16 +41,16 @@ pub(super) fn command() -> Command {
         file(KEYS_FILE, "The port's auth.keys-file; its first key signs the token")
             .long(KEYS_FILE)
             .required(true),
-        option(PORT, "PORT", port)
+        option(PORT_ARG, "PORT", port)
             .value_parser(PossibleValuesParser::new(PORTS).map(|it| it.to_ascii_lowercase()))
             .ignore_case(true)
             .default_value("upstream"),
-        option(SCOPE, "SCOPE", "What an admin token allows [default: full]")
+        option(SCOPE_ARG, "SCOPE", "What an admin token allows [default: full]")
             .value_parser(["read", "full"]),
-        option(LIFETIME, "DURATION", "Time until the token expires")
+        option(LIFETIME_ARG, "DURATION", "Time until the token expires")
             .value_parser(lifetime)
             .default_value("90d"),
-        option(SUBJECT, "NAME", "Subject (sub) that identifies the token's holder in logs")
+        option(SUBJECT_ARG, "NAME", "Subject (sub) that identifies the token's holder in logs")
             .value_parser(NonEmptyStringValueParser::new()),
     ]);
     let file_or_invite = PathBufValueParser::new().try_map(|path| {
@@ -85,10 +85,10 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
 }
 
 fn create(matches: &ArgMatches) -> Result<(), Failure> {
-    let port = matches.get_one::<String>(PORT).map_or("upstream", String::as_str);
-    let endpoints = matches.get_many::<EndpointPattern>(ENDPOINT).unwrap_or_default();
+    let port = matches.get_one::<String>(PORT_ARG).map_or("upstream", String::as_str);
+    let endpoints = matches.get_many::<EndpointPattern>(ENDPOINT_ARG).unwrap_or_default();
     let endpoints: Vec<&str> = endpoints.map(EndpointPattern::as_str).collect();
-    let audience = match matches.get_one::<String>(SCOPE) {
+    let audience = match matches.get_one::<String>(SCOPE_ARG) {
         Some(_) if port != ADMIN => {
             return Err(
                 Refusal("--scope applies only to admin tokens; add --port admin".into()).into()
@@ -113,12 +113,12 @@ fn create(matches: &ArgMatches) -> Result<(), Failure> {
     let file = matches.get_one::<PathBuf>(KEYS_FILE).cloned().unwrap_or_default();
     let keys = read_key_file("--keys-file", &file).map_err(Refusal)?;
     let Some(key) = keys.first() else { return Ok(()) };
-    let lifetime = matches.get_one::<Duration>(LIFETIME).copied().unwrap_or_default();
+    let lifetime = matches.get_one::<Duration>(LIFETIME_ARG).copied().unwrap_or_default();
     let mut claims = json!({ "aud": audience });
     if port != ADMIN {
         claims["endpoints"] = json!(endpoints);
     }
-    if let Some(subject) = matches.get_one::<String>(SUBJECT) {
+    if let Some(subject) = matches.get_one::<String>(SUBJECT_ARG) {
         claims["sub"] = json!(subject);
     }
     let token = issue_token(key, claims, lifetime)?;
@@ -151,14 +151,14 @@ pub(super) fn lifetime(text: &str) -> Result<Duration, String> {
     if span.as_secs() == 0 { Err("expected at least 1s".into()) } else { Ok(span) }
 }
 
-const ENDPOINT: &str = "endpoint";
+const ENDPOINT_ARG: &str = "endpoint";
 const FILE: &str = "file";
 const KEYS_FILE: &str = "keys-file";
-const LIFETIME: &str = "lifetime";
-const PORT: &str = "port";
+const LIFETIME_ARG: &str = "lifetime";
+const PORT_ARG: &str = "port";
 const RULES_FILE: &str = "rules-file";
-const SCOPE: &str = "scope";
-const SUBJECT: &str = "subject";
+const SCOPE_ARG: &str = "scope";
+const SUBJECT_ARG: &str = "subject";
 
 const HELP: &str = "\
 A port requires tokens when its auth.keys-file is set to a file of keys from pico keygen. Keep

@@ -49,7 +49,7 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     if let Some(rules) = matches.get_one::<PathBuf>(RULES_FILE) {
         let found = auth::explain::<P>(rules, text, Clock::unix_now());
         let found = found.map_err(|why| Refusal(format!("--rules-file: {why}")))?;
-        let taken = by_rules(&mut output, &found);
+        let taken = append_rule_results(&mut output, &found);
         log::write_stdout(&output)?;
         let why = "the token is not valid: no rule accepts it";
         return if taken { Ok(()) } else { Err(io::Error::other(why).into()) };
@@ -89,7 +89,7 @@ fn describe_credential(output: &mut String, claims: &Claims) {
 
 /// Appends the result of each rule for the token's issuer. Returns whether any rule accepts the
 /// token.
-fn by_rules(output: &mut String, found: &[auth::RuleVerdict]) -> bool {
+fn append_rule_results(output: &mut String, found: &[auth::RuleVerdict]) -> bool {
     for (name, found) in found {
         let made = match found {
             Ok(holder) if holder.role == Role::Reader => "yes, read-only".into(),
@@ -124,7 +124,7 @@ fn read(file: &Path) -> Result<String, Failure> {
 /// because a token without that claim has an ID too.
 fn format_claims(claims: &Claims, id: &str) -> String {
     let mut output = String::new();
-    for (name, label) in KNOWN {
+    for (name, label) in KNOWN_CLAIMS {
         if name == "jti" {
             row(&mut output, label, id);
         } else if let Some(value) = claims.get(name) {
@@ -137,7 +137,7 @@ fn format_claims(claims: &Claims, id: &str) -> String {
         }
     }
     for (name, value) in claims {
-        if !KNOWN.iter().any(|(known, _)| known == name) {
+        if !KNOWN_CLAIMS.iter().any(|(known, _)| known == name) {
             row(&mut output, name, &format_value(value));
         }
     }
@@ -175,7 +175,7 @@ fn format_value(value: &Value) -> String {
 const STDIN_MAX: u64 = 64 * 1024;
 
 /// The well-known claims and their labels, in display order.
-const KNOWN: [(&str, &str); 8] = [
+const KNOWN_CLAIMS: [(&str, &str); 8] = [
     ("aud", "Audience"),
     ("endpoints", "Endpoints"),
     ("sub", "Subject"),

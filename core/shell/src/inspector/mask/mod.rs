@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 pub(super) struct Mask {
     reveal: bool,
     /// The number of each credential. Equal credentials have the same number.
-    numbers: BTreeMap<Secret, usize>,
+    placeholder_numbers: BTreeMap<Secret, usize>,
     /// How many more credentials get a placeholder of their own.
     remaining: usize,
 }
@@ -27,13 +27,16 @@ struct Secret {
 impl Mask {
     /// Creates a mask. With `reveal`, it changes nothing.
     pub(super) const fn new(reveal: bool) -> Self {
-        Self { reveal, numbers: BTreeMap::new(), remaining: usize::MAX }
+        Self { reveal, placeholder_numbers: BTreeMap::new(), remaining: usize::MAX }
     }
 
     /// Runs `mask_body` with a limit of [`PLACEHOLDERS_MAX`], and returns whether it reached the
     /// limit. A placeholder can be much larger than its credential, so beyond the limit a single
     /// placeholder stands for the rest of a text.
-    pub(super) fn limited<T>(&mut self, mask_body: impl FnOnce(&mut Self) -> T) -> (T, bool) {
+    pub(super) fn with_placeholder_limit<T>(
+        &mut self,
+        mask_body: impl FnOnce(&mut Self) -> T,
+    ) -> (T, bool) {
         self.remaining = PLACEHOLDERS_MAX;
         let result = (mask_body(self), self.is_exhausted());
         self.remaining = usize::MAX;
@@ -41,22 +44,22 @@ impl Mask {
     }
 
     /// Masks the value of a header or trailer. Cookie names and the authentication scheme remain.
-    pub(super) fn header(&mut self, name: &[u8], value: &[u8]) -> Vec<u8> {
+    pub(super) fn mask_header(&mut self, name: &[u8], value: &[u8]) -> Vec<u8> {
         match &*name.to_ascii_lowercase() {
             b"cookie" => {
                 let cookies = value.split(|byte| *byte == b';');
-                cookies.map(|cookie| self.cookie(cookie)).collect::<Vec<_>>().join(&b';')
+                cookies.map(|cookie| self.mask_cookie(cookie)).collect::<Vec<_>>().join(&b';')
             }
             b"set-cookie" => {
                 let (cookie, attributes) = value.split_at(find(value, b";").unwrap_or(value.len()));
-                [&self.cookie(cookie), attributes].concat()
+                [&self.mask_cookie(cookie), attributes].concat()
             }
             b"authorization" | b"proxy-authorization" => {
                 let is_scheme = |len: &usize| *len <= 20 && !value[..*len].contains(&b'=');
                 let scheme = find(value, b" ").filter(is_scheme).map_or(0, |len| len + 1);
-                [&value[..scheme], &self.hide(&value[scheme..])].concat()
+                [&value[..scheme], &self.mask_value(&value[scheme..])].concat()
             }
-            _ if is_secret_header(name) => self.hide(value),
+            _ if is_secret_header(name) => self.mask_value(value),
             b"referer" | b"location" | b"content-location" | b"x-original-url" => self.url(value),
             _ => self.text(value),
         }
@@ -69,29 +72,29 @@ impl Mask {
             masked.extend((index > 0).then_some(b'#'));
             let (path, query) = part.split_at(find(part, b"?").map_or(part.len(), |at| at + 1));
             masked.extend(self.text(path));
-            masked.extend(self.form(query));
+            masked.extend(self.mask_form(query));
         }
         masked
     }
 
     /// Masks a query string or a URL-encoded form, without decoding it.
-    pub(super) fn form(&mut self, form: &[u8]) -> Vec<u8> {
+    pub(super) fn mask_form(&mut self, form: &[u8]) -> Vec<u8> {
         let (mut masked, mut start) = (Vec::with_capacity(form.len()), 0);
         for pair in form.split(|byte| *byte == b'&') {
             masked.extend((start > 0).then_some(b'&'));
             if self.is_exhausted() {
-                masked.extend(self.hide(&form[start..]));
+                masked.extend(self.mask_value(&form[start..]));
                 break;
             }
-            masked.extend(self.pair(pair));
+            masked.extend(self.mask_pair(pair));
             start += pair.len() + 1;
         }
         masked
     }
 
     /// Masks the decoded value of a form field.
-    pub(super) fn field(&mut self, name: &[u8], value: &[u8]) -> Vec<u8> {
-        if is_secret_parameter(name) { self.hide(value) } else { self.text(value) }
+    pub(super) fn mask_field(&mut self, name: &[u8], value: &[u8]) -> Vec<u8> {
+        if is_secret_parameter(name) { self.mask_value(value) } else { self.text(value) }
     }
 
     /// Masks the credentials that can be recognized in JSON, XML or any other text.
@@ -103,7 +106,7 @@ impl Mask {
         for found in scan::find_secrets(text) {
             masked.extend_from_slice(&text[copied..found.range.start]);
             if self.is_exhausted() {
-                masked.extend(self.hide(&text[found.range.start..]));
+                masked.extend(self.mask_value(&text[found.range.start..]));
                 return masked;
             }
             copied = found.range.end;
@@ -120,8 +123,9 @@ impl Mask {
         let mut restored = Vec::new();
         let mut secrets = None;
         while let Some(at) = find(text, PREFIX.as_bytes()).filter(|_| restored.len() <= limit) {
-            let secrets: &BTreeMap<_, _> = secrets
-                .get_or_insert_with(|| self.numbers.iter().map(|(it, n)| (*n, it)).collect());
+            let secrets: &BTreeMap<_, _> = secrets.get_or_insert_with(|| {
+                self.placeholder_numbers.iter().map(|(it, n)| (*n, it)).collect()
+            });
             restored.extend_from_slice(&text[..at]);
             text = &text[at + PREFIX.len()..];
             let (digits, rest) =
@@ -152,27 +156,27 @@ impl Mask {
 
     /// Returns the number of different credentials that have been masked.
     pub(super) fn len(&self) -> usize {
-        self.numbers.len()
+        self.placeholder_numbers.len()
     }
 
-    fn pair(&mut self, pair: &[u8]) -> Vec<u8> {
+    fn mask_pair(&mut self, pair: &[u8]) -> Vec<u8> {
         let (name, Some(value)) = split_pair(pair) else { return self.text(pair) };
         let decoded = form_decode(value);
         if is_secret_parameter(&form_decode(name)) || scan::find_secrets(&decoded).next().is_some()
         {
-            [&self.text(name), &b"="[..], &self.hide(value)].concat()
+            [&self.text(name), &b"="[..], &self.mask_value(value)].concat()
         } else {
             self.text(pair)
         }
     }
 
-    fn cookie(&mut self, cookie: &[u8]) -> Vec<u8> {
+    fn mask_cookie(&mut self, cookie: &[u8]) -> Vec<u8> {
         let (name, value) = cookie.split_at(find(cookie, b"=").map_or(0, |at| at + 1));
-        [name, &self.hide(value)].concat()
+        [name, &self.mask_value(value)].concat()
     }
 
     /// Replaces all of `value` with one placeholder.
-    pub(super) fn hide(&mut self, value: &[u8]) -> Vec<u8> {
+    pub(super) fn mask_value(&mut self, value: &[u8]) -> Vec<u8> {
         if self.reveal || value.is_empty() {
             return value.to_vec();
         }
@@ -181,8 +185,9 @@ impl Mask {
 
     fn placeholder(&mut self, secret: Secret) -> Vec<u8> {
         self.remaining = self.remaining.saturating_sub(1);
-        let (quote, next) = (if secret.is_number { "\"" } else { "" }, self.numbers.len() + 1);
-        let number = self.numbers.entry(secret).or_insert(next);
+        let (quote, next) =
+            (if secret.is_number { "\"" } else { "" }, self.placeholder_numbers.len() + 1);
+        let number = self.placeholder_numbers.entry(secret).or_insert(next);
         format!("{quote}{PREFIX}{number}]{quote}").into_bytes()
     }
 }

@@ -9,7 +9,7 @@ use pico_core::internal::invite::invite_offsets;
 use std::ops::Range;
 
 /// The position of a credential.
-pub(super) struct Found {
+pub(super) struct SecretSpan {
     pub(super) range: Range<usize>,
     /// Whether the credential is a JSON number.
     pub(super) is_number: bool,
@@ -17,16 +17,16 @@ pub(super) struct Found {
 
 struct Scanner<'a> {
     text: &'a [u8],
-    at: usize,
+    position: usize,
     /// The nesting depth within a JSON object or array whose values are all credentials.
     depth: usize,
 }
 
 /// Iterates over the credentials in `text`, in order. They do not overlap and are not empty.
-pub(super) fn find_secrets(text: &[u8]) -> impl Iterator<Item = Found> {
-    let mut scanner = Scanner { text, at: 0, depth: 0 };
+pub(super) fn find_secrets(text: &[u8]) -> impl Iterator<Item = SecretSpan> {
+    let mut scanner = Scanner { text, position: 0, depth: 0 };
     std::iter::from_fn(move || {
-        while scanner.at < text.len() {
+        while scanner.position < text.len() {
             let found = if scanner.depth > 0 { scanner.nested_value() } else { scanner.step() };
             if let Some(found) = found.filter(|found| !found.range.is_empty()) {
                 return Some(found);
@@ -38,18 +38,18 @@ pub(super) fn find_secrets(text: &[u8]) -> impl Iterator<Item = Found> {
 
 impl Scanner<'_> {
     /// Consumes at least one byte, and returns the credential that it introduces, if any.
-    fn step(&mut self) -> Option<Found> {
+    fn step(&mut self) -> Option<SecretSpan> {
         if self.eat(b"<") {
-            return self.element();
+            return self.scan_xml_element();
         }
         if self.eat(b"://") || self.eat(br":\/\/") {
             return self.url_password();
         }
-        let mut before = self.at.checked_sub(1).map(|at| self.text[at]);
+        let mut before = self.position.checked_sub(1).map(|at| self.text[at]);
         let mut word = self.take_while(is_word_byte);
         let mut name = &self.text[word.clone()];
         if name.is_empty() {
-            self.at += 1;
+            self.position += 1;
             return None;
         }
         // In `\nBearer` the first letter belongs to an escape, but in `\token` it may not.
@@ -73,20 +73,20 @@ impl Scanner<'_> {
             let token = self.take_while(|byte| is_word_byte(byte) || b"+/=~".contains(&byte));
             Some(string(token)).filter(|token| !self.is_prose(&token.range))
         } else {
-            self.member(name)
+            self.scan_json_member(name)
         }
     }
 
     /// Continues after a word that may be the name of a JSON member.
-    fn member(&mut self, name: &[u8]) -> Option<Found> {
-        let Some(quote) = self.quote() else { return self.argument(name) };
+    fn scan_json_member(&mut self, name: &[u8]) -> Option<SecretSpan> {
+        let Some(quote) = self.consume_quote() else { return self.scan_argument(name) };
         self.take_while(|byte| byte.is_ascii_whitespace());
         if !self.eat(b":") || !is_secret(name) {
             return None;
         }
         self.take_while(|byte| byte.is_ascii_whitespace());
-        if let Some(quote) = self.quote() {
-            return Some(string(self.quoted(quote)));
+        if let Some(quote) = self.consume_quote() {
+            return Some(string(self.scan_quoted(quote)));
         }
         // Quotes for the placeholder of a number would break a string that contains JSON.
         let is_plain = quote == b"\"";
@@ -94,58 +94,61 @@ impl Scanner<'_> {
             self.depth = 1;
             return None;
         }
-        Some(Found { range: self.number(), is_number: is_plain })
+        Some(SecretSpan { range: self.scan_number(), is_number: is_plain })
     }
 
     /// Continues after an unquoted name, as in GraphQL or YAML, and returns its quoted value.
-    fn argument(&mut self, name: &[u8]) -> Option<Found> {
-        let start = self.at;
+    fn scan_argument(&mut self, name: &[u8]) -> Option<SecretSpan> {
+        let start = self.position;
         if self.eat(b":") && is_secret(name) {
             self.take_while(|byte| byte == b' ');
             // In a JSON string that ends with `name:`, the quote does not start a value.
-            if let Some(quote) = self.quote()
-                && self.text.get(self.at).is_some_and(|next| !b",:}]\r\n".contains(next))
+            if let Some(quote) = self.consume_quote()
+                && self.text.get(self.position).is_some_and(|next| !b",:}]\r\n".contains(next))
             {
-                return Some(string(self.quoted(quote)));
+                return Some(string(self.scan_quoted(quote)));
             }
         }
-        self.at = start;
+        self.position = start;
         None
     }
 
     /// Consumes at least one byte within an object or array, and returns it if it starts a value.
-    fn nested_value(&mut self) -> Option<Found> {
+    fn nested_value(&mut self) -> Option<SecretSpan> {
         if self.eat(b"\"") {
-            let range = self.quoted(b"\"");
+            let range = self.scan_quoted(b"\"");
             self.take_while(|byte| byte.is_ascii_whitespace());
             return (!self.eat(b":")).then(|| string(range));
         }
-        match self.text[self.at] {
-            b'-' | b'0'..=b'9' => return Some(Found { range: self.number(), is_number: true }),
+        match self.text[self.position] {
+            b'-' | b'0'..=b'9' => {
+                return Some(SecretSpan { range: self.scan_number(), is_number: true });
+            }
             b'{' | b'[' => self.depth += 1,
             b'}' | b']' => self.depth -= 1,
             _ => {}
         }
-        self.at += 1;
+        self.position += 1;
         None
     }
 
     /// Consumes the value after `name=`.
-    fn assigned_value(&mut self) -> Found {
+    fn assigned_value(&mut self) -> SecretSpan {
         // In a JSON string that ends with `name=`, the quote does not start a value.
-        let ends_string = matches!(self.text[self.at..], [b'"', b',' | b'}' | b']' | b'\n', ..]);
-        match if ends_string { None } else { self.quote() } {
-            Some(quote) => string(self.quoted(quote)),
+        let ends_string =
+            matches!(self.text[self.position..], [b'"', b',' | b'}' | b']' | b'\n', ..]);
+        match if ends_string { None } else { self.consume_quote() } {
+            Some(quote) => string(self.scan_quoted(quote)),
             None => string(self.take_while(|byte| byte > b' ' && !b"&;\"'<>\\".contains(&byte))),
         }
     }
 
     /// Continues after `<`, and returns the content of an XML element that holds a credential.
-    fn element(&mut self) -> Option<Found> {
-        let start = self.at;
+    fn scan_xml_element(&mut self) -> Option<SecretSpan> {
+        let start = self.position;
         let tag = self.take_while(|byte| is_word_byte(byte) || byte == b':');
         if !is_secret(&self.text[tag]) {
-            self.at = start;
+            self.position = start;
             return None;
         }
         self.take_while(|byte| byte != b'>' && byte != b'<');
@@ -156,40 +159,40 @@ impl Scanner<'_> {
     }
 
     /// Continues after `://`, and returns the password in a URL's authority.
-    fn url_password(&mut self) -> Option<Found> {
-        let start = self.at;
+    fn url_password(&mut self) -> Option<SecretSpan> {
+        let start = self.position;
         let authority = self.take_while(|byte| byte > b' ' && !b"/?#\"'<>\\".contains(&byte));
         let authority = &self.text[authority];
-        self.at = start;
+        self.position = start;
         let end = authority.iter().rposition(|byte| *byte == b'@')?;
         let user = find(&authority[..end], b":")?;
-        self.at += end;
+        self.position += end;
         Some(string(start + user + 1..start + end))
     }
 
     /// Consumes a quote. `\"` is the quote of JSON within a JSON string.
-    fn quote(&mut self) -> Option<&'static [u8]> {
+    fn consume_quote(&mut self) -> Option<&'static [u8]> {
         [&b"\""[..], b"\\\"", b"'"].into_iter().find(|quote| self.eat(quote))
     }
 
     /// Consumes the rest of a string, and returns the position of its content.
-    fn quoted(&mut self, quote: &[u8]) -> Range<usize> {
-        let (start, is_nested) = (self.at, quote.len() > 1);
+    fn scan_quoted(&mut self, quote: &[u8]) -> Range<usize> {
+        let (start, is_nested) = (self.position, quote.len() > 1);
         let escape: &[u8] = if is_nested { b"\\\\" } else { b"\\" };
         loop {
-            let end = self.at;
+            let end = self.position;
             if end == self.text.len() || self.eat(quote) || is_nested && self.eat(b"\"") {
                 return start..end;
             }
             if self.eat(escape) && is_nested {
                 self.eat(b"\\");
             }
-            self.at = (self.at + 1).min(self.text.len());
+            self.position = (self.position + 1).min(self.text.len());
         }
     }
 
-    fn number(&mut self) -> Range<usize> {
-        let is_number = matches!(self.text.get(self.at), Some(b'-' | b'0'..=b'9'));
+    fn scan_number(&mut self) -> Range<usize> {
+        let is_number = matches!(self.text.get(self.position), Some(b'-' | b'0'..=b'9'));
         self.take_while(|byte| is_number && (byte.is_ascii_digit() || b"+-.eE".contains(&byte)))
     }
 
@@ -199,15 +202,15 @@ impl Scanner<'_> {
     }
 
     fn eat(&mut self, expected: &[u8]) -> bool {
-        let is_next = self.text[self.at..].starts_with(expected);
-        self.at += if is_next { expected.len() } else { 0 };
+        let is_next = self.text[self.position..].starts_with(expected);
+        self.position += if is_next { expected.len() } else { 0 };
         is_next
     }
 
     fn take_while(&mut self, accept: impl Fn(u8) -> bool) -> Range<usize> {
-        let start = self.at;
-        self.at += self.text[start..].iter().take_while(|byte| accept(**byte)).count();
-        start..self.at
+        let start = self.position;
+        self.position += self.text[start..].iter().take_while(|byte| accept(**byte)).count();
+        start..self.position
     }
 }
 
@@ -234,8 +237,8 @@ fn is_word_byte(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || b"_-.%".contains(&byte)
 }
 
-const fn string(range: Range<usize>) -> Found {
-    Found { range, is_number: false }
+const fn string(range: Range<usize>) -> SecretSpan {
+    SecretSpan { range, is_number: false }
 }
 
 /// The prefixes of the secret keys of GitHub, GitLab, Slack and Stripe.

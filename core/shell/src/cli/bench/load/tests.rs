@@ -102,8 +102,8 @@ fn truncated_and_missing_responses_have_distinct_error_codes() {
     let fault = pico_core::host::Fault::Reset;
     let whole = "HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\nok";
     for (said, ends_by_fin, code) in [
-        (whole, true, CUT),
-        (whole, false, CUT),
+        (whole, true, TRUNCATED),
+        (whole, false, TRUNCATED),
         (&whole[..20], true, "bad_response"),
         ("", true, "connection_lost"),
         ("", false, "connection_lost"),
@@ -135,7 +135,7 @@ fn response_after_the_run_is_counted_without_lowering_throughput() {
     load.handle(at(10), Input::Letter(Control::Stop));
     answer(&mut load, conn, at(900));
     let total = total(&mut load, &reports);
-    assert_eq!((total.answers(), total.in_time(), total.late), (5, 4, 1));
+    assert_eq!((total.answers(), total.responses_in_time(), total.late), (5, 4, 1));
     assert_eq!((total.bytes_in, total.late_bytes_in), (10, 2));
     assert_eq!(total.span, Duration::from_millis(10));
 }

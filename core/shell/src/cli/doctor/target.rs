@@ -13,25 +13,25 @@ use serde_json::json;
 use std::time::Duration;
 
 /// A server, seen from its own machine or through a user's profile.
-pub(super) struct Subject {
+pub(super) struct TargetServer {
     /// The URLs, token and CA with which the checks connect.
     pub(super) profile: Profile,
-    pub(super) view: View,
+    pub(super) source: TargetSource,
     /// The profile's CA, and the client certificate from the command line.
     pub(super) tls: ClientTls,
 }
 
-/// Where the description of a [`Subject`] comes from.
-pub(super) enum View {
+/// Where the description of a [`TargetServer`] comes from.
+pub(super) enum TargetSource {
     Node(Box<LocalNode>),
     /// The profile with this name.
     Profile(String),
 }
 
-impl Subject {
+impl TargetServer {
     /// Selects what the flags name, or else the local node, or else the current profile.
     pub(super) fn select(matches: &ArgMatches) -> Result<Self, Failure> {
-        if let Some(node) = LocalNode::named(matches)? {
+        if let Some(node) = LocalNode::from_config_flag(matches)? {
             return Self::of_node(node);
         }
         let selection = Selection::from_matches(matches);
@@ -53,10 +53,14 @@ impl Subject {
                      is not valid for a server:\n{why}"
                 ));
             }
-            return Ok(Self { profile, view: View::Profile(name), tls: ClientTls::default() });
+            return Ok(Self {
+                profile,
+                source: TargetSource::Profile(name),
+                tls: ClientTls::default(),
+            });
         }
         let found = found?.map_or_else(LocalNode::of_service, |it| Ok(Some(it)));
-        Self::of_node(found?.ok_or_else(|| Refusal(NOTHING.into()))?)
+        Self::of_node(found?.ok_or_else(|| Refusal(NO_CONFIGURATION.into()))?)
     }
 
     fn of_node(node: LocalNode) -> Result<Self, Failure> {
@@ -78,7 +82,7 @@ impl Subject {
             profile.token = Some(issue_token(&key, claims, Duration::from_mins(10))?);
         }
         profile.root_cas = node.private_ca().or_else(|| node.get("acme.root-cas").map(Into::into));
-        Ok(Self { profile, view: View::Node(Box::new(node)), tls: ClientTls::default() })
+        Ok(Self { profile, source: TargetSource::Node(Box::new(node)), tls: ClientTls::default() })
     }
 
     /// Sets the TLS settings, and checks the files of the client certificate.
@@ -93,26 +97,26 @@ impl Subject {
     }
 
     pub(super) fn title(&self) -> String {
-        match &self.view {
-            View::Node(node) => {
+        match &self.source {
+            TargetSource::Node(node) => {
                 format!("{} (configured in {})", self.profile.url, node.path.display())
             }
-            View::Profile(name) => format!("{} (profile {name})", self.profile.url),
+            TargetSource::Profile(name) => format!("{} (profile {name})", self.profile.url),
         }
     }
 
     pub(super) fn node(&self) -> Option<&LocalNode> {
-        match &self.view {
-            View::Node(node) => Some(node),
-            View::Profile(_) => None,
+        match &self.source {
+            TargetSource::Node(node) => Some(node),
+            TargetSource::Profile(_) => None,
         }
     }
 
     /// Returns the admin port, or `None` for a profile without admin access.
     pub(super) fn admin(&self) -> Result<Option<AdminTarget>, Refusal> {
-        let mut target = match &self.view {
-            View::Node(node) => Some(AdminTarget::of_node(node, false)?),
-            View::Profile(name) => AdminTarget::of_profile(name, &self.profile),
+        let mut target = match &self.source {
+            TargetSource::Node(node) => Some(AdminTarget::of_node(node, false)?),
+            TargetSource::Profile(name) => AdminTarget::of_profile(name, &self.profile),
         };
         if let Some(AdminTarget { tls, .. }) = &mut target {
             tls.cert.clone_from(&self.tls.cert);
@@ -151,9 +155,9 @@ impl Subject {
 
     /// Phrases a fix that only the operator can apply.
     pub(super) fn for_operator(&self, fix: &str) -> String {
-        match self.view {
-            View::Node(_) => fix.to_owned(),
-            View::Profile(_) => format!("ask the operator to {fix}"),
+        match self.source {
+            TargetSource::Node(_) => fix.to_owned(),
+            TargetSource::Profile(_) => format!("ask the operator to {fix}"),
         }
     }
 }
@@ -164,5 +168,5 @@ fn is_https(url: &&str) -> bool {
 
 /// The flags for the client certificate and its key.
 pub(super) const IDENTITY: [&str; 2] = ["tls.cert", "tls.key"];
-const NOTHING: &str = "found no pico.yaml here or in /etc/pico, and no profile; pass --config on \
-    a server, or run pico login";
+const NO_CONFIGURATION: &str = "found no pico.yaml here or in /etc/pico, and no profile; pass \
+    --config on a server, or run pico login";

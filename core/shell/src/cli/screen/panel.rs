@@ -5,8 +5,8 @@
 mod tests;
 
 use super::{
-    Listed, Shared, access, describe_outage, describe_rejection, millis, node_only_log_events,
-    plain, url,
+    AmbiguousListeners, DisplayedListener, access, describe_outage, describe_rejection, millis,
+    node_only_log_events, plain, url,
 };
 use crate::cli::table::wrapped;
 use console::{Style, measure_text_width, truncate_str};
@@ -22,11 +22,11 @@ use std::time::Duration;
 /// The status block: the area at the bottom of the terminal that shows each listener's state and
 /// the request counts.
 #[derive(Default, Debug)]
-pub(super) struct Block {
+pub(super) struct StatusPanel {
     rows: Vec<Row>,
-    shared: Shared,
+    ambiguous: AmbiguousListeners,
     /// The URL of the server's proxy port, for the example `curl` command.
-    clients: Option<String>,
+    proxy_url: Option<String>,
     /// The lines that list the routes of the listeners.
     pub(super) routes: Vec<String>,
     /// A line below the listeners, for the URL of the inspector.
@@ -37,7 +37,7 @@ pub(super) struct Block {
     /// Whether the agent is paused and refuses requests.
     pub(super) paused: bool,
     /// Whether keyboard input is available to pause and resume the agent.
-    keys: bool,
+    has_keyboard: bool,
 }
 
 /// How far the agent's shutdown has progressed.
@@ -52,7 +52,7 @@ enum Phase {
 /// The state of one listener.
 #[derive(Debug)]
 struct Row {
-    listed: Listed,
+    listener: DisplayedListener,
     /// The listener's public URLs, as reported by its node.
     urls: Vec<String>,
     access: Option<ListenerAccess>,
@@ -62,9 +62,9 @@ struct Row {
 }
 
 impl Row {
-    const fn connecting(listed: Listed) -> Self {
+    const fn connecting(listener: DisplayedListener) -> Self {
         Self {
-            listed,
+            listener,
             urls: Vec::new(),
             access: None,
             link: Vec::new(),
@@ -78,8 +78,8 @@ impl Row {
 enum Status {
     Refused(String),
     Offline {
-        why: String,
-        due: Instant,
+        reason: String,
+        retry_at: Instant,
     },
     Connecting,
     /// Connected to these nodes, each with its round-trip time.
@@ -93,36 +93,41 @@ enum Status {
 pub(super) struct Viewport {
     pub(super) width: usize,
     pub(super) height: usize,
-    pub(super) colour: bool,
+    pub(super) has_color: bool,
 }
 
-impl Block {
+impl StatusPanel {
     /// Creates a status block in which all listeners are still connecting.
-    pub(super) fn new(listed: Vec<Listed>, clients: Option<String>) -> Self {
-        let shared = Shared::of(&listed);
+    pub(super) fn new(listed: Vec<DisplayedListener>, proxy_url: Option<String>) -> Self {
+        let ambiguous = AmbiguousListeners::of(&listed);
         let rows = listed.into_iter().map(Row::connecting).collect();
-        Self { rows, shared, clients, ..Self::default() }
+        Self { rows, ambiguous, proxy_url, ..Self::default() }
     }
 
     /// Sets whether keyboard input is available.
-    pub(super) fn with_keys(self, keys: bool) -> Self {
-        Self { keys, ..self }
+    pub(super) fn with_keys(self, has_keyboard: bool) -> Self {
+        Self { has_keyboard, ..self }
     }
 
     /// Replaces the listeners. Those that remain keep their state.
-    pub(super) fn set_listeners(&mut self, listed: Vec<Listed>) {
-        self.shared = Shared::of(&listed);
+    pub(super) fn set_listeners(&mut self, listed: Vec<DisplayedListener>) {
+        self.ambiguous = AmbiguousListeners::of(&listed);
         let mut old: BTreeMap<_, _> =
-            self.rows.drain(..).map(|row| (row.listed.clone(), row)).collect();
+            self.rows.drain(..).map(|row| (row.listener.clone(), row)).collect();
         let row = |listed| old.remove(&listed).unwrap_or_else(|| Row::connecting(listed));
         self.rows = listed.into_iter().map(row).collect();
     }
 
     /// Records who can reach a listener. Returns the lines to print above the block, which has no
     /// space for them if there are several listeners.
-    pub(super) fn set_access(&mut self, listed: &Listed, access: ListenerAccess) -> Vec<String> {
-        let Listed { endpoint, service } = listed;
-        let lines = access::lines(&(self.shared.name(endpoint, service) + ": "), service, &access);
+    pub(super) fn set_access(
+        &mut self,
+        listed: &DisplayedListener,
+        access: ListenerAccess,
+    ) -> Vec<String> {
+        let DisplayedListener { endpoint, service } = listed;
+        let lines =
+            access::lines(&(self.ambiguous.name(endpoint, service) + ": "), service, &access);
         if let Some(row) = self.row(endpoint, service) {
             row.link.retain(|_| access.restrictions.contains(&Restriction::Link));
             row.access = Some(access);
@@ -134,7 +139,7 @@ impl Block {
     /// space for them, because a link that is truncated or wrapped cannot be copied.
     pub(super) fn set_link(
         &mut self,
-        listed: &Listed,
+        listed: &DisplayedListener,
         mut lines: Vec<String>,
         viewport: Viewport,
     ) -> Vec<String> {
@@ -162,7 +167,7 @@ impl Block {
             }
             LogEvent::Online { endpoint, service, node, rtt } => {
                 let nodes = vec![(node.clone(), *rtt)];
-                self.set(endpoint, service, Status::Online { nodes });
+                self.set_status(endpoint, service, Status::Online { nodes });
                 None
             }
             LogEvent::TunnelUp { endpoint, service, node, rtt } => {
@@ -172,17 +177,18 @@ impl Block {
                 None
             }
             LogEvent::TunnelDown { endpoint, service, node, .. } => {
-                self.leave(endpoint, service, node);
+                self.remove_tunnel(endpoint, service, node);
                 // An empty node name means that a reconnection attempt failed, not that a tunnel
                 // was lost, so print nothing.
                 if node.is_empty() { None } else { self.line(event) }
             }
             LogEvent::Offline { endpoint, service, server, why, retry } => {
                 let why = format!("{server}: {}", describe_outage(*why, endpoint));
-                let name = self.shared.name(endpoint, service);
+                let name = self.ambiguous.name(endpoint, service);
                 let line = format!("Status     {name} offline  {why}");
-                let due = now + *retry;
-                let before = self.set(endpoint, service, Status::Offline { why, due });
+                let retry_at = now + *retry;
+                let before =
+                    self.set_status(endpoint, service, Status::Offline { reason: why, retry_at });
                 // Print a line only when the listener goes offline. Later failures only update the
                 // status block.
                 matches!(before, Some(Status::Online { .. })).then_some(line)
@@ -196,7 +202,7 @@ impl Block {
                 if self.rows.len() > 1 { self.line(event) } else { None }
             }
             LogEvent::Rejected { endpoint, service, status, code } => {
-                self.set(
+                self.set_status(
                     endpoint,
                     service,
                     Status::Refused(describe_rejection(*status, code, endpoint)),
@@ -208,7 +214,7 @@ impl Block {
                 self.line(event)
             }
             LogEvent::Moving { endpoint, service, node } => {
-                self.leave(endpoint, service, node);
+                self.remove_tunnel(endpoint, service, node);
                 self.line(event)
             }
             LogEvent::Drained { .. } => {
@@ -222,12 +228,12 @@ impl Block {
 
     /// Formats an event as a line for the terminal.
     fn line(&self, event: &LogEvent) -> Option<String> {
-        plain::line(event, &self.shared).map(|line| escape(&line).into())
+        plain::line(event, &self.ambiguous).map(|line| escape(&line).into())
     }
 
     /// Returns whether the status block shows a reconnection countdown and so needs periodic
     /// redraws.
-    pub(super) fn counts_down(&self) -> bool {
+    pub(super) fn has_countdown(&self) -> bool {
         self.rows.iter().any(|row| matches!(row.status, Status::Offline { .. }))
     }
 
@@ -247,7 +253,7 @@ impl Block {
             0 => String::new(),
             failed => format!(", {failed} failed"),
         };
-        let state = match (self.paused, self.keys) {
+        let state = match (self.paused, self.has_keyboard) {
             _ if self.phase == Phase::Stopping => "   stopping, press Ctrl-C again to exit now",
             _ if self.phase == Phase::Stopped => "",
             (true, true) => "   paused, press p to resume",
@@ -255,7 +261,7 @@ impl Block {
             (false, true) => "   press p to pause",
             (false, false) => "",
         };
-        let only_tcp = !self.rows.is_empty() && self.rows.iter().all(|row| row.listed.is_tcp());
+        let only_tcp = !self.rows.is_empty() && self.rows.iter().all(|row| row.listener.is_tcp());
         let label = if only_tcp { "Closed  " } else { "Requests" };
         lines.push(format!("{label}   {}{failed}{state}", self.served));
         let most = viewport.width.max(10);
@@ -266,7 +272,7 @@ impl Block {
     }
 
     fn render_listener(&self, row: &Row, now: Instant, viewport: Viewport) -> Vec<String> {
-        let Listed { endpoint, service } = &row.listed;
+        let DisplayedListener { endpoint, service } = &row.listener;
         let mut status_lines =
             wrap_line(&format!("Status     {}", status(&row.status, now, viewport)), viewport);
         let access = row.access.iter().flat_map(|access| access::lines("", service, access));
@@ -274,12 +280,12 @@ impl Block {
         status_lines.extend(row.link.iter().cloned());
         if !row.urls.is_empty() {
             let endpoint = format!("Endpoint   {endpoint}");
-            let public = plain::public(&row.urls, service);
+            let public = plain::public_urls(&row.urls, service);
             return [vec![endpoint, escape(&public).into()], status_lines].concat();
         }
         let mut lines = vec![format!("Endpoint   {endpoint}  ->  {}", url(service))];
         lines.extend(status_lines);
-        let clients = self.clients.as_ref().filter(|_| !row.listed.is_tcp());
+        let clients = self.proxy_url.as_ref().filter(|_| !row.listener.is_tcp());
         if let (Some(clients), Status::Online { .. }) = (clients, &row.status) {
             let shell = Shell::NATIVE;
             let curl = format!("Try it     {} {}", shell.curl(), shell.endpoint_header(endpoint));
@@ -298,7 +304,8 @@ impl Block {
         let Request { endpoint, method, path, status, reason, bytes_out, took, .. } = request;
         let of = if self.rows.len() > 1 { format!("{endpoint}  ") } else { String::new() };
         if super::is_tcp(request) {
-            return truncate_str(&(of + &plain::connection(request)), viewport.width, "…").into();
+            return truncate_str(&(of + &plain::connection_line(request)), viewport.width, "…")
+                .into();
         }
         let most =
             viewport.width.saturating_sub(FIXED_WIDTH - RESULT_WIDTH + PATH_MIN_WIDTH + of.len());
@@ -314,7 +321,7 @@ impl Block {
         };
         // Status 0 means that the request got no response.
         let status = if *status == 0 { "-  ".into() } else { status.to_string() };
-        let status = paint(&colour, &status, viewport);
+        let status = colorize(&colour, &status, viewport);
         // Truncate the path if necessary to make space for the failure reason.
         let taken = if end.is_empty() { 0 } else { measure_text_width(&end).max(RESULT_WIDTH) };
         let capacity =
@@ -339,7 +346,7 @@ impl Block {
 
     /// Removes one tunnel to `node` from the tunnels displayed for a listener. A listener's last
     /// tunnel stays displayed, because it serves requests until it is replaced.
-    fn leave(&mut self, endpoint: &str, service: &str, node: &str) {
+    fn remove_tunnel(&mut self, endpoint: &str, service: &str, node: &str) {
         if let Some(nodes) = self.nodes(endpoint, service).filter(|nodes| nodes.len() > 1)
             && let Some(at) = nodes.iter().position(|(other, _)| other == node)
         {
@@ -348,19 +355,20 @@ impl Block {
     }
 
     /// Sets a listener's status and returns the previous status.
-    fn set(&mut self, endpoint: &str, service: &str, status: Status) -> Option<Status> {
+    fn set_status(&mut self, endpoint: &str, service: &str, status: Status) -> Option<Status> {
         Some(std::mem::replace(&mut self.row(endpoint, service)?.status, status))
     }
 
     fn row(&mut self, endpoint: &str, service: &str) -> Option<&mut Row> {
-        let of = |listed: &Listed| listed.endpoint == endpoint && listed.service == service;
-        self.rows.iter_mut().find(|row| of(&row.listed))
+        let of =
+            |listed: &DisplayedListener| listed.endpoint == endpoint && listed.service == service;
+        self.rows.iter_mut().find(|row| of(&row.listener))
     }
 }
 
 /// Wraps a line of the status block instead of truncating it.
 fn wrap_line(line: &str, viewport: Viewport) -> Vec<String> {
-    let text = wrapped(line, LABEL, viewport.width.saturating_sub(2));
+    let text = wrapped(line, LABEL_WIDTH, viewport.width.saturating_sub(2));
     text.lines().map(str::to_owned).collect()
 }
 
@@ -382,16 +390,16 @@ fn render_listeners(rows: &[Row], now: Instant, viewport: Viewport) -> Vec<Strin
     let hidden = seen.split_off(seen.len().min(capacity));
     // Limit the width of names to leave space for the status.
     let most = (viewport.width / 4).max(8);
-    let widest = |text: fn(&Listed) -> &str| {
-        seen.iter().map(|row| text(&row.listed).len()).max().unwrap_or(0).min(most)
+    let widest = |text: fn(&DisplayedListener) -> &str| {
+        seen.iter().map(|row| text(&row.listener).len()).max().unwrap_or(0).min(most)
     };
     let (first, second) = (widest(|l| &l.endpoint), widest(|l| &l.service));
     let line = |row: &&Row| {
-        let endpoint = truncate_str(&row.listed.endpoint, first, "…");
-        let service = url(&row.listed.service);
-        let service = truncate_str(&service, second + SCHEME, "…");
+        let endpoint = truncate_str(&row.listener.endpoint, first, "…");
+        let service = url(&row.listener.service);
+        let service = truncate_str(&service, second + SCHEME_WIDTH, "…");
         let status = status(&row.status, now, viewport);
-        format!("{endpoint:<first$}  ->  {service:<0$}   {status}", second + SCHEME)
+        format!("{endpoint:<first$}  ->  {service:<0$}   {status}", second + SCHEME_WIDTH)
     };
     let mut lines: Vec<String> = seen.iter().map(line).collect();
     if !hidden.is_empty() {
@@ -407,8 +415,8 @@ fn render_listeners(rows: &[Row], now: Instant, viewport: Viewport) -> Vec<Strin
 fn reasons(rows: &[Row]) -> Vec<String> {
     let mut reasons: Vec<String> = Vec::new();
     for row in rows {
-        let Status::Offline { why, .. } = &row.status else { continue };
-        let line = format!("Reason     {why}");
+        let Status::Offline { reason, .. } = &row.status else { continue };
+        let line = format!("Reason     {reason}");
         if reasons.len() < REASONS_MAX && !reasons.contains(&line) {
             reasons.push(line);
         }
@@ -419,11 +427,11 @@ fn reasons(rows: &[Row]) -> Vec<String> {
 fn status(status: &Status, now: Instant, viewport: Viewport) -> String {
     let (bad, good) = (Style::new().red(), Style::new().green());
     match status {
-        Status::Refused(why) => format!("{}   {why}", paint(&bad, "refused", viewport)),
-        Status::Offline { due, .. } => {
-            let left = due.since(now).as_secs() + 1;
-            let word = paint(&bad, "offline", viewport);
-            if now < *due {
+        Status::Refused(why) => format!("{}   {why}", colorize(&bad, "refused", viewport)),
+        Status::Offline { retry_at, .. } => {
+            let left = retry_at.since(now).as_secs() + 1;
+            let word = colorize(&bad, "offline", viewport);
+            if now < *retry_at {
                 format!("{word}  next attempt in {left} s")
             } else {
                 format!("{word}  reconnecting")
@@ -432,21 +440,21 @@ fn status(status: &Status, now: Instant, viewport: Viewport) -> String {
         Status::Connecting => "connecting".into(),
         Status::Online { nodes } => {
             let names: Vec<&str> = nodes.iter().map(|(node, _)| &**node).collect();
-            let (word, names) = (paint(&good, "online", viewport), names.join(", "));
+            let (word, names) = (colorize(&good, "online", viewport), names.join(", "));
             let rtt = nodes.iter().map(|(_, rtt)| *rtt).min().unwrap_or_default();
             format!("{word}   node {}   rtt {} ms", escape(&names), millis(rtt))
         }
     }
 }
 
-fn paint(style: &Style, text: &str, viewport: Viewport) -> String {
-    style.clone().force_styling(viewport.colour).apply_to(text).to_string()
+fn colorize(style: &Style, text: &str, viewport: Viewport) -> String {
+    style.clone().force_styling(viewport.has_color).apply_to(text).to_string()
 }
 
 /// Width of the label before each value.
-const LABEL: usize = 11;
+const LABEL_WIDTH: usize = 11;
 /// Width of `http://`.
-const SCHEME: usize = 7;
+const SCHEME_WIDTH: usize = 7;
 /// Width of a request line, excluding its path and endpoint.
 const FIXED_WIDTH: usize = 50;
 /// Minimum terminal width at which response sizes are shown.

@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 
 /// The rows of the traffic list, by endpoint ID and protocol.
 #[derive(Default)]
-pub(super) struct Reach(BTreeMap<(String, String), Row>);
+pub(super) struct EndpointAccess(BTreeMap<(String, String), Row>);
 
-impl Reach {
+impl EndpointAccess {
     /// Fetches at least `limit` of the endpoints whose ID contains `search`, in the order of their
     /// names. There are none if the node does not record traffic.
     pub(super) fn fetch(session: &mut Session, search: &str, limit: Option<usize>) -> Self {

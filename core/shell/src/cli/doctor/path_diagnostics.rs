@@ -6,11 +6,11 @@
 use super::dns::{self, Resolver};
 use super::origin::Origin;
 use super::probe::{self, Responder, connect};
-use super::subject::Subject;
+use super::target::TargetServer;
 use super::web_server::WebServer;
 use super::{Problem, caa};
 use crate::cli::cert::quoted;
-use crate::cli::local_node::{SYSTEM_DIRECTORY, reachable};
+use crate::cli::local_node::{SYSTEM_DIRECTORY, reachable_address};
 use crate::cli::public_address::{behind_nat, is_public};
 use pico_core::internal::certificates::Row;
 use pico_io::config::Server;
@@ -19,10 +19,10 @@ use pico_io::sys::interfaces;
 use std::net::{IpAddr, SocketAddr};
 
 /// What is known about the path to a server.
-pub(super) struct Obstacles<'a> {
-    pub(super) subject: &'a Subject,
+pub(super) struct PathDiagnostics<'a> {
+    pub(super) target: &'a TargetServer,
     /// The URL of an endpoint that does not exist, so that no service answers a probe.
-    pub(super) public: &'a Origin,
+    pub(super) probe_url: &'a Origin,
     /// The public port for plain HTTP, if the node has one.
     pub(super) http_port: Option<u16>,
     /// The listen address of the DNS responder.
@@ -30,11 +30,11 @@ pub(super) struct Obstacles<'a> {
     pub(super) new_client: fn() -> Client,
 }
 
-impl Obstacles<'_> {
+impl PathDiagnostics<'_> {
     /// Checks that the node on this machine, if that is the subject, has been started.
     pub(super) fn check_running(&self) -> Result<(), Problem> {
-        let Some(node) = self.subject.node() else { return Ok(()) };
-        let admin = reachable(node.server.admin);
+        let Some(node) = self.target.node() else { return Ok(()) };
+        let admin = reachable_address(node.server.admin);
         connect(admin).map_err(|why| {
             if let Some(conflict) = self.port_conflict(&node.server) {
                 return conflict;
@@ -70,7 +70,7 @@ impl Obstacles<'_> {
             let at = (ips.find(|ip| connect((*ip, port).into()).is_ok())?, port).into();
             let is_http = Some(bound) != self.dns_address;
             let responder =
-                is_http.then(|| self.identify(&self.public.host, at, bound == server.proxy));
+                is_http.then(|| self.identify(&self.probe_url.host, at, bound == server.proxy));
             let program = match responder {
                 Some(Responder::Pico) => "another Pico process".into(),
                 Some(Responder::Proxy(evidence) | Responder::Other { evidence, .. }) => {
@@ -101,31 +101,31 @@ impl Obstacles<'_> {
     }
 
     /// Explains why a request to `origin` has failed.
-    pub(super) fn of_request(&self, origin: &Origin) -> Option<Problem> {
+    pub(super) fn explain_request(&self, origin: &Origin) -> Option<Problem> {
         let mut all = origin.addresses.iter().map(|ip| SocketAddr::from((*ip, origin.port)));
-        all.find_map(|at| self.interceptor(&self.public.host, at, origin.secure))
+        all.find_map(|at| self.find_interceptor(&self.probe_url.host, at, origin.secure))
     }
 
     /// Explains why an order has failed that may have used HTTP-01, for which a CA connects to port
     /// 80 whatever port the node has.
-    pub(super) fn of_order(&self, row: &Row, resolver: &Resolver) -> Option<Problem> {
+    pub(super) fn explain_order(&self, row: &Row, resolver: &Resolver) -> Option<Problem> {
         let error = row.last_error.as_ref().filter(|it| !it.starts_with("cannot reach the CA"))?;
         if self.http_port.is_none() || row.name.starts_with("*.") || caa::is_cause_of(error) {
             return None;
         }
         let addresses = resolver.addresses(&row.name).ok()?;
-        addresses.iter().find_map(|ip| self.interceptor(&row.name, (*ip, 80).into(), false))
+        addresses.iter().find_map(|ip| self.find_interceptor(&row.name, (*ip, 80).into(), false))
     }
 
     /// Reports a program other than a node that answers for `host`.
-    fn interceptor(&self, host: &str, at: SocketAddr, secure: bool) -> Option<Problem> {
+    fn find_interceptor(&self, host: &str, at: SocketAddr, secure: bool) -> Option<Problem> {
         match self.identify(host, at, secure) {
             Responder::Pico | Responder::Unknown => None,
             Responder::Other { evidence, .. } => Some(self.other_program(at, &evidence)),
-            Responder::Proxy(_) if WebServer::of(self.subject).is_some() => None,
+            Responder::Proxy(_) if WebServer::detect(self.target).is_some() => None,
             Responder::Proxy(evidence) => Some(Problem::new(
                 format!("a CDN or reverse proxy ({evidence}) answers at {at}"),
-                self.subject.for_operator(&format!(
+                self.target.for_operator(&format!(
                     "{BYPASS_CDN}, or give the proxy a certificate for the name and make it \
                      forward WebSocket, the Host header and /.well-known/acme-challenge/"
                 )),
@@ -134,7 +134,7 @@ impl Obstacles<'_> {
     }
 
     /// Explains why the name server `host` does not answer DNS queries at `ip`.
-    pub(super) fn of_name_server(&self, host: &str, ip: IpAddr) -> Option<Problem> {
+    pub(super) fn explain_name_server(&self, host: &str, ip: IpAddr) -> Option<Problem> {
         if self.is_local(ip) {
             let bound = self.dns_address.filter(|bound| !covers(*bound, ip))?;
             return Some(Problem::new(
@@ -147,14 +147,16 @@ impl Obstacles<'_> {
             Some(Responder::Other { evidence, .. }) => {
                 format!("a CDN or another web server ({evidence})")
             }
-            other @ (Some(Responder::Pico | Responder::Unknown) | None) => match self.nat(ip) {
-                Some(own) => {
-                    return Some(nat_problem(own, (ip, dns::PORT).into(), other.is_some()));
+            other @ (Some(Responder::Pico | Responder::Unknown) | None) => {
+                match self.address_behind_nat(ip) {
+                    Some(own) => {
+                        return Some(nat_problem(own, (ip, dns::PORT).into(), other.is_some()));
+                    }
+                    // In a cluster, the address presumably belongs to another node.
+                    None if !self.target.node()?.server.join.is_empty() => return None,
+                    None => "another machine, such as a CDN or load balancer,".into(),
                 }
-                // In a cluster, the address presumably belongs to another node.
-                None if !self.subject.node()?.server.join.is_empty() => return None,
-                None => "another machine, such as a CDN or load balancer,".into(),
-            },
+            }
         };
         Some(Problem::new(
             format!("{host} points to {ip}, where {what} receives the DNS queries"),
@@ -166,10 +168,11 @@ impl Obstacles<'_> {
     }
 
     /// Explains why this machine cannot connect to `target`, although its node runs.
-    pub(super) fn of_connection(&self, target: SocketAddr) -> Option<Problem> {
-        let (ip, own) = (target.ip(), self.nat(target.ip())?);
-        connect(reachable(self.subject.node()?.server.proxy)).ok()?;
-        let hairpins = self.web_responders(&self.public.host, ip).any(|it| it == Responder::Pico);
+    pub(super) fn explain_connection(&self, target: SocketAddr) -> Option<Problem> {
+        let (ip, own) = (target.ip(), self.address_behind_nat(target.ip())?);
+        connect(reachable_address(self.target.node()?.server.proxy)).ok()?;
+        let hairpins =
+            self.web_responders(&self.probe_url.host, ip).any(|it| it == Responder::Pico);
         Some(nat_problem(own, target, hairpins))
     }
 
@@ -177,22 +180,22 @@ impl Obstacles<'_> {
         let (ip, port) = (at.ip(), at.port());
         let fix = if self.is_local(ip) {
             format!("{}, or make it forward requests to the node", stop_program(port))
-        } else if let Some(own) = self.nat(ip) {
+        } else if let Some(own) = self.address_behind_nat(ip) {
             format!(
                 "{BYPASS_CDN}, and forward port {port} to {own}. If the program is the router's \
-                 own web interface, {HAIRPIN}"
+                 own web interface, {HAIRPIN_NAT_HINT}"
             )
         } else {
             format!("{BYPASS_CDN}. If {ip} is the server, {}", stop_program(port))
         };
         let what =
             format!("another program ({evidence}), not Pico, answers on port {port} of {ip}");
-        Problem::new(what, self.subject.for_operator(&fix))
+        Problem::new(what, self.target.for_operator(&fix))
     }
 
     fn web_responders(&self, host: &str, ip: IpAddr) -> impl Iterator<Item = Responder> {
         let ports = self.http_port.map(|port| (port, false)).into_iter();
-        let ports = ports.chain([(self.public.port, self.public.secure)]);
+        let ports = ports.chain([(self.probe_url.port, self.probe_url.secure)]);
         ports.map(move |(port, secure)| self.identify(host, (ip, port).into(), secure))
     }
 
@@ -201,14 +204,14 @@ impl Obstacles<'_> {
     }
 
     /// Returns the node's private address if `public` can be the address of its NAT router.
-    fn nat(&self, public: IpAddr) -> Option<IpAddr> {
-        self.subject.node()?;
+    fn address_behind_nat(&self, public: IpAddr) -> Option<IpAddr> {
+        self.target.node()?;
         behind_nat().filter(|_| public.is_ipv4() && is_public(public) && !self.is_local(public))
     }
 
     /// Returns whether the node runs on this machine, and `ip` is an address of this machine.
     fn is_local(&self, ip: IpAddr) -> bool {
-        self.subject.node().is_some() && interfaces::addresses().is_ok_and(|all| all.contains(&ip))
+        self.target.node().is_some() && interfaces::addresses().is_ok_and(|all| all.contains(&ip))
     }
 }
 
@@ -231,7 +234,10 @@ fn nat_problem(own: IpAddr, public: SocketAddr, hairpins: bool) -> Problem {
             "this machine is behind NAT, and the router either lacks hairpinning (connections from \
              inside to its public address) or does not forward port {port}"
         ),
-        format!("test {public} from another network. If it answers, {HAIRPIN}. If not, {forward}"),
+        format!(
+            "test {public} from another network. If it answers, {HAIRPIN_NAT_HINT}. \
+             If not, {forward}"
+        ),
     )
 }
 
@@ -241,7 +247,7 @@ fn stop_program(port: u16) -> String {
 
 const BYPASS_CDN: &str =
     "point the A and AAAA records directly to the server, without a CDN (\"DNS only\")";
-const HAIRPIN: &str =
+const HAIRPIN_NAT_HINT: &str =
     "only clients in this network need hairpinning (NAT loopback) enabled in the router";
 const SHARE_HTTPS: &str = "choose another port in proxy.bind-addr and proxy.public-url. To run \
     behind nginx or Caddy, write a new configuration with pico init --web-server";

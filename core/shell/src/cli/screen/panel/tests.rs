@@ -3,16 +3,16 @@
 use super::*;
 use pico_core::log_event::DisconnectReason;
 
-const WIDE: Viewport = Viewport { width: 100, height: 24, colour: false };
+const WIDE: Viewport = Viewport { width: 100, height: 24, has_color: false };
 
 const SERVICE: &str = "localhost:3000";
 
-fn listed(endpoint: &str, service: &str) -> Listed {
-    Listed { endpoint: endpoint.into(), service: service.into() }
+fn listed(endpoint: &str, service: &str) -> DisplayedListener {
+    DisplayedListener { endpoint: endpoint.into(), service: service.into() }
 }
 
 /// Returns `count` listeners with the endpoints `shop-0`, `shop-1` and so on.
-fn shops(count: usize) -> Vec<Listed> {
+fn shops(count: usize) -> Vec<DisplayedListener> {
     (0..count).map(|number| listed(&format!("shop-{number}"), SERVICE)).collect()
 }
 
@@ -20,15 +20,15 @@ fn at(secs: u64) -> Instant {
     Instant::ZERO + Duration::from_secs(secs)
 }
 
-fn online(listed: &Listed) -> LogEvent {
-    let Listed { endpoint, service } = listed.clone();
+fn online(listed: &DisplayedListener) -> LogEvent {
+    let DisplayedListener { endpoint, service } = listed.clone();
     let (node, rtt) = ("pico-1\u{1b}[2J".into(), Duration::from_millis(12));
     LogEvent::Online { endpoint, service, node, rtt }
 }
 
 /// Returns an event for a lost connection to `server`, with a retry after `secs` seconds.
-fn offline(listed: &Listed, server: &str, secs: u64) -> LogEvent {
-    let Listed { endpoint, service } = listed.clone();
+fn offline(listed: &DisplayedListener, server: &str, secs: u64) -> LogEvent {
+    let DisplayedListener { endpoint, service } = listed.clone();
     let (why, retry) =
         (DisconnectReason::Reason(Reason::ConnectionLost), Duration::from_secs(secs));
     LogEvent::Offline { endpoint, service, server: server.into(), why, retry }
@@ -37,7 +37,7 @@ fn offline(listed: &Listed, server: &str, secs: u64) -> LogEvent {
 #[test]
 fn single_endpoint_is_shown_with_one_line_per_field() {
     let shops = shops(1);
-    let mut block = Block::new(shops.clone(), Some("http://localhost:8001/".into()));
+    let mut block = StatusPanel::new(shops.clone(), Some("http://localhost:8001/".into()));
     let expected = ["  Endpoint   shop-0  ->  http://localhost:3000", "  Status     connecting"];
     assert_eq!(block.lines(at(0), WIDE)[..2], expected);
     assert_eq!(block.on_log_event(at(0), &online(&shops[0]), WIDE), None);
@@ -57,8 +57,8 @@ fn single_endpoint_is_shown_with_one_line_per_field() {
 #[test]
 fn status_line_lists_every_connected_node() {
     let shops = shops(1);
-    let mut block = Block::new(shops.clone(), None);
-    let Listed { endpoint, service } = shops[0].clone();
+    let mut block = StatusPanel::new(shops.clone(), None);
+    let DisplayedListener { endpoint, service } = shops[0].clone();
     let (node, rtt) = ("pico-2".to_owned(), Duration::from_millis(9));
     let up = LogEvent::TunnelUp {
         endpoint: endpoint.clone(),
@@ -82,9 +82,9 @@ fn status_line_lists_every_connected_node() {
 
 #[test]
 fn public_url_is_shown_when_the_endpoint_has_one() {
-    let told = |shops: &[Listed]| {
-        let mut block = Block::new(shops.to_vec(), Some("http://localhost:8001/".into()));
-        let Listed { endpoint, service } = shops[0].clone();
+    let told = |shops: &[DisplayedListener]| {
+        let mut block = StatusPanel::new(shops.to_vec(), Some("http://localhost:8001/".into()));
+        let DisplayedListener { endpoint, service } = shops[0].clone();
         block.on_log_event(at(0), &online(&shops[0]), WIDE);
         let event = LogEvent::PublicUrls { endpoint, service, urls: vec!["https://a.b".into()] };
         (block.on_log_event(at(0), &event, WIDE), block.lines(at(0), WIDE))
@@ -98,7 +98,7 @@ fn public_url_is_shown_when_the_endpoint_has_one() {
 
 #[test]
 fn request_line_truncates_the_path_but_not_the_failure_reason() {
-    let mut block = Block::new(shops(1), None);
+    let mut block = StatusPanel::new(shops(1), None);
     let path = "/a/path/that/is/longer/than/its/column";
     let mut line = |reason: Option<Reason>, width| {
         let request = Request {
@@ -137,13 +137,13 @@ fn request_line_truncates_the_path_but_not_the_failure_reason() {
 #[test]
 fn an_endpoint_that_is_offline_counts_down_to_the_next_attempt() {
     let shops = shops(1);
-    let mut block = Block::new(shops.clone(), None);
+    let mut block = StatusPanel::new(shops.clone(), None);
     let event = offline(&shops[0], "192.0.2.7:8002", 3);
     block.on_log_event(at(0), &online(&shops[0]), WIDE);
     assert!(block.on_log_event(at(10), &event, WIDE).is_some());
     // A second failed attempt updates the block but prints no line.
     assert_eq!(block.on_log_event(at(10), &event, WIDE), None);
-    assert!(block.counts_down());
+    assert!(block.has_countdown());
     let status = |now| block.lines(at(now), WIDE)[1].clone();
     assert_eq!(status(11), "  Status     offline  next attempt in 3 s");
     assert_eq!(status(12), "  Status     offline  next attempt in 2 s");
@@ -155,7 +155,7 @@ fn an_endpoint_that_is_offline_counts_down_to_the_next_attempt() {
 #[test]
 fn shared_offline_reason_is_shown_once_and_long_names_are_truncated() {
     let all = ["a:1", "b:1"].map(|service| listed(&"x".repeat(100), service));
-    let mut block = Block::new(all.to_vec(), None);
+    let mut block = StatusPanel::new(all.to_vec(), None);
     for one in &all {
         block.on_log_event(at(0), &offline(one, "10.0.0.1:8002", 1), WIDE);
     }
@@ -172,7 +172,7 @@ fn shared_offline_reason_is_shown_once_and_long_names_are_truncated() {
 #[test]
 fn two_services_of_one_endpoint_have_a_row_each() {
     let [first, second] = [SERVICE, "localhost:3001"].map(|service| listed("shop", service));
-    let mut block = Block::new(vec![first, second.clone()], None);
+    let mut block = StatusPanel::new(vec![first, second.clone()], None);
     assert_eq!(block.on_log_event(at(0), &online(&second), WIDE), None);
     let expected = [
         "  shop  ->  http://localhost:3000   connecting",
@@ -187,7 +187,7 @@ fn two_services_of_one_endpoint_have_a_row_each() {
 #[test]
 fn long_endpoint_list_shows_unhealthy_endpoints_first() {
     let shops = shops(100);
-    let mut block = Block::new(shops.clone(), None);
+    let mut block = StatusPanel::new(shops.clone(), None);
     for shop in &shops[..99] {
         block.on_log_event(at(0), &online(shop), WIDE);
     }
@@ -201,12 +201,12 @@ fn long_endpoint_list_shows_unhealthy_endpoints_first() {
 fn status_block_fits_the_terminal_height_and_width() {
     for count in [1, 3, 8] {
         let shops = shops(count);
-        let mut block = Block::new(shops.clone(), Some("http://localhost:8001/".into()));
+        let mut block = StatusPanel::new(shops.clone(), Some("http://localhost:8001/".into()));
         for (number, shop) in shops.iter().enumerate() {
             block.on_log_event(at(0), &offline(shop, &format!("10.0.0.{number}:8002"), 1), WIDE);
         }
         for height in 2..30 {
-            let lines = block.lines(at(0), Viewport { width: 30, height, colour: true });
+            let lines = block.lines(at(0), Viewport { width: 30, height, has_color: true });
             let seen = format!("{count} on {height}: {lines:?}");
             assert!(lines.len() < height, "{seen}");
             assert!(lines.iter().all(|line| measure_text_width(line) <= 30), "{seen}");
@@ -220,7 +220,7 @@ fn status_block_fits_the_terminal_height_and_width() {
 #[test]
 fn offline_reason_wraps_on_a_narrow_terminal() {
     let shops = shops(1);
-    let mut block = Block::new(shops.clone(), None);
+    let mut block = StatusPanel::new(shops.clone(), None);
     block.on_log_event(at(0), &offline(&shops[0], "tunnel.example.com:8002", 9), WIDE);
     let lines = block.lines(at(0), Viewport { width: 44, ..WIDE });
     let reason = ["  Reason     tunnel.example.com:8002: the", "             connection was lost"];
