@@ -1380,8 +1380,8 @@
   killed-by: { tests: [server::domains] }
 - name: the-preface-keeps-the-old-rules
   file: core/src/server/node/publication.rs
-  find: self.actions.push_back(ToDriver::Preface(Arc::clone(&snapshot)).send());
-  replace: let _ = ToDriver::Preface(Arc::clone(&snapshot));
+  find: self.actions.push_back(ToDriver::PassthroughRules(Arc::clone(&snapshot)).send());
+  replace: let _ = ToDriver::PassthroughRules(Arc::clone(&snapshot));
   killed-by: { simulator: run --scenario tcp-ways }
 - name: names-from-new-rules-get-no-certificate
   file: core/src/server/acme_client/mod.rs
