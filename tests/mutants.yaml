@@ -594,12 +594,12 @@
   replace: "self.awaits_agents &= waits;"
   killed-by: { tests: [simulator::fleet] }
 - name: drain-waits-although-all-nodes-stop
-  file: core/src/server/node/evacuation.rs
+  file: core/src/server/control_plane/evacuation.rs
   find: "(Duration::ZERO, StrandedCause::NoOtherNode)"
   replace: "(STALL_TIMEOUT, StrandedCause::NoOtherNode)"
   killed-by: { tests: [simulator::fleet] }
 - name: returning-agent-is-asked-to-move-forever
-  file: core/src/server/node/move_retries.rs
+  file: core/src/server/control_plane/move_retries.rs
   find: "*left -= 1"
   replace: "*left = 1"
   killed-by: { tests: [server::shed] }
@@ -629,22 +629,22 @@
   replace: if self.admission.drain() && self.stage.is_closed() {
   killed-by: { tests: [server::drain] }
 - name: drain-aborts-calls-after-its-delay
-  file: core/src/server/node/shutdown.rs
+  file: core/src/server/control_plane/shutdown.rs
   find: self.clock.now() + self.config.grace_period
   replace: self.clock.now() + self.config.drain_delay
   killed-by: { tests: [server::drain] }
 - name: drain-does-not-wait-for-every-worker
-  file: core/src/server/node/lifecycle.rs
+  file: core/src/server/control_plane/lifecycle.rs
   find: drain.busy_workers.is_empty()
   replace: drain.busy_workers.len() < 2
   killed-by: { tests: [server::drain] }
 - name: a-drain-never-ends
   file: core/src/server/worker/drain.rs
-  find: self.send_to_node(ToNode::WorkerIdle(self.id));
+  find: self.send_to_control_plane(ToControlPlane::WorkerIdle(self.id));
   replace: ""
   killed-by: { tests: [server::drain] }
 - name: drain-ignores-the-grace-period
-  file: core/src/server/node/shutdown.rs
+  file: core/src/server/control_plane/shutdown.rs
   find: self.clock.now() + self.config.grace_period
   replace: self.clock.now() + self.config.grace_period * 100
   killed-by: { tests: [server::drain] }
@@ -821,7 +821,7 @@
   killed-by: { tests: [server::quotas] }
 - name: workers-do-not-share-quota-usage
   file: core/src/server/worker/rates.rs
-  find: self.send_to_node(ToNode::RateUsage(self.id, usage));
+  find: self.send_to_control_plane(ToControlPlane::RateUsage(self.id, usage));
   replace: drop(usage);
   killed-by: { tests: [server::quotas] }
 - name: each-worker-admits-a-whole-burst
@@ -905,7 +905,7 @@
   killed-by: { tests: [server::link_failures] }
 - name: lost-link-is-not-reported-to-the-node
   file: core/src/server/worker/links.rs
-  find: self.send_to_node(ToNode::LinkLost(instance));
+  find: self.send_to_control_plane(ToControlPlane::LinkLost(instance));
   replace: ""
   killed-by: { tests: [server::link_failures] }
 - name: a-full-link-gets-no-extra-link
@@ -986,7 +986,7 @@
   replace: return self.record_suspicion(member.boot, member.incarnation, from.instance);
   killed-by: { tests: [gossip::messages] }
 - name: stopped-node-keeps-sending
-  file: core/src/server/node/mod.rs
+  file: core/src/server/control_plane/mod.rs
   find: |-
     if self.lifecycle.is_stopped() {
                 return None;
@@ -1379,9 +1379,9 @@
   replace: registry.domains.iter()
   killed-by: { tests: [server::domains] }
 - name: the-preface-keeps-the-old-rules
-  file: core/src/server/node/publication.rs
-  find: self.actions.push_back(ToDriver::PassthroughRules(Arc::clone(&snapshot)).send());
-  replace: let _ = ToDriver::PassthroughRules(Arc::clone(&snapshot));
+  file: core/src/server/control_plane/publication.rs
+  find: self.actions.push_back(DriverRequest::PassthroughRules(Arc::clone(&snapshot)).send());
+  replace: let _ = DriverRequest::PassthroughRules(Arc::clone(&snapshot));
   killed-by: { simulator: run --scenario tcp-ways }
 - name: names-from-new-rules-get-no-certificate
   file: core/src/server/acme_client/mod.rs
@@ -1389,7 +1389,7 @@
   replace: "false"
   killed-by: { simulator: run --scenario certificates }
 - name: a-closed-connection-keeps-its-quota
-  file: core/src/server/node/quotas.rs
+  file: core/src/server/control_plane/quotas.rs
   find: self.reservations.release(who);
   replace: let _ = &self.reservations;
   killed-by: { simulator: run --scenario changing-rules }
@@ -1575,29 +1575,29 @@
   replace: ""
   killed-by: { tests: [server::credentials] }
 - name: tenant-limit-ignores-handshakes
-  file: core/src/server/node/quotas.rs
+  file: core/src/server/control_plane/quotas.rs
   find: tenants.reserve(key, target_of(who));
   replace: tenants.reserve(key, target_of(who)); tenants.release(target_of(who));
   killed-by: { tests: [server::credentials] }
 
 # Clocks and problems
 - name: revocation-ignores-other-clocks
-  file: core/src/server/node/clocks.rs
+  file: core/src/server/control_plane/clocks.rs
   find: "revocation.at.saturating_add(shift)"
   replace: "revocation.at.saturating_add(shift.min(1))"
   killed-by: { tests: [server::clocks] }
 - name: doubtful-revocation-is-confirmed
-  file: core/src/server/node/revocations/requests.rs
+  file: core/src/server/control_plane/revocations/requests.rs
   find: clocks.uncovered_skew(&revocation)
   replace: clocks.uncovered_skew(&revocation).filter(|_| false)
   killed-by: { tests: [server::clocks] }
 - name: half-of-the-clocks-is-a-majority
-  file: core/src/server/node/clocks.rs
+  file: core/src/server/control_plane/clocks.rs
   find: "agreeing > half"
   replace: "agreeing >= half"
   killed-by: { tests: [server::clocks] }
 - name: node-that-lists-itself-is-isolated
-  file: core/src/server/node/cluster.rs
+  file: core/src/server/control_plane/cluster.rs
   find: is_alone && *why != JoinError::Oneself
   replace: is_alone || *why == JoinError::Other
   killed-by: { tests: [server::isolation] }
@@ -1711,7 +1711,7 @@
   replace: _ = Self::report_final_traffic;
   killed-by: { tests: [server::usage] }
 - name: usage-is-not-handed-over
-  file: core/src/server/node/usage.rs
+  file: core/src/server/control_plane/usage.rs
   find: take(RECIPIENTS)
   replace: skip(RECIPIENTS)
   killed-by: { tests: [server::usage] }
@@ -1802,7 +1802,7 @@
   replace: if found.is_none() { reading.counts.add_sample(&sample) }
   killed-by: { simulator: swarm --seeds 0..20 }
 - name: objects-merge-by-clock
-  file: core/src/server/node/mod.rs
+  file: core/src/server/control_plane/mod.rs
   find: "records.reconcile = crate::cluster::management::reconcile;"
   replace: "records.reconcile = |_, _| None;"
   killed-by: { tests: [server::management] }
@@ -1827,17 +1827,17 @@
   replace: "it.epoch >= entry.generation"
   killed-by: { tests: [server::management] }
 - name: change-is-confirmed-before-workers-enforce-it
-  file: core/src/server/node/confirmations.rs
+  file: core/src/server/control_plane/confirmations.rs
   find: "it.objects >= objects && "
   replace: ""
   killed-by: { tests: [server::management] }
 - name: two-nodes-hold-the-write-lock
-  file: core/src/server/node/write_lock.rs
+  file: core/src/server/control_plane/write_lock.rs
   find: "(request.ticket, request.from) < own"
   replace: "(request.ticket, request.from) != own"
   killed-by: { simulator: run --scenario tenants }
 - name: change-does-not-wait-for-the-write-lock
-  file: core/src/server/node/write_lock.rs
+  file: core/src/server/control_plane/write_lock.rs
   find: "is_over = false"
   replace: "is_over = true"
   killed-by: { simulator: run --scenario tenants }
@@ -2194,7 +2194,7 @@
   replace: "|_| false"
   killed-by: { tests: [server::credentials] }
 - name: revocation-is-confirmed-before-workers-enforce-it
-  file: core/src/server/node/confirmations.rs
+  file: core/src/server/control_plane/confirmations.rs
   find: " && it.revocations >= revocations"
   replace: ""
   killed-by: { tests: [server::revocations] }

@@ -17,7 +17,7 @@ pub mod acme {
 pub mod admin {
     pub use crate::server::admin::{Caller, Operation, Renderer, Request, RequestId, Response};
     pub use crate::server::cluster_query::{ClusterJob, Job, Parameters};
-    pub use crate::server::node::revocations::Edit;
+    pub use crate::server::control_plane::revocations::Edit;
     pub use crate::server::status::query::StatusQuery;
 }
 
@@ -160,7 +160,9 @@ pub mod server {
     pub use crate::routing::key::{Protocol, RouteKey};
     pub use crate::routing::routes::RouteChange;
     pub use crate::server::directory_entry::DirectoryEntry;
-    pub use crate::server::message::{EnforcedVersion, PendingCall, ToNode, ToVerifier, ToWorker};
+    pub use crate::server::message::{
+        EnforcedVersion, PendingCall, ToControlPlane, ToVerifier, ToWorker,
+    };
     pub use crate::server::snapshot::Snapshot;
 }
 
@@ -204,7 +206,9 @@ pub mod revocations {
     pub use crate::access::auth::index::{CLOCK_SKEW, Change, Index, Update};
     pub use crate::access::auth::jwt::contains_jwt;
     pub use crate::access::auth::revocation::PERMANENT_SECONDS;
-    pub use crate::server::node::revocations::list::{REVOCATIONS_MAX, REVOCATIONS_WARNING};
+    pub use crate::server::control_plane::revocations::list::{
+        REVOCATIONS_MAX, REVOCATIONS_WARNING,
+    };
 }
 
 /// Replicated records.

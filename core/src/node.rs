@@ -73,13 +73,13 @@
 #![doc = concat!("```no_run\n", include_str!("../examples/std_net.rs"), "```")]
 
 pub use crate::access::auth::claims::TokenClaims;
-pub use crate::cluster::records::Batch as RecordBatch;
+pub use crate::cluster::records::RecordBatch;
 #[doc(inline)]
 pub use crate::server::config::{NodeConfig, PortRange, Rebalance};
-pub use crate::server::domains::{Answer as DomainRecords, Lookup as DomainLookup};
-pub use crate::server::message::{Message, ToDriver as DriverRequest};
 #[doc(inline)]
-pub use crate::server::node::{Membership, Node as ControlPlane};
+pub use crate::server::control_plane::{ControlPlane, Membership};
+pub use crate::server::domains::{DomainLookup, DomainRecords};
+pub use crate::server::message::{DriverRequest, Message};
 pub use crate::server::stored_state::{DamagedState, StoredState};
 pub use crate::server::verifier::{TokenCheck, Verifier};
 pub use crate::server::worker::Worker;

@@ -16,7 +16,7 @@ use pico_core::endpoints::{Access, EndpointRule, EndpointRules, PathPattern};
 use pico_core::host::{Input, Port};
 use pico_core::id::{ConnId, ConnIds, InstanceId, Side, WorkerId};
 use pico_core::internal::Principal;
-use pico_core::internal::server::{RateReceipt, ToNode, ToVerifier, ToWorker};
+use pico_core::internal::server::{RateReceipt, ToControlPlane, ToVerifier, ToWorker};
 use pico_core::node::{Message, NodeConfig, Worker};
 use pico_core::quotas::{Quota, Quotas};
 use pico_core::routing::{Change, Hosts, Peer, PeerHealth, Peers, Routes, Target, Upstream};
@@ -245,9 +245,9 @@ impl Setup {
             self.nodes[at].queues.events.push_back(Input::Connected { conn, peer });
         }
         while let Some(message) = self.nodes[at].queues.messages.pop_front() {
-            if let Message::Node(ToNode::UpstreamChanged(change)) = message {
+            if let Message::ControlPlane(ToControlPlane::UpstreamChanged(change)) = message {
                 self.spread(&change.into());
-            } else if let Message::Node(ToNode::RateUsage(_, usage)) = message {
+            } else if let Message::ControlPlane(ToControlPlane::RateUsage(_, usage)) = message {
                 let receipts =
                     ToWorker::RateReceipts(usage.iter().map(RateReceipt::local).collect());
                 self.nodes[at].queues.events.push_back(Input::Letter(Message::Worker(receipts)));

@@ -50,7 +50,7 @@ use crate::protocols::rpc;
 /// with [`Action::Done`] as its last action, after a graceful shutdown. Unless
 /// [`Options::keep_running`] is set, it also finishes when it has no listener left to serve.
 #[derive(Debug)]
-pub struct Agent {
+pub struct AgentMachine {
     io: Io,
     listeners: Listeners,
     tunnels: Tunnels,
@@ -82,7 +82,7 @@ enum Phase {
     Done,
 }
 
-impl Agent {
+impl AgentMachine {
     /// Creates an agent, or returns an error if the options are invalid.
     pub fn new(
         now: Instant,
@@ -457,7 +457,7 @@ impl Agent {
     }
 }
 
-impl Machine for Agent {
+impl Machine for AgentMachine {
     type Input = Input<Message>;
     type Action = Action<Message>;
 
@@ -526,7 +526,7 @@ impl Machine for Agent {
     }
 }
 
-impl Host for Agent {
+impl Host for AgentMachine {
     type Letter = Message;
 
     fn outbox(&self, conn: ConnId) -> Option<&Outbox> {

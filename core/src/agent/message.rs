@@ -30,7 +30,7 @@ pub enum Message {
     NetworkChanged,
     /// Replace the agent's token. Registrations whose previous token was rejected retry
     /// immediately.
-    Token(Token),
+    Token(BearerToken),
     /// Replace a list of HTTP Basic authentication users (the first field) with a new list (the
     /// second), in every listener's rule that uses it.
     #[doc(hidden)]
@@ -106,16 +106,16 @@ pub struct ListenerId(pub u64);
 /// A bearer token with which an agent authenticates. Its `Debug` output omits the value, which is a
 /// secret.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Token(pub String);
+pub struct BearerToken(pub String);
 
-impl Token {
+impl BearerToken {
     /// Returns `true` if the token can be sent in an HTTP header.
     pub(crate) fn is_well_formed(&self) -> bool {
         !self.0.is_empty() && valid_target(self.0.as_bytes())
     }
 }
 
-impl core::fmt::Debug for Token {
+impl core::fmt::Debug for BearerToken {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         f.write_str("Token")
     }

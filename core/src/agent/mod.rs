@@ -52,8 +52,8 @@ mod uplinks;
 pub use crate::access::endpoints::prefix::PathPrefix;
 pub use crate::compat::agent::{Agent, Letter, Listener, Settings, Token};
 pub use health::options::{HealthCheck, HealthProbe};
-pub use machine::Agent as AgentMachine;
-pub use message::{ListenerId, Message, Token as BearerToken};
+pub use machine::AgentMachine;
+pub use message::{BearerToken, ListenerId, Message};
 pub use options::{BackendOptions, ListenerOptions, Options, RouteOptions, TcpOptions};
 pub(crate) use settings::authority;
 pub use settings::{

@@ -4,7 +4,7 @@ use super::capture::CaptureOptions;
 use super::header_rules::HeaderRules;
 use super::health::options::HealthCheck;
 use super::in_process::InProcess;
-use super::message::Token;
+use super::message::BearerToken;
 use super::settings::{
     HostHeader, Protocol, Proxy, Server, Service, SettingsError, TUNNELS_MAX, check_address,
     service_name, socket_of,
@@ -36,7 +36,7 @@ pub struct Options {
     /// The HTTP proxy through which to connect, if any.
     pub proxy: Option<Proxy>,
     /// The bearer token to present, if the server requires one.
-    pub token: Option<Token>,
+    pub token: Option<BearerToken>,
     /// Whether the token can be replaced at runtime. If so, the agent keeps retrying when a token
     /// is rejected.
     pub can_refresh_token: bool,

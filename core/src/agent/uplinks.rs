@@ -5,7 +5,7 @@ use super::drain_timeout::DrainTimeout;
 use super::io::{Connection, Io, next_deadline};
 use super::listeners::ListenerKey;
 use super::liveness::{Change, Liveness};
-use super::message::Token;
+use super::message::BearerToken;
 use super::options::{Options, TcpOptions};
 use super::settings::authority;
 use super::tunnels::RegistrationId;
@@ -44,7 +44,7 @@ pub(super) struct Uplinks {
     prefix: String,
     authority: String,
     identity: rpc::Identity,
-    token: Option<Token>,
+    token: Option<BearerToken>,
     /// The generation of the current token: how many times the token has been replaced.
     token_generation: usize,
     /// Whether the user has paused the agent, so that it refuses new calls.
@@ -253,7 +253,7 @@ impl Uplinks {
             Some(_) => REGISTRATION_SUFFIX,
         };
         let target = format!("{}/pico/v1/listener/{endpoint}{suffix}", self.prefix);
-        if let Some(Token(token)) = &self.token {
+        if let Some(BearerToken(token)) = &self.token {
             more.push_front(b"Authorization", format!("Bearer {token}").as_bytes());
         }
         let (now, limits) = (io.now(), Arc::clone(&io.limits));
@@ -517,7 +517,7 @@ impl Uplinks {
 
     /// Replaces the token and sends the new one on all tunnels. Returns `false` if the token is
     /// unchanged or invalid.
-    pub(super) fn replace_token(&mut self, io: &mut Io, token: Token) -> bool {
+    pub(super) fn replace_token(&mut self, io: &mut Io, token: BearerToken) -> bool {
         let is_valid = token.is_well_formed() && token.0.len() <= auth::TOKEN_MAX;
         if !is_valid || self.token.as_ref() == Some(&token) {
             return false;

@@ -21,7 +21,7 @@ use crate::routing::EndpointId;
 /// or when the server has permanently rejected every listener. [`failed`](Self::failed)
 /// distinguishes the two cases.
 #[derive(Debug)]
-pub struct Agent(machine::Agent);
+pub struct Agent(machine::AgentMachine);
 
 wrap_host!(
     Agent,
@@ -43,7 +43,7 @@ impl Agent {
         seed: Seed,
         limits: Arc<Limits>,
     ) -> Result<Self, SettingsError> {
-        machine::Agent::new(now, settings.into(), seed, limits).map(Self)
+        machine::AgentMachine::new(now, settings.into(), seed, limits).map(Self)
     }
 
     /// Returns `true` if the server permanently rejected every listener. This is the only way in
@@ -144,7 +144,7 @@ impl From<Settings> for Options {
         Self {
             transport: settings.wire,
             proxy: settings.proxy,
-            token: settings.token.map(message::Token),
+            token: settings.token.map(message::BearerToken),
             can_refresh_token: settings.fresh_tokens,
             tunnels: settings.tunnels,
             grace_period: settings.grace,
@@ -190,7 +190,7 @@ impl From<Letter> for Message {
         match letter {
             Letter::Drain => Self::Drain,
             Letter::Pause(paused) => Self::Pause(paused),
-            Letter::Token(Token(token)) => Self::Token(message::Token(token.into())),
+            Letter::Token(Token(token)) => Self::Token(message::BearerToken(token.into())),
             Letter::Users([old, new]) => Self::Users(old.clone(), new.clone()),
         }
     }

@@ -11,7 +11,7 @@ use crate::interface::host::{Address, Port};
 use crate::protocols::head::RequestHead;
 use crate::protocols::rpc::StreamEvent;
 use crate::routing::{Change, EndpointId, FailedAttempt, Peers, RouteKey, Routes, Target};
-use crate::server::message::{self, CallId, Message, ToNode, ToVerifier, ToWorker};
+use crate::server::message::{self, CallId, Message, ToControlPlane, ToVerifier, ToWorker};
 use crate::server::snapshot::Snapshot;
 use crate::server::status::{Inquiry, Part};
 
@@ -244,7 +244,7 @@ macro_rules! conversions {
                         Message::Worker(ToWorker::Verified { port, token, result: found })
                     }
                     (Address::Node, Self::Usage(usage)) => {
-                        Message::Node(ToNode::Quota(usage.into_request()))
+                        Message::ControlPlane(ToControlPlane::Quota(usage.into_request()))
                     }
                     (Address::Worker(_), Self::Ruling(ruling)) => {
                         Message::Worker(ToWorker::Quota(ruling.into_decision()))
@@ -267,7 +267,7 @@ macro_rules! conversions {
                     $($(Message::$machine($kind::$new $(($($arg),*))? $({ $($field),* })?) => {
                         Self::$old $(($($arg.into()),*))? $({ $($($was:)? $field),* })?
                     })*)*
-                    Message::Node(ToNode::Quota(request)) => {
+                    Message::ControlPlane(ToControlPlane::Quota(request)) => {
                         Self::Usage(Usage::from_request(request))
                     }
                     Message::Worker(ToWorker::Quota(decision)) => {
@@ -293,7 +293,7 @@ macro_rules! conversions {
 }
 
 conversions! {
-    Address::Node => Node(ToNode) {
+    Address::Node => ControlPlane(ToControlPlane) {
         [Seek = FindUpstream (a)]
         [Changed = UpstreamChanged (a)]
         [Shortcut = Shortcut { endpoint, target: place, bypassed_node: holder }]

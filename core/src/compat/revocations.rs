@@ -6,8 +6,8 @@ use crate::basics::machine::Machine as _;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::interface::host::{Action, Input};
-use crate::server::message::{EnforcedVersion, Message, ToNode, ToVerifier, ToWorker};
-use crate::server::node::Node;
+use crate::server::control_plane::ControlPlane;
+use crate::server::message::{EnforcedVersion, Message, ToControlPlane, ToVerifier, ToWorker};
 
 /// Converts a control plane's revocation updates to the released messages.
 #[derive(Debug)]
@@ -23,7 +23,7 @@ impl WholeList {
     }
 
     /// Returns the node's next action, after conversion.
-    pub(super) fn poll(&mut self, node: &mut Node) -> Option<Action<Message>> {
+    pub(super) fn poll(&mut self, node: &mut ControlPlane) -> Option<Action<Message>> {
         let action = self.converted.pop_front().or_else(|| node.poll())?;
         if let Action::Letter {
             letter: Message::Verifier(ToVerifier::UpdateRevocations(update)),
@@ -36,7 +36,7 @@ impl WholeList {
     }
 
     /// Queues the messages for the workers, and returns the message for the verifier.
-    fn convert(&mut self, node: &mut Node, update: &Update) -> Action<Message> {
+    fn convert(&mut self, node: &mut ControlPlane, update: &Update) -> Action<Message> {
         let workers = (0..self.workers).map(WorkerId);
         for change in &update.changes {
             self.index.apply(change);
@@ -46,7 +46,7 @@ impl WholeList {
             }
         }
         for worker in workers {
-            let enforced = Message::Node(ToNode::Enforced(
+            let enforced = Message::ControlPlane(ToControlPlane::Enforced(
                 worker,
                 EnforcedVersion::Revocations(update.serial),
             ));

@@ -14,7 +14,7 @@ use crate::cluster::gossip;
 use crate::interface::host::Action;
 use crate::routing::Routes;
 use crate::server::config::NodeConfig;
-use crate::server::message::{Message, ToNode};
+use crate::server::message::{Message, ToControlPlane};
 use crate::server::{Counters, Counts, Membership, Settings, worker};
 
 /// A worker with the features of 0.1.1. Use [`node::Worker`](crate::node::Worker) in new code.
@@ -76,11 +76,14 @@ impl Worker {
 /// its own reports, and relies on the control plane's updates about exceeded limits.
 pub(super) fn poll_worker(worker: &mut worker::Worker) -> Option<Action<Message>> {
     let action = worker.poll()?;
-    let Action::Letter { letter: Message::Node(ToNode::RateUsage(_, usage)), .. } = action else {
+    let Action::Letter {
+        letter: Message::ControlPlane(ToControlPlane::RateUsage(_, usage)), ..
+    } = action
+    else {
         return Some(action);
     };
     worker.handle_receipts(&usage.iter().map(RateReceipt::local).collect::<Vec<_>>());
-    Some(ToNode::Quota(QuotaRequest::CountRates(usage)).send())
+    Some(ToControlPlane::Quota(QuotaRequest::CountRates(usage)).send())
 }
 
 /// A control plane with the features of 0.1.1. Use [`ControlPlane`](crate::node::ControlPlane) in
@@ -89,12 +92,13 @@ pub(super) fn poll_worker(worker: &mut worker::Worker) -> Option<Action<Message>
 /// It collects the upstreams of its own workers and of other nodes, and distributes the resulting
 /// routing table to all workers.
 #[derive(Debug)]
-pub struct Node(crate::server::node::Node, WholeList);
+pub struct Node(crate::server::control_plane::ControlPlane, WholeList);
 
 wrap_host!(
     Node,
     Letter,
-    |it, now, input| _ = input.translate(status::to_node).map(|input| it.0.handle(now, input)),
+    |it, now, input| _ =
+        input.translate(status::to_control_plane).map(|input| it.0.handle(now, input)),
     |it, now| it.0.tick(now),
     |it| loop {
         let action = it.1.poll(&mut it.0)?;
@@ -108,7 +112,8 @@ impl Node {
     /// Creates a standalone node with `workers` workers. It is ready immediately.
     pub fn new(now: Instant, workers: u16, settings: Arc<Settings>) -> Self {
         let config = NodeConfig { workers, ..Arc::unwrap_or_clone(settings).into() };
-        let node = crate::server::node::Node::new(now, &config, &Seed::from_u64(0));
+        let node =
+            crate::server::control_plane::ControlPlane::new(now, &config, &Seed::from_u64(0));
         Self(node, WholeList::new(workers))
     }
 
@@ -124,7 +129,10 @@ impl Node {
     ) -> Self {
         let membership = Some(membership);
         let config = NodeConfig { workers, membership, ..Arc::unwrap_or_clone(settings).into() };
-        Self(crate::server::node::Node::new(now, &config, seed), WholeList::new(workers))
+        Self(
+            crate::server::control_plane::ControlPlane::new(now, &config, seed),
+            WholeList::new(workers),
+        )
     }
 
     /// Returns the node's gossip state machine, or `None` for a standalone node.

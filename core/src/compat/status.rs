@@ -17,8 +17,8 @@ use crate::routing::TenantFilter;
 use crate::server::Settings;
 use crate::server::admin::{Caller, Operation, Request, Response};
 use crate::server::cluster_query::Job;
-use crate::server::message::{Message, ToNode, ToWorker};
-use crate::server::node::Node;
+use crate::server::control_plane::ControlPlane;
+use crate::server::message::{Message, ToControlPlane, ToWorker};
 use crate::server::status::query::{StatusQuery, WorkerCounters};
 use crate::server::worker::Worker;
 
@@ -68,8 +68,10 @@ impl Collector {
     pub(super) fn poll(&mut self, worker: &mut Worker) -> Option<Action<Letter>> {
         while self.replies.is_empty() {
             let action = super::server::poll_worker(worker)?;
-            let Action::Letter { letter: Message::Node(ToNode::AdminRequest(request)), .. } =
-                action
+            let Action::Letter {
+                letter: Message::ControlPlane(ToControlPlane::AdminRequest(request)),
+                ..
+            } = action
             else {
                 match action.translate(Letter::from_message) {
                     Some(action) => return Some(action),
@@ -114,17 +116,17 @@ fn respond(worker: &mut Worker, now: Instant, ask: QueryId, response: Response) 
 }
 
 /// Converts a letter to the control plane.
-pub(super) fn to_node(letter: Letter) -> Option<Message> {
+pub(super) fn to_control_plane(letter: Letter) -> Option<Message> {
     let Letter::Inquire(inquiry) = letter else { return letter.into_message(Address::Node) };
     let Inquiry { by, ask, query, node } = *inquiry;
     let operation = Operation::Query(Job::Status(Box::new(StatusQuery::new(query))), node);
     let request = Request { id: (by, ask), ..Request::new(Caller::Anonymous, operation) };
-    Some(Message::Node(ToNode::AdminRequest(Arc::new(request))))
+    Some(Message::ControlPlane(ToControlPlane::AdminRequest(Arc::new(request))))
 }
 
 /// Converts an action of the control plane, which then receives no data from the workers.
 pub(super) fn from_node(
-    node: &mut Node,
+    node: &mut ControlPlane,
     workers: u16,
     action: Action<Message>,
 ) -> Option<Action<Letter>> {
@@ -133,7 +135,8 @@ pub(super) fn from_node(
         return action.translate(Letter::from_message);
     };
     if let ToWorker::Query(query, request) = message {
-        let empty = Message::Node(ToNode::QueryResult(query, request.job()?.clone()));
+        let empty =
+            Message::ControlPlane(ToControlPlane::QueryResult(query, request.job()?.clone()));
         node.handle(Instant::ZERO, Input::Letter(empty));
         return inquire(Address::Worker(to), &request).filter(|_| to != request.id.0);
     }

@@ -4,7 +4,7 @@ mod proxies;
 
 use super::admin::Renderer;
 use super::certificates::Row;
-use super::node::Membership;
+use super::control_plane::Membership;
 use super::status::BuildInfo;
 use super::stored_state::StoredState;
 use crate::access::endpoints::Rules;

@@ -2,12 +2,12 @@
 
 mod driver;
 
-pub use driver::ToDriver;
+pub use driver::DriverRequest;
 
 use super::acme_client::CertificateUpdate;
 use super::admin::{Request, Response};
 use super::cluster_query::Job;
-use super::domains::Answer;
+use super::domains::DomainRecords;
 use super::snapshot::Snapshot;
 use super::verifier::TokenCheck;
 use crate::access::auth::claims::TokenClaims;
@@ -86,7 +86,7 @@ pub struct PendingCall {
 pub enum Message {
     /// A message to the control plane.
     #[doc(hidden)]
-    Node(ToNode),
+    ControlPlane(ToControlPlane),
     /// A message to a worker.
     #[doc(hidden)]
     Worker(ToWorker),
@@ -94,13 +94,13 @@ pub enum Message {
     #[doc(hidden)]
     Verifier(ToVerifier),
     /// Work that the driver must do.
-    Driver(ToDriver),
+    Driver(DriverRequest),
 }
 
 /// A message to the control plane.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub enum ToNode {
+pub enum ToControlPlane {
     /// A worker found no upstream for this call, and requests newer routes before failing it.
     FindUpstream(Box<PendingCall>),
     /// A local upstream was added or removed.
@@ -162,8 +162,8 @@ pub enum ToNode {
     CertificateRenewal(&'static str, u64),
     /// A message from the ACME client, or about certificate files.
     Certificates(CertificateUpdate),
-    /// The response to the [`ToDriver::LookUpDomain`] with this ID.
-    DomainLookedUp(u64, Box<Answer>),
+    /// The response to the [`DriverRequest::LookUpDomain`] with this ID.
+    DomainLookedUp(u64, Box<DomainRecords>),
     /// All public ports of this worker on which it cannot listen.
     PortFailures(WorkerId, BindFailures),
     /// This worker enforces a change of access.
@@ -186,7 +186,7 @@ pub enum ToNode {
     ClusterKeys(Keyring),
     /// Restores the records of an earlier run.
     Restore(Vec<Record>),
-    /// Whether the records of the last [`ToDriver::Store`] are now durable.
+    /// Whether the records of the last [`DriverRequest::Store`] are now durable.
     Stored(bool),
     /// An input for the history.
     History(Box<crate::cluster::history::Input>),
@@ -254,7 +254,7 @@ pub enum ToWorker {
         /// The stream event.
         event: StreamEvent,
     },
-    /// Returns a call from [`ToNode::FindUpstream`], so that the worker routes it again. The
+    /// Returns a call from [`ToControlPlane::FindUpstream`], so that the worker routes it again. The
     /// latest routes are sent before this message.
     RetryRouting(Box<PendingCall>),
     /// Asks the worker that owns a tunnel to offer its agent a shortcut, or to withdraw the offer.
@@ -291,10 +291,10 @@ pub enum ToWorker {
     AskAllToMove,
     /// From the driver: shed some of the connections that have been active since this time.
     Overloaded(Instant),
-    /// Grants a [`ToNode::MoveAgents`]: ask some agents that have been active since this time to
+    /// Grants a [`ToControlPlane::MoveAgents`]: ask some agents that have been active since this time to
     /// reconnect.
     MoveAgents(Instant),
-    /// The response to a [`ToNode::SyncRequest`].
+    /// The response to a [`ToControlPlane::SyncRequest`].
     SyncResponse {
         /// The connection on which the request arrived.
         to: ConnId,
@@ -322,11 +322,11 @@ pub enum ToWorker {
     /// A token revocation to enforce.
     Revoked(Revocation),
     /// Changes to the revocations, which the verifier has already applied. The worker responds with
-    /// [`ToNode::Enforced`].
+    /// [`ToControlPlane::Enforced`].
     UpdateRevocations(Arc<Update>),
-    /// The response to a [`ToDriver::CheckPassword`] of any worker.
+    /// The response to a [`DriverRequest::CheckPassword`] of any worker.
     PasswordChecked(PasswordResult),
-    /// The response to the [`ToDriver::RedeemCode`] with this ID.
+    /// The response to the [`DriverRequest::RedeemCode`] with this ID.
     CodeRedeemed(u64, Box<Result<Identity, login::Failure>>),
     /// Close all tunnels of this endpoint.
     Disconnect(EndpointId),
@@ -336,7 +336,7 @@ pub enum ToWorker {
     PortChanged(Box<PortChange>, Result<(), String>),
     /// A quota decision or rate limit update.
     Quota(QuotaDecision),
-    /// The response to a [`ToNode::RateUsage`].
+    /// The response to a [`ToControlPlane::RateUsage`].
     RateReceipts(Vec<RateReceipt>),
     /// The bandwidth of tenants that another worker has used.
     Bandwidth(Arc<super::bandwidth::Report>),
@@ -346,7 +346,7 @@ pub enum ToWorker {
     /// For metrics, to one worker: the number of settings whose files failed to reload and that
     /// keep their previous values.
     UnusableFiles(u64),
-    /// The response to a [`ToNode::AdminRequest`].
+    /// The response to a [`ToControlPlane::AdminRequest`].
     AdminResponse(QueryId, Response),
     /// Requests the worker's part of the query with this ID.
     Query(u64, Arc<Request>),
@@ -382,7 +382,7 @@ pub enum ToVerifier {
         /// The worker's managed objects, or `None` while the node may lack some.
         registry: Option<Arc<Registry>>,
     },
-    /// The response to a [`ToDriver::CheckToken`]: the claims, if the token is genuine.
+    /// The response to a [`DriverRequest::CheckToken`]: the claims, if the token is genuine.
     TokenChecked(Box<TokenCheck>, Option<Box<TokenClaims>>),
     /// Keys or rules may have changed.
     VerifyAgain,
@@ -404,10 +404,10 @@ impl Message {
     }
 }
 
-impl ToNode {
+impl ToControlPlane {
     /// Returns the action that sends this message.
     pub fn send(self) -> Action<Message> {
-        Action::Letter { to: Address::Node, letter: Message::Node(self) }
+        Action::Letter { to: Address::Node, letter: Message::ControlPlane(self) }
     }
 }
 
@@ -429,7 +429,7 @@ impl ToVerifier {
 impl fmt::Debug for Message {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Node(message) => message.fmt(f),
+            Self::ControlPlane(message) => message.fmt(f),
             Self::Worker(message) => message.fmt(f),
             Self::Verifier(message) => message.fmt(f),
             Self::Driver(message) => message.fmt(f),

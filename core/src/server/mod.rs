@@ -16,6 +16,7 @@ mod client;
 pub(crate) mod cluster_query;
 pub(crate) mod config;
 mod connection;
+pub(crate) mod control_plane;
 mod counters;
 mod counts;
 pub(crate) mod directory_entry;
@@ -24,7 +25,6 @@ mod fair_shares;
 pub(crate) mod login;
 pub(crate) mod management;
 pub(crate) mod message;
-pub(crate) mod node;
 mod problems;
 mod shortcuts;
 pub(crate) mod snapshot;
@@ -39,6 +39,7 @@ pub(crate) mod worker;
 #[doc(hidden)]
 pub use crate::basics::counters::{ByReason, Statuses};
 pub use config::Rebalance;
+pub use control_plane::Membership;
 #[doc(hidden)]
 pub use counters::{
     Calls, Counters, Histogram, LinkCounters, LinkState, PortCounters, Ports, Relayed, Requests,
@@ -47,7 +48,6 @@ pub use counters::{
 pub use counts::Counts;
 #[doc(hidden)]
 pub use message::CallId;
-pub use node::Membership;
 
 pub use crate::compat::letter::Letter;
 #[doc(hidden)]

@@ -1,7 +1,7 @@
 //! The state machine that decides on the tokens that workers receive (`spec/tokens.md`).
 
-use super::message::{Message, ToDriver, ToVerifier, ToWorker};
-use super::node::Node;
+use super::control_plane::ControlPlane;
+use super::message::{DriverRequest, Message, ToVerifier, ToWorker};
 use crate::access::auth::claims::{ClaimsError, TokenClaims};
 use crate::access::auth::index::Index;
 use crate::access::auth::principal::{Principal, Role, TokenError};
@@ -86,7 +86,7 @@ impl TokenCheck {
 impl Verifier {
     /// Creates the verifier of a node. Call this before the first poll of the control plane, so
     /// that the verifier has the stored revocations before it receives a token.
-    pub fn new(now: Instant, control_plane: &mut Node) -> Self {
+    pub fn new(now: Instant, control_plane: &mut ControlPlane) -> Self {
         let mut verifier = Self::for_workers(now, control_plane.worker_count());
         if let Some(update) = control_plane.take_revocation_update() {
             verifier.receive(update);
@@ -121,7 +121,7 @@ impl Verifier {
             let result = self.check_credential(&check, check.token());
             self.respond(check, result.map_err(TokenError::from));
         } else {
-            self.actions.push_back(ToDriver::CheckToken(Box::new(check)).send());
+            self.actions.push_back(DriverRequest::CheckToken(Box::new(check)).send());
         }
     }
 

@@ -8,7 +8,7 @@ use pico_core::id::ConnId;
 use pico_core::internal::acme::{Input, Response};
 use pico_core::internal::certificates::{AcmeClient, Action};
 use pico_core::internal::challenges::DnsResponder;
-use pico_core::internal::server::ToNode;
+use pico_core::internal::server::ToControlPlane;
 use pico_core::node::{DriverRequest, Message};
 use pico_core::{Machine as _, UnixTime};
 use std::collections::BTreeMap;
@@ -46,8 +46,8 @@ impl AcmeDriver {
     fn perform(&mut self, action: Action) {
         let now = self.io.clock.now();
         match action {
-            Action::ToNode(update) => {
-                self.io.actions.push_back(ToNode::Certificates(update).send());
+            Action::ToControlPlane(update) => {
+                self.io.actions.push_back(ToControlPlane::Certificates(update).send());
             }
             Action::Request(id, request) => {
                 let mut socket = Raw::default();

@@ -3,7 +3,7 @@
 use bytes::BytesMut;
 use pico_core::host::{Action, Address, Fault, Host as _, Input, Port};
 use pico_core::id::{ConnId, ConnIds, Side, WorkerId};
-use pico_core::internal::server::ToNode;
+use pico_core::internal::server::ToControlPlane;
 use pico_core::node::{ControlPlane, Message, NodeConfig, Worker};
 use pico_core::routing::Target;
 use pico_core::{Instant, Limits, Machine as _, Outbox, Seed};
@@ -145,7 +145,7 @@ impl Server {
     fn act(&mut self, now: Instant, action: Action<Message>) {
         match action {
             Action::Letter { to: Address::Node, letter: message } => {
-                if let Message::Node(ToNode::UpstreamChanged(change)) = &message {
+                if let Message::ControlPlane(ToControlPlane::UpstreamChanged(change)) = &message {
                     if change.weight().is_some() {
                         self.serving.extend(tunnel(change.target()));
                     } else {

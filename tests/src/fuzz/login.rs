@@ -8,7 +8,7 @@ use pico_core::endpoints::Rules;
 use pico_core::head::RequestHead;
 use pico_core::host::{Action, Host as _, Input, Port};
 use pico_core::id::{ConnIds, Side, WorkerId};
-use pico_core::internal::server::ToNode;
+use pico_core::internal::server::ToControlPlane;
 use pico_core::node::{DriverRequest, Message, NodeConfig, Worker};
 use pico_core::routing::Hosts;
 use pico_core::{Instant, Machine as _, Seed, UnixTime};
@@ -98,7 +98,7 @@ impl Node {
         let mut calls = Vec::new();
         while let Some(action) = self.worker.poll() {
             let Action::Letter { letter: message, .. } = action else { continue };
-            if let Message::Node(ToNode::FindUpstream(call)) = message {
+            if let Message::ControlPlane(ToControlPlane::FindUpstream(call)) = message {
                 calls.push((call.endpoint.encode().to_string(), call.head));
             } else if let Message::Driver(DriverRequest::RedeemCode(request)) = message
                 && let Action::Letter { letter: message, .. } =

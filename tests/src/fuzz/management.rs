@@ -9,7 +9,7 @@ use pico_core::id::{ConnIds, InstanceId, Side, WorkerId};
 use pico_core::internal::management::{CredentialCheck, Index, decode_page, reconcile};
 use pico_core::internal::records::{self, Kind, NEVER_EXPIRES, Record};
 use pico_core::internal::revocations;
-use pico_core::internal::server::{ToNode, ToVerifier, ToWorker};
+use pico_core::internal::server::{ToControlPlane, ToVerifier, ToWorker};
 use pico_core::internal::{Principal, Role};
 use pico_core::node::{ControlPlane, Message, NodeConfig, PortRange, Worker};
 use pico_core::{Instant, Machine as _, Seed, UnixTime};
@@ -86,7 +86,10 @@ impl Api {
             record.value = Some(merged.into());
             assert_eq!(reconcile(&record, own), None);
         }
-        self.node.handle(NOW, Input::Letter(Message::Node(ToNode::Restore(vec![record]))));
+        self.node.handle(
+            NOW,
+            Input::Letter(Message::ControlPlane(ToControlPlane::Restore(vec![record]))),
+        );
         self.settle();
     }
 
@@ -132,7 +135,7 @@ impl Api {
 
     fn deliver(&mut self, message: Message) {
         match message {
-            Message::Node(_) => self.node.handle(NOW, Input::Letter(message)),
+            Message::ControlPlane(_) => self.node.handle(NOW, Input::Letter(message)),
             Message::Worker(_) => self.worker.handle(NOW, Input::Letter(message)),
             Message::Verifier(ToVerifier::Verify { port, token, .. }) => {
                 let grant = Grant { lasts: Duration::MAX, ..Grant::default() };

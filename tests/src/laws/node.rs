@@ -18,7 +18,7 @@ use pico_core::head::{Fields, RequestHead};
 use pico_core::host::{Action, Address, DATAGRAM_MAX, Fault, Host as _, Input, Port};
 use pico_core::id::{ConnId, ConnIds, InstanceId, QueryId, Side, WorkerId};
 use pico_core::internal::revocations::Index;
-use pico_core::internal::server::{PendingCall, ToNode, ToVerifier, ToWorker};
+use pico_core::internal::server::{PendingCall, ToControlPlane, ToVerifier, ToWorker};
 use pico_core::node::{ControlPlane as Machine, Message, NodeConfig};
 use pico_core::routing::{Change, EndpointId, Routes, Target, Upstream};
 use pico_core::server::{CallId, Membership};
@@ -69,8 +69,8 @@ impl Node {
         self.consults.get(which.checked_rem(self.consults.len())?).copied()
     }
 
-    fn message(message: ToNode) -> Event<Self> {
-        Event::Input(Input::Letter(Message::Node(message)))
+    fn message(message: ToControlPlane) -> Event<Self> {
+        Event::Input(Input::Letter(Message::ControlPlane(message)))
     }
 
     fn dialed(&mut self, there: bool) -> Option<Event<Self>> {
@@ -89,13 +89,15 @@ impl Node {
         let endpoint: EndpointId = name.parse().expect("a valid name");
         self.tunnels.push((endpoint.clone(), target));
         let upstream = Upstream { place: target, weight: 1 };
-        Self::message(ToNode::UpstreamChanged(Change::Put(endpoint, upstream).into()))
+        Self::message(ToControlPlane::UpstreamChanged(Change::Put(endpoint, upstream).into()))
     }
 
     fn remove_tunnel(&mut self, which: usize) -> Option<Event<Self>> {
         let at = which.checked_rem(self.tunnels.len())?;
         let (endpoint, target) = self.tunnels.remove(at);
-        Some(Self::message(ToNode::UpstreamChanged(Change::Remove(endpoint, target).into())))
+        Some(Self::message(ToControlPlane::UpstreamChanged(
+            Change::Remove(endpoint, target).into(),
+        )))
     }
 
     fn seek(&mut self, name: &'static str) -> Event<Self> {
@@ -105,7 +107,7 @@ impl Node {
         let call = CallId { worker: WorkerId(1), conn, serial: self.serial };
         let head = RequestHead::new(Method::GET, b"/", Fields::new());
         let endpoint = name.parse().expect("a valid name");
-        Self::message(ToNode::FindUpstream(Box::new(PendingCall {
+        Self::message(ToControlPlane::FindUpstream(Box::new(PendingCall {
             call,
             endpoint,
             tried: None,
@@ -119,7 +121,7 @@ impl Node {
         let conn = self.ids.issue();
         self.open.insert(conn);
         let (worker, bytes) = (WorkerId(0), Bytes::copy_from_slice(bytes));
-        Self::message(ToNode::SyncRequest { worker, conn, bytes })
+        Self::message(ToControlPlane::SyncRequest { worker, conn, bytes })
     }
 
     fn on_message(&mut self, to: Address, message: Message) {
@@ -140,7 +142,7 @@ impl Node {
                 update.changes.iter().for_each(|change| self.revoked.apply(change));
             }
             Message::Worker(_) => assert!(matches!(to, Address::Worker(_))),
-            Message::Node(_) | Message::Verifier(_) | Message::Driver(_) | _ => {
+            Message::ControlPlane(_) | Message::Verifier(_) | Message::Driver(_) | _ => {
                 panic!("unexpected {message:?} from a node")
             }
         }
@@ -289,12 +291,12 @@ impl Subject for Node {
             Step::Asked(bytes) => Some(self.sync_request(bytes)),
             Step::Came(name) => Some(self.add_tunnel(name)),
             Step::Went(which) => self.remove_tunnel(*which),
-            Step::LinkLost(instance) => Some(Self::message(ToNode::LinkLost(*instance))),
+            Step::LinkLost(instance) => Some(Self::message(ToControlPlane::LinkLost(*instance))),
             Step::Seek(name) => Some(self.seek(name)),
-            Step::Drain => Some(Self::message(ToNode::Drain)),
-            Step::Draining(calls) => Some(Self::message(ToNode::Draining(*calls))),
-            Step::Quiet(worker) => Some(Self::message(ToNode::WorkerIdle(*worker))),
-            Step::Parted(cut) => Some(Self::message(ToNode::Closed(*cut))),
+            Step::Drain => Some(Self::message(ToControlPlane::Drain)),
+            Step::Draining(calls) => Some(Self::message(ToControlPlane::Draining(*calls))),
+            Step::Quiet(worker) => Some(Self::message(ToControlPlane::WorkerIdle(*worker))),
+            Step::Parted(cut) => Some(Self::message(ToControlPlane::Closed(*cut))),
             Step::Sleep(span) => Some(Event::Sleep(*span)),
         };
         event.into_iter().collect()

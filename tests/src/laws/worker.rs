@@ -18,7 +18,7 @@ use pico_core::host::{Action, Address, Fault, Host as _, Input, Port};
 use pico_core::id::{ConnId, ConnIds, InstanceId, Side, WorkerId};
 use pico_core::internal::Principal;
 use pico_core::internal::admin;
-use pico_core::internal::server::{PendingCall, ToNode, ToVerifier, ToWorker};
+use pico_core::internal::server::{PendingCall, ToControlPlane, ToVerifier, ToWorker};
 use pico_core::node::{DriverRequest, Message, NodeConfig, Worker as Machine};
 use pico_core::routing::{self, Change, Peer, PeerHealth, Peers, Routes, Target};
 use pico_core::rpc::{Role, StreamEvent};
@@ -202,14 +202,20 @@ impl Worker {
         }
         seen.exact(&message);
         match message {
-            Message::Node(ToNode::FindUpstream(sought)) => self.sought.push(*sought),
-            Message::Node(ToNode::AdminRequest(request)) => self.inquiries.push(request),
-            Message::Node(ToNode::UpstreamChanged(change)) => self.routes.apply(&change.into()),
+            Message::ControlPlane(ToControlPlane::FindUpstream(sought)) => {
+                self.sought.push(*sought)
+            }
+            Message::ControlPlane(ToControlPlane::AdminRequest(request)) => {
+                self.inquiries.push(request)
+            }
+            Message::ControlPlane(ToControlPlane::UpstreamChanged(change)) => {
+                self.routes.apply(&change.into())
+            }
             Message::Verifier(ToVerifier::Verify { port, token, .. }) => {
                 self.unverified.push((port, token));
             }
             Message::Driver(DriverRequest::CheckPassword(check)) => self.checks.push_back(*check),
-            Message::Node(_) | Message::Worker(_) | Message::Verifier(_) | _ => {}
+            Message::ControlPlane(_) | Message::Worker(_) | Message::Verifier(_) | _ => {}
         }
     }
 

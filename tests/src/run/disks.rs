@@ -11,7 +11,7 @@ use core::time::Duration;
 use pico_core::host::{App, Event, Input, Io, Raw};
 use pico_core::id::ConnId;
 use pico_core::internal::host::Recipient;
-use pico_core::internal::server::ToNode;
+use pico_core::internal::server::ToControlPlane;
 use pico_core::node::{DriverRequest, Message, RecordBatch, StoredState};
 use pico_core::{Instant, Seed};
 use pico_io::state::StateDir;
@@ -42,7 +42,7 @@ impl Writer {
             if let Some(delay) = self.disk.next_delay() {
                 return self.io.timers.set((), now + delay);
             }
-            self.io.actions.extend(self.result.take().map(|it| ToNode::Stored(it).send()));
+            self.io.actions.extend(self.result.take().map(|it| ToControlPlane::Stored(it).send()));
             let Some(batch) = self.batches.pop_front() else { return };
             let is_stored = self.dir.write(&batch).is_ok();
             sometimes!(StateRewritten if is_stored && batch.replaces_all());

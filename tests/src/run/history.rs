@@ -8,7 +8,7 @@ use pico_core::host::{self, App, Event, Io, Raw};
 use pico_core::id::ConnId;
 use pico_core::internal::history::{Delivery, Input, Options, Outcome, WebhookOptions};
 use pico_core::internal::host::Recipient;
-use pico_core::internal::server::ToNode;
+use pico_core::internal::server::ToControlPlane;
 use pico_core::node::{DriverRequest, Message};
 use pico_core::seed::fnv1a;
 use std::collections::VecDeque;
@@ -101,7 +101,7 @@ impl Run {
                     _ => Outcome::Accepted,
                 };
                 let result = Box::new(Input::Delivered(endpoint, outcome));
-                self.world.send(machine, Message::Node(ToNode::History(result)));
+                self.world.send(machine, Message::ControlPlane(ToControlPlane::History(result)));
             }
         }
     }

@@ -5,7 +5,7 @@ use crate::kernel::{Location, ProcessId};
 use pico_core::host::{App, Event, Input, Io, Raw};
 use pico_core::id::ConnId;
 use pico_core::internal::host::Recipient;
-use pico_core::internal::server::ToNode;
+use pico_core::internal::server::ToControlPlane;
 use pico_core::node::{DomainRecords, DriverRequest, Message};
 use pico_core::{Rng, Seed};
 
@@ -39,7 +39,7 @@ impl App for Resolver {
             answer.cname = lookup.cluster.first().cloned();
             answer.addresses.push([192, 0, 2, 1].into());
         }
-        self.io.actions.push_back(ToNode::DomainLookedUp(lookup.id, answer.into()).send());
+        self.io.actions.push_back(ToControlPlane::DomainLookedUp(lookup.id, answer.into()).send());
     }
 
     fn act(&mut self, _: ConnId, _: Event) {}

@@ -7,7 +7,7 @@ use pico_core::auth::Grant;
 use pico_core::host::{self, Port};
 use pico_core::id::InstanceId;
 use pico_core::internal::certificates::{CertificateUpdate, Row};
-use pico_core::internal::server::{ToNode, ToWorker};
+use pico_core::internal::server::{ToControlPlane, ToWorker};
 use pico_core::log_event::TlsError;
 use pico_core::node::Message;
 use pico_core::server::Settings;
@@ -40,11 +40,11 @@ fn rig() -> Rig {
     get(&mut rig, "/status/traffic", "*/*");
     let ends = Message::Worker(ToWorker::CertificateExpiry(Port::Proxy, 1_900_000_000));
     rig.input(0, host::Input::Letter(ends));
-    let renewal = ToNode::CertificateRenewal("proxy", 1_899_000_000);
-    rig.write_to(host::Address::Node, Message::Node(renewal));
+    let renewal = ToControlPlane::CertificateRenewal("proxy", 1_899_000_000);
+    rig.write_to(host::Address::Node, Message::ControlPlane(renewal));
     let row = Row { source: "file".into(), ..Row::default() }.with_state_at(0);
-    let files = ToNode::Certificates(CertificateUpdate::Files(vec![row].into()));
-    rig.write_to(host::Address::Node, Message::Node(files));
+    let files = ToControlPlane::Certificates(CertificateUpdate::Files(vec![row].into()));
+    rig.write_to(host::Address::Node, Message::ControlPlane(files));
     rig
 }
 

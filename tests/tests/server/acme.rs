@@ -4,7 +4,7 @@ use crate::server::kit::{Agent, Rig};
 use pico_core::host::{Address, Port};
 use pico_core::internal::certificates::CertificateUpdate;
 use pico_core::internal::challenges::HttpChallenges;
-use pico_core::internal::server::ToNode;
+use pico_core::internal::server::ToControlPlane;
 use pico_core::node::Message;
 use pico_core::server::Settings;
 
@@ -21,7 +21,7 @@ fn node_answers_acme_challenges_for_managed_names_on_proxy_and_redirect_ports() 
     let mut challenges = HttpChallenges::new(["shop.test"]);
     challenges.add("shop.test", "token", "token.thumbprint");
     let update = CertificateUpdate::Challenges(challenges.into());
-    rig.write_to(Address::Node, Message::Node(ToNode::Certificates(update)));
+    rig.write_to(Address::Node, Message::ControlPlane(ToControlPlane::Certificates(update)));
 
     for (token, status, end) in [("token", 200, "\r\n\r\ntoken.thumbprint"), ("other", 404, "}\n")]
     {

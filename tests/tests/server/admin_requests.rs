@@ -8,7 +8,7 @@ use pico_core::host::{Address, Input, Port};
 use pico_core::id::WorkerId;
 use pico_core::internal::Principal;
 use pico_core::internal::admin::{Caller, Request};
-use pico_core::internal::server::{ToNode, ToWorker};
+use pico_core::internal::server::{ToControlPlane, ToWorker};
 use pico_core::node::Message;
 use pico_core::server::Settings;
 use pico_core::{Limits, UnixTime};
@@ -42,7 +42,9 @@ fn post(rig: &mut Rig, rest: &str) -> At {
 
 fn requests(rig: &mut Rig) -> Vec<Arc<Request>> {
     let request = |message| {
-        let Message::Node(ToNode::AdminRequest(request)) = message else { return None };
+        let Message::ControlPlane(ToControlPlane::AdminRequest(request)) = message else {
+            return None;
+        };
         Some(request)
     };
     rig.unheard.drain(..).filter_map(request).collect()

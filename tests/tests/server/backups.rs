@@ -8,7 +8,7 @@ use crate::server::usage::{cluster, deliver, serve_on};
 use pico_core::UnixTime;
 use pico_core::host::Address;
 use pico_core::internal::records::{Kind, NEVER_EXPIRES, Record, VALUE_MAX};
-use pico_core::internal::server::ToNode;
+use pico_core::internal::server::ToControlPlane;
 use pico_core::node::Message;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -29,7 +29,7 @@ fn merge(from: &mut Rig, to: &mut Rig) -> Value {
 }
 
 fn store(rig: &mut Rig, records: Vec<Record>) {
-    rig.write_to(Address::Node, Message::Node(ToNode::Restore(records)));
+    rig.write_to(Address::Node, Message::ControlPlane(ToControlPlane::Restore(records)));
 }
 
 #[test]

@@ -14,7 +14,7 @@ use pico_core::event::Event;
 use pico_core::host::{Address, Host as _, Port};
 use pico_core::id::{InstanceId, WorkerId};
 use pico_core::internal::records::Kind;
-use pico_core::internal::server::ToNode;
+use pico_core::internal::server::ToControlPlane;
 use pico_core::node::Message;
 use pico_core::routing::{Change, PublicUrl, Target, Upstream};
 use pico_core::server::Settings;
@@ -513,7 +513,7 @@ fn latest_deletion_of_a_tenant_applies_after_a_partition() {
 fn node_with_a_late_clock_dates_a_deletion_by_its_peers_and_reports_nodes_without_objects() {
     let mut mesh = Mesh::with(&[-600, 0, 0], |config| config.management = true);
     let records = node(5, &ALL).node.records().iter(Kind::TENANT).cloned().collect();
-    mesh.nodes[0].write_to(Address::Node, Message::Node(ToNode::Restore(records)));
+    mesh.nodes[0].write_to(Address::Node, Message::ControlPlane(ToControlPlane::Restore(records)));
     let (_, problems) = mesh.request(0, "GET /status/problems");
     let mut problems = problems["problems"].as_array().unwrap().iter();
     assert_eq!(problems.find(|it| it["kind"] == "objects_not_enforced").unwrap()["total"], 2);
@@ -527,8 +527,9 @@ fn endpoint_limit_counts_older_tunnels_other_nodes_and_handshakes() {
     let rig = &mut node(0, &[Port::Admin]);
     let older = online(rig, "acme-a", "-");
     let remote = Upstream { place: Target::Node(InstanceId(9)), weight: 1 };
-    let change = ToNode::UpstreamChanged(Change::Put("acme-b".parse().unwrap(), remote).into());
-    rig.write_to(Address::Node, Message::Node(change));
+    let change =
+        ToControlPlane::UpstreamChanged(Change::Put("acme-b".parse().unwrap(), remote).into());
+    rig.write_to(Address::Node, Message::ControlPlane(change));
     ok(rig, "PATCH /tenants/acme", r#"{"limits": {"endpoints": 3}}"#);
     handshake(rig, Port::Upstream, "acme", "-");
     let names = ["acme-c", "acme-c/tcp", "acme-a/tcp", "acme-b", "shop"];

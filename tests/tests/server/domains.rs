@@ -9,7 +9,7 @@ use pico_core::auth::Grant;
 use pico_core::host::{Address, Port};
 use pico_core::internal::admin::Caller;
 use pico_core::internal::certificates::{AcmeReport, CertificateUpdate, Row};
-use pico_core::internal::server::ToNode;
+use pico_core::internal::server::ToControlPlane;
 use pico_core::internal::{Principal, Role};
 use pico_core::node::{DomainLookup, DomainRecords, DriverRequest, Message};
 use pico_core::routing::PublicUrl;
@@ -43,7 +43,7 @@ pub(crate) fn call_as(rig: &mut Rig, tenant: &str, line: &str, body: &str) -> (u
     let at = send(rig, line, "", body);
     rig.deaf.clear();
     for mut message in std::mem::take(&mut rig.unheard) {
-        if let Message::Node(ToNode::AdminRequest(request)) = &mut message {
+        if let Message::ControlPlane(ToControlPlane::AdminRequest(request)) = &mut message {
             let grant = Grant { name: tenant.into(), ..Grant::default() };
             Arc::make_mut(request).caller =
                 Caller::Authenticated(Principal::new(Role::Tenant, grant).into());
@@ -65,8 +65,8 @@ pub(crate) fn lookups(rig: &mut Rig) -> Vec<DomainLookup> {
 pub(crate) fn resolve(rig: &mut Rig, answer: &DomainRecords) -> usize {
     let all = lookups(rig);
     for lookup in &all {
-        let message = ToNode::DomainLookedUp(lookup.id, answer.clone().into());
-        rig.write_to(Address::Node, Message::Node(message));
+        let message = ToControlPlane::DomainLookedUp(lookup.id, answer.clone().into());
+        rig.write_to(Address::Node, Message::ControlPlane(message));
     }
     all.len()
 }
@@ -190,7 +190,10 @@ fn concurrent_proof_undoes_no_deletion_or_change() {
 #[test]
 fn tenant_cannot_claim_reserved_names_or_for_other_endpoints() {
     let rig = &mut public_node(0);
-    rig.write_to(Address::Node, Message::Node(ToNode::Rules(rules(&["*.file.org"], &[]))));
+    rig.write_to(
+        Address::Node,
+        Message::ControlPlane(ToControlPlane::Rules(rules(&["*.file.org"], &[]))),
+    );
     for name in [
         "pico.test",
         "a.bob.pico.test",
@@ -266,14 +269,14 @@ fn certificate_is_wanted_from_when_dns_leads_to_the_cluster_until_the_deletion()
         assert_eq!(ok(&mut site.rig, GET, "")["status"], status, "{answer:?}");
         assert_eq!(site.wanted().len(), wanted, "{answer:?}");
         // New rules make the ACME client reconsider all names.
-        site.send(ToNode::Rules(Arc::default()));
+        site.send(ToControlPlane::Rules(Arc::default()));
         site.settle();
         assert_eq!(site.wanted().len(), wanted, "{answer:?}");
     }
     for (not_after, status) in [(None, "failed"), (Some(UNIX + 9), "active"), (Some(1), "failed")] {
         let rows = vec![Row { name: HOST.into(), not_after, failures: 1, ..Row::default() }];
         let report = AcmeReport { rows, ..AcmeReport::default() };
-        site.send(ToNode::Certificates(CertificateUpdate::Acme(report.into())));
+        site.send(ToControlPlane::Certificates(CertificateUpdate::Acme(report.into())));
         assert_eq!(ok(&mut site.rig, GET, "")["status"], status);
     }
     for (line, wanted) in [("PUT /rules/web", 0), ("DELETE /rules/web", 1), (DELETE, 0)] {

@@ -10,7 +10,7 @@ use pico_core::Reason;
 use pico_core::head::ResponseHead;
 use pico_core::host::{Address, Port};
 use pico_core::http2::PREFACE;
-use pico_core::internal::server::{ErrorPage, ToNode};
+use pico_core::internal::server::{ErrorPage, ToControlPlane};
 use pico_core::node::Message;
 use pico_core::rpc::{Reset, StreamEvent};
 use std::time::Duration;
@@ -76,7 +76,7 @@ fn new_error_page_template_applies_to_open_connections() {
     let mut rig = Rig::new(1);
     let client = rig.accept(0, Port::Proxy);
     let page = ErrorPage::parse("<p>{{status}} {{code}} {{request_id}}").unwrap();
-    rig.write_to(Address::Node, Message::Node(ToNode::ErrorPage(page)));
+    rig.write_to(Address::Node, Message::ControlPlane(ToControlPlane::ErrorPage(page)));
     for client in [client, rig.accept(0, Port::Proxy)] {
         let text = offline(&mut rig, client, "GET", NAVIGATE);
         assert!(text.ends_with("\r\n\r\n<p>502 no_upstream id-1"), "{text}");

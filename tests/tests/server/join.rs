@@ -13,7 +13,7 @@ use pico_core::gossip::wire::{Envelope, Message as GossipMessage};
 use pico_core::gossip::{Member, NodeId, State, Timing};
 use pico_core::host::{Action, Address, Fault, Host as _, Input};
 use pico_core::id::{ConnId, InstanceId, QueryId, WorkerId};
-use pico_core::internal::server::{ToNode, ToWorker};
+use pico_core::internal::server::{ToControlPlane, ToWorker};
 use pico_core::log_event::{Departure, JoinError, LogEvent};
 use pico_core::node::{ControlPlane, Message, NodeConfig};
 use pico_core::server::{Membership, Settings};
@@ -229,8 +229,10 @@ fn stopped_node_does_not_send_a_pending_sync_request() {
     let (conn, peer) = rig.dialed.pop().unwrap();
     rig.hear(Input::Connected { conn, peer });
     assert!(!rig.node.outbox(conn).unwrap().is_empty());
-    for message in [ToNode::Drain, ToNode::WorkerIdle(WorkerId(0)), ToNode::Closed(0)] {
-        rig.hear(Input::Letter(Message::Node(message)));
+    for message in
+        [ToControlPlane::Drain, ToControlPlane::WorkerIdle(WorkerId(0)), ToControlPlane::Closed(0)]
+    {
+        rig.hear(Input::Letter(Message::ControlPlane(message)));
     }
     assert_eq!(rig.node.deadline(), None);
     assert!(rig.node.outbox(conn).is_none());

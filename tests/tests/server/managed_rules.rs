@@ -6,7 +6,7 @@ use crate::server::kit::{Agent, At, Rig};
 use crate::server::management_kit::{node, ok};
 use crate::server::snapshot::rules;
 use pico_core::host::{Address, ConnectionInfo, Input, Port};
-use pico_core::internal::server::{ToNode, ToWorker};
+use pico_core::internal::server::{ToControlPlane, ToWorker};
 use pico_core::node::Message;
 use std::sync::Arc;
 
@@ -134,7 +134,10 @@ fn file_takes_precedence_and_its_reload_keeps_the_managed_rules() {
     ok(rig, "PUT /rules/web", CLOSED);
     ok(rig, "PUT /rules/acme", CLOSED);
     ok(rig, "PUT /domains/a.example.org", r#"{"endpoint": "acme"}"#);
-    rig.write_to(Address::Node, Message::Node(ToNode::Rules(rules(&["*.example.org"], &[]))));
+    rig.write_to(
+        Address::Node,
+        Message::ControlPlane(ToControlPlane::Rules(rules(&["*.example.org"], &[]))),
+    );
     let found = ["web.x", "a.example.org", "acme.x"].map(|host| ask(rig, &get(host)));
     assert_eq!(found, [401, 401, 403]);
     assert_eq!(ok(rig, "GET /domains/a.example.org", "")["status"], "failed");

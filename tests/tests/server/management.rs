@@ -11,7 +11,7 @@ use crate::server::mesh::Mesh;
 use pico_core::host::Address;
 use pico_core::id::WorkerId;
 use pico_core::internal::records::Kind;
-use pico_core::internal::server::ToNode;
+use pico_core::internal::server::ToControlPlane;
 use pico_core::node::Message;
 use serde_json::{Value, json};
 
@@ -218,7 +218,7 @@ fn records_contain_no_token_and_no_password() {
 fn change_is_confirmed_only_when_it_is_enforced_and_stored() {
     let rig = &mut managed(node(0).with_storage());
     let store = |rig: &mut Rig, success| {
-        rig.write_to(Address::Node, Message::Node(ToNode::Stored(success)));
+        rig.write_to(Address::Node, Message::ControlPlane(ToControlPlane::Stored(success)));
     };
     let at = send(rig, "PUT /rules/a", "", "{}");
     assert_eq!(rig.text(at), "");

@@ -4,7 +4,7 @@ use crate::server::kit::gossip_settings;
 use core::time::Duration;
 use pico_core::host::{Action, Input};
 use pico_core::id::{ConnIds, InstanceId, Side, WorkerId};
-use pico_core::internal::server::ToNode;
+use pico_core::internal::server::ToControlPlane;
 use pico_core::log_event::{Departure, LogEvent};
 use pico_core::node::{ControlPlane, Message, NodeConfig};
 use pico_core::routing::{Change, Target, Upstream};
@@ -25,7 +25,7 @@ fn tell(node: &mut ControlPlane, message: Message) -> Vec<Action<Message>> {
 
 fn a_tunnel() -> Message {
     let target = Target::Tunnel { worker: WorkerId(0), conn: ConnIds::new(Side::Accepted).issue() };
-    Message::Node(ToNode::UpstreamChanged(
+    Message::ControlPlane(ToControlPlane::UpstreamChanged(
         Change::Put("web".parse().expect("a name"), Upstream { place: target, weight: 1 }).into(),
     ))
 }
@@ -35,10 +35,10 @@ fn node_emits_no_actions_after_shutdown() {
     let mut node = ControlPlane::new(Instant::ZERO, &NodeConfig::minimal(), &Seed::from_u64(1));
     drain(&mut node);
     tell(&mut node, Message::drain());
-    tell(&mut node, Message::Node(ToNode::WorkerIdle(WorkerId(0))));
+    tell(&mut node, Message::ControlPlane(ToControlPlane::WorkerIdle(WorkerId(0))));
     // A route change that is still unpublished at shutdown must not be published after `Done`.
     node.handle(Instant::ZERO, Input::Letter(a_tunnel()));
-    let last = tell(&mut node, Message::Node(ToNode::Closed(0)));
+    let last = tell(&mut node, Message::ControlPlane(ToControlPlane::Closed(0)));
     assert!(matches!(last.last(), Some(Action::Done)), "{last:?}");
     assert!(tell(&mut node, a_tunnel()).is_empty());
     assert_eq!(node.deadline(), None);

@@ -5,7 +5,7 @@ use pico_core::auth::{EndpointPattern, Grant};
 use pico_core::endpoints::{EndpointRule, EndpointRules, PasswordCheck};
 use pico_core::host::{Action, Address, Host as _, Input, Port};
 use pico_core::id::{ConnIds, Side, WorkerId};
-use pico_core::internal::server::{ToNode, ToWorker};
+use pico_core::internal::server::{ToControlPlane, ToWorker};
 use pico_core::node::Message;
 use pico_core::routing::Hosts;
 use pico_core::server::{self, Settings};
@@ -77,7 +77,7 @@ fn password_check_is_shared_and_cached_until_the_user_changes() {
     assert_served(&mut rig, &mut agent, cached);
 
     let changed = rules(vec![rule("a*", &ANN.replace("H6", "h6")), rule("b", "bob:plain")]);
-    rig.write_to(Address::Node, Message::Node(ToNode::Rules(changed.rules())));
+    rig.write_to(Address::Node, Message::ControlPlane(ToControlPlane::Rules(changed.rules())));
     let (stale, removed) =
         (log_in(&mut rig, "a", "ann:password"), log_in(&mut rig, "b", "ann:password"));
     assert_eq!([status(&mut rig, stale), status(&mut rig, removed)], ["", "401"]);

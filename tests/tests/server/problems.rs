@@ -11,7 +11,7 @@ use pico_core::host::{Address, Fault, Port};
 use pico_core::id::{ConnIds, Side, WorkerId};
 use pico_core::internal::certificates::{AcmeReport, CertificateUpdate, Row};
 use pico_core::internal::history::{Cause, Input, Observation, TunnelChange};
-use pico_core::internal::server::ToNode;
+use pico_core::internal::server::ToControlPlane;
 use pico_core::node::Message;
 use pico_core::routing::Target;
 use pico_core::rpc;
@@ -40,7 +40,10 @@ fn problems(rig: &mut Rig) -> Vec<String> {
 }
 
 fn observe(rig: &mut Rig, what: Observation) {
-    rig.write_to(Address::Node, Message::Node(ToNode::History(Input::Observed(what).into())));
+    rig.write_to(
+        Address::Node,
+        Message::ControlPlane(ToControlPlane::History(Input::Observed(what).into())),
+    );
 }
 
 /// Records a tunnel of `subject` that has closed for `cause`.
@@ -130,7 +133,7 @@ fn many_failing_certificates_are_one_problem() {
         let rows = (0..count).map(|number| row(number).with_state_at(0)).collect();
         let report = CertificateUpdate::Acme(AcmeReport { rows, ..AcmeReport::default() }.into());
         let mut rig = rig();
-        rig.write_to(Address::Node, Message::Node(ToNode::Certificates(report)));
+        rig.write_to(Address::Node, Message::ControlPlane(ToControlPlane::Certificates(report)));
         assert_eq!(problems(&mut rig).len(), expected);
     }
 }

@@ -15,7 +15,7 @@ use pico_core::id::{ConnId, InstanceId, WorkerId};
 use pico_core::internal::admin::Response;
 use pico_core::internal::records::{Kind, Record, Request};
 use pico_core::internal::revocations::Index;
-use pico_core::internal::server::{EnforcedVersion, ToNode, ToVerifier, ToWorker};
+use pico_core::internal::server::{EnforcedVersion, ToControlPlane, ToVerifier, ToWorker};
 use pico_core::node::{ControlPlane, Message, NodeConfig};
 use pico_core::server::{Membership, Settings};
 use pico_core::{Instant, Machine as _, Seed, UnixTime};
@@ -89,8 +89,8 @@ impl Net {
         self.nodes.get_mut(&node).unwrap().handle(now, input);
     }
 
-    fn send(&mut self, node: u16, message: ToNode) {
-        self.handle(node, Input::Letter(Message::Node(message)));
+    fn send(&mut self, node: u16, message: ToControlPlane) {
+        self.handle(node, Input::Letter(Message::ControlPlane(message)));
     }
 
     fn send_to_old(&mut self, input: gossip::Input) {
@@ -129,7 +129,10 @@ impl Net {
                 update.changes.iter().for_each(|change| index.apply(change));
                 self.send(
                     node,
-                    ToNode::Enforced(WorkerId(0), EnforcedVersion::Revocations(update.serial)),
+                    ToControlPlane::Enforced(
+                        WorkerId(0),
+                        EnforcedVersion::Revocations(update.serial),
+                    ),
                 );
             }
             Action::Letter {
@@ -155,7 +158,7 @@ impl Net {
         if self.block_records && Request::matches(&bytes) {
             return self.handle(node, Input::Lost { conn, fault: Fault::Reset });
         }
-        self.send(to, ToNode::SyncRequest { worker: WorkerId(0), conn, bytes });
+        self.send(to, ToControlPlane::SyncRequest { worker: WorkerId(0), conn, bytes });
         let body = loop {
             match self.nodes.get_mut(&to).unwrap().poll().unwrap() {
                 Action::Letter {
@@ -214,7 +217,7 @@ fn a_joining_node_has_all_revocations_when_it_becomes_ready_even_after_the_write
     net.start(1, None);
     // This is more than the gossip directory carries.
     let records = (0..5_000).map(|number| record(&number.to_string(), Some(b"")));
-    net.send(1, ToNode::Restore(records.collect()));
+    net.send(1, ToControlPlane::Restore(records.collect()));
     net.pass(SECOND);
     net.start(2, Some(1));
     net.pass(SECOND * 3);
@@ -229,7 +232,7 @@ fn a_joining_node_has_all_revocations_when_it_becomes_ready_even_after_the_write
 fn a_node_that_cannot_pull_records_becomes_ready_when_the_join_times_out() {
     let mut net = Net { block_records: true, ..Net::default() };
     net.start(1, None);
-    net.send(1, ToNode::Restore(vec![record("deleted", None)]));
+    net.send(1, ToControlPlane::Restore(vec![record("deleted", None)]));
     net.pass(SECOND);
     net.start(2, Some(1));
     net.pass(SECOND * 9);
@@ -298,7 +301,7 @@ fn revocation_beyond_the_capacity_of_an_older_node_is_not_confirmed() {
     net.start_old(1);
     net.pass(SECOND * 3);
     let records = (1..4_096).map(|number| record(&number.to_string(), Some(b"")));
-    net.send(1, ToNode::Restore(records.collect()));
+    net.send(1, ToControlPlane::Restore(records.collect()));
     for name in ["last", "beyond"] {
         net.handle(1, request(revocation(name)));
         net.pass(SECOND / 10);
@@ -318,7 +321,7 @@ fn node_without_the_objects_stays_pending_after_its_join_times_out() {
     let mut net = Net { management: true, block_records: true, ..Net::default() };
     net.start(1, None);
     net.pass(SECOND);
-    net.send(1, ToNode::Restore(source.node.records().iter(Kind::RULE).cloned().collect()));
+    net.send(1, ToControlPlane::Restore(source.node.records().iter(Kind::RULE).cloned().collect()));
     net.start(2, Some(1));
     net.pass(gossip::Timing::default().catch_up + SECOND);
     assert!(net.nodes[&2].snapshot().registry.is_pending);

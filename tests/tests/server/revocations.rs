@@ -8,7 +8,7 @@ use pico_core::host::{Action, Address, Host as _, Input, Port};
 use pico_core::id::{QueryId, WorkerId};
 use pico_core::internal::admin::{Caller, Edit, Operation, Request, Response};
 use pico_core::internal::revocations::{Change, REVOCATIONS_MAX};
-use pico_core::internal::server::{ToNode, ToVerifier, ToWorker};
+use pico_core::internal::server::{ToControlPlane, ToVerifier, ToWorker};
 use pico_core::node::{ControlPlane, Message, NodeConfig};
 use pico_core::server::status::{Inquiry, Query};
 use pico_core::server::{self, Letter, Settings};
@@ -35,7 +35,7 @@ pub(crate) fn removal(subject: &str) -> Input<Message> {
 
 fn edit(edit: Edit) -> Input<Message> {
     let request = Request::new(Caller::Anonymous, Operation::Revocations(edit));
-    Input::Letter(Message::Node(ToNode::AdminRequest(Arc::new(request))))
+    Input::Letter(Message::ControlPlane(ToControlPlane::AdminRequest(Arc::new(request))))
 }
 
 pub(crate) fn settings(tokens: &[Port]) -> Settings {
@@ -74,7 +74,7 @@ fn the_verifier_enforces_a_revocation_while_the_clock_precedes_its_expiry() {
     for (now, expected) in [(99, Some(&remove)), (10, Some(&add)), (19, None), (20, Some(&remove))]
     {
         let mut sent = feed(&mut node, Input::Wall(UnixTime::from_unix(now)));
-        let revoked = Message::Node(ToNode::Revoked(revocation.clone()));
+        let revoked = Message::ControlPlane(ToControlPlane::Revoked(revocation.clone()));
         sent.extend(feed(&mut node, Input::Letter(revoked)));
         assert_eq!(changes(&sent), Vec::from_iter(expected.cloned()), "{now}");
     }
@@ -86,7 +86,10 @@ fn a_full_list_refuses_revocations_until_one_is_removed_or_expires() {
     let mut node = control_plane(&[Port::Proxy]);
     for number in 0..REVOCATIONS_MAX {
         let revocation = subject(&number.to_string(), if number == 0 { 10 } else { 99 });
-        node.handle(Instant::ZERO, Input::Letter(Message::Node(ToNode::Revoked(revocation))));
+        node.handle(
+            Instant::ZERO,
+            Input::Letter(Message::ControlPlane(ToControlPlane::Revoked(revocation))),
+        );
     }
     assert_eq!(
         changes(&feed(&mut node, Input::Wall(UnixTime::from_unix(1)))).len(),
@@ -222,7 +225,7 @@ fn a_revocation_is_confirmed_only_when_it_is_stored() {
     for (writes, success, status) in [(1, false, 500), (2, true, 200)] {
         let operator = send(&mut rig, "POST /revocations?endpoint=a");
         assert_eq!((rig.text(operator).as_str(), rig.batches.len()), ("", writes));
-        rig.write_to(Address::Node, Message::Node(ToNode::Stored(success)));
+        rig.write_to(Address::Node, Message::ControlPlane(ToControlPlane::Stored(success)));
         let (found, body) = response(&mut rig, operator);
         assert_eq!(found, status, "{body}");
         assert!(!success || body["open_ports"] == json!(["upstream", "proxy"]), "{body}");

@@ -11,7 +11,7 @@ use pico_core::host::{Address, Port};
 use pico_core::http2::PREFACE;
 use pico_core::internal::Role;
 use pico_core::internal::history::{Cause, Input, Observation, UnattributedFailure};
-use pico_core::internal::server::ToNode;
+use pico_core::internal::server::ToControlPlane;
 use pico_core::node::{Message, PortRange};
 use pico_core::routing::PublicUrl;
 use pico_core::server::Settings;
@@ -118,7 +118,7 @@ fn populate(rig: &mut Rig, name: &str) -> [Agent; 2] {
     let stranger = UnattributedFailure::new([192, 0, 2, 7].into(), Cause::Forbidden, false);
     let seen =
         Input::Observed(Observation::Unattributed(stranger.with_claim(id("acme-api"), name)));
-    rig.write_to(Address::Node, Message::Node(ToNode::History(seen.into())));
+    rig.write_to(Address::Node, Message::ControlPlane(ToControlPlane::History(seen.into())));
     [agent, Agent::online(rig, 0, &format!("{name}-db/tcp"))]
 }
 

@@ -9,7 +9,7 @@ use crate::server::kit::{Agent, At, Cluster, Rig, data, instance_id};
 use pico_core::event::Event;
 use pico_core::host::{Address, Host as _, Input, Port};
 use pico_core::id::WorkerId;
-use pico_core::internal::server::{ToNode, ToWorker};
+use pico_core::internal::server::{ToControlPlane, ToWorker};
 use pico_core::node::Message;
 use pico_core::quotas::{Quota, Quotas};
 use pico_core::routing::{Failure, PeerHealth};
@@ -82,7 +82,7 @@ fn end_waits(c: &mut Cluster) -> Vec<Failure> {
     let mut failures = Vec::new();
     c.nodes[0].deaf.clear();
     for message in std::mem::take(&mut c.nodes[0].unheard) {
-        if let Message::Node(ToNode::FindUpstream(call)) = &message {
+        if let Message::ControlPlane(ToControlPlane::FindUpstream(call)) = &message {
             failures.extend(call.tried.map(|tried| tried.failure));
         }
         c.nodes[0].write_to(Address::Node, message);

@@ -9,7 +9,7 @@ use pico_core::internal::acme::{self, ChallengeType, Input, Manager};
 use pico_core::internal::certificates::{
     AcmeClient, Action, CertificateUpdate, Names, Row, ToAcme,
 };
-use pico_core::internal::server::ToNode;
+use pico_core::internal::server::ToControlPlane;
 use pico_core::node::{DriverRequest, Message};
 use pico_core::routing::Hosts;
 use pico_core::{Seed, UnixTime};
@@ -50,15 +50,15 @@ impl Site {
         Self { rig, client, skipped: Vec::new(), requests: 0 }
     }
 
-    pub(crate) fn send(&mut self, message: ToNode) {
-        self.rig.write_to(Address::Node, Message::Node(message));
+    pub(crate) fn send(&mut self, message: ToControlPlane) {
+        self.rig.write_to(Address::Node, Message::ControlPlane(message));
     }
 
     /// Performs the client's actions.
     fn poll(&mut self) {
         while let Some(action) = self.client.poll() {
-            if let Action::ToNode(update) = action {
-                self.send(ToNode::Certificates(update));
+            if let Action::ToControlPlane(update) = action {
+                self.send(ToControlPlane::Certificates(update));
             } else if let Action::HostSkipped(host) = action {
                 self.skipped.push(host);
             } else if let Action::Request(..) = action {
@@ -109,7 +109,7 @@ fn new_rules_reach_the_preface_and_the_acme_client_in_one_snapshot() {
     let mut site = Site::new(&[]);
     site.rig.sent_to_driver.clear();
     let new = rules(&["shop.example.org"], &[]);
-    site.send(ToNode::Rules(Arc::clone(&new)));
+    site.send(ToControlPlane::Rules(Arc::clone(&new)));
     let [DriverRequest::PassthroughRules(preface), DriverRequest::Acme(ToAcme::Snapshot(acme))] =
         &site.rig.sent_to_driver[..]
     else {
@@ -122,9 +122,9 @@ fn new_rules_reach_the_preface_and_the_acme_client_in_one_snapshot() {
 fn same_rules_are_published_only_once() {
     let mut site = Site::new(&[]);
     let new = rules(&["shop.example.org"], &[]);
-    site.send(ToNode::Rules(Arc::clone(&new)));
+    site.send(ToControlPlane::Rules(Arc::clone(&new)));
     site.rig.sent_to_driver.clear();
-    site.send(ToNode::Rules(new));
+    site.send(ToControlPlane::Rules(new));
     assert!(site.rig.sent_to_driver.is_empty());
 }
 
@@ -133,7 +133,7 @@ fn custom_domains_get_certificates_unless_covered_passed_through_or_private() {
     let mut site = Site::new(&["*.example.com"]);
     let hosts = ["a.example.com", "own.example.org", "shop.example.org", "shop.internal"];
     let new = rules(&hosts, &["db.example.org"]);
-    site.send(ToNode::Rules(Arc::clone(&new)));
+    site.send(ToControlPlane::Rules(Arc::clone(&new)));
     site.settle();
     let names = |site: &Site| site.wanted().into_iter().map(|it| it.0).collect::<Vec<_>>();
     assert_eq!(names(&site), ["*.example.com", "own.example.org", "shop.example.org"]);
@@ -145,7 +145,7 @@ fn custom_domains_get_certificates_unless_covered_passed_through_or_private() {
         ..Row::default()
     };
     let files = vec![file("proxy", "own.example.org"), file("admin", "shop.example.org")];
-    site.send(ToNode::Certificates(CertificateUpdate::Files(Arc::new(files))));
+    site.send(ToControlPlane::Certificates(CertificateUpdate::Files(Arc::new(files))));
     site.settle();
     let expected =
         [("*.example.com", ChallengeType::Dns01), ("shop.example.org", ChallengeType::Http01)];
@@ -173,12 +173,12 @@ fn flush_reports_the_result_of_the_write_to_disk() {
     let mut site = Site::on(Rig::new(1).with_storage(), &[]);
     let write =
         CertificateUpdate::Write("key".into(), Some("1".into()), UnixTime::from_unix(1 << 32));
-    site.send(ToNode::Certificates(write));
+    site.send(ToControlPlane::Certificates(write));
     for (id, success) in [(1, false), (2, true)] {
         site.rig.sent_to_driver.clear();
-        site.send(ToNode::Certificates(CertificateUpdate::Flush(id)));
+        site.send(ToControlPlane::Certificates(CertificateUpdate::Flush(id)));
         assert!(site.rig.sent_to_driver.is_empty());
-        site.send(ToNode::Stored(success));
+        site.send(ToControlPlane::Stored(success));
         let [DriverRequest::Acme(ToAcme::Flushed(found, result))] = site.rig.sent_to_driver[..]
         else {
             panic!("{:?}", site.rig.sent_to_driver)

@@ -4,7 +4,7 @@ use crate::server::kit::stream_events::{GET, POST, status};
 use crate::server::kit::{Agent, Cluster, Rig};
 use pico_core::Reason;
 use pico_core::host::Input;
-use pico_core::internal::server::{ToNode, ToWorker};
+use pico_core::internal::server::{ToControlPlane, ToWorker};
 use pico_core::node::Message;
 use pico_core::rpc::{Reset, StreamEvent};
 use std::time::Duration;
@@ -52,7 +52,8 @@ fn call_does_not_return_to_a_refusing_agent_after_waiting_for_routes() {
         stream,
         StreamEvent::Reset(Reset { reason: Reason::Paused, started: false }),
     );
-    let Some(Message::Node(ToNode::FindUpstream(mut call))) = rig.unheard.pop() else {
+    let Some(Message::ControlPlane(ToControlPlane::FindUpstream(mut call))) = rig.unheard.pop()
+    else {
         panic!("expected a route lookup at the control plane")
     };
     // A control plane that was catching up with gossip returns the call with `tried` cleared.

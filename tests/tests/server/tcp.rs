@@ -15,7 +15,7 @@ use pico_core::endpoints::{Access, EndpointRule, EndpointRules};
 use pico_core::head::ResponseHead;
 use pico_core::host::{Address, ConnectionInfo, Host as _, Port};
 use pico_core::id::StreamId;
-use pico_core::internal::server::ToNode;
+use pico_core::internal::server::ToControlPlane;
 use pico_core::log_event::LogEvent;
 use pico_core::node::Message;
 use pico_core::quotas::{Quota, Quotas};
@@ -193,7 +193,7 @@ fn a_private_endpoint_admits_its_user_until_the_token_is_revoked() {
     assert_eq!(rig.text(client), ESTABLISHED);
     let name = TokenName::new("laptop");
     let revocation = Revocation { of: Revoked::Token, name, at: 1, until: u32::MAX };
-    rig.write_to(Address::Node, Message::Node(ToNode::Revoked(revocation)));
+    rig.write_to(Address::Node, Message::ControlPlane(ToControlPlane::Revoked(revocation)));
     assert!(was_reset(&rig, client));
 }
 

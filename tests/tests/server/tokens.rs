@@ -4,7 +4,7 @@ use crate::server::kit::{Agent, Rig, data};
 use pico_core::auth::{EndpointPattern, Grant, Revocation, Revoked, TokenName};
 use pico_core::host::{Address, Port};
 use pico_core::id::WorkerId;
-use pico_core::internal::server::{ToNode, ToWorker};
+use pico_core::internal::server::{ToControlPlane, ToWorker};
 use pico_core::node::Message;
 use pico_core::routing::PublicUrl;
 use pico_core::rpc::StreamEvent;
@@ -59,7 +59,7 @@ fn revocation_aborts_a_call_whose_token_has_expired() {
         (Revoked::Endpoint, "b", false),
     ] {
         let revocation = Revocation { of, name: TokenName::new(name), at: 1, until: u32::MAX };
-        let revoked = Message::Node(ToNode::Revoked(revocation));
+        let revoked = Message::ControlPlane(ToControlPlane::Revoked(revocation));
         assert_eq!(aborts(|rig| rig.write_to(Address::Node, revoked)), expected, "{of:?} {name}");
     }
 }

@@ -10,7 +10,7 @@ use pico_core::event::AgentState;
 use pico_core::head::ResponseHead;
 use pico_core::host::{Input, Port};
 use pico_core::id::{StreamId, WorkerId};
-use pico_core::internal::server::ToNode;
+use pico_core::internal::server::ToControlPlane;
 use pico_core::node::Message;
 use pico_core::quotas::{Quota, Quotas};
 use pico_core::routing::{Change, Target, Upstream};
@@ -51,15 +51,15 @@ impl Site {
     fn add(&mut self, endpoints: impl Iterator<Item = String>) {
         let upstream = Upstream { place: self.target(), weight: 1 };
         for endpoint in endpoints {
-            self.tell(ToNode::UpstreamChanged(
+            self.tell(ToControlPlane::UpstreamChanged(
                 Change::Put(endpoint.parse().unwrap(), upstream).into(),
             ));
         }
         self.pass(Duration::ZERO);
     }
 
-    fn tell(&mut self, message: ToNode) {
-        self.rig.node.handle(self.rig.now, Input::Letter(Message::Node(message)));
+    fn tell(&mut self, message: ToControlPlane) {
+        self.rig.node.handle(self.rig.now, Input::Letter(Message::ControlPlane(message)));
     }
 
     /// Lets time pass while the agent answers heartbeats.
@@ -161,7 +161,7 @@ fn traffic_status_distinguishes_dead_slow_and_failing_services() {
     site.pass(2 * SECOND);
     site.say(stream, head(200, true));
     let (endpoint, target) = ("paused".parse().unwrap(), site.target());
-    site.tell(ToNode::AgentState { endpoint, target, state: AgentState::Paused });
+    site.tell(ToControlPlane::AgentState { endpoint, target, state: AgentState::Paused });
 
     let all = site.get("/status/traffic");
     assert_eq!(column(&all["attention"], "endpoint"), json!(["broken", "dead", "paused", "slow"]));
@@ -332,7 +332,9 @@ fn requests_for_unknown_endpoints_evict_no_real_statistics_or_traces() {
     let mut site = Site::new(&["a", "gone"]);
     site.fail("a", "real");
     let target = site.target();
-    site.tell(ToNode::UpstreamChanged(Change::Remove("gone".parse().unwrap(), target).into()));
+    site.tell(ToControlPlane::UpstreamChanged(
+        Change::Remove("gone".parse().unwrap(), target).into(),
+    ));
     site.pass(10 * SECOND);
     site.send("gone", "offline");
     for number in 0..10_500 {
@@ -357,7 +359,9 @@ fn tenant_with_many_endpoints_evicts_no_traces_of_another() {
     let target = site.target();
     for number in 0..100 {
         let name = format!("b-{number}");
-        site.tell(ToNode::UpstreamChanged(Change::Remove(name.parse().unwrap(), target).into()));
+        site.tell(ToControlPlane::UpstreamChanged(
+            Change::Remove(name.parse().unwrap(), target).into(),
+        ));
         site.pass(Duration::ZERO);
         (0..100).for_each(|_| site.send(&name, "b"));
     }

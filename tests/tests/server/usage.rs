@@ -15,7 +15,7 @@ use pico_core::gossip::{Key, Keyring};
 use pico_core::host::{Address, Host as _, Input, Port};
 use pico_core::internal::management::Totals;
 use pico_core::internal::records::Kind;
-use pico_core::internal::server::ToNode;
+use pico_core::internal::server::ToControlPlane;
 use pico_core::node::Message;
 use pico_core::server::Settings;
 use serde_json::json;
@@ -164,7 +164,7 @@ fn graceful_stop_stores_the_last_request() {
     rig.pass(DELAY);
     let mut next = node(1);
     let stored = rig.batches.drain(..).flat_map(|batch| batch.records().to_vec());
-    next.write_to(Address::Node, Message::Node(ToNode::Restore(stored.collect())));
+    next.write_to(Address::Node, Message::ControlPlane(ToControlPlane::Restore(stored.collect())));
     assert_eq!(next.node.usage("a"), served(1));
 }
 
@@ -243,7 +243,10 @@ fn day_is_final_once_it_has_ended_on_every_node() {
 fn restarted_node_without_seeds_reports_that_it_lacks_the_usage_of_its_peer() {
     let ((one, _), mut next) = (cluster(), member(0));
     let stored = [Kind::TENANT, Kind::USAGE].into_iter().flat_map(|it| one.node.records().iter(it));
-    next.write_to(Address::Node, Message::Node(ToNode::Restore(stored.cloned().collect())));
+    next.write_to(
+        Address::Node,
+        Message::ControlPlane(ToControlPlane::Restore(stored.cloned().collect())),
+    );
     set_clock(&mut next, UNIX + 2 * DAY);
     for (minutes, expected) in [(1, (false, false)), (61, (true, true))] {
         next.pass(Duration::from_mins(minutes));

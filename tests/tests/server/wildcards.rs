@@ -7,7 +7,7 @@ use crate::server::kit::Rig;
 use crate::server::management_kit::{call, managed, ok};
 use pico_core::host::{Address, Port};
 use pico_core::internal::certificates::{AcmeReport, CertificateUpdate, Row};
-use pico_core::internal::server::ToNode;
+use pico_core::internal::server::ToControlPlane;
 use pico_core::node::{DomainRecords, Message};
 use pico_core::routing::PublicUrl;
 use pico_core::server::Settings;
@@ -136,7 +136,7 @@ fn failed_renewal_checks_the_records_at_once() {
     for (failures, checks) in [(0, 0), (1, 1), (1, 0)] {
         let rows = vec![Row { name: "*.home.example.org".into(), failures, ..Row::default() }];
         let report = CertificateUpdate::Acme(AcmeReport { rows, ..AcmeReport::default() }.into());
-        rig.write_to(Address::Node, Message::Node(ToNode::Certificates(report)));
+        rig.write_to(Address::Node, Message::ControlPlane(ToControlPlane::Certificates(report)));
         assert_eq!(resolve(rig, &alias("acme.pico.example.org")), checks);
     }
     assert_eq!(ok(rig, "GET /domains/*.home.example.org", "")["status"], "failed");

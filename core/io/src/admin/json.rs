@@ -133,7 +133,7 @@ object! {
         protocol: Option<String> = Some(report.summary.endpoint.protocol.name().into()),
         upstreams: u64 = report.summary.upstreams,
         nodes_total: usize = report.summary.nodes_total,
-        places: Vec<Place> = report.targets.iter().map(Place::from).collect(),
+        places: Vec<Target> = report.targets.iter().map(Target::from).collect(),
         fixed_ports: Option<Vec<String>> =
             Some(report.fixed_ports.iter().map(SocketAddr::to_string).collect()),
     }
@@ -141,7 +141,7 @@ object! {
 
 object! {
     /// A node that serves an endpoint.
-    Place from row: &TargetEntry {
+    Target from row: &TargetEntry {
         node: String = row.node.clone(),
         state: String = health(row.health).into(),
         this: bool = row.this,

@@ -6,21 +6,21 @@ use super::rules::Rule;
 use super::source::Location;
 use pico_core::internal::Role;
 use pico_core::internal::digests::digest;
-use pico_core::internal::server::ToNode;
+use pico_core::internal::server::ToControlPlane;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 impl AuthPort {
     /// Returns the messages that report the digests of the port's keys and rules.
-    pub(crate) fn digests(&self) -> [ToNode; 2] {
+    pub(crate) fn digests(&self) -> [ToControlPlane; 2] {
         let (policy, mut known) = (self.policy.get(), KnownKeys::new());
         let keys = policy.cluster_keys.as_ref().map(|(keys, _)| keys.digest());
         let rules: BTreeSet<_> =
             policy.rules.iter().map(|it| rule_digest(it, &mut known)).collect();
         let rules = self.files.rules.as_ref().map(|_| digest(&json!(rules)));
         [("keys", keys), ("rules", rules)].map(|(what, digest)| {
-            ToNode::ConfigDigest(format!("{}.auth.{what}-file", self.name), digest)
+            ToControlPlane::ConfigDigest(format!("{}.auth.{what}-file", self.name), digest)
         })
     }
 }

@@ -194,7 +194,10 @@ pub fn explain<P: Platform>(
 pub(crate) fn reload_if_changed(ports: &[Arc<AuthPort>], mailboxes: &Mailboxes<Message>) -> u64 {
     if ports.iter().fold(false, |any, port| port.reload() | any) {
         mailboxes.to_verifier(ToVerifier::VerifyAgain);
-        ports.iter().flat_map(|port| port.digests()).for_each(|digest| mailboxes.to_node(digest));
+        ports
+            .iter()
+            .flat_map(|port| port.digests())
+            .for_each(|digest| mailboxes.to_control_plane(digest));
     }
     ports.iter().map(|port| port.invalid_file_count()).sum()
 }

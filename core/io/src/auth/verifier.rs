@@ -12,7 +12,7 @@ use pico_core::internal::Principal;
 use pico_core::internal::history::Cause;
 use pico_core::internal::management::is_credential;
 use pico_core::internal::revocations::Index;
-use pico_core::internal::server::{ToNode, ToVerifier};
+use pico_core::internal::server::{ToControlPlane, ToVerifier};
 use pico_core::node::{Message, TokenCheck, Verifier as CoreVerifier};
 use pico_core::throttle::Throttle;
 use pico_core::{Instant, Machine as _};
@@ -219,7 +219,7 @@ impl Verifier {
         let issuers: BTreeSet<_> = rules.map(|rule| TokenName::new(&rule.issuer)).collect();
         if issuers != self.issuers {
             self.issuers.clone_from(&issuers);
-            self.io.actions.push_back(ToNode::TrustedIssuers(issuers).send());
+            self.io.actions.push_back(ToControlPlane::TrustedIssuers(issuers).send());
         }
     }
 }

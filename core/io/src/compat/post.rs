@@ -3,7 +3,7 @@
 use crate::driver::mail::{Forward, Mailboxes};
 use crate::run::server::Plan;
 use pico_core::host::Address;
-use pico_core::internal::server::ToNode;
+use pico_core::internal::server::ToControlPlane;
 use pico_core::node::Message;
 use pico_core::server::Letter;
 
@@ -19,7 +19,7 @@ impl Forward<Letter> for Mailboxes<Message> {
     fn send(&self, to: Address, letter: Letter) {
         if let (Address::Worker(_), Letter::Endpoints(rules)) = (to, &letter) {
             // The control plane owns the rules, and would otherwise replace them with its own.
-            self.to_node(ToNode::Rules(rules.rules()));
+            self.to_control_plane(ToControlPlane::Rules(rules.rules()));
         } else if let Some(message) = letter.into_message(to) {
             Self::send(self, to, message);
         }

@@ -10,7 +10,7 @@ use pico_core::event::Event;
 use pico_core::host::Address;
 use pico_core::id::WorkerId;
 use pico_core::internal::host::Recipient;
-use pico_core::internal::server::{ToNode, ToVerifier, ToWorker};
+use pico_core::internal::server::{ToControlPlane, ToVerifier, ToWorker};
 use pico_core::node::Message;
 use std::fmt::{self, Debug};
 use std::mem;
@@ -201,8 +201,8 @@ impl<L> Mailboxes<L> {
 }
 
 impl Mailboxes<Message> {
-    pub(crate) fn to_node(&self, message: ToNode) {
-        self.send(Address::Node, Message::Node(message));
+    pub(crate) fn to_control_plane(&self, message: ToControlPlane) {
+        self.send(Address::Node, Message::ControlPlane(message));
     }
 
     pub(crate) fn to_worker(&self, worker: WorkerId, message: ToWorker) {

@@ -14,7 +14,7 @@ use crate::sys::platform::Platform;
 use crate::sys::thread::{lock, spawn};
 use crate::transport::stream::TransportFactory;
 use pico_core::host::Port;
-use pico_core::internal::server::ToNode;
+use pico_core::internal::server::ToControlPlane;
 use pico_core::log_event::LogEvent;
 use pico_core::node::Message;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -109,7 +109,7 @@ impl Node {
 
     /// Starts a graceful shutdown.
     pub fn drain(&self) {
-        self.mailboxes.to_node(ToNode::Drain);
+        self.mailboxes.to_control_plane(ToControlPlane::Drain);
     }
 
     /// Waits until the node has stopped.

@@ -11,7 +11,7 @@ use crate::sys::clock::Clock;
 use crate::sys::platform::Platform;
 use crate::sys::thread::{lock, spawn};
 use pico_core::internal::login::{CodeExchange, Failure, Identity};
-use pico_core::internal::server::{ToNode, ToWorker};
+use pico_core::internal::server::{ToControlPlane, ToWorker};
 use pico_core::node::Message;
 use std::io;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
@@ -103,8 +103,9 @@ impl Shared {
         // The lock keeps an older secret or older metadata from being sent last.
         let mut metadata = lock(&self.metadata);
         *metadata = new.map(Arc::new).or_else(|| metadata.take());
-        self.mailboxes
-            .to_node(ToNode::Login(Arc::new(self.provider.settings(metadata.as_deref()))));
+        self.mailboxes.to_control_plane(ToControlPlane::Login(Arc::new(
+            self.provider.settings(metadata.as_deref()),
+        )));
     }
 
     fn redeem(

@@ -18,7 +18,7 @@ use pico_core::host::Address;
 use pico_core::id::WorkerId;
 use pico_core::internal::certificates::{CertificateUpdate, Row};
 use pico_core::internal::digests::{digest, rules_digest};
-use pico_core::internal::server::{ToNode, ToWorker};
+use pico_core::internal::server::{ToControlPlane, ToWorker};
 use pico_core::node::Message;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -42,9 +42,12 @@ pub(super) fn watch(
     let endpoints = server.endpoints.clone();
     let cluster_keys = server.cluster_keys.clone();
     let error_page = server.error_page.clone();
-    mailboxes.to_node(endpoints_digest(&server.node.endpoints.rules()));
-    mailboxes.to_node(cluster_keys_digest(&server.ring));
-    auth_ports.iter().flat_map(|port| port.digests()).for_each(|digest| mailboxes.to_node(digest));
+    mailboxes.to_control_plane(endpoints_digest(&server.node.endpoints.rules()));
+    mailboxes.to_control_plane(cluster_keys_digest(&server.ring));
+    auth_ports
+        .iter()
+        .flat_map(|port| port.digests())
+        .for_each(|digest| mailboxes.to_control_plane(digest));
     let mut report_login = login_reporter(server);
     report_login(&mailboxes);
     let has_files = endpoints.is_some() || cluster_keys.is_some() || error_page.is_some();
@@ -67,14 +70,15 @@ pub(super) fn watch(
         invites.reload();
         let rows = Arc::new(file_rows(&ports));
         if replace(&mut listed, Arc::clone(&rows)) != rows {
-            mailboxes.to_node(ToNode::Certificates(CertificateUpdate::Files(rows)));
+            mailboxes
+                .to_control_plane(ToControlPlane::Certificates(CertificateUpdate::Files(rows)));
         }
         if let Some(file) = &cluster_keys {
             let (key, kept) = ("cluster.keys-file", "the previous keys remain in use");
             let apply = |keys: Keyring| {
                 let count = keys.len();
                 transports.set_keys(&keys);
-                mailboxes.to_node(cluster_keys_digest(&keys));
+                mailboxes.to_control_plane(cluster_keys_digest(&keys));
                 mailboxes.send(Address::Node, Message::set_cluster_keys(keys));
                 log::file_reloaded(key, Some(count));
             };
@@ -88,14 +92,14 @@ pub(super) fn watch(
                 if let Some(warning) = no_provider.take_if(|_| rules.uses_login()) {
                     log::suspicious_setting(&warning);
                 }
-                mailboxes.to_node(endpoints_digest(&rules));
+                mailboxes.to_control_plane(endpoints_digest(&rules));
                 mailboxes.send(Address::Node, Message::set_rules(rules));
             });
         }
         if let Some(file) = &error_page {
             let (key, kept) = ("proxy.error-page", "the previous page remains in use");
             let apply = |page| {
-                mailboxes.to_node(ToNode::ErrorPage(page));
+                mailboxes.to_control_plane(ToControlPlane::ErrorPage(page));
                 log::file_reloaded(key, None);
             };
             unusable += u64::from(file.poll(apply, |why| log::file_unusable(key, kept, why)));
@@ -120,20 +124,21 @@ fn login_reporter(server: &Server) -> impl FnMut(&Mailboxes<Message>) + use<> {
         let current = digests.current();
         if current != reported {
             for (key, digest) in &current {
-                mailboxes.to_node(ToNode::ConfigDigest((*key).into(), digest.clone()));
+                mailboxes
+                    .to_control_plane(ToControlPlane::ConfigDigest((*key).into(), digest.clone()));
             }
             reported = current;
         }
     }
 }
 
-fn endpoints_digest(rules: &Rules) -> ToNode {
-    ToNode::ConfigDigest("proxy.endpoints-file".into(), rules_digest(rules))
+fn endpoints_digest(rules: &Rules) -> ToControlPlane {
+    ToControlPlane::ConfigDigest("proxy.endpoints-file".into(), rules_digest(rules))
 }
 
-fn cluster_keys_digest(keys: &Keyring) -> ToNode {
+fn cluster_keys_digest(keys: &Keyring) -> ToControlPlane {
     let keys: BTreeSet<_> = keys.iter().map(Key::bytes).collect();
-    ToNode::ConfigDigest("cluster.keys".into(), Some(digest(&serde_json::json!(keys))))
+    ToControlPlane::ConfigDigest("cluster.keys".into(), Some(digest(&serde_json::json!(keys))))
 }
 
 /// Lists the certificate files for the status API.
@@ -175,7 +180,8 @@ impl ExpiryMonitor {
         if replace(&mut self.reported, earliest) != earliest {
             // The time 0 removes the port from the metrics.
             let expiry = earliest.unwrap_or(Expiry { expires_at: 0, renew_by: 0 });
-            mailboxes.to_node(ToNode::CertificateRenewal(port.name(), expiry.renew_by));
+            mailboxes
+                .to_control_plane(ToControlPlane::CertificateRenewal(port.name(), expiry.renew_by));
             mailboxes.to_worker(
                 WorkerId(0),
                 ToWorker::CertificateExpiry(port.port(), expiry.expires_at),

@@ -26,7 +26,7 @@ use pico_core::host::{Address, Port};
 use pico_core::id::{InstanceId, WorkerId};
 use pico_core::internal::history::{self, Delivery};
 use pico_core::internal::records::Record;
-use pico_core::internal::server::{ToNode, ToVerifier};
+use pico_core::internal::server::{ToControlPlane, ToVerifier};
 use pico_core::log_event::LogEvent;
 use pico_core::node::{ControlPlane, Message, NodeConfig, StoredState, Worker};
 use pico_core::server::Membership;
@@ -346,8 +346,9 @@ impl Plan {
     fn start_webhook<P: Platform>(&self) -> io::Result<Option<Sender<Delivery>>> {
         let mailboxes = self.mailboxes.clone();
         let report = move |endpoint, outcome| {
-            mailboxes
-                .to_node(ToNode::History(Box::new(history::Input::Delivered(endpoint, outcome))));
+            mailboxes.to_control_plane(ToControlPlane::History(Box::new(
+                history::Input::Delivered(endpoint, outcome),
+            )));
         };
         self.server.history.receiver.as_ref().map(|it| it.start::<P>(report)).transpose()
     }

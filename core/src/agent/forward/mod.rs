@@ -10,7 +10,7 @@ mod session;
 
 pub use machine::Forwarder;
 
-use crate::agent::message::Token;
+use crate::agent::message::BearerToken;
 use crate::agent::{Proxy, Server};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -31,7 +31,7 @@ pub struct Options {
     /// The HTTP proxy to dial instead of the server.
     pub proxy: Option<Proxy>,
     /// The token to present.
-    pub token: Option<Token>,
+    pub token: Option<BearerToken>,
     /// How long open connections may continue after [`Message::Drain`].
     pub grace_period: Duration,
     /// The memory for the buffers of resumable connections, which forwarders can share.
@@ -48,7 +48,7 @@ pub enum Message {
     /// The machine has slept or has a new address, so sockets to the server may be dead.
     NetworkChanged,
     /// Use this token for new connections, and for attempts to resume.
-    Token(Token),
+    Token(BearerToken),
 }
 
 /// An event for the log.

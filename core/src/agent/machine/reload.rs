@@ -1,6 +1,6 @@
 //! Adds, replaces and removes an agent's listeners, in each part that has state for them.
 
-use super::{Agent, Phase};
+use super::{AgentMachine, Phase};
 use crate::access::endpoints::Rule;
 use crate::agent::backends::Backend;
 use crate::agent::calls::replay;
@@ -11,7 +11,7 @@ use crate::agent::options::{ListenerOptions, RouteOptions};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 
-impl Agent {
+impl AgentMachine {
     pub(super) fn add_listener(&mut self, id: ListenerId, mut options: ListenerOptions) {
         let check = options.health_check.take().filter(|_| options.in_process.is_none());
         let routes = core::mem::take(&mut options.routes);

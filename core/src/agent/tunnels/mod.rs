@@ -14,7 +14,7 @@ mod replacement;
 use super::dns_cache::{NameId, Waiter};
 use super::io::{Io, Timer};
 use super::listeners::{Listener, ListenerKey, PerListener};
-use super::message::Token;
+use super::message::BearerToken;
 use super::options::Options;
 use super::settings::authority;
 use super::status::Status;
@@ -257,7 +257,7 @@ impl Tunnels {
 
     /// Replaces the agent's token and sends the new one on all open tunnels. Registrations that are
     /// backing off after a rejected token retry immediately.
-    pub(super) fn replace_token(&mut self, io: &mut Io, token: Token) {
+    pub(super) fn replace_token(&mut self, io: &mut Io, token: BearerToken) {
         if self.uplinks.replace_token(io, token) {
             for listener in self.listeners() {
                 for at in self.groups.at(listener).select(Registration::waits_for_token) {

@@ -59,7 +59,7 @@ impl fmt::Debug for Key {
 /// # Examples
 ///
 /// ```
-/// use pico_core::gossip::{Key, Ring};
+/// use pico_core::gossip::{Key, Keyring};
 ///
 /// # let old_key = Key::new([1; 32]);
 /// # let new_key = Key::new([2; 32]);

@@ -13,7 +13,7 @@ use crate::basics::prelude::*;
 /// # Examples
 ///
 /// ```
-/// use pico_core::gossip::{Key, NodeId, Ring, Settings};
+/// use pico_core::gossip::{Key, NodeId, Keyring, Settings};
 /// use pico_core::id::InstanceId;
 /// use std::time::UNIX_EPOCH;
 ///

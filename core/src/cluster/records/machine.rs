@@ -3,7 +3,7 @@
 use super::pulls::Pulls;
 use super::record::{Kind, Record, VERSION_LIMIT};
 use super::set::{MergeResult, Set};
-use super::storage::{Batch, Storage};
+use super::storage::{RecordBatch, Storage};
 use super::wire::{Page, Push, Request, Summary};
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
@@ -75,7 +75,7 @@ pub enum Action {
     /// Send this request, and report its result or timeout with [`Input::Pulled`].
     Pull(Request),
     /// Write this batch, and report the result with [`Input::Stored`].
-    Store(Batch),
+    Store(RecordBatch),
     /// A write to storage has finished. A failed write is retried.
     Stored {
         /// The sequence number up to which the write covered all changes.
@@ -381,7 +381,7 @@ impl Machine {
 
     /// Returns the changes that storage still lacks, even if a write is in flight. Call this only
     /// as the last step before exiting.
-    pub fn final_batch(&mut self) -> Option<Batch> {
+    pub fn final_batch(&mut self) -> Option<RecordBatch> {
         self.storage.as_mut()?.flush(&self.set)
     }
 

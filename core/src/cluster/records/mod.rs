@@ -5,7 +5,7 @@
 //! copy and advertises a [`Summary`] through gossip. A node whose digest differs pulls the changes
 //! that follow the last sequence number it has seen from that peer.
 //!
-//! Storage follows the same numbering: the [`Machine`] hands out a [`Batch`] of the changes that
+//! Storage follows the same numbering: the [`Machine`] hands out a [`RecordBatch`] of the changes that
 //! follow the last stored sequence number.
 
 mod audit_budget;
@@ -19,5 +19,5 @@ mod wire;
 pub use machine::{Action, Input, Machine, Options, WriteError};
 pub use pulls::PULLS_MAX;
 pub use record::{KEY_MAX, Kind, NEVER_EXPIRES, Record, VALUE_MAX};
-pub use storage::Batch;
+pub use storage::RecordBatch;
 pub use wire::{Page, Push, Request, Summary, WriteLockRequest};

@@ -12,12 +12,12 @@ use crate::basics::time::Instant;
 /// [`StoredState::decode`](crate::node::StoredState::decode) reads at the next start. Each write
 /// must be atomic: after a crash, storage must have the whole batch or none of it.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Batch {
+pub struct RecordBatch {
     records: Vec<Record>,
     replaces_all: bool,
 }
 
-impl Batch {
+impl RecordBatch {
     /// Creates a batch that adds `records` to the stored ones.
     #[doc(hidden)]
     pub const fn append(records: Vec<Record>) -> Self {
@@ -74,12 +74,12 @@ impl Storage {
     }
 
     /// Returns the next batch, unless a write is in flight or waits for its retry.
-    pub(super) fn next_batch(&mut self, set: &Set) -> Option<Batch> {
+    pub(super) fn next_batch(&mut self, set: &Set) -> Option<RecordBatch> {
         if self.writing || self.retry_at.is_some() { None } else { self.flush(set) }
     }
 
     /// Returns a batch with all changes that have not been handed out, or whose write failed.
-    pub(super) fn flush(&mut self, set: &Set) -> Option<Batch> {
+    pub(super) fn flush(&mut self, set: &Set) -> Option<RecordBatch> {
         let sequence = set.summary().sequence;
         if self.submitted_sequence == sequence && self.failures == 0 {
             return None;
@@ -94,7 +94,7 @@ impl Storage {
             set.changed_after(self.submitted_sequence).map(|(_, record)| record.clone()).collect();
         self.cost += records.iter().map(Record::cost).sum::<usize>();
         (self.submitted_sequence, self.writing) = (sequence, true);
-        Some(if replace { Batch::replace(records) } else { Batch::append(records) })
+        Some(if replace { RecordBatch::replace(records) } else { RecordBatch::append(records) })
     }
 
     /// Records the result of the write in flight. Returns the last sequence number that it covered.

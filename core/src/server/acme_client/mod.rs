@@ -8,7 +8,7 @@ pub use message::{CertificateUpdate, ToAcme};
 pub use names::Names;
 
 use super::certificates::{AcmeReport, Row};
-use super::node::Node;
+use super::control_plane::ControlPlane;
 use super::snapshot::Snapshot;
 use crate::basics::machine::Machine as _;
 use crate::basics::prelude::*;
@@ -57,7 +57,7 @@ enum StartupState {
 #[derive(Debug)]
 pub enum Action {
     /// Send a message to the control plane.
-    ToNode(CertificateUpdate),
+    ToControlPlane(CertificateUpdate),
     /// Send an HTTPS request to the CA, and report [`Input::Response`] with this ID.
     Request(u64, acme::Request),
     /// Run the command that creates or removes a TXT record.
@@ -92,7 +92,7 @@ impl AcmeClient {
         manager: Manager,
         names: Names,
         ports: Vec<String>,
-        node: &Node,
+        node: &ControlPlane,
     ) -> Self {
         let mut client = Self {
             manager,
@@ -199,9 +199,9 @@ impl AcmeClient {
                 Action::Command { id, present, name, value }
             }
             acme::Action::Write { key, value, expires } => {
-                Action::ToNode(CertificateUpdate::Write(key, value, expires))
+                Action::ToControlPlane(CertificateUpdate::Write(key, value, expires))
             }
-            acme::Action::Flush(id) => Action::ToNode(CertificateUpdate::Flush(id)),
+            acme::Action::Flush(id) => Action::ToControlPlane(CertificateUpdate::Flush(id)),
             acme::Action::CertificatesChanged => Action::Install,
             acme::Action::Event(event) => Action::Event(event),
             acme::Action::Challenges(challenges) => {
@@ -223,7 +223,7 @@ impl AcmeClient {
             }
         }
         let http = Arc::clone(self.unconfirmed.insert(Arc::new(http)));
-        self.actions.push_back(Action::ToNode(CertificateUpdate::Challenges(http)));
+        self.actions.push_back(Action::ToControlPlane(CertificateUpdate::Challenges(http)));
         self.actions.push_back(Action::Zones(zones));
     }
 
@@ -241,13 +241,13 @@ impl AcmeClient {
             if report != *self.reported {
                 self.reported = Arc::new(report);
                 let update = CertificateUpdate::Acme(Arc::clone(&self.reported));
-                self.actions.push_back(Action::ToNode(update));
+                self.actions.push_back(Action::ToControlPlane(update));
             }
         }
-        self.actions.extend(self.renewal_receipts.drain(..).map(Action::ToNode));
+        self.actions.extend(self.renewal_receipts.drain(..).map(Action::ToControlPlane));
         if self.startup == StartupState::Installing {
             self.startup = StartupState::Done;
-            self.actions.push_back(Action::ToNode(CertificateUpdate::Installed));
+            self.actions.push_back(Action::ToControlPlane(CertificateUpdate::Installed));
         }
     }
 

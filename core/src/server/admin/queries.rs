@@ -12,7 +12,7 @@ use crate::cluster::gossip::State;
 use crate::server::cluster_query::response::MissingNodes;
 use crate::server::cluster_query::{ClusterJob, Job, QueryError};
 use crate::server::config::NodeConfig;
-use crate::server::node::revocations::Edit;
+use crate::server::control_plane::revocations::Edit;
 use crate::server::status::query::WorkerCounters;
 
 /// The queries in progress on a node.

@@ -7,8 +7,8 @@ use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::proxy::local_response::Reply;
 use crate::server::cluster_query::Job;
+use crate::server::control_plane::revocations::Edit;
 use crate::server::management::Command;
-use crate::server::node::revocations::Edit;
 use crate::server::status::report::StatusReport;
 
 /// Identifies a request by the worker that received it and that worker's ID for it.

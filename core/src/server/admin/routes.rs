@@ -18,10 +18,10 @@ use crate::server::cluster_query::{
     ClusterJob, ClusterQuery, Job, PART_PREFIX, Parameters, certificates, history, overview,
     percent_decoded,
 };
+use crate::server::control_plane::revocations::Edit;
 use crate::server::management::{
     Command, Handler, audit, backup, credentials, domains, ports, restore, rules, tenants, usage,
 };
-use crate::server::node::revocations::Edit;
 use crate::server::problems::Problems;
 use crate::server::status::query::StatusQuery;
 use crate::server::status::report::AdminPage;

@@ -4,7 +4,7 @@ use super::{ClusterQuery, Context, Parameters, QueryError};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::server::certificates::{Entry, Page, STATES};
-use crate::server::node::Node;
+use crate::server::control_plane::ControlPlane;
 use crate::server::status::NODES_NAMED;
 use serde::Serialize;
 
@@ -34,7 +34,7 @@ impl ClusterQuery for CertificatesQuery {
         Ok(Self { limit: parameters.take_limit()?, after, name, state })
     }
 
-    fn gather_node(&self, node: &Node, cx: &Context<'_>, part: &mut Self::Part) {
+    fn gather_node(&self, node: &ControlPlane, cx: &Context<'_>, part: &mut Self::Part) {
         for row in node.certificates() {
             if self.after.as_ref().is_none_or(|after| row.name > *after)
                 && self.name.as_ref().is_none_or(|name| row.name == *name)
@@ -52,7 +52,7 @@ impl ClusterQuery for CertificatesQuery {
 
     fn finish(
         &self,
-        _node: &Node,
+        _node: &ControlPlane,
         _cx: &Context<'_>,
         mut part: Self::Part,
     ) -> Result<impl Serialize, QueryError> {

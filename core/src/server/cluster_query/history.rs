@@ -9,7 +9,7 @@ use crate::basics::reason::Reason;
 use crate::cluster::history::Cause;
 use crate::cluster::history::view::{AgentFilter, OfflineFilter, View, Window};
 use crate::routing::{AgentState, EndpointId, RouteKey};
-use crate::server::node::Node;
+use crate::server::control_plane::ControlPlane;
 use ipnet::IpNet;
 use serde::Serialize;
 
@@ -39,7 +39,12 @@ impl ClusterQuery for EndpointQuery {
 
     fn merge(&self, (): &mut (), (): ()) {}
 
-    fn finish(&self, node: &Node, cx: &Context<'_>, (): ()) -> Result<impl Serialize, QueryError> {
+    fn finish(
+        &self,
+        node: &ControlPlane,
+        cx: &Context<'_>,
+        (): (),
+    ) -> Result<impl Serialize, QueryError> {
         cx.require_endpoint(&RouteKey::decode(self.0.clone()))?;
         Ok(history(node, cx)?.endpoint(cx.now, &self.0, self.1))
     }
@@ -55,7 +60,12 @@ impl ClusterQuery for UnattributedQuery {
 
     fn merge(&self, (): &mut (), (): ()) {}
 
-    fn finish(&self, node: &Node, cx: &Context<'_>, (): ()) -> Result<impl Serialize, QueryError> {
+    fn finish(
+        &self,
+        node: &ControlPlane,
+        cx: &Context<'_>,
+        (): (),
+    ) -> Result<impl Serialize, QueryError> {
         Ok(history(node, cx)?.unattributed(cx.now, self.0))
     }
 }
@@ -72,7 +82,12 @@ impl ClusterQuery for OfflineQuery {
 
     fn merge(&self, (): &mut (), (): ()) {}
 
-    fn finish(&self, node: &Node, cx: &Context<'_>, (): ()) -> Result<impl Serialize, QueryError> {
+    fn finish(
+        &self,
+        node: &ControlPlane,
+        cx: &Context<'_>,
+        (): (),
+    ) -> Result<impl Serialize, QueryError> {
         Ok(history(node, cx)?.offline(cx.now, &self.0, self.1))
     }
 }
@@ -105,12 +120,17 @@ impl ClusterQuery for AgentsQuery {
 
     fn merge(&self, (): &mut (), (): ()) {}
 
-    fn finish(&self, node: &Node, cx: &Context<'_>, (): ()) -> Result<impl Serialize, QueryError> {
+    fn finish(
+        &self,
+        node: &ControlPlane,
+        cx: &Context<'_>,
+        (): (),
+    ) -> Result<impl Serialize, QueryError> {
         Ok(history(node, cx)?.agents(cx.now, &self.0, self.1))
     }
 }
 
-fn history<'a>(node: &'a Node, cx: &Context<'a>) -> Result<View<'a>, QueryError> {
+fn history<'a>(node: &'a ControlPlane, cx: &Context<'a>) -> Result<View<'a>, QueryError> {
     let message = "this node keeps no history, because history.retention is 0";
     let view = node.history().map(|history| history.view(cx.tenant()));
     view.ok_or_else(|| QueryError::new(Reason::NotImplemented, message))

@@ -7,7 +7,7 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::cluster::api::MissingReason;
 use crate::server::admin::Operation;
-use crate::server::node::Node;
+use crate::server::control_plane::ControlPlane;
 use crate::server::status::query::StatusQuery;
 use crate::server::status::{self, PREFIX};
 use crate::server::worker::Worker;
@@ -89,7 +89,7 @@ impl Job {
         }
     }
 
-    pub(in crate::server) fn gather_node(&mut self, node: &Node, cx: &Context<'_>) {
+    pub(in crate::server) fn gather_node(&mut self, node: &ControlPlane, cx: &Context<'_>) {
         match self {
             Self::Status(status) => status.gather_node(node),
             Self::Cluster(job) => job.query.gather_node(node, cx),
@@ -148,7 +148,7 @@ pub(in crate::server) trait AnyQuery: Any + Debug + Send + Sync {
     fn queries_workers(&self) -> bool;
     fn fallback(&self, index: usize) -> Option<&'static str>;
     fn gather_worker(&mut self, worker: &Worker, cx: &Context<'_>);
-    fn gather_node(&mut self, node: &Node, cx: &Context<'_>);
+    fn gather_node(&mut self, node: &ControlPlane, cx: &Context<'_>);
     fn merge(&mut self, other: Box<dyn Any>);
     /// Adds the part in the response of the instance `from`. Fails if any of that part is missing.
     fn merge_json(
@@ -160,7 +160,7 @@ pub(in crate::server) trait AnyQuery: Any + Debug + Send + Sync {
     /// Returns the whole result for an operator, or this node's part for another node.
     fn finish(
         self: Box<Self>,
-        node: &Node,
+        node: &ControlPlane,
         cx: &Context<'_>,
         missing: &MissingNodes,
     ) -> JsonResponse;
@@ -183,7 +183,7 @@ impl<Q: ClusterQuery> AnyQuery for (Q, Q::Part) {
         self.1 = self.0.gather_worker(worker, cx);
     }
 
-    fn gather_node(&mut self, node: &Node, cx: &Context<'_>) {
+    fn gather_node(&mut self, node: &ControlPlane, cx: &Context<'_>) {
         self.0.gather_node(node, cx, &mut self.1);
     }
 
@@ -215,7 +215,7 @@ impl<Q: ClusterQuery> AnyQuery for (Q, Q::Part) {
 
     fn finish(
         self: Box<Self>,
-        node: &Node,
+        node: &ControlPlane,
         cx: &Context<'_>,
         missing: &MissingNodes,
     ) -> JsonResponse {

@@ -19,7 +19,7 @@ pub(super) use parameters::percent_decoded;
 pub(super) use response::QueryError;
 
 use super::admin::Request;
-use super::node::Node;
+use super::control_plane::ControlPlane;
 use super::worker::Worker;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -52,7 +52,7 @@ pub(super) trait ClusterQuery: Clone + Debug + Send + Sync + 'static {
     }
 
     /// Completes one node's part. `part` holds the merged parts of the node's workers.
-    fn gather_node(&self, _node: &Node, _cx: &Context<'_>, _part: &mut Self::Part) {}
+    fn gather_node(&self, _node: &ControlPlane, _cx: &Context<'_>, _part: &mut Self::Part) {}
 
     /// Converts an older node's response to one of the [`FALLBACKS`](Self::FALLBACKS).
     fn read_fallback(_query: &str, _json: &[u8]) -> Option<response::NodePart<Self::Part>> {
@@ -66,7 +66,7 @@ pub(super) trait ClusterQuery: Clone + Debug + Send + Sync + 'static {
     /// Turns the merged parts into the fields of the response, on the node that received the query.
     fn finish(
         &self,
-        node: &Node,
+        node: &ControlPlane,
         cx: &Context<'_>,
         part: Self::Part,
     ) -> Result<impl Serialize, QueryError>;

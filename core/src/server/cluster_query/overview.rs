@@ -3,7 +3,7 @@
 use super::{ClusterQuery, Context, Parameters, QueryError};
 use crate::basics::prelude::*;
 use crate::cluster::gossip::State;
-use crate::server::node::Node;
+use crate::server::control_plane::ControlPlane;
 use crate::server::status::Paging;
 use crate::server::status::entries::NodeEntry;
 use crate::server::worker::Worker;
@@ -93,7 +93,7 @@ impl ClusterQuery for Overview {
         BTreeMap::from([(cx.node.into(), health)])
     }
 
-    fn gather_node(&self, node: &Node, cx: &Context<'_>, part: &mut Self::Part) {
+    fn gather_node(&self, node: &ControlPlane, cx: &Context<'_>, part: &mut Self::Part) {
         node.report_health(part.entry(cx.node.into()).or_default());
     }
 
@@ -115,7 +115,7 @@ impl ClusterQuery for Overview {
 
     fn finish(
         &self,
-        node: &Node,
+        node: &ControlPlane,
         _cx: &Context<'_>,
         mut part: Self::Part,
     ) -> Result<impl Serialize, QueryError> {

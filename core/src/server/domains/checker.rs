@@ -3,7 +3,7 @@
 use super::certificates::Certificates;
 use super::cluster_names::{ClusterNames, proof_name};
 use super::schedule::{INITIAL_INTERVAL, RECENT_INTERVAL_LIMIT, Schedule, VERIFIED_INTERVAL};
-use super::{Answer, Lookup};
+use super::{DomainLookup, DomainRecords};
 use crate::basics::prelude::*;
 use crate::basics::seed::{Rng, Seed};
 use crate::basics::time::Instant;
@@ -65,7 +65,7 @@ impl Checker {
         peers: usize,
         index: &mut Index,
         records: &records::Machine,
-    ) -> Option<Lookup> {
+    ) -> Option<DomainLookup> {
         while let Some(key) = index.domains.take_changed() {
             self.reschedule(now, &key, index, records);
         }
@@ -81,7 +81,7 @@ impl Checker {
         let sample = |parent| format!("pico-{:08x}.{parent}", self.rng.next_u32());
         let host = host.strip_prefix("*.").map_or_else(|| host.into(), sample);
         let cluster = index.domains.endpoint(&key).map(|it| self.cluster_names.targets(it));
-        Some(Lookup {
+        Some(DomainLookup {
             id,
             host,
             proof_name: proof,
@@ -94,7 +94,7 @@ impl Checker {
     pub(in crate::server) fn on_answer(
         &mut self,
         now: Instant,
-        (id, answer): (u64, &Answer),
+        (id, answer): (u64, &DomainRecords),
         index: &Index,
         (records, writer): (&mut records::Machine, u32),
     ) {
@@ -167,7 +167,7 @@ impl Checker {
     fn verify_claim(
         &self,
         key: &str,
-        answer: &Answer,
+        answer: &DomainRecords,
         domains: &DomainIndex,
         (records, writer): (&mut records::Machine, u32),
     ) -> bool {

@@ -1,6 +1,6 @@
 //! The cluster's own host names, against which the DNS records of a custom domain are checked.
 
-use super::Answer;
+use super::DomainRecords;
 use crate::basics::prelude::*;
 use crate::cluster::management::owner;
 use crate::routing::{EndpointId, PublicUrl};
@@ -65,8 +65,8 @@ impl ClusterNames {
     }
 
     /// Returns whether a domain leads to the cluster, or `None` if the answer is inconclusive.
-    pub(super) fn resolves_to_cluster(&self, answer: &Answer) -> Option<bool> {
-        let Answer { addresses, cluster, has_failed, .. } = answer;
+    pub(super) fn resolves_to_cluster(&self, answer: &DomainRecords) -> Option<bool> {
+        let DomainRecords { addresses, cluster, has_failed, .. } = answer;
         // A load balancer's name can resolve to different addresses in each response.
         let is_alias = self.cname_endpoint(answer).is_some();
         let is_reached = addresses.iter().any(|ip| is_alias || cluster.contains(ip));
@@ -76,7 +76,12 @@ impl ClusterNames {
 
     /// Returns whether a record names an endpoint of `tenant`, or the `claimed` endpoint, which can
     /// have a plain name. Addresses prove nothing, because all tenants share them.
-    pub(super) fn proves_ownership(&self, answer: &Answer, tenant: &str, claimed: &str) -> bool {
+    pub(super) fn proves_ownership(
+        &self,
+        answer: &DomainRecords,
+        tenant: &str,
+        claimed: &str,
+    ) -> bool {
         let texts =
             answer.txt_records.iter().filter_map(|text| text.trim().parse::<EndpointId>().ok());
         texts
@@ -85,7 +90,7 @@ impl ClusterNames {
     }
 
     /// Returns the endpoint to whose host name the domain's CNAME record points.
-    fn cname_endpoint(&self, answer: &Answer) -> Option<EndpointId> {
+    fn cname_endpoint(&self, answer: &DomainRecords) -> Option<EndpointId> {
         let alias = answer.cname.as_ref()?;
         // Anybody's domain may point to a name of the server itself, such as www.pico.example.com.
         let is_shared = self.acme_domains.iter().any(|own| own.eq_ignore_ascii_case(alias));

@@ -1,6 +1,6 @@
 //! Checks the DNS records of custom domains, and determines their status (`spec/domains.md`).
 //!
-//! The [`Checker`] requests each [`Lookup`] from the driver, and stores its conclusions in records,
+//! The [`Checker`] requests each [`DomainLookup`] from the driver, and stores its conclusions in records,
 //! so that all nodes report the same status. No node connects to the addresses that it finds.
 
 mod certificates;
@@ -17,7 +17,7 @@ use crate::basics::prelude::*;
 /// The DNS queries for one domain. All names are absolute, and have no trailing dot.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub struct Lookup {
+pub struct DomainLookup {
     /// The ID for the response.
     #[doc(hidden)]
     pub id: u64,
@@ -31,19 +31,19 @@ pub struct Lookup {
     pub cluster: Vec<String>,
 }
 
-/// The result of a [`Lookup`]. A query that fails contributes no records.
+/// The result of a [`DomainLookup`]. A query that fails contributes no records.
 #[derive(Clone, Default, Debug)]
 #[non_exhaustive]
-pub struct Answer {
+pub struct DomainRecords {
     /// The target of the host's own CNAME record, without following it further.
     pub cname: Option<String>,
     /// The host's addresses.
     pub addresses: Vec<IpAddr>,
-    /// The TXT records of [`Lookup::proof_name`].
+    /// The TXT records of [`DomainLookup::proof_name`].
     pub txt_records: Vec<String>,
-    /// The target of the CNAME record of [`Lookup::challenge`].
+    /// The target of the CNAME record of [`DomainLookup::challenge`].
     pub challenge: Option<String>,
-    /// The addresses of [`Lookup::cluster`].
+    /// The addresses of [`DomainLookup::cluster`].
     pub cluster: Vec<IpAddr>,
     /// Whether a query has failed, so that the absence of a record means nothing.
     pub has_failed: bool,

@@ -21,7 +21,7 @@ use crate::server::admin::{Request, RequestId, Response};
 use crate::server::certificates::AcmeReport;
 use crate::server::config::NodeConfig;
 use crate::server::directory_entry::ObjectSupport;
-use crate::server::domains::{Answer, Checker, Lookup};
+use crate::server::domains::{Checker, DomainLookup, DomainRecords};
 use crate::server::snapshot::Snapshot;
 
 /// The managed objects of a node, and the requests that are in progress.
@@ -226,7 +226,7 @@ impl Management {
         now: Instant,
         peers: usize,
         records: &records::Machine,
-    ) -> Option<Lookup> {
+    ) -> Option<DomainLookup> {
         self.domains.poll(now, peers, &mut self.index, records)
     }
 
@@ -234,7 +234,7 @@ impl Management {
     pub(in crate::server) fn on_lookup(
         &mut self,
         now: Instant,
-        answer: (u64, &Answer),
+        answer: (u64, &DomainRecords),
         records: &mut records::Machine,
     ) {
         self.domains.on_answer(now, answer, &self.index, (records, self.writer_id));

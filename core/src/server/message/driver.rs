@@ -1,17 +1,17 @@
 //! The messages between a node and its driver.
 
-use super::{Message, ToNode, ToVerifier, ToWorker};
+use super::{Message, ToControlPlane, ToVerifier, ToWorker};
 use crate::access::auth::claims::TokenClaims;
 use crate::access::endpoints::Rules;
 use crate::access::endpoints::passwords::PasswordCheck;
 use crate::basics::prelude::*;
 use crate::cluster::gossip::Keyring;
 use crate::cluster::history::Delivery;
-use crate::cluster::records::Batch;
+use crate::cluster::records::RecordBatch;
 use crate::interface::host::Action;
 use crate::interface::host::recipient::Recipient;
 use crate::server::acme_client::ToAcme;
-use crate::server::domains::{Answer, Lookup};
+use crate::server::domains::{DomainLookup, DomainRecords};
 use crate::server::login;
 use crate::server::snapshot::Snapshot;
 use crate::server::verifier::TokenCheck;
@@ -22,13 +22,13 @@ use crate::server::verifier::TokenCheck;
 /// page does not list: a node depends on those only if its configuration enables their feature.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub enum ToDriver {
+pub enum DriverRequest {
     /// Write records to durable storage, and respond with [`Message::stored`]. A node requests this
     /// only if [`NodeConfig::storage`](crate::node::NodeConfig::storage) is set.
     ///
     /// Write the batches in order. The last one can arrive just before the control plane finishes,
     /// so complete it before the process exits.
-    Store(Batch),
+    Store(RecordBatch),
     /// Decide whether a token is genuine, and respond with [`Message::token_checked`]. Always
     /// respond, because requests wait for the result.
     CheckToken(Box<TokenCheck>),
@@ -37,7 +37,7 @@ pub enum ToDriver {
     CheckPassword(Box<PasswordCheck>),
     /// Query the DNS records of a custom domain, and respond with [`Message::domain_looked_up`].
     /// Without a response, the domain stays unverified.
-    LookUpDomain(Box<Lookup>),
+    LookUpDomain(Box<DomainLookup>),
     /// A message to the ACME client.
     #[doc(hidden)]
     Acme(ToAcme),
@@ -55,7 +55,7 @@ pub enum ToDriver {
     PassthroughRules(Arc<Snapshot>),
 }
 
-impl ToDriver {
+impl DriverRequest {
     /// Returns the action that sends this message.
     pub(crate) fn send(self) -> Action<Message> {
         let recipient = match self {
@@ -83,34 +83,34 @@ impl Message {
     /// Starts a graceful shutdown of the whole node. The control plane and each worker end it with
     /// [`Action::Done`].
     pub const fn drain() -> Self {
-        Self::Node(ToNode::Drain)
+        Self::ControlPlane(ToControlPlane::Drain)
     }
 
     /// Replaces the rules with which the node has started. Those of the management API remain.
     pub fn set_rules(rules: Rules) -> Self {
-        Self::Node(ToNode::Rules(Arc::new(rules)))
+        Self::ControlPlane(ToControlPlane::Rules(Arc::new(rules)))
     }
 
     /// Replaces the keys of gossip datagrams. A node that has started without keys ignores this.
     pub const fn set_cluster_keys(keys: Keyring) -> Self {
-        Self::Node(ToNode::ClusterKeys(keys))
+        Self::ControlPlane(ToControlPlane::ClusterKeys(keys))
     }
 
-    /// Reports whether the records of a [`ToDriver::Store`] are durable. After a failure, the node
+    /// Reports whether the records of a [`DriverRequest::Store`] are durable. After a failure, the node
     /// retries with a batch that replaces all stored records.
     pub const fn stored(success: bool) -> Self {
-        Self::Node(ToNode::Stored(success))
+        Self::ControlPlane(ToControlPlane::Stored(success))
     }
 
-    /// Reports the result of a [`ToDriver::LookUpDomain`].
-    pub fn domain_looked_up(lookup: &Lookup, records: Answer) -> Self {
-        Self::Node(ToNode::DomainLookedUp(lookup.id, Box::new(records)))
+    /// Reports the result of a [`DriverRequest::LookUpDomain`].
+    pub fn domain_looked_up(lookup: &DomainLookup, records: DomainRecords) -> Self {
+        Self::ControlPlane(ToControlPlane::DomainLookedUp(lookup.id, Box::new(records)))
     }
 }
 
 /// # Messages to the verifier
 impl Message {
-    /// Reports the result of a [`ToDriver::CheckToken`]: the token's claims, or `None` if the token
+    /// Reports the result of a [`DriverRequest::CheckToken`]: the token's claims, or `None` if the token
     /// is not genuine or is meant for another port.
     pub fn token_checked(check: Box<TokenCheck>, claims: Option<TokenClaims>) -> Self {
         Self::Verifier(ToVerifier::TokenChecked(check, claims.map(Box::new)))
@@ -125,7 +125,7 @@ impl Message {
 
 /// # Messages to every worker
 impl Message {
-    /// Reports the result of a [`ToDriver::CheckPassword`]. Deliver a clone to each worker.
+    /// Reports the result of a [`DriverRequest::CheckPassword`]. Deliver a clone to each worker.
     pub const fn password_checked(check: &PasswordCheck, matches: bool) -> Self {
         Self::Worker(ToWorker::PasswordChecked(check.result(matches)))
     }

@@ -3,7 +3,7 @@
 use super::list::List;
 use crate::basics::prelude::*;
 use crate::cluster::api::problems::{AffectedResource, Problem};
-use crate::server::node::Node;
+use crate::server::control_plane::ControlPlane;
 
 /// The digest of what each configuration key has loaded on one node. Digests depend on secrets, so
 /// only other nodes may receive them.
@@ -45,7 +45,7 @@ fn check_digests(
 }
 
 /// Adds the live nodes that do not enforce this node's managed objects.
-pub(super) fn check_object_support(list: &mut List, node: &Node) {
+pub(super) fn check_object_support(list: &mut List, node: &ControlPlane) {
     let registry = &node.snapshot().registry;
     let problem = Problem::error(
         "objects_not_enforced",

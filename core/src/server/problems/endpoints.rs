@@ -7,11 +7,16 @@ use crate::cluster::history::view::LostEndpoint;
 use crate::proxy::traffic::{Diagnosis, State};
 use crate::routing::RouteKey;
 use crate::server::cluster_query::Context;
-use crate::server::node::Node;
+use crate::server::control_plane::ControlPlane;
 use crate::server::traffic::TrafficPart;
 
 /// Adds the problems of all endpoints, and returns the number of lost endpoints.
-pub(super) fn find(list: &mut List, node: &Node, cx: &Context<'_>, traffic: &TrafficPart) -> usize {
+pub(super) fn find(
+    list: &mut List,
+    node: &ControlPlane,
+    cx: &Context<'_>,
+    traffic: &TrafficPart,
+) -> usize {
     let history = node.history().map(|history| history.view(cx.tenant()));
     let mut losses =
         history.as_ref().map(|it| it.lost_endpoints(cx.now, LOST_WINDOW)).unwrap_or_default();

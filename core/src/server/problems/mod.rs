@@ -12,7 +12,7 @@ pub(super) use drift::Digests;
 use super::cluster_query::overview::{Health, Overview};
 use super::cluster_query::response::NodePart;
 use super::cluster_query::{ClusterQuery, Context, Parameters, QueryError};
-use super::node::Node;
+use super::control_plane::ControlPlane;
 use super::status::Paging;
 use super::traffic;
 use super::worker::Worker;
@@ -61,7 +61,7 @@ impl ClusterQuery for Problems {
         Part { health: Overview::ALL.gather_worker(worker, cx), ..Part::default() }
     }
 
-    fn gather_node(&self, node: &Node, cx: &Context<'_>, part: &mut Part) {
+    fn gather_node(&self, node: &ControlPlane, cx: &Context<'_>, part: &mut Part) {
         part.traffic = traffic::TrafficPart::worst_endpoints(node, cx);
         if !cx.tenant().is_all() {
             return;
@@ -93,7 +93,7 @@ impl ClusterQuery for Problems {
 
     fn finish(
         &self,
-        node: &Node,
+        node: &ControlPlane,
         cx: &Context<'_>,
         part: Part,
     ) -> Result<impl Serialize, QueryError> {
@@ -119,7 +119,7 @@ impl Problems {
     fn add_endpoint_and_agent_problems(
         &self,
         mut list: List,
-        node: &Node,
+        node: &ControlPlane,
         cx: &Context<'_>,
         traffic: &traffic::TrafficPart,
     ) -> api::Problems {

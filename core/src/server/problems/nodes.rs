@@ -7,7 +7,7 @@ use crate::cluster::gossip::{self, State, View};
 use crate::server::certificates::Row;
 use crate::server::cluster_query::Context;
 use crate::server::cluster_query::overview::{Certificate, Health};
-use crate::server::node::Node;
+use crate::server::control_plane::ControlPlane;
 use serde::{Deserialize, Serialize};
 
 /// An automatic certificate whose last order failed.
@@ -27,7 +27,7 @@ impl FailedRenewal {
 }
 
 /// Adds the problems that this node observes through gossip.
-pub(super) fn check_membership(list: &mut List, node: &Node, cx: &Context<'_>) {
+pub(super) fn check_membership(list: &mut List, node: &ControlPlane, cx: &Context<'_>) {
     for View { member, since, .. } in node.gossip().into_iter().flat_map(gossip::Machine::views) {
         let problem = match member.state {
             State::Dead => {

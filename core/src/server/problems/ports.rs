@@ -4,10 +4,10 @@ use super::list::List;
 use crate::basics::prelude::*;
 use crate::cluster::api::problems::{AffectedResource, Problem};
 use crate::cluster::management::port::format_ranges;
-use crate::server::node::Node;
+use crate::server::control_plane::ControlPlane;
 
 /// Adds the nodes that cannot listen on a port, and the ports that a partition has closed.
-pub(super) fn find(list: &mut List, node: &Node, unix: u64) {
+pub(super) fn find(list: &mut List, node: &ControlPlane, unix: u64) {
     for (name, cause, numbers) in node.unavailable_ports() {
         let numbers = format_ranges(numbers.iter().copied());
         let message =

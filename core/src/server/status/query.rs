@@ -10,9 +10,9 @@ use crate::basics::reason::Reason;
 use crate::cluster::management::Registry;
 use crate::routing::{EndpointId, RouteKey, TenantFilter};
 use crate::server::admin::Response;
+use crate::server::control_plane::ControlPlane;
+use crate::server::control_plane::revocations::Edit;
 use crate::server::counters::{Counters, LinkState};
-use crate::server::node::Node;
-use crate::server::node::revocations::Edit;
 use crate::server::worker::Worker;
 
 /// A query to one node, and the parts received so far.
@@ -58,7 +58,7 @@ impl StatusQuery {
         }
     }
 
-    pub(in crate::server) fn gather_node(&mut self, node: &Node) {
+    pub(in crate::server) fn gather_node(&mut self, node: &ControlPlane) {
         let filter = TenantFilter::parse(self.tenant.as_deref(), node.registry());
         let is_selected = |id: &EndpointId| filter.includes(&RouteKey::decode(id.clone()).id);
         self.is_foreign = matches!(&self.query, Query::Endpoint(id) if !is_selected(id));

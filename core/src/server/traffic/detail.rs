@@ -9,7 +9,7 @@ use crate::cluster::api::traffic as api;
 use crate::proxy::traffic::STEPS;
 use crate::routing::{EndpointId, Protocol, RouteKey};
 use crate::server::cluster_query::{ClusterQuery, Context, Parameters, QueryError};
-use crate::server::node::Node;
+use crate::server::control_plane::ControlPlane;
 use serde::Serialize;
 
 /// The query for one endpoint.
@@ -47,7 +47,12 @@ impl ClusterQuery for DetailQuery {
         Ok(Self { window: parse_window(parameters)?, key, fallback })
     }
 
-    fn gather_node(&self, node: &Node, cx: &Context<'_>, Parts(first, second, third): &mut Parts) {
+    fn gather_node(
+        &self,
+        node: &ControlPlane,
+        cx: &Context<'_>,
+        Parts(first, second, third): &mut Parts,
+    ) {
         if !cx.tenant().includes(&self.key.id) {
             return;
         }
@@ -67,7 +72,7 @@ impl ClusterQuery for DetailQuery {
 
     fn finish(
         &self,
-        node: &Node,
+        node: &ControlPlane,
         cx: &Context<'_>,
         all: Parts,
     ) -> Result<impl Serialize, QueryError> {

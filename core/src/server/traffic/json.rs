@@ -6,11 +6,11 @@ use crate::cluster::api::traffic::{Point, Row, Totals, Traffic};
 use crate::proxy::traffic::{Activity, Counts, STEP_SECONDS, STEPS, SparseCounts};
 use crate::routing::RouteKey;
 use crate::server::cluster_query::Context;
-use crate::server::node::Node;
+use crate::server::control_plane::ControlPlane;
 
 /// Builds the objects of one response.
 pub(super) struct Writer<'a> {
-    node: &'a Node,
+    node: &'a ControlPlane,
     part: &'a TrafficPart,
     /// The number of complete steps in the window.
     window: u64,
@@ -21,7 +21,7 @@ pub(super) struct Writer<'a> {
 
 impl<'a> Writer<'a> {
     pub(super) fn new(
-        node: &'a Node,
+        node: &'a ControlPlane,
         cx: &Context<'_>,
         window: u64,
         part: &'a TrafficPart,

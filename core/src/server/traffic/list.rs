@@ -8,7 +8,7 @@ use crate::cluster::api::traffic as api;
 use crate::proxy::traffic::{SortKey, State};
 use crate::routing::RouteKey;
 use crate::server::cluster_query::{ClusterQuery, Context, Parameters, QueryError};
-use crate::server::node::Node;
+use crate::server::control_plane::ControlPlane;
 use core::cmp::Ordering;
 use core::ops::RangeInclusive;
 use serde::Serialize;
@@ -64,7 +64,7 @@ impl ClusterQuery for ListQuery {
         })
     }
 
-    fn gather_node(&self, node: &Node, cx: &Context<'_>, part: &mut TrafficPart) {
+    fn gather_node(&self, node: &ControlPlane, cx: &Context<'_>, part: &mut TrafficPart) {
         part.describe_node(node, |it| cx.tenant().includes(&it.id) && matches(it, &self.search));
         let wants_problems = self.states.as_ref().is_some_and(|states| *states.start() > State::Ok);
         let (rank, ascending) = match self.sort_key {
@@ -92,7 +92,7 @@ impl ClusterQuery for ListQuery {
 
     fn finish(
         &self,
-        node: &Node,
+        node: &ControlPlane,
         cx: &Context<'_>,
         part: TrafficPart,
     ) -> Result<impl Serialize, QueryError> {

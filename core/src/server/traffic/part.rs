@@ -6,7 +6,7 @@ use crate::basics::varint::{to_u64, to_usize};
 use crate::proxy::traffic::{Activity, Diagnosis, STEP_SECONDS, SortKey, SparseCounts, State};
 use crate::routing::{RouteKey, Routes, TenantFilter, Upstream};
 use crate::server::cluster_query::Context;
-use crate::server::node::Node;
+use crate::server::control_plane::ControlPlane;
 use core::cmp::Ordering;
 use serde::{Deserialize, Serialize};
 
@@ -52,7 +52,11 @@ struct Values {
 
 impl TrafficPart {
     /// Adds what a node contributes to the rows of endpoints apart from its traffic.
-    pub(super) fn describe_node(&mut self, node: &Node, is_wanted: impl Fn(&RouteKey) -> bool) {
+    pub(super) fn describe_node(
+        &mut self,
+        node: &ControlPlane,
+        is_wanted: impl Fn(&RouteKey) -> bool,
+    ) {
         self.slow = node.slow_request_threshold;
         let keys =
             node.partly_protected_endpoints().filter(|key| is_wanted(key)).take(capacity(node));
@@ -60,7 +64,7 @@ impl TrafficPart {
     }
 
     /// Returns a node's recent traffic for the endpoints that are most likely to have a problem.
-    pub(in crate::server) fn worst_endpoints(node: &Node, cx: &Context<'_>) -> Self {
+    pub(in crate::server) fn worst_endpoints(node: &ControlPlane, cx: &Context<'_>) -> Self {
         let window = WINDOW_DEFAULT_SECONDS / STEP_SECONDS;
         let mut part = Self { slow: node.slow_request_threshold, ..Self::default() };
         let all = part.candidates(node, cx, (window, ""), SortKey::State).into_iter();
@@ -90,7 +94,13 @@ impl TrafficPart {
     }
 
     /// Adds a node's traffic for one endpoint, if it has any.
-    pub(super) fn include(&mut self, node: &Node, cx: &Context<'_>, window: u64, key: &RouteKey) {
+    pub(super) fn include(
+        &mut self,
+        node: &ControlPlane,
+        cx: &Context<'_>,
+        window: u64,
+        key: &RouteKey,
+    ) {
         let encoded = key.encode();
         if !self.endpoints.contains_key(encoded.as_str()) {
             let activity = node.traffic().activity(key, cx.now, window);
@@ -103,7 +113,7 @@ impl TrafficPart {
     /// Returns a node's active endpoints whose ID contains `search`, with estimates of their `rank`.
     pub(super) fn candidates<'a>(
         &mut self,
-        node: &'a Node,
+        node: &'a ControlPlane,
         cx: &Context<'_>,
         (window, search): (u64, &str),
         rank: SortKey,
@@ -118,7 +128,7 @@ impl TrafficPart {
     /// Adds the `count` candidates with the highest estimates, or the lowest if `ascending`.
     pub(super) fn include_top(
         &mut self,
-        (node, cx, window): (&Node, &Context<'_>, u64),
+        (node, cx, window): (&ControlPlane, &Context<'_>, u64),
         candidates: &mut [(u64, &RouteKey)],
         count: usize,
         ascending: bool,
@@ -232,7 +242,7 @@ pub(super) fn count_upstreams(routes: &Routes, key: &RouteKey, all: &[Upstream])
 
 /// Returns the maximum number of endpoints in a node's part. It limits the time that the merging
 /// node spends, however many endpoints and nodes there are.
-pub(super) fn capacity(node: &Node) -> usize {
+pub(super) fn capacity(node: &ControlPlane) -> usize {
     to_usize((to_u64(MERGED_MAX) / node.cluster_size()).clamp(200, 2_000))
 }
 

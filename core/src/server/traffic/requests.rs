@@ -9,7 +9,7 @@ use crate::cluster::api::traffic::{Hop, Request, Requests};
 use crate::proxy::traffic::{Attempt, Trace};
 use crate::routing::{EndpointId, Protocol, Target};
 use crate::server::cluster_query::{ClusterQuery, Context, Parameters, QueryError};
-use crate::server::node::Node;
+use crate::server::control_plane::ControlPlane;
 use serde::Serialize;
 
 /// The query for the latest traces of one endpoint, or of all.
@@ -33,7 +33,7 @@ impl ClusterQuery for FailuresQuery {
         Ok(Self { endpoint: parameters.parse("endpoint")?, limit })
     }
 
-    fn gather_node(&self, node: &Node, cx: &Context<'_>, part: &mut Requests) {
+    fn gather_node(&self, node: &ControlPlane, cx: &Context<'_>, part: &mut Requests) {
         let wanted = self.endpoint.as_ref();
         *part = Requests::newest(node, cx, self.limit, |trace| {
             wanted.is_none() || trace.endpoint.as_ref().map(|key| &key.id) == wanted
@@ -46,7 +46,7 @@ impl ClusterQuery for FailuresQuery {
 
     fn finish(
         &self,
-        _: &Node,
+        _: &ControlPlane,
         _: &Context<'_>,
         part: Requests,
     ) -> Result<impl Serialize, QueryError> {
@@ -67,7 +67,7 @@ impl ClusterQuery for RequestTraceQuery {
         Ok(Self { id: rest.into() })
     }
 
-    fn gather_node(&self, node: &Node, cx: &Context<'_>, part: &mut Requests) {
+    fn gather_node(&self, node: &ControlPlane, cx: &Context<'_>, part: &mut Requests) {
         *part = Requests::newest(node, cx, SAME_ID_MAX, |trace| trace.id == self.id);
     }
 
@@ -77,7 +77,7 @@ impl ClusterQuery for RequestTraceQuery {
 
     fn finish(
         &self,
-        _: &Node,
+        _: &ControlPlane,
         _: &Context<'_>,
         part: Requests,
     ) -> Result<impl Serialize, QueryError> {
@@ -88,7 +88,7 @@ impl ClusterQuery for RequestTraceQuery {
 impl Requests {
     /// Returns up to `limit` of a node's traces that are `wanted`.
     fn newest(
-        node: &Node,
+        node: &ControlPlane,
         cx: &Context<'_>,
         limit: usize,
         wanted: impl Fn(&Trace) -> bool,

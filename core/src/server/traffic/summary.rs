@@ -8,7 +8,7 @@ use crate::basics::varint::to_usize;
 use crate::cluster::api::traffic as api;
 use crate::proxy::traffic::{SortKey, State};
 use crate::server::cluster_query::{ClusterQuery, Context, Parameters, QueryError};
-use crate::server::node::Node;
+use crate::server::control_plane::ControlPlane;
 use serde::Serialize;
 
 /// The query for the cluster's traffic.
@@ -27,7 +27,7 @@ impl ClusterQuery for SummaryQuery {
         Ok(Self { window: parse_window(parameters)?, limit })
     }
 
-    fn gather_node(&self, node: &Node, cx: &Context<'_>, part: &mut TrafficPart) {
+    fn gather_node(&self, node: &ControlPlane, cx: &Context<'_>, part: &mut TrafficPart) {
         let (store, window) = (node.traffic(), self.window);
         part.describe_node(node, |key| cx.tenant().includes(&key.id));
         (part.total, part.series) = store.total(cx.tenant(), cx.now, window);
@@ -51,7 +51,7 @@ impl ClusterQuery for SummaryQuery {
 
     fn finish(
         &self,
-        node: &Node,
+        node: &ControlPlane,
         cx: &Context<'_>,
         part: TrafficPart,
     ) -> Result<impl Serialize, QueryError> {

@@ -11,7 +11,7 @@ use crate::routing::{Protocol, RouteKey, TenantFilter};
 use crate::server::admin::{Request, RequestOrigin, Response};
 use crate::server::check::Decision;
 use crate::server::cluster_query::Context;
-use crate::server::message::ToNode;
+use crate::server::message::ToControlPlane;
 use crate::server::status::entries::TunnelEntry;
 use crate::server::status::report::{StatusReport, WorkerData};
 use crate::server::status::{Paging, Query, ShortcutKind, tunnel_key};
@@ -25,7 +25,7 @@ impl Worker {
         request.received_at = self.unix_time();
         let (now, limits) = (self.clock.now(), &self.config.limits);
         match self.admin_requests.open(now, (self.id, asker), &mut request, limits) {
-            Ok(()) => self.send_to_node(ToNode::AdminRequest(Arc::new(request))),
+            Ok(()) => self.send_to_control_plane(ToControlPlane::AdminRequest(Arc::new(request))),
             Err(reason) => self.deliver_reply(asker, local_response::error_response(reason, "")),
         }
     }
@@ -83,7 +83,7 @@ impl Worker {
         let (node, registry) = (&self.config.node_id, &self.snapshot.registry);
         let cx = Context { now: self.clock.now(), node, request, registry };
         job.gather_worker(self, &cx);
-        self.send_to_node(ToNode::QueryResult(query, job));
+        self.send_to_control_plane(ToControlPlane::QueryResult(query, job));
     }
 
     /// Returns this worker's part of the result of `query`.

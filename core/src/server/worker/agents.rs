@@ -11,7 +11,7 @@ use crate::protocols::rpc;
 use crate::routing::{Protocol, RouteChange, RouteKey, Target};
 use crate::server::admit::{Admission, AdmittedRegistration};
 use crate::server::connection::Role;
-use crate::server::message::ToNode;
+use crate::server::message::ToControlPlane;
 use crate::server::tunnel::agent::AgentConnection;
 
 impl Worker {
@@ -50,13 +50,15 @@ impl Worker {
         self.with_authorizer(|it, cx| it.track_tunnel(cx, conn, &key.id));
         let target = Target::Tunnel { worker: self.id, conn };
         if let Some(declaration) = self.conns.agent(conn).and_then(AgentConnection::declaration) {
-            self.send_to_node(ToNode::AgentDeclared(target, declaration));
+            self.send_to_control_plane(ToControlPlane::AgentDeclared(target, declaration));
         }
         if let Some(holder) = holder {
             return self.add_substitute(conn, key.id, holder);
         }
         self.send_urls(conn, &key);
-        self.send_to_node(ToNode::UpstreamChanged(RouteChange::insert(key, target, 1)));
+        self.send_to_control_plane(ToControlPlane::UpstreamChanged(RouteChange::insert(
+            key, target, 1,
+        )));
         if self.links.node_count() > 1 {
             self.send_node_count(conn);
         }
@@ -85,7 +87,9 @@ impl Worker {
             let now = self.clock.now();
             match self.conns.get_mut(conn).map(|entry| &mut entry.kind) {
                 Some(Kind::Agent(agent)) => agent.mark_suspected(now),
-                Some(_) | None => self.send_to_node(ToNode::ClearSuspicion(target)),
+                Some(_) | None => {
+                    self.send_to_control_plane(ToControlPlane::ClearSuspicion(target))
+                }
             }
             self.conns.mark_dirty(conn);
         }
@@ -129,7 +133,9 @@ impl Worker {
         self.serving_tunnels.remove(&(key.clone(), conn.number()));
         if !self.remove_substitute(conn, reason) {
             let target = Target::Tunnel { worker: self.id, conn };
-            self.send_to_node(ToNode::UpstreamChanged(RouteChange::remove(key, target)));
+            self.send_to_control_plane(ToControlPlane::UpstreamChanged(RouteChange::remove(
+                key, target,
+            )));
         }
     }
 }

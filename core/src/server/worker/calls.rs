@@ -17,7 +17,7 @@ use crate::routing::{
     FailedAttempt, Failure, HEADER, Protocol, RouteKey, Target, Upstream, choose, choose_sticky,
 };
 use crate::server::connection::{Connection, Role};
-use crate::server::message::{CallId, PendingCall, ToNode, ToWorker};
+use crate::server::message::{CallId, PendingCall, ToControlPlane, ToWorker};
 
 impl Worker {
     /// Starts a call, unless it is a client request that exceeds a rate limit. Retries do not count
@@ -32,7 +32,7 @@ impl Worker {
 
     fn report_ejections(&mut self) {
         while let Some(ejection) = self.health.poll() {
-            self.send_to_node(ToNode::Ejection(ejection));
+            self.send_to_control_plane(ToControlPlane::Ejection(ejection));
         }
     }
 
@@ -63,7 +63,7 @@ impl Worker {
             return self.route_resumption(*pending, &refused_at, forwarded);
         }
         if holder.is_some_and(|holder| !self.reroute_lost(holder, &mut pending, node_asked)) {
-            return self.send_to_node(ToNode::FindUpstream(pending));
+            return self.send_to_control_plane(ToControlPlane::FindUpstream(pending));
         }
         let is_healthy = |target| self.links.is_healthy(now, target, &self.loads);
         let ranking = self.health.rank(now, (&pending, forwarded), &self.routes, is_healthy);
@@ -106,7 +106,7 @@ impl Worker {
             found = find(&refused_at);
         }
         if found.is_none() && !node_asked {
-            return self.send_to_node(ToNode::FindUpstream(pending));
+            return self.send_to_control_plane(ToControlPlane::FindUpstream(pending));
         }
         let Some(chosen) = found else { return self.refuse_unrouted(&pending, forwarded) };
         let (has_choice, sticky) = (upstreams.len() > 1, client.is_some());

@@ -11,14 +11,16 @@ use crate::proxy::local_response;
 use crate::routing::{RouteKey, Target};
 use crate::server::check::Check;
 use crate::server::connection::Action;
-use crate::server::message::{ToDriver, ToNode, ToWorker};
+use crate::server::message::{DriverRequest, ToControlPlane, ToWorker};
 
 impl Worker {
     pub(super) fn perform_action(&mut self, conn: ConnId, action: Action) {
         match action {
             Action::RouteCall(sought, token) => self.begin_call(sought, token),
             Action::Check(check) => self.start_check(conn, check),
-            Action::LogLogin(notice) => self.actions.push_back(ToDriver::LogLogin(notice).send()),
+            Action::LogLogin(notice) => {
+                self.actions.push_back(DriverRequest::LogLogin(notice).send())
+            }
             Action::ToCallee(target, call, stream_event) => {
                 self.send_to_callee(target, call, stream_event)
             }
@@ -28,7 +30,7 @@ impl Worker {
             Action::AvoidTarget(target) => self.loads.avoid(self.clock.now(), target),
             Action::MarkBusy(target) => {
                 if self.loads.mark_busy(self.clock.now(), target) {
-                    self.send_to_node(ToNode::TargetBusy(target));
+                    self.send_to_control_plane(ToControlPlane::TargetBusy(target));
                 }
             }
             Action::RequestStarted => self.count_request(self.role(conn)),
@@ -38,7 +40,11 @@ impl Worker {
             }
             Action::AdminRequest(request) => self.start_admin_request((conn, None), *request),
             Action::SyncRequest(bytes) => {
-                self.send_to_node(ToNode::SyncRequest { worker: self.id, conn, bytes });
+                self.send_to_control_plane(ToControlPlane::SyncRequest {
+                    worker: self.id,
+                    conn,
+                    bytes,
+                });
             }
             Action::RegisterAgent(admitted) => self.register_agent(conn, *admitted),
             Action::ConnectTcp(request) => self.connect_tcp(conn, *request),
@@ -49,16 +55,21 @@ impl Worker {
             }
             Action::AgentState(endpoint, state) => {
                 let target = Target::Tunnel { worker: self.id, conn };
-                self.send_to_node(ToNode::AgentState { endpoint, target, state });
+                self.send_to_control_plane(ToControlPlane::AgentState { endpoint, target, state });
             }
             Action::History(report) => self.report_to_history(conn, *report),
-            Action::AgentReturned(key) => self.send_to_node(ToNode::AgentReturned(key)),
+            Action::AgentReturned(key) => {
+                self.send_to_control_plane(ToControlPlane::AgentReturned(key))
+            }
             Action::TunnelUnresponsive => {
-                self.send_to_node(ToNode::SuspectTunnel(Target::Tunnel { worker: self.id, conn }));
+                self.send_to_control_plane(ToControlPlane::SuspectTunnel(Target::Tunnel {
+                    worker: self.id,
+                    conn,
+                }));
             }
             Action::TunnelResponsive => {
                 let target = Target::Tunnel { worker: self.id, conn };
-                self.send_to_node(ToNode::ClearSuspicion(target));
+                self.send_to_control_plane(ToControlPlane::ClearSuspicion(target));
             }
             Action::TunnelRetired => self.retire_tunnel(conn),
             Action::LinkUp(instance) => self.on_link_up(instance),

@@ -8,7 +8,7 @@ use crate::basics::time::Instant;
 use crate::basics::varint::{to_u64, to_usize};
 use crate::interface::host::{Action, Port};
 use crate::server::connection::{Role, ShutdownStep};
-use crate::server::message::ToNode;
+use crate::server::message::ToControlPlane;
 use crate::server::tunnel::agent::AgentConnection;
 
 /// The shutdown state of a worker.
@@ -80,7 +80,7 @@ impl Worker {
         let delay = self.config.drain_delay;
         let last = now + delay.max(self.config.grace_period / 2);
         self.lifecycle = Lifecycle::DrainDelay(now + delay, last);
-        self.send_to_node(ToNode::Draining(self.loads.total()));
+        self.send_to_control_plane(ToControlPlane::Draining(self.loads.total()));
         self.broadcast_shutdown_step(ShutdownStep::Announce);
     }
 
@@ -119,7 +119,7 @@ impl Worker {
             self.ask_to_move(conn);
         }
         if !idle.is_empty() {
-            self.send_to_node(ToNode::AskedToMove(idle));
+            self.send_to_control_plane(ToControlPlane::AskedToMove(idle));
         }
     }
 
@@ -178,7 +178,9 @@ impl Worker {
         // This node relays spliced tunnels without parsing them, so it cannot count their calls.
         // Assume one interrupted call for each, because an idle one would already have been closed.
         let splices = self.conns.iter().filter(|(_, one)| one.connection().role() == Role::Splice);
-        self.send_to_node(ToNode::Closed(self.loads.total() + to_u64(splices.count())));
+        self.send_to_control_plane(ToControlPlane::Closed(
+            self.loads.total() + to_u64(splices.count()),
+        ));
         self.broadcast_shutdown_step(ShutdownStep::CloseTunnels);
     }
 
@@ -198,7 +200,7 @@ impl Worker {
         let is_idle = self.caller_count == 0 && self.unsent_bodies.is_empty() && !self.listening;
         if self.lifecycle == Lifecycle::Draining && is_idle {
             self.lifecycle = Lifecycle::Drained;
-            self.send_to_node(ToNode::WorkerIdle(self.id));
+            self.send_to_control_plane(ToControlPlane::WorkerIdle(self.id));
         } else if matches!(self.lifecycle, Lifecycle::Leaving(_)) && self.conns.is_empty() {
             self.lifecycle = Lifecycle::Stopped;
             self.actions.push_back(Action::Done);

@@ -21,7 +21,7 @@ use crate::protocols::rpc::Identity;
 use crate::routing::{EndpointId, Target};
 use crate::server::admit::AdmittedRegistration;
 use crate::server::connection::Action;
-use crate::server::message::ToNode;
+use crate::server::message::ToControlPlane;
 
 /// What an agent's connection reports to its worker.
 #[derive(Debug)]
@@ -232,7 +232,7 @@ impl Worker {
     }
 
     fn observe(&mut self, observation: Observation) {
-        self.send_to_node(ToNode::History(Box::new(Input::Observed(observation))));
+        self.send_to_control_plane(ToControlPlane::History(Box::new(Input::Observed(observation))));
     }
 }
 

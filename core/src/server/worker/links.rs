@@ -16,7 +16,7 @@ use crate::interface::log_event::{DisconnectReason, LogEvent};
 use crate::protocols::rpc::{self, Reset, StreamEvent};
 use crate::routing::{Loads, Peer, PeerHealth, Peers, Target};
 use crate::server::counters::LinkState;
-use crate::server::message::{CallId, ToNode};
+use crate::server::message::{CallId, ToControlPlane};
 use crate::server::tunnel::outbound::OutboundLink;
 
 /// A worker's view of the other nodes, and its links to them.
@@ -260,7 +260,7 @@ impl Worker {
         let now = self.clock.now();
         let is_new = broken && self.links.avoid(instance, now, &self.config.limits);
         if is_new {
-            self.send_to_node(ToNode::LinkLost(instance));
+            self.send_to_control_plane(ToControlPlane::LinkLost(instance));
         }
         let Some(node) = self.links.node_name(instance) else { return };
         // Log an outage once, not for every retry or on every worker.

@@ -32,7 +32,7 @@ use super::client::{Client, http1::Http1Connection, tcp::TcpConnection};
 use super::config::NodeConfig;
 use super::connection::{Connection, Role};
 use super::counters::Counters;
-use super::message::{CallId, Message, ToNode, ToWorker};
+use super::message::{CallId, Message, ToControlPlane, ToWorker};
 use super::shortcuts::Shortcuts;
 use super::snapshot::Snapshot;
 use super::tunnel::agent::AgentConnection;
@@ -392,7 +392,7 @@ impl Worker {
         self.count_removed(entry);
     }
 
-    fn send_to_node(&mut self, message: ToNode) {
+    fn send_to_control_plane(&mut self, message: ToControlPlane) {
         self.actions.push_back(message.send());
     }
 }

@@ -7,7 +7,7 @@ use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::basics::varint::{to_u64, to_usize};
 use crate::server::connection::Role;
-use crate::server::message::ToNode;
+use crate::server::message::ToControlPlane;
 
 impl Worker {
     /// Sheds clients that have been active since the given time. If there are none, requests the
@@ -17,7 +17,9 @@ impl Worker {
         match (clients.len(), self.active_connections(Role::Agent, since).len()) {
             // Moving the only active connection would just move the load.
             (0, 0 | 1) | (1, 0) => {}
-            (0, _) => self.send_to_node(ToNode::MoveAgents { worker: self.id, since }),
+            (0, _) => {
+                self.send_to_control_plane(ToControlPlane::MoveAgents { worker: self.id, since })
+            }
             _ => self.shed_fraction(&clients),
         }
     }

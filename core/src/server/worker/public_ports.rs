@@ -12,7 +12,7 @@ use crate::cluster::management::{OpenPort, Registry};
 use crate::interface::host::port_change::PortChange;
 use crate::routing::{EndpointId, Protocol};
 use crate::server::config::NodeConfig;
-use crate::server::message::{EnforcedVersion, ToNode};
+use crate::server::message::{EnforcedVersion, ToControlPlane};
 
 /// The changes that a worker's driver has yet to make, and those that have failed.
 #[derive(Debug)]
@@ -96,7 +96,7 @@ impl PublicPorts {
     }
 
     /// Returns the next message for the control plane, once the driver has made all changes.
-    pub(super) fn poll_report(&mut self) -> Option<ToNode> {
+    pub(super) fn poll_report(&mut self) -> Option<ToControlPlane> {
         if self.outstanding > 0 || !self.changes.is_empty() {
             return None;
         }
@@ -105,9 +105,12 @@ impl PublicPorts {
             for ((number, _), cause) in self.failures.iter() {
                 all.entry(cause.clone()).or_default().insert(*number);
             }
-            return Some(ToNode::PortFailures(self.worker, all));
+            return Some(ToControlPlane::PortFailures(self.worker, all));
         }
-        Some(ToNode::Enforced(self.worker, EnforcedVersion::Objects(self.unacknowledged.take()?)))
+        Some(ToControlPlane::Enforced(
+            self.worker,
+            EnforcedVersion::Objects(self.unacknowledged.take()?),
+        ))
     }
 
     pub(super) const fn deadline(&self) -> Option<Instant> {

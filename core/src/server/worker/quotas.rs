@@ -11,7 +11,7 @@ use crate::interface::log_event::LogEvent;
 use crate::routing::RouteKey;
 use crate::server::admit::OVERFLOW_CONNECTIONS;
 use crate::server::check::Decision;
-use crate::server::message::ToNode;
+use crate::server::message::ToControlPlane;
 
 impl Worker {
     /// Asks the control plane to check a new connection against the per-address connection quota,
@@ -23,7 +23,7 @@ impl Worker {
         }
         let claims = Vec::from([claim]);
         let request = QuotaRequest::Reserve { worker: self.id, conn, route: None, claims };
-        self.send_to_node(ToNode::Quota(request));
+        self.send_to_control_plane(ToControlPlane::Quota(request));
     }
 
     /// Asks the control plane to reserve quota for a new tunnel.
@@ -31,14 +31,17 @@ impl Worker {
         if let Some(entry) = self.conns.get_mut(conn) {
             entry.quota_state = QuotaState::Counted;
             let request = QuotaRequest::Reserve { worker: self.id, conn, route: Some(key), claims };
-            self.send_to_node(ToNode::Quota(request));
+            self.send_to_control_plane(ToControlPlane::Quota(request));
         }
     }
 
     /// Releases the quota that a closed connection had reserved, if any.
     pub(super) fn release_quota(&mut self, conn: ConnId, quota_state: QuotaState) {
         if quota_state != QuotaState::Uncounted {
-            self.send_to_node(ToNode::Quota(QuotaRequest::Release { worker: self.id, conn }));
+            self.send_to_control_plane(ToControlPlane::Quota(QuotaRequest::Release {
+                worker: self.id,
+                conn,
+            }));
         }
     }
 

@@ -9,7 +9,7 @@ use crate::basics::sorted_map::SortedMap;
 use crate::proxy::call::Call;
 use crate::routing::EndpointId;
 use crate::server::check::Decision;
-use crate::server::message::{CallId, PendingCall, ToNode};
+use crate::server::message::{CallId, PendingCall, ToControlPlane};
 
 /// The requests that wait for a receipt, by rate limit and in the order of their arrival.
 #[derive(Default, Debug)]
@@ -144,7 +144,7 @@ impl Worker {
     /// Sends pending rate limit usage to the control plane.
     pub(super) fn report_usage(&mut self) {
         if let Some(usage) = self.rate_limits.take_updates() {
-            self.send_to_node(ToNode::RateUsage(self.id, usage));
+            self.send_to_control_plane(ToControlPlane::RateUsage(self.id, usage));
         }
     }
 }

@@ -17,7 +17,7 @@ use crate::routing::{
 };
 use crate::server::admit::AdmittedRegistration;
 use crate::server::connection::{Connection as _, Role};
-use crate::server::message::{PendingCall, ToNode, ToWorker};
+use crate::server::message::{PendingCall, ToControlPlane, ToWorker};
 use crate::server::shortcuts::{AGENT_ADDRESS, Action, splice::SpliceHalf};
 
 impl Worker {
@@ -48,7 +48,11 @@ impl Worker {
         self.shortcuts.open.insert(conn, shortcut.clone());
         self.events.push(event::Event::ShortcutOpened { shortcut });
         let target = Target::Tunnel { worker: self.id, conn };
-        self.send_to_node(ToNode::Shortcut { endpoint, target, bypassed_node: Some(holder) });
+        self.send_to_control_plane(ToControlPlane::Shortcut {
+            endpoint,
+            target,
+            bypassed_node: Some(holder),
+        });
     }
 
     /// Stops using the tunnel `conn` as a substitute. Returns `false` if it is a regular tunnel.
@@ -57,7 +61,11 @@ impl Worker {
         let (endpoint, target) =
             (shortcut.endpoint.clone(), Target::Tunnel { worker: self.id, conn });
         self.events.push(event::Event::ShortcutClosed { shortcut, reason });
-        self.send_to_node(ToNode::Shortcut { endpoint, target, bypassed_node: None });
+        self.send_to_control_plane(ToControlPlane::Shortcut {
+            endpoint,
+            target,
+            bypassed_node: None,
+        });
         true
     }
 

@@ -38,7 +38,7 @@ impl Worker {
     /// Acknowledges the registry and reports failures, unless the driver is still opening ports.
     pub(super) fn report_ports(&mut self) {
         while let Some(message) = self.public_ports.poll_report() {
-            self.send_to_node(message);
+            self.send_to_control_plane(message);
         }
     }
 

@@ -7,7 +7,7 @@ use crate::proxy::call::Outcome;
 use crate::proxy::traffic::Sample;
 use crate::routing::Target;
 use crate::server::connection::Role;
-use crate::server::message::ToNode;
+use crate::server::message::ToControlPlane;
 
 impl Worker {
     /// Counts the end of a client request.
@@ -23,7 +23,7 @@ impl Worker {
             }
         }
         if let Some(batch) = self.traffic_meter.add(self.clock.now(), sample) {
-            self.send_to_node(ToNode::Traffic(batch));
+            self.send_to_control_plane(ToControlPlane::Traffic(batch));
         }
     }
 
@@ -66,7 +66,7 @@ impl Worker {
         let (now, slow) = (self.clock.now(), self.config.slow_request);
         let has_calls = self.counters.requests.in_flight > 0;
         let mut send = |batch: Option<_>| {
-            self.actions.extend(batch.map(|batch| ToNode::Traffic(batch).send()));
+            self.actions.extend(batch.map(|batch| ToControlPlane::Traffic(batch).send()));
         };
         if has_calls {
             let clients =

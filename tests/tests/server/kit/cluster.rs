@@ -4,7 +4,7 @@ use super::{Agent, At, Rig};
 use pico_core::head::RequestHead;
 use pico_core::host::{Address, Port};
 use pico_core::id::{InstanceId, StreamId, WorkerId};
-use pico_core::internal::server::{ToNode, ToWorker};
+use pico_core::internal::server::{ToControlPlane, ToWorker};
 use pico_core::node::{Message, Worker};
 use pico_core::routing::{Change, Peer, PeerHealth, Peers, Target, Upstream};
 use pico_core::rpc::StreamEvent;
@@ -119,8 +119,10 @@ impl Cluster {
     fn put(&mut self, node: usize, endpoint: &str, to: InstanceId, weight: u32) {
         let upstream = Upstream { place: Target::Node(to), weight };
         let change = Change::Put(endpoint.parse().unwrap(), upstream);
-        self.nodes[node]
-            .write_to(Address::Node, Message::Node(ToNode::UpstreamChanged(change.into())));
+        self.nodes[node].write_to(
+            Address::Node,
+            Message::ControlPlane(ToControlPlane::UpstreamChanged(change.into())),
+        );
     }
 
     /// Connects an agent to a node without adding routes at the other nodes. Returns the agent's

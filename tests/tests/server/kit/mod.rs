@@ -22,7 +22,7 @@ use pico_core::id::{ConnId, ConnIds, InstanceId, Side, WorkerId};
 use pico_core::internal::admin::Renderer;
 use pico_core::internal::management::{CredentialCheck, is_credential};
 use pico_core::internal::revocations::Index;
-use pico_core::internal::server::{ToNode, ToVerifier, ToWorker};
+use pico_core::internal::server::{ToControlPlane, ToVerifier, ToWorker};
 use pico_core::internal::{Principal, Role};
 use pico_core::log_event::LogEvent;
 use pico_core::node::{
@@ -458,7 +458,9 @@ impl Rig {
                 }
             },
             Action::Letter { to, letter: mail } => {
-                if let (Address::Node, Message::Node(ToNode::LinkLost(instance))) = (to, &mail) {
+                if let (Address::Node, Message::ControlPlane(ToControlPlane::LinkLost(instance))) =
+                    (to, &mail)
+                {
                     self.lost.push(*instance);
                 }
                 self.messages.push_back((to, mail));

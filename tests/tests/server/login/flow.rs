@@ -3,7 +3,7 @@
 use super::kit::{APP, BINDING, CUSTOM, NAVIGATE, SECRET, SESSION, WIKI, World};
 use super::kit::{ann, rules, settings_with, user};
 use pico_core::internal::login::{Failure, Identity, Keys};
-use pico_core::internal::server::ToNode;
+use pico_core::internal::server::ToControlPlane;
 use pico_core::log_event::LogEvent;
 use pico_core::node::DriverRequest;
 use pico_core::routing::PublicUrl;
@@ -227,7 +227,7 @@ fn provider_that_is_down_delays_only_a_bounded_number_of_callbacks() {
 
     let mut undiscovered = settings_with(&[SECRET]);
     undiscovered.provider = None;
-    world.tell_nodes(&ToNode::Login(Arc::new(undiscovered)));
+    world.tell_nodes(&ToControlPlane::Login(Arc::new(undiscovered)));
     assert_eq!(world.navigate("https://app.example.org/").status(), 503);
     world.call("GET https://wiki.example.com/", "");
 }
@@ -286,7 +286,7 @@ fn cookie_of_a_user_with_many_groups_stays_small_and_keeps_those_of_the_rule() {
 
     // One more login finds the group that the first one has dropped. A second one would not help.
     for (group, is_member) in [(bob.groups[7].clone(), true), ("other".into(), false)] {
-        world.tell_nodes(&ToNode::Rules(rules(&[&format!("group:{group}")])));
+        world.tell_nodes(&ToControlPlane::Rules(rules(&[&format!("group:{group}")])));
         let start = world.navigate("https://app.example.com/");
         world.finish(&start, &bob);
         if is_member {

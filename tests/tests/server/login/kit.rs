@@ -9,7 +9,7 @@ use pico_core::head::RequestHead;
 use pico_core::host::{Action, Address, Input, Port};
 use pico_core::id::StreamId;
 use pico_core::internal::login::{self, AllowList, CodeExchange, Failure, Identity};
-use pico_core::internal::server::ToNode;
+use pico_core::internal::server::ToControlPlane;
 use pico_core::node::{DriverRequest, Message, NodeConfig};
 use pico_core::routing::{Hosts, PublicUrl};
 use pico_core::server::Settings;
@@ -98,9 +98,9 @@ impl World {
         }
     }
 
-    pub(super) fn tell_nodes(&mut self, message: &ToNode) {
+    pub(super) fn tell_nodes(&mut self, message: &ToControlPlane) {
         for node in &mut self.cluster.nodes {
-            node.write_to(Address::Node, Message::Node(message.clone()));
+            node.write_to(Address::Node, Message::ControlPlane(message.clone()));
         }
         self.cluster.settle();
     }

@@ -11,7 +11,7 @@ use pico_core::auth::{EndpointPattern, Grant, Revocation, Revoked, TokenName};
 use pico_core::endpoints::{Access, EndpointRule, EndpointRules, Users};
 use pico_core::host::{ConnectionInfo, Port};
 use pico_core::http2::PREFACE;
-use pico_core::internal::server::ToNode;
+use pico_core::internal::server::ToControlPlane;
 use pico_core::routing::Hosts;
 use pico_core::rpc::StreamEvent;
 use std::sync::Arc;
@@ -48,7 +48,7 @@ fn session_opens_no_other_host_or_endpoint() {
     world.log_in(CUSTOM, &ann());
     let mut hosts = Hosts::default();
     hosts.add(CUSTOM, &"dev".parse().unwrap()).unwrap();
-    world.tell_nodes(&ToNode::Rules(EndpointRules::new(Vec::new(), hosts).rules()));
+    world.tell_nodes(&ToControlPlane::Rules(EndpointRules::new(Vec::new(), hosts).rules()));
     assert!(world.call(&format!("GET https://{CUSTOM}/"), "").values("identity").is_empty());
 }
 
@@ -263,7 +263,7 @@ fn http2_streams_find_the_session_among_split_cookies_and_end_separately() {
         world.cluster.respond(call.agent, call.stream, &[], false);
         call
     });
-    world.tell_nodes(&ToNode::Rules(rules(&["bob@example.com"])));
+    world.tell_nodes(&ToControlPlane::Rules(rules(&["bob@example.com"])));
     assert_eq!(world.cluster.nodes[0].calls(), 1);
     let resets = calls.map(|call| {
         let heard = world.cluster.heard(call.agent, call.stream);
@@ -298,7 +298,7 @@ fn removal_from_the_list_ends_only_the_access_of_that_user() {
     let other = world.open_websocket(APP);
     world.log_in(APP, &ann());
     let sockets = [world.open_websocket(APP), world.open_websocket(APP)];
-    world.tell_nodes(&ToNode::Rules(rules(&["bob@example.com"])));
+    world.tell_nodes(&ToControlPlane::Rules(rules(&["bob@example.com"])));
     assert!(world.is_open(&other) && !sockets.iter().any(|it| world.is_open(it)));
     assert_eq!(world.ask(GET, "").status(), 403);
 }
@@ -318,7 +318,7 @@ fn rule_that_replaces_the_login_with_other_credentials_closes_websockets() {
         let socket = world.open_websocket(APP);
         let old = rules(&["ann@example.com"]).of(&"app".parse().unwrap()).unwrap().clone();
         let new = access.map(|access| EndpointRule { access, ..old.into() }).into_iter().collect();
-        world.tell_nodes(&ToNode::Rules(EndpointRules::new(new, Hosts::default()).rules()));
+        world.tell_nodes(&ToControlPlane::Rules(EndpointRules::new(new, Hosts::default()).rules()));
         assert_eq!(world.is_open(&socket), stays_open, "{case}");
     }
 }
@@ -363,7 +363,7 @@ fn revocation_ends_earlier_sessions_and_their_websockets_on_all_nodes() {
         world.log_in(APP, &ann);
         let sockets = [world.open_websocket(APP), world.open_websocket(APP)];
         let revocation = Revocation { of, name, at: START.try_into().unwrap(), until: u32::MAX };
-        world.tell_nodes(&ToNode::Revoked(revocation.clone()));
+        world.tell_nodes(&ToControlPlane::Revoked(revocation.clone()));
         assert!(sockets.iter().all(|it| world.is_open(it) != applies), "{revocation:?}");
         if applies {
             assert_eq!([(); 2].map(|()| world.ask(GET, "").status()), [401, 401]);
@@ -381,11 +381,11 @@ fn session_lasts_through_a_rotation_until_its_key_is_removed() {
     const NEW: &str = "the second client secret";
     let mut world = logged_in();
     let socket = world.open_websocket(APP);
-    world.tell_nodes(&ToNode::Login(Arc::new(settings_with(&[NEW, SECRET]))));
+    world.tell_nodes(&ToControlPlane::Login(Arc::new(settings_with(&[NEW, SECRET]))));
     world.call(GET, "");
     world.log_in(WIKI, &ann());
     assert!(world.is_open(&socket));
-    world.tell_nodes(&ToNode::Login(Arc::new(settings_with(&[NEW]))));
+    world.tell_nodes(&ToControlPlane::Login(Arc::new(settings_with(&[NEW]))));
     assert!(!world.is_open(&socket));
     assert_eq!(world.ask(GET, "").status(), 401);
     world.call("GET https://wiki.example.com/", "");

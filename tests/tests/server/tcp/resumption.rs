@@ -5,7 +5,7 @@ use crate::server::kit::{Agent, At, Cluster, Rig, data};
 use pico_core::auth::{Revocation, Revoked, TokenName};
 use pico_core::host::{Address, Port};
 use pico_core::id::StreamId;
-use pico_core::internal::server::ToNode;
+use pico_core::internal::server::ToControlPlane;
 use pico_core::log_event::LogEvent;
 use pico_core::node::Message;
 use pico_core::quotas::{Quota, Quotas};
@@ -126,7 +126,10 @@ fn each_end_learns_why_its_call_has_ended() {
         match code {
             "no_upstream" => c.nodes[1].lose(c.agents[0].1.at),
             "forbidden" => {
-                c.nodes[1].write_to(Address::Node, Message::Node(ToNode::Revoked(disconnect)));
+                c.nodes[1].write_to(
+                    Address::Node,
+                    Message::ControlPlane(ToControlPlane::Revoked(disconnect)),
+                );
             }
             _ => c.cut(0),
         }

@@ -15,7 +15,7 @@ use crate::sys::thread::spawn;
 use crate::transport::tls::ManagedCertificate;
 use pico_core::internal::acme::{ChallengeType, ExternalAccount, Input, Manager, Options};
 use pico_core::internal::certificates::{AcmeClient, Action, Names, ToAcme};
-use pico_core::internal::server::ToNode;
+use pico_core::internal::server::ToControlPlane;
 use pico_core::node::{ControlPlane, Message};
 use pico_core::{Machine as _, Seed};
 use std::collections::BTreeMap;
@@ -123,8 +123,8 @@ impl Client {
     fn perform_actions(&mut self) {
         while let Some(action) = self.machine.poll() {
             match action {
-                Action::ToNode(update) => {
-                    self.outputs.mailboxes.to_node(ToNode::Certificates(update))
+                Action::ToControlPlane(update) => {
+                    self.outputs.mailboxes.to_control_plane(ToControlPlane::Certificates(update))
                 }
                 Action::Request(id, request) => {
                     let requests = Arc::clone(&self.requests);

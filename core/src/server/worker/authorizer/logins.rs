@@ -15,7 +15,7 @@ use crate::server::login::flow::{Attempt, Flow, Outcome};
 use crate::server::login::session::Session;
 use crate::server::login::site::Site;
 use crate::server::login::{Error, Failure};
-use crate::server::message::ToDriver;
+use crate::server::message::DriverRequest;
 use crate::server::snapshot::Snapshot;
 
 /// The state that a worker keeps for logins. A restart loses only the codes being redeemed.
@@ -115,7 +115,7 @@ impl Authorizer {
         }
         let deadline = cx.now + REDEEM_TIMEOUT;
         self.logins.pending.insert(redemption.id, Pending { request, attempt, share, deadline });
-        cx.actions.push_back(ToDriver::RedeemCode(Box::new(redemption)).send());
+        cx.actions.push_back(DriverRequest::RedeemCode(Box::new(redemption)).send());
         None
     }
 
@@ -180,7 +180,7 @@ impl Authorizer {
         };
         let result = step(&mut flow, &self.revoked);
         if let Some(notice) = flow.log_event {
-            cx.actions.push_back(ToDriver::LogLogin(Box::new(notice)).send());
+            cx.actions.push_back(DriverRequest::LogLogin(Box::new(notice)).send());
         }
         Some(result)
     }

@@ -27,7 +27,7 @@ use crate::server::access::Access;
 use crate::server::check::Decision;
 use crate::server::config::NodeConfig;
 use crate::server::connection::Connection;
-use crate::server::message::{Message, ToDriver, ToNode, ToVerifier};
+use crate::server::message::{DriverRequest, Message, ToControlPlane, ToVerifier};
 use crate::server::snapshot::Snapshot;
 use crate::server::tunnel::agent::AgentConnection;
 use future_dated::FutureDatedTokens;
@@ -72,7 +72,7 @@ impl Context<'_> {
         self.unix_time.map_or(0, UnixTime::as_unix)
     }
 
-    fn send_to_node(&mut self, message: ToNode) {
+    fn send_to_control_plane(&mut self, message: ToControlPlane) {
         self.actions.push_back(message.send());
     }
 
@@ -136,7 +136,7 @@ impl Authorizer {
                 cx.deliver_decision(request.0, &Decision::Password(request.1, result));
             }
             CheckStatus::Waiting(check) => {
-                cx.actions.extend(check.map(|it| ToDriver::CheckPassword(it).send()));
+                cx.actions.extend(check.map(|it| DriverRequest::CheckPassword(it).send()));
             }
         }
     }

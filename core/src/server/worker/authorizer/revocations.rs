@@ -9,7 +9,7 @@ use crate::access::auth::index::{Change, Update};
 use crate::access::auth::{Revocation, Revoked, TokenName};
 use crate::server::access::Access;
 use crate::server::connection::Connection;
-use crate::server::message::{EnforcedVersion, ToNode};
+use crate::server::message::{EnforcedVersion, ToControlPlane};
 use crate::server::tunnel::agent::AgentConnection;
 use crate::server::worker::connections::Connections;
 
@@ -39,7 +39,10 @@ impl Authorizer {
                 Change::Remove(_) => self.revoked.apply(change),
             }
         }
-        cx.send_to_node(ToNode::Enforced(cx.worker, EnforcedVersion::Revocations(update.serial)));
+        cx.send_to_control_plane(ToControlPlane::Enforced(
+            cx.worker,
+            EnforcedVersion::Revocations(update.serial),
+        ));
     }
 
     /// Closes the tunnels and aborts the calls that a revocation applies to.
@@ -61,7 +64,7 @@ impl Authorizer {
             cx.with_connection(conn, |connection, now| connection.on_revocation(now, applied));
         }
         if extended != *new {
-            cx.send_to_node(ToNode::Revoked(extended));
+            cx.send_to_control_plane(ToControlPlane::Revoked(extended));
         }
     }
 

@@ -13,7 +13,7 @@ use crate::interface::host::Port;
 use crate::routing::EndpointId;
 use crate::server::access::Withdrawal;
 use crate::server::connection::Connection as _;
-use crate::server::message::ToNode;
+use crate::server::message::ToControlPlane;
 use crate::server::tunnel::agent::AgentConnection;
 
 impl Authorizer {
@@ -22,7 +22,9 @@ impl Authorizer {
         let Some(id) = holder.tenant().and(holder.grant.id.as_ref()) else { return };
         self.holders.credentials.insert(conn);
         if self.reported.insert(id.clone()) {
-            cx.actions.extend(holder.credential_key().map(|it| ToNode::CredentialUsed(it).send()));
+            cx.actions.extend(
+                holder.credential_key().map(|it| ToControlPlane::CredentialUsed(it).send()),
+            );
         }
     }
 
@@ -39,7 +41,7 @@ impl Authorizer {
                 self.verify_connection_again(cx, conn);
             }
         }
-        cx.send_to_node(ToNode::CredentialsInUse(keys));
+        cx.send_to_control_plane(ToControlPlane::CredentialsInUse(keys));
     }
 
     /// Enforces the removals of access since the registry `before`.
@@ -155,7 +157,7 @@ impl Authorizer {
                 let lasts = seconds(grant.lasts.as_secs().saturating_add(2 * CLOCK_SKEW));
                 let revocation =
                     Revocation::with_duration(Revoked::Token, id, seconds(deleted), lasts);
-                cx.actions.push_back(ToNode::Revoked(revocation).send());
+                cx.actions.push_back(ToControlPlane::Revoked(revocation).send());
             }
         }
     }

@@ -1,7 +1,7 @@
 //! Dispatches the requests of the admin API, and connects its queries to the workers and the
 //! cluster.
 
-use super::Node;
+use super::ControlPlane;
 use super::peer_request::Purpose;
 use crate::basics::machine::Machine as _;
 use crate::basics::prelude::*;
@@ -12,7 +12,7 @@ use crate::server::admin::{Operation, Request, RequestId, Response};
 use crate::server::cluster_query::{Context, Job};
 use crate::server::message::ToWorker;
 
-impl Node {
+impl ControlPlane {
     pub(super) fn handle_admin_request(&mut self, request: Arc<Request>) {
         if self.has_lost_access(&request) {
             return self.respond(request.id, Response::Error(Reason::Unauthenticated));

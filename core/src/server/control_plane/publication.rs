@@ -1,19 +1,19 @@
 //! Sends the node's configuration, routes and revocations to the parts that enforce them.
 
-use super::{Lifecycle, Node};
+use super::{ControlPlane, Lifecycle};
 use crate::basics::prelude::*;
 use crate::server::acme_client::ToAcme;
-use crate::server::message::{ToDriver, ToVerifier, ToWorker};
+use crate::server::message::{DriverRequest, ToVerifier, ToWorker};
 use crate::server::snapshot::Snapshot;
 
-impl Node {
+impl ControlPlane {
     /// Changes the configuration, and sends the new snapshot to all parts of the node.
     pub(super) fn publish(&mut self, change: impl FnOnce(&mut Snapshot)) {
         let before = Arc::clone(&self.snapshot);
         change(Arc::make_mut(&mut self.snapshot));
         let snapshot = Arc::clone(&self.snapshot);
         self.broadcast(&ToWorker::Snapshot(Arc::clone(&snapshot)));
-        self.actions.push_back(ToDriver::PassthroughRules(Arc::clone(&snapshot)).send());
+        self.actions.push_back(DriverRequest::PassthroughRules(Arc::clone(&snapshot)).send());
         // Each message makes the ACME client visit all certificates.
         if snapshot.registry.serial == before.registry.serial
             || snapshot.changes_certificate_names(&before)

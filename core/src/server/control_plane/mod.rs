@@ -51,7 +51,7 @@ use super::admin::queries::{self, Queries};
 use super::config::NodeConfig;
 use super::directory_entry::DirectoryEntry;
 use super::management::{LastUse, Management};
-use super::message::{Message, ToNode, ToWorker};
+use super::message::{Message, ToControlPlane, ToWorker};
 use super::snapshot::Snapshot;
 use crate::access::quotas::Quota;
 use crate::basics::id::{ConnId, InstanceId, WorkerId};
@@ -91,7 +91,7 @@ use revocations::{Input as RevocationsInput, Revocations};
 /// Its address is [`Address::Node`](crate::host::Address::Node). The [module](crate::node)
 /// describes how to run it.
 #[derive(Debug)]
-pub struct Node {
+pub struct ControlPlane {
     workers: u16,
     snapshot: Arc<Snapshot>,
     /// For metrics: when a certificate's renewal is overdue, by port name.
@@ -144,7 +144,7 @@ pub struct Node {
     config: Arc<NodeConfig>,
 }
 
-impl Node {
+impl ControlPlane {
     /// Creates the control plane, which starts to join its cluster when it is first polled.
     pub fn new(now: Instant, config: &NodeConfig, seed: &Seed) -> Self {
         let workers = config.workers;
@@ -208,10 +208,10 @@ impl Node {
         if let Some(stored) = &config.storage {
             node.records.enable_storage();
             node.handle(now, Input::Wall(stored.now));
-            node.receive(now, ToNode::Restore(stored.records.to_vec()));
+            node.receive(now, ToControlPlane::Restore(stored.records.to_vec()));
             node.publish_registry();
             for revocation in &stored.revocations {
-                node.receive(now, ToNode::Revoked(revocation.clone()));
+                node.receive(now, ToControlPlane::Revoked(revocation.clone()));
             }
         }
         if node.cluster.is_none() {
@@ -252,15 +252,15 @@ impl Node {
         self.workers
     }
 
-    fn receive(&mut self, now: Instant, message: ToNode) {
+    fn receive(&mut self, now: Instant, message: ToControlPlane) {
         match message {
-            ToNode::UpstreamChanged(change) => {
+            ToControlPlane::UpstreamChanged(change) => {
                 self.on_upstream(&change, Self::on_local_upstream_changed)
             }
-            ToNode::AgentDeclared(target, declaration) => {
+            ToControlPlane::AgentDeclared(target, declaration) => {
                 self.precedence.declare(target, declaration)
             }
-            ToNode::Shortcut { endpoint, target, bypassed_node } => {
+            ToControlPlane::Shortcut { endpoint, target, bypassed_node } => {
                 let endpoint = RouteKey::http(endpoint);
                 self.forget_health(&endpoint, target);
                 self.routes.set_shortcut(endpoint.clone(), target, bypassed_node);
@@ -268,89 +268,103 @@ impl Node {
                 self.clear_suspicion(target);
                 self.has_route_changes = true;
             }
-            ToNode::AgentState { endpoint, target, state } => {
+            ToControlPlane::AgentState { endpoint, target, state } => {
                 self.on_agent_state(&endpoint, target, state);
             }
-            ToNode::Ejection(ejection) => self.record_ejection(ejection),
-            ToNode::LinkLost(instance) => {
+            ToControlPlane::Ejection(ejection) => self.record_ejection(ejection),
+            ToControlPlane::LinkLost(instance) => {
                 self.send_to_gossip(gossip::Input::LinkLost(instance));
                 self.broadcast(&ToWorker::LinkLost(instance));
             }
-            ToNode::SyncRequest { worker, conn, bytes } => {
+            ToControlPlane::SyncRequest { worker, conn, bytes } => {
                 self.on_sync_request(worker, conn, bytes);
             }
-            ToNode::AdminRequest(request) => self.admit_admin_request(request),
-            ToNode::QueryResult(id, job) => {
+            ToControlPlane::AdminRequest(request) => self.admit_admin_request(request),
+            ToControlPlane::QueryResult(id, job) => {
                 self.send_to_queries(queries::Input::WorkerPart(id, job))
             }
-            ToNode::CertificateRenewal(port, 0) => _ = self.renewal_deadlines.remove(port),
-            ToNode::CertificateRenewal(port, at) => _ = self.renewal_deadlines.insert(port, at),
-            ToNode::Certificates(update) => self.update_certificates(update),
-            ToNode::DomainLookedUp(id, answer) => self.finish_domain_lookup(id, &answer),
+            ToControlPlane::CertificateRenewal(port, 0) => _ = self.renewal_deadlines.remove(port),
+            ToControlPlane::CertificateRenewal(port, at) => {
+                _ = self.renewal_deadlines.insert(port, at)
+            }
+            ToControlPlane::Certificates(update) => self.update_certificates(update),
+            ToControlPlane::DomainLookedUp(id, answer) => self.finish_domain_lookup(id, &answer),
             // Programs that use the released API send the same rules once per worker.
-            ToNode::Rules(rules) if Arc::ptr_eq(&rules, &self.snapshot.file_rules) => {}
-            ToNode::Rules(rules) => {
+            ToControlPlane::Rules(rules) if Arc::ptr_eq(&rules, &self.snapshot.file_rules) => {}
+            ToControlPlane::Rules(rules) => {
                 self.publish(|snapshot| snapshot.set_file_rules(rules));
                 self.update_all_precedence();
             }
-            ToNode::ErrorPage(page) => self.publish(|snapshot| snapshot.error_page = page),
-            ToNode::Login(login) => self.publish(|snapshot| snapshot.login = Some(login)),
-            ToNode::ConfigDigest(key, digest) => _ = self.config_digests.insert(key, digest),
-            ToNode::Drain => self.drain(),
-            ToNode::Draining(calls) => {
+            ToControlPlane::ErrorPage(page) => self.publish(|snapshot| snapshot.error_page = page),
+            ToControlPlane::Login(login) => self.publish(|snapshot| snapshot.login = Some(login)),
+            ToControlPlane::ConfigDigest(key, digest) => {
+                _ = self.config_digests.insert(key, digest)
+            }
+            ToControlPlane::Drain => self.drain(),
+            ToControlPlane::Draining(calls) => {
                 let total = self.lifecycle.count_calls(calls).map(to_usize);
                 self.actions.extend(total.map(|calls| Action::Note(LogEvent::Draining { calls })));
             }
-            ToNode::AgentReturned(endpoint) => {
+            ToControlPlane::AgentReturned(endpoint) => {
                 if let Some(evacuation) = &mut self.evacuation {
                     evacuation.on_agent_returned(now, &self.routes, endpoint);
                 }
             }
-            ToNode::WorkerIdle(worker) => {
+            ToControlPlane::WorkerIdle(worker) => {
                 if self.lifecycle.on_worker_idle(worker) {
                     self.close_all();
                 }
             }
-            ToNode::Closed(cut) => {
+            ToControlPlane::Closed(cut) => {
                 self.lifecycle
                     .on_worker_closed(cut)
                     .into_iter()
                     .for_each(|all| self.leave_cluster(all));
             }
-            ToNode::FindUpstream(call) => self.find_upstream(call),
-            ToNode::SuspectTunnel(target) => self.suspect_tunnel(target),
-            ToNode::ClearSuspicion(target) => {
+            ToControlPlane::FindUpstream(call) => self.find_upstream(call),
+            ToControlPlane::SuspectTunnel(target) => self.suspect_tunnel(target),
+            ToControlPlane::ClearSuspicion(target) => {
                 self.clear_suspicion(target);
                 self.resolve_deferred_claims();
             }
-            ToNode::TargetBusy(target) => self.broadcast(&ToWorker::TargetBusy(target)),
-            ToNode::AskedToMove(endpoints) => self.move_retries.extend(now, endpoints),
-            ToNode::MoveAgents { worker, since } => {
+            ToControlPlane::TargetBusy(target) => self.broadcast(&ToWorker::TargetBusy(target)),
+            ToControlPlane::AskedToMove(endpoints) => self.move_retries.extend(now, endpoints),
+            ToControlPlane::MoveAgents { worker, since } => {
                 if now >= self.move_agents_after {
                     self.move_agents_after = now + MOVE_AGENTS_INTERVAL;
                     self.send_to_worker(worker, ToWorker::MoveAgents(since));
                 }
             }
-            ToNode::Revoked(extension) => {
+            ToControlPlane::Revoked(extension) => {
                 self.confirmations.extend(&extension);
                 self.send_to_revocations(RevocationsInput::Import(extension));
             }
-            ToNode::PortFailures(worker, failures) => self.on_port_failures(worker, failures),
-            ToNode::Enforced(worker, enforced) => self.confirmations.acknowledge(worker, enforced),
-            ToNode::TrustedIssuers(all) => self.send_to_revocations(RevocationsInput::Issuers(all)),
-            ToNode::CredentialUsed(key) => self.credential_last_use.on_used(now, key),
-            ToNode::CredentialsInUse(keys) => self.credential_last_use.on_in_use(now, keys),
-            ToNode::ClusterKeys(keys) => {
+            ToControlPlane::PortFailures(worker, failures) => {
+                self.on_port_failures(worker, failures)
+            }
+            ToControlPlane::Enforced(worker, enforced) => {
+                self.confirmations.acknowledge(worker, enforced)
+            }
+            ToControlPlane::TrustedIssuers(all) => {
+                self.send_to_revocations(RevocationsInput::Issuers(all))
+            }
+            ToControlPlane::CredentialUsed(key) => self.credential_last_use.on_used(now, key),
+            ToControlPlane::CredentialsInUse(keys) => self.credential_last_use.on_in_use(now, keys),
+            ToControlPlane::ClusterKeys(keys) => {
                 if let Some(cluster) = &mut self.cluster {
                     cluster.gossip.set_keys(keys);
                 }
             }
-            ToNode::Restore(records) => self.send_to_records(records::Input::Restore(records)),
-            ToNode::Stored(success) => self.send_to_records(records::Input::Stored(success)),
-            ToNode::History(input) => self.send_to_history(*input),
-            ToNode::Traffic(batch) => self.count_traffic(now, batch),
-            ToNode::Quota(request) => self.handle_quota_request(now, request),
-            ToNode::RateUsage(worker, usage) => {
+            ToControlPlane::Restore(records) => {
+                self.send_to_records(records::Input::Restore(records))
+            }
+            ToControlPlane::Stored(success) => {
+                self.send_to_records(records::Input::Stored(success))
+            }
+            ToControlPlane::History(input) => self.send_to_history(*input),
+            ToControlPlane::Traffic(batch) => self.count_traffic(now, batch),
+            ToControlPlane::Quota(request) => self.handle_quota_request(now, request),
+            ToControlPlane::RateUsage(worker, usage) => {
                 let receipts = self.count_rate_usage(now, usage);
                 self.send_to_worker(worker, ToWorker::RateReceipts(receipts));
             }
@@ -473,7 +487,7 @@ impl Node {
     }
 }
 
-impl Machine for Node {
+impl Machine for ControlPlane {
     type Input = Input<Message>;
     type Action = Action<Message>;
 
@@ -495,7 +509,9 @@ impl Machine for Node {
             let unix = unix_time.as_unix().saturating_add_signed(self.clocks().correction());
             self.send_to_revocations(RevocationsInput::Time(unix));
         } else if let Input::Letter(message) = input {
-            let Message::Node(message) = message else { return message.report_misaddressed() };
+            let Message::ControlPlane(message) = message else {
+                return message.report_misaddressed();
+            };
             self.receive(now, message);
         } else if let Some(cluster) = &mut self.cluster {
             cluster.handle(now, input);
@@ -579,7 +595,7 @@ impl Machine for Node {
     }
 }
 
-impl Host for Node {
+impl Host for ControlPlane {
     type Letter = Message;
 
     fn outbox(&self, conn: ConnId) -> Option<&Outbox> {

@@ -1,16 +1,16 @@
 //! The steps of a node's graceful shutdown: draining, closing all connections, and leaving.
 
 use super::evacuation::{Evacuation, Move};
-use super::{Lifecycle, Node};
+use super::{ControlPlane, Lifecycle};
 use crate::basics::varint::to_usize;
 use crate::cluster::gossip;
 use crate::cluster::history::Input as HistoryInput;
 use crate::interface::host::Action;
 use crate::interface::log_event::LogEvent;
 use crate::routing::Target;
-use crate::server::message::{ToDriver, ToWorker};
+use crate::server::message::{DriverRequest, ToWorker};
 
-impl Node {
+impl ControlPlane {
     pub(super) fn drain(&mut self) {
         if self.lifecycle.drain(self.workers, self.clock.now() + self.config.grace_period) {
             self.send_to_history(HistoryInput::Drain);
@@ -74,7 +74,8 @@ impl Node {
 
     pub(super) fn finish_shutdown(&mut self, cut: u64) {
         self.usage_ledger.flush(&self.snapshot.registry, &mut self.records);
-        self.actions.extend(self.records.final_batch().map(|last| ToDriver::Store(last).send()));
+        self.actions
+            .extend(self.records.final_batch().map(|last| DriverRequest::Store(last).send()));
         self.broadcast(&ToWorker::Stop);
         self.actions.push_back(Action::Note(LogEvent::Drained { cut: to_usize(cut) }));
         self.actions.push_back(Action::Done);

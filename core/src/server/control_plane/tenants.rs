@@ -1,7 +1,7 @@
 //! Admits the requests of tenants, and erases the history and traffic of deleted tenants
 //! (`spec/scopes.md`).
 
-use super::Node;
+use super::ControlPlane;
 use crate::basics::machine::Machine as _;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -10,7 +10,7 @@ use crate::cluster::management::{Registry, TenantState};
 use crate::proxy::local_response;
 use crate::server::admin::{Request, Response};
 
-impl Node {
+impl ControlPlane {
     /// Handles a request from a worker, unless it exceeds its tenant's rate limit.
     pub(super) fn admit_admin_request(&mut self, request: Arc<Request>) {
         if self.api_rates.try_acquire(self.clock.now(), &request) {

@@ -1,6 +1,6 @@
 //! Connects the control plane to the ACME client, which the driver runs on a thread of its own.
 
-use super::Node;
+use super::ControlPlane;
 use super::cluster::Cluster;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -11,7 +11,7 @@ use crate::server::acme_client::{CertificateUpdate, ToAcme};
 use crate::server::admin::{RequestId, Response};
 use crate::server::certificates::{AcmeReport, RenewalReceipt, Row};
 use crate::server::cluster_query::QueryError;
-use crate::server::message::{Message, ToDriver};
+use crate::server::message::{DriverRequest, Message};
 
 /// The control plane's view of the ACME client.
 #[derive(Default, Debug)]
@@ -97,12 +97,12 @@ impl Acme {
 
     pub(super) fn send(&self, message: ToAcme, out: &mut ActionQueue) {
         if self.client != ClientState::Disabled {
-            out.push_back(ToDriver::Acme(message).send());
+            out.push_back(DriverRequest::Acme(message).send());
         }
     }
 }
 
-impl Node {
+impl ControlPlane {
     /// Returns the node's certificates.
     pub(in crate::server) fn certificates(&self) -> impl Iterator<Item = &Row> {
         self.snapshot.certificate_files.iter().chain(&self.acme.report.rows)

@@ -2,7 +2,7 @@
 
 use super::confirmations::Outcome;
 use super::peer_request::Purpose;
-use super::{Lifecycle, Node, write_lock};
+use super::{ControlPlane, Lifecycle, write_lock};
 use crate::basics::id::{ConnId, WorkerId};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -16,7 +16,7 @@ use crate::server::directory_entry::DirectoryEntry;
 use crate::server::management::{Action, Context, Management, PORTS_MIN_VERSION, WRITE_LOCK_SINCE};
 use crate::server::message::ToWorker;
 
-impl Node {
+impl ControlPlane {
     /// Asks for the write lock, runs the changes that have waited for it, and grants it to other
     /// nodes.
     pub(super) fn pump_write_lock(&mut self) {

@@ -11,8 +11,8 @@ use core::ops::Bound;
 /// Expired revocations are kept until their space is needed, so that they apply again once a wrong
 /// clock is corrected.
 #[derive(Debug, Default)]
-pub(in crate::server::node) struct List {
-    pub(in crate::server::node) active: Index,
+pub(in crate::server::control_plane) struct List {
+    pub(in crate::server::control_plane) active: Index,
     expired: Index,
     /// All revocations, by expiry time. The revocation is always `Some`. `None` serves as the bound
     /// of a range.
@@ -23,7 +23,7 @@ pub(in crate::server::node) struct List {
 
 impl List {
     /// Returns the number of unexpired revocations.
-    pub(in crate::server::node) fn len(&self) -> usize {
+    pub(in crate::server::control_plane) fn len(&self) -> usize {
         self.active.all().len()
     }
 
@@ -90,7 +90,7 @@ impl List {
     }
 
     /// Returns the requested page of unexpired revocations.
-    pub(in crate::server::node) fn page(&self, paging: &Paging) -> Listing<Revocation> {
+    pub(in crate::server::control_plane) fn page(&self, paging: &Paging) -> Listing<Revocation> {
         let after = paging.after.as_deref().and_then(|key| Revocation::from_key(key.as_bytes()));
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         let rest = self.active.all().range((from, Bound::Unbounded));

@@ -1,6 +1,6 @@
 //! Applies new and lost upstreams to the routing table, and rebalances the node's tunnels.
 
-use super::{Lifecycle, Node, balance};
+use super::{ControlPlane, Lifecycle, balance};
 use crate::basics::id::WorkerId;
 use crate::interface::host::Action;
 use crate::interface::log_event::LogEvent;
@@ -8,7 +8,7 @@ use crate::routing::{RouteChange, Target};
 use crate::server::directory_entry::DirectoryEntry;
 use crate::server::message::ToWorker;
 
-impl Node {
+impl ControlPlane {
     /// Handles the addition or removal of a local upstream.
     pub(super) fn on_local_upstream_changed(&mut self, change: &RouteChange) {
         let RouteChange { ref key, target, weight } = *change;

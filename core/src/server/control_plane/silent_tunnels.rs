@@ -1,11 +1,11 @@
 //! Detection of half-open tunnels, whose agent is gone although the socket reports no error.
 
-use super::Node;
+use super::ControlPlane;
 use crate::basics::prelude::*;
 use crate::routing::{RouteKey, Target};
 use crate::server::message::ToWorker;
 
-impl Node {
+impl ControlPlane {
     /// Marks an endpoint's other local tunnels as suspect when it gets a new tunnel. Returns
     /// whether there are any.
     ///

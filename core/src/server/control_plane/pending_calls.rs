@@ -5,7 +5,7 @@
 //! that would succeed a moment later. A node without peers expects no gossip, so it fails such
 //! calls immediately.
 
-use super::Node;
+use super::ControlPlane;
 use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
@@ -138,7 +138,7 @@ impl PendingCalls {
     }
 }
 
-impl Node {
+impl ControlPlane {
     /// Handles a call for which a worker has no upstream. The call is returned to the worker after
     /// the node's current routes, either immediately or after waiting for a route update.
     pub(super) fn find_upstream(&mut self, call: Box<PendingCall>) {

@@ -1,6 +1,6 @@
 //! The control plane's part in answering status queries.
 
-use super::{Clocks, Lifecycle, Node};
+use super::{Clocks, ControlPlane, Lifecycle};
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::varint::to_u64;
@@ -17,7 +17,7 @@ use crate::server::status::{
     GossipStatus, Listing, NODES_NAMED, NodeStatus, Paging, Query, TARGETS_SHOWN, listing,
 };
 
-impl Node {
+impl ControlPlane {
     /// Returns the counters behind the metrics by endpoint. `None` stands for all endpoints beyond
     /// the limit.
     #[doc(hidden)]

@@ -1,7 +1,7 @@
 //! Node-wide quota accounting: sums the workers' request rates, and reserves quota for connections
 //! and tunnels.
 
-use super::Node;
+use super::ControlPlane;
 use super::tenant_quotas::TenantQuotas;
 use crate::access::quotas::{
     Claim, Holdings, Limit, LimitExceeded, Quota, QuotaDecision, QuotaRequest, RateKey,
@@ -150,7 +150,7 @@ impl Quotas {
     }
 }
 
-impl Node {
+impl ControlPlane {
     /// Adds a worker's usage of rate limits, and notifies all workers of the exceeded limits.
     pub(super) fn count_rate_usage(
         &mut self,

@@ -1,7 +1,7 @@
 //! Keeps agents without a password out of the routes while an agent with one serves their endpoint,
 //! and reports to agents who can reach them (`spec/precedence.md`).
 
-use super::Node;
+use super::ControlPlane;
 use crate::access::endpoints::{Authentication, Rule};
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
@@ -105,7 +105,7 @@ impl Precedence {
     }
 }
 
-impl Node {
+impl ControlPlane {
     /// Handles the addition or removal of an upstream, which `apply` makes in the routes.
     pub(super) fn on_upstream(&mut self, change: &RouteChange, apply: fn(&mut Self, &RouteChange)) {
         let RouteChange { key, target, weight } = change;

@@ -3,7 +3,7 @@
 //! It publishes the states of this node's agents to the workers and to the other nodes, and reports
 //! the workers' ejections to operators.
 
-use super::Node;
+use super::ControlPlane;
 use crate::basics::id::WorkerId;
 use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
@@ -27,7 +27,7 @@ pub(super) struct Health {
     ejections: u64,
 }
 
-impl Node {
+impl ControlPlane {
     /// Handles a change of the state that an agent reports for the tunnel `target`.
     pub(super) fn on_agent_state(
         &mut self,

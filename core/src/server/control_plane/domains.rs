@@ -1,20 +1,20 @@
 //! Connects the checks of custom domains to the driver and to the ACME client.
 
-use super::{Lifecycle, Node};
-use crate::server::domains::Answer;
-use crate::server::message::ToDriver;
+use super::{ControlPlane, Lifecycle};
+use crate::server::domains::DomainRecords;
+use crate::server::message::DriverRequest;
 
-impl Node {
+impl ControlPlane {
     /// Sends the DNS lookups that are due to the driver.
     pub(super) fn start_domain_lookups(&mut self) {
         let (now, peers) = (self.clock.now(), self.other_nodes());
         let Some(management) = &mut self.management else { return };
         while let Some(lookup) = management.poll_lookup(now, peers, &self.records) {
-            self.actions.push_back(ToDriver::LookUpDomain(lookup.into()).send());
+            self.actions.push_back(DriverRequest::LookUpDomain(lookup.into()).send());
         }
     }
 
-    pub(super) fn finish_domain_lookup(&mut self, id: u64, answer: &Answer) {
+    pub(super) fn finish_domain_lookup(&mut self, id: u64, answer: &DomainRecords) {
         if let Some(management) = &mut self.management {
             management.on_lookup(self.clock.now(), (id, answer), &mut self.records);
             self.pump_records();

@@ -1,6 +1,6 @@
 //! Connects the [history](crate::cluster::history) to the node's records, routes and membership.
 
-use super::Node;
+use super::ControlPlane;
 use crate::basics::machine::Machine as _;
 use crate::basics::time::Instant;
 use crate::basics::unix_time::UnixTime;
@@ -8,9 +8,9 @@ use crate::cluster::gossip::{Member, State};
 use crate::cluster::history::{Action, History, Input, PeerState};
 use crate::cluster::records::Kind;
 use crate::routing::RouteKey;
-use crate::server::message::ToDriver;
+use crate::server::message::DriverRequest;
 
-impl Node {
+impl ControlPlane {
     /// Returns the node's history, if it keeps one.
     #[doc(hidden)]
     pub fn history(&self) -> Option<&History> {
@@ -79,7 +79,7 @@ impl Node {
                 }
                 Action::DeliverWebhook(mut delivery) => {
                     delivery.clock_correction = self.clocks().correction();
-                    self.actions.push_back(ToDriver::Webhook(delivery.into()).send());
+                    self.actions.push_back(DriverRequest::Webhook(delivery.into()).send());
                 }
                 Action::Event(event) => self.events.push(event),
             }

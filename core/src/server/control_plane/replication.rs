@@ -1,6 +1,6 @@
 //! Connects the node's records to the cluster, to storage, and to the features that use them.
 
-use super::{Lifecycle, Node, revocations};
+use super::{ControlPlane, Lifecycle, revocations};
 use crate::basics::id::{ConnId, WorkerId};
 use crate::basics::machine::Machine as _;
 use crate::basics::prelude::*;
@@ -8,9 +8,9 @@ use crate::cluster::history;
 use crate::cluster::records::{Action, Input, Kind, Push, Request, WriteLockRequest};
 use crate::interface::host;
 use crate::server::directory_entry::DirectoryEntry;
-use crate::server::message::{ToDriver, ToWorker};
+use crate::server::message::{DriverRequest, ToWorker};
 
-impl Node {
+impl ControlPlane {
     /// Passes another node's request to the part that its first byte selects.
     pub(super) fn on_sync_request(&mut self, worker: WorkerId, to: ConnId, body: Bytes) {
         let now = self.clock.now();
@@ -69,7 +69,7 @@ impl Node {
                         self.records.handle(now, Input::Pulled(request.to, None));
                     }
                 }
-                Action::Store(batch) => self.actions.push_back(ToDriver::Store(batch).send()),
+                Action::Store(batch) => self.actions.push_back(DriverRequest::Store(batch).send()),
                 Action::Changed(record) if record.kind.is_history() => {
                     if let Some(history) = &mut self.history {
                         history.handle(self.clock.now(), history::Input::Record(record));

@@ -1,7 +1,7 @@
 //! Holds back the response to a change of access until the change is in effect: every worker
 //! enforces it, storage has written it, and the other nodes have received it.
 
-use super::Node;
+use super::ControlPlane;
 use super::peer_request::Purpose;
 use super::revocations::AppliedEdit;
 use crate::access::auth::Revocation;
@@ -113,7 +113,7 @@ impl Confirmations {
     }
 }
 
-impl Node {
+impl ControlPlane {
     /// Returns whether a node may be running beyond a partition: it neither responds nor has left.
     pub(super) fn has_unreachable_nodes(&self) -> bool {
         !self.join_failures().is_empty()

@@ -1,6 +1,6 @@
 //! Reports to the cluster the public ports on which this node cannot listen (`spec/ports.md`).
 
-use super::Node;
+use super::ControlPlane;
 use crate::basics::id::WorkerId;
 use crate::basics::prelude::*;
 use crate::basics::unix_time::UnixTime;
@@ -10,7 +10,7 @@ use crate::cluster::records::{Kind, NEVER_EXPIRES, Record};
 use crate::interface::event::Event;
 use crate::server::management::ports::live_failures;
 
-impl Node {
+impl ControlPlane {
     /// Handles a worker's report.
     pub(super) fn on_port_failures(&mut self, worker: WorkerId, failures: BindFailures) {
         let known = self.port_failures.entry(worker).or_default();

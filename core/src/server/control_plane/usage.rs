@@ -1,6 +1,6 @@
 //! Stores the usage of tenants, and hands it over to other nodes at shutdown (`spec/usage.md`).
 
-use super::Node;
+use super::ControlPlane;
 use super::peer_request::Purpose;
 use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
@@ -38,7 +38,7 @@ impl Handover {
     }
 }
 
-impl Node {
+impl ControlPlane {
     /// Returns the sum of a tenant's usage in this node's records, whatever its dates.
     #[doc(hidden)]
     pub fn usage(&self, tenant: &str) -> Totals {

@@ -13,8 +13,8 @@ use crate::cluster::records::{self, Kind};
 use crate::interface::host::Port;
 use crate::proxy::local_response;
 use crate::server::admin::{Request, Response};
-use crate::server::node::Node;
-use crate::server::node::confirmations::Outcome;
+use crate::server::control_plane::ControlPlane;
+use crate::server::control_plane::confirmations::Outcome;
 use crate::server::status::report::{Receipt, StatusReport};
 use crate::server::status::{Paging, listing};
 
@@ -36,15 +36,19 @@ pub enum Edit {
 
 /// A change that has been made.
 #[derive(Debug)]
-pub(in crate::server::node) enum AppliedEdit {
+pub(in crate::server::control_plane) enum AppliedEdit {
     /// A new revocation, and the number of tunnels that it closes.
     Add(Revocation, usize),
     Remove(Vec<Revocation>),
 }
 
-impl Node {
+impl ControlPlane {
     /// Makes an operator's change, and responds once it is in effect.
-    pub(in crate::server::node) fn edit_revocations(&mut self, request: &Request, mut edit: Edit) {
+    pub(in crate::server::control_plane) fn edit_revocations(
+        &mut self,
+        request: &Request,
+        mut edit: Edit,
+    ) {
         if let Edit::Add { revocation, .. } = &mut edit {
             let meant = self
                 .config
@@ -96,7 +100,7 @@ impl Node {
 
     /// Returns the response to a change that this node enforces and has stored. It is an error if
     /// a new revocation may miss tokens.
-    pub(in crate::server::node) fn revocation_receipt(
+    pub(in crate::server::control_plane) fn revocation_receipt(
         &self,
         change: AppliedEdit,
         partial: Option<&str>,
