@@ -10,7 +10,6 @@ use super::settings::socket_of;
 use super::tunnels::RegistrationId;
 use crate::basics::id::QueryId;
 use crate::basics::prelude::*;
-use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::interface::host::{Action, Fault};
 use core::net::Ipv4Addr;
@@ -18,12 +17,12 @@ use core::net::Ipv4Addr;
 /// The DNS cache for the names of an agent's server and services.
 #[derive(Debug, Default)]
 pub(super) struct DnsCache {
-    all: SortedMap<NameId, CacheEntry>,
-    ids: SortedMap<(String, u16), NameId>,
+    all: BTreeMap<NameId, CacheEntry>,
+    ids: BTreeMap<(String, u16), NameId>,
     /// The number of calls to [`DnsCache::add`] so far, which is the ID of the next new entry.
     next_id: u64,
     /// The lookups in progress.
-    lookups: SortedMap<QueryId, NameId>,
+    lookups: BTreeMap<QueryId, NameId>,
     lookup_count: u64,
     /// The timeout of a lookup for a name that has no addresses yet.
     timeout: Duration,

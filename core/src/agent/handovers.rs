@@ -5,13 +5,12 @@ use super::listeners::{ListenerKey, Listeners};
 use super::message::ListenerId;
 use super::tunnels::Tunnels;
 use crate::basics::prelude::*;
-use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 
 /// The listeners that have been replaced, but that do not drain yet, by the ID of their successor.
 /// The successor can itself be replaced or removed meanwhile.
 #[derive(Default, Debug)]
-pub(super) struct Handovers(SortedMap<ListenerId, Vec<Handover>>);
+pub(super) struct Handovers(BTreeMap<ListenerId, Vec<Handover>>);
 
 #[derive(Debug)]
 struct Handover {

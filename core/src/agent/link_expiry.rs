@@ -5,13 +5,12 @@
 use super::io::{Io, Timer};
 use super::listeners::{Listener, ListenerKey};
 use crate::basics::prelude::*;
-use crate::basics::sorted_map::SortedMap;
 use crate::basics::unix_time::UnixTime;
 use core::mem;
 
 /// The expiry of each listener's link.
 #[derive(Default, Debug)]
-pub(super) struct LinkExpiry(SortedMap<ListenerKey, Entry>);
+pub(super) struct LinkExpiry(BTreeMap<ListenerKey, Entry>);
 
 #[derive(Debug)]
 struct Entry {

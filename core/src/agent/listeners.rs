@@ -10,8 +10,6 @@ use crate::access::endpoints::{Authentication, Rule, Users};
 use crate::access::private_link::PrivateLink;
 use crate::basics::id::{ConnId, ConnIds, ConnMap, Side};
 use crate::basics::prelude::*;
-use crate::basics::sorted_map::SortedMap;
-use crate::basics::sorted_set::SortedSet;
 use crate::interface::event::ServiceRole;
 use crate::interface::host::Fault;
 use crate::interface::log_event::LogEvent;
@@ -78,7 +76,7 @@ pub(super) struct Listeners {
     keys: ConnIds,
     backend_keys: BackendKeys,
     /// The listeners that have not been asked to stop.
-    ids: SortedMap<ListenerId, ListenerKey>,
+    ids: BTreeMap<ListenerId, ListenerKey>,
     all: PerListener<Listener>,
 }
 
@@ -105,7 +103,7 @@ impl Listeners {
         Self {
             keys: ConnIds::new(Side::Dialed),
             backend_keys: BackendKeys::new(),
-            ids: SortedMap::new(),
+            ids: BTreeMap::new(),
             all: PerListener::new(),
         }
     }
@@ -237,7 +235,7 @@ impl Listeners {
     }
 
     /// Adds the state of the listeners' services to `status`, except for `uncounted`.
-    pub(super) fn add_to_status(&self, status: &mut Status, uncounted: &SortedSet<ListenerKey>) {
+    pub(super) fn add_to_status(&self, status: &mut Status, uncounted: &BTreeSet<ListenerKey>) {
         for key in self.all.keys().into_iter().filter(|key| !uncounted.contains(key)) {
             status.unreachable += self.get(key).backends().filter(|it| it.unreachable).count();
         }

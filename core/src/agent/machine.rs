@@ -38,7 +38,6 @@ use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::seed::Seed;
-use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::interface::host::{Action, Address, Event, Host, Input, Notice, SocketOptions};
 use crate::interface::log_event::LogEvent;
@@ -169,7 +168,7 @@ impl AgentMachine {
             ..Status::default()
         });
         let redundant = self.handovers.redundant(&self.listeners, &self.tunnels);
-        let uncounted: SortedSet<_> =
+        let uncounted: BTreeSet<_> =
             redundant.chain(self.removed_listeners.iter().copied()).collect();
         self.tunnels.add_to_status(&mut status, &uncounted);
         self.listeners.add_to_status(&mut status, &uncounted);

@@ -16,8 +16,6 @@ use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::seed::Seed;
-use crate::basics::sorted_map::SortedMap;
-use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::interface::host::{Action, Event, Fault, Transport};
 use crate::interface::log_event::DisconnectReason;
@@ -36,9 +34,9 @@ use crate::protocols::{rpc, tunnel};
 pub(super) struct Uplinks {
     conns: ConnMap<Uplink>,
     /// The number of connections of each listener that has any.
-    counts: SortedMap<ListenerKey, usize>,
+    counts: BTreeMap<ListenerKey, usize>,
     /// The tunnels that have outlived a heartbeat timeout.
-    retired_tunnels: SortedSet<ConnId>,
+    retired_tunnels: BTreeSet<ConnId>,
     /// The transport for connections to the server.
     transport: Transport,
     prefix: String,
@@ -50,7 +48,7 @@ pub(super) struct Uplinks {
     /// Whether the user has paused the agent, so that it refuses new calls.
     paused: bool,
     /// The listeners whose service has a health check and is not healthy.
-    unhealthy: SortedSet<ListenerKey>,
+    unhealthy: BTreeSet<ListenerKey>,
     seed: Seed,
     started: Instant,
     /// The number of tunnels opened so far, used to derive a separate random seed for each tunnel.
@@ -121,8 +119,8 @@ impl Uplinks {
     pub(super) fn new(now: Instant, options: &Options, seed: Seed) -> Self {
         Self {
             conns: ConnMap::new(),
-            counts: SortedMap::new(),
-            retired_tunnels: SortedSet::new(),
+            counts: BTreeMap::new(),
+            retired_tunnels: BTreeSet::new(),
             transport: options.proxy.as_ref().map_or(options.transport, |proxy| proxy.wire),
             prefix: options.server.prefix.trim_end_matches('/').into(),
             authority: options.authority.clone().unwrap_or_else(|| {
@@ -132,7 +130,7 @@ impl Uplinks {
             token: options.token.clone(),
             token_generation: 0,
             paused: false,
-            unhealthy: SortedSet::new(),
+            unhealthy: BTreeSet::new(),
             seed,
             started: now,
             opened_count: 0,
@@ -468,7 +466,7 @@ impl Uplinks {
 
     /// Lets the silent tunnels of these listeners close, so that they do not delay a shutdown.
     pub(super) fn mark_stopping(&mut self, io: &mut Io, listeners: &[ListenerKey]) {
-        let listeners: SortedSet<_> = listeners.iter().collect();
+        let listeners: BTreeSet<_> = listeners.iter().collect();
         for conn in self.select(None) {
             if let Some(uplink) = self.get_mut(conn)
                 && listeners.contains(&uplink.registration.listener)

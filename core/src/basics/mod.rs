@@ -8,6 +8,7 @@ pub(crate) mod fault;
 pub mod id;
 pub mod limits;
 pub mod machine;
+pub(crate) mod map_ext;
 pub(crate) mod occupancy;
 pub mod outbox;
 pub(crate) mod port;
@@ -15,8 +16,6 @@ pub(crate) mod prelude;
 pub mod reason;
 pub mod seed;
 pub(crate) mod shared_map;
-pub(crate) mod sorted_map;
-pub(crate) mod sorted_set;
 pub(crate) mod stream_map;
 #[doc(hidden)]
 pub mod throttle;

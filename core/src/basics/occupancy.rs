@@ -1,26 +1,24 @@
 //! Counts how much of a shared resource each tenant holds.
 
 use super::prelude::*;
-use super::sorted_map::SortedMap;
-use super::sorted_set::SortedSet;
 
 /// The amount of each name that holds anything.
 #[derive(Default, Debug)]
 pub(crate) struct Occupancy {
-    by_name: SortedMap<Arc<str>, usize>,
-    by_amount: SortedSet<(usize, Arc<str>)>,
+    by_name: BTreeMap<Arc<str>, usize>,
+    by_amount: BTreeSet<(usize, Arc<str>)>,
 }
 
 impl Occupancy {
     pub(crate) const fn new() -> Self {
-        Self { by_name: SortedMap::new(), by_amount: SortedSet::new() }
+        Self { by_name: BTreeMap::new(), by_amount: BTreeSet::new() }
     }
 
     pub(crate) fn amount_of(&self, name: &str) -> usize {
         self.by_name.get(name).copied().unwrap_or(0)
     }
 
-    pub(crate) const fn holder_count(&self) -> usize {
+    pub(crate) fn holder_count(&self) -> usize {
         self.by_name.len()
     }
 

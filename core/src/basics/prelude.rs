@@ -1,5 +1,6 @@
 //! The items of `alloc`, `core` and `bytes` that most modules need.
 
+pub(crate) use super::map_ext::MapExt as _;
 pub(crate) use alloc::borrow::ToOwned as _;
 pub(crate) use alloc::boxed::Box;
 pub(crate) use alloc::collections::{BTreeMap, BTreeSet, VecDeque};

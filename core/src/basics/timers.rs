@@ -1,7 +1,6 @@
 //! Timer collections that expose many keyed timers to the driver as a single deadline.
 
 use crate::basics::prelude::*;
-use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use alloc::collections::BinaryHeap;
 use core::cmp::Reverse;
@@ -92,13 +91,13 @@ impl<K: Copy + Ord> Default for Timers<K> {
 #[derive(Clone, Debug)]
 pub struct TimerQueue<K> {
     heap: BinaryHeap<Reverse<(Instant, K)>>,
-    earliest: SortedMap<K, Instant>,
+    earliest: BTreeMap<K, Instant>,
 }
 
 impl<K: Copy + Ord> TimerQueue<K> {
     /// Creates an empty timer queue.
     pub const fn new() -> Self {
-        Self { heap: BinaryHeap::new(), earliest: SortedMap::new() }
+        Self { heap: BinaryHeap::new(), earliest: BTreeMap::new() }
     }
 
     /// Schedules a tick for `key` at `at`. Does nothing if `at` is `None` or an earlier tick is

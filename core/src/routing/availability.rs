@@ -5,8 +5,9 @@
 
 use super::key::{RouteKey, ShortKey};
 use super::routes::{Routes, Target, Upstream};
+use crate::basics::map_ext::MapExt as _;
 use crate::basics::shared_map::SharedMap;
-use crate::basics::sorted_map::SortedMap;
+use alloc::collections::BTreeMap;
 
 /// The state that an agent reports for a tunnel.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -34,7 +35,7 @@ impl AgentState {
 
 /// The number of available tunnels behind each target that has unavailable ones.
 pub(super) type Availability = SharedMap<Targets>;
-type Targets = SortedMap<Target, u32>;
+type Targets = BTreeMap<Target, u32>;
 
 impl Routes {
     /// Records how many of the tunnels behind `target` are available. `None` means all of them.

@@ -5,8 +5,6 @@ use super::routes::{Target, Upstream};
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::seed::{Rng, fnv1a};
-use crate::basics::sorted_map::SortedMap;
-use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 
 /// One worker's load-balancing state: the calls in flight to each target, and the targets to avoid.
@@ -16,13 +14,13 @@ use crate::basics::time::Instant;
 #[derive(Clone, Default, Debug)]
 pub struct Loads {
     /// The number of calls in flight to each target, and the node for which it substitutes, if any.
-    calls: SortedMap<Target, (u32, Option<InstanceId>)>,
+    calls: BTreeMap<Target, (u32, Option<InstanceId>)>,
     /// For each other node, the calls in flight on its substitutes, which count toward its load.
-    substituted: SortedMap<Target, u32>,
+    substituted: BTreeMap<Target, u32>,
     /// Targets that are congested by large bodies, each with the time at which that mark expires.
     busy: VecDeque<(Instant, Target)>,
     /// Tunnels that are suspected of being dead.
-    suspected: SortedSet<Target>,
+    suspected: BTreeSet<Target>,
     /// Tunnels whose agents could not reach their service, each with the time until which it is
     /// avoided.
     avoided: VecDeque<(Instant, Target)>,
@@ -32,10 +30,10 @@ impl Loads {
     /// Creates the state for a worker with no calls in flight.
     pub const fn new() -> Self {
         Self {
-            calls: SortedMap::new(),
-            substituted: SortedMap::new(),
+            calls: BTreeMap::new(),
+            substituted: BTreeMap::new(),
             busy: VecDeque::new(),
-            suspected: SortedSet::new(),
+            suspected: BTreeSet::new(),
             avoided: VecDeque::new(),
         }
     }

@@ -8,14 +8,14 @@
 use super::key::RouteKey;
 use super::outliers::Rank;
 use super::routes::{Target, Upstream};
-use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
+use alloc::collections::BTreeMap;
 use core::time::Duration;
 
 /// One worker's record of the targets whose latest calls ended early.
 #[derive(Default, Debug)]
 pub(crate) struct FastFailureTracker {
-    endpoints: SortedMap<RouteKey, Streaks>,
+    endpoints: BTreeMap<RouteKey, Streaks>,
     /// The total number of streaks.
     count: usize,
     next_sweep: Instant,
@@ -24,7 +24,7 @@ pub(crate) struct FastFailureTracker {
 /// The streaks of one endpoint, of which there is at least one.
 #[derive(Default, Debug)]
 struct Streaks {
-    targets: SortedMap<Target, Streak>,
+    targets: BTreeMap<Target, Streak>,
     /// The total weight of the endpoint's targets at the latest review.
     weight: u32,
     /// Whether any of the endpoint's services has sent data on a TCP connection.
@@ -55,7 +55,7 @@ impl FastFailureTracker {
         endpoint: &RouteKey,
         group: &[Upstream],
         is_usable: impl Fn(Target) -> bool,
-        ranks: &mut SortedMap<Target, Rank>,
+        ranks: &mut BTreeMap<Target, Rank>,
     ) {
         let Some(Streaks { targets, weight, .. }) = self.endpoints.get_mut(endpoint) else {
             return;

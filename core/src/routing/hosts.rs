@@ -3,7 +3,6 @@
 use super::endpoint::{EndpointId, without_port};
 use crate::basics::prelude::*;
 use crate::basics::shared_map::SharedMap;
-use crate::basics::sorted_map::SortedMap;
 use alloc::borrow::Cow;
 use thiserror::Error;
 
@@ -38,11 +37,11 @@ pub(crate) struct ServerNames {
 /// The custom domains in the endpoints file.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 struct FileHosts {
-    exact: SortedMap<String, EndpointId>,
+    exact: BTreeMap<String, EndpointId>,
     /// Wildcard domains, keyed by the part after `*.`.
-    wildcards: SortedMap<String, EndpointId>,
+    wildcards: BTreeMap<String, EndpointId>,
     /// The exact (non-wildcard) host names of each endpoint.
-    names: SortedMap<EndpointId, Vec<String>>,
+    names: BTreeMap<EndpointId, Vec<String>>,
 }
 
 /// Why a host name cannot be assigned to an endpoint.

@@ -9,7 +9,6 @@
 use super::key::RouteKey;
 use super::routes::{Target, Upstream};
 use crate::basics::prelude::*;
-use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 
 /// One worker's recent results from the targets that have failed.
@@ -19,7 +18,7 @@ use crate::basics::time::Instant;
 #[derive(Default, Debug)]
 pub(crate) struct OutlierDetector {
     /// A target has a history only after a failure, so healthy endpoints use no memory.
-    histories: SortedMap<RouteKey, SortedMap<Target, History>>,
+    histories: BTreeMap<RouteKey, BTreeMap<Target, History>>,
     /// The total number of histories.
     count: usize,
     /// When old histories were last removed.
@@ -135,7 +134,7 @@ impl OutlierDetector {
         endpoint: &RouteKey,
         group: &[Upstream],
         is_usable: impl Fn(Target) -> bool,
-        ranks: &mut SortedMap<Target, Rank>,
+        ranks: &mut BTreeMap<Target, Rank>,
     ) {
         let Some(histories) = self.histories.get_mut(endpoint) else { return };
         let usable =
@@ -292,7 +291,7 @@ impl OutlierDetector {
             all.retain(|_, one| now < one.updated + lifetime && (one.ejected || !is_full));
             !all.is_empty()
         });
-        self.count = self.histories.values().map(SortedMap::len).sum();
+        self.count = self.histories.values().map(BTreeMap::len).sum();
         self.last_sweep = Some(now);
     }
 }

@@ -8,7 +8,6 @@ use super::shortcuts::Shortcuts;
 use crate::basics::id::{ConnId, InstanceId, WorkerId};
 use crate::basics::prelude::*;
 use crate::basics::seed::fnv1a;
-use crate::basics::sorted_map::SortedMap;
 use core::ops::Bound;
 
 /// The target of a call: a local tunnel or another node.
@@ -96,7 +95,7 @@ pub(crate) struct Route {
     pub(crate) encoded: Option<EndpointId>,
 }
 
-type Shard = SortedMap<RouteKey, Route>;
+type Shard = BTreeMap<RouteKey, Route>;
 type Group = Vec<Arc<Shard>>;
 
 /// The fan-out of the routing table: the number of groups, and of shards per group. A change copies
@@ -174,7 +173,7 @@ impl Routes {
         after: Option<&RouteKey>,
     ) -> impl Iterator<Item = (&'a RouteKey, &'a Route)> + use<'a> {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
-        let mut heads = SortedMap::new();
+        let mut heads = BTreeMap::new();
         for shard in self.shards() {
             let mut rest = shard.range::<RouteKey, _>((from, Bound::Unbounded));
             if let Some((key, route)) = rest.next() {

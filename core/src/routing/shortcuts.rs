@@ -8,11 +8,10 @@ use super::routes::{Routes, Target, Upstream};
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::seed::Rng;
-use crate::basics::sorted_map::SortedMap;
 use crate::basics::varint::{to_u64, to_usize};
 
 /// The shortcuts of each endpoint, each with the node that it bypasses.
-pub(super) type Shortcuts = SortedMap<RouteKey, Vec<(Target, InstanceId)>>;
+pub(super) type Shortcuts = BTreeMap<RouteKey, Vec<(Target, InstanceId)>>;
 
 impl Routes {
     /// Registers the tunnel at `target` as a shortcut that bypasses the node `holder`, or

@@ -1,7 +1,7 @@
 //! Selects the endpoints of one tenant (`spec/scopes.md`).
 
 use super::EndpointId;
-use crate::basics::sorted_map::SortedMap;
+use alloc::collections::BTreeMap;
 
 /// Selects the endpoints `NAME` and `NAME-*` or, without a name, all endpoints.
 #[derive(Clone, Copy, Debug)]
@@ -49,7 +49,7 @@ impl<'a> TenantFilter<'a> {
     /// is a prefix. `keys` returns the map's keys for an ID, in order, and `id` is its inverse.
     pub(crate) fn entries<'m, K: Ord, V, const N: usize>(
         self,
-        map: &'m SortedMap<K, V>,
+        map: &'m BTreeMap<K, V>,
         keys: fn(&EndpointId) -> [K; N],
         id: fn(&K) -> &EndpointId,
     ) -> impl Iterator<Item = (&'m K, &'m V)> + use<'a, 'm, K, V, N> {

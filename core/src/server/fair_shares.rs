@@ -1,7 +1,7 @@
 //! Divides the slots of a bounded queue among the parties that use it.
 
 use crate::basics::occupancy::Occupancy;
-use crate::basics::sorted_map::SortedMap;
+use alloc::collections::BTreeMap;
 
 /// The slots of a queue that each party, identified by a key `K`, holds.
 ///
@@ -14,14 +14,14 @@ use crate::basics::sorted_map::SortedMap;
 #[derive(Debug)]
 pub(super) struct FairShares<K, const EACH: usize> {
     /// The number of slots of each party that has any.
-    slots_by_key: SortedMap<K, usize>,
+    slots_by_key: BTreeMap<K, usize>,
     tenants: Occupancy,
     total: usize,
 }
 
 impl<K, const EACH: usize> Default for FairShares<K, EACH> {
     fn default() -> Self {
-        Self { slots_by_key: SortedMap::new(), tenants: Occupancy::new(), total: 0 }
+        Self { slots_by_key: BTreeMap::new(), tenants: Occupancy::new(), total: 0 }
     }
 }
 

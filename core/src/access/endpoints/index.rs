@@ -2,15 +2,13 @@
 
 use crate::access::auth::EndpointPattern;
 use crate::basics::prelude::*;
-use crate::basics::sorted_map::SortedMap;
-use crate::basics::sorted_set::SortedSet;
 
 /// A map that finds the keys with which a text begins or ends. A search takes one lookup for each
 /// distinct key length.
 #[derive(Clone, Default, Debug)]
 pub struct AffixMap<T> {
-    values: SortedMap<String, T>,
-    lengths: SortedSet<usize>,
+    values: BTreeMap<String, T>,
+    lengths: BTreeSet<usize>,
 }
 
 impl<T> AffixMap<T> {
@@ -38,7 +36,7 @@ impl<T> AffixMap<T> {
 #[derive(Clone, Default, Debug)]
 pub struct PatternIndex {
     /// The positions of the patterns without a wildcard.
-    exact: SortedMap<String, usize>,
+    exact: BTreeMap<String, usize>,
     /// The positions of the other patterns, by the text before and then after the wildcard.
     wildcards: AffixMap<AffixMap<usize>>,
     len: usize,

@@ -8,8 +8,6 @@ use crate::access::auth::EndpointPattern;
 use crate::basics::occupancy::Occupancy;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::basics::sorted_map::SortedMap;
-use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::basics::timers::TimerQueue;
 use blake2::{Blake2s256, Digest as _};
@@ -136,10 +134,10 @@ pub(crate) struct PasswordChecker<W> {
     accepted: LruSet,
     /// Separate from `accepted`, so that wrong passwords cannot evict correct ones.
     rejected: LruSet,
-    pending: SortedMap<Digest, Pending<W>>,
+    pending: BTreeMap<Digest, Pending<W>>,
     timeouts: TimerQueue<Digest>,
     /// The usage of each rule that has pending checks.
-    usage: SortedMap<Arc<str>, Usage>,
+    usage: BTreeMap<Arc<str>, Usage>,
     /// The number of pending checks of each tenant.
     tenants: Occupancy,
 }
@@ -171,9 +169,9 @@ impl<W> PasswordChecker<W> {
         Self {
             accepted: LruSet::new(ACCEPTED_MAX),
             rejected: LruSet::new(REJECTED_MAX),
-            pending: SortedMap::new(),
+            pending: BTreeMap::new(),
             timeouts: TimerQueue::new(),
-            usage: SortedMap::new(),
+            usage: BTreeMap::new(),
             tenants: Occupancy::new(),
         }
     }
@@ -253,14 +251,14 @@ impl<W> PasswordChecker<W> {
 /// A bounded set that approximates LRU eviction with two generations.
 #[derive(Debug)]
 struct LruSet {
-    young: SortedSet<Digest>,
-    old: SortedSet<Digest>,
+    young: BTreeSet<Digest>,
+    old: BTreeSet<Digest>,
     capacity: usize,
 }
 
 impl LruSet {
     const fn new(capacity: usize) -> Self {
-        Self { young: SortedSet::new(), old: SortedSet::new(), capacity }
+        Self { young: BTreeSet::new(), old: BTreeSet::new(), capacity }
     }
 
     /// Returns `true` if the set contains `key`, and marks the key as recently used.

@@ -4,8 +4,6 @@ use super::hashes::{InvalidUser, Password, PasswordHash};
 use super::passwords::{Digest, PasswordCheck};
 use crate::access::auth::EndpointPattern;
 use crate::basics::prelude::*;
-use crate::basics::sorted_map::SortedMap;
-use crate::basics::sorted_set::SortedSet;
 use crate::protocols::bearer::credentials;
 use crate::protocols::head::Fields;
 use data_encoding::BASE64;
@@ -20,9 +18,9 @@ pub struct Users(Arc<Entries>);
 #[derive(Clone, Default, PartialEq, Eq)]
 struct Entries {
     /// The digests of `user:password` for all plain passwords.
-    plain: SortedSet<Digest>,
+    plain: BTreeSet<Digest>,
     /// The password hashes, by the digest of the user name.
-    hashed: SortedMap<Digest, PasswordHash>,
+    hashed: BTreeMap<Digest, PasswordHash>,
     /// The number of entries, including duplicates.
     count: usize,
 }

@@ -2,16 +2,15 @@
 
 use super::Identity;
 use crate::basics::prelude::*;
-use crate::basics::sorted_set::SortedSet;
 
 /// A list of email addresses, email domains, groups and subjects. An empty list admits nobody.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct AllowList {
     /// In lowercase, like `domains`.
-    emails: SortedSet<String>,
-    domains: SortedSet<String>,
-    groups: SortedSet<String>,
-    subjects: SortedSet<String>,
+    emails: BTreeSet<String>,
+    domains: BTreeSet<String>,
+    groups: BTreeSet<String>,
+    subjects: BTreeSet<String>,
 }
 
 impl AllowList {
@@ -110,7 +109,7 @@ impl AllowList {
         group:support; without a list, every account of the provider could log in";
 }
 
-fn contains_any_case(names: &SortedSet<String>, name: &str) -> bool {
+fn contains_any_case(names: &BTreeSet<String>, name: &str) -> bool {
     names.iter().any(|listed| listed.eq_ignore_ascii_case(name))
 }
 

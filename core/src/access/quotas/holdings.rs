@@ -3,17 +3,16 @@
 use super::{Claim, LimitExceeded, Owner, Quota, Quotas};
 use crate::basics::id::{ConnId, WorkerId};
 use crate::basics::prelude::*;
-use crate::basics::sorted_map::SortedMap;
 
 /// Tracks which quota units (claims) each connection of a node holds. Memory use is proportional to
 /// the number of connections.
 #[derive(Default, Debug)]
 pub(crate) struct Holdings {
-    held: SortedMap<(WorkerId, ConnId), Vec<Claim>>,
+    held: BTreeMap<(WorkerId, ConnId), Vec<Claim>>,
     /// The quota claims of unresponsive tunnels. These claims are set aside and not counted, so
     /// that new tunnels can replace dead ones.
-    silent: SortedMap<(WorkerId, ConnId), Vec<Claim>>,
-    counts: SortedMap<Claim, u32>,
+    silent: BTreeMap<(WorkerId, ConnId), Vec<Claim>>,
+    counts: BTreeMap<Claim, u32>,
 }
 
 impl Holdings {

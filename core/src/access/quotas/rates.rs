@@ -14,14 +14,13 @@
 
 use super::RateKey;
 use crate::basics::prelude::*;
-use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 
 /// A bounded set of token buckets: one per rate limit for each recently active address, token or
 /// endpoint.
 #[derive(Default, Debug)]
 pub(crate) struct Rates {
-    buckets: SortedMap<RateKey, Bucket>,
+    buckets: BTreeMap<RateKey, Bucket>,
     /// Token bucket updates that are waiting to be sent: from a worker to the control plane, or
     /// from the control plane to the workers.
     updates: Vec<(RateKey, Duration)>,

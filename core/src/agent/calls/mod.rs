@@ -34,7 +34,6 @@ use crate::access::endpoints::passwords::PasswordChecker;
 use crate::basics::id::{ConnId, ConnIds, ConnMap, Side, StreamId};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::basics::unix_time::UnixTime;
 use crate::basics::varint::to_u64;
@@ -72,7 +71,7 @@ pub(super) struct Calls {
     ///
     /// A held call gets no flow-control credit, so it buffers at most its initial window, and the
     /// stream limit of the tunnels bounds the number of such calls.
-    pub(super) held: SortedMap<BackendKey, VecDeque<CallId>>,
+    pub(super) held: BTreeMap<BackendKey, VecDeque<CallId>>,
     /// Captures the calls for the inspector, if there is one.
     pub(super) recorder: Option<Box<Recorder>>,
     /// The calls without a tunnel, such as those that the inspector has started, oldest first.
@@ -135,7 +134,7 @@ impl Calls {
             busy_tunnels: VecDeque::new(),
             unresponsive_listeners: Vec::new(),
             passwords: PasswordChecker::new(),
-            held: SortedMap::new(),
+            held: BTreeMap::new(),
             recorder: options.capture.map(|options| Box::new(Recorder::new(options))),
             replays: VecDeque::new(),
             outcomes: Outcomes::default(),

@@ -6,7 +6,6 @@ use crate::basics::limits::Limits;
 use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
 use crate::basics::seed::{Rng, Seed};
-use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::{Instant, Monotonic};
 use crate::interface::host::{self, Action, Interest};
 
@@ -26,7 +25,7 @@ pub(super) struct Io {
     pub(super) actions: VecDeque<Action<Message>>,
     pub(super) reports: VecDeque<Report>,
     /// The connection that waits for each DNS lookup.
-    pub(super) lookups: SortedMap<u64, SessionId>,
+    pub(super) lookups: BTreeMap<u64, SessionId>,
     /// The number of DNS lookups so far.
     pub(super) lookup_count: u64,
     /// The number of opening handshakes so far, which orders the attempts to resume.
@@ -54,7 +53,7 @@ impl Io {
             preferred_address: None,
             actions: VecDeque::new(),
             reports: VecDeque::new(),
-            lookups: SortedMap::new(),
+            lookups: BTreeMap::new(),
             lookup_count: 0,
             handshake_count: 0,
             ids: ConnIds::new(Side::Dialed),

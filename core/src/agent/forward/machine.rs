@@ -10,7 +10,6 @@ use crate::basics::machine::{Machine, next_action};
 use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
 use crate::basics::seed::Seed;
-use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::basics::timers::TimerQueue;
 use crate::interface::host::{Action, Event, Fault, Host, Input, Notice, Port, SocketOptions};
@@ -19,7 +18,7 @@ use crate::interface::host::{Action, Event, Fault, Host, Input, Notice, Port, So
 #[derive(Debug)]
 pub struct Forwarder {
     io: Io,
-    sessions: SortedMap<SessionId, Box<Session>>,
+    sessions: BTreeMap<SessionId, Box<Session>>,
     /// The number of connections accepted so far, which is the ID of the latest one.
     accepted_count: SessionId,
     timers: TimerQueue<SessionId>,
@@ -43,7 +42,7 @@ impl Forwarder {
     pub fn new(options: Options, seed: Seed, limits: Arc<Limits>) -> Self {
         Self {
             io: Io::new(options, seed, limits),
-            sessions: SortedMap::new(),
+            sessions: BTreeMap::new(),
             accepted_count: 0,
             timers: TimerQueue::new(),
             state: State::Running,

@@ -23,7 +23,6 @@ use crate::basics::id::{ConnId, ConnMap};
 use crate::basics::limits::Limits;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::basics::sorted_map::SortedMap;
 use crate::interface::event::{Event, HealthFailure};
 use crate::interface::host::{Action, Fault, Transport};
 use crate::protocols::head::{Fields, RequestHead};
@@ -35,7 +34,7 @@ use probe::{Probe, Progress};
 /// The health checks of all listeners that have one.
 #[derive(Debug)]
 pub(super) struct HealthChecker {
-    checks: SortedMap<ListenerKey, Check>,
+    checks: BTreeMap<ListenerKey, Check>,
     probes: ConnMap<Probe>,
     /// The number of checks in progress.
     running: usize,
@@ -91,7 +90,7 @@ enum Phase {
 impl HealthChecker {
     pub(super) fn new(limits: &Limits) -> Self {
         let limits = Arc::new(Limits { response_timeout: Duration::MAX, ..limits.clone() });
-        Self { checks: SortedMap::new(), probes: ConnMap::new(), running: 0, limits }
+        Self { checks: BTreeMap::new(), probes: ConnMap::new(), running: 0, limits }
     }
 
     /// Starts checking a listener's service, which counts as unhealthy until a check has passed.

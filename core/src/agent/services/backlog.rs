@@ -8,8 +8,8 @@
 //! has waited longer than the service's recent response latency plus a margin.
 
 use crate::basics::id::ConnId;
-use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
+use alloc::collections::BTreeMap;
 use core::time::Duration;
 
 /// Tracks the new connections to one service that have not received a response yet.
@@ -17,10 +17,10 @@ use core::time::Duration;
 pub(super) struct Backlog {
     /// New connections that the service may not have accepted yet because all its workers are
     /// occupied, each with the time it was dialed.
-    waiting: SortedMap<ConnId, Instant>,
+    waiting: BTreeMap<ConnId, Instant>,
     /// New connections that the agent tried to unblock by closing an idle connection. Each entry
     /// holds the time of the dial and the time of that close.
-    unblocked: SortedMap<ConnId, (Instant, Instant)>,
+    unblocked: BTreeMap<ConnId, (Instant, Instant)>,
     /// An estimate of the service's recent peak response latency. Each response sets it to that
     /// response's latency or to a quarter of the previous estimate, whichever is greater.
     latency: Duration,

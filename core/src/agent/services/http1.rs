@@ -12,7 +12,6 @@ use crate::basics::limits::Limits;
 use crate::basics::machine::Machine as _;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::interface::host::{Action, Fault};
 use crate::protocols::head::ResponseHead;
@@ -25,7 +24,7 @@ use crate::proxy::call::ResponseProgress;
 pub(super) struct Http1 {
     conns: ConnMap<Box<Conn>>,
     /// The connection pool of each service that has been dialed.
-    pools: SortedMap<NameId, Pool>,
+    pools: BTreeMap<NameId, Pool>,
     keep_alive_stats: PerBackend<KeepAliveStats>,
     limits: Arc<Limits>,
 }
@@ -67,7 +66,7 @@ impl Http1 {
     pub(super) const fn new(limits: Arc<Limits>) -> Self {
         Self {
             conns: ConnMap::new(),
-            pools: SortedMap::new(),
+            pools: BTreeMap::new(),
             keep_alive_stats: PerBackend::new(),
             limits,
         }

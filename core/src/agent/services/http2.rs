@@ -18,7 +18,6 @@ use crate::basics::limits::Limits;
 use crate::basics::machine::Machine as _;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::interface::host::{Action, Event, Fault};
 use crate::protocols::http1::{Cause, Defect};
@@ -40,7 +39,7 @@ pub(super) struct Http2 {
 #[derive(Default, Debug)]
 struct Http2Pool {
     /// The established connections, by the only client address that may use them, if any.
-    conns: SortedMap<Peer, Vec<ConnId>>,
+    conns: BTreeMap<Peer, Vec<ConnId>>,
     /// The waiting call for which a new HTTP/2 connection is being dialed, if any.
     dialing_call: Option<CallId>,
     /// Calls that are waiting for a connection with an available stream.
@@ -70,7 +69,7 @@ struct Conn {
     /// The HTTP/2 client state machine, or `None` while connecting.
     http: Option<Machine>,
     /// The calls in flight, keyed by stream.
-    calls: SortedMap<StreamId, CallId>,
+    calls: BTreeMap<StreamId, CallId>,
     /// Whether the connection has ever carried a call.
     used: bool,
     /// The deadline of the connect timeout or the idle timeout.
@@ -268,7 +267,7 @@ impl Http2 {
                     backend,
                     peer,
                     http: None,
-                    calls: SortedMap::new(),
+                    calls: BTreeMap::new(),
                     used: false,
                     deadline,
                 };

@@ -11,7 +11,6 @@ use crate::basics::id::{ConnId, ConnMap};
 use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::interface::host::{Action, Event, Fault};
 use crate::protocols::proxy_protocol::{Addresses, encode_v1, encode_v2};
@@ -26,9 +25,9 @@ use crate::protocols::tcp::{self, Stream};
 pub(super) struct Tcp {
     conns: ConnMap<Box<Conn>>,
     /// The resumable connections, by the digests of their secrets.
-    tickets: SortedMap<Digest, ConnId>,
+    tickets: BTreeMap<Digest, ConnId>,
     /// The connections whose forwarders have closed a working socket, with their addresses.
-    disconnected: SortedMap<ConnId, IpAddr>,
+    disconnected: BTreeMap<ConnId, IpAddr>,
     budget: MemoryBudget,
     resume_timeout: Duration,
 }

@@ -11,7 +11,6 @@
 
 use super::RegistrationId;
 use crate::basics::prelude::*;
-use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 
 /// The queue of registrations that are waiting to dial, and the count of attempts in progress.
@@ -27,7 +26,7 @@ pub(super) struct DialQueue {
     /// lower priority.
     waiting_redundant: VecDeque<RegistrationId>,
     /// The addresses that are working off a queue of connections, and when that assumption expires.
-    backlogged: SortedMap<SocketAddr, Instant>,
+    backlogged: BTreeMap<SocketAddr, Instant>,
 }
 
 /// Whether the proxy accepts the agent's credentials.

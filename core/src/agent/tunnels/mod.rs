@@ -23,7 +23,6 @@ use crate::access::login::wire;
 use crate::basics::id::ConnId;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::cluster::history::AgentReport;
 use crate::interface::event::Event;
@@ -126,7 +125,7 @@ impl Tunnels {
 
     /// Adds the number of listeners in each state, and of their tunnels, to `status`. Of the
     /// listeners in `uncounted`, only the tunnels are added.
-    pub(super) fn add_to_status(&self, status: &mut Status, uncounted: &SortedSet<ListenerKey>) {
+    pub(super) fn add_to_status(&self, status: &mut Status, uncounted: &BTreeSet<ListenerKey>) {
         for key in self.listeners() {
             let group = self.groups.at(key);
             let tunnels =

@@ -3,7 +3,6 @@
 
 use crate::basics::backoff::Backoff;
 use crate::basics::prelude::*;
-use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_mins(15));
@@ -14,7 +13,7 @@ const SHARED_DELAY_MAX: Duration = Duration::from_secs(30);
 #[derive(Default)]
 pub(super) struct Backoffs {
     node: FailureStreak,
-    names: SortedMap<String, FailureStreak>,
+    names: BTreeMap<String, FailureStreak>,
 }
 
 /// Consecutive failures, and the end of the resulting wait.

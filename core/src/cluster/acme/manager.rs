@@ -11,7 +11,6 @@ use super::task::{Outcome, Task};
 use crate::basics::machine::Machine;
 use crate::basics::prelude::*;
 use crate::basics::seed::Seed;
-use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::basics::unix_time::UnixTime;
 
@@ -25,7 +24,7 @@ const TURN_MEMORY: Duration = Duration::from_hours(24);
 /// order or check at a time, besides one order that waits for a slow DNS command.
 pub struct Manager {
     state: NodeState,
-    specs: SortedMap<String, CertificateSpec>,
+    specs: BTreeMap<String, CertificateSpec>,
     has_members: bool,
     has_records: bool,
     /// The end of the wait for other nodes after a failed join.
@@ -35,7 +34,7 @@ pub struct Manager {
     /// The most urgent due work, and since when no node has taken it.
     waiting: Option<(Work, Instant)>,
     /// When any node last worked on an order for each tenant, or for a name without a tenant.
-    last_orders: SortedMap<Option<Arc<str>>, Instant>,
+    last_orders: BTreeMap<Option<Arc<str>>, Instant>,
     backoffs: Backoffs,
     challenges: Vec<Challenge>,
     counters: Counters,
@@ -53,14 +52,14 @@ impl Manager {
     pub fn new(options: Options, crypto: Box<dyn Crypto + Send + Sync>, seed: &Seed) -> Self {
         Self {
             state: NodeState::new(options, crypto, seed.fork("acme").into_rng()),
-            specs: SortedMap::new(),
+            specs: BTreeMap::new(),
             has_members: false,
             has_records: false,
             postponed_until: Instant::ZERO,
             task: None,
             parked: None,
             waiting: None,
-            last_orders: SortedMap::new(),
+            last_orders: BTreeMap::new(),
             backoffs: Backoffs::default(),
             challenges: Vec::new(),
             counters: Counters::default(),

@@ -9,7 +9,6 @@ use super::session::Context;
 use super::store::{Change, OrderClaim, Store};
 use crate::basics::prelude::*;
 use crate::basics::seed::Rng;
-use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::{Instant, Monotonic};
 use crate::basics::unix_time::UnixTime;
 
@@ -23,7 +22,7 @@ pub(super) struct NodeState {
     pub(super) clock: Monotonic,
     pub(super) store: Store,
     /// The other live nodes.
-    pub(super) live_peers: SortedSet<String>,
+    pub(super) live_peers: BTreeSet<String>,
     /// The claim that remains between tasks while an order waits for a slow DNS command.
     pub(super) parked_claim: Option<OrderClaim>,
     pub(super) actions: VecDeque<Action>,
@@ -42,7 +41,7 @@ impl NodeState {
             crypto,
             rng,
             clock: Monotonic::default(),
-            live_peers: SortedSet::new(),
+            live_peers: BTreeSet::new(),
             parked_claim: None,
             actions: VecDeque::new(),
             clock_reading: None,

@@ -4,7 +4,6 @@
 use super::message::Challenge;
 use super::store::{OrderClaim, Store};
 use crate::basics::prelude::*;
-use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 
 /// How long a claim is valid, which also limits the duration of an order.
@@ -17,7 +16,7 @@ pub(super) struct Peers<'a> {
     pub(super) store: &'a Store,
     pub(super) node: &'a str,
     /// The other live nodes.
-    pub(super) live_peers: &'a SortedSet<String>,
+    pub(super) live_peers: &'a BTreeSet<String>,
     pub(super) now: Instant,
 }
 

@@ -8,7 +8,6 @@ use super::objects::Url;
 use super::options::{CertificateSpec, ChallengeType};
 use crate::basics::prelude::*;
 use crate::basics::seed::fnv1a;
-use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::basics::unix_time::UnixTime;
 use crate::cluster::records::NEVER_EXPIRES;
@@ -202,18 +201,18 @@ pub(super) struct Store {
     ca: String,
     node: String,
     /// There is more than one account if a node ordered before it could reach the others.
-    accounts: SortedMap<String, Account>,
+    accounts: BTreeMap<String, Account>,
     budget: OrderBudget,
     /// Certificates by name and CA.
-    certificates: SortedMap<String, SortedMap<String, Certificate>>,
-    attempts: SortedMap<String, Attempts>,
-    renewals: SortedMap<String, Renewal>,
-    requests: SortedMap<String, RenewalRequest>,
+    certificates: BTreeMap<String, BTreeMap<String, Certificate>>,
+    attempts: BTreeMap<String, Attempts>,
+    renewals: BTreeMap<String, Renewal>,
+    requests: BTreeMap<String, RenewalRequest>,
     /// An index of the challenges in `attempts`.
-    challenges: SortedMap<String, Challenge>,
+    challenges: BTreeMap<String, Challenge>,
     /// Claims by node, with the time at which they were received.
-    claims: SortedMap<String, (OrderClaim, Instant)>,
-    acknowledgments: SortedMap<String, Vec<u32>>,
+    claims: BTreeMap<String, (OrderClaim, Instant)>,
+    acknowledgments: BTreeMap<String, Vec<u32>>,
 }
 
 impl Store {

@@ -2,18 +2,16 @@
 //! RFC 6891).
 
 use crate::basics::prelude::*;
-use crate::basics::sorted_map::SortedMap;
-use crate::basics::sorted_set::SortedSet;
 
 /// The zones for which a node is authoritative, with their pending challenges. All names are in
 /// lowercase wire format.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Zones {
-    apexes: SortedSet<Vec<u8>>,
+    apexes: BTreeSet<Vec<u8>>,
     /// The target of the NS records. The default is the parent of each zone.
     name_server: Option<Vec<u8>>,
     /// The TXT values by name.
-    pending: SortedMap<Vec<u8>, SortedSet<String>>,
+    pending: BTreeMap<Vec<u8>, BTreeSet<String>>,
 }
 
 /// A response in its complete form, and in the form that sends the client to TCP.
@@ -48,7 +46,7 @@ impl Zones {
         let apex = |name: &str| [LABEL, &encode(name.strip_prefix("*.").unwrap_or(name))].concat();
         let (apexes, name_server) =
             (names.into_iter().map(apex).collect(), name_server.map(encode));
-        Self { apexes, name_server, pending: SortedMap::new() }
+        Self { apexes, name_server, pending: BTreeMap::new() }
     }
 
     /// Adds a TXT record. `name` starts with `_acme-challenge.`.

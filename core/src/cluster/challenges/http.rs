@@ -2,19 +2,17 @@
 
 use crate::access::endpoints::unescaped;
 use crate::basics::prelude::*;
-use crate::basics::sorted_map::SortedMap;
-use crate::basics::sorted_set::SortedSet;
 use crate::protocols::head::RequestHead;
 use http::Method;
 
 /// The names for which the node obtains certificates, and their pending HTTP challenges.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct HttpChallenges {
-    exact: SortedSet<String>,
+    exact: BTreeSet<String>,
     /// The domains of the wildcards, without `*.`.
-    wildcards: SortedSet<String>,
+    wildcards: BTreeSet<String>,
     /// The key authorizations, by host and token.
-    pending: SortedMap<(String, Vec<u8>), String>,
+    pending: BTreeMap<(String, Vec<u8>), String>,
 }
 
 /// What the node does with a request for the challenge path of a managed name.

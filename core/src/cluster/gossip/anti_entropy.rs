@@ -8,7 +8,6 @@ use super::sync::SyncPurpose;
 use super::wire::{Head, Message, Scope, StateUpdate};
 use crate::basics::id::{InstanceId, QueryId};
 use crate::basics::prelude::*;
-use crate::basics::sorted_set::SortedSet;
 
 impl Machine {
     /// Starts an anti-entropy comparison with a random live node and schedules the next comparison.
@@ -137,7 +136,7 @@ impl Machine {
         if !self.allow_full_scan(reply) {
             return;
         }
-        let listed: SortedSet<InstanceId> = heads.iter().map(|head| head.boot).collect();
+        let listed: BTreeSet<InstanceId> = heads.iter().map(|head| head.boot).collect();
         let all = [&self.local_member]
             .into_iter()
             .chain(self.members.live_members().map(|known| &known.member));

@@ -10,9 +10,8 @@ use super::machine::{Action, Machine, TimerKey};
 use super::sync::SyncPurpose;
 use super::wire::{Message, Messages};
 use crate::basics::id::InstanceId;
-use crate::basics::sorted_map::SortedMap;
-use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
+use alloc::collections::{BTreeMap, BTreeSet};
 use core::time::Duration;
 
 /// The progress of the initial sync.
@@ -21,7 +20,7 @@ pub(super) enum Stage {
     /// The node is searching for a member that has finished its own initial sync.
     Searching(Searching),
     /// The node is waiting for its replica of each endpoint log to reach the given sequence number.
-    CatchingUp(SortedMap<InstanceId, u64>),
+    CatchingUp(BTreeMap<InstanceId, u64>),
     Ready,
 }
 
@@ -34,12 +33,12 @@ pub(super) struct Searching {
     joins_in_flight: usize,
     /// The nodes that were already sent a join request. They are skipped until the periodic retry
     /// clears this set.
-    tried: SortedSet<InstanceId>,
+    tried: BTreeSet<InstanceId>,
     /// The nodes that responded to a join request but have not finished their own initial sync.
-    joining: SortedSet<InstanceId>,
+    joining: BTreeSet<InstanceId>,
     /// The highest sequence number of each endpoint log that nodes in their own initial sync have
     /// reported. These become the sync targets if no ready node is found.
-    target_sequences: SortedMap<InstanceId, u64>,
+    target_sequences: BTreeMap<InstanceId, u64>,
 }
 
 impl Default for Stage {
@@ -113,7 +112,7 @@ impl Machine {
     pub(super) fn handle_join_response(&mut self, from: InstanceId, messages: Messages<'_>) {
         let Stage::Searching(search) = &mut self.join.stage else { return };
         search.joins_in_flight = search.joins_in_flight.saturating_sub(1);
-        let (mut goals, mut joining) = (SortedMap::new(), false);
+        let (mut goals, mut joining) = (BTreeMap::new(), false);
         for message in messages.filter_map(Result::ok) {
             if let Message::Heads { heads, .. } = message {
                 goals.extend(heads.iter().map(|head| (head.boot, head.head)));

@@ -6,7 +6,6 @@ use super::machine::{Machine, TimerKey};
 use super::wire::{Head, Message, Scope};
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
-use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 
 /// The dissemination state of log updates. Membership updates are queued in `Rumours`.
@@ -14,12 +13,12 @@ use crate::basics::time::Instant;
 pub(super) struct Dissemination {
     /// The logs that have entries not yet pushed to peers, each with the sequence number that
     /// precedes those entries.
-    pub(super) unpushed: SortedMap<InstanceId, u64>,
+    pub(super) unpushed: BTreeMap<InstanceId, u64>,
     /// The recently changed logs, whose latest sequence numbers (heads) are announced in gossip
     /// rounds.
-    pub(super) heads: SortedMap<InstanceId, Announcement>,
+    pub(super) heads: BTreeMap<InstanceId, Announcement>,
     /// The logs that are being announced, ordered from the oldest announcement to the newest.
-    order: SortedMap<u64, InstanceId>,
+    order: BTreeMap<u64, InstanceId>,
     serial: u64,
     last_push_at: Instant,
     /// When local endpoint changes were last committed to this node's log.

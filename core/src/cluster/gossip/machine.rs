@@ -15,7 +15,6 @@ use super::wire::{CLUSTER_MAX, VERSION};
 use crate::basics::id::{InstanceId, QueryId};
 use crate::basics::prelude::*;
 use crate::basics::seed::{Rng, Seed};
-use crate::basics::sorted_map::SortedMap;
 use crate::basics::throttle::Throttle;
 use crate::basics::time::{Instant, Monotonic};
 use crate::basics::timers::TimerQueue;
@@ -255,7 +254,7 @@ pub struct Machine {
     pub(super) local_log: LogWriter,
     pub(super) replicas: Replicas,
     pub(super) dissemination: Dissemination,
-    pub(super) syncs: SortedMap<QueryId, super::sync::PendingSync>,
+    pub(super) syncs: BTreeMap<QueryId, super::sync::PendingSync>,
     pub(super) last_sync_id: u64,
     pub(super) join: Join,
     /// The cached anti-entropy digest, or `None` if the state changed since it was computed.
@@ -320,7 +319,7 @@ impl Machine {
             local_log: LogWriter::new(RingLimits::default()),
             replicas: Replicas::default(),
             dissemination: Dissemination::new(now),
-            syncs: SortedMap::new(),
+            syncs: BTreeMap::new(),
             last_sync_id: 0,
             join: Join::default(),
             digest: None,

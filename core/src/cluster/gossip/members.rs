@@ -6,7 +6,6 @@ use super::table::Table;
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::seed::Rng;
-use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::basics::varint::{to_u64, to_usize};
 
@@ -18,15 +17,15 @@ use crate::basics::varint::{to_u64, to_usize};
 pub(super) struct Members {
     pub(super) entries: Table<MemberEntry>,
     /// The current instance ID of each node ID.
-    instance_by_name: SortedMap<NodeId, InstanceId>,
+    instance_by_name: BTreeMap<NodeId, InstanceId>,
     /// The live members, in arbitrary order.
     pub(super) live: Vec<InstanceId>,
     /// The dead and departed members, oldest first.
     pub(super) departed: VecDeque<InstanceId>,
     /// The tombstones, by node ID.
-    pub(super) tombstones: SortedMap<NodeId, Member>,
+    pub(super) tombstones: BTreeMap<NodeId, Member>,
     /// An index from a tombstone's instance ID to its node ID.
-    tombstone_ids: SortedMap<InstanceId, NodeId>,
+    tombstone_ids: BTreeMap<InstanceId, NodeId>,
     /// The node IDs that have a tombstone, oldest first, for eviction.
     tombstone_order: VecDeque<NodeId>,
     /// The number of live members in the `Suspect` state.

@@ -7,8 +7,6 @@ use super::settings::Timing;
 use super::wire::Message;
 use crate::basics::id::{InstanceId, QueryId};
 use crate::basics::prelude::*;
-use crate::basics::sorted_map::SortedMap;
-use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 
 /// The failure detector's state: the probes in progress and the order of the next targets.
@@ -17,11 +15,11 @@ pub(super) struct Probes {
     /// The shuffled round-robin probe order. Members before index `next` were probed in this pass.
     pub(super) order: Vec<InstanceId>,
     next: usize,
-    pub(super) active: SortedMap<InstanceId, Probe>,
+    pub(super) active: BTreeMap<InstanceId, Probe>,
     /// The unacknowledged direct pings and indirect ping requests, by sequence number.
-    pub(super) pending: SortedMap<u64, PendingPing>,
+    pub(super) pending: BTreeMap<u64, PendingPing>,
     /// The sequence numbers of the pings sent on behalf of other members.
-    pub(super) relays: SortedSet<u64>,
+    pub(super) relays: BTreeSet<u64>,
     /// The members that most recently sent this node a datagram, newest first.
     pub(super) recent_senders: VecDeque<InstanceId>,
     serial: u64,

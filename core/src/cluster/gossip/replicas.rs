@@ -10,8 +10,6 @@ use super::view::Lag;
 use super::wire::Message;
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
-use crate::basics::sorted_map::SortedMap;
-use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::routing::EndpointId;
 
@@ -23,15 +21,15 @@ pub(super) struct Replicas {
     entries_max: usize,
     pub(super) all: Table<Entry>,
     /// The replicas that are behind and whose missing log entries are being requested.
-    lagging: SortedSet<InstanceId>,
+    lagging: BTreeSet<InstanceId>,
     /// The replicas that are behind but have exhausted their retries. Requests resume when a peer
     /// advertises a higher sequence number for the log again.
-    retries_exhausted: SortedSet<InstanceId>,
+    retries_exhausted: BTreeSet<InstanceId>,
     /// The snapshot fetches in progress, by log owner.
-    pub(super) fetches: SortedMap<InstanceId, ActiveFetch>,
+    pub(super) fetches: BTreeMap<InstanceId, ActiveFetch>,
     /// The queued snapshot fetches, by log owner. Each value is the node to fetch from and that
     /// node's last sequence number for the log.
-    pub(super) queued_fetches: SortedMap<InstanceId, (InstanceId, u64)>,
+    pub(super) queued_fetches: BTreeMap<InstanceId, (InstanceId, u64)>,
 }
 
 #[derive(Debug)]
@@ -51,8 +49,8 @@ pub(super) struct Entry {
 impl Default for Replicas {
     fn default() -> Self {
         let entries_max = FetchLimits::ENTRIES;
-        let (lagging, retries_exhausted) = (SortedSet::new(), SortedSet::new());
-        let (fetches, queued_fetches) = (SortedMap::new(), SortedMap::new());
+        let (lagging, retries_exhausted) = (BTreeSet::new(), BTreeSet::new());
+        let (fetches, queued_fetches) = (BTreeMap::new(), BTreeMap::new());
         Self {
             entries_max,
             all: Table::default(),

@@ -4,8 +4,6 @@ use super::member::State;
 use super::wire::Message;
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
-use crate::basics::sorted_map::SortedMap;
-use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 
 /// Identifies a queued membership update: the node that it is about and, for a suspicion, the node
@@ -16,9 +14,9 @@ type Key = (InstanceId, Option<InstanceId>);
 /// suspected node has one update for each node that suspects it.
 #[derive(Default, Debug)]
 pub(super) struct Rumors {
-    pub(super) all: SortedMap<Key, Rumor>,
+    pub(super) all: BTreeMap<Key, Rumor>,
     /// The send order: fewest transmissions first, then newest first.
-    order: SortedSet<(u64, u64, Key)>,
+    order: BTreeSet<(u64, u64, Key)>,
     serial: u64,
 }
 

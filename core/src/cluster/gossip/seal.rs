@@ -8,7 +8,6 @@ use super::keys::Keyring;
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::seed::Seed;
-use crate::basics::sorted_map::SortedMap;
 use chacha20poly1305::aead::{Aead as _, Payload};
 use chacha20poly1305::{KeyInit as _, XChaCha20Poly1305, XNonce};
 
@@ -162,7 +161,7 @@ fn nonce_counter(nonce: &Nonce) -> u64 {
 /// The anti-replay windows of all senders, keyed by nonce prefix.
 #[derive(Default, Debug)]
 pub(super) struct ReplayWindows {
-    pub(super) all: SortedMap<u128, ReplayWindow>,
+    pub(super) all: BTreeMap<u128, ReplayWindow>,
     /// The number of datagrams decrypted so far, used as a logical clock for LRU eviction.
     decrypted_count: u64,
 }

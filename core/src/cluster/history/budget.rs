@@ -3,7 +3,6 @@
 
 use super::Millis;
 use crate::basics::prelude::*;
-use crate::basics::sorted_map::SortedMap;
 use crate::routing::EndpointId;
 use alloc::collections::BinaryHeap;
 
@@ -28,7 +27,7 @@ impl Usage<'_> {
 #[derive(Default)]
 pub(super) struct EvictionPlan {
     /// The capacity for each owner that exceeds its share.
-    pub(super) capacities: SortedMap<u64, usize>,
+    pub(super) capacities: BTreeMap<u64, usize>,
     /// The endpoints whose history exceeds the capacity for its owner.
     pub(super) shortened: Vec<EndpointId>,
     pub(super) evicted: Vec<EndpointId>,

@@ -7,7 +7,6 @@ use super::notification::{DeliveryState, Notification};
 use super::{Cause, MILLIS_MAX, Millis};
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
-use crate::basics::sorted_set::SortedSet;
 use crate::basics::varint::{self, Cursor};
 
 /// Builds the value of a record.
@@ -107,8 +106,8 @@ pub(super) fn optional_cause(code: u8) -> Option<Cause> {
 
 impl Log {
     pub(super) fn encode(&self) -> Vec<u8> {
-        let nodes: SortedSet<_> = self.entries.iter().map(|entry| entry.node).collect();
-        let agents: SortedSet<_> = self.entries.iter().map(|entry| &*entry.agent).collect();
+        let nodes: BTreeSet<_> = self.entries.iter().map(|entry| entry.node).collect();
+        let agents: BTreeSet<_> = self.entries.iter().map(|entry| &*entry.agent).collect();
         let (nodes, agents) = (Vec::from_iter(nodes), Vec::from_iter(agents));
         let mut out = Writer::new();
         out.write_varint(self.horizon);

@@ -3,7 +3,6 @@
 use super::unattributed::Series;
 use super::{Agent, Millis};
 use crate::basics::prelude::*;
-use crate::basics::sorted_map::SortedMap;
 use crate::routing::EndpointId;
 
 /// The latest deletion of a tenant with a certain name.
@@ -19,7 +18,7 @@ pub struct Deletion {
 
 /// The deletions by name.
 #[derive(Default, Debug)]
-pub(super) struct Deletions(SortedMap<String, Deletion>);
+pub(super) struct Deletions(BTreeMap<String, Deletion>);
 
 impl Deletions {
     /// Records a deletion. Returns whether it starts a new epoch.

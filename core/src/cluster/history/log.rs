@@ -6,7 +6,6 @@ use super::notification::Notification;
 use super::{Cause, Millis, Outage, millis};
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
-use crate::basics::sorted_map::SortedMap;
 
 /// The decoded value of an endpoint's record.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
@@ -191,7 +190,7 @@ impl Log {
     /// revision may have been dropped. Such an entry is therefore kept only if the version of its
     /// own node has it, or of the writer if that node is not this one.
     pub(super) fn merge(&mut self, other: &Self, nodes: &Nodes) {
-        let mut theirs: SortedMap<_, _> = other.entries.iter().map(|it| (it.key(), it)).collect();
+        let mut theirs: BTreeMap<_, _> = other.entries.iter().map(|it| (it.key(), it)).collect();
         self.entries.retain_mut(|entry| match theirs.remove(&entry.key()) {
             Some(other) => {
                 if other.revision > entry.revision {
@@ -209,7 +208,7 @@ impl Log {
 
     /// Returns which changes of this log are missing from `other`, the current record.
     pub(super) fn missing_from(&self, other: &Self, me: InstanceId) -> MissingChanges {
-        let mut theirs: SortedMap<_, _> = other.entries.iter().map(|it| (it.key(), it)).collect();
+        let mut theirs: BTreeMap<_, _> = other.entries.iter().map(|it| (it.key(), it)).collect();
         let mut missing = if self.notification > other.notification {
             MissingChanges::Own
         } else {

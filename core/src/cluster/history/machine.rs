@@ -11,8 +11,6 @@ use crate::basics::id::InstanceId;
 use crate::basics::machine::{Machine, next_action};
 use crate::basics::prelude::*;
 use crate::basics::seed::Seed;
-use crate::basics::sorted_map::SortedMap;
-use crate::basics::sorted_set::SortedSet;
 use crate::basics::throttle::Throttle;
 use crate::basics::time::{Instant, Monotonic};
 use crate::basics::timers::Timers;
@@ -91,11 +89,11 @@ pub struct History {
     pub(super) store: Store,
     pub(super) nodes: Nodes,
     /// The failures on each node that belong to no endpoint.
-    pub(super) unattributed: SortedMap<InstanceId, UnattributedFailures>,
+    pub(super) unattributed: BTreeMap<InstanceId, UnattributedFailures>,
     /// The endpoints for which any node has a tunnel.
-    pub(super) online: SortedSet<EndpointId>,
+    pub(super) online: BTreeSet<EndpointId>,
     /// This node's tunnels, from the oldest to the newest.
-    tunnels: SortedMap<EndpointId, Vec<Tunnel>>,
+    tunnels: BTreeMap<EndpointId, Vec<Tunnel>>,
     webhook: Option<Webhook>,
     /// The number of changes that this node has made.
     changes: u64,
@@ -139,9 +137,9 @@ impl History {
         Self {
             store: Store::new(options.retention, options.budget, seed.fork("history").into_rng()),
             nodes: Nodes::new(me, Instance::new(name, options.webhook.is_some())),
-            unattributed: SortedMap::new(),
-            online: SortedSet::new(),
-            tunnels: SortedMap::new(),
+            unattributed: BTreeMap::new(),
+            online: BTreeSet::new(),
+            tunnels: BTreeMap::new(),
             webhook: options.webhook.map(Webhook::new),
             changes: 0,
             timers: Timers::new(),

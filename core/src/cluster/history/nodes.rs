@@ -5,7 +5,6 @@ use super::entry::Entry;
 use super::{Cause, Millis};
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
-use crate::basics::sorted_map::SortedMap;
 
 /// What gossip reports about another node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -78,14 +77,14 @@ impl Instance {
 pub(super) struct Nodes {
     local_id: InstanceId,
     pub(super) local: Instance,
-    others: SortedMap<InstanceId, Instance>,
+    others: BTreeMap<InstanceId, Instance>,
     /// The live nodes, and since when each has been suspected.
-    live: SortedMap<InstanceId, Option<Millis>>,
+    live: BTreeMap<InstanceId, Option<Millis>>,
 }
 
 impl Nodes {
     pub(super) const fn new(local_id: InstanceId, local: Instance) -> Self {
-        Self { local_id, local, others: SortedMap::new(), live: SortedMap::new() }
+        Self { local_id, local, others: BTreeMap::new(), live: BTreeMap::new() }
     }
 
     pub(super) fn insert(&mut self, node: InstanceId, instance: Instance) {

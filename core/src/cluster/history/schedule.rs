@@ -1,15 +1,14 @@
 //! A queue of endpoints, ordered by the time at which each is due.
 
-use crate::basics::sorted_map::SortedMap;
-use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::routing::EndpointId;
+use alloc::collections::{BTreeMap, BTreeSet};
 
 /// At most one deadline for each endpoint.
 #[derive(Default, Debug)]
 pub(super) struct Schedule {
-    by_endpoint: SortedMap<EndpointId, Instant>,
-    by_time: SortedSet<(Instant, EndpointId)>,
+    by_endpoint: BTreeMap<EndpointId, Instant>,
+    by_time: BTreeSet<(Instant, EndpointId)>,
 }
 
 impl Schedule {

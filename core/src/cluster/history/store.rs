@@ -10,7 +10,6 @@ use super::summary::Summary;
 use super::{Millis, millis};
 use crate::basics::prelude::*;
 use crate::basics::seed::{Rng, fnv1a, splitmix64};
-use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::basics::unix_time::UnixTime;
 use crate::cluster::records::Kind;
@@ -26,7 +25,7 @@ pub(super) struct Now {
 /// The encoded history of each endpoint, including the changes that are not written yet.
 #[derive(Debug)]
 pub(super) struct Store {
-    slots: SortedMap<EndpointId, Slot>,
+    slots: BTreeMap<EndpointId, Slot>,
     pub(super) deletions: Deletions,
     /// The endpoints whose record must be written or shortened. Those without a slot were evicted.
     dirty: Schedule,
@@ -38,7 +37,7 @@ pub(super) struct Store {
     /// The total cost above which histories are shortened or evicted.
     budget: usize,
     /// The space for the closed entries of one endpoint, for the owners that get less than usual.
-    capacities: SortedMap<u64, usize>,
+    capacities: BTreeMap<u64, usize>,
     retention: Millis,
     rng: Rng,
 }
@@ -68,14 +67,14 @@ pub(super) enum Urgency {
 impl Store {
     pub(super) fn new(retention: Duration, budget: usize, rng: Rng) -> Self {
         Self {
-            slots: SortedMap::new(),
+            slots: BTreeMap::new(),
             deletions: Deletions::default(),
             dirty: Schedule::default(),
             next_batch: Instant::ZERO,
             cost: 0,
             swept_cost: 0,
             budget,
-            capacities: SortedMap::new(),
+            capacities: BTreeMap::new(),
             retention: millis(retention),
             rng,
         }

@@ -7,7 +7,6 @@ use super::nodes::Nodes;
 use super::{Cause, Millis};
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
-use crate::basics::sorted_set::SortedSet;
 
 /// A summary of one version of a [`Log`].
 #[derive(Default, Debug)]
@@ -45,7 +44,7 @@ impl Summary {
         let of_kind = |kind| log.entries.iter().filter(move |entry| entry.kind == kind);
         let newest =
             log.entries.iter().max_by_key(|it| (it.kind == Kind::Tunnel, it.last_started_at));
-        let addresses: SortedSet<_> = of_kind(Kind::Tunnel).map(|it| it.agent.address).collect();
+        let addresses: BTreeSet<_> = of_kind(Kind::Tunnel).map(|it| it.agent.address).collect();
         let refusals =
             of_kind(Kind::Refused).map(|entry| (entry.first_started_at, entry.last_started_at));
         let open = |entry: &Entry| {

@@ -8,8 +8,6 @@ use super::entry::{Agent, Entry, Kind};
 use super::log::Log;
 use super::nodes::Nodes;
 use crate::basics::prelude::*;
-use crate::basics::sorted_map::SortedMap;
-use crate::basics::sorted_set::SortedSet;
 use core::cmp::Reverse;
 
 impl Log {
@@ -26,7 +24,7 @@ impl Log {
         }
         open.sort_unstable_by_key(|entry| (entry.first_started_at, entry.key()));
         // An entry pays for its node and its agent unless an earlier entry has them too.
-        let (mut known_nodes, mut known_agents) = (SortedSet::new(), SortedSet::new());
+        let (mut known_nodes, mut known_agents) = (BTreeSet::new(), BTreeSet::new());
         let mut size = |entry: &Entry| {
             let node = if known_nodes.insert(entry.node) { 8 } else { 0 };
             let is_new = known_agents.insert(Arc::clone(&entry.agent));
@@ -69,7 +67,7 @@ fn round_robin<'a, K: Ord>(
     entries: &'a [(Millis, Entry)],
     group: impl Fn(&'a Agent) -> K,
 ) -> Vec<usize> {
-    let (mut counts, mut order) = (SortedMap::new(), Vec::with_capacity(entries.len()));
+    let (mut counts, mut order) = (BTreeMap::new(), Vec::with_capacity(entries.len()));
     for (age, (_, entry)) in entries.iter().enumerate() {
         // Refusals must not displace the entry that explains why the agent left.
         let key = (group(&entry.agent), entry.kind == Kind::Tunnel);

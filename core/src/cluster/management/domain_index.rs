@@ -3,8 +3,6 @@
 use super::domain::{Claim, DnsStatus, split_key};
 use super::{Domain, Entry, Registry, epoch, owner};
 use crate::basics::prelude::*;
-use crate::basics::sorted_map::SortedMap;
-use crate::basics::sorted_set::SortedSet;
 use crate::cluster::records::{self, NEVER_EXPIRES, Record};
 use crate::routing::EndpointId;
 use core::ops::Bound;
@@ -12,11 +10,11 @@ use core::ops::Bound;
 /// The domains and claims, by the keys of their records.
 #[derive(Default, Debug)]
 pub(crate) struct DomainIndex {
-    live: SortedMap<String, (EndpointId, Option<Claim>)>,
+    live: BTreeMap<String, (EndpointId, Option<Claim>)>,
     /// The owner and key of each live entry, and of each deleted claim that cannot be evicted.
-    owned: SortedSet<(String, String)>,
+    owned: BTreeSet<(String, String)>,
     /// The keys whose need for DNS checks may have changed.
-    changed: SortedSet<String>,
+    changed: BTreeSet<String>,
 }
 
 impl DomainIndex {

@@ -3,19 +3,17 @@
 use super::port::{BindFailures, PublicPort, Reservation, key};
 use super::{Entry, OpenPort, Registry, owner};
 use crate::basics::prelude::*;
-use crate::basics::sorted_map::SortedMap;
-use crate::basics::sorted_set::SortedSet;
 use crate::cluster::records::Record;
 
 /// The decoded records of the public ports.
 #[derive(Default, Debug)]
 pub(crate) struct PortIndex {
     /// Each port's state, and the time of its last change in Unix seconds.
-    all: SortedMap<u16, (Option<PublicPort>, u64)>,
+    all: BTreeMap<u16, (Option<PublicPort>, u64)>,
     /// The ports that depend on each tenant's name: as their holder, or as their endpoint's owner.
-    by_name: SortedSet<(String, u16)>,
+    by_name: BTreeSet<(String, u16)>,
     /// What each node has reported, including nodes that have since stopped.
-    pub(crate) failures: SortedMap<String, BindFailures>,
+    pub(crate) failures: BTreeMap<String, BindFailures>,
 }
 
 impl PortIndex {

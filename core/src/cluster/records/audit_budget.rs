@@ -3,7 +3,6 @@
 use super::record::{Kind, Record};
 use crate::basics::occupancy::Occupancy;
 use crate::basics::prelude::*;
-use crate::basics::sorted_set::SortedSet;
 
 /// Separate budgets for the changes that operators have made, and those that tenants have made.
 #[derive(Default, Debug)]
@@ -15,8 +14,8 @@ pub(super) struct AuditBudgets {
 /// The entries that share a budget. Their keys sort by age.
 #[derive(Default, Debug)]
 pub(super) struct Budget {
-    by_age: SortedSet<Arc<[u8]>>,
-    by_tenant: SortedSet<(String, Arc<[u8]>)>,
+    by_age: BTreeSet<Arc<[u8]>>,
+    by_tenant: BTreeSet<(String, Arc<[u8]>)>,
     costs: Occupancy,
     total: usize,
 }

@@ -4,17 +4,15 @@ use super::wire::{Page, Request, Summary};
 use crate::basics::backoff::Backoff;
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
-use crate::basics::sorted_map::SortedMap;
-use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 
 /// The progress of replication from each peer that advertises records.
 #[derive(Debug, Default)]
 pub(super) struct Pulls {
-    peers: SortedMap<InstanceId, Peer>,
+    peers: BTreeMap<InstanceId, Peer>,
     /// The peers that may have changes that this node lacks.
-    peers_ahead: SortedSet<InstanceId>,
-    in_flight: SortedMap<InstanceId, Pull>,
+    peers_ahead: BTreeSet<InstanceId>,
+    in_flight: BTreeMap<InstanceId, Pull>,
     /// This node's latest digests. A peer with one of them has nothing that this node lacks.
     digests: VecDeque<u64>,
     /// When to pull all records again, because some did not fit.

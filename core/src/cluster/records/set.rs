@@ -4,8 +4,6 @@ use super::audit_budget::AuditBudgets;
 use super::record::{Kind, Record};
 use super::wire::Summary;
 use crate::basics::prelude::*;
-use crate::basics::sorted_map::SortedMap;
-use crate::basics::sorted_set::SortedSet;
 use crate::basics::unix_time::UnixTime;
 use core::ops::Bound;
 
@@ -13,8 +11,8 @@ use core::ops::Bound;
 #[derive(Debug)]
 pub(super) struct Set {
     /// The records, by the sequence number of their latest change.
-    log: SortedMap<u64, Record>,
-    kinds: SortedMap<Kind, Index>,
+    log: BTreeMap<u64, Record>,
+    kinds: BTreeMap<Kind, Index>,
     audit: AuditBudgets,
     summary: Summary,
     share_secrets: bool,
@@ -25,8 +23,8 @@ pub(super) struct Set {
 /// The sequence numbers of the records of one kind.
 #[derive(Debug, Default)]
 struct Index {
-    by_key: SortedMap<Arc<[u8]>, u64>,
-    by_expiry: SortedSet<(UnixTime, Arc<[u8]>)>,
+    by_key: BTreeMap<Arc<[u8]>, u64>,
+    by_expiry: BTreeSet<(UnixTime, Arc<[u8]>)>,
     cost: usize,
 }
 
@@ -42,7 +40,7 @@ pub(super) enum MergeResult {
 
 impl Set {
     pub(super) fn new(share_secrets: bool, max_bytes_per_kind: usize) -> Self {
-        let (log, kinds) = (SortedMap::new(), SortedMap::new());
+        let (log, kinds) = (BTreeMap::new(), BTreeMap::new());
         let (audit, summary) = Default::default();
         Self { log, kinds, audit, summary, share_secrets, max_bytes_per_kind }
     }

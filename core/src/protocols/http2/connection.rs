@@ -23,8 +23,6 @@ use crate::basics::limits::Limits;
 use crate::basics::machine::next_action;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::basics::sorted_map::SortedMap;
-use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::{Instant, Monotonic};
 use crate::basics::timers::{TimerQueue, Timers};
 use crate::protocols::head::Fields;
@@ -58,14 +56,14 @@ pub(super) struct Connection<A> {
     /// Whether a frame or header block has arrived since the timers were last updated.
     pub(super) has_progressed: bool,
     pub(super) sender: Sender,
-    pub(super) streams: SortedMap<StreamId, Stream>,
+    pub(super) streams: BTreeMap<StreamId, Stream>,
     /// The total size of the request heads of a server's open streams.
     pub(super) head_bytes: usize,
     /// The requests in the latest received bytes that were reset as malformed.
     pub(super) violations: Vec<Violation>,
     /// Streams that were reported as canceled but not yet released with an `Abort` input. They
     /// still count toward the stream limit.
-    pub(super) canceled: SortedSet<StreamId>,
+    pub(super) canceled: BTreeSet<StreamId>,
     /// Recently reset streams. Their frames are ignored, because the peer may have sent them before
     /// it received the reset.
     pub(super) recently_reset: VecDeque<StreamId>,
@@ -116,10 +114,10 @@ impl<A: CommonAction> Connection<A> {
             pending_resets: PendingResets::new(now),
             has_progressed: false,
             sender: Sender::new(),
-            streams: SortedMap::new(),
+            streams: BTreeMap::new(),
             head_bytes: 0,
             violations: Vec::new(),
-            canceled: SortedSet::new(),
+            canceled: BTreeSet::new(),
             recently_reset: VecDeque::new(),
             last_stream_id: 0,
             receive_window: INITIAL_WINDOW,

@@ -7,7 +7,6 @@ use super::frame::{self, END_HEADERS, END_STREAM, FrameHeader, Kind, PAYLOAD_MAX
 use super::hpack::Encoder;
 use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
-use crate::basics::sorted_set::SortedSet;
 use bytes::Buf as _;
 
 /// The sending half of an HTTP/2 connection.
@@ -28,7 +27,7 @@ pub(super) struct Sender {
     /// The initial send window of a new stream.
     pub(super) stream_window: i64,
     /// The streams that may have data to send.
-    ready: SortedSet<StreamId>,
+    ready: BTreeSet<StreamId>,
     /// The stream that sent most recently, which is the position of the round-robin scheduler.
     pub(super) last_scheduled: StreamId,
 }
@@ -141,7 +140,7 @@ impl Sender {
 
     /// Returns the streams with frames that the driver has committed to writing. Those frames may
     /// already have been sent, although the driver has not reported it yet.
-    pub(super) fn committed_streams(&self) -> SortedSet<StreamId> {
+    pub(super) fn committed_streams(&self) -> BTreeSet<StreamId> {
         let until = self.bytes_sent + u64::try_from(self.outbox.committed()).unwrap_or_default();
         self.frame_markers
             .iter()

@@ -2,7 +2,6 @@
 
 use super::{Counts, STEP_SECONDS};
 use crate::basics::prelude::*;
-use crate::basics::sorted_map::SortedMap;
 use crate::routing::RouteKey;
 
 /// The counters of the endpoints that have a label of their own, and the sum for all others.
@@ -14,7 +13,7 @@ pub(super) struct LabeledCounters {
     /// The maximum number of labels. 0 disables the metrics.
     pub(super) limit: usize,
     /// The last active step and the counters of each labeled endpoint.
-    endpoints: SortedMap<RouteKey, (u64, Box<Counts>)>,
+    endpoints: BTreeMap<RouteKey, (u64, Box<Counts>)>,
     unlabeled: Box<Counts>,
 }
 

@@ -7,8 +7,6 @@ use super::traces::Traces;
 use super::{Activity, Batch, Counts, STEP_SECONDS, STEPS, SparseCounts, Trace};
 use crate::basics::occupancy::Occupancy;
 use crate::basics::prelude::*;
-use crate::basics::sorted_map::SortedMap;
-use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::basics::unix_time::UnixTime;
 use crate::routing::{RouteKey, Routes, TenantFilter};
@@ -17,7 +15,7 @@ use core::ops::Bound;
 /// The time series and traces of a node. Only endpoints with recent traffic have an entry.
 #[derive(Debug, Default)]
 pub(crate) struct Store {
-    endpoints: SortedMap<RouteKey, Entry>,
+    endpoints: BTreeMap<RouteKey, Entry>,
     /// The number of entries that each tenant has in `endpoints`.
     tenants: Occupancy,
     /// The total size of the series in `endpoints`.
@@ -27,9 +25,9 @@ pub(crate) struct Store {
     /// The requests that named no known endpoint.
     unknown: Series,
     /// The endpoints that recently lost their last upstream: the newer and the older generation.
-    recently_offline: [SortedSet<RouteKey>; 2],
+    recently_offline: [BTreeSet<RouteKey>; 2],
     /// When the traffic of each deleted tenant was erased, and whether a new tenant has its name.
-    erased: SortedMap<String, (Instant, bool)>,
+    erased: BTreeMap<String, (Instant, bool)>,
     labeled: LabeledCounters,
     traces: Traces,
     /// The seconds to add to the monotonic clock so that steps start with those of other nodes.
@@ -302,7 +300,7 @@ impl Store {
 
 impl Entry {
     fn sum<'a>(entries: impl Iterator<Item = &'a Self>) -> Self {
-        let (mut sum, mut steps) = (Self::default(), SortedMap::<u64, Counts>::new());
+        let (mut sum, mut steps) = (Self::default(), BTreeMap::<u64, Counts>::new());
         for entry in entries {
             sum.open_calls = sum.open_calls.saturating_add(entry.open_calls);
             for (step, bytes) in entry.series.steps() {

@@ -8,8 +8,6 @@ use crate::basics::id::InstanceId;
 use crate::basics::occupancy::Occupancy;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::basics::sorted_map::SortedMap;
-use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::routing::{RouteKey, Target};
 use core::cmp::Reverse;
@@ -64,12 +62,12 @@ pub(crate) struct Path {
 /// nor a tenant with many endpoints can displace the traces of others.
 #[derive(Debug, Default)]
 pub(super) struct Traces {
-    queues: SortedMap<Key, VecDeque<Trace>>,
+    queues: BTreeMap<Key, VecDeque<Trace>>,
     /// The queues of each tenant, in the order of eviction.
-    order: SortedSet<(String, Reverse<usize>, Instant, Key)>,
+    order: BTreeSet<(String, Reverse<usize>, Instant, Key)>,
     tenants: Occupancy,
     /// The queues by the time of their oldest trace.
-    by_age: SortedSet<(Instant, Key)>,
+    by_age: BTreeSet<(Instant, Key)>,
     len: usize,
 }
 

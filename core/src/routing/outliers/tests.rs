@@ -27,7 +27,7 @@ impl Rig {
     }
 
     fn ranks(&mut self) -> Vec<Rank> {
-        let mut ranks = SortedMap::new();
+        let mut ranks = BTreeMap::new();
         self.outliers.update_ejections(self.now, &self.endpoint, &self.group, |_| true, &mut ranks);
         let rank = |one: &Upstream| ranks.get(&one.place).copied().unwrap_or(Rank::Normal);
         let ranks: Vec<Rank> = self.group.iter().map(rank).collect();

@@ -5,7 +5,6 @@ use crate::basics::id::{ConnId, QueryId, WorkerId};
 use crate::basics::limits::Limits;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::proxy::local_response::{self, Reply};
 use crate::server::cluster_query::Job;
@@ -16,7 +15,7 @@ use crate::server::status::{Query, Write};
 /// The connections that wait for a [`Response`], each with its timeout.
 #[derive(Default, Debug)]
 pub(in crate::server) struct OpenRequests {
-    open: SortedMap<QueryId, OpenRequest>,
+    open: BTreeMap<QueryId, OpenRequest>,
     opened: u64,
     /// The slots of the tenants, which are separate from those of operators.
     tenants: FairShares<String, TENANT_REQUESTS_MAX>,

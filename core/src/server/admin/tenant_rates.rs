@@ -2,13 +2,12 @@
 
 use super::Request;
 use crate::basics::prelude::*;
-use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 
 /// A token bucket for each recently active tenant, stored as the time at which it is full (GCRA).
 #[derive(Default, Debug)]
 pub(in crate::server) struct TenantRateLimiter {
-    full_at: SortedMap<String, Instant>,
+    full_at: BTreeMap<String, Instant>,
     next_sweep: Instant,
 }
 

@@ -6,7 +6,6 @@ use super::scheduler::Scheduler;
 use super::{Context, ReleasedEvents};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::basics::sorted_map::SortedMap;
 use crate::protocols::head::Fields;
 use crate::protocols::rpc::{Reset, StreamEvent};
 use crate::proxy::call::Body;
@@ -15,7 +14,7 @@ use crate::server::message::CallId;
 /// The responses that have delayed data.
 #[derive(Debug)]
 pub(super) struct Downloads {
-    calls: SortedMap<CallId, Download>,
+    calls: BTreeMap<CallId, Download>,
     pub(super) scheduler: Scheduler,
 }
 
@@ -32,7 +31,7 @@ struct Download {
 
 impl Downloads {
     pub(super) fn new(workers: u16) -> Self {
-        Self { calls: SortedMap::new(), scheduler: Scheduler::new(workers) }
+        Self { calls: BTreeMap::new(), scheduler: Scheduler::new(workers) }
     }
 
     /// Returns the event if it can pass at once. `limit` returns the call's tenant and its rate.

@@ -8,8 +8,6 @@
 
 use super::Context;
 use crate::basics::prelude::*;
-use crate::basics::sorted_map::SortedMap;
-use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::basics::varint::{to_u64, to_usize};
 use crate::server::message::CallId;
@@ -17,8 +15,8 @@ use crate::server::message::CallId;
 /// The buckets and queues of the recently active tenants.
 #[derive(Default, Debug)]
 pub(super) struct Scheduler {
-    buckets: SortedMap<Arc<str>, Bucket>,
-    rounds: SortedSet<(Instant, Arc<str>)>,
+    buckets: BTreeMap<Arc<str>, Bucket>,
+    rounds: BTreeSet<(Instant, Arc<str>)>,
     /// The usage that the other workers must learn of.
     pub(super) report: Vec<(Arc<str>, Duration)>,
     last_ticket: u64,
@@ -33,7 +31,7 @@ struct Bucket {
     full_at: Instant,
     unreported: Duration,
     /// The waiting calls, by ticket.
-    queue: SortedMap<u64, CallId>,
+    queue: BTreeMap<u64, CallId>,
     /// Whether a turn is scheduled or in progress.
     is_scheduled: bool,
 }

@@ -9,8 +9,6 @@ use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::seed::Seed;
-use crate::basics::sorted_map::SortedMap;
-use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::basics::unix_time::UnixTime;
 use crate::interface::event;
@@ -29,7 +27,7 @@ use crate::server::connection::{Action, Connection, Inactivity, Role, ShutdownSt
 pub(in crate::server) struct Http2Connection {
     http: http2::Machine,
     /// The requests in flight.
-    streams: SortedMap<StreamId, Exchange>,
+    streams: BTreeMap<StreamId, Exchange>,
     /// The requests that have not started because they are waiting for their bodies.
     awaiting_body: AwaitedBodies,
     /// The token of the last finished request, cached because most clients present the same token
@@ -46,7 +44,7 @@ impl Http2Connection {
     pub(super) fn new(client: Client, seed: Seed, begun: &[u8]) -> Self {
         let limits = Arc::clone(&client.config.limits);
         let http = http2::Machine::new(client.clock.now(), limits, seed);
-        let (streams, awaiting_body) = (SortedMap::new(), AwaitedBodies::default());
+        let (streams, awaiting_body) = (BTreeMap::new(), AwaitedBodies::default());
         let mut new = Self {
             http,
             streams,
@@ -297,7 +295,7 @@ impl Connection for Http2Connection {
 
     fn tokens(&mut self) -> Vec<(Port, Token)> {
         self.cached_token = None;
-        let used: SortedSet<_> = self.streams.values_mut().filter_map(Exchange::token).collect();
+        let used: BTreeSet<_> = self.streams.values_mut().filter_map(Exchange::token).collect();
         used.into_iter().collect()
     }
 

@@ -3,7 +3,6 @@
 use super::{Context, PART_MAX_BYTES};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::basics::sorted_map::SortedMap;
 use crate::cluster::api::{self, Envelope, MissingNode, MissingReason};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -12,7 +11,7 @@ use serde::{Deserialize, Serialize};
 pub(in crate::server) type JsonResponse = (u16, Bytes);
 
 /// The nodes whose part is missing from a result, by name.
-pub(in crate::server) type MissingNodes = SortedMap<String, MissingReason>;
+pub(in crate::server) type MissingNodes = BTreeMap<String, MissingReason>;
 
 /// The error response to a query.
 #[derive(Debug)]

@@ -4,8 +4,6 @@
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::seed::Rng;
-use crate::basics::sorted_map::SortedMap;
-use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::cluster::gossip::directory::weight_of;
 use crate::routing::{RouteChange, Routes, Target, Upstream};
@@ -19,7 +17,7 @@ use crate::server::config::Rebalance;
 pub(super) struct Rebalancer {
     settings: Rebalance,
     local_upstreams: u64,
-    peer_upstreams: SortedMap<InstanceId, u64>,
+    peer_upstreams: BTreeMap<InstanceId, u64>,
     /// The number of tunnels on each worker.
     tunnels: Vec<u64>,
     /// Recent batches of upstreams that were asked to move and may still be moving.
@@ -33,7 +31,7 @@ pub(super) struct Rebalancer {
     /// The high-water mark of the upstreams on the nodes that are far below their share. In a large
     /// cluster, it shows an effect that this node's own count hides, because agents also move here.
     underloaded_high_water_mark: u64,
-    peers: SortedSet<InstanceId>,
+    peers: BTreeSet<InstanceId>,
     /// When another node last joined the cluster.
     last_join_at: Option<Instant>,
     next_check: Option<Instant>,
@@ -69,13 +67,13 @@ impl Rebalancer {
         Self {
             settings,
             local_upstreams: 0,
-            peer_upstreams: SortedMap::new(),
+            peer_upstreams: BTreeMap::new(),
             tunnels: alloc::vec![0; usize::from(workers)],
             pending_moves: VecDeque::new(),
             low_water_mark: u64::MAX,
             ineffective_moves: 0,
             underloaded_high_water_mark: 0,
-            peers: SortedSet::new(),
+            peers: BTreeSet::new(),
             last_join_at: None,
             next_check: None,
             rng,
@@ -115,7 +113,7 @@ impl Rebalancer {
 
     /// Handles a change of the cluster's members. A new node ends a pause, because agents may be
     /// able to reach it.
-    pub(super) fn set_peers(&mut self, now: Instant, peers: SortedSet<InstanceId>) {
+    pub(super) fn set_peers(&mut self, now: Instant, peers: BTreeSet<InstanceId>) {
         if !peers.iter().all(|peer| self.peers.contains(peer)) {
             self.last_join_at = Some(now);
             self.next_check = self.next_check.map(|next| next.min(now + CHECK_INTERVAL));

@@ -10,7 +10,6 @@ use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::seed::Seed;
-use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::cluster::gossip::{self, Machine as Gossip, State};
 use crate::cluster::records;
@@ -42,7 +41,7 @@ pub(super) struct Cluster {
     requests: ConnMap<PeerRequest>,
     ids: ConnIds,
     /// The worker and connection on which each pending gossip sync request arrived.
-    sync_requests: SortedMap<QueryId, (WorkerId, ConnId)>,
+    sync_requests: BTreeMap<QueryId, (WorkerId, ConnId)>,
     last_request_id: u64,
     /// The results of requests to other nodes, waiting to be returned from `pump`.
     pending_events: Vec<Event>,
@@ -112,7 +111,7 @@ impl Cluster {
             peers: Peers::new(),
             requests: ConnMap::new(),
             ids: ConnIds::new(Side::Dialed),
-            sync_requests: SortedMap::new(),
+            sync_requests: BTreeMap::new(),
             last_request_id: 0,
             pending_events: Vec::new(),
             peers_have_records: false,

@@ -8,8 +8,6 @@ use super::balance::count_local;
 use super::move_pacer::MovePacer;
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
-use crate::basics::sorted_map::SortedMap;
-use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::interface::event::{Event, Events, StrandedCause};
 use crate::routing::{EndpointId, PeerHealth, Peers, RouteKey, Routes, Target, Upstream};
@@ -19,20 +17,20 @@ use crate::server::config::NodeConfig;
 #[derive(Default, Debug)]
 pub(super) struct Evacuation {
     /// The endpoints that have had a tunnel to this node during the drain.
-    endpoints: SortedMap<RouteKey, Peak>,
+    endpoints: BTreeMap<RouteKey, Peak>,
     /// The endpoints that still depend on this node.
-    dependent_endpoints: SortedSet<RouteKey>,
+    dependent_endpoints: BTreeSet<RouteKey>,
     /// The number of endpoints that have stopped depending on this node.
     moved_count: usize,
     /// The other nodes whose tunnels replace this node's.
-    live_peers: SortedSet<InstanceId>,
+    live_peers: BTreeSet<InstanceId>,
     /// Whether another node stays. A suspected node counts, because it may only be busy.
     has_destination: bool,
     /// When `dependent_endpoints` last changed or an endpoint gained a tunnel on another node.
     last_progress_at: Instant,
     /// How often the agents of each dependent endpoint have dialed this node since
     /// `last_progress_at`.
-    redial_counts: SortedMap<RouteKey, u32>,
+    redial_counts: BTreeMap<RouteKey, u32>,
     /// The number of endpoints in `redial_counts` whose agents seem to reach no other node.
     pinned_count: usize,
     /// The latest end of the wait.
@@ -74,7 +72,7 @@ impl Evacuation {
     pub(super) fn set_peers(&mut self, now: Instant, routes: &Routes, peers: &Peers) {
         self.has_destination = peers.values().any(|peer| peer.standing != PeerHealth::Leaving);
         let alive = peers.iter().filter(|(_, peer)| peer.standing == PeerHealth::Alive);
-        let alive: SortedSet<_> = alive.map(|(instance, _)| *instance).collect();
+        let alive: BTreeSet<_> = alive.map(|(instance, _)| *instance).collect();
         if alive != self.live_peers {
             self.live_peers = alive;
             for endpoint in self.endpoints.keys().cloned().collect::<Vec<_>>() {

@@ -6,7 +6,6 @@
 use super::ControlPlane;
 use crate::basics::id::WorkerId;
 use crate::basics::prelude::*;
-use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::interface::event::Event;
 use crate::routing::{AgentState, Ejection, RouteKey, ShortKey, Target, Upstream};
@@ -17,10 +16,10 @@ use crate::server::status::report::HealthMetrics;
 /// The local tunnels that are unavailable, and the targets that workers have ejected.
 #[derive(Default, Debug)]
 pub(super) struct Health {
-    unavailable: SortedMap<Target, AgentState>,
+    unavailable: BTreeMap<Target, AgentState>,
     /// When each ejection expires. A worker renews its ejections while it probes the target, but
     /// reports nothing once it has no more calls for the endpoint.
-    ejected: SortedMap<(RouteKey, Target), Instant>,
+    ejected: BTreeMap<(RouteKey, Target), Instant>,
     /// When expired ejections were last removed.
     last_pruned_at: Option<Instant>,
     /// The total number of ejections.

@@ -59,7 +59,6 @@ use crate::basics::machine::Machine;
 use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
 use crate::basics::seed::Seed;
-use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::{Instant, Monotonic};
 use crate::basics::varint::to_usize;
 use crate::cluster::history::{History, Input as HistoryInput};
@@ -112,7 +111,7 @@ pub struct ControlPlane {
     /// Calls that are held because an upstream for them may appear soon.
     pending_calls: PendingCalls,
     /// Tunnels that may be dead and have not yet answered a ping.
-    suspected_tunnels: SortedSet<Target>,
+    suspected_tunnels: BTreeSet<Target>,
     precedence: Precedence,
     health: Health,
     traffic: crate::proxy::traffic::Store,
@@ -175,7 +174,7 @@ impl ControlPlane {
             has_route_changes: false,
             unrouted_calls: VecDeque::new(),
             pending_calls: PendingCalls::default(),
-            suspected_tunnels: SortedSet::new(),
+            suspected_tunnels: BTreeSet::new(),
             precedence: Precedence::default(),
             health: Health::default(),
             traffic: crate::proxy::traffic::Store::default(),

@@ -5,15 +5,14 @@
 //! slow start, and settles where a move takes about [`TARGET_DELAY`].
 
 use crate::basics::prelude::*;
-use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::routing::RouteKey;
 
 /// The endpoints whose agents have yet to be asked to move, and the unanswered requests.
 #[derive(Default, Debug)]
 pub(super) struct MovePacer {
-    waiting: SortedSet<RouteKey>,
-    in_flight: SortedSet<RouteKey>,
+    waiting: BTreeSet<RouteKey>,
+    in_flight: BTreeSet<RouteKey>,
     /// When each request stops occupying the window, oldest first.
     timeouts: VecDeque<(Instant, RouteKey)>,
     /// When each recent answer stops widening the window, oldest first.
@@ -22,7 +21,7 @@ pub(super) struct MovePacer {
 
 impl MovePacer {
     /// Creates a pacer, unless all `endpoints` can be asked at once.
-    pub(super) fn new(endpoints: &SortedSet<RouteKey>) -> Option<Self> {
+    pub(super) fn new(endpoints: &BTreeSet<RouteKey>) -> Option<Self> {
         (endpoints.len() > WINDOW_MIN)
             .then(|| Self { waiting: endpoints.clone(), ..Self::default() })
     }
@@ -38,7 +37,7 @@ impl MovePacer {
     pub(super) fn next(
         &mut self,
         now: Instant,
-        dependent: &SortedSet<RouteKey>,
+        dependent: &BTreeSet<RouteKey>,
     ) -> Option<RouteKey> {
         while self.answers.pop_front_if(|until| *until <= now).is_some() {}
         while let Some((_, endpoint)) = self.timeouts.pop_front_if(|(until, _)| *until <= now) {

@@ -5,14 +5,13 @@
 
 use super::balance::MOVE_TIMEOUT;
 use crate::basics::prelude::*;
-use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::routing::RouteKey;
 
 /// The endpoints whose agents were recently asked to move, each with the time at which the request
 /// expires and the number of retries left.
 #[derive(Default, Debug)]
-pub(super) struct MoveRetries(SortedMap<RouteKey, (Instant, u8)>);
+pub(super) struct MoveRetries(BTreeMap<RouteKey, (Instant, u8)>);
 
 impl MoveRetries {
     /// Records that an agent of each of these endpoints was asked to move.

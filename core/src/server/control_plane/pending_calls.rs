@@ -7,7 +7,6 @@
 
 use super::ControlPlane;
 use crate::basics::prelude::*;
-use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::routing::{Failure, RouteChange, RouteKey, Routes};
 use crate::server::fair_shares::FairShares;
@@ -20,7 +19,7 @@ pub(super) struct PendingCalls {
     calls: VecDeque<HeldCall>,
     shares: FairShares<Option<RouteKey>, CALLS_PER_ENDPOINT>,
     /// Endpoints that recently lost their last upstream, and when.
-    recently_offline: SortedMap<RouteKey, Instant>,
+    recently_offline: BTreeMap<RouteKey, Instant>,
     /// When expired entries were last removed from the map of endpoints that lost their last
     /// upstream.
     last_pruned_at: Option<Instant>,

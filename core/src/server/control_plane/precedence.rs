@@ -5,8 +5,6 @@ use super::ControlPlane;
 use crate::access::endpoints::{Authentication, Rule};
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
-use crate::basics::sorted_map::SortedMap;
-use crate::basics::sorted_set::SortedSet;
 use crate::cluster::api::Text;
 use crate::interface::host::Port;
 use crate::protocols::protection::{AccessReport, NODES_MAX, Protection, Restriction};
@@ -18,16 +16,16 @@ use crate::server::message::{AgentDeclaration, ToWorker};
 #[derive(Default, Debug)]
 pub(super) struct Precedence {
     /// The local tunnels whose agents have stated anything, each with its latest report.
-    tunnels: SortedMap<Target, (AgentDeclaration, Option<AccessReport>)>,
+    tunnels: BTreeMap<Target, (AgentDeclaration, Option<AccessReport>)>,
     /// The routing keys for which `tunnels` has an upstream.
-    keys: SortedSet<RouteKey>,
+    keys: BTreeSet<RouteKey>,
     /// The directory entries of the other nodes.
-    nodes: SortedMap<(ShortKey, InstanceId), Protection>,
+    nodes: BTreeMap<(ShortKey, InstanceId), Protection>,
     /// The long routing keys that have targets, by the digests that replace them in entries.
-    long_keys: SortedMap<ShortKey, RouteKey>,
+    long_keys: BTreeMap<ShortKey, RouteKey>,
     /// This node's directory entries.
-    advertised: SortedMap<RouteKey, Protection>,
-    standby: SortedMap<RouteKey, SortedMap<Target, RouteRole>>,
+    advertised: BTreeMap<RouteKey, Protection>,
+    standby: BTreeMap<RouteKey, BTreeMap<Target, RouteRole>>,
 }
 
 /// The role of a target in the routes.
@@ -89,8 +87,8 @@ impl Precedence {
     fn other_agents(&self, key: &RouteKey, upstreams: &[Target]) -> AccessReport {
         let key = ShortKey::of(key);
         let entries = self.nodes.range((key.clone(), InstanceId(0))..=(key, InstanceId(u64::MAX)));
-        let mut nodes: SortedSet<_> = entries.map(|((_, instance), _)| *instance).collect();
-        let mut agents = SortedSet::new();
+        let mut nodes: BTreeSet<_> = entries.map(|((_, instance), _)| *instance).collect();
+        let mut agents = BTreeSet::new();
         for target in upstreams {
             match target {
                 Target::Node(instance) => nodes.insert(*instance),
@@ -152,7 +150,7 @@ impl ControlPlane {
     /// Updates the agents' reports after the endpoint rules have changed.
     pub(super) fn update_all_precedence(&mut self) {
         let keys = self.precedence.tunnels.values().map(|(agent, _)| agent.key.clone());
-        for key in keys.collect::<SortedSet<_>>() {
+        for key in keys.collect::<BTreeSet<_>>() {
             self.update_precedence(&key);
         }
     }

@@ -9,7 +9,6 @@ use crate::access::quotas::{
 };
 use crate::basics::id::{ConnId, WorkerId};
 use crate::basics::prelude::*;
-use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::cluster::management::Registry;
 use crate::interface::host::Action;
@@ -108,7 +107,7 @@ impl Quotas {
         now: Instant,
         routes: &Routes,
         registry: &Registry,
-        suspected: &SortedSet<Target>,
+        suspected: &BTreeSet<Target>,
     ) -> Vec<Action<Message>> {
         let mut decisions = Vec::new();
         for pending in core::mem::take(&mut self.pending) {

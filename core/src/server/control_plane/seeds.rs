@@ -4,7 +4,6 @@
 use crate::basics::backoff::Backoff;
 use crate::basics::id::QueryId;
 use crate::basics::prelude::*;
-use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::interface::host::Fault;
 use crate::interface::log_event::{JoinError, LogEvent};
@@ -14,7 +13,7 @@ use crate::interface::log_event::{JoinError, LogEvent};
 pub(super) struct Seeds {
     names: Vec<SeedName>,
     /// The most recent failure for each seed address.
-    failures: SortedMap<SocketAddr, JoinError>,
+    failures: BTreeMap<SocketAddr, JoinError>,
     /// While no other node has been found: the time of the next warning, and the current backoff.
     warning: Option<(Instant, Duration)>,
 }

@@ -3,8 +3,6 @@
 
 use crate::access::quotas::{LimitExceeded, TenantLimit};
 use crate::basics::prelude::*;
-use crate::basics::sorted_map::SortedMap;
-use crate::basics::sorted_set::SortedSet;
 use crate::cluster::management::TenantLimits;
 use crate::routing::{RouteChange, RouteKey, Routes, Target};
 
@@ -14,12 +12,12 @@ use crate::routing::{RouteChange, RouteKey, Routes, Target};
 #[derive(Default, Debug)]
 pub(super) struct TenantQuotas {
     /// The targets of each routing key. `None` serves only as the lower bound of a lookup.
-    counted: SortedSet<(RouteKey, Option<Target>)>,
-    totals: SortedMap<String, Totals>,
+    counted: BTreeSet<(RouteKey, Option<Target>)>,
+    totals: BTreeMap<String, Totals>,
     /// The tunnels that count from their handshake until they close, even without a route.
-    reserved: SortedMap<Target, RouteKey>,
+    reserved: BTreeMap<Target, RouteKey>,
     /// The unresponsive tunnels, which do not count.
-    unresponsive: SortedMap<Target, RouteKey>,
+    unresponsive: BTreeMap<Target, RouteKey>,
 }
 
 #[derive(Clone, Copy, Default, Debug)]

@@ -3,7 +3,6 @@
 use super::ControlPlane;
 use super::peer_request::Purpose;
 use crate::basics::prelude::*;
-use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::cluster::gossip::{self, State};
 use crate::cluster::management::usage::{self, Watermark};
@@ -17,7 +16,7 @@ pub(super) struct Handover {
     /// The records, newest first.
     records: Vec<Record>,
     /// The number of records sent to each node that has a push in flight.
-    sent: SortedMap<SocketAddr, usize>,
+    sent: BTreeMap<SocketAddr, usize>,
     deadline: Instant,
     has_started: bool,
 }

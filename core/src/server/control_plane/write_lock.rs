@@ -7,7 +7,6 @@
 
 use crate::basics::id::{ConnId, InstanceId, WorkerId};
 use crate::basics::prelude::*;
-use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::basics::varint;
 use crate::cluster::records::{Page, WriteLockRequest};
@@ -22,11 +21,11 @@ pub(super) struct WriteLock {
     round: Option<Round>,
     deferred_requests: Vec<DeferredRequest>,
     /// The sequence number of each node up to which its responses have delivered all objects.
-    cursors: SortedMap<InstanceId, u64>,
+    cursors: BTreeMap<InstanceId, u64>,
 }
 
 /// The other nodes that gossip lists. Those that can grant the write lock have an address.
-pub(super) type Members = SortedMap<InstanceId, Option<SocketAddr>>;
+pub(super) type Members = BTreeMap<InstanceId, Option<SocketAddr>>;
 
 /// An output of [`WriteLock`].
 #[derive(Debug)]
@@ -46,7 +45,7 @@ struct Round {
     ticket: u64,
     deadline: Instant,
     changes: Vec<Arc<Request>>,
-    responses: SortedMap<InstanceId, ResponseState>,
+    responses: BTreeMap<InstanceId, ResponseState>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -71,7 +70,7 @@ impl WriteLock {
             ticket: 0,
             round: None,
             deferred_requests: Vec::new(),
-            cursors: SortedMap::new(),
+            cursors: BTreeMap::new(),
         }
     }
 
@@ -80,7 +79,7 @@ impl WriteLock {
         let round = self.round.get_or_insert_with(|| {
             self.ticket = (self.ticket + 1).min(varint::VALUE_LIMIT - 1);
             let (ticket, deadline) = (self.ticket, now + TIMEOUT);
-            Round { ticket, deadline, changes: Vec::new(), responses: SortedMap::new() }
+            Round { ticket, deadline, changes: Vec::new(), responses: BTreeMap::new() }
         });
         round.changes.push(change);
     }

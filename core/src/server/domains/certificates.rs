@@ -1,7 +1,6 @@
 //! Whether the cluster can serve HTTPS for a custom domain.
 
 use crate::basics::prelude::*;
-use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::server::certificates::{AcmeReport, Row};
 
@@ -11,7 +10,7 @@ pub(in crate::server) struct Certificates {
     /// `None` if the node has no ACME client.
     report: Option<Arc<AcmeReport>>,
     /// The names that have just received a certificate, and when all nodes should have it.
-    propagating: SortedMap<String, Instant>,
+    propagating: BTreeMap<String, Instant>,
 }
 
 /// The state of the certificate for one name.
@@ -26,7 +25,7 @@ pub(super) enum CertificateStatus<'a> {
 
 impl Certificates {
     pub(super) fn new(has_client: bool) -> Self {
-        Self { report: has_client.then(Arc::default), propagating: SortedMap::new() }
+        Self { report: has_client.then(Arc::default), propagating: BTreeMap::new() }
     }
 
     /// Iterates over the names for which `report` has a new failure.

@@ -1,20 +1,18 @@
 //! When each domain is checked, within limits on the rate and concurrency of lookups.
 
 use crate::basics::prelude::*;
-use crate::basics::sorted_map::SortedMap;
-use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 
 /// The planned and running checks. Recent and older domains take turns, and so do the owners within
 /// each group (round robin), so that no backlog delays another tenant's new domain.
 #[derive(Default, Debug)]
 pub(super) struct Schedule {
-    plans: SortedMap<Key, ScheduledCheck>,
-    waiting: SortedSet<(Instant, Key)>,
+    plans: BTreeMap<Key, ScheduledCheck>,
+    waiting: BTreeSet<(Instant, Key)>,
     recent: Queue,
     older: Queue,
     /// The running lookups by ID, with their timeouts.
-    running: SortedMap<u64, (Instant, Owner, Key)>,
+    running: BTreeMap<u64, (Instant, Owner, Key)>,
     last_id: u64,
     /// When the rate limit allows a full burst again (generic cell rate algorithm).
     full_at: Instant,
@@ -37,7 +35,7 @@ struct ScheduledCheck {
 /// Checks that are due.
 #[derive(Default, Debug)]
 struct Queue {
-    checks: SortedSet<(Owner, Instant, Key)>,
+    checks: BTreeSet<(Owner, Instant, Key)>,
     /// The owner of the last check that was started.
     last_owner: Owner,
 }

@@ -1,13 +1,14 @@
 //! Which other nodes enforce managed objects, according to gossip (`spec/objects.md`).
 
 use crate::basics::id::InstanceId;
-use crate::basics::sorted_map::SortedMap;
+use crate::basics::map_ext::MapExt as _;
 use crate::routing;
 use crate::server::directory_entry::ObjectSupport;
+use alloc::collections::BTreeMap;
 
 /// The advertisements of the live nodes.
 #[derive(Default, Debug)]
-pub(in crate::server) struct Peers(SortedMap<InstanceId, ObjectSupport>);
+pub(in crate::server) struct Peers(BTreeMap<InstanceId, ObjectSupport>);
 
 impl Peers {
     pub(in crate::server) fn update(&mut self, node: InstanceId, support: Option<ObjectSupport>) {

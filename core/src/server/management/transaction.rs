@@ -6,7 +6,6 @@ use crate::access::auth::EndpointPattern;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::seed::{Rng, fnv1a};
-use crate::basics::sorted_set::SortedSet;
 use crate::basics::unix_time::UnixTime;
 use crate::cluster::api::management::{AuditEntry, CommonFields};
 use crate::cluster::management::{Entry, Index, Object, Registry, epoch, grants, owner};
@@ -259,8 +258,8 @@ impl<'a> Transaction<'a> {
         }
         let (old, new) = (fields(&entry.object), fields(&object));
         let (action, names) = match (&entry.object, &object) {
-            (_, None) => ("delete", SortedSet::new()),
-            (None, Some(_)) => self.require_support().map(|()| ("create", SortedSet::new()))?,
+            (_, None) => ("delete", BTreeSet::new()),
+            (None, Some(_)) => self.require_support().map(|()| ("create", BTreeSet::new()))?,
             (Some(_), Some(_)) => ("update", old.keys().chain(new.keys()).collect()),
         };
         self.write(key, entry, object, NEVER_EXPIRES)?;

@@ -4,7 +4,6 @@ use super::completeness::Completeness;
 use super::{Error, Output, Transaction};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::basics::sorted_map::SortedMap;
 use crate::basics::unix_time::UnixTime;
 use crate::basics::varint::{to_u64, to_usize};
 use crate::cluster::api::management::Usage;
@@ -111,7 +110,7 @@ impl Query {
     }
 
     fn rows(&self, tx: &Transaction<'_>, tenant: &str) -> Vec<Usage> {
-        let mut periods = SortedMap::<String, Totals>::new();
+        let mut periods = BTreeMap::<String, Totals>::new();
         let days = usage::by_day(tx.records, tx.registry(), tenant, (&self.from, &self.to));
         for (date, totals) in days {
             let period = if self.is_monthly { format!("{date:.7}") } else { date };

@@ -12,7 +12,6 @@ use super::config::NodeConfig;
 use crate::access::quotas::Quota;
 use crate::basics::id::{ConnId, InstanceId};
 use crate::basics::prelude::*;
-use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::interface::event::Shortcut;
 use crate::interface::host::Port;
@@ -43,20 +42,20 @@ impl From<Action> for super::connection::Action {
 #[derive(Debug, Default)]
 pub(super) struct Shortcuts {
     /// The shortcuts that accept calls.
-    pub(super) open: SortedMap<ConnId, Shortcut>,
+    pub(super) open: BTreeMap<ConnId, Shortcut>,
     /// How many calls each inbound link has forwarded to each tunnel in the current period. The
     /// Misra-Gries algorithm (1982) finds the frequent pairs in bounded memory.
-    relayed: SortedMap<(ConnId, Target), u32>,
+    relayed: BTreeMap<(ConnId, Target), u32>,
     period_end: Option<Instant>,
     /// The agent connections that the worker relays, each with its entry node and endpoint.
-    pub(super) splices: SortedMap<ConnId, (InstanceId, RouteKey)>,
+    pub(super) splices: BTreeMap<ConnId, (InstanceId, RouteKey)>,
 }
 
 impl Shortcuts {
     /// Counts one forwarded call for a (link, tunnel) pair, and returns the pair's count.
     pub(super) fn count_relayed(&mut self, now: Instant, pair: (ConnId, Target)) -> u32 {
         if self.period_end.is_none_or(|end| end <= now) {
-            (self.relayed, self.period_end) = (SortedMap::new(), Some(now + PERIOD));
+            (self.relayed, self.period_end) = (BTreeMap::new(), Some(now + PERIOD));
         }
         let calls = self.relayed.entry(pair).or_default();
         *calls = calls.saturating_add(1);

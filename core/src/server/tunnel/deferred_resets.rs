@@ -3,17 +3,17 @@
 use crate::basics::id::StreamId;
 use crate::basics::limits::Limits;
 use crate::basics::reason::Reason;
-use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::basics::timers::TimerQueue;
 use crate::protocols::rpc::Reset;
 use crate::protocols::tcp::flush_timeout;
 use crate::proxy::call::{Body, Call};
+use alloc::collections::BTreeMap;
 
 /// The resets that a link has not passed to their calls yet, at most one per call.
 #[derive(Debug)]
 pub(super) struct DeferredResets {
-    resets: SortedMap<StreamId, DeferredReset>,
+    resets: BTreeMap<StreamId, DeferredReset>,
     timers: TimerQueue<StreamId>,
 }
 
@@ -34,7 +34,7 @@ struct DeferredReset {
 
 impl DeferredResets {
     pub(super) const fn new() -> Self {
-        Self { resets: SortedMap::new(), timers: TimerQueue::new() }
+        Self { resets: BTreeMap::new(), timers: TimerQueue::new() }
     }
 
     /// Holds the reset if it comes from a TCP client or service or follows a raw stream's complete

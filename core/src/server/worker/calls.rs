@@ -8,7 +8,6 @@ use crate::basics::id::ConnId;
 use crate::basics::outbox::release_read_buffer;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::basics::sorted_set::SortedSet;
 use crate::basics::varint::{to_u64, to_usize};
 use crate::protocols::http1::rules;
 use crate::protocols::rpc::{Reset, StreamEvent};
@@ -138,7 +137,7 @@ impl Worker {
     #[cold]
     fn route_resumption(&mut self, pending: PendingCall, tried: &[FailedAttempt], forwarded: bool) {
         let (PendingCall { call, head, end, endpoint, .. }, now) = (pending, self.clock.now());
-        let tried: SortedSet<_> = tried.iter().map(|tried| tried.place).collect();
+        let tried: BTreeSet<_> = tried.iter().map(|tried| tried.place).collect();
         let targets = self.routes.upstreams(&endpoint).iter().map(|upstream| upstream.place);
         let (healthy, others): (Vec<_>, Vec<_>) = targets
             .filter(|target| !(tried.contains(target) || forwarded && target.is_remote()))

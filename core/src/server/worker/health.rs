@@ -6,7 +6,6 @@
 use super::outcome::{AttemptEnd, CANCEL_FAILURE_THRESHOLD, Outcome, Stage};
 use crate::basics::id::{ConnId, InstanceId};
 use crate::basics::prelude::*;
-use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::protocols::http1::rules;
 use crate::protocols::resume::handshake::Grant;
@@ -24,7 +23,7 @@ pub(super) struct Health {
     outliers: OutlierDetector,
     fast_failures: FastFailureTracker,
     /// The attempts under observation, which are those that had a choice of targets.
-    attempts: SortedMap<Key, Attempt>,
+    attempts: BTreeMap<Key, Attempt>,
     /// The connections that have opened within [`STABLE_AFTER`], and when that period ends for
     /// each.
     new_connections: VecDeque<(Instant, Key)>,
@@ -54,9 +53,9 @@ struct Attempt {
 #[derive(Default, Debug)]
 pub(super) struct Ranking {
     /// The targets whose rank is not [`Rank::Normal`].
-    ranks: SortedMap<Target, Rank>,
+    ranks: BTreeMap<Target, Rank>,
     /// The number of available tunnels of the nodes that also have unavailable ones.
-    weights: SortedMap<Target, u32>,
+    weights: BTreeMap<Target, u32>,
     /// The ejected targets that the worker must ping now.
     pub(super) pings: Vec<Target>,
 }

@@ -8,7 +8,6 @@ use crate::access::quotas::Owner;
 use crate::basics::id::ConnId;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::cluster::history::{
     Agent, Cause, Input, Observation, TunnelChange, UnattributedFailure,
@@ -87,7 +86,7 @@ pub(super) struct Refusals {
     /// The verifier's explanation for its next result.
     pending_explanation: Option<(Token, InvalidatedToken)>,
     /// The tokens that were refused recently although their signature is valid.
-    invalidated_tokens: SortedMap<Token, InvalidatedToken>,
+    invalidated_tokens: BTreeMap<Token, InvalidatedToken>,
     attributed: Limiter,
     unattributed: Limiter,
 }
@@ -144,7 +143,7 @@ impl Refusals {
 struct Limiter {
     window_end: Instant,
     total: usize,
-    counts: SortedMap<Owner, usize>,
+    counts: BTreeMap<Owner, usize>,
 }
 
 impl Limiter {

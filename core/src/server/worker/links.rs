@@ -8,8 +8,6 @@ use crate::basics::limits::Limits;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::seed::Seed;
-use crate::basics::sorted_map::SortedMap;
-use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::interface::host::{Action, Transport};
 use crate::interface::log_event::{DisconnectReason, LogEvent};
@@ -24,13 +22,13 @@ use crate::server::tunnel::outbound::OutboundLink;
 pub(super) struct Links {
     peers: Arc<Peers>,
     /// The links to each node that are up or still opening, oldest first. No list is empty.
-    open: SortedMap<InstanceId, Vec<ConnId>>,
+    open: BTreeMap<InstanceId, Vec<ConnId>>,
     /// The backoff state of nodes to which a link failed. Contains only current peers.
-    backoffs: SortedMap<InstanceId, LinkBackoff>,
+    backoffs: BTreeMap<InstanceId, LinkBackoff>,
     /// Nodes whose outage has been logged, by this worker or by the worker that noticed it first.
-    outages: SortedSet<InstanceId>,
+    outages: BTreeSet<InstanceId>,
     /// Nodes that have announced on this worker's link that they are draining.
-    draining: SortedSet<InstanceId>,
+    draining: BTreeSet<InstanceId>,
 }
 
 /// The backoff state of a node whose link has failed.

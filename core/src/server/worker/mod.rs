@@ -43,8 +43,6 @@ use crate::basics::machine::{Machine, next_action};
 use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
 use crate::basics::seed::{Rng, Seed};
-use crate::basics::sorted_map::SortedMap;
-use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::{Instant, Monotonic};
 use crate::basics::timers::TimerQueue;
 use crate::basics::unix_time::UnixTime;
@@ -90,7 +88,7 @@ pub struct Worker {
     outbound_ids: ConnIds,
     loads: Loads,
     /// The request bodies that are still being forwarded after their clients have finished.
-    unsent_bodies: SortedMap<CallId, Box<UnsentBody>>,
+    unsent_bodies: BTreeMap<CallId, Box<UnsentBody>>,
     health: Health,
     pings: Pings,
     /// Whether the control plane keeps a history.
@@ -99,9 +97,9 @@ pub struct Worker {
     shortcuts: Shortcuts,
     public_ports: PublicPorts,
     /// The worker's serving tunnels, in the order in which the status API lists them.
-    serving_tunnels: SortedMap<(RouteKey, u64), ConnId>,
+    serving_tunnels: BTreeMap<(RouteKey, u64), ConnId>,
     /// The tunnels that have outlived a heartbeat timeout.
-    retired_tunnels: SortedSet<ConnId>,
+    retired_tunnels: BTreeSet<ConnId>,
     timer_queue: TimerQueue<ConnId>,
     actions: VecDeque<Action<Message>>,
     events: Events,
@@ -160,15 +158,15 @@ impl Worker {
             links: Links::default(),
             outbound_ids: ConnIds::new(Side::Dialed),
             loads: Loads::new(),
-            unsent_bodies: SortedMap::new(),
+            unsent_bodies: BTreeMap::new(),
             health: Health::default(),
             pings: Pings::default(),
             has_history: config.history.is_some(),
             history: history::Refusals::default(),
             shortcuts: Shortcuts::default(),
             public_ports: PublicPorts::new(id, Arc::clone(&shared)),
-            serving_tunnels: SortedMap::new(),
-            retired_tunnels: SortedSet::new(),
+            serving_tunnels: BTreeMap::new(),
+            retired_tunnels: BTreeSet::new(),
             timer_queue: TimerQueue::new(),
             actions: VecDeque::new(),
             events: Events::default(),

@@ -6,13 +6,13 @@
 
 use super::Worker;
 use crate::basics::reason::Reason;
-use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::protocols::head::{Fields, RequestHead};
 use crate::protocols::http1::rules;
 use crate::protocols::rpc::{Reset, StreamEvent};
 use crate::routing::{self, RouteKey, Target};
 use crate::server::message::{CallId, PendingCall};
+use alloc::collections::BTreeMap;
 use core::time::Duration;
 use http::Method;
 
@@ -20,7 +20,7 @@ use http::Method;
 #[derive(Default, Debug)]
 pub(super) struct Pings {
     /// The pings by serial number, which is also the order of their deadlines.
-    in_flight: SortedMap<u64, Ping>,
+    in_flight: BTreeMap<u64, Ping>,
     sent: u64,
 }
 

@@ -5,7 +5,6 @@
 
 use crate::basics::id::WorkerId;
 use crate::basics::prelude::*;
-use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::cluster::management::port::{BindFailures, key};
 use crate::cluster::management::{OpenPort, Registry};
@@ -23,7 +22,7 @@ pub(super) struct PublicPorts {
     changes: VecDeque<PortChange>,
     /// The number of changes that the driver has taken and not answered.
     outstanding: usize,
-    failures: SortedMap<(u16, Protocol), String>,
+    failures: BTreeMap<(u16, Protocol), String>,
     /// Whether the control plane lacks the current `failures`.
     has_changed: bool,
     /// The serial number of the registry to acknowledge once its ports are open.
@@ -40,7 +39,7 @@ impl PublicPorts {
             config,
             changes: VecDeque::new(),
             outstanding: 0,
-            failures: SortedMap::new(),
+            failures: BTreeMap::new(),
             has_changed: false,
             unacknowledged: None,
             retry_at: None,

@@ -5,7 +5,6 @@ use crate::access::auth::TokenName;
 use crate::access::quotas::{Quota, RateKey, RateLimit, RateReceipt, Verdict};
 use crate::basics::id::ConnId;
 use crate::basics::prelude::*;
-use crate::basics::sorted_map::SortedMap;
 use crate::proxy::call::Call;
 use crate::routing::EndpointId;
 use crate::server::check::Decision;
@@ -14,7 +13,7 @@ use crate::server::message::{CallId, PendingCall, ToControlPlane};
 /// The requests that wait for a receipt, by rate limit and in the order of their arrival.
 #[derive(Default, Debug)]
 pub(super) struct DeferredRequests {
-    queues: SortedMap<RateKey, VecDeque<RateLimitCheck>>,
+    queues: BTreeMap<RateKey, VecDeque<RateLimitCheck>>,
     total: usize,
 }
 

@@ -3,7 +3,6 @@
 use crate::access::quotas::{Limit, Quota, TenantLimit};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::basics::sorted_map::SortedMap;
 use crate::basics::throttle::Throttle;
 use crate::basics::time::Instant;
 use crate::interface::host::Port;
@@ -13,9 +12,9 @@ use crate::interface::log_event::LogEvent;
 /// quota.
 #[derive(Debug, Default)]
 pub(super) struct RefusalLogThrottles {
-    ports: SortedMap<(Port, Reason), Throttle>,
-    rules: SortedMap<(String, Reason), Throttle>,
-    limits: SortedMap<Limit, Throttle>,
+    ports: BTreeMap<(Port, Reason), Throttle>,
+    rules: BTreeMap<(String, Reason), Throttle>,
+    limits: BTreeMap<Limit, Throttle>,
     suspensions: Throttle,
     /// The start of the current one-second window, and the number of over-quota requests in it.
     over_quota_window: (Instant, u32),

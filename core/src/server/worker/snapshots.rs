@@ -2,7 +2,6 @@
 
 use super::Worker;
 use crate::basics::prelude::*;
-use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::cluster::management::Registry;
 use crate::routing::{EndpointId, Protocol, RouteKey};
@@ -57,7 +56,7 @@ impl Worker {
             changed.flat_map(|key| ports.get(key).into_iter().chain(before.ports.get(key)));
         let of_ports = changed.flat_map(|port| RouteKey::for_all_protocols(&port.endpoint));
         let keys = keys.chain(of_ports.filter(|key| key.protocol != Protocol::Http));
-        for key in keys.collect::<SortedSet<_>>() {
+        for key in keys.collect::<BTreeSet<_>>() {
             let tunnels = self.serving_tunnels.range((key.clone(), 0)..=(key.clone(), u64::MAX));
             for conn in tunnels.map(|(_, conn)| *conn).collect::<Vec<_>>() {
                 self.send_urls(conn, &key);

@@ -3,8 +3,9 @@
 use super::replica::Replica;
 use super::ring::RingLimits;
 use super::{Op, weight_of};
-use crate::basics::sorted_map::SortedMap;
+use crate::basics::map_ext::MapExt as _;
 use crate::routing::EndpointId;
+use alloc::collections::BTreeMap;
 use core::ops::Range;
 
 /// The log writer: this node's own log and its uncommitted changes.
@@ -17,13 +18,13 @@ pub struct LogWriter {
     log: Replica,
     /// The endpoint weights that changed since the last commit. Each differs from the endpoint's
     /// weight in the log.
-    pending: SortedMap<EndpointId, u8>,
+    pending: BTreeMap<EndpointId, u8>,
 }
 
 impl LogWriter {
     /// Creates a writer with an empty log.
     pub fn new(limits: RingLimits) -> Self {
-        Self { log: Replica::new(limits), pending: SortedMap::new() }
+        Self { log: Replica::new(limits), pending: BTreeMap::new() }
     }
 
     /// Records the current number of upstreams that serve an endpoint.

@@ -2,7 +2,6 @@
 
 use super::{Page, View, api, contains, non_empty};
 use crate::basics::prelude::*;
-use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::cluster::history::entry::{Agent, Kind, TokenTimes};
 use crate::cluster::history::summary::OpenEntry;
@@ -177,7 +176,7 @@ impl View<'_> {
     fn agent_row(&self, process: &AgentProcess<'_>, now: Millis) -> api::Agent {
         let Agent { address, name, version, subject, .. } = process.agent;
         let entries = process.agent_entries.iter().map(|(.., entry)| entry);
-        let nodes: SortedSet<_> = entries.filter_map(|it| self.nodes.name(it.node)).collect();
+        let nodes: BTreeSet<_> = entries.filter_map(|it| self.nodes.name(it.node)).collect();
         api::Agent {
             id: format!("{:016x}", process.id),
             name: name.clone(),

@@ -1,7 +1,6 @@
 //! Combines the entries of all nodes into the periods of each agent.
 
 use crate::basics::prelude::*;
-use crate::basics::sorted_map::SortedMap;
 use crate::cluster::history::entry::{Entry, Kind};
 use crate::cluster::history::log::Log;
 use crate::cluster::history::nodes::Nodes;
@@ -115,7 +114,7 @@ fn of_kind<'a, 'b>(periods: &'b [Period<'a>], kind: Kind) -> impl Iterator<Item 
 /// Corrects the cause of each connection that closed abruptly although its agent kept running. The
 /// node that saw it close could not tell that from the death of the agent.
 fn correct_abrupt_close_causes(spans: &mut [Span<'_>]) {
-    let mut latest: SortedMap<_, (Millis, Millis)> = SortedMap::new();
+    let mut latest: BTreeMap<_, (Millis, Millis)> = BTreeMap::new();
     for span in spans.iter().filter(|span| span.entry.kind == Kind::Tunnel) {
         let (start, until) = latest.entry(span.entry.agent.process_key()).or_default();
         (*start, *until) = (span.start().max(*start), span.end_or_max().max(*until));

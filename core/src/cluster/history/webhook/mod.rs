@@ -17,8 +17,6 @@ use super::view::{self, Lifetime};
 use super::{Action, Cause, millis};
 use crate::basics::backoff::Backoff;
 use crate::basics::prelude::*;
-use crate::basics::sorted_map::SortedMap;
-use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::interface::event::Event;
 use crate::routing::{EndpointId, TenantFilter};
@@ -64,7 +62,7 @@ pub(super) struct Context<'a> {
     pub(super) now: Now,
     pub(super) store: &'a mut Store,
     pub(super) nodes: &'a Nodes,
-    pub(super) online: &'a SortedSet<EndpointId>,
+    pub(super) online: &'a BTreeSet<EndpointId>,
     pub(super) actions: &'a mut VecDeque<Action>,
 }
 
@@ -74,11 +72,11 @@ pub(super) struct Webhook {
     options: WebhookOptions,
     is_sender: bool,
     /// The endpoints whose state may differ from their latest event.
-    watched: SortedMap<EndpointId, Watch>,
+    watched: BTreeMap<EndpointId, Watch>,
     evaluations: Schedule,
     queue: Queue,
     /// The event of each attempt in flight, or `None` for a probe.
-    in_flight: SortedMap<EndpointId, Option<Notification>>,
+    in_flight: BTreeMap<EndpointId, Option<Notification>>,
     /// Whether this node has lost both another node and the receiver. Its own network may be down,
     /// so its events may be false.
     is_isolated: bool,

@@ -2,9 +2,9 @@
 
 use super::Delivery;
 use crate::basics::occupancy::Occupancy;
-use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::routing::EndpointId;
+use alloc::collections::BTreeSet;
 use core::cmp::Reverse;
 
 /// The endpoints whose event waits for a free slot.
@@ -14,9 +14,9 @@ use core::cmp::Reverse;
 /// backlog of its own tenant yields to the events of other tenants.
 #[derive(Default, Debug)]
 pub(super) struct Queue {
-    order: SortedSet<(u32, IsBacklog, Reverse<Instant>, EndpointId)>,
+    order: BTreeSet<(u32, IsBacklog, Reverse<Instant>, EndpointId)>,
     tenants: Occupancy,
-    members: SortedSet<EndpointId>,
+    members: BTreeSet<EndpointId>,
     /// No attempt starts before this time.
     paused_until: Instant,
     /// No retry starts before this time.

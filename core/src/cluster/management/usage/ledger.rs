@@ -2,7 +2,6 @@
 
 use super::{DAY_SECONDS, Page, RETENTION_MONTHS, Watermark, prefix};
 use crate::basics::prelude::*;
-use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::basics::unix_time::UnixTime;
 use crate::basics::varint::to_u64;
@@ -17,8 +16,8 @@ use crate::proxy::traffic::{Batch, Totals};
 pub(crate) struct Ledger {
     /// Identifies this run of the node in the pages.
     writer: u32,
-    next_round: SortedMap<Account, Totals>,
-    round: SortedMap<Account, Totals>,
+    next_round: BTreeMap<Account, Totals>,
+    round: BTreeMap<Account, Totals>,
     /// The number of writes in each step of the current round.
     step_size: usize,
     next_step: Instant,

@@ -10,7 +10,6 @@ pub(crate) use watermark::Watermark;
 
 use super::{Registry, epoch};
 use crate::basics::prelude::*;
-use crate::basics::sorted_map::SortedMap;
 use crate::basics::unix_time::UnixTime;
 use crate::cluster::records::{self, Kind, Record};
 use crate::proxy::traffic::Totals;
@@ -22,8 +21,8 @@ pub(crate) fn by_day(
     registry: &Registry,
     tenant: &str,
     (from, to): (&str, &str),
-) -> SortedMap<String, Totals> {
-    let mut days = SortedMap::<String, Totals>::new();
+) -> BTreeMap<String, Totals> {
+    let mut days = BTreeMap::<String, Totals>::new();
     let Some(state) = registry.tenant(tenant) else { return days };
     let prefix = prefix(tenant, state.epoch);
     let start = format!("{prefix}{from:.7}");

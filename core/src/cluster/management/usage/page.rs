@@ -1,7 +1,6 @@
 //! The value of a usage record: a part of one tenant's counters for one month.
 
 use crate::basics::prelude::*;
-use crate::basics::sorted_map::SortedMap;
 use crate::basics::varint::{self, Cursor};
 use crate::cluster::records::Record;
 use crate::proxy::traffic::Totals;
@@ -11,7 +10,7 @@ use crate::proxy::traffic::Totals;
 /// Only one run of one node increases a cell, and versions merge by taking the maximum. Receiving
 /// a version twice or out of order therefore changes no sum.
 #[derive(Default, Debug)]
-pub(super) struct Page(SortedMap<Cell, Totals>);
+pub(super) struct Page(BTreeMap<Cell, Totals>);
 
 /// The day of the month, and the writer.
 pub(super) type Cell = (u64, u32);
@@ -52,8 +51,8 @@ impl Page {
     }
 
     /// Returns the sum of all writers for each day of the month.
-    pub(super) fn by_day(&self) -> SortedMap<u64, Totals> {
-        let mut days = SortedMap::<u64, Totals>::new();
+    pub(super) fn by_day(&self) -> BTreeMap<u64, Totals> {
+        let mut days = BTreeMap::<u64, Totals>::new();
         for ((day, _), totals) in &self.0 {
             days.entry(*day).or_default().add(*totals);
         }

@@ -5,8 +5,6 @@ use crate::access::auth::{Grant, Revocation, Revoked, TokenName};
 use crate::basics::id::ConnId;
 use crate::basics::prelude::*;
 use crate::basics::seed::fnv1a;
-use crate::basics::sorted_map::SortedMap;
-use crate::basics::sorted_set::SortedSet;
 use crate::cluster::management::{grants, owner};
 use crate::routing::EndpointId;
 
@@ -16,12 +14,12 @@ use crate::routing::EndpointId;
 #[derive(Debug, Default)]
 pub(super) struct TokenHolders {
     /// The connection is always `Some`. `None` serves as the lower bound of a lookup.
-    by_key: SortedSet<(Key, Option<ConnId>)>,
-    by_conn: SortedMap<ConnId, Vec<Key>>,
+    by_key: BTreeSet<(Key, Option<ConnId>)>,
+    by_conn: BTreeMap<ConnId, Vec<Key>>,
     /// The connections that have presented a session.
-    pub(super) sessions: SortedSet<ConnId>,
+    pub(super) sessions: BTreeSet<ConnId>,
     /// The connections that can use a credential without another verification.
-    pub(super) credentials: SortedSet<ConnId>,
+    pub(super) credentials: BTreeSet<ConnId>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -120,18 +118,18 @@ impl TokenHolders {
     }
 
     /// Returns the connections that `revocation` may affect.
-    pub(super) fn find(&self, revocation: &Revocation) -> SortedSet<ConnId> {
+    pub(super) fn find(&self, revocation: &Revocation) -> BTreeSet<ConnId> {
         let wildcard = (revocation.of == Revoked::Endpoint).then_some(Key::AnyEndpoint);
         let keys = [Key::name(&revocation.name), Key::Any].into_iter().chain(wildcard);
         self.with_any(keys)
     }
 
     /// Returns the connections that the suspension or deletion of a tenant may affect.
-    pub(super) fn find_by_tenant(&self, name: &str) -> SortedSet<ConnId> {
+    pub(super) fn find_by_tenant(&self, name: &str) -> BTreeSet<ConnId> {
         self.with_any([Key::owner(name), Key::AnyOwner, Key::Any].into_iter())
     }
 
-    fn with_any(&self, keys: impl Iterator<Item = Key>) -> SortedSet<ConnId> {
+    fn with_any(&self, keys: impl Iterator<Item = Key>) -> BTreeSet<ConnId> {
         let with = |key| self.by_key.range((key, None)..).take_while(move |found| found.0 == key);
         keys.flat_map(with).filter_map(|found| found.1).collect()
     }

@@ -7,7 +7,6 @@ use crate::access::login::Identity;
 use crate::access::quotas::Owner;
 use crate::basics::prelude::*;
 use crate::basics::seed::{Rng, Seed};
-use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::server::check::{Decision, LoginStep};
 use crate::server::fair_shares::FairShares;
@@ -23,7 +22,7 @@ use crate::server::snapshot::Snapshot;
 pub(super) struct Logins {
     rng: Rng,
     /// The callbacks that wait for the provider. IDs increase, so the first one times out first.
-    pending: SortedMap<u64, Pending>,
+    pending: BTreeMap<u64, Pending>,
     last_id: u64,
     shares: FairShares<Option<Owner>, PENDING_PER_OWNER>,
 }
@@ -40,7 +39,7 @@ impl Logins {
     pub(super) fn new(seed: &Seed) -> Self {
         Self {
             rng: seed.fork("login").into_rng(),
-            pending: SortedMap::new(),
+            pending: BTreeMap::new(),
             last_id: 0,
             shares: FairShares::default(),
         }

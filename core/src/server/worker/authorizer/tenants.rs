@@ -7,7 +7,6 @@ use crate::access::auth::principal::Principal;
 use crate::access::auth::{Revocation, Revoked, TokenName};
 use crate::basics::id::ConnId;
 use crate::basics::prelude::*;
-use crate::basics::sorted_set::SortedSet;
 use crate::cluster::management::{Registry, grants, owner};
 use crate::interface::host::Port;
 use crate::routing::EndpointId;
@@ -68,7 +67,7 @@ impl Authorizer {
                 Some((name, id, keeps_access(before, &registry, key)))
             })
             .collect();
-        let names: SortedSet<_> =
+        let names: BTreeSet<_> =
             tenants.iter().map(|it| it.0).chain(credentials.iter().map(|it| it.0)).collect();
         if names.is_empty() {
             return;

@@ -6,7 +6,6 @@ use crate::access::quotas::Owner;
 use crate::basics::id::ConnId;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::cluster::management::Registry;
 use crate::interface::host::Port;
@@ -17,9 +16,9 @@ use crate::server::fair_shares::FairShares;
 #[derive(Debug, Default)]
 pub(super) struct TokenCache {
     /// The cache of successfully verified tokens.
-    valid: SortedMap<(Port, Token), Access>,
+    valid: BTreeMap<(Port, Token), Access>,
     /// The tokens being verified.
-    pending: SortedMap<(Port, Token), Pending>,
+    pending: BTreeMap<(Port, Token), Pending>,
     shares: FairShares<(Port, Option<Owner>), PENDING_PER_OWNER>,
 }
 
