@@ -46,7 +46,7 @@ impl Stage {
         let mut config = NodeConfig::minimal();
         config.log_requests = false;
         let seed = Seed::from_u64(1);
-        let node = ControlPlane::new(NOW, &config, &seed);
+        let node = ControlPlane::new(NOW, &config, &seed).expect("a valid configuration");
         let worker = Worker::new(NOW, WorkerId(0), &config, &seed);
         let mut ids = ConnIds::new(Side::Accepted);
         let (up, client) = (ids.issue(), ids.issue());

@@ -15,8 +15,8 @@ use pico_core::gossip::{self, NodeId};
 use pico_core::host::{Action, Address, DATAGRAM_MAX, Fault, Host, Input, Port};
 use pico_core::id::{ConnId, ConnIds, InstanceId, Side, WorkerId};
 use pico_core::node::{
-    ControlPlane, DriverRequest, Membership, Message, NodeConfig, RecordBatch, StoredState,
-    TokenClaims, Verifier, Worker,
+    ControlPlane, DriverRequest, Message, NodeConfig, RecordBatch, StoredState, TokenClaims,
+    Verifier, Worker,
 };
 use pico_core::rpc::Identity;
 use pico_core::{Instant, Seed, UnixTime};
@@ -93,8 +93,8 @@ impl Node {
         let generation = since_epoch().as_millis().try_into()?;
         let gossip = gossip::Settings::new(name, instance, gossip_udp.local_addr()?, generation);
 
-        // To form a cluster, list the gossip port of another node in `join`.
-        let mut config = NodeConfig::new(Membership { gossip, join: Vec::new(), abort: false });
+        // To form a cluster, list the gossip port of another node in `config.seeds`.
+        let mut config = NodeConfig::new(gossip);
         config.token_ports = vec![Port::Admin];
         config.drain_delay = Duration::ZERO;
         if let Some(file) = &state_file {
@@ -102,7 +102,7 @@ impl Node {
         }
 
         let seed = random_seed();
-        let mut control_plane = ControlPlane::new(Instant::ZERO, &config, &seed);
+        let mut control_plane = ControlPlane::new(Instant::ZERO, &config, &seed)?;
         let verifier = Verifier::new(Instant::ZERO, &mut control_plane);
         let worker = Worker::new(Instant::ZERO, WorkerId(0), &config, &seed);
 

@@ -35,19 +35,19 @@
 //! # Clusters
 //!
 //! Give each node its own name, instance ID and [`Seed`](crate::Seed), and list the gossip address
-//! of at least one other node in [`Membership::join`]. The nodes then learn each other's endpoints
+//! of at least one other node in [`NodeConfig::seeds`]. The nodes then learn each other's endpoints
 //! by [gossip](crate::gossip), and [`ControlPlane::routes`] shows what a node has learned. A
 //! worker forwards a request to another node over a *link*, which it dials with
 //! [`Transport::Cluster`](crate::host::Transport::Cluster).
 //!
-//! Without cluster keys, links are plain TCP. Such nodes route requests, but a cluster of several
-//! refuses to create tenants and managed rules, because it would have to send secrets unencrypted.
+//! **A node trusts every TCP connection to its gossip port.** Tokens do not protect that port, and
+//! the cluster keys in the gossip settings encrypt only datagrams. Unless the network is trusted,
+//! the driver must authenticate and encrypt these connections. Pico's driver uses Noise, as
+//! `spec/link.md` specifies. If all nodes have your driver, it can use mutual TLS instead. Confirm
+//! either with [`NodeConfig::gossip_port_is_secured`].
 //!
-//! With keys in the gossip settings, the control plane encrypts its datagrams, and relies on the
-//! driver to **authenticate and encrypt every TCP connection of the gossip port**. A node trusts
-//! all peers on that port. Pico's driver uses Noise, as `spec/link.md` specifies. If all nodes have
-//! your driver, it can use mutual TLS instead. Never reuse a seed, from which the nonces of
-//! encrypted datagrams are derived.
+//! Nodes without cluster keys route requests, but do not replicate secrets. A cluster of several
+//! such nodes therefore refuses to create tenants and managed rules.
 //!
 //! # Tenants and managed rules
 //!
@@ -75,9 +75,9 @@
 pub use crate::access::auth::claims::TokenClaims;
 pub use crate::cluster::records::RecordBatch;
 #[doc(inline)]
-pub use crate::server::config::{NodeConfig, PortRange, Rebalance};
+pub use crate::server::config::{ConfigError, NodeConfig, PortRange, Rebalance};
 #[doc(inline)]
-pub use crate::server::control_plane::{ControlPlane, Membership};
+pub use crate::server::control_plane::ControlPlane;
 pub use crate::server::domains::{DomainLookup, DomainRecords};
 pub use crate::server::message::{DriverRequest, Message};
 pub use crate::server::stored_state::{DamagedState, StoredState};

@@ -112,8 +112,11 @@ impl Node {
     /// Creates a standalone node with `workers` workers. It is ready immediately.
     pub fn new(now: Instant, workers: u16, settings: Arc<Settings>) -> Self {
         let config = NodeConfig { workers, ..Arc::unwrap_or_clone(settings).into() };
-        let node =
-            crate::server::control_plane::ControlPlane::new(now, &config, &Seed::from_u64(0));
+        let node = crate::server::control_plane::ControlPlane::new_unchecked(
+            now,
+            &config,
+            &Seed::from_u64(0),
+        );
         Self(node, WholeList::new(workers))
     }
 
@@ -127,10 +130,15 @@ impl Node {
         membership: Membership,
         seed: &Seed,
     ) -> Self {
-        let membership = Some(membership);
-        let config = NodeConfig { workers, membership, ..Arc::unwrap_or_clone(settings).into() };
+        let config = NodeConfig {
+            workers,
+            gossip: Some(membership.gossip),
+            seeds: membership.join,
+            abort_if_join_fails: membership.abort,
+            ..Arc::unwrap_or_clone(settings).into()
+        };
         Self(
-            crate::server::control_plane::ControlPlane::new(now, &config, seed),
+            crate::server::control_plane::ControlPlane::new_unchecked(now, &config, seed),
             WholeList::new(workers),
         )
     }

@@ -5,6 +5,7 @@ use crate::access::quotas::Quotas;
 use crate::basics::id::InstanceId;
 use crate::basics::limits::Limits;
 use crate::basics::prelude::*;
+use crate::cluster::gossip;
 use crate::interface::host::Port;
 use crate::routing::PublicUrl;
 use crate::server::admin::Renderer;
@@ -130,4 +131,16 @@ impl Default for Settings {
             write: None,
         }
     }
+}
+
+/// The settings with which a node joins a cluster. Use [`NodeConfig`] in new code.
+#[derive(Clone, Debug)]
+pub struct Membership {
+    /// The gossip settings, including the identity that the node advertises.
+    pub gossip: gossip::Settings,
+    /// The seed nodes, as host names or IP addresses with ports. Port 0 marks the name of a DNS SRV
+    /// record. A node with no seeds starts a new cluster.
+    pub join: Vec<(String, u16)>,
+    /// Whether the node exits if it finds no other node before the initial sync times out.
+    pub abort: bool,
 }

@@ -1,10 +1,12 @@
 //! The configuration of a node.
 
 mod proxies;
+mod validate;
+
+pub use validate::ConfigError;
 
 use super::admin::Renderer;
 use super::certificates::Row;
-use super::control_plane::Membership;
 use super::status::BuildInfo;
 use super::stored_state::StoredState;
 use crate::access::endpoints::Rules;
@@ -12,8 +14,8 @@ use crate::access::quotas::Quotas;
 use crate::basics::id::InstanceId;
 use crate::basics::limits::Limits;
 use crate::basics::prelude::*;
-use crate::cluster::history;
 use crate::cluster::management::token::InviteWriter;
+use crate::cluster::{gossip, history};
 use crate::interface::host::Port;
 use crate::protocols::head::Fields;
 use crate::protocols::{rpc, udp};
@@ -38,6 +40,18 @@ pub struct NodeConfig {
     /// store anything, and keeps tenants, rules and revocations only in memory.
     pub storage: Option<StoredState>,
 
+    /// The gossip ports of nodes through which this node joins its cluster, as host names or IP
+    /// addresses with ports. Port 0 marks the name of a DNS SRV record. With the default, an empty
+    /// list, the node starts a new cluster.
+    pub seeds: Vec<(String, u16)>,
+    /// Whether the node finishes if it finds no seed in time. With `false`, the default, it serves
+    /// alone and keeps trying.
+    pub abort_if_join_fails: bool,
+    /// Confirms that only the cluster's nodes can use the TCP connections of the gossip port: either
+    /// the driver authenticates and encrypts them, or the network is trusted. With `false`, the
+    /// default, the node refuses cluster keys and any gossip address other than loopback.
+    pub gossip_port_is_secured: bool,
+
     /// The ports that require a token: any of [`Port::Proxy`], [`Port::Upstream`] and
     /// [`Port::Admin`]. By default, no port does. The admin API is read-only unless its port
     /// requires a token.
@@ -55,7 +69,8 @@ pub struct NodeConfig {
 
     /// The public URL of endpoints, such as `https://*.example.com`. The node sends it to agents.
     pub public_url: Option<PublicUrl>,
-    /// The port number in the HTTPS redirects of [`Port::Redirect`]. `None` means 443.
+    /// The port number in the HTTPS redirects of [`Port::Redirect`]. A node with that port must set
+    /// this field.
     pub https_port: Option<u16>,
     /// Whether agents may also register on the proxy port. The default is `false`.
     pub agents_on_proxy_port: bool,
@@ -122,9 +137,9 @@ pub struct NodeConfig {
     /// The ID of this run of the node. With ID 0, the node is in no cluster and accepts no links.
     #[doc(hidden)]
     pub instance_id: InstanceId,
-    /// The cluster to join, or `None` for a standalone node.
+    /// The gossip settings, or `None` for a standalone node.
     #[doc(hidden)]
-    pub membership: Option<Membership>,
+    pub gossip: Option<gossip::Settings>,
     /// The version, runtime and start time of the running program.
     #[doc(hidden)]
     pub build_info: BuildInfo,
@@ -178,10 +193,9 @@ pub struct NodeConfig {
 impl NodeConfig {
     /// Creates the configuration of a node with one worker.
     ///
-    /// The node takes its name and instance ID from the gossip settings in `membership`. A single
-    /// server is a cluster of one, with no seeds in [`Membership::join`].
-    pub fn new(membership: Membership) -> Self {
-        let gossip = &membership.gossip;
+    /// The node takes its name and instance ID from the gossip settings. A single server is a
+    /// cluster of one, without [`seeds`](Self::seeds).
+    pub fn new(gossip: gossip::Settings) -> Self {
         Self {
             node_id: gossip.id.to_string(),
             instance_id: gossip.boot,
@@ -191,7 +205,8 @@ impl NodeConfig {
             via: false,
             management: true,
             history: Some(history::Options::default()),
-            membership: Some(membership),
+            gossip_port_is_secured: false,
+            gossip: Some(gossip),
             ..Self::minimal()
         }
     }
@@ -203,6 +218,9 @@ impl NodeConfig {
             workers: 1,
             limits: Arc::default(),
             storage: None,
+            seeds: Vec::new(),
+            abort_if_join_fails: false,
+            gossip_port_is_secured: true,
             token_ports: Vec::new(),
             rules: Arc::default(),
             quotas: Quotas::default(),
@@ -231,7 +249,7 @@ impl NodeConfig {
             endpoint_metrics: 0,
             node_id: "pico".into(),
             instance_id: InstanceId(0),
-            membership: None,
+            gossip: None,
             build_info: BuildInfo::default(),
             management: false,
             history: None,
@@ -269,8 +287,7 @@ impl NodeConfig {
 
     /// Returns whether the node receives and enforces the managed objects of other nodes.
     pub(super) fn shares_objects(&self) -> bool {
-        let has_keys = |membership: &Membership| !membership.gossip.keys.is_empty();
-        self.management && self.membership.as_ref().is_none_or(has_keys)
+        self.management && self.gossip.as_ref().is_none_or(|gossip| !gossip.keys.is_empty())
     }
 
     /// Returns the endpoint that `host` names under the public URL.

@@ -39,7 +39,6 @@ pub(crate) mod worker;
 #[doc(hidden)]
 pub use crate::basics::counters::{ByReason, Statuses};
 pub use config::Rebalance;
-pub use control_plane::Membership;
 #[doc(hidden)]
 pub use counters::{
     Calls, Counters, Histogram, LinkCounters, LinkState, PortCounters, Ports, Relayed, Requests,
@@ -53,7 +52,7 @@ pub use crate::compat::letter::Letter;
 #[doc(hidden)]
 pub use crate::compat::letter::PendingCall;
 pub use crate::compat::server::{Node, Worker};
-pub use crate::compat::settings::Settings;
+pub use crate::compat::settings::{Membership, Settings};
 
 #[doc(hidden)]
 #[expect(deprecated, reason = "a released path")]

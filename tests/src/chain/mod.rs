@@ -56,7 +56,9 @@ impl Chain {
         world.listen(PROXY, Port::Proxy, vec![worker]);
         world.listen(UPSTREAM, Port::Upstream, vec![worker]);
         let location = Location { process, address: Address::Node };
-        world.add_machine(location, "node", |seed, now| ControlPlane::new(now, &config, seed));
+        world.add_machine(location, "node", |seed, now| {
+            ControlPlane::new(now, &config, seed).expect("a valid configuration")
+        });
         let to = agent::Service { host: SERVICE.ip().to_string(), port: SERVICE.port() };
         let endpoint = "a".parse().expect("a valid name");
         let listener = ListenerOptions::new(endpoint, to);

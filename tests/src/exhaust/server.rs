@@ -36,7 +36,7 @@ impl Server {
         config.log_requests = false;
         let seed = Seed::from_u64(1);
         let worker = Worker::new(now, WorkerId(0), &config, &seed);
-        let node = ControlPlane::new(now, &config, &seed);
+        let node = ControlPlane::new(now, &config, &seed).expect("a valid configuration");
         let ids = ConnIds::new(Side::Accepted);
         let mut server = Self { worker, node, ids, conns: BTreeMap::new(), serving: Vec::new() };
         server.settle(now);

@@ -48,7 +48,7 @@ impl Api {
         config.management = true;
         config.public_ports = Some(PortRange::new(Some([127, 0, 0, 1].into()), 1..=4));
         let seed = Seed::from_u64(1);
-        let mut node = ControlPlane::new(NOW, &config, &seed);
+        let mut node = ControlPlane::new(NOW, &config, &seed).expect("a valid configuration");
         let mut worker = Worker::new(NOW, WorkerId(0), &config, &seed);
         node.handle(NOW, Input::Wall(UnixTime::from_unix(UNIX)));
         worker.handle(NOW, Input::Wall(UnixTime::from_unix(UNIX)));

@@ -21,7 +21,7 @@ use pico_core::internal::revocations::Index;
 use pico_core::internal::server::{PendingCall, ToControlPlane, ToVerifier, ToWorker};
 use pico_core::node::{ControlPlane as Machine, Message, NodeConfig};
 use pico_core::routing::{Change, EndpointId, Routes, Target, Upstream};
-use pico_core::server::{CallId, Membership};
+use pico_core::server::CallId;
 use pico_core::{Instant, Outbox, Seed};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -223,10 +223,11 @@ impl Subject for Node {
         let seeds: [&[(&str, u16)]; 3] =
             [&[], &[("10.0.0.1", 8001)], &[("nodes.test", 8002), ("more.test", 8003)]];
         let join = choices.pick(&seeds).iter().map(|(host, port)| ((*host).to_owned(), *port));
-        let membership = Membership { gossip, join: join.collect(), abort: choices.chance(1, 4) };
+        config.seeds = join.collect();
+        config.abort_if_join_fails = choices.chance(1, 4);
         let seed = Seed::from_u64(u64::from(choices.byte()));
-        config.membership = Some(membership);
-        let machine = Machine::new(now, &config, &seed);
+        config.gossip = Some(gossip);
+        let machine = Machine::new(now, &config, &seed).expect("a valid configuration");
         let world = Self {
             dialing: Vec::new(),
             consults: Vec::new(),

@@ -11,7 +11,6 @@ use pico_core::gossip::{self, METADATA_PROGRAM, NodeId};
 use pico_core::host::{Address, Port};
 use pico_core::id::{InstanceId, WorkerId};
 use pico_core::node::{ControlPlane, Message, NodeConfig, PortRange, Worker};
-use pico_core::server::Membership;
 
 /// The host name that resolves to all nodes, used when nodes join by DNS.
 pub(super) const NAME: &str = "nodes.pico.test";
@@ -38,7 +37,7 @@ impl Run {
         let location = Location { process, address: Address::Node };
         let mut restored = None;
         let mut machines = vec![self.world.add_machine(location, name, |seed, now| {
-            let mut node = ControlPlane::new(now, &config, seed);
+            let mut node = ControlPlane::new(now, &config, seed).expect("a valid configuration");
             restored = node.take_revocation_update();
             node
         })];
@@ -56,7 +55,7 @@ impl Run {
             let address = SocketAddr::new(member.ip(), number);
             self.world.listen(address, port, machines[1..].to_vec());
         }
-        if config.membership.is_some() {
+        if config.gossip.is_some() {
             self.world.listen(gossip_addr(member), Port::Gossip, machines[1..].to_vec());
             self.world.bind(gossip_addr(member), machines[0]);
             for machine in &machines {
@@ -87,7 +86,8 @@ impl Run {
         config.instance_id = self.instance_id(member);
         if config.instance_id != InstanceId(0) {
             let gossip = self.gossip_settings(member, name, foreign);
-            config.membership = Some(Membership { gossip, join: self.join(), abort: false });
+            config.gossip = Some(gossip);
+            config.seeds = self.join();
         }
         config.workers = shape.workers;
         config.limits = self.limits();

@@ -12,7 +12,7 @@ use std::net::SocketAddr;
 /// Starts `count` nodes. The seed of the first one resolves to `found`.
 pub(crate) fn joining(count: usize, found: &[SocketAddr], fault: Fault) -> Mesh {
     let mut mesh = Mesh::with(&vec![0; count], |node| {
-        node.membership.as_mut().unwrap().join = vec![("seed".into(), 1)];
+        node.seeds = vec![("seed".into(), 1)];
     });
     let rig = &mut mesh.nodes[0];
     rig.node.handle(rig.now, Input::Resolved { ask: rig.lookups[0], result: Ok(found.into()) });

@@ -16,7 +16,7 @@ use pico_core::id::{ConnId, InstanceId, QueryId, WorkerId};
 use pico_core::internal::server::{ToControlPlane, ToWorker};
 use pico_core::log_event::{Departure, JoinError, LogEvent};
 use pico_core::node::{ControlPlane, Message, NodeConfig};
-use pico_core::server::{Membership, Settings};
+use pico_core::server::Settings;
 use pico_core::{Instant, Machine as _, Seed};
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -42,11 +42,12 @@ impl Rig {
         let now = Instant::from_nanos(1);
         let gossip = gossip_settings("me", InstanceId(1), "10.0.0.1:8004".parse().unwrap());
         let join = join.iter().map(|host| ((*host).to_owned(), 8004)).collect();
-        let membership = Membership { gossip, join, abort };
         let settings = Settings { boot: InstanceId(1), ..Settings::default() };
         let mut config = NodeConfig::from(settings);
-        config.membership = Some(membership);
-        let node = ControlPlane::new(now, &config, &Seed::from_u64(1));
+        config.gossip = Some(gossip);
+        config.seeds = join;
+        config.abort_if_join_fails = abort;
+        let node = ControlPlane::new(now, &config, &Seed::from_u64(1)).unwrap();
         let mut rig = Self {
             node,
             now,

@@ -43,7 +43,7 @@ impl Mesh {
             let own = Settings { tokens: vec![Port::Admin], ..settings(node) };
             let gossip = gossip_settings(&own.node_id, own.boot, address(node));
             let rig = Rig::among(1, own).with_details().reconfigured(change);
-            let mut rig = rig.reconfigured(|it| it.membership.as_mut().unwrap().gossip = gossip);
+            let mut rig = rig.reconfigured(|config| config.gossip = Some(gossip));
             rig.grant = Some(Grant { lasts: Duration::from_hours(1), ..Grant::default() });
             rig
         };

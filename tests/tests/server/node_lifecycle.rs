@@ -8,7 +8,7 @@ use pico_core::internal::server::ToControlPlane;
 use pico_core::log_event::{Departure, LogEvent};
 use pico_core::node::{ControlPlane, Message, NodeConfig};
 use pico_core::routing::{Change, Target, Upstream};
-use pico_core::server::{Membership, Settings};
+use pico_core::server::Settings;
 use pico_core::{Instant, Machine as _, Seed};
 use pico_sim::case::{Case, Fault, Load, Shape, Span, Traffic};
 use pico_sim::kernel::Trace;
@@ -32,7 +32,8 @@ fn a_tunnel() -> Message {
 
 #[test]
 fn node_emits_no_actions_after_shutdown() {
-    let mut node = ControlPlane::new(Instant::ZERO, &NodeConfig::minimal(), &Seed::from_u64(1));
+    let mut node =
+        ControlPlane::new(Instant::ZERO, &NodeConfig::minimal(), &Seed::from_u64(1)).unwrap();
     drain(&mut node);
     tell(&mut node, Message::drain());
     tell(&mut node, Message::ControlPlane(ToControlPlane::WorkerIdle(WorkerId(0))));
@@ -49,11 +50,11 @@ fn tick_leaves_no_expired_deadline() {
     let gossip = gossip_settings("one", InstanceId(1), ([10, 0, 0, 1], 8004).into());
     let join = vec![("nodes.test".to_owned(), 8004)];
     let settings = Settings { boot: InstanceId(1), ..Settings::default() };
-    let membership = Membership { gossip, join, abort: false };
     let mut now = Instant::ZERO;
     let mut config = NodeConfig::from(settings);
-    config.membership = Some(membership);
-    let mut node = ControlPlane::new(now, &config, &Seed::from_u64(1));
+    config.gossip = Some(gossip);
+    config.seeds = join;
+    let mut node = ControlPlane::new(now, &config, &Seed::from_u64(1)).unwrap();
     for _ in 0..100 {
         node.tick(now);
         let due = node.deadline().expect("a deadline for the next DNS lookup");

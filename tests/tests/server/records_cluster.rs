@@ -17,7 +17,7 @@ use pico_core::internal::records::{Kind, Record, Request};
 use pico_core::internal::revocations::Index;
 use pico_core::internal::server::{EnforcedVersion, ToControlPlane, ToVerifier, ToWorker};
 use pico_core::node::{ControlPlane, Message, NodeConfig};
-use pico_core::server::{Membership, Settings};
+use pico_core::server::Settings;
 use pico_core::{Instant, Machine as _, Seed, UnixTime};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -72,16 +72,16 @@ impl Net {
 
     fn start(&mut self, node: u16, seed: Option<u16>) {
         let join = seed.map(|seed| ("10.0.0.1".into(), seed)).into_iter().collect();
-        let mut membership = Membership { gossip: gossip_settings(node), join, abort: false };
+        let mut gossip = gossip_settings(node);
         let management = self.management;
-        membership.gossip.keys =
-            management.then(|| gossip::Key::new([7; 32])).into_iter().collect();
+        gossip.keys = management.then(|| gossip::Key::new([7; 32])).into_iter().collect();
         let settings = Settings { tokens: vec![Port::Proxy], ..Settings::default() };
         let rng = Seed::from_u64(node.into());
         let mut config = NodeConfig::from(settings);
-        config.membership = Some(membership);
+        config.gossip = Some(gossip);
+        config.seeds = join;
         config.management = management;
-        self.nodes.insert(node, ControlPlane::new(self.now(), &config, &rng));
+        self.nodes.insert(node, ControlPlane::new(self.now(), &config, &rng).unwrap());
     }
 
     fn handle(&mut self, node: u16, input: Input<Message>) {

@@ -62,7 +62,7 @@ fn changes(messages: &[Message]) -> Vec<Change> {
 
 fn control_plane(tokens: &[Port]) -> ControlPlane {
     let config = NodeConfig::from(settings(tokens));
-    ControlPlane::new(Instant::ZERO, &config, &pico_core::Seed::from_u64(1))
+    ControlPlane::new(Instant::ZERO, &config, &pico_core::Seed::from_u64(1)).unwrap()
 }
 
 #[test]

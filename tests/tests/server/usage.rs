@@ -188,10 +188,10 @@ pub(super) fn deliver(from: &mut Rig, number: u16, to: &mut Rig) {
 
 fn member(number: u16) -> Rig {
     managed(Rig::among(2, stops_at_once(number)).reconfigured(|node| {
-        let membership = node.membership.as_mut().unwrap();
-        membership.gossip.addr = address(number);
-        membership.gossip.keys = Keyring::from_iter([Key::new([1; 32])]);
-        membership.join.extend((number == 1).then(|| ("10.0.0.1".into(), 1)));
+        let gossip = node.gossip.as_mut().unwrap();
+        gossip.addr = address(number);
+        gossip.keys = Keyring::from_iter([Key::new([1; 32])]);
+        node.seeds.extend((number == 1).then(|| ("10.0.0.1".into(), 1)));
     }))
 }
 

@@ -19,7 +19,10 @@ fn without_time(stored: Vec<Revocation>) -> Verifier {
     let mut config = NodeConfig::minimal();
     config.token_ports = vec![Port::Admin];
     config.storage = Some(StoredState::new(UnixTime::from_unix(NOW), Vec::new(), stored));
-    Verifier::new(Instant::ZERO, &mut ControlPlane::new(Instant::ZERO, &config, &Seed::from_u64(1)))
+    Verifier::new(
+        Instant::ZERO,
+        &mut ControlPlane::new(Instant::ZERO, &config, &Seed::from_u64(1)).unwrap(),
+    )
 }
 
 fn verifier(stored: Vec<Revocation>) -> Verifier {

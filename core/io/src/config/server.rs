@@ -181,10 +181,12 @@ impl Server {
     }
 
     /// Returns the configuration of the node's state machines, without the parts that exist only
-    /// once the node starts: its membership, storage, certificates and renderer.
+    /// once the node starts: its gossip settings, storage, certificates and renderer.
     pub(crate) fn node_config(&self) -> NodeConfig {
         let mut config = self.node.clone().into_config(self.options.clone());
         config.workers = self.workers;
+        config.seeds.clone_from(&self.join);
+        config.abort_if_join_fails = self.abort;
         config.management = true;
         config.history = self.history.options();
         config

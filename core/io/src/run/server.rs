@@ -29,7 +29,6 @@ use pico_core::internal::records::Record;
 use pico_core::internal::server::{ToControlPlane, ToVerifier};
 use pico_core::log_event::LogEvent;
 use pico_core::node::{ControlPlane, Message, NodeConfig, StoredState, Worker};
-use pico_core::server::Membership;
 use std::io;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::sync::mpsc::Sender;
@@ -54,7 +53,7 @@ pub struct Plan {
     /// The sockets of the gossip port: a TCP listener for links and state synchronization with
     /// other nodes, and a UDP socket for gossip datagrams.
     gossip: (TcpListener, UdpSocket),
-    membership: Membership,
+    gossip_settings: gossip::Settings,
     /// Holds the cluster keys. Each driver gets a fork.
     transports: TransportFactory,
     /// The state directory and the records that were found in it.
@@ -139,7 +138,7 @@ impl Plan {
         if !server.named {
             server.node.node_id = format!("pico-{:08x}", instance.0 >> 32);
         }
-        let membership = membership(&server, gossip.0.local_addr()?)?;
+        let gossip_settings = gossip_settings(&server, gossip.0.local_addr()?)?;
         let state = server.state_dir.as_deref().map(StateDir::open).transpose();
         let state = state.map_err(|why| Refusal(format!("state-dir: {why}")))?;
         // Write the revocations file now, so that an unwritable file fails at startup and not at
@@ -164,7 +163,7 @@ impl Plan {
             upstream,
             admin,
             gossip,
-            membership,
+            gossip_settings,
             state,
             acme,
         })
@@ -247,7 +246,8 @@ impl Plan {
         let invites = Arc::new(invites);
         self.server.options.invites = Some(Arc::<Invites>::clone(&invites));
         let (config, writer) = self.configure()?;
-        let mut node = ControlPlane::new(self.clock.now(), &config, &self.seed.fork("node"));
+        let mut node = ControlPlane::new(self.clock.now(), &config, &self.seed.fork("node"))
+            .map_err(io::Error::other)?;
         // The verifier must have the revocations before any worker can send it a token.
         if let Some(update) = node.take_revocation_update() {
             self.mailboxes.to_verifier(update);
@@ -324,7 +324,7 @@ impl Plan {
     /// keeps any.
     fn configure(&mut self) -> io::Result<(NodeConfig, Option<Writer>)> {
         let mut config = self.server.node_config();
-        config.membership = Some(self.membership.clone());
+        config.gossip = Some(self.gossip_settings.clone());
         config.acme = self.acme.is_some();
         config.certificate_files = Arc::new(node_files::file_rows(&self.server.tls_ports));
         admin::enable_admin_pages(&mut config);
@@ -410,9 +410,9 @@ impl Plan {
     }
 }
 
-/// Builds the node's gossip identity and join settings. The advertised address is
+/// Builds the node's gossip settings. The advertised address is
 /// `gossip.advertise-addr` if set, and is otherwise derived from `bound`.
-fn membership(server: &Server, bound: SocketAddr) -> Result<Membership, Failure> {
+fn gossip_settings(server: &Server, bound: SocketAddr) -> Result<gossip::Settings, Failure> {
     let id = NodeId::parse(server.node.node_id.as_bytes());
     let id = id.map_err(|_| Refusal("cluster.node-id: invalid node ID".into()))?;
     let addr = match server.gossip_advertised {
@@ -431,7 +431,7 @@ fn membership(server: &Server, bound: SocketAddr) -> Result<Membership, Failure>
     gossip.cluster.clone_from(&server.cluster);
     gossip.keys = server.ring.clone();
     gossip.pace.catch_up = server.join_timeout;
-    Ok(Membership { gossip, join: server.join.clone(), abort: server.abort })
+    Ok(gossip)
 }
 
 /// Wraps an event sink to detect fatal events: a duplicate node ID or a failed join. Returns the

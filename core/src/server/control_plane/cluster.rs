@@ -18,20 +18,9 @@ use crate::interface::log_event::{Departure, HandshakeError, JoinError, LogEvent
 use crate::protocols::http1::client;
 use crate::routing::{Peer, PeerHealth, Peers};
 use crate::server::admin::{RequestId, Response};
+use crate::server::config::NodeConfig;
 use crate::server::directory_entry::DirectoryEntry;
 use crate::server::message::{Message, ToWorker};
-
-/// The settings with which a node joins a cluster.
-#[derive(Clone, Debug)]
-pub struct Membership {
-    /// The gossip settings, including the identity that the node advertises.
-    pub gossip: gossip::Settings,
-    /// The seed nodes, as host names or IP addresses with ports. Port 0 marks the name of a DNS SRV
-    /// record. A node with no seeds starts a new cluster.
-    pub join: Vec<(String, u16)>,
-    /// Whether the node exits if it finds no other node before the initial sync times out.
-    pub abort: bool,
-}
 
 /// The cluster state of a node.
 #[derive(Debug)]
@@ -94,18 +83,18 @@ pub(super) enum Event {
 impl Cluster {
     pub(super) fn new(
         now: Instant,
-        membership: Membership,
-        limits: Arc<Limits>,
+        gossip: gossip::Settings,
+        config: &NodeConfig,
         seed: &Seed,
     ) -> Self {
-        let Membership { gossip, join, abort } = membership;
+        let limits = Arc::clone(&config.limits);
         let sync_timeout = gossip.pace.consult;
         let join_deadline = now + gossip.pace.catch_up;
         let mut gossip = Gossip::new(now, gossip, seed);
-        if join.is_empty() {
+        if config.seeds.is_empty() {
             gossip.handle(now, gossip::Input::Seeds(Vec::new()));
         }
-        let seeds = Seeds::new(now, join);
+        let seeds = Seeds::new(now, config.seeds.clone());
         Self {
             gossip,
             peers: Peers::new(),
@@ -119,7 +108,7 @@ impl Cluster {
             join_deadline,
             expects_peers: Some(join_deadline.min(now + WARN_MIN)),
             seeds,
-            abort_if_join_fails: abort,
+            abort_if_join_fails: config.abort_if_join_fails,
             sync_timeout,
             actions: VecDeque::new(),
             limits,

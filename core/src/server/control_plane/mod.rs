@@ -44,11 +44,9 @@ mod upstreams;
 mod usage;
 mod write_lock;
 
-pub use cluster::Membership;
-
 use super::admin::TenantRateLimiter;
 use super::admin::queries::{self, Queries};
-use super::config::NodeConfig;
+use super::config::{ConfigError, NodeConfig};
 use super::directory_entry::DirectoryEntry;
 use super::management::{LastUse, Management};
 use super::message::{Message, ToControlPlane, ToWorker};
@@ -145,17 +143,30 @@ pub struct ControlPlane {
 
 impl ControlPlane {
     /// Creates the control plane, which starts to join its cluster when it is first polled.
-    pub fn new(now: Instant, config: &NodeConfig, seed: &Seed) -> Self {
+    ///
+    /// Take `seed` from the operating system at each start. The secrets of tenants' credentials and
+    /// the nonces of encrypted datagrams are derived from it.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the configuration cannot work, or would expose the gossip port.
+    pub fn new(now: Instant, config: &NodeConfig, seed: &Seed) -> Result<Self, ConfigError> {
+        config.validate()?;
+        Ok(Self::new_unchecked(now, config, seed))
+    }
+
+    /// Creates the control plane for the released constructors, which cannot fail.
+    pub(crate) fn new_unchecked(now: Instant, config: &NodeConfig, seed: &Seed) -> Self {
         let workers = config.workers;
         let shared = config.to_shared();
-        let gossip = config.membership.as_ref().map(|membership| &membership.gossip);
+        let gossip = config.gossip.as_ref();
         let mut records =
             records::Options::new(gossip.map_or(config.instance_id, |gossip| gossip.boot));
         records.reconcile = crate::cluster::management::reconcile;
         if let Some(gossip) = gossip {
             records.share_secrets = !gossip.keys.is_empty();
         }
-        let join = |membership| Cluster::new(now, membership, Arc::clone(&config.limits), seed);
+        let join = |gossip| Cluster::new(now, gossip, config, seed);
         let history = |options| {
             let elapsed = now.since(Instant::ZERO).as_millis().try_into().unwrap_or(0);
             let me = (config.instance_id, &*config.node_id);
@@ -196,7 +207,7 @@ impl ControlPlane {
             quotas: Quotas::new(Arc::clone(&shared)),
             lifecycle: Lifecycle::Joining,
             evacuation: None,
-            cluster: config.membership.clone().map(join),
+            cluster: config.gossip.clone().map(join),
             clock: Monotonic::starting_at(now),
             skew_log: SkewLog::default(),
             actions: VecDeque::new(),

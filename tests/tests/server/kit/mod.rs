@@ -29,7 +29,7 @@ use pico_core::node::{
     ControlPlane, DriverRequest, Message, NodeConfig, RecordBatch, StoredState, Worker,
 };
 use pico_core::rpc::StreamEvent;
-use pico_core::server::{Membership, Settings};
+use pico_core::server::Settings;
 use pico_core::{Instant, Machine as _, Reason, Seed, UnixTime};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
@@ -110,8 +110,7 @@ impl Rig {
     pub fn among(workers: u16, settings: Settings) -> Self {
         let gossip =
             gossip_settings(&settings.node_id, settings.boot, "10.0.0.1:8004".parse().unwrap());
-        let membership = Membership { gossip, join: Vec::new(), abort: false };
-        Self::with(workers, settings).reconfigured(|config| config.membership = Some(membership))
+        Self::with(workers, settings).reconfigured(|config| config.gossip = Some(gossip))
     }
 
     pub fn of(config: NodeConfig) -> Self {
@@ -121,7 +120,7 @@ impl Rig {
         let count = usize::from(workers);
         let mut rig = Self {
             now,
-            node: ControlPlane::new(now, &config, &Seed::from_u64(6)),
+            node: ControlPlane::new(now, &config, &Seed::from_u64(6)).unwrap(),
             workers: (0..workers).map(worker).collect(),
             ids: vec![ConnIds::new(Side::Accepted); count],
             out: BTreeMap::new(),
