@@ -142,7 +142,10 @@ impl Node {
                 let is_genuine = bool::from(check.token().ct_eq(self.admin_token.as_bytes()));
                 let mut claims = None;
                 if is_genuine && check.port() == Port::Admin {
-                    claims = Some(TokenClaims::default());
+                    let mut admin = TokenClaims::default();
+                    admin.operator = true;
+                    admin.subject = Some("admin".into());
+                    claims = Some(admin);
                 }
                 self.verifier.send(Message::token_checked(check, claims));
             }

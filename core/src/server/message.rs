@@ -20,6 +20,7 @@ use crate::access::login::Identity;
 use crate::access::quotas::{QuotaDecision, QuotaRequest, RateKey, RateReceipt};
 use crate::basics::id::{ConnId, InstanceId, QueryId, WorkerId};
 use crate::basics::prelude::*;
+use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::cluster::gossip::Keyring;
 use crate::cluster::management::Registry;
@@ -383,7 +384,7 @@ pub enum ToVerifier {
         registry: Option<Arc<Registry>>,
     },
     /// The response to a [`DriverRequest::CheckToken`]: the claims, if the token is genuine.
-    TokenChecked(Box<TokenCheck>, Option<Box<TokenClaims>>),
+    TokenChecked(Box<TokenCheck>, Result<Box<TokenClaims>, Reason>),
     /// Keys or rules may have changed.
     VerifyAgain,
     /// The complete set of revocations.

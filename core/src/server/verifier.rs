@@ -70,8 +70,8 @@ impl TokenCheck {
         self.token.as_bytes()
     }
 
-    /// Returns the port for which the token must be valid. Always check it: a token that the driver
-    /// accepts for [`Port::Admin`] is an operator's token.
+    /// Returns the port for which the token must be valid. Always check it, or a client's token
+    /// could also register the endpoints that it may reach.
     pub const fn port(&self) -> Port {
         self.port
     }
@@ -99,8 +99,10 @@ impl Verifier {
             ToVerifier::Verify { worker, port, token, is_recheck, registry } => {
                 self.start_check(TokenCheck::new(worker, port, token, is_recheck, registry));
             }
-            ToVerifier::TokenChecked(check, Some(claims)) => self.check_claims(*check, &claims),
-            ToVerifier::TokenChecked(check, None) => self.refuse(*check),
+            ToVerifier::TokenChecked(check, Ok(claims)) => self.check_claims(*check, &claims),
+            ToVerifier::TokenChecked(check, Err(reason)) => {
+                self.respond(*check, Err(reason.into()))
+            }
             ToVerifier::VerifyAgain => self.broadcast(&ToWorker::VerifyAgain),
             ToVerifier::Revocations(all) => {
                 self.revocations = Arc::unwrap_or_clone(all).into();
@@ -134,6 +136,8 @@ impl Verifier {
         }
         let role = if check.port != Port::Admin {
             Role::User
+        } else if !claims.operator {
+            return self.refuse(check);
         } else if claims.read_only {
             Role::Reader
         } else {

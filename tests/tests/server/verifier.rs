@@ -40,6 +40,7 @@ fn claims(change: impl FnOnce(&mut TokenClaims)) -> TokenClaims {
     let mut claims = TokenClaims::default();
     claims.subject = Some("ann".into());
     claims.id = Some("first".into());
+    claims.operator = true;
     change(&mut claims);
     claims
 }
@@ -89,6 +90,7 @@ fn only_a_token_for_the_admin_port_makes_an_operator() {
     assert_eq!(decide(verifier, Port::Proxy, claims(|_| ())), Ok(Role::User));
     assert_eq!(decide(verifier, Port::Upstream, claims(|_| ())), Ok(Role::User));
     assert_eq!(decide(verifier, Port::Admin, claims(|_| ())), Ok(Role::Operator));
+    assert_eq!(decide(verifier, Port::Admin, TokenClaims::default()), REFUSED);
     let read_only = claims(|claims| claims.read_only = true);
     assert_eq!(decide(verifier, Port::Admin, read_only), Ok(Role::Reader));
     let check = present(verifier, Port::Admin);
@@ -113,6 +115,17 @@ fn expiring_token_is_not_accepted_until_the_driver_reports_the_time() {
     let expired = claims(|claims| claims.expires = Some(1_000));
     let result = decide(&mut without_time(Vec::new()), Port::Admin, expired);
     assert_eq!(result, Err(Reason::VerifierUnavailable));
+}
+
+#[test]
+fn failed_check_is_a_temporary_error() {
+    let verifier = &mut verifier(Vec::new());
+    let check = present(verifier, Port::Upstream);
+    let response = exchange(verifier, Message::token_check_failed(check.into()));
+    let Message::Worker(ToWorker::Verified { result, .. }) = response else {
+        panic!("{response:?}")
+    };
+    assert_eq!(result.map_err(TokenError::reason), Err(Reason::VerifierUnavailable));
 }
 
 #[test]

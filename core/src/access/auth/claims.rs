@@ -6,16 +6,20 @@ use crate::basics::prelude::*;
 
 /// What a token states about its holder. All times are in Unix seconds.
 ///
-/// The fields correspond to the claims of a JWT, but a driver can use tokens of any format.
+/// The fields correspond to the claims of a JWT, but a driver can use tokens of any format. The
+/// default allows nothing.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 #[non_exhaustive]
 pub struct TokenClaims {
     /// The endpoints that the holder may serve as an agent, or reach as a client. The default is
     /// none. The admin port ignores this field.
     pub endpoints: Vec<EndpointPattern>,
-    /// Whether the holder may only read on the admin port. Other ports ignore this field.
+    /// Whether the holder is an operator. The admin port refuses all other claims.
+    pub operator: bool,
+    /// Whether the operator may only read. Other ports than the admin port ignore this field.
     pub read_only: bool,
-    /// The holder's name (`sub`), which appears in logs, shares quotas and can be revoked.
+    /// The holder's name (`sub`), which appears in logs, shares quotas and can be revoked. All
+    /// tokens with neither a subject nor an ID count as one user.
     pub subject: Option<String>,
     /// The ID (`jti`) by which the single token can be revoked.
     pub id: Option<String>,

@@ -5,6 +5,7 @@ use crate::access::auth::claims::TokenClaims;
 use crate::access::endpoints::Rules;
 use crate::access::endpoints::passwords::PasswordCheck;
 use crate::basics::prelude::*;
+use crate::basics::reason::Reason;
 use crate::cluster::gossip::Keyring;
 use crate::cluster::history::Delivery;
 use crate::cluster::records::RecordBatch;
@@ -113,7 +114,14 @@ impl Message {
     /// Reports the result of a [`DriverRequest::CheckToken`]: the token's claims, or `None` if the token
     /// is not genuine or is meant for another port.
     pub fn token_checked(check: Box<TokenCheck>, claims: Option<TokenClaims>) -> Self {
-        Self::Verifier(ToVerifier::TokenChecked(check, claims.map(Box::new)))
+        let result = claims.map(Box::new).ok_or(Reason::Unauthenticated);
+        Self::Verifier(ToVerifier::TokenChecked(check, result))
+    }
+
+    /// Reports that the driver cannot answer a [`DriverRequest::CheckToken`] at the moment. The
+    /// token's holder gets a temporary error, so agents retry.
+    pub const fn token_check_failed(check: Box<TokenCheck>) -> Self {
+        Self::Verifier(ToVerifier::TokenChecked(check, Err(Reason::VerifierUnavailable)))
     }
 
     /// Makes the node check all tokens in use again, because the driver's keys have changed. Send
