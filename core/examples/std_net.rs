@@ -12,7 +12,7 @@
 
 use pico_core::agent::{self, AgentMachine, ListenerOptions, Options, Server, Service};
 use pico_core::gossip::{self, NodeId};
-use pico_core::host::{Action, Address, DATAGRAM_MAX, Fault, Host, Input, Port};
+use pico_core::host::{Action, Address, DATAGRAM_MAX, Fault, Host, Input, Port, Transport};
 use pico_core::id::{ConnId, ConnIds, InstanceId, Side, WorkerId};
 use pico_core::node::{
     ControlPlane, DriverRequest, Message, NodeConfig, RecordBatch, StoredState, TokenClaims,
@@ -129,6 +129,7 @@ impl Node {
             match addressed {
                 (_, Message::Driver(request)) => self.perform(request),
                 (Address::Node, message) => self.control_plane.send(message),
+                // With several workers, the address has the ID of the recipient.
                 (Address::Worker(_), message) => self.worker.send(message),
                 (Address::Verifier, message) => self.verifier.send(message),
             }
@@ -229,7 +230,10 @@ impl<H: Host> SocketDriver<H> {
             result.is_ok()
         });
         while let Some(action) = self.host.poll() {
-            self.perform(action, &mut messages);
+            self.perform(now, action, &mut messages);
+        }
+        while let Some(event) = self.host.poll_event() {
+            println!("{event:?}");
         }
         // After the last action, the host has dropped the closed connections too.
         for conn in self.accepted.extract_if(.., |conn| !self.connections.contains_key(conn)) {
@@ -260,11 +264,22 @@ impl<H: Host> SocketDriver<H> {
         }
     }
 
-    fn perform(&mut self, action: Action<H::Letter>, messages: &mut Vec<(Address, H::Letter)>) {
+    fn perform(
+        &mut self,
+        now: Instant,
+        action: Action<H::Letter>,
+        messages: &mut Vec<(Address, H::Letter)>,
+    ) {
         match action {
-            // Without TLS and cluster keys, every transport is plain TCP.
-            Action::Dial { conn, to, .. } => {
-                let stream = TcpStream::connect_timeout(&to, Duration::from_secs(1));
+            Action::Dial { conn, to, wire: transport } => {
+                // This driver has only plain TCP. That suffices between nodes on loopback.
+                let options = self.host.socket_options(conn);
+                let needs_tls = matches!(transport, Transport::Profile(_));
+                let stream = if needs_tls || options.udp || options.unix_path.is_some() {
+                    Err(ErrorKind::Unsupported.into())
+                } else {
+                    TcpStream::connect_timeout(&to, Duration::from_secs(1))
+                };
                 let input = match stream.and_then(Connection::new) {
                     Ok(connection) => {
                         self.connections.insert(conn, connection);
@@ -272,7 +287,7 @@ impl<H: Host> SocketDriver<H> {
                     }
                     Err(error) => Input::Unreachable { conn, fault: to_fault(&error) },
                 };
-                self.inputs.push_back(input);
+                self.host.handle(now, input);
             }
             Action::Resolve { ask, host, port } => {
                 let addresses = (host.as_str(), port).to_socket_addrs();
@@ -363,7 +378,7 @@ impl StateFile {
             Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
             result => result?,
         };
-        Ok(Self { path: path.into(), bytes })
+        Ok(Self { path: std::path::absolute(path)?, bytes })
     }
 
     fn write(&mut self, batch: &RecordBatch) -> io::Result<()> {
@@ -378,7 +393,14 @@ impl StateFile {
         let mut file = options.write(true).create(true).truncate(true).open(&temporary)?;
         file.write_all(&self.bytes)?;
         file.sync_all()?;
-        fs::rename(temporary, &self.path)
+        fs::rename(temporary, &self.path)?;
+        // The new name is durable only once the directory has been synced.
+        if cfg!(unix)
+            && let Some(directory) = self.path.parent()
+        {
+            fs::File::open(directory)?.sync_all()?;
+        }
+        Ok(())
     }
 }
 

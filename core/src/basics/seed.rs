@@ -11,8 +11,8 @@ pub use crate::compat::aliases::Dice;
 ///
 /// A machine [forks](Self::fork) a separate seed for each purpose, so that consuming an extra
 /// random number for one purpose does not change the sequence of another. In production the seed
-/// comes from the operating system. It must stay secret, because WebSocket masking keys are derived
-/// from it.
+/// comes from the operating system. It must stay secret, and be new at each start, because tenants'
+/// credentials, nonces and WebSocket masking keys are derived from it.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Seed([u8; 32]);
 

@@ -6,7 +6,7 @@
 //!
 //! # Writing a driver
 //!
-//! [`node`](crate::node#example) has a complete driver. For each host, a driver repeats these
+//! [`node`](crate::node#example) has a driver for plain TCP. For each host, a driver repeats these
 //! steps:
 //!
 //! 1. Call [`tick`](Machine::tick), and pass in [`Input::Wall`] if the second has changed.
@@ -16,16 +16,22 @@
 //! 4. Read each socket whose [read capacity](Host::read_capacity) is not zero. Report data as
 //!    [`Input::Received`], the end of the stream once as [`Input::Eof`], and an error as
 //!    [`Input::Lost`].
-//! 5. Call [`poll`](Machine::poll) and perform each [`Action`], until there is none.
+//! 5. Call [`poll`](Machine::poll) and perform each [`Action`], until there is none. Then
+//!    [release](crate::id::ConnIds::release) the IDs of accepted connections that have closed, and
+//!    call [`Host::poll_event`] and [`Host::poll_port_change`].
 //! 6. Write each [outbox](Host::outbox), and report the count as [`Input::Sent`] before you call
 //!    the host in any other way.
 //! 7. If any step has made progress, start again. Otherwise wait for a socket, a message or the
-//!    [`deadline`](Machine::deadline).
+//!    [`deadline`](Machine::deadline). Every input counts as progress, including `Sent`, because the
+//!    deadline does not cover actions that wait to be polled.
 //!
 //! A socket stays open after [`Input::Eof`] and [`Action::Finish`], until the host closes it. Ignore
 //! actions for a connection that you have already reported as lost or unreachable.
 //! [`Action::Read`] and [`Action::Write`] only save work: a driver that visits all sockets in each
 //! iteration can ignore them.
+//!
+//! With TLS, report each completed handshake as [`Input::Negotiated`], send `close_notify` before a
+//! FIN, and report a peer's FIN without `close_notify` as [`Input::Truncated`].
 //!
 //! Some variants keep their names from the first release: `Letter` is a message between hosts,
 //! `LogEvent` is a log event, and `UnixTime` is the wall-clock time.
@@ -160,6 +166,9 @@ pub trait Host: Machine<Input = Input<Self::Letter>, Action = Action<Self::Lette
 
     /// Converts a notice to a message, which the driver then delivers as [`Input::Letter`]. Returns
     /// `None` if the host does not need the notice.
+    ///
+    /// Pass the message to this host directly, and not through a queue: it must stay in order with
+    /// the inputs of the connection that it describes.
     fn notice(&self, _notice: Notice) -> Option<Self::Letter> {
         None
     }
@@ -322,7 +331,11 @@ pub enum Action<L> {
     /// Close the connection immediately, discarding unsent data. The driver reports no more inputs
     /// for it. The peer sees a reset unless a FIN was already sent.
     Close(ConnId),
-    /// Accept the connections that are already queued on this port, then close its listener.
+    /// Accept the connections that are already queued on this port, then close its listener. For
+    /// [`Port::Proxy`], close the public ports too.
+    ///
+    /// Always respond with [`Input::Unlistened`], even if the host has no such listener or has
+    /// already closed it. A graceful shutdown waits for the response.
     Unlisten(Port),
     /// Send a datagram from the host's UDP socket. There is no response and no queue: the datagram
     /// is dropped if the socket would block or the host has no UDP socket.

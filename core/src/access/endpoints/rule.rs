@@ -47,7 +47,8 @@ pub struct Rule {
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Authentication {
-    /// A bearer token, if the proxy port requires tokens.
+    /// Whatever the node's proxy port requires: a bearer token if the port requires tokens, and
+    /// otherwise nothing. An agent never checks tokens.
     Token,
     /// No credentials.
     Public,

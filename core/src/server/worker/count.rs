@@ -98,6 +98,7 @@ impl Worker {
     }
 
     /// Returns the counts of all client requests so far, by outcome.
+    #[doc(hidden)]
     pub fn counts(&self) -> Counts {
         let Requests { accepted, answered, failed, .. } = &self.counters.requests;
         let under_way = self.calls_in_flight(|role| role == Role::Client);
@@ -106,6 +107,7 @@ impl Worker {
 
     /// Returns the counts of all calls forwarded by other nodes so far, by outcome. Each such call
     /// is a client request on the forwarding node.
+    #[doc(hidden)]
     pub fn relayed(&self) -> Counts {
         let Relayed { accepted, answered, failed, .. } = self.counters.relayed;
         let under_way = self.calls_in_flight(|role| role != Role::Client);
