@@ -42,7 +42,7 @@ pub(crate) fn expand_text(path: &str) -> String {
 }
 
 /// Resolves `path` relative to `folder`, and [checks](check) it.
-pub(crate) fn resolve(folder: &Path, path: &Path) -> Result<PathBuf, String> {
+pub fn resolve(folder: &Path, path: &Path) -> Result<PathBuf, String> {
     let full = folder.join(expand_home(path));
     if full.exists() || draft::contents(&full).is_some() {
         return Ok(full);
@@ -136,15 +136,15 @@ fn split_credentials(text: &str) -> Option<(&str, &str)> {
     Some((name, password))
 }
 
-/// Returns whether `text` is `name:password`, and not a name with a time or a port.
+/// Returns whether `text` is `name:password`, and not a name with a time, a date or a port.
 fn has_password(text: &str) -> bool {
     let Some((name, rest)) = split_credentials(text) else { return false };
     let is_digit = |c: char| c.is_ascii_digit();
     let is_time =
         name.ends_with(is_digit) && rest.chars().take_while(|c| is_digit(*c)).count() == 2;
-    let is_port =
-        rest.split(['/', '.', '-']).next().is_some_and(|port| port.parse::<u16>().is_ok());
-    !is_time && !is_port && !starts_in_directory(text)
+    let is_number =
+        rest.split(['/', '.', '-']).next().is_some_and(|number| number.parse::<u32>().is_ok());
+    !is_time && !is_number && !starts_in_directory(text)
 }
 
 fn is_jwt(word: &str) -> bool {
@@ -213,6 +213,7 @@ mod tests {
             "PicoBackupOfHomeLabNAS20270102Final",
             "backup-2027-01-02T03:04:05+00:00",
             "example.com:8443/state",
+            "prod:20270102",
             "Pico-da39a3ee5e6b4b0d3255bfef95601890afd80709",
             "3F2504E0-4F89-11D3-9A0C-0305E82C3301",
             "old-----state",

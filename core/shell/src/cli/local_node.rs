@@ -8,6 +8,7 @@ pub(super) use pico_io::config::{FILE_NAME, SYSTEM_DIRECTORY};
 use pico_io::config::{Kind, Profile, Refusal, SERVER_KEYS, Server, Setting, Sources};
 use pico_io::parse::address::format_host_port;
 use pico_io::parse::cluster_keys::read_key_file;
+use pico_io::parse::file_name;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::{env, io};
@@ -81,7 +82,8 @@ impl LocalNode {
     pub(super) fn signing_key(&self, port: &str) -> Result<Option<Key>, Refusal> {
         let name = format!("{port}.auth.keys-file");
         let Some(file) = self.get(&name) else { return Ok(None) };
-        let file = self.directory.join(file);
+        let file = file_name::resolve(&self.directory, Path::new(file))
+            .map_err(|why| Refusal(format!("{name}: {why}")))?;
         let keys = read_key_file(&name, &file).map_err(|why| {
             let is_denied = std::fs::File::open(&file)
                 .is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied);

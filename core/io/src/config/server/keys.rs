@@ -358,7 +358,6 @@ const ADMIN: &[Key<Server>] = &[
                request as slow",
         )
         .set(|s, text| {
-            // `None` stands for the default.
             s.options.slow_request = timeout(text)?;
             Ok(())
         }),
