@@ -118,7 +118,7 @@ spec:
               app.kubernetes.io/instance: pico
       containers:
         - name: pico
-          image: registry.example.com/pico:0.1.4
+          image: registry.example.com/pico:0.1.5
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
