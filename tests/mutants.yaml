@@ -1432,8 +1432,8 @@
   killed-by: { tests: [simulator::acme_recovery] }
 - name: a-challenge-is-validated-before-all-nodes-answer-it
   file: core/src/cluster/acme/peers.rs
-  find: self.live_peers.iter().all(|node| self.store.has_acknowledged(node, claim))
-  replace: self.live_peers.iter().any(|node| !self.store.has_acknowledged(node, claim))
+  find: self.live_nodes.iter().all(|node| self.store.has_acknowledged(node, claim))
+  replace: self.live_nodes.iter().any(|node| !self.store.has_acknowledged(node, claim))
   killed-by: { tests: [simulator::acme] }
 
 # History

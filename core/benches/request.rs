@@ -89,7 +89,7 @@ impl Stage {
                 match action {
                     Action::Write(conn) => self.write(conn),
                     Action::Letter { letter: message, .. } => {
-                        messages.push_back((Address::Node, message))
+                        messages.push_back((Address::Node, message));
                     }
                     Action::Dial { .. }
                     | Action::Resolve { .. }

@@ -8,7 +8,7 @@
 //! The standard library cannot wait for several sockets, so this driver polls them. A production
 //! driver waits with epoll or an async runtime, and does not block in dials, lookups and writes to
 //! storage. Besides `pico-core`, the program uses the crates `getrandom` and `subtle`.
-#![expect(clippy::disallowed_methods, reason = "a driver reads the clock and waits")]
+#![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "a driver performs I/O")]
 
 use pico_core::agent::{self, AgentMachine, ListenerOptions, Options, Server, Service};
 use pico_core::gossip::{self, NodeId};
@@ -345,7 +345,7 @@ impl Connection {
                     host.handle(now, Input::Eof { conn });
                 }
                 Ok(count) => {
-                    host.handle(now, Input::Received { conn, bytes: buffer[..count].into() })
+                    host.handle(now, Input::Received { conn, bytes: buffer[..count].into() });
                 }
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {}
                 Err(error) => return Err(error),

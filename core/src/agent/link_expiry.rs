@@ -36,7 +36,7 @@ impl LinkExpiry {
     pub(super) fn check(&mut self, io: &mut Io) -> Vec<ListenerKey> {
         let mut expired = Vec::new();
         let Some(now) = io.unix_time() else { return expired };
-        for (key, entry) in self.0.iter_mut() {
+        for (key, entry) in &mut self.0 {
             let left = entry.expires.as_unix().saturating_sub(now.as_unix());
             let had_expired = mem::replace(&mut entry.has_expired, left == 0);
             if left > 0 {

@@ -33,7 +33,7 @@ pub(super) enum Change {
     /// A ping is unanswered, which congestion can also cause.
     Stalled,
     /// A ping is unanswered after sleep or a route change.
-    StalledAfterNetworkChange,
+    StalledOnNewNetwork,
     /// Data has arrived after one of the other changes.
     Recovered,
 }
@@ -45,7 +45,7 @@ impl Liveness {
         if calls != self.calls && tunnel.rpc().has_default_heartbeat() {
             (self.calls, self.extra_pings_remaining) = (calls, EXTRA_PINGS);
         }
-        if matches!(self.timer, Some((_, TimeoutAction::Report(Change::StalledAfterNetworkChange))))
+        if matches!(self.timer, Some((_, TimeoutAction::Report(Change::StalledOnNewNetwork))))
             && tunnel.rpc().awaits_pong()
         {
             // The data may have been in the socket since before the network changed.
@@ -69,7 +69,7 @@ impl Liveness {
     fn await_pong(&mut self, now: Instant, tunnel: &Tunnel) {
         let rtt = tunnel.rpc().min_rtt().unwrap_or_default();
         let due = now + NETWORK_CHANGE_TIMEOUT + rtt.saturating_mul(2);
-        self.timer = Some((due, TimeoutAction::Report(Change::StalledAfterNetworkChange)));
+        self.timer = Some((due, TimeoutAction::Report(Change::StalledOnNewNetwork)));
     }
 
     /// Fires the timer. Call this after each tick of the tunnel, which may have sent a ping.
@@ -83,7 +83,7 @@ impl Liveness {
             }
             // This process was not running, so the response may be waiting in the socket.
             Some((due, step)) if now.since(due) > SUSPEND_THRESHOLD => {
-                self.timer = Some((now + SUSPEND_THRESHOLD, step))
+                self.timer = Some((now + SUSPEND_THRESHOLD, step));
             }
             Some((_, TimeoutAction::Report(change))) => {
                 (self.is_stalled, self.change) = (true, Some(change));

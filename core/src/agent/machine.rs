@@ -294,7 +294,7 @@ impl AgentMachine {
                 UplinkEvent::Rpc(rpc::Action::Said { stream, tag, word: stream_event }) => {
                     if let Some(call) = tag.or_else(|| self.calls.find_untagged(stream)) {
                         self.with_call_context(|services, cx| {
-                            services.forward(cx, call, stream_event)
+                            services.forward(cx, call, stream_event);
                         });
                     }
                 }
@@ -396,10 +396,10 @@ impl AgentMachine {
             match waiter {
                 Waiter::Registration(at) => self.tunnels.on_resolved(&mut self.io, at, result),
                 Waiter::Call(id) => {
-                    self.with_call_context(|services, cx| services.on_resolved(cx, id, result))
+                    self.with_call_context(|services, cx| services.on_resolved(cx, id, result));
                 }
                 Waiter::Health(key) => {
-                    self.with_health_context(|health, cx| health.on_resolved(cx, key, result))
+                    self.with_health_context(|health, cx| health.on_resolved(cx, key, result));
                 }
                 Waiter::Shortcuts => self.shortcuts.on_resolved(),
             }
@@ -436,7 +436,7 @@ impl AgentMachine {
             Timer::DeferredEnd(call) => self.with_call_context(|_, cx| cx.tick_deferred_end(call)),
             Timer::Replay(call) => {
                 self.with_call_context(|services, cx| {
-                    replay::abort(services, cx, call, Reason::Canceled)
+                    replay::abort(services, cx, call, Reason::Canceled);
                 });
             }
             Timer::GracePeriod(listener) => {

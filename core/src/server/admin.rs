@@ -90,7 +90,7 @@ impl AdminConnection {
             match action {
                 http1::Action::Request(request) => self.begin_request(request),
                 http1::Action::Malformed(reason) => {
-                    self.send_reply(local_response::error_response(reason, ""))
+                    self.send_reply(local_response::error_response(reason, ""));
                 }
                 http1::Action::Data { bytes, end } => self.add_to_body(&bytes, end),
                 http1::Action::Trailers(_) => self.add_to_body(&[], true),
@@ -131,7 +131,7 @@ impl AdminConnection {
             }
             NextStep::Reply(reply) => self.send_reply(reply),
             NextStep::Ready if self.ready => {
-                self.send_reply(local_response::plain_text(200, "ready\n"))
+                self.send_reply(local_response::plain_text(200, "ready\n"));
             }
             NextStep::Ready => self.send_reply(local_response::plain_text(503, "not ready\n")),
             NextStep::Page(page) => self.send_reply(self.renderer.page(page)),

@@ -101,7 +101,7 @@ impl Verifier {
             }
             ToVerifier::TokenChecked(check, Ok(claims)) => self.check_claims(*check, &claims),
             ToVerifier::TokenChecked(check, Err(reason)) => {
-                self.respond(*check, Err(reason.into()))
+                self.respond(*check, Err(reason.into()));
             }
             ToVerifier::VerifyAgain => self.broadcast(&ToWorker::VerifyAgain),
             ToVerifier::Revocations(all) => {

@@ -119,7 +119,7 @@ impl Peer {
                 }
             }
             Action::Member { member, .. } => {
-                self.log_event(Told::Member(member.boot, member.state))
+                self.log_event(Told::Member(member.boot, member.state));
             }
             Action::Serves { boot: instance, changes } => {
                 let routes = self.routes.entry(instance).or_default();

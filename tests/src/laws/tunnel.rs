@@ -365,7 +365,7 @@ impl Subject for Tunnel {
     fn sum_input(input: &Input<u32>, sum: &mut Hash) {
         match input {
             Input::Rpc(rpc::Input::Say { stream, word: event }) => {
-                sum_stream_event(*stream, event, sum)
+                sum_stream_event(*stream, event, sum);
             }
             _ => sum.shown(input),
         }

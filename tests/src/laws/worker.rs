@@ -203,13 +203,13 @@ impl Worker {
         seen.exact(&message);
         match message {
             Message::ControlPlane(ToControlPlane::FindUpstream(sought)) => {
-                self.sought.push(*sought)
+                self.sought.push(*sought);
             }
             Message::ControlPlane(ToControlPlane::AdminRequest(request)) => {
-                self.inquiries.push(request)
+                self.inquiries.push(request);
             }
             Message::ControlPlane(ToControlPlane::UpstreamChanged(change)) => {
-                self.routes.apply(&change.into())
+                self.routes.apply(&change.into());
             }
             Message::Verifier(ToVerifier::Verify { port, token, .. }) => {
                 self.unverified.push((port, token));

@@ -125,7 +125,7 @@ impl View<'_> {
             Action::Resolve { host, port, .. } => self.event("look-ups", &(host, port)),
             Action::Unlisten(port) => self.event("ports", &("close", port)),
             Action::Letter { to, letter: message } => {
-                message.normalize(&format!("to {to:?}"), self)
+                message.normalize(&format!("to {to:?}"), self);
             }
             Action::Datagram { to, bytes } => self.event("datagrams", &(to, bytes)),
             Action::Note(event) => self.event("notes", &normalize_log_event(event)),

@@ -75,7 +75,7 @@ fn permanent_refusals_stop_the_listener_and_temporary_ones_are_retried() {
                 assert_eq!((&endpoint[..], *told, &code[..]), ("a", status, "forbidden"));
             }
             [LogEvent::Offline { why, .. }] if !ends => {
-                assert_eq!(*why, DisconnectReason::Status(status))
+                assert_eq!(*why, DisconnectReason::Status(status));
             }
             other => panic!("{status}: {other:?}"),
         }

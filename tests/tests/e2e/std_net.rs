@@ -1,4 +1,5 @@
 //! The example that drives a node and an agent with only the documented API of `pico-core`.
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use pico_sim::e2e::{Process, Service, skip_without, until};
 use std::fs;

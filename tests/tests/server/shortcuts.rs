@@ -357,7 +357,7 @@ fn retry_after_shortcut_loss_waits_for_a_route_update_before_using_the_owning_no
         if beside_a_suspect {
             c.agent(2, 0, "a");
             c.know(0, |peers| {
-                peers.get_mut(&instance_id(2)).unwrap().standing = PeerHealth::Suspect
+                peers.get_mut(&instance_id(2)).unwrap().standing = PeerHealth::Suspect;
             });
         }
         c.nodes[0].deaf.insert(2);

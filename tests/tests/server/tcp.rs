@@ -599,7 +599,7 @@ fn complete_output_outlives_its_agent_unless_access_has_ended() {
             }
             match reason {
                 Some(reason) => {
-                    c.say(0, stream, StreamEvent::Reset(Reset { reason, started: true }))
+                    c.say(0, stream, StreamEvent::Reset(Reset { reason, started: true }));
                 }
                 None => c.nodes[1].lose(c.agents[0].1.at),
             }

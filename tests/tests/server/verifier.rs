@@ -1,4 +1,5 @@
 //! The verifier's decisions on the tokens that a driver has checked.
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use pico_core::auth::{Revocation, Revoked, Token, TokenName};
 use pico_core::host::{Action, Input, Port};

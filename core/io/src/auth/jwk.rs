@@ -18,7 +18,7 @@ pub(super) fn parse(jwk: &Value, public: bool) -> Result<Option<Key>, String> {
         return Ok(None);
     }
     let kind = uppercase_member(jwk, "kty");
-    let (mut algorithms, decoding_key) = match &*kind {
+    let (mut algorithms, material) = match &*kind {
         "OCT" if public => return Err("a symmetric key must not be published at a URL".into()),
         "OCT" => {
             let key = DecodingKey::from_secret(&bytes(jwk, "k")?).map_err(|_| "k is empty")?;
@@ -41,7 +41,7 @@ pub(super) fn parse(jwk: &Value, public: bool) -> Result<Option<Key>, String> {
     if algorithms.is_empty() {
         return Err("alg is not a supported signature algorithm for this key".into());
     }
-    Ok(Some(Key { id: id(jwk), algorithms, decoding_key }))
+    Ok(Some(Key { id: id(jwk), algorithms, material }))
 }
 
 /// Returns the key ID, which some issuers write as a number.
@@ -92,7 +92,7 @@ fn from_certificate(jwk: &Value) -> Result<KeyMaterial, String> {
     let base64 = data_encoding::BASE64.encode(&key);
     let pem = format!("-----BEGIN PUBLIC KEY-----\n{base64}\n-----END PUBLIC KEY-----\n");
     let key = Key::from_pem(pem.as_bytes()).ok_or("the key in x5c has an unsupported type")?;
-    Ok((key.algorithms, key.decoding_key))
+    Ok((key.algorithms, key.material))
 }
 
 /// Decodes a big-endian integer. Java and other languages prepend a zero byte as its sign.
@@ -173,9 +173,7 @@ mod tests {
     fn rsa_integers_lose_their_leading_zeros() {
         let n = BASE64.encode(&[&[0][..], &[0xfb; 256]].concat());
         let key = parse(&json!({"kty": "RSA", "n": n, "e": "AAEAAQ=="}), true).unwrap().unwrap();
-        let DecodingKeyKind::RsaModulusExponent { n, e } = key.decoding_key.kind() else {
-            panic!()
-        };
+        let DecodingKeyKind::RsaModulusExponent { n, e } = key.material.kind() else { panic!() };
         assert_eq!((&n[..], &e[..]), (&[0xfb; 256][..], &[1, 0, 1][..]));
     }
 

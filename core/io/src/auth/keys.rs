@@ -28,7 +28,7 @@ pub(super) struct Key {
     pub(super) id: Option<String>,
     /// The signature algorithms allowed for this key.
     pub(super) algorithms: Vec<Algorithm>,
-    pub(super) decoding_key: DecodingKey,
+    pub(super) material: DecodingKey,
 }
 
 /// The reason why signature verification failed.
@@ -98,17 +98,14 @@ impl KeySet {
     /// Builds a key set from the cluster's own HS256 keys.
     pub(super) fn from_cluster_keys(keyring: &Keyring) -> Self {
         let keys = keyring.iter().filter_map(|key| DecodingKey::from_secret(key.bytes()).ok());
-        let keys = keys.map(|decoding_key| Key {
-            id: None,
-            algorithms: vec![Algorithm::HS256],
-            decoding_key,
-        });
+        let keys =
+            keys.map(|material| Key { id: None, algorithms: vec![Algorithm::HS256], material });
         Self { keys: keys.collect(), skipped: Vec::new() }
     }
 
     /// Returns a digest of the keys and their IDs, whatever their order.
     pub(super) fn digest(&self) -> String {
-        let each = self.keys.iter().map(|key| match key.decoding_key.kind() {
+        let each = self.keys.iter().map(|key| match key.material.kind() {
             DecodingKeyKind::SecretOrDer(bytes) => digest(&json!([key.id, bytes])),
             DecodingKeyKind::RsaModulusExponent { n, e } => digest(&json!([key.id, n, e])),
         });
@@ -130,8 +127,7 @@ impl KeySet {
         let mut rules = Validation::new(header.alg);
         (rules.validate_exp, rules.validate_aud) = (false, false);
         rules.required_spec_claims = HashSet::new();
-        let claims =
-            fitting.find_map(|key| decode::<Claims>(token, &key.decoding_key, &rules).ok());
+        let claims = fitting.find_map(|key| decode::<Claims>(token, &key.material, &rules).ok());
         claims.map(|token| token.claims).ok_or(VerifyError::Signature)
     }
 }
@@ -154,7 +150,7 @@ impl Key {
         } else {
             DecodingKey::from_ed_pem(text).ok().map(|key| (all(key.clone()), key))
         };
-        found.map(|(algorithms, decoding_key)| Self { id: None, algorithms, decoding_key })
+        found.map(|(algorithms, material)| Self { id: None, algorithms, material })
     }
 }
 

@@ -25,7 +25,7 @@ use std::task::Waker;
 /// flow-control credit bounds the messages that state machines send each other.
 #[derive(Debug)]
 pub struct Mailboxes<L> {
-    mailboxes: Arc<Vec<Mailbox<L>>>,
+    slots: Arc<Vec<Mailbox<L>>>,
     balancer: Option<Arc<Mutex<ConnectionBalancer>>>,
     /// If set, receives the messages from [`Self::send`] instead of `mailboxes`.
     forward: Option<Arc<dyn Forward<L>>>,
@@ -75,7 +75,7 @@ impl<L> Mailboxes<L> {
     pub fn new(workers: u16) -> Self {
         let mailboxes = FIRST_WORKER + usize::from(workers);
         Self {
-            mailboxes: Arc::new((0..mailboxes).map(|_| Mailbox::new()).collect()),
+            slots: Arc::new((0..mailboxes).map(|_| Mailbox::new()).collect()),
             balancer: None,
             forward: None,
             events: None,
@@ -86,7 +86,7 @@ impl<L> Mailboxes<L> {
 
     /// Creates a handle that passes all messages to `forward`.
     pub(crate) fn forwarding(forward: impl Forward<L> + 'static) -> Self {
-        Self { mailboxes: Arc::default(), forward: Some(Arc::new(forward)), ..Self::new(0) }
+        Self { slots: Arc::default(), forward: Some(Arc::new(forward)), ..Self::new(0) }
     }
 
     /// Makes every driver that uses the returned handle, or a clone of it, pass its host's
@@ -133,11 +133,8 @@ impl<L> Mailboxes<L> {
     /// `connections` connections. Does nothing with a single worker, or if the OS does not report
     /// per-thread CPU time.
     pub(crate) fn with_balancer(self, connections: usize) -> Self {
-        let wakers = self
-            .mailboxes
-            .iter()
-            .skip(FIRST_WORKER)
-            .map(|one| one.ready.waker(Token::ResumeAccepting));
+        let wakers =
+            self.slots.iter().skip(FIRST_WORKER).map(|one| one.ready.waker(Token::ResumeAccepting));
         let enabled = wakers.len() > 1 && Clock::thread_time().is_some();
         let balancer =
             enabled.then(|| Arc::new(Mutex::new(ConnectionBalancer::new(wakers, connections))));
@@ -172,7 +169,7 @@ impl<L> Mailboxes<L> {
 
     /// Moves all of `messages` to the mailbox at the given index, leaving the vector empty.
     pub(crate) fn deliver(&self, index: usize, messages: &mut Vec<L>) {
-        match (self.mailboxes.get(index), &self.dispatch) {
+        match (self.slots.get(index), &self.dispatch) {
             (_, Some(dispatch)) if index == DISPATCH => messages.drain(..).for_each(&*dispatch.0.0),
             (Some(mailbox), _) if index != DISPATCH => mailbox.deliver(messages),
             _ => messages.clear(),
@@ -183,7 +180,7 @@ impl<L> Mailboxes<L> {
     /// killed, and buffered output is discarded.
     pub fn abort(&self) {
         self.forward.iter().for_each(|forward| forward.abort());
-        for mailbox in self.mailboxes.iter() {
+        for mailbox in self.slots.iter() {
             lock(&mailbox.state).aborted = true;
             mailbox.waker.wake_by_ref();
         }
@@ -191,12 +188,12 @@ impl<L> Mailboxes<L> {
 
     /// Returns the mailbox of a state machine.
     pub(crate) fn mailbox(&self, of: Address) -> Option<&Mailbox<L>> {
-        self.mailboxes.get(mailbox_index(of))
+        self.slots.get(mailbox_index(of))
     }
 
     /// Returns the number of mailboxes.
     pub(crate) fn len(&self) -> usize {
-        self.mailboxes.len()
+        self.slots.len()
     }
 }
 
@@ -218,7 +215,7 @@ impl<L> Clone for Mailboxes<L> {
     fn clone(&self) -> Self {
         let (balancer, forward) = (self.balancer.clone(), self.forward.clone());
         Self {
-            mailboxes: Arc::clone(&self.mailboxes),
+            slots: Arc::clone(&self.slots),
             balancer,
             forward,
             events: self.events.clone(),

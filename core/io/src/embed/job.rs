@@ -154,7 +154,7 @@ impl Job {
         let token = BearerToken(token.to_owned());
         match &self.running {
             Some(Running::Tunnel(mailboxes)) => {
-                mailboxes.send_to_workers(agent::Message::Token(token))
+                mailboxes.send_to_workers(agent::Message::Token(token));
             }
             Some(Running::Connection(mailboxes, _)) => {
                 mailboxes.send_to_workers(forward::Message::Token(token));
@@ -169,7 +169,7 @@ impl Job {
         match &self.running {
             Some(Running::Tunnel(mailboxes)) => mailboxes.send_to_workers(agent::Message::Drain),
             Some(Running::Connection(mailboxes, _)) => {
-                mailboxes.send_to_workers(forward::Message::Drain)
+                mailboxes.send_to_workers(forward::Message::Drain);
             }
             None => {}
         }

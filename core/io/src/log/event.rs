@@ -85,15 +85,7 @@ pub fn event(event: &LogEvent) {
         }
         LogEvent::Revoked { what, name } => info!(target: PROCESS, what, name, "revoked"),
         LogEvent::NodeFound { node, addr } => info!(target: CLUSTER, %node, %addr, "node found"),
-        LogEvent::NodeGone { node, why: Departure::Dead } => {
-            warn!(target: CLUSTER, %node, "node is dead")
-        }
-        LogEvent::NodeGone { node, why: Departure::Left } => {
-            info!(target: CLUSTER, %node, "node has left")
-        }
-        LogEvent::NodeGone { node, why: Departure::Restarted } => {
-            info!(target: CLUSTER, %node, "node has restarted");
-        }
+        LogEvent::NodeGone { node, why } => node_departed(node, *why),
         LogEvent::Alone { seed, why } => {
             let hint = "cannot join the cluster through this seed address; check cluster.join and \
                 that the gossip port is reachable over TCP and UDP";
@@ -130,6 +122,14 @@ pub fn event(event: &LogEvent) {
         }
         LogEvent::Draining { calls } => info!(target: PROCESS, calls, "draining"),
         LogEvent::Drained { cut } => info!(target: PROCESS, cut, "drained"),
+    }
+}
+
+fn node_departed(node: &str, departure: Departure) {
+    match departure {
+        Departure::Dead => warn!(target: CLUSTER, %node, "node is dead"),
+        Departure::Left => info!(target: CLUSTER, %node, "node has left"),
+        Departure::Restarted => info!(target: CLUSTER, %node, "node has restarted"),
     }
 }
 

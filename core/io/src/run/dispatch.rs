@@ -48,15 +48,15 @@ pub(super) fn for_node(
                 _ = to.send(*delivery);
             }
             (DriverRequest::LookUpDomain(lookup), _) => {
-                domain_lookup::start(*lookup, answers.clone())
+                domain_lookup::start(*lookup, answers.clone());
             }
             (DriverRequest::CheckPassword(check), _) => hasher.submit(*check),
             (DriverRequest::RedeemCode(code), Recipients { login: Some(to), .. }) => {
-                to.redeem(code)
+                to.redeem(code);
             }
             (DriverRequest::LogLogin(notice), _) => crate::log::login::event(&notice),
             (DriverRequest::PassthroughRules(snapshot), _) => {
-                to.passthrough.set_rules(&snapshot.rules)
+                to.passthrough.set_rules(&snapshot.rules);
             }
             (message, _) => Message::Driver(message).report_misaddressed(),
         }

@@ -299,7 +299,7 @@ pub(super) fn settings(
         Some(ExposedService::Tcp(listener)) => agent.set_only_tcp_listener(listener)?,
         Some(ExposedService::Udp(listener)) => agent.set_only_udp_listener(listener)?,
         Some(ExposedService::Folder(listener, folder)) => {
-            agent.set_only_folder(listener, folder)?
+            agent.set_only_folder(listener, folder)?;
         }
         None => {}
     }

@@ -256,7 +256,7 @@ impl Calls {
         fields: &Fields,
     ) {
         self.capture(id, |recorder, tap| {
-            recorder.record_trailers(tap, io.now(), direction, fields)
+            recorder.record_trailers(tap, io.now(), direction, fields);
         });
     }
 

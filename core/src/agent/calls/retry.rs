@@ -47,9 +47,9 @@ impl CallContext<'_> {
                 released.push(id);
             } else if self.may_retry(id) {
                 if released.is_empty() {
-                    released.push(id)
+                    released.push(id);
                 } else {
-                    self.hold_for_retry(backend, id)
+                    self.hold_for_retry(backend, id);
                 }
             }
         }

@@ -298,7 +298,7 @@ impl Services {
     fn send(&mut self, io: &mut Io, route: Route, event: StreamEvent) {
         match route.path {
             ServiceConnState::Open { conn, stream } if route.http2 => {
-                self.http2.send(io, conn, stream, event)
+                self.http2.send(io, conn, stream, event);
             }
             ServiceConnState::Open { conn, .. } if route.tcp => self.tcp.send(io, conn, event),
             ServiceConnState::Open { conn, .. } => self.http1.send(io, conn, event),
@@ -316,7 +316,7 @@ impl Services {
     fn detach(&mut self, cx: &mut CallContext<'_>, id: CallId, route: Route, reason: Reason) {
         match route.path {
             ServiceConnState::Resolving { .. } => {
-                cx.io.dns_cache.remove_waiter(route.service, Waiter::Call(id))
+                cx.io.dns_cache.remove_waiter(route.service, Waiter::Call(id));
             }
             ServiceConnState::Dialing { conn, index, .. } => {
                 // If all clients give up before the connect timeout, no dial ever times out.

@@ -164,7 +164,7 @@ impl Session {
         let Some(id) = call else { return };
         match end {
             CloseReason::Complete if self.has_call_ended => {
-                _ = cx.forward_data(id, BytesMut::new(), true)
+                _ = cx.forward_data(id, BytesMut::new(), true);
             }
             CloseReason::Reset(Reason::ServiceReset) => cx.on_service_reset(id),
             CloseReason::Reset(reason) if resume::is_final(reason) => cx.reset(id, reason, true),

@@ -63,8 +63,8 @@ impl Tunnels {
     ) {
         match change {
             Change::Stalled if io.now() < self.get(at).ignores_stalls_until => {}
-            Change::Stalled | Change::StalledAfterNetworkChange => {
-                self.replace_stalled(io, at, conn)
+            Change::Stalled | Change::StalledOnNewNetwork => {
+                self.replace_stalled(io, at, conn);
             }
             Change::Recovered => {
                 self.get_mut(at).ignores_stalls_until = io.now() + FALSE_ALARM_PAUSE;

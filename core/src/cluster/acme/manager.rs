@@ -292,10 +292,10 @@ impl Machine for Manager {
                 self.state.certificates_changed();
             }
             Input::Members(members) => {
-                self.state.live_peers = members.into_iter().collect();
-                self.state.live_peers.remove(&self.state.options.node);
+                self.state.live_nodes = members.into_iter().collect();
+                self.state.live_nodes.remove(&self.state.options.node);
                 self.has_members = true;
-                if !self.state.live_peers.is_empty() {
+                if !self.state.live_nodes.is_empty() {
                     self.postponed_until = Instant::ZERO;
                 }
             }

@@ -22,7 +22,7 @@ pub(super) struct NodeState {
     pub(super) clock: Monotonic,
     pub(super) store: Store,
     /// The other live nodes.
-    pub(super) live_peers: BTreeSet<String>,
+    pub(super) live_nodes: BTreeSet<String>,
     /// The claim that remains between tasks while an order waits for a slow DNS command.
     pub(super) parked_claim: Option<OrderClaim>,
     pub(super) actions: VecDeque<Action>,
@@ -41,7 +41,7 @@ impl NodeState {
             crypto,
             rng,
             clock: Monotonic::default(),
-            live_peers: BTreeSet::new(),
+            live_nodes: BTreeSet::new(),
             parked_claim: None,
             actions: VecDeque::new(),
             clock_reading: None,
@@ -144,8 +144,8 @@ impl NodeState {
     }
 
     pub(super) fn peers(&self) -> Peers<'_> {
-        let (store, node, live_peers) = (&self.store, &self.options.node, &self.live_peers);
-        Peers { store, node, live_peers, now: self.clock.now() }
+        let (store, node, live_nodes) = (&self.store, &self.options.node, &self.live_nodes);
+        Peers { store, node, live_nodes, now: self.clock.now() }
     }
 
     fn apply(&mut self, key: &[u8], value: Option<&[u8]>) {

@@ -16,7 +16,7 @@ pub(super) struct Peers<'a> {
     pub(super) store: &'a Store,
     pub(super) node: &'a str,
     /// The other live nodes.
-    pub(super) live_peers: &'a BTreeSet<String>,
+    pub(super) live_nodes: &'a BTreeSet<String>,
     pub(super) now: Instant,
 }
 
@@ -24,7 +24,7 @@ impl<'a> Peers<'a> {
     /// Returns how long this node leaves due work for `name` to the nodes ranked before it. The
     /// node that has received a request to renew the name ranks first.
     pub(super) fn rank_delay(&self, name: &str) -> Duration {
-        let rank = self.live_peers.iter().take_while(|other| other.as_str() < self.node).count();
+        let rank = self.live_nodes.iter().take_while(|other| other.as_str() < self.node).count();
         let rank = match self.store.requester(name) {
             Some(node) if node == self.node => 0,
             Some(_) => rank + 1,
@@ -35,7 +35,7 @@ impl<'a> Peers<'a> {
 
     /// Returns the live nodes that are ordering, in the order of their rank, and their claims.
     pub(super) fn ordering_nodes(&self) -> impl Iterator<Item = (&'a str, &'a OrderClaim)> {
-        self.claims().filter(|(node, _)| *node == self.node || self.live_peers.contains(*node))
+        self.claims().filter(|(node, _)| *node == self.node || self.live_nodes.contains(*node))
     }
 
     /// Returns the challenges to answer. They include those of dead nodes and of interrupted
@@ -55,7 +55,7 @@ impl<'a> Peers<'a> {
 
     /// Returns whether all other live nodes have acknowledged a claim.
     pub(super) fn have_acknowledged(&self, claim: u32) -> bool {
-        self.live_peers.iter().all(|node| self.store.has_acknowledged(node, claim))
+        self.live_nodes.iter().all(|node| self.store.has_acknowledged(node, claim))
     }
 
     /// Returns when the next claim expires.

@@ -198,10 +198,10 @@ impl Machine {
             Message::Root(hash) => self.handle_digest(from, hash, reply),
             Message::Heads { scope, heads } => self.handle_heads(from, scope, &heads, reply),
             Message::Ops { boot: instance, first, ops } => {
-                self.handle_ops(from, instance, first, ops, reply)
+                self.handle_ops(from, instance, first, ops, reply);
             }
             Message::Want { boot: instance, after } => {
-                self.handle_ops_request(instance, after, reply)
+                self.handle_ops_request(instance, after, reply);
             }
             Message::Behind { boot: instance, head } => self.fetch(from.instance, instance, head),
             Message::PageWant { boot: instance, after } => {

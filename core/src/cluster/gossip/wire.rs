@@ -273,7 +273,7 @@ impl Message {
         let size = out.len() - start - SHORT_HEADER_BYTES;
         match (out.get_mut(start..start + SHORT_HEADER_BYTES), u8::try_from(size)) {
             (Some(head), Ok(short)) if short < SHORT_PAYLOAD_LIMIT => {
-                head.copy_from_slice(&[kind, short])
+                head.copy_from_slice(&[kind, short]);
             }
             _ => {
                 let payload = out.split_off(start + SHORT_HEADER_BYTES);

@@ -265,9 +265,9 @@ impl History {
             (EntryKind::Tunnel, state.is_some()),
         ] {
             if is_open {
-                log.open_period(by, kind, &agent)
+                log.open_period(by, kind, &agent);
             } else {
-                log.close(by, kind, instance, cause)
+                log.close(by, kind, instance, cause);
             }
         }
         Some(())
@@ -345,7 +345,7 @@ impl History {
                 self.elect_webhook_sender();
             }
             (UNATTRIBUTED_PREFIX, false) => {
-                _ = self.unattributed.insert(node, UnattributedFailures::decode(&value)?)
+                _ = self.unattributed.insert(node, UnattributedFailures::decode(&value)?);
             }
             _ => {}
         }

@@ -327,7 +327,7 @@ impl Encoder {
             Self::Empty => return Err(LengthMismatch),
             Self::UntilClose => out.push(bytes),
             Self::Chunked { last_chunk_size } if coalesce_chunk(out, *last_chunk_size, &bytes) => {
-                *last_chunk_size += bytes.len()
+                *last_chunk_size += bytes.len();
             }
             Self::Chunked { last_chunk_size } => {
                 *last_chunk_size = bytes.len();
@@ -354,7 +354,7 @@ impl Encoder {
             Self::Empty => out.put(b"\n"),
             Self::Chunked { .. } => out.put(b"0\r\n\r\n"),
             Self::Length { remaining: 0, withheld_byte } => {
-                out.put(withheld_byte.take().as_slice())
+                out.put(withheld_byte.take().as_slice());
             }
             Self::Length { .. } => return Err(LengthMismatch),
         }

@@ -484,7 +484,7 @@ impl<T: Copy> crate::Machine for Machine<T> {
                 self.close(Reason::HeartbeatTimeout);
             }
             ConnectionState::Open if self.has_timed_out(now) => {
-                self.close(Reason::HeartbeatTimeout)
+                self.close(Reason::HeartbeatTimeout);
             }
             ConnectionState::Open if now >= self.heartbeat.expires_at => {
                 // This process was suspended, and the peer's bytes may be waiting in the socket.

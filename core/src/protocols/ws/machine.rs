@@ -201,7 +201,7 @@ impl Machine {
             // Extend the deadline: the peer cannot reply until it has read the data before the
             // Close frame.
             Stage::Closing { deadline, timeout } if count > 0 => {
-                *deadline = self.clock.now() + *timeout
+                *deadline = self.clock.now() + *timeout;
             }
             Stage::Open { .. }
             | Stage::Closing { .. }

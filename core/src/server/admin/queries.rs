@@ -154,7 +154,7 @@ impl Queries {
                 self.actions.push_back(Action::QueryNode(id, Arc::clone(&query.request), job));
             }
             local @ (LocalProgress::Workers(..) | LocalProgress::Node | LocalProgress::Done) => {
-                query.local = local
+                query.local = local;
             }
         }
         let is_complete = query.queued_nodes.is_empty() && query.awaited_nodes.is_empty();

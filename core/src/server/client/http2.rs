@@ -376,7 +376,7 @@ impl Connection for Http2Connection {
         self.client.clock.advance(now);
         let mut goes = false;
         self.with_exchange(stream_of(serial), |one, client| {
-            goes = one.on_routed(client, serial, placement)
+            goes = one.on_routed(client, serial, placement);
         });
         self.pump();
         goes
@@ -385,7 +385,7 @@ impl Connection for Http2Connection {
     fn on_wrong_protocol(&mut self, now: Instant, serial: u64) {
         self.client.clock.advance(now);
         self.with_exchange(stream_of(serial), |one, client| {
-            one.refuse_wrong_protocol(client, serial)
+            one.refuse_wrong_protocol(client, serial);
         });
         self.pump();
     }
@@ -403,7 +403,7 @@ impl Connection for Http2Connection {
         self.client.update_detached(serial, &event);
         let full = self.http.outbox().len() > self.client.config.limits.outbox_bytes;
         self.with_exchange(stream_of(serial), |one, client| {
-            one.on_callee_event(client, serial, event, full)
+            one.on_callee_event(client, serial, event, full);
         });
         self.pump();
     }

@@ -444,7 +444,7 @@ impl Connection for TcpConnection {
     fn on_routed(&mut self, now: Instant, serial: u64, placement: Option<RoutingResult>) -> bool {
         let mut goes = false;
         self.with_exchange(now, |exchange, client| {
-            goes = exchange.on_routed(client, serial, placement)
+            goes = exchange.on_routed(client, serial, placement);
         });
         goes
     }
@@ -455,7 +455,7 @@ impl Connection for TcpConnection {
 
     fn on_callee_event(&mut self, now: Instant, serial: u64, event: StreamEvent) {
         self.with_exchange(now, |exchange, client| {
-            exchange.on_tcp_callee_event(client, serial, event)
+            exchange.on_tcp_callee_event(client, serial, event);
         });
     }
 

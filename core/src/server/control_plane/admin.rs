@@ -34,7 +34,7 @@ impl ControlPlane {
                 self.send_to_queries(Input::Start(request, members));
             }
             Operation::Manage(command) if command.is_read() => {
-                self.run_management_request(&request, true)
+                self.run_management_request(&request, true);
             }
             Operation::Manage(_) => self.write_lock.enqueue(self.clock.now(), request),
             Operation::Renew(name) => {

@@ -192,7 +192,7 @@ impl Cluster {
             }
             Input::Eof { conn } => self.on_socket_event(now, conn, client::Input::Eof),
             Input::Sent { conn, count } => {
-                self.on_socket_event(now, conn, client::Input::Sent(count))
+                self.on_socket_event(now, conn, client::Input::Sent(count));
             }
             Input::Truncated { conn } => self.on_socket_event(now, conn, client::Input::Lost),
             Input::Lost { conn, fault } | Input::Unreachable { conn, fault } => {
@@ -245,14 +245,14 @@ impl Cluster {
                 self.pending_events.push(Event::Records(records::Input::Pulled(peer, body)));
             }
             Purpose::WriteLock(request, _) => {
-                self.pending_events.push(Event::WriteLock(request, body))
+                self.pending_events.push(Event::WriteLock(request, body));
             }
             Purpose::Push(id, _) => self.pending_events.push(Event::Pushed(id, body)),
             Purpose::UsageHandover(to, _) => {
-                self.pending_events.push(Event::HandedOver(to, body.is_some()))
+                self.pending_events.push(Event::HandedOver(to, body.is_some()));
             }
             Purpose::QueryPart(query, node, _) => {
-                self.pending_events.push(Event::QueryPart(query, node, answer))
+                self.pending_events.push(Event::QueryPart(query, node, answer));
             }
             Purpose::Status(id, _) => {
                 let response = answer.map_or_else(Response::Error, Response::from);
@@ -325,7 +325,7 @@ impl Cluster {
                     self.awaiting_records = Some(complete);
                 }
                 gossip::Action::Ready { complete } => {
-                    events.push(self.on_initial_sync_done(complete))
+                    events.push(self.on_initial_sync_done(complete));
                 }
                 gossip::Action::Missed { addr, why } => self.seeds.record_failure(addr, why.into()),
                 gossip::Action::Unopened(peer) => {

@@ -39,7 +39,7 @@ struct Pending {
     /// What the workers must enforce, and the sequence number that storage must reach. Both are
     /// known once the records have reported the change.
     required_versions: Option<(Serials, u64)>,
-    pending_pushes: usize,
+    pushes_in_flight: usize,
     /// Whether another node has not acknowledged the change.
     is_partial: bool,
     deadline: Instant,
@@ -77,7 +77,7 @@ impl Confirmations {
     /// Handles the end of a push to another node.
     pub(super) fn on_pushed(&mut self, request: RequestId, success: bool) {
         if let Some(change) = self.pending.get_mut(&request) {
-            change.pending_pushes -= 1;
+            change.pushes_in_flight -= 1;
             change.is_partial |= !success;
         }
     }
@@ -106,7 +106,7 @@ impl Confirmations {
                 .get_or_insert_with(|| (latest, records.summary().sequence));
             let Serials { objects, revocations } = goal.0;
             let covers = |it: &Serials| it.objects >= objects && it.revocations >= revocations;
-            let is_in_effect = change.pending_pushes == 0 && self.enforced.values().all(covers);
+            let is_in_effect = change.pushes_in_flight == 0 && self.enforced.values().all(covers);
             Some((*id, records.is_stored(goal.1).filter(|_| is_in_effect)?))
         })?;
         Some((id, self.pending.remove(&id)?, is_stored))
@@ -135,7 +135,7 @@ impl ControlPlane {
         let mut change = Pending {
             outcome,
             required_versions: None,
-            pending_pushes: 0,
+            pushes_in_flight: 0,
             is_partial,
             deadline: request.deadline,
         };
@@ -149,7 +149,7 @@ impl ControlPlane {
                 .iter()
                 .filter(|(node, _)| all_support || management.peers.supports(**node));
             let peers: Vec<_> = peers.filter(|it| !is_suspect(it.1)).map(|it| it.1.addr).collect();
-            change.pending_pushes = peers.len();
+            change.pushes_in_flight = peers.len();
             for addr in peers {
                 cluster.dial(Purpose::Push(request.id, body.clone()), addr, now + PUSH_TIMEOUT);
             }

@@ -262,13 +262,14 @@ impl ControlPlane {
         self.workers
     }
 
+    #[expect(clippy::too_many_lines, reason = "one arm for each message")]
     fn receive(&mut self, now: Instant, message: ToControlPlane) {
         match message {
             ToControlPlane::UpstreamChanged(change) => {
-                self.on_upstream(&change, Self::on_local_upstream_changed)
+                self.on_upstream(&change, Self::on_local_upstream_changed);
             }
             ToControlPlane::AgentDeclared(target, declaration) => {
-                self.precedence.declare(target, declaration)
+                self.precedence.declare(target, declaration);
             }
             ToControlPlane::Shortcut { endpoint, target, bypassed_node } => {
                 let endpoint = RouteKey::http(endpoint);
@@ -291,11 +292,11 @@ impl ControlPlane {
             }
             ToControlPlane::AdminRequest(request) => self.admit_admin_request(request),
             ToControlPlane::QueryResult(id, job) => {
-                self.send_to_queries(queries::Input::WorkerPart(id, job))
+                self.send_to_queries(queries::Input::WorkerPart(id, job));
             }
             ToControlPlane::CertificateRenewal(port, 0) => _ = self.renewal_deadlines.remove(port),
             ToControlPlane::CertificateRenewal(port, at) => {
-                _ = self.renewal_deadlines.insert(port, at)
+                _ = self.renewal_deadlines.insert(port, at);
             }
             ToControlPlane::Certificates(update) => self.update_certificates(update),
             ToControlPlane::DomainLookedUp(id, answer) => self.finish_domain_lookup(id, &answer),
@@ -308,7 +309,7 @@ impl ControlPlane {
             ToControlPlane::ErrorPage(page) => self.publish(|snapshot| snapshot.error_page = page),
             ToControlPlane::Login(login) => self.publish(|snapshot| snapshot.login = Some(login)),
             ToControlPlane::ConfigDigest(key, digest) => {
-                _ = self.config_digests.insert(key, digest)
+                _ = self.config_digests.insert(key, digest);
             }
             ToControlPlane::Drain => self.drain(),
             ToControlPlane::Draining(calls) => {
@@ -350,13 +351,13 @@ impl ControlPlane {
                 self.send_to_revocations(RevocationsInput::Import(extension));
             }
             ToControlPlane::PortFailures(worker, failures) => {
-                self.on_port_failures(worker, failures)
+                self.on_port_failures(worker, failures);
             }
             ToControlPlane::Enforced(worker, enforced) => {
-                self.confirmations.acknowledge(worker, enforced)
+                self.confirmations.acknowledge(worker, enforced);
             }
             ToControlPlane::TrustedIssuers(all) => {
-                self.send_to_revocations(RevocationsInput::Issuers(all))
+                self.send_to_revocations(RevocationsInput::Issuers(all));
             }
             ToControlPlane::CredentialUsed(key) => self.credential_last_use.on_used(now, key),
             ToControlPlane::CredentialsInUse(keys) => self.credential_last_use.on_in_use(now, keys),
@@ -366,10 +367,10 @@ impl ControlPlane {
                 }
             }
             ToControlPlane::Restore(records) => {
-                self.send_to_records(records::Input::Restore(records))
+                self.send_to_records(records::Input::Restore(records));
             }
             ToControlPlane::Stored(success) => {
-                self.send_to_records(records::Input::Stored(success))
+                self.send_to_records(records::Input::Stored(success));
             }
             ToControlPlane::History(input) => self.send_to_history(*input),
             ToControlPlane::Traffic(batch) => self.count_traffic(now, batch),

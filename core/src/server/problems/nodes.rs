@@ -60,7 +60,7 @@ pub(super) fn check_membership(list: &mut List, node: &ControlPlane, cx: &Contex
 /// Adds the problems that the node `name` reports about itself.
 pub(super) fn check_health(list: &mut List, name: &str, health: &Health, unix: u64) {
     let mut add = |problem: Problem, hint| {
-        list.add(problem.with_hint(hint), AffectedResource::new("node", name))
+        list.add(problem.with_hint(hint), AffectedResource::new("node", name));
     };
     if !health.join_failures.is_empty() {
         let message = format!(

@@ -312,7 +312,7 @@ impl AgentConnection {
             rpc::Action::PeerDrains => self.stop_serving(Reason::Draining),
             // Agents only receive calls, so decline a call that the agent starts.
             rpc::Action::Opened { stream, .. } => {
-                self.stage.handle_rpc_input(now, refusal_reset(stream))
+                self.stage.handle_rpc_input(now, refusal_reset(stream));
             }
             rpc::Action::Said { .. }
             | rpc::Action::Drained

@@ -111,7 +111,7 @@ impl InboundLink {
                 Some(handshake::Event::Request(request)) => self.on_request(now, request),
                 Some(handshake::Event::Malformed(reason)) => self.refuse(now, reason),
                 Some(handshake::Event::PeerQuery(query, bytes)) => {
-                    self.handle_peer_query(query, bytes)
+                    self.handle_peer_query(query, bytes);
                 }
                 Some(handshake::Event::Finish) => self.actions.push_back(Action::Finish),
                 Some(handshake::Event::Closed) => self.close(now),
@@ -327,10 +327,10 @@ impl InboundLink {
                     self.actions.push_back(Action::ToCallee(target, call, event));
                 }
                 call::Action::ReleaseTarget(target) => {
-                    self.actions.push_back(Action::ReleaseTarget(target))
+                    self.actions.push_back(Action::ReleaseTarget(target));
                 }
                 call::Action::AvoidTarget(target) => {
-                    self.actions.push_back(Action::AvoidTarget(target))
+                    self.actions.push_back(Action::AvoidTarget(target));
                 }
                 call::Action::MarkBusy(target) => self.actions.push_back(Action::MarkBusy(target)),
                 call::Action::ToCaller(event) => self.send_event(stream, event),
@@ -418,7 +418,7 @@ impl Connection for InboundLink {
         }
         match (step, &mut self.stage) {
             (ShutdownStep::FinishCalls, Stage::Open(_)) => {
-                self.stage.handle_rpc_input(now, rpc::Input::Drain)
+                self.stage.handle_rpc_input(now, rpc::Input::Drain);
             }
             (ShutdownStep::CloseTunnels, Stage::Open(_)) => self.stage.close(now, Reason::Draining),
             (ShutdownStep::FinishCalls | ShutdownStep::CloseTunnels, _) => {

@@ -290,7 +290,7 @@ impl OutboundLink {
             // Decline calls that the other node starts. This link carries only outgoing calls, so
             // that node must open its own link.
             rpc::Action::Opened { stream, .. } => {
-                self.stage.handle_rpc_input(now, refusal_reset(stream))
+                self.stage.handle_rpc_input(now, refusal_reset(stream));
             }
             rpc::Action::Said { stream, tag: Some(call), word: event } => {
                 self.streams.on_callee_event(stream, &event);

@@ -88,7 +88,7 @@ impl Worker {
             match self.conns.get_mut(conn).map(|entry| &mut entry.kind) {
                 Some(Kind::Agent(agent)) => agent.mark_suspected(now),
                 Some(_) | None => {
-                    self.send_to_control_plane(ToControlPlane::ClearSuspicion(target))
+                    self.send_to_control_plane(ToControlPlane::ClearSuspicion(target));
                 }
             }
             self.conns.mark_dirty(conn);

@@ -223,7 +223,7 @@ impl Worker {
             match action {
                 connection::Action::RequestStarted => self.count_request(Some(role)),
                 connection::Action::RequestEnded(outcome, sample) => {
-                    self.count_request_end(&outcome, sample)
+                    self.count_request_end(&outcome, sample);
                 }
                 connection::Action::RelayedCallEnded { is_complete, stalls } => {
                     self.counters.count_relayed_end(is_complete, stalls);

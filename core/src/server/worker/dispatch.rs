@@ -19,10 +19,10 @@ impl Worker {
             Action::RouteCall(sought, token) => self.begin_call(sought, token),
             Action::Check(check) => self.start_check(conn, check),
             Action::LogLogin(notice) => {
-                self.actions.push_back(DriverRequest::LogLogin(notice).send())
+                self.actions.push_back(DriverRequest::LogLogin(notice).send());
             }
             Action::ToCallee(target, call, stream_event) => {
-                self.send_to_callee(target, call, stream_event)
+                self.send_to_callee(target, call, stream_event);
             }
             Action::ToCaller(call, stream_event) => self.send_to_caller(call, stream_event),
             Action::DetachBody(call, rest) => self.forward_unsent_body(call, rest),
@@ -51,7 +51,7 @@ impl Worker {
             Action::Shortcut(action) => self.handle_shortcut(conn, action),
             Action::AddUpstream(endpoint, holder) => self.add_upstream(conn, endpoint, holder),
             Action::RemoveUpstream(endpoint, reason) => {
-                self.remove_upstream(conn, endpoint, reason)
+                self.remove_upstream(conn, endpoint, reason);
             }
             Action::AgentState(endpoint, state) => {
                 let target = Target::Tunnel { worker: self.id, conn };
@@ -59,7 +59,7 @@ impl Worker {
             }
             Action::History(report) => self.report_to_history(conn, *report),
             Action::AgentReturned(key) => {
-                self.send_to_control_plane(ToControlPlane::AgentReturned(key))
+                self.send_to_control_plane(ToControlPlane::AgentReturned(key));
             }
             Action::TunnelUnresponsive => {
                 self.send_to_control_plane(ToControlPlane::SuspectTunnel(Target::Tunnel {
@@ -119,10 +119,10 @@ impl Worker {
     pub(super) fn receive(&mut self, message: ToWorker) {
         match message {
             ToWorker::CallerEvent { to, call, event } => {
-                self.on_caller_event(to, call, event, true)
+                self.on_caller_event(to, call, event, true);
             }
             ToWorker::RelayedRequest { to, call, event } => {
-                self.on_caller_event(to, call, event, false)
+                self.on_caller_event(to, call, event, false);
             }
             ToWorker::CalleeEvent { call, event } => self.on_callee_event(call, event),
             ToWorker::ConnectionInfo(conn, info) => self.next_connection_info = Some((conn, info)),
@@ -173,14 +173,14 @@ impl Worker {
                 self.with_authorizer(|it, cx| it.on_verified(cx, &(port, token), found));
             }
             ToWorker::TokenExpiredOrRevoked(token, cause, grant) => {
-                self.history.set_explanation(token, cause, grant)
+                self.history.set_explanation(token, cause, grant);
             }
             ToWorker::HandshakeFailed(failure) => self.report_handshake(&failure),
             ToWorker::VerifyAgain => self.with_authorizer(Authorizer::verify_again),
             ToWorker::SurveyCredentials => self.with_authorizer(Authorizer::survey_credentials),
             ToWorker::Disconnect(endpoint) => self.disconnect_if(|agent| agent.is_for(&endpoint)),
             ToWorker::Revoked(revocation) => {
-                self.with_authorizer(|it, cx| it.enforce(cx, &revocation))
+                self.with_authorizer(|it, cx| it.enforce(cx, &revocation));
             }
             ToWorker::UpdateRevocations(update) => {
                 self.with_authorizer(|it, cx| it.update_revocations(cx, &update));

@@ -132,7 +132,7 @@ impl Health {
                 &mut ranking.ranks,
             );
         }
-        for (target, rank) in ranking.ranks.iter_mut() {
+        for (target, rank) in &mut ranking.ranks {
             if *rank == Rank::Probe && self.outliers.begin_ping(now, endpoint, *target) {
                 *rank = Rank::Ejected;
                 ranking.pings.push(*target);
@@ -278,7 +278,7 @@ impl Attempt {
         let target = self.upstream.0.place;
         match end {
             Some(AttemptEnd::FastFailure) if !self.sticky => {
-                early_ends.record_failure(now, &self.endpoint, target)
+                early_ends.record_failure(now, &self.endpoint, target);
             }
             Some(AttemptEnd::Normal) => early_ends.clear(&self.endpoint, target),
             Some(AttemptEnd::FastFailure | AttemptEnd::Other) | None => {}

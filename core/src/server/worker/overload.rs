@@ -18,7 +18,7 @@ impl Worker {
             // Moving the only active connection would just move the load.
             (0, 0 | 1) | (1, 0) => {}
             (0, _) => {
-                self.send_to_control_plane(ToControlPlane::MoveAgents { worker: self.id, since })
+                self.send_to_control_plane(ToControlPlane::MoveAgents { worker: self.id, since });
             }
             _ => self.shed_fraction(&clients),
         }

@@ -101,7 +101,7 @@ impl PublicPorts {
         }
         if core::mem::take(&mut self.has_changed) {
             let mut all = BindFailures::new();
-            for ((number, _), cause) in self.failures.iter() {
+            for ((number, _), cause) in &self.failures {
                 all.entry(cause.clone()).or_default().insert(*number);
             }
             return Some(ToControlPlane::PortFailures(self.worker, all));

@@ -148,7 +148,7 @@ impl Worker {
         let Target::Tunnel { worker, conn } = tunnel else { return };
         if worker == self.id {
             self.with_agent(conn, |it, now| {
-                it.send(now, rpc::Input::Shortcut(entry_node, should_open))
+                it.send(now, rpc::Input::Shortcut(entry_node, should_open));
             });
         } else {
             let message = ToWorker::OfferShortcut { tunnel, entry_node, should_open };

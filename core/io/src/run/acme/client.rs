@@ -124,7 +124,7 @@ impl Client {
         while let Some(action) = self.machine.poll() {
             match action {
                 Action::ToControlPlane(update) => {
-                    self.outputs.mailboxes.to_control_plane(ToControlPlane::Certificates(update))
+                    self.outputs.mailboxes.to_control_plane(ToControlPlane::Certificates(update));
                 }
                 Action::Request(id, request) => {
                     let requests = Arc::clone(&self.requests);

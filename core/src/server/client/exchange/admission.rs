@@ -136,7 +136,7 @@ impl Exchange {
                 self.suspend(client, check, SuspendedRequest::Call(awaited, candidate));
             }
             Err(Interruption::Refuse(refusal)) => {
-                self.deny(client, candidate.endpoint.ok(), refusal)
+                self.deny(client, candidate.endpoint.ok(), refusal);
             }
             Err(Interruption::Respond(reply)) => self.send_local_response(client, *reply, None),
             Err(Interruption::LoginStep(step)) => self.request_login_step(client, step),
@@ -247,7 +247,7 @@ impl Exchange {
         }
         match (self.request.suspended.take().map(|request| *request), decision) {
             (Some(SuspendedRequest::Local(own)), Decision::Quota(_, Ok(()))) => {
-                self.handle_local(client, own)
+                self.handle_local(client, own);
             }
             (
                 Some(SuspendedRequest::Call(PendingCheck::RateLimit, call)),

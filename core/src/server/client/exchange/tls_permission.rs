@@ -70,10 +70,10 @@ impl Exchange {
         let name = parameters.ok().and_then(|mut all| all.take("domain")).unwrap_or_default();
         match client.permission(&name.to_ascii_lowercase()) {
             Permission::Granted => {
-                self.send_local_response(client, local_response::plain_text(200, ""), None)
+                self.send_local_response(client, local_response::plain_text(200, ""), None);
             }
             Permission::Denied => {
-                self.send_local_response(client, local_response::plain_text(404, ""), None)
+                self.send_local_response(client, local_response::plain_text(404, ""), None);
             }
             Permission::IfOnline(endpoint) => {
                 let check = Check::EndpointOnline(self.next_serial(), endpoint);

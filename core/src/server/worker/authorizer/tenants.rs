@@ -128,7 +128,7 @@ impl Authorizer {
                     cx.with_agent(conn, |agent, now| agent.withdraw_access(now, withdrawal));
                 }
                 None if withdrawal == Withdrawal::TenantDeleted => {
-                    self.verify_connection_again(cx, conn)
+                    self.verify_connection_again(cx, conn);
                 }
                 Some(_) | None => {}
             }
