@@ -957,7 +957,7 @@
   file: core/src/server/tunnel/inbound.rs
   find: |-
     (ShutdownStep::FinishCalls, Stage::Open(_)) => {
-                    self.stage.handle_rpc_input(now, rpc::Input::Drain)
+                    self.stage.handle_rpc_input(now, rpc::Input::Drain);
                 }
   replace: (ShutdownStep::FinishCalls, Stage::Open(_)) => {}
   killed-by: { tests: [server::link_failures] }
@@ -1220,7 +1220,7 @@
   file: core/src/protocols/ws/machine.rs
   find: |-
     Stage::Closing { deadline, timeout } if count > 0 => {
-                    *deadline = self.clock.now() + *timeout
+                    *deadline = self.clock.now() + *timeout;
                 }
   replace: Stage::Closing { .. } if count > usize::MAX - 1 => {}
   killed-by: { tests: [ws::machine] }
