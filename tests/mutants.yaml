@@ -8,7 +8,7 @@
 # The tunnel RPC
 - name: received-credit-is-not-forwarded
   file: core/src/protocols/rpc/receive.rs
-  find: self.release_credit(id);
+  find: self.emit_send_credit(id);
   replace: let _ = id;
   killed-by: { tests: [rpc::calls, rpc::laws] }
 - name: credit-is-granted-twice
@@ -55,7 +55,7 @@
   file: core/src/protocols/rpc/receive.rs
   find: |-
     self.deliver_reset(id, reset);
-                self.remove(id);
+                self.remove_stream(id);
   replace: self.deliver_reset(id, reset);
   killed-by: { tests: [rpc::tables] }
 - name: end-flag-of-a-data-frame-is-ignored
@@ -117,7 +117,7 @@
   killed-by: { tests: [rpc::lifecycle] }
 - name: heartbeat-timeout-is-extended-forever
   file: core/src/protocols/rpc/machine.rs
-  find: self.heartbeat.extended = true;
+  find: self.heartbeat.extended_after_suspend = true;
   replace: ""
   killed-by: { tests: [rpc::calls] }
 - name: sessions-are-not-held
@@ -187,7 +187,7 @@
 - name: blocked-socket-keeps-a-long-outbox
   file: core/src/protocols/tunnel/send_budget.rs
   find: self.bytes_since_blocked = 0;
-  replace: self.bytes_since_blocked = UNBLOCKED_MAX;
+  replace: self.bytes_since_blocked = BYTES_SINCE_BLOCKED_MAX;
   killed-by: { tests: [rpc::slow_link] }
 - name: idle-socket-counts-as-blocked
   file: core/src/protocols/tunnel/mod.rs
@@ -196,12 +196,12 @@
   killed-by: { tests: [rpc::slow_link] }
 - name: keystroke-waits-for-every-transfer
   file: core/src/protocols/rpc/send.rs
-  find: bypass_bytes = CHUNK_MIN;
-  replace: bypass_bytes = 0;
+  find: bypass_bytes_remaining = CHUNK_MIN;
+  replace: bypass_bytes_remaining = 0;
   killed-by: { tests: [rpc::slow_link] }
 - name: small-messages-bypass-without-limit
   file: core/src/protocols/rpc/send.rs
-  find: queues.bypass_bytes = left;
+  find: queues.bypass_bytes_remaining = left;
   replace: let _ = left;
   killed-by: { tests: [rpc::slow_link] }
 - name: light-traffic-shortens-the-kernel-queue
@@ -230,15 +230,15 @@
   killed-by: { tests: [rpc::lifecycle] }
 - name: window-growth-is-never-released
   file: core/src/protocols/rpc/machine.rs
-  find: self.window_growth -= stream.window.size() - self.local_settings.initial_window;
+  find: self.window_growth -= stream.receive_window.size() - self.local_settings.initial_window;
   replace: ""
   killed-by: { tests: [rpc::lifecycle] }
 
 # HTTP/1
 - name: a-body-is-read-one-byte-short
   file: core/src/protocols/http1/body.rs
-  find: Body::Length(length) => Self::Length(length),
-  replace: Body::Length(length) => Self::Length(length.saturating_sub(1)),
+  find: BodyFraming::Length(length) => Self::Length(length),
+  replace: BodyFraming::Length(length) => Self::Length(length.saturating_sub(1)),
   killed-by: { tests: [http1::server, http1::server_close] }
 - name: a-chunk-line-may-be-one-byte-too-long
   file: core/src/protocols/http1/body.rs
@@ -247,7 +247,11 @@
   killed-by: { tests: [http1::framing] }
 - name: early-error-omits-connection-close
   file: core/src/protocols/http1/server/writing.rs
-  find: unread || fails && (self.exchange.expects_continue || !rules::is_challenge(head))
+  find: |-
+    unread
+                        || fails
+                            && (self.exchange.expects_continue
+                                || !rules::is_connection_auth_challenge(head))
   replace: unread && fails
   killed-by: { tests: [http1::server, http1::server_close] }
 - name: connection-close-is-ignored
@@ -331,8 +335,8 @@
   killed-by: { tests: [http1::truncation::a_truncated_body_never_looks_complete] }
 - name: a-reused-connection-that-was-closed-counts-as-started
   file: core/src/protocols/http1/client/ending.rs
-  find: self.exchange.has_sent && !self.reused
-  replace: self.exchange.has_sent
+  find: self.exchange.has_sent_request_bytes && !self.reused
+  replace: self.exchange.has_sent_request_bytes
   killed-by: { tests: [http1::client] }
 - name: encrypted-request-counts-as-unsent
   file: core/src/protocols/http1/client/mod.rs
@@ -405,7 +409,7 @@
   file: core/src/protocols/http1/server/ending.rs
   find: |-
     self.conn.outbox = Outbox::new();
-                self.conn.close_by_fin(Reason::ConnectionLost);
+                self.conn.close_gracefully(Reason::ConnectionLost);
   replace: self.conn.close(Reason::ConnectionLost);
   killed-by: { tests: [http1::server_close::fin_during] }
 - name: client-that-stops-uploading-after-a-response-is-disconnected
@@ -465,13 +469,13 @@
 - name: a-ping-is-not-answered
   file: core/src/protocols/ws/machine.rs
   find: |-
-    self.pending_ping = Some(Box::new(payload));
+    self.pending_pong_payload = Some(Box::new(payload));
                     self.send_pong();
-  replace: self.pending_ping = Some(Box::new(payload));
+  replace: self.pending_pong_payload = Some(Box::new(payload));
   killed-by: { tests: [ws::spec, ws::oracle] }
 - name: fragmented-message-state-is-lost
   file: core/src/protocols/ws/reader.rs
-  find: self.message = Some(kind);
+  find: self.message_kind = Some(kind);
   replace: ""
   killed-by: { tests: [ws::spec] }
 
@@ -575,7 +579,9 @@
   killed-by: { tests: [server::calls] }
 - name: internal-headers-reach-the-client
   file: core/src/server/client/forward.rs
-  find: rules::upgrades(head.status), rules::is_pico_header
+  find: |-
+    rules::upgrades(head.status),
+            rules::is_pico_header
   replace: "rules::upgrades(head.status), |_| false"
   killed-by: { tests: [server::calls] }
 - name: credit-is-not-forwarded-to-the-callee
@@ -704,8 +710,8 @@
   killed-by: { tests: [agent::drain] }
 - name: an-abandoned-call-loses-its-body
   file: core/src/protocols/rpc/receive.rs
-  find: if reset == STOP_SENDING && stream.is_undelivered() {
-  replace: if false && reset == STOP_SENDING && stream.is_undelivered() {
+  find: if reset == STOP_SENDING && stream.has_unconsumed_request() {
+  replace: if false && reset == STOP_SENDING && stream.has_unconsumed_request() {
   killed-by: { tests: [rpc::calls, rpc::vectors] }
 - name: attempts-race-through-a-proxy
   file: core/src/agent/tunnels/attempts.rs
@@ -950,8 +956,8 @@
   killed-by: { tests: [server::links] }
 - name: node-to-node-headers-reach-the-agent
   file: core/src/server/tunnel/inbound.rs
-  find: "!rules::is_pico_header(name) || rules::is_for_agent(name)"
-  replace: rules::is_pico_header(name) || !rules::is_pico_header(name) || rules::is_for_agent(name)
+  find: "!rules::is_pico_header(name) || rules::is_header_for_agent(name)"
+  replace: rules::is_pico_header(name) || !rules::is_pico_header(name) || rules::is_header_for_agent(name)
   killed-by: { tests: [server::links] }
 - name: drain-does-not-notify-other-nodes
   file: core/src/server/tunnel/inbound.rs
@@ -1615,8 +1621,8 @@
 # Resumable connections
 - name: ticket-reaches-any-agent
   file: core/src/server/tunnel/registration.rs
-  find: self.origin.listener_digest != Some(ticket.listener)
-  replace: self.origin.listener_digest.or(Some(ticket.listener)).is_none()
+  find: self.origin.listener_digest != Some(ticket.listener_digest)
+  replace: self.origin.listener_digest.or(Some(ticket.listener_digest)).is_none()
   killed-by: { tests: [server::tcp] }
 - name: replica-counts-as-a-successor
   file: core/src/server/tunnel/registration.rs
@@ -1646,7 +1652,7 @@
 - name: revocation-only-suspends
   file: core/src/protocols/resume/mod.rs
   find: "|| FINAL_REFUSALS.contains(&reason)"
-  replace: "|| ResumeReason::Gone.matches(reason)"
+  replace: "|| ResumeReason::ConnectionGone.matches(reason)"
   killed-by: { tests: [ws::resumption] }
 - name: pings-count-as-activity
   file: core/src/protocols/resume/record.rs
@@ -1670,8 +1676,8 @@
   killed-by: { tests: [ws::forward] }
 - name: short-timeout-ends-an-open-call
   file: core/src/protocols/resume/liveness.rs
-  find: "self.timeout.max(TIMEOUT)"
-  replace: "self.timeout.min(TIMEOUT)"
+  find: self.timeout.max(DEFAULT_SUSPENSION_TIMEOUT)
+  replace: self.timeout.min(DEFAULT_SUSPENSION_TIMEOUT)
   killed-by: { tests: [ws::forward] }
 - name: replaced-agent-is-awaited
   file: core/src/agent/forward/resumable.rs
@@ -1680,8 +1686,8 @@
   killed-by: { tests: [ws::forward] }
 - name: short-timeout-ends-a-handover
   file: core/src/protocols/resume/machine.rs
-  find: "&& ResumeReason::Moved.matches(reason)"
-  replace: "&& !ResumeReason::Moved.matches(reason)"
+  find: "&& ResumeReason::MovedToNewCall.matches(reason)"
+  replace: "&& !ResumeReason::MovedToNewCall.matches(reason)"
   killed-by: { tests: [ws::forward] }
 - name: draining-node-moves-a-pinned-connection
   file: core/src/protocols/resume/record.rs
@@ -1690,12 +1696,12 @@
   killed-by: { tests: [server::tcp] }
 - name: every-tcp-connection-passes-the-quota
   file: core/src/server/client/exchange/admission.rs
-  find: "resume::is_attempt(request)"
-  replace: "resume::is_attempt(request) || is_tcp"
+  find: resume::is_resume_attempt(request)
+  replace: resume::is_resume_attempt(request) || is_tcp
   killed-by: { tests: [server::tcp] }
 - name: lost-call-is-never-replaced
   file: core/src/protocols/resume/machine.rs
-  find: self.liveness.needs_call()
+  find: self.liveness.needs_new_call()
   replace: "false"
   killed-by: { tests: [simulator::tcp] }
 
@@ -1914,7 +1920,7 @@
   killed-by: { tests: [agent::drain] }
 - name: outage-drops-the-last-bytes-of-a-session
   file: core/src/protocols/rpc/heartbeat.rs
-  find: self.heartbeat.pongs_needed > 0
+  find: self.heartbeat.pongs_until_delivered > 0
   replace: "false"
   killed-by: { simulator: replay ../found/ended-during-outage.yaml }
 - name: write-timeout-ends-sessions-in-a-one-way-outage
@@ -2302,8 +2308,8 @@
   killed-by: { tests: [e2e::access] }
 - name: stale-datagram-is-delivered
   file: core/src/protocols/udp/framing.rs
-  find: "now.since(it.arrived) > WAIT_MAX"
-  replace: "now.since(it.arrived) > WAIT_MAX * 9"
+  find: now.since(it.arrived) > QUEUE_DELAY_MAX
+  replace: now.since(it.arrived) > QUEUE_DELAY_MAX * 9
   killed-by: { tests: [server::tcp] }
 - name: flood-evicts-an-assured-flow
   file: core/src/protocols/udp/flows.rs

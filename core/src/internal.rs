@@ -141,7 +141,7 @@ pub mod passwords {
 /// The TLS negotiation of PostgreSQL.
 pub mod postgres {
     pub use crate::protocols::tcp::postgres::{
-        ACCEPT, DECLINE, FirstMessage, REQUEST_BYTES, SSL_REQUEST, parse,
+        ACCEPT_TLS, DECLINE_ENCRYPTION, ENCRYPTION_REQUEST_BYTES, FirstMessage, SSL_REQUEST, parse,
     };
 }
 
@@ -180,13 +180,16 @@ pub mod status {
 /// The two ends of a resumable TCP connection.
 pub mod resume {
     pub use crate::protocols::resume::{
-        Action, CloseReason, Machine, MemoryBudget, ResumeReason, Role, TIMEOUT, WINDOW_MIN_BYTES,
+        Action, CloseReason, DEFAULT_SUSPENSION_TIMEOUT, Machine, MemoryBudget, ResumeReason, Role,
+        WINDOW_MIN_BYTES,
     };
 }
 
 /// The client's side of a connection to a TCP endpoint.
 pub mod tcp {
-    pub use crate::protocols::tcp::{Action, PATH, SUBPROTOCOL, Stream, UNSUPPORTED};
+    pub use crate::protocols::tcp::{
+        Action, PATH_PREFIX, SUBPROTOCOL, Stream, UNSUPPORTED_ERROR_CODE,
+    };
 }
 
 /// The flows of UDP endpoints, and the encoding of their datagrams.

@@ -6,7 +6,7 @@
 
 use crate::basics::prelude::*;
 use crate::interface::host::Transport;
-use crate::protocols::head::{RequestHead, address};
+use crate::protocols::head::{RequestHead, parse_forwarded_ip};
 use crate::protocols::http1::rules;
 use crate::protocols::tcp;
 use core::net::{Ipv4Addr, SocketAddr};
@@ -36,13 +36,13 @@ impl InProcess {
 /// Returns the address of the client that sent a request, as the entry node reports it. The port is
 /// known only for TCP calls, and is otherwise 0. An unknown address is `0.0.0.0`.
 pub(super) fn client_address(head: &RequestHead) -> SocketAddr {
-    if tcp::call::is_request(head) {
-        return tcp::call::addresses(head).source;
+    if tcp::call::is_tcp_or_udp_request(head) {
+        return tcp::call::parse_addresses(head).source;
     }
     // The node appends its own peer to `X-Forwarded-For`. Earlier entries can be forged.
     let last_hop = || head.fields.all("x-forwarded-for").last()?.rsplit(|it| *it == b',').next();
     let client = head.fields.get(rules::CLIENT_IP_HEADER).or_else(last_hop);
-    let ip = client.and_then(|text| address(text.trim_ascii()));
+    let ip = client.and_then(|text| parse_forwarded_ip(text.trim_ascii()));
     SocketAddr::new(ip.unwrap_or(Ipv4Addr::UNSPECIFIED.into()), 0)
 }
 

@@ -105,7 +105,7 @@ impl Options {
             tunnels: 2,
             grace_period: Duration::from_mins(1),
             unresponsive_timeout: crate::protocols::http2::UNRESPONSIVE_TIMEOUT,
-            resume_timeout: crate::protocols::resume::TIMEOUT,
+            resume_timeout: crate::protocols::resume::DEFAULT_SUSPENSION_TIMEOUT,
             log_requests: false,
             log_queries: false,
             diagnose_services: false,

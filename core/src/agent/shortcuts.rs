@@ -64,7 +64,7 @@ impl Shortcuts {
     pub(super) fn headers(&self, conn: ConnId) -> Fields {
         let mut fields = Fields::new();
         if let Some(one) = self.all.iter().find(|one| one.conn() == Some(conn)) {
-            one.header.push(&mut fields);
+            one.header.write_header(&mut fields);
         }
         fields
     }
@@ -86,7 +86,9 @@ impl Shortcuts {
         let now = io.now();
         let failed = |retry_after| Stage::Failed(now + MIN_LIFETIME.max(retry_after));
         one.stage = match event {
-            UplinkEvent::Accepted(answer) if ShortcutHeader::read(answer) == Some(one.header) => {
+            UplinkEvent::Accepted(answer)
+                if ShortcutHeader::from_headers(answer) == Some(one.header) =>
+            {
                 tunnels.uplinks.open(io, conn);
                 Stage::Open { conn, until: now + MIN_LIFETIME, calls: 0 }
             }

@@ -21,10 +21,10 @@ use crate::interface::host::{Action, Event, Fault, Transport};
 use crate::interface::log_event::DisconnectReason;
 use crate::protocols::head::Fields;
 use crate::protocols::protection::AccessReport;
-use crate::protocols::resume::handshake::{DurationHeader, Secret};
-use crate::protocols::tcp::{PRIVATE_SUFFIX, REGISTRATION_SUFFIX, tunnel_limits};
+use crate::protocols::resume::handshake::{DurationHeaderName, Secret};
+use crate::protocols::tcp::{PRIVATE_REGISTRATION_SUFFIX, REGISTRATION_SUFFIX, tunnel_limits};
 use crate::protocols::tunnel::outage_grace::OutageGrace;
-use crate::protocols::tunnel::stage::{Dial, Stage};
+use crate::protocols::tunnel::stage::{DialProgress, Stage};
 use crate::protocols::tunnel::{ClientHandshake, HandshakeEvent, Refusal, node};
 use crate::protocols::{rpc, tunnel};
 
@@ -63,7 +63,7 @@ pub(super) struct Uplink {
     /// The deadline for connecting, for the handshake and first ping, or for draining a tunnel that
     /// has been replaced.
     deadline: Option<Instant>,
-    stage: Stage<Dial, CallId>,
+    stage: Stage<DialProgress, CallId>,
     /// The instance ID of the connected node, if the node sent one.
     pub(super) instance: Option<InstanceId>,
     /// The time until which the tunnel counts as busy with large bodies, or `None` if it never was.
@@ -209,7 +209,7 @@ impl Uplinks {
         let uplink = Uplink {
             registration: at,
             deadline: Some(io.dial(conn, to, self.transport)),
-            stage: Stage::Opening(Dial::Connecting(io.now())),
+            stage: Stage::Opening(DialProgress::Connecting(io.now())),
             instance: None,
             busy_until: None,
             token: 0,
@@ -239,15 +239,15 @@ impl Uplinks {
         mut more: Fields,
     ) {
         if let Some(at) = tcp.filter(|it| !it.udp).and(self.registration(conn)) {
-            self.resumption_key(at.listener).write(&mut more);
-            DurationHeader::Uptime.write(io.now().since(self.started), &mut more);
+            self.resumption_key(at.listener).write_header(&mut more);
+            DurationHeaderName::Uptime.write(io.now().since(self.started), &mut more);
         }
         let Some(uplink) = self.conns.get_mut(conn) else { return };
         uplink.tcp = tcp.is_some();
         let suffix = match tcp {
             None => "",
             Some(TcpOptions { udp: true, .. }) => crate::protocols::udp::REGISTRATION_SUFFIX,
-            Some(TcpOptions { private: true, .. }) => PRIVATE_SUFFIX,
+            Some(TcpOptions { private: true, .. }) => PRIVATE_REGISTRATION_SUFFIX,
             Some(_) => REGISTRATION_SUFFIX,
         };
         let target = format!("{}/pico/v1/listener/{endpoint}{suffix}", self.prefix);
@@ -259,14 +259,14 @@ impl Uplinks {
             ClientHandshake::new(now, &mut io.rng, &self.authority, &target, &more, limits);
         uplink.deadline = Some(now + io.limits.handshake_timeout);
         uplink.token = self.token_generation;
-        uplink.stage = Stage::Opening(Dial::Upgrading(Box::new(handshake)));
+        uplink.stage = Stage::Opening(DialProgress::Upgrading(Box::new(handshake)));
         io.mark_dirty(conn);
     }
 
     /// Turns a connection whose handshake was accepted into a tunnel.
     pub(super) fn open(&mut self, io: &Io, conn: ConnId) {
         let Some(uplink) = self.conns.get_mut(conn) else { return };
-        let Some(Dial::Upgrading(handshake)) = uplink.stage.take_handshake() else {
+        let Some(DialProgress::Upgrading(handshake)) = uplink.stage.take_handshake() else {
             return debug_assert!(false, "{conn:?} has no handshake to complete");
         };
         self.opened_count += 1;
@@ -350,7 +350,9 @@ impl Uplinks {
 
     fn poll_handshake(&mut self, io: &mut Io, conn: ConnId) -> Option<UplinkEvent> {
         let uplink = self.conns.get_mut(conn)?;
-        let Stage::Opening(Dial::Upgrading(handshake)) = &mut uplink.stage else { return None };
+        let Stage::Opening(DialProgress::Upgrading(handshake)) = &mut uplink.stage else {
+            return None;
+        };
         loop {
             let reason = match handshake.poll(io.now())? {
                 HandshakeEvent::Agreed(head) => {
@@ -379,10 +381,10 @@ impl Uplinks {
     fn abort(&mut self, io: &mut Io, conn: ConnId, why: DisconnectReason) -> Option<UplinkEvent> {
         let uplink = self.conns.get_mut(conn)?;
         let event = match (&mut uplink.stage, why) {
-            (Stage::Opening(Dial::Connecting(_)), DisconnectReason::Fault(fault)) => {
+            (Stage::Opening(DialProgress::Connecting(_)), DisconnectReason::Fault(fault)) => {
                 UplinkEvent::Unreachable(fault)
             }
-            (Stage::Opening(Dial::Upgrading(handshake)), _) => {
+            (Stage::Opening(DialProgress::Upgrading(handshake)), _) => {
                 if let HandshakeEvent::Refused(refusal) = handshake.abort(Reason::Closed) {
                     UplinkEvent::Refused(Box::new(refusal), uplink.token)
                 } else {
@@ -546,7 +548,8 @@ impl Uplink {
         let Stage::Open(tunnel) = &self.stage else { return false };
         let rpc = tunnel.rpc();
         // A node also sends DRAIN when it retires a tunnel. Only a later call rules that out.
-        let may_be_retired = rpc.has_sessions() && self.must_move == Some(rpc.calls_accepted());
+        let may_be_retired =
+            rpc.has_tcp_or_upgraded_calls() && self.must_move == Some(rpc.calls_accepted());
         tunnel.is_open() && !rpc.is_draining() && !self.liveness.is_stalled() && !may_be_retired
     }
 }
@@ -592,6 +595,6 @@ impl Connection for Uplink {
     }
 
     fn is_dialing(&self) -> bool {
-        matches!(self.stage, Stage::Opening(Dial::Connecting(_)))
+        matches!(self.stage, Stage::Opening(DialProgress::Connecting(_)))
     }
 }

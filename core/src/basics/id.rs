@@ -37,21 +37,22 @@ pub enum Side {
 pub struct ConnIds {
     side: Side,
     serial: u64,
-    slots: u32,
-    free: alloc::vec::Vec<u32>,
+    slot_count: u32,
+    free_slots: alloc::vec::Vec<u32>,
 }
 
 impl ConnIds {
     /// Creates an allocator that has issued no IDs.
     pub const fn new(side: Side) -> Self {
-        Self { side, serial: 0, slots: 0, free: alloc::vec::Vec::new() }
+        Self { side, serial: 0, slot_count: 0, free_slots: alloc::vec::Vec::new() }
     }
 
     /// Allocates a new, unique connection ID.
     pub fn issue(&mut self) -> ConnId {
-        let slot = self.free.pop().unwrap_or_else(|| {
-            self.slots = self.slots.checked_add(1).expect("fewer than 2^32 connections are open");
-            self.slots - 1
+        let slot = self.free_slots.pop().unwrap_or_else(|| {
+            self.slot_count =
+                self.slot_count.checked_add(1).expect("fewer than 2^32 connections are open");
+            self.slot_count - 1
         });
         self.serial += 1;
         ConnId { serial: self.serial, slot, side: self.side }
@@ -64,7 +65,7 @@ impl ConnIds {
     /// by the time `poll` returns `None`.
     pub fn release(&mut self, id: ConnId) {
         debug_assert_eq!(id.side, self.side, "the ID belongs to the other side's allocator");
-        self.free.push(id.slot);
+        self.free_slots.push(id.slot);
     }
 }
 
@@ -74,14 +75,14 @@ impl ConnIds {
 #[derive(Clone, Debug)]
 pub struct ConnMap<T> {
     /// Two slot tables: the first for accepted connections, and the second for dialed connections.
-    sides: [alloc::vec::Vec<Option<(ConnId, T)>>; 2],
+    slots_by_side: [alloc::vec::Vec<Option<(ConnId, T)>>; 2],
     len: usize,
 }
 
 impl<T> ConnMap<T> {
     /// Creates an empty map.
     pub const fn new() -> Self {
-        Self { sides: [alloc::vec::Vec::new(), alloc::vec::Vec::new()], len: 0 }
+        Self { slots_by_side: [alloc::vec::Vec::new(), alloc::vec::Vec::new()], len: 0 }
     }
 
     /// Returns the number of connections in the map.
@@ -96,7 +97,7 @@ impl<T> ConnMap<T> {
 
     /// Inserts the value for `id`. Panics if the ID's slot is in use.
     pub fn insert(&mut self, id: ConnId, value: T) {
-        let list = self.list_mut(id.side);
+        let list = self.slots_mut(id.side);
         let slot = index(id.slot);
         if list.len() <= slot {
             list.resize_with(slot + 1, || None);
@@ -109,7 +110,7 @@ impl<T> ConnMap<T> {
 
     /// Removes and returns the value for `id`.
     pub fn remove(&mut self, id: ConnId) -> Option<T> {
-        let entry = self.list_mut(id.side).get_mut(index(id.slot))?;
+        let entry = self.slots_mut(id.side).get_mut(index(id.slot))?;
         let taken = entry.take_if(|(held, _)| *held == id)?;
         self.len -= 1;
         Some(taken.1)
@@ -125,7 +126,7 @@ impl<T> ConnMap<T> {
 
     /// Returns a mutable reference to the value for `id`.
     pub fn get_mut(&mut self, id: ConnId) -> Option<&mut T> {
-        match self.list_mut(id.side).get_mut(index(id.slot)) {
+        match self.slots_mut(id.side).get_mut(index(id.slot)) {
             Some(Some((held, value))) if held.serial == id.serial => Some(value),
             Some(_) | None => None,
         }
@@ -138,19 +139,19 @@ impl<T> ConnMap<T> {
 
     /// Iterates over all connections and their values.
     pub fn iter(&self) -> impl Iterator<Item = (ConnId, &T)> {
-        self.sides.iter().flatten().flatten().map(|(id, value)| (*id, value))
+        self.slots_by_side.iter().flatten().flatten().map(|(id, value)| (*id, value))
     }
 
     pub(crate) fn values_mut(&mut self) -> impl Iterator<Item = &mut T> {
-        self.sides.iter_mut().flatten().flatten().map(|(_, value)| value)
+        self.slots_by_side.iter_mut().flatten().flatten().map(|(_, value)| value)
     }
 
     fn slot(&self, id: ConnId) -> Option<&Option<(ConnId, T)>> {
-        self.sides.get(usize::from(id.side == Side::Dialed))?.get(index(id.slot))
+        self.slots_by_side.get(usize::from(id.side == Side::Dialed))?.get(index(id.slot))
     }
 
-    fn list_mut(&mut self, side: Side) -> &mut alloc::vec::Vec<Option<(ConnId, T)>> {
-        self.sides
+    fn slots_mut(&mut self, side: Side) -> &mut alloc::vec::Vec<Option<(ConnId, T)>> {
+        self.slots_by_side
             .get_mut(usize::from(side == Side::Dialed))
             .expect("the array has one list per side")
     }

@@ -63,7 +63,7 @@ pub(crate) fn take_front(input: &mut BytesMut, count: usize) -> BytesMut {
 /// A small piece is copied, so that it does not keep a whole read buffer alive. If the queue is
 /// long, medium-sized pieces are copied too, because the reader may have stalled and each piece
 /// could retain a different buffer.
-pub(crate) fn enqueue(queue: &mut VecDeque<BytesMut>, piece: BytesMut) {
+pub(crate) fn enqueue_body_chunk(queue: &mut VecDeque<BytesMut>, piece: BytesMut) {
     let copied = piece.len() <= COPY_MAX || queue.len() >= SLICES_MAX && piece.len() < SLICE_MIN;
     queue.push_back(if copied { BytesMut::from(&piece[..]) } else { piece });
 }
@@ -142,7 +142,7 @@ impl Outbox {
         }
         self.close_tail();
         self.len = self.len.saturating_add(bytes.len());
-        enqueue(&mut self.segments, bytes);
+        enqueue_body_chunk(&mut self.segments, bytes);
     }
 
     /// Marks the first `count` bytes as committed: the driver has encrypted them, and reports them

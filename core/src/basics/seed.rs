@@ -55,7 +55,7 @@ impl Seed {
     }
 
     /// Returns this seed's RNG, advanced as if [`Rng::next_u32`] had been called `words` times.
-    pub(crate) fn rng_after(&self, words: u64) -> Rng {
+    pub(crate) fn rng_at_word(&self, words: u64) -> Rng {
         let mut rng = self.clone().into_rng();
         rng.0.set_word_pos(words.into());
         rng

@@ -68,12 +68,12 @@ impl<T> StreamMap<T> {
     }
 
     /// Returns an upper bound on the stream IDs in the map.
-    pub(crate) fn last(&self) -> StreamId {
+    pub(crate) fn id_upper_bound(&self) -> StreamId {
         self.entries.last().map(|(id, _)| *id).unwrap_or_default()
     }
 
     /// Removes and returns all streams, freeing the map's memory.
-    pub(crate) fn take(&mut self) -> impl Iterator<Item = (StreamId, T)> + use<T> {
+    pub(crate) fn take_all(&mut self) -> impl Iterator<Item = (StreamId, T)> + use<T> {
         let Self { entries, .. } = core::mem::take(self);
         entries.into_iter().filter_map(|(id, value)| Some((id, value?)))
     }
@@ -121,7 +121,7 @@ mod tests {
                 }
                 assert!(map.len() == model.len() && map.entries.len() <= 4 * map.len());
             }
-            assert!(map.take().eq(model) && map.is_empty());
+            assert!(map.take_all().eq(model) && map.is_empty());
         }
     }
 }

@@ -91,21 +91,21 @@ impl<K: Copy + Ord> Default for Timers<K> {
 #[derive(Clone, Debug)]
 pub struct TimerQueue<K> {
     heap: BinaryHeap<Reverse<(Instant, K)>>,
-    earliest: BTreeMap<K, Instant>,
+    deadline_by_key: BTreeMap<K, Instant>,
 }
 
 impl<K: Copy + Ord> TimerQueue<K> {
     /// Creates an empty timer queue.
     pub const fn new() -> Self {
-        Self { heap: BinaryHeap::new(), earliest: BTreeMap::new() }
+        Self { heap: BinaryHeap::new(), deadline_by_key: BTreeMap::new() }
     }
 
     /// Schedules a tick for `key` at `at`. Does nothing if `at` is `None` or an earlier tick is
     /// already scheduled.
     pub fn schedule(&mut self, key: K, at: Option<Instant>) {
         let Some(at) = at else { return };
-        if self.earliest.get(&key).is_none_or(|old| at < *old) {
-            self.earliest.insert(key, at);
+        if self.deadline_by_key.get(&key).is_none_or(|old| at < *old) {
+            self.deadline_by_key.insert(key, at);
             self.heap.push(Reverse((at, key)));
             self.compact();
         }
@@ -114,14 +114,14 @@ impl<K: Copy + Ord> TimerQueue<K> {
     /// Rebuilds the heap once most of its entries are stale, which bounds it to about twice the
     /// number of live entries.
     fn compact(&mut self) {
-        if self.heap.len() > COMPACT_MIN.max(self.earliest.len().saturating_mul(2)) {
-            self.heap = self.earliest.iter().map(|(key, at)| Reverse((*at, *key))).collect();
+        if self.heap.len() > COMPACT_MIN.max(self.deadline_by_key.len().saturating_mul(2)) {
+            self.heap = self.deadline_by_key.iter().map(|(key, at)| Reverse((*at, *key))).collect();
         }
     }
 
     /// Cancels the tick for `key`. Its stale heap entries do not cause wakeups.
     pub fn forget(&mut self, key: K) {
-        if self.earliest.remove(&key).is_some() {
+        if self.deadline_by_key.remove(&key).is_some() {
             self.pop_stale();
         }
     }
@@ -129,7 +129,7 @@ impl<K: Copy + Ord> TimerQueue<K> {
     /// Pops stale entries off the top of the heap.
     fn pop_stale(&mut self) {
         while let Some(Reverse((at, key))) = self.heap.peek()
-            && self.earliest.get(key) != Some(at)
+            && self.deadline_by_key.get(key) != Some(at)
         {
             self.heap.pop();
         }
@@ -137,7 +137,7 @@ impl<K: Copy + Ord> TimerQueue<K> {
 
     /// Returns the number of keys with a scheduled tick.
     pub(crate) fn len(&self) -> usize {
-        self.earliest.len()
+        self.deadline_by_key.len()
     }
 
     /// Removes and returns a key whose deadline has expired at `now`. Tick that child, then pass
@@ -150,7 +150,7 @@ impl<K: Copy + Ord> TimerQueue<K> {
             return None;
         }
         self.heap.pop();
-        self.earliest.remove(&key);
+        self.deadline_by_key.remove(&key);
         self.pop_stale();
         Some(key)
     }

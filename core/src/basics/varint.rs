@@ -123,7 +123,7 @@ impl<'a> Cursor<'a> {
     }
 
     /// Reads a length-prefixed byte string.
-    pub(crate) fn text(&mut self) -> Result<&'a [u8], Reason> {
+    pub(crate) fn read_length_prefixed(&mut self) -> Result<&'a [u8], Reason> {
         let size = usize::try_from(self.read_varint()?).map_err(|_| Reason::BadFrame)?;
         let (text, rest) = self.0.split_at_checked(size).ok_or(Reason::BadFrame)?;
         self.0 = rest;

@@ -464,13 +464,13 @@ impl ShortcutKind {
 #[derive(Default, Debug)]
 pub(crate) struct Events {
     queue: VecDeque<Event>,
-    polled: bool,
+    was_ever_polled: bool,
 }
 
 impl Events {
     /// Queues an event. If the queue is full, drops the oldest event.
     pub(crate) fn push(&mut self, event: Event) {
-        if self.queue.len() >= if self.polled { QUEUED_MAX } else { UNPOLLED_MAX } {
+        if self.queue.len() >= if self.was_ever_polled { QUEUED_MAX } else { UNPOLLED_MAX } {
             self.queue.pop_front();
         }
         self.queue.push_back(event);
@@ -478,7 +478,7 @@ impl Events {
 
     /// Removes and returns the oldest event.
     pub(crate) fn poll(&mut self) -> Option<Event> {
-        self.polled = true;
+        self.was_ever_polled = true;
         if self.queue.is_empty() {
             self.queue.shrink_to_fit();
         }

@@ -368,8 +368,8 @@ pub struct Interest {
     /// How many times the outbox had become empty when the driver was last asked to write, or
     /// `None` if the driver is not writing. A different count means that the driver has stopped and
     /// needs a new request.
-    writing: Option<u32>,
-    paused: bool,
+    write_generation: Option<u32>,
+    is_read_paused: bool,
 }
 
 impl Interest {
@@ -383,14 +383,14 @@ impl Interest {
         actions: &mut VecDeque<Action<L>>,
     ) {
         let writing = outbox.filter(|outbox| !outbox.is_empty()).map(Outbox::emptied);
-        if writing.is_some() && writing != self.writing {
+        if writing.is_some() && writing != self.write_generation {
             actions.push_back(Action::Write(conn));
         }
-        self.writing = writing;
-        if self.paused && capacity > 0 {
+        self.write_generation = writing;
+        if self.is_read_paused && capacity > 0 {
             actions.push_back(Action::Read(conn));
         }
-        self.paused = capacity == 0;
+        self.is_read_paused = capacity == 0;
     }
 }
 

@@ -316,7 +316,7 @@ pub enum JoinError {
     #[error("DNS lookup failed: {0}")]
     Name(Fault),
     /// The address did not respond.
-    #[error("no response from this address: {0}{hint}", hint = hint(*.0))]
+    #[error("no response from this address: {0}{hint}", hint = timeout_hint(*.0))]
     Silent(Fault),
     /// The seed address belongs to a node of another cluster. The field holds that cluster's name.
     #[error("this address belongs to another cluster, with cluster.name {0:?}")]
@@ -334,7 +334,7 @@ pub enum JoinError {
 
 /// Returns troubleshooting advice for a timeout. A node with cluster keys silently ignores nodes
 /// without them, so a key mismatch looks like a wrong address.
-fn hint(fault: Fault) -> &'static str {
+fn timeout_hint(fault: Fault) -> &'static str {
     let silent = fault == Fault::TimedOut;
     if silent { "; check the address, and that both nodes have the same cluster.keys" } else { "" }
 }

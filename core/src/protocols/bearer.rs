@@ -22,13 +22,13 @@ impl Token {
 
     /// Returns the bearer token in the header `name`, or `None` if the header is absent.
     pub(crate) fn find<'a>(fields: &'a Fields, name: &str) -> Option<Result<&'a [u8], Reason>> {
-        credentials(fields, name, BEARER)
+        find_credentials(fields, name, BEARER_PREFIX)
     }
 }
 
 /// Returns the credentials that follow `scheme` in the header `name`, or `None` if the header is
 /// absent. A repeated header, another scheme, or empty or oversized credentials are an error.
-pub(crate) fn credentials<'a>(
+pub(crate) fn find_credentials<'a>(
     fields: &'a Fields,
     name: &str,
     scheme: &[u8],
@@ -49,6 +49,6 @@ impl fmt::Debug for Token {
     }
 }
 
-const BEARER: &[u8] = b"bearer ";
+const BEARER_PREFIX: &[u8] = b"bearer ";
 /// The maximum length of a token, in bytes.
 pub const TOKEN_MAX: usize = 16 * 1024;

@@ -23,7 +23,9 @@ pub enum ParseResult {
 pub fn parse(bytes: &[u8]) -> ParseResult {
     let bytes = bytes.get(..HELLO_MAX).unwrap_or(bytes);
     match reassemble(bytes) {
-        Ok(hello) => server_name(&hello).map_or(ParseResult::NoServerName, ParseResult::ServerName),
+        Ok(hello) => {
+            parse_server_name(&hello).map_or(ParseResult::NoServerName, ParseResult::ServerName)
+        }
         Err(Some(total)) if total <= HELLO_MAX => ParseResult::Incomplete(total),
         Err(_) => ParseResult::NoServerName,
     }
@@ -36,58 +38,61 @@ fn reassemble(bytes: &[u8]) -> Result<Vec<u8>, Option<usize>> {
     loop {
         let length = match *message {
             [CLIENT_HELLO, high, middle, low, ..] => {
-                MESSAGE_HEADER + read_uint(&[high, middle, low])
+                MESSAGE_HEADER_BYTES + read_uint(&[high, middle, low])
             }
-            [] | [CLIENT_HELLO, ..] => MESSAGE_HEADER,
+            [] | [CLIENT_HELLO, ..] => MESSAGE_HEADER_BYTES,
             [_, ..] => return Err(None),
         };
         if message.len() >= length {
             return Ok(message);
         }
-        let total_min = offset + RECORD_HEADER + length - message.len();
+        let total_min = offset + RECORD_HEADER_BYTES + length - message.len();
         if total_min > HELLO_MAX {
             return Err(None);
         }
         let size = match *bytes.get(offset..).unwrap_or_default() {
             [] if offset == 0 => return Err(Some(1)),
-            [HANDSHAKE, 3, _, high, low, ..] => read_uint(&[high, low]),
+            [CONTENT_TYPE_HANDSHAKE, 3, _, high, low, ..] => read_uint(&[high, low]),
             // Wait for the whole message, so that tiny records do not each cause another pass.
-            [] | [HANDSHAKE] | [HANDSHAKE, 3, ..] => return Err(Some(total_min)),
+            [] | [CONTENT_TYPE_HANDSHAKE] | [CONTENT_TYPE_HANDSHAKE, 3, ..] => {
+                return Err(Some(total_min));
+            }
             [_, ..] => return Err(None),
         };
         if !(1..=RECORD_MAX).contains(&size) {
             return Err(None);
         }
-        let start = offset + RECORD_HEADER;
+        let start = offset + RECORD_HEADER_BYTES;
         offset = start + size;
         message.extend_from_slice(bytes.get(start..offset).ok_or(Some(offset))?);
     }
 }
 
-fn server_name(mut message: &[u8]) -> Option<String> {
+fn parse_server_name(mut message: &[u8]) -> Option<String> {
     take(&mut message, 1)?;
-    let mut hello = take_vector(&mut message, 3)?;
+    let mut hello = take_length_prefixed(&mut message, 3)?;
     // Skip the version and the random, then the session ID, cipher suites and compression methods.
     take(&mut hello, 2 + 32)?;
     for width in [1, 2, 1] {
-        take_vector(&mut hello, width)?;
+        take_length_prefixed(&mut hello, width)?;
     }
-    let (mut extensions, mut found) = (take_vector(&mut hello, 2)?, None);
+    let (mut extensions, mut found) = (take_length_prefixed(&mut hello, 2)?, None);
     while !extensions.is_empty() {
-        let (kind, body) = (read_uint(take(&mut extensions, 2)?), take_vector(&mut extensions, 2)?);
+        let (kind, body) =
+            (read_uint(take(&mut extensions, 2)?), take_length_prefixed(&mut extensions, 2)?);
         // With two names, the service might act on the one that did not select it.
-        if kind == SERVER_NAME && found.replace(body).is_some() {
+        if kind == EXTENSION_SERVER_NAME && found.replace(body).is_some() {
             return None;
         }
     }
-    host_name(found?)
+    parse_host_name(found?)
 }
 
 /// Parses a `server_name` extension that has exactly one name (RFC 6066, section 3).
-fn host_name(mut extension: &[u8]) -> Option<String> {
-    let mut list = take_vector(&mut extension, 2)?;
-    let (kind, name) = (read_uint(take(&mut list, 1)?), take_vector(&mut list, 2)?);
-    let is_valid = kind == HOST_NAME
+fn parse_host_name(mut extension: &[u8]) -> Option<String> {
+    let mut list = take_length_prefixed(&mut extension, 2)?;
+    let (kind, name) = (read_uint(take(&mut list, 1)?), take_length_prefixed(&mut list, 2)?);
+    let is_valid = kind == NAME_TYPE_HOST_NAME
         && extension.is_empty()
         && list.is_empty()
         && (1..=NAME_MAX).contains(&name.len())
@@ -96,7 +101,7 @@ fn host_name(mut extension: &[u8]) -> Option<String> {
 }
 
 /// Removes and returns a field that starts with its length, which is `width` bytes wide.
-fn take_vector<'a>(bytes: &mut &'a [u8], width: usize) -> Option<&'a [u8]> {
+fn take_length_prefixed<'a>(bytes: &mut &'a [u8], width: usize) -> Option<&'a [u8]> {
     let length = read_uint(take(bytes, width)?);
     take(bytes, length)
 }
@@ -113,13 +118,13 @@ fn read_uint(big_endian: &[u8]) -> usize {
 /// share, a `ClientHello` has about 2 KiB.
 pub const HELLO_MAX: usize = 32 * 1024;
 
-const RECORD_HEADER: usize = 5;
+const RECORD_HEADER_BYTES: usize = 5;
 const RECORD_MAX: usize = 16 * 1024;
-const MESSAGE_HEADER: usize = 4;
+const MESSAGE_HEADER_BYTES: usize = 4;
 /// The maximum length of a host name with a trailing dot.
 const NAME_MAX: usize = 254;
 /// The content type of a handshake record.
-const HANDSHAKE: u8 = 22;
+const CONTENT_TYPE_HANDSHAKE: u8 = 22;
 const CLIENT_HELLO: u8 = 1;
-const SERVER_NAME: usize = 0;
-const HOST_NAME: usize = 0;
+const EXTENSION_SERVER_NAME: usize = 0;
+const NAME_TYPE_HOST_NAME: usize = 0;

@@ -19,14 +19,15 @@ pub enum Protection {
 
 impl Protection {
     /// Reads the protection from the headers of a registration.
-    pub(crate) fn read(fields: &Fields) -> Self {
-        let stated = NAMES.iter().find(|(_, name)| fields.get(HEADER) == Some(name.as_bytes()));
+    pub(crate) fn from_headers(fields: &Fields) -> Self {
+        let stated =
+            NAMES.iter().find(|(_, name)| fields.get(PROTECTION_HEADER) == Some(name.as_bytes()));
         stated.map_or(Self::Unspecified, |(protection, _)| *protection)
     }
 
-    pub(crate) fn write(self, fields: &mut Fields) {
+    pub(crate) fn write_header(self, fields: &mut Fields) {
         if let Some((_, name)) = NAMES.iter().find(|(protection, _)| *protection == self) {
-            fields.push(HEADER.as_bytes(), name.as_bytes());
+            fields.push(PROTECTION_HEADER.as_bytes(), name.as_bytes());
         }
     }
 
@@ -140,9 +141,9 @@ pub(crate) const ACCESS_REPORTS_HEADER: &str = "x-pico-access";
 /// The code with which an agent gives up a listener that needs login on a server without it.
 pub const LOGIN_UNSUPPORTED: &str = "login_unsupported";
 /// The maximum number of nodes in a report. One listener has tunnels to fewer nodes.
-pub(crate) const NODES_MAX: usize = 32;
+pub(crate) const REPORTED_NODES_MAX: usize = 32;
 
-const HEADER: &str = "x-pico-protection";
+const PROTECTION_HEADER: &str = "x-pico-protection";
 const NAMES: [(Protection, &str); 3] = [
     (Protection::Yield, "yield"),
     (Protection::Password, "password"),

@@ -75,12 +75,12 @@ pub fn encode_v2(source: SocketAddr, destination: SocketAddr) -> Vec<u8> {
         IpPair::V6(from, to) => (TCP6, 36, [from.octets(), to.octets()].concat()),
     };
     let (from, to) = (source.port().to_be_bytes(), destination.port().to_be_bytes());
-    [V2_SIGNATURE, &[PROXY, family, 0, length], &addresses, &from, &to].concat()
+    [V2_SIGNATURE, &[V2_COMMAND_PROXY, family, 0, length], &addresses, &from, &to].concat()
 }
 
 /// Encodes a version 2 header for a connection that has no client, such as a health check.
-pub(crate) fn encode_local() -> Vec<u8> {
-    [V2_SIGNATURE, &[LOCAL, 0, 0, 0]].concat()
+pub(crate) fn encode_v2_local() -> Vec<u8> {
+    [V2_SIGNATURE, &[V2_COMMAND_LOCAL, 0, 0, 0]].concat()
 }
 
 /// Two IP addresses of the same family, as a header requires.
@@ -103,10 +103,10 @@ impl IpPair {
 }
 
 fn parse_v1(bytes: &[u8]) -> Result<ParseResult, Error> {
-    let bytes = bytes.get(..V1_MAX).unwrap_or(bytes);
+    let bytes = bytes.get(..V1_HEADER_MAX).unwrap_or(bytes);
     let Some(end) = memchr::memchr(b'\n', bytes) else {
         let need = bytes.len() + 1;
-        return if need > V1_MAX {
+        return if need > V1_HEADER_MAX {
             Err(Error::Malformed)
         } else {
             Ok(ParseResult::Incomplete(need))
@@ -142,12 +142,14 @@ fn parse_v1_port(text: &str) -> Option<u16> {
 /// Parses the bytes that follow the signature.
 fn parse_v2(bytes: &[u8]) -> Result<ParseResult, Error> {
     let Some((&[command, family, high, low], rest)) = bytes.split_first_chunk() else {
-        return Ok(ParseResult::Incomplete(V2_FIXED));
+        return Ok(ParseResult::Incomplete(V2_FIXED_BYTES));
     };
     let size = usize::from(u16::from_be_bytes([high, low]));
-    let length = V2_FIXED + size;
+    let length = V2_FIXED_BYTES + size;
     // The family of a LOCAL header must be ignored.
-    if command != LOCAL && (command != PROXY || family >> 4 > 3 || family & 0xf > 2) {
+    if command != V2_COMMAND_LOCAL
+        && (command != V2_COMMAND_PROXY || family >> 4 > 3 || family & 0xf > 2)
+    {
         return Err(Error::Malformed);
     }
     if length > HEADER_MAX {
@@ -155,8 +157,8 @@ fn parse_v2(bytes: &[u8]) -> Result<ParseResult, Error> {
     }
     let Some(block) = rest.get(..size) else { return Ok(ParseResult::Incomplete(length)) };
     let addresses = match (command, family) {
-        (PROXY, TCP4) => Some(parse_v2_addresses::<4>(block).ok_or(Error::Malformed)?),
-        (PROXY, TCP6) => Some(parse_v2_addresses::<16>(block).ok_or(Error::Malformed)?),
+        (V2_COMMAND_PROXY, TCP4) => Some(parse_v2_addresses::<4>(block).ok_or(Error::Malformed)?),
+        (V2_COMMAND_PROXY, TCP6) => Some(parse_v2_addresses::<16>(block).ok_or(Error::Malformed)?),
         _ => None,
     };
     Ok(ParseResult::Header { length, addresses })
@@ -188,13 +190,13 @@ pub const HEADER_MAX: usize = 4096;
 
 const V1_SIGNATURE: &[u8] = b"PROXY ";
 /// The maximum size of a version 1 header, including the line end.
-const V1_MAX: usize = 107;
+const V1_HEADER_MAX: usize = 107;
 const V2_SIGNATURE: &[u8] = b"\r\n\r\n\0\r\nQUIT\n";
 /// The size of the signature, the command, the family and the length.
-const V2_FIXED: usize = 16;
+const V2_FIXED_BYTES: usize = 16;
 /// The version and command of a connection that the proxy opened for itself.
-const LOCAL: u8 = 0x20;
+const V2_COMMAND_LOCAL: u8 = 0x20;
 /// The version and command of a connection that the proxy forwards.
-const PROXY: u8 = 0x21;
+const V2_COMMAND_PROXY: u8 = 0x21;
 const TCP4: u8 = 0x11;
 const TCP6: u8 = 0x21;

@@ -41,7 +41,7 @@ impl Routes {
     /// Records how many of the tunnels behind `target` are available. `None` means all of them.
     pub(crate) fn set_available(&mut self, key: &ShortKey, target: Target, count: Option<u32>) {
         let mut targets = self.availability.get(key.0.as_str()).cloned().unwrap_or_default();
-        targets.set(target, count);
+        targets.insert_or_remove(target, count);
         self.availability.set(key.0.as_str(), Some(targets).filter(|all| !all.is_empty()));
     }
 

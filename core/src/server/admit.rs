@@ -189,7 +189,7 @@ pub(super) fn relayed_call_endpoint(head: &RequestHead) -> Result<RouteKey, Reas
         (Some(value), None) => RouteKey::decode(EndpointId::parse(value)?),
         (Some(_), Some(_)) => return Err(Reason::InvalidEndpoint),
         // This call omits the header, so that a node that cannot check tickets rejects it.
-        (None, _) if crate::protocols::resume::is_attempt(head) => {
+        (None, _) if crate::protocols::resume::is_resume_attempt(head) => {
             RouteKey::new(Protocol::Tcp, EndpointId::parse(head.target())?)?
         }
         (None, _) => return Err(Reason::MissingEndpoint),

@@ -265,7 +265,7 @@ impl NodeConfig {
             check_gossip_host: false,
             fixed_ports: Vec::new(),
             udp_endpoints: Vec::new(),
-            udp_reply_rate: udp::Flows::REPLY_RATE,
+            udp_reply_rate: udp::Flows::DEFAULT_REPLY_RATE,
         }
     }
 

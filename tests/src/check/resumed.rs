@@ -7,7 +7,7 @@ use crate::actors::tcp::TcpOutcome;
 use crate::case::{Fault, Member, Role};
 use crate::run::{Phase, Run};
 use pico_core::internal::forward::Failure;
-use pico_core::internal::resume::TIMEOUT;
+use pico_core::internal::resume::DEFAULT_SUSPENSION_TIMEOUT;
 
 /// Checks the forwarded connections when the run has come to rest.
 #[derive(Debug, Default)]
@@ -77,7 +77,7 @@ fn must_survive(run: &Run, id: u64, service: Member) -> bool {
         }
     };
     !(plan.client.resets || plan.service.resets || may_be_refused || may_expire || is_replaced)
-        && run.case.heal.0 < TIMEOUT * 3 / 4
+        && run.case.heal.0 < DEFAULT_SUSPENSION_TIMEOUT * 3 / 4
         && !run.case.faults.iter().any(is_fatal)
         && reachable(run, plan.endpoint)
         && (shape.nodes == 1 || gossipers::is_one_cluster(run))

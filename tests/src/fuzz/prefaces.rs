@@ -34,11 +34,13 @@ pub(super) fn proxy_header(data: &[u8]) {
 /// `ClientHello` in records of arbitrary sizes.
 pub(super) fn server_name(data: &[u8]) {
     use client_hello::ParseResult;
-    check_prefixes(data, postgres::REQUEST_BYTES, |bytes| match postgres::parse(bytes) {
-        FirstMessage::Incomplete => Step::Need(bytes.len() + 1),
-        FirstMessage::Other => Step::Failed(()),
-        found @ (FirstMessage::Tls | FirstMessage::Gssapi | FirstMessage::Plaintext) => {
-            Step::Found(found)
+    check_prefixes(data, postgres::ENCRYPTION_REQUEST_BYTES, |bytes| {
+        match postgres::parse(bytes) {
+            FirstMessage::Incomplete => Step::Need(bytes.len() + 1),
+            FirstMessage::Other => Step::Failed(()),
+            found @ (FirstMessage::Tls | FirstMessage::Gssapi | FirstMessage::Plaintext) => {
+                Step::Found(found)
+            }
         }
     });
     let parse = |bytes: &[u8]| match client_hello::parse(bytes) {

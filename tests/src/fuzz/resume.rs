@@ -100,10 +100,10 @@ impl Pair {
             10..=11 => peer.write(now, choices.size(4 * WINDOW_MIN_BYTES)),
             12 => self.pass(choices.span().min(Duration::from_mins(1))),
             13 => self.reconnect(),
-            14 => peer.machine.detach(now, Reason::UpstreamLost),
+            14 => peer.machine.detach_call(now, Reason::UpstreamLost),
             _ if choices.chance(1, 8) && !peer.has_reset => {
                 peer.has_reset = true;
-                peer.machine.reset(now, &Limits::default());
+                peer.machine.on_local_reset(now, &Limits::default());
             }
             _ => {}
         }
@@ -136,7 +136,7 @@ impl Pair {
         let sender = &mut self.peers[from];
         let bytes = sender.wire.split_to(most.min(sender.wire.len()));
         sender.credit += bytes.len();
-        sender.machine.credit(bytes.len());
+        sender.machine.add_credit(bytes.len());
         self.peers[1 - from].machine.receive(self.now, bytes, false);
         self.poll();
     }
@@ -144,8 +144,8 @@ impl Pair {
     fn reconnect(&mut self) {
         for peer in &mut self.peers {
             (peer.wire, peer.credit) = (BytesMut::new(), self.window);
-            peer.machine.attach(self.now);
-            peer.machine.credit(self.window);
+            peer.machine.attach_call(self.now);
+            peer.machine.add_credit(self.window);
         }
     }
 
@@ -168,7 +168,7 @@ impl Pair {
 impl Peer {
     fn new(role: Role, budget: &MemoryBudget, credit: usize) -> Self {
         let mut machine = Machine::new(Instant::ZERO, role, TIMEOUT, budget);
-        machine.credit(credit);
+        machine.add_credit(credit);
         // An agent waits only briefly for a forwarder from which it has received nothing.
         machine.receive(Instant::ZERO, BytesMut::zeroed(5), false);
         Self {
@@ -200,7 +200,7 @@ impl Peer {
         let count = most.min(self.unwritten);
         if count > 0 && !self.has_reset {
             self.unwritten -= count;
-            self.machine.written(now, count);
+            self.machine.on_written(now, count);
         }
     }
 

@@ -4,7 +4,7 @@ use crate::choices::{Choices, keyed};
 use bytes::BytesMut;
 use pico_core::host::{Event, Fault, Host as _, Input, Port};
 use pico_core::id::{ConnIds, Side, WorkerId};
-use pico_core::internal::tcp::{Action, PATH, Stream};
+use pico_core::internal::tcp::{Action, PATH_PREFIX, Stream};
 use pico_core::node::{NodeConfig, Worker};
 use pico_core::{Instant, Limits, Machine as _, Outbox, Reason, Seed, ws};
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use std::sync::Arc;
 /// token, the connection must never be accepted.
 pub(super) fn request(data: &[u8]) {
     let Some((way, rest)) = data.split_first() else { return };
-    let start = if way % 2 == 0 { "CONNECT ".into() } else { format!("GET {PATH}") };
+    let start = if way % 2 == 0 { "CONNECT ".into() } else { format!("GET {PATH_PREFIX}") };
     let mut config = NodeConfig::minimal();
     config.public_url = pico_core::routing::PublicUrl::parse("https://*.example.com");
     config.token_ports = vec![Port::Proxy];
@@ -110,7 +110,7 @@ impl End {
         if websocket {
             stream.open_websocket(Instant::ZERO, role, &Seed::from_u64(0));
         } else {
-            stream.open(Instant::ZERO);
+            stream.open_raw(Instant::ZERO);
         }
         let (sent, written, credit, received) = (0, 0, 0, 0);
         let [sent_fin, received_fin, finished, reset, closed, signaled] = [false; 6];

@@ -59,7 +59,7 @@ fn run_flows(choices: &mut Choices) {
             (4, Some(conn)) => {
                 offered += 1;
                 for part in encode(core::slice::from_ref(&datagram)).chunks(size / 2 + 1) {
-                    flows.write(now, conn, part, |key, got| {
+                    flows.write_replies(now, conn, part, |key, got| {
                         assert!(*key == open[&conn].0 && got == datagram, "a reply was changed");
                         (passed, replied) = (passed + 1, replied + size);
                         true
@@ -68,7 +68,7 @@ fn run_flows(choices: &mut Choices) {
             }
             _ => {
                 let peer = SocketAddr::from(([192, 0, 2, 1], (choices.byte() % 8).into()));
-                let key = FlowKey { port: choices.below(2), local: None, peer };
+                let key = FlowKey { socket_index: choices.below(2), local_ip: None, peer };
                 (offered, allowed) = (offered + 1, allowed + 3 * (size + 28));
                 let arrival = flows.receive(now, key, &datagram, || ids.issue());
                 if let ReceiveOutcome::Opened { conn, evicted } = arrival {

@@ -5,7 +5,7 @@
 use bytes::BytesMut;
 use data_encoding::HEXLOWER;
 use pico_core::internal::resume::{
-    Action, CloseReason, Machine, MemoryBudget, Role, TIMEOUT, WINDOW_MIN_BYTES,
+    Action, CloseReason, DEFAULT_SUSPENSION_TIMEOUT, Machine, MemoryBudget, Role, WINDOW_MIN_BYTES,
 };
 use pico_core::{Instant, Limits, Reason};
 use std::collections::VecDeque;
@@ -18,7 +18,7 @@ fn next_output(machine: &mut Machine, now: Instant) -> Option<String> {
         Action::Transmit(bytes) => format!(">{}", HEXLOWER.encode(&bytes)),
         Action::Deliver { end: true, .. } => "write-fin".into(),
         Action::Deliver { bytes, .. } => {
-            machine.written(now, bytes.len());
+            machine.on_written(now, bytes.len());
             format!("write{}", HEXLOWER.encode(&bytes))
         }
         Action::Read(_) => return next_output(machine, now),
@@ -31,9 +31,10 @@ fn next_output(machine: &mut Machine, now: Instant) -> Option<String> {
 fn the_agent_behaves_as_in_the_vectors() {
     for vector in VECTORS.split("\n\n") {
         let mut now = Instant::ZERO;
-        let mut machine = Machine::new(now, Role::Agent, TIMEOUT, &MemoryBudget::default());
+        let mut machine =
+            Machine::new(now, Role::Agent, DEFAULT_SUSPENSION_TIMEOUT, &MemoryBudget::default());
         for line in vector.lines().filter(|line| !line.starts_with('#')) {
-            machine.credit(1000);
+            machine.add_credit(1000);
             if let Some(output) = next_output(&mut machine, now) {
                 assert_eq!(output, line.replace(' ', ""), "{vector}");
                 continue;
@@ -44,10 +45,10 @@ fn the_agent_behaves_as_in_the_vectors() {
             match word {
                 "<" | "end" => machine.receive(now, bytes(), word == "end"),
                 "read" | "read-fin" => machine.send(now, bytes(), word == "read-fin"),
-                "read-reset" => machine.reset(now, &Limits::default()),
-                "lost" => machine.detach(now, reason.unwrap()),
-                "stopping" => machine.pin(),
-                "resumed" => machine.attach(now),
+                "read-reset" => machine.on_local_reset(now, &Limits::default()),
+                "lost" => machine.detach_call(now, reason.unwrap()),
+                "stopping" => machine.pin_to_call(),
+                "resumed" => machine.attach_call(now),
                 "wait" => now = now + Duration::from_secs(rest.parse().unwrap()),
                 _ => panic!("{line} is missing in {vector}"),
             }
@@ -68,7 +69,8 @@ struct Link {
 impl Link {
     fn new(budget: &MemoryBudget) -> Self {
         let now = Instant::ZERO;
-        let ends = [Role::Forwarder, Role::Agent].map(|it| Machine::new(now, it, TIMEOUT, budget));
+        let ends = [Role::Forwarder, Role::Agent]
+            .map(|it| Machine::new(now, it, DEFAULT_SUSPENSION_TIMEOUT, budget));
         Self { now, ends, in_transit: VecDeque::new(), readable: [0; 2] }
     }
 
@@ -88,7 +90,7 @@ impl Link {
                     self.readable[side] -= count;
                     end.send(now, BytesMut::zeroed(count), false);
                 }
-                end.credit(1 << 20);
+                end.add_credit(1 << 20);
                 end.tick(now);
                 while let Some(action) = end.poll(now) {
                     match action {
@@ -100,7 +102,7 @@ impl Link {
                         Action::Deliver { bytes, .. } => {
                             received[side] += bytes.len();
                             if side == 0 {
-                                end.written(now, bytes.len());
+                                end.on_written(now, bytes.len());
                             }
                         }
                         Action::Read(count) => self.readable[side] += count,

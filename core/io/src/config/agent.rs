@@ -382,7 +382,7 @@ impl Default for Agent {
             workers: 1,
             access_log: AccessLog::default(),
             unresponsive_timeout: Duration::from_secs(20),
-            resume_timeout: pico_core::internal::resume::TIMEOUT,
+            resume_timeout: pico_core::internal::resume::DEFAULT_SUSPENSION_TIMEOUT,
             token_file: None,
             profiles: Vec::new(),
             secure: false,

@@ -102,7 +102,7 @@ pub fn describe(failure: &Failure, server: &str) -> String {
         }
         Failure::Reset(Reason::ConnectionLost) => format!("lost the connection to {server}"),
         Failure::Reset(reason @ Reason::ServiceReset) => reason.to_string(),
-        Failure::Reset(reason) if ResumeReason::Gone.matches(*reason) => {
+        Failure::Reset(reason) if ResumeReason::ConnectionGone.matches(*reason) => {
             format!("the connection was reset: {GONE_MESSAGE}")
         }
         Failure::Reset(Reason::Unauthenticated) => {
@@ -137,7 +137,7 @@ pub fn name_hint(failure: &Failure, full_name: Option<&str>) -> String {
 
 /// Explains why a connection is suspended, or why an attempt to resume it has failed.
 fn describe_interruption(failure: &Failure, server: &str) -> String {
-    if *failure == Failure::Reset(ResumeReason::Moved.to_wire()) {
+    if *failure == Failure::Reset(ResumeReason::MovedToNewCall.to_wire()) {
         "a node is shutting down, or the connection is moving to another path".into()
     } else if matches!(failure, Failure::Reset(reason) if *reason != Reason::ConnectionLost) {
         "a node lost its connection to the agent".into()

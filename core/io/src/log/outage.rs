@@ -110,7 +110,7 @@ pub fn describe_rejection(status: u16, code: &str, endpoint: &str) -> String {
         () if is(Reason::BadRequest) => TLS_PORT.into(),
         () if is(Reason::Unauthenticated) => diagnose_token(401, endpoint),
         () if is(Reason::Forbidden) => diagnose_token(403, endpoint),
-        () if code == tcp::UNSUPPORTED => format!(": {NO_TCP}"),
+        () if code == tcp::UNSUPPORTED_ERROR_CODE => format!(": {NO_TCP}"),
         () if code == LOGIN_UNSUPPORTED => format!(": {NO_LOGIN}"),
         () => String::new(),
     };

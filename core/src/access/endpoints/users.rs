@@ -4,7 +4,7 @@ use super::hashes::{InvalidUser, Password, PasswordHash};
 use super::passwords::{Digest, PasswordCheck};
 use crate::access::auth::EndpointPattern;
 use crate::basics::prelude::*;
-use crate::protocols::bearer::credentials;
+use crate::protocols::bearer::find_credentials;
 use crate::protocols::head::Fields;
 use data_encoding::BASE64;
 
@@ -167,7 +167,7 @@ impl fmt::Debug for Users {
 
 /// Returns the decoded `user:password` from the header `name`, if it holds valid Basic credentials.
 pub(crate) fn basic_credentials(fields: &Fields, name: &str) -> Option<Vec<u8>> {
-    BASE64.decode(credentials(fields, name, b"basic ")?.ok()?).ok()
+    BASE64.decode(find_credentials(fields, name, b"basic ")?.ok()?).ok()
 }
 
 /// The maximum length of `user:password`, in bytes.

@@ -52,7 +52,7 @@ pub(crate) fn strip_request(fields: &mut Fields) {
         return;
     }
     let is_cookie = |name: &[u8]| name.eq_ignore_ascii_case(b"cookie");
-    fields.rewrite(|name, line| {
+    fields.rewrite_values(|name, line| {
         (is_cookie(name) && has_reserved(line)).then(|| {
             let others = line.split(|byte| *byte == b';').filter(|pair| !is_reserved(pair));
             others.collect::<Vec<_>>().join(&b';').trim_ascii().to_vec()

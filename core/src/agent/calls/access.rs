@@ -11,7 +11,9 @@ use crate::access::login::{AllowList, Identity, cookie, wire};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::unix_time::UnixTime;
-use crate::protocols::head::{Fields, RequestHead, ResponseHead, address, text};
+use crate::protocols::head::{
+    Fields, RequestHead, ResponseHead, parse_forwarded_ip, to_string_lossy,
+};
 use crate::protocols::http1::rules;
 use crate::proxy::local_response;
 use crate::proxy::local_response::Reply;
@@ -60,7 +62,7 @@ pub(super) fn admit(
 ) -> Result<Admitted, Denial> {
     let presented = rule.link().map(|link| (link, link::take_secrets(link, head)));
     client_addresses(&head.fields).into_iter().try_for_each(|client| rule.check_client(client))?;
-    let is_tcp = || crate::protocols::tcp::call::is_request(head);
+    let is_tcp = || crate::protocols::tcp::call::is_tcp_or_udp_request(head);
     let is_public = rule.has_public_path(head) && !is_tcp();
     // The link's own path is exempt from `methods` and `paths`.
     if let Some((link, PresentedSecret::Key(has_key))) = presented {
@@ -171,7 +173,7 @@ fn admit_user(allow: &AllowList, head: &mut RequestHead) -> Result<Identity, Den
         Some(_) => (Reason::Forbidden, "this account is not allowed to use the endpoint"),
         None => (Reason::Unauthenticated, "this endpoint requires a login in a browser"),
     };
-    let request_id = head.fields.get("x-request-id").map(text).unwrap_or_default();
+    let request_id = head.fields.get("x-request-id").map(to_string_lossy).unwrap_or_default();
     let mut reply = local_response::error_with_message(reason, &message, &request_id);
     reply.0.fields.push(rules::ERROR_HEADER.as_bytes(), reason.codes().code.as_bytes());
     wire::mark_login_required(&mut reply.0.fields, allow.groups());
@@ -183,11 +185,12 @@ fn admit_user(allow: &AllowList, head: &mut RequestHead) -> Result<Identity, Den
 /// The entry node normally sends the client's address in a header. Version 0.1.0 nodes omit it for
 /// a client behind a trusted proxy, so any address in `X-Forwarded-For` could then be the client.
 fn client_addresses(fields: &Fields) -> Vec<Option<IpAddr>> {
-    let reported = fields.get(rules::CLIENT_IP_HEADER).map(|client| Vec::from([address(client)]));
+    let reported =
+        fields.get(rules::CLIENT_IP_HEADER).map(|client| Vec::from([parse_forwarded_ip(client)]));
     reported.unwrap_or_else(|| {
         let forwarded =
             fields.all("x-forwarded-for").flat_map(|part| part.split(|byte| *byte == b','));
-        let forwarded: Vec<_> = forwarded.map(|one| address(one.trim_ascii())).collect();
+        let forwarded: Vec<_> = forwarded.map(|one| parse_forwarded_ip(one.trim_ascii())).collect();
         if forwarded.is_empty() { Vec::from([None]) } else { forwarded }
     })
 }
@@ -197,7 +200,7 @@ pub(super) fn denial_response(
     request: Option<&RequestHead>,
     (reason, hint): RuleRejection,
 ) -> (ResponseHead, BytesMut) {
-    let request_id = request.and_then(|head| head.fields.get("x-request-id")).map(text);
+    let request_id = request.and_then(|head| head.fields.get("x-request-id")).map(to_string_lossy);
     let request_id = request_id.unwrap_or_default();
     let (mut head, bytes) = if reason == Reason::Unauthenticated {
         local_response::error_with_message(reason, &local_response::PASSWORD_REQUIRED, &request_id)

@@ -21,7 +21,7 @@ use crate::basics::reason::Reason;
 use crate::basics::varint::{to_u64, to_usize};
 use crate::interface::host::Action;
 use crate::interface::host::recipient::Recipient;
-use crate::protocols::head::{RequestHead, text};
+use crate::protocols::head::{RequestHead, to_string_lossy};
 use crate::protocols::http1::{framing, rules};
 use crate::protocols::rpc::{self, StreamEvent};
 use crate::protocols::tcp;
@@ -57,7 +57,7 @@ impl CallContext<'_> {
         let is_match = TransportProtocol::from_request(&head)
             == listener.tcp.map(TcpOptions::transport)
             && (!is_tcp || upgrade == Some(0));
-        let resumes = is_tcp && crate::protocols::resume::is_attempt(&head);
+        let resumes = is_tcp && crate::protocols::resume::is_resume_attempt(&head);
         let defers_end = !end && head.fields.get(rules::DUPLEX_HEADER).is_none();
         let allowed = match &listener.rule {
             Some(rule) => access::admit(rule, &mut head, end, self.io.unix_time()),
@@ -187,12 +187,13 @@ impl CallContext<'_> {
 
     /// Creates the access log record for a request.
     fn new_log_record(&self, head: &RequestHead, http2: bool) -> Record {
-        let id = head.fields.get("x-request-id").map(text).unwrap_or_default();
+        let id = head.fields.get("x-request-id").map(to_string_lossy).unwrap_or_default();
         let mut record = Record::new(self.io.now(), id, Some(head.method.clone()));
         record.http2 = http2;
-        record.path = if self.calls.log_queries { text(head.target()) } else { call::path(head) };
-        if tcp::call::is_request(head) {
-            record.path = tcp::call::addresses(head).source.to_string();
+        record.path =
+            if self.calls.log_queries { to_string_lossy(head.target()) } else { call::path(head) };
+        if tcp::call::is_tcp_or_udp_request(head) {
+            record.path = tcp::call::parse_addresses(head).source.to_string();
             record.is_udp = TransportProtocol::from_request(head) == Some(TransportProtocol::Udp);
         }
         record

@@ -37,7 +37,7 @@ impl<'a> CallContext<'a> {
     /// Generates the ticket of a new resumable connection.
     pub(crate) fn issue_ticket(&mut self, listener: ListenerKey) -> Ticket {
         let listener = self.uplinks.resumption_key(listener).digest();
-        Ticket { listener, secret: Secret::generate(&mut self.io.rng) }
+        Ticket { listener_digest: listener, secret: Secret::generate(&mut self.io.rng) }
     }
 
     /// Returns whether the listener of a call is being removed, or the agent is shutting down.
@@ -81,7 +81,7 @@ impl<'a> CallContext<'a> {
         let abandoned = reason == Reason::Closed && is_open && is_waiting;
         let reason = if abandoned { Reason::Canceled } else { reason };
         detach(self, call.route, reason);
-        let has_departed = call.is_resumable && ResumeReason::Departed.matches(reason);
+        let has_departed = call.is_resumable && ResumeReason::PeerDisconnected.matches(reason);
         let reason = if has_departed { Reason::Canceled } else { reason };
         let has_left = reason == Reason::Canceled || reason == Reason::Closed && is_open;
         let failure = Some(reason).filter(|_| !(call.is_open_ended && has_left));

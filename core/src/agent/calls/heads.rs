@@ -43,8 +43,8 @@ pub(super) fn prepare_replay(head: &mut RequestHead, backend: &Backend) {
 /// Removes hop-by-hop and Pico's internal headers, but keeps `TE: trailers`.
 #[inline]
 fn strip_internal_headers(fields: &mut Fields, upgrade: bool) {
-    let trailers = rules::keeps_trailers(fields);
-    rules::strip_fields(fields, upgrade, rules::is_pico_header);
+    let trailers = rules::has_te_trailers(fields);
+    rules::strip_hop_by_hop_with(fields, upgrade, rules::is_pico_header);
     if trailers {
         rules::accept_trailers(fields);
     }

@@ -54,7 +54,7 @@ impl HostRewrite {
             own.then(|| [service, rewrite.service_host.as_bytes(), rest].concat())
         };
         let is_origin = fields.get("origin").is_none_or(|origin| own(origin).is_some());
-        fields.rewrite(|name, value| {
+        fields.rewrite_values(|name, value| {
             let holds_url = is(name, b"origin") || is(name, b"referer") || is(name, b"destination");
             if is(name, b"if") {
                 Some(rewrite_bracketed_urls(value, own))
@@ -69,7 +69,7 @@ impl HostRewrite {
     /// Translates response headers that refer to the service's own origin back to the origin that
     /// the client requested.
     pub(super) fn response(&self, head: &mut ResponseHead) {
-        head.fields.rewrite(|name, value| {
+        head.fields.rewrite_values(|name, value| {
             if is(name, b"set-cookie") {
                 self.rewrite_cookie_domain(value)
             } else if is(name, b"link") {

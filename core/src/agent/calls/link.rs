@@ -5,7 +5,7 @@ use crate::access::private_link::PrivateLink;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::unix_time::UnixTime;
-use crate::protocols::head::{Fields, RequestHead, text};
+use crate::protocols::head::{Fields, RequestHead, to_string_lossy};
 use crate::protocols::http1::rules;
 use crate::proxy::error_page::{ErrorPage, is_cross_site_frame, is_navigation};
 use crate::proxy::local_response;
@@ -28,7 +28,8 @@ pub fn take_secrets(link: &PrivateLink, head: &mut RequestHead) -> PresentedSecr
     // A sibling host can add a cookie with the plain name, which must not lock the client out.
     let has_cookie =
         pairs.map(split_pair).any(|(key, value)| key == name.as_bytes() && link.has_cookie(value));
-    head.fields.rewrite(|name, list| rules::is(name, b"cookie").then(|| other_cookies(list))?);
+    head.fields
+        .rewrite_values(|name, list| rules::is(name, b"cookie").then(|| other_cookies(list))?);
     // An error page at the link's address can load resources, or have links.
     let is_link = |url: &[u8]| memchr::memmem::find(url, PrivateLink::PATH.as_bytes()).is_some();
     head.fields.retain(|name, value| {
@@ -154,7 +155,7 @@ fn redirect(link: &PrivateLink, request: &Fields, seconds: u64) -> Denial {
 /// Creates a 403 response. The agent renders the page itself and omits `x-pico-error`, because a
 /// node would replace the response with a page about tokens.
 fn forbidden_response(request: &Fields, DenialText { title, page, error }: DenialText) -> Denial {
-    let id = request.get("x-request-id").map(text).unwrap_or_default();
+    let id = request.get("x-request-id").map(to_string_lossy).unwrap_or_default();
     let reply = if is_navigation(request) {
         let codes = Reason::Forbidden.codes();
         let html = ErrorPage::default().render([&codes.status, &codes.code, &title, &page, &id]);

@@ -296,7 +296,7 @@ impl Calls {
             return io.timers.forget(Timer::Replay(id));
         }
         match reason.filter(|_| call.response < ResponseProgress::Ended) {
-            Some(reason) if call.is_resumable && ResumeReason::Moved.matches(reason) => {
+            Some(reason) if call.is_resumable && ResumeReason::MovedToNewCall.matches(reason) => {
                 self.outcomes.completed += 1;
             }
             Some(reason) => self.outcomes.failed.add(reason, 1),

@@ -46,7 +46,7 @@ impl PrefixRewrite {
 
     /// Adds the prefix to redirects and to the paths of cookies.
     pub(super) fn response(&self, head: &mut ResponseHead) {
-        head.fields.rewrite(|name, value| {
+        head.fields.rewrite_values(|name, value| {
             if is(name, b"set-cookie") {
                 self.rewrite_cookie_path(value)
             } else {

@@ -56,7 +56,7 @@ impl CallContext<'_> {
         }
         // The response for a resumable connection is the agent's own, and contains the ticket.
         if !call.is_resumable {
-            rules::strip_fields(
+            rules::strip_hop_by_hop_with(
                 &mut head.fields,
                 rules::upgrades(head.status),
                 rules::is_pico_header,
@@ -190,7 +190,7 @@ impl CallContext<'_> {
         let Some(call) = self.calls.get_mut(id) else { return };
         let (Some(conn), stream) = (call.tunnel, call.stream) else { return };
         let aborted =
-            |uplinks: &Uplinks| Some(uplinks.tunnel(conn)?.rpc().aborted_oversized(stream));
+            |uplinks: &Uplinks| Some(uplinks.tunnel(conn)?.rpc().was_aborted_as_oversized(stream));
         if aborted(self.uplinks) != Some(false) {
             return;
         }

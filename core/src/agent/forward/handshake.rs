@@ -11,7 +11,9 @@ use crate::basics::time::Instant;
 use crate::interface::host::Event;
 use crate::protocols::head::Fields;
 use crate::protocols::resume::ResumeReason;
-use crate::protocols::resume::handshake::{DurationHeader, Grant, PATH_SUFFIX, Request, Ticket};
+use crate::protocols::resume::handshake::{
+    DurationHeaderName, Grant, PATH_SUFFIX, Request, Ticket,
+};
 use crate::protocols::tcp::{self, Stream};
 use crate::protocols::tunnel::{ClientHandshake, HandshakeEvent, Refusal};
 use crate::protocols::ws;
@@ -52,12 +54,13 @@ impl Handshake {
         let (options, now, number) = (&io.options, io.now(), io.handshake_count);
         let host = authority(&options.server.host, options.server.port, options.transport);
         let suffix = ticket.map_or("", |_| PATH_SUFFIX);
-        let target = format!("{}{}{}{suffix}", options.server.prefix, tcp::PATH, options.endpoint);
+        let target =
+            format!("{}{}{}{suffix}", options.server.prefix, tcp::PATH_PREFIX, options.endpoint);
         let mut fields = Fields::new();
-        fields.push(b"x-pico-endpoint", tcp::NO_ENDPOINT.as_bytes());
-        ticket.map_or(Request::New, |it| Request::Resume(it, number)).write(&mut fields);
+        fields.push(b"x-pico-endpoint", tcp::ENDPOINT_HEADER_PLACEHOLDER.as_bytes());
+        ticket.map_or(Request::New, |it| Request::Resume(it, number)).write_header(&mut fields);
         if ticket.is_some() {
-            DurationHeader::Silence.write(now.since(heard_at), &mut fields);
+            DurationHeaderName::Silence.write(now.since(heard_at), &mut fields);
         }
         if let Some(token) = &options.token {
             fields.push(b"Authorization", format!("Bearer {}", token.0).as_bytes());
@@ -104,7 +107,7 @@ impl Handshake {
         while let Some(event) = self.machine.poll(io.now()) {
             match event {
                 HandshakeEvent::Agreed(head) => {
-                    return Some(match Grant::read(&head.fields) {
+                    return Some(match Grant::from_headers(&head.fields) {
                         None if self.is_resumption => Err(Failure::Handshake(Reason::BadResponse)),
                         grant => Ok(grant),
                     });
@@ -120,7 +123,7 @@ impl Handshake {
 
     pub(super) fn open(self, io: &mut Io, grant: Option<Grant>) -> OpenWebSocket {
         io.preferred_address = Some(self.address);
-        let (input, outbox) = self.machine.into_raw();
+        let (input, outbox) = self.machine.into_buffers();
         let mut stream = Stream::new(input, outbox, Arc::clone(&io.limits));
         stream.open_websocket(io.now(), ws::Role::Client, &io.seed.fork_at("masks", self.number));
         OpenWebSocket { conn: self.conn, stream, grant, round_trip: io.now().since(self.started) }
@@ -132,12 +135,12 @@ impl Handshake {
     }
 
     fn refused(&self, refusal: &Refusal) -> Failure {
-        let code = refusal.code();
-        // The endpoint ID in the path is valid, so the node has rejected `tcp::NO_ENDPOINT`, or the
-        // path for resuming.
+        let code = refusal.error_code();
+        // The endpoint ID in the path is valid, so the node has rejected
+        // `tcp::ENDPOINT_HEADER_PLACEHOLDER`, or the path for resuming.
         if code == Reason::InvalidEndpoint.codes().code {
             Failure::Unsupported
-        } else if self.is_resumption && code == ResumeReason::Replaced.to_wire().codes().code {
+        } else if self.is_resumption && code == ResumeReason::AgentReplaced.to_wire().codes().code {
             Failure::AgentReplaced
         } else {
             Failure::Refused { status: refusal.status, body: refusal.body.to_vec() }

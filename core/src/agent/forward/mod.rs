@@ -124,8 +124,9 @@ impl Failure {
     /// Returns whether every node would refuse the same request.
     fn is_final_refusal(&self) -> bool {
         let refusal = self.refusal().filter(Refusal::is_from_node);
-        refusal
-            .is_some_and(|it| FINAL_REFUSALS.iter().any(|reason| it.code() == reason.codes().code))
+        refusal.is_some_and(|it| {
+            FINAL_REFUSALS.iter().any(|reason| it.error_code() == reason.codes().code)
+        })
     }
 
     fn refusal(&self) -> Option<Refusal> {

@@ -56,7 +56,7 @@ impl ResumableConnection {
     pub(super) fn new(
         io: &Io,
         (session, peer): (SessionId, SocketAddr),
-        Grant { ticket, timeout }: Grant,
+        Grant { ticket, suspension_timeout: timeout }: Grant,
         opened: OpenWebSocket,
     ) -> Self {
         let machine = Machine::new(io.now(), Role::Forwarder, timeout, &io.options.memory_budget);
@@ -111,7 +111,7 @@ impl ResumableConnection {
     /// Handles data from the client, or a write to it. Returns the number of bytes from the client.
     pub(super) fn relay(&mut self, now: Instant, action: Action) -> u64 {
         if let Action::Written(count) = action {
-            self.machine.written(now, count);
+            self.machine.on_written(now, count);
         }
         let Action::Data { bytes, end } = action else { return 0 };
         let count = to_u64(bytes.len());
@@ -122,7 +122,7 @@ impl ResumableConnection {
     /// Resets the connection. The client's own reset follows its data, even across a suspension.
     pub(super) fn abort(&mut self, io: &mut Io, failure: &Failure) {
         if *failure == Failure::Canceled {
-            return self.machine.reset(io.now(), &io.limits);
+            return self.machine.on_local_reset(io.now(), &io.limits);
         }
         let is_by_service = *failure == Failure::Reset(Reason::ServiceReset);
         self.close(io, Some(if is_by_service { Reason::ServiceReset } else { Reason::Canceled }));
@@ -158,7 +158,7 @@ impl ResumableConnection {
                 Some(resume::Action::Read(count)) => return Some(Ok(Action::Written(count))),
                 Some(resume::Action::Closed(CloseReason::Complete)) => self.close(io, None),
                 Some(resume::Action::Closed(CloseReason::Reset(reason))) => {
-                    let reason = if ResumeReason::Idle.matches(reason) {
+                    let reason = if ResumeReason::IdleTimeout.matches(reason) {
                         Reason::IdleTimeout
                     } else {
                         reason
@@ -241,10 +241,10 @@ impl ResumableConnection {
                 stream.add_credit(io.now(), bytes.len());
                 self.machine.receive(io.now(), bytes, end);
             }
-            Action::Written(count) => self.machine.credit(count),
+            Action::Written(count) => self.machine.add_credit(count),
             Action::Reset(reason) => {
-                self.machine.detach(io.now(), reason);
-                if !resume::is_final(reason) {
+                self.machine.detach_call(io.now(), reason);
+                if !resume::is_final_reset(reason) {
                     self.suspend(io, Failure::Reset(reason));
                 }
             }
@@ -259,7 +259,7 @@ impl ResumableConnection {
                 self.stage = Stage::Running;
                 self.drop_socket(io);
                 self.machine.on_round_trip(io.now(), opened.round_trip);
-                self.machine.attach(io.now());
+                self.machine.attach_call(io.now());
                 self.attach_socket(io, opened);
                 Ok(())
             }
@@ -305,7 +305,7 @@ impl ResumableConnection {
 
     /// Reports the start or end of a suspension, and plans the next attempt.
     fn schedule(&mut self, io: &mut Io) {
-        if self.machine.needs_call()
+        if self.machine.needs_new_call()
             && self.dialer.is_idle()
             && matches!(self.stage, Stage::Running)
         {
@@ -341,7 +341,7 @@ impl ResumableConnection {
     fn attach_socket(&mut self, io: &Io, OpenWebSocket { conn, mut stream, .. }: OpenWebSocket) {
         stream.add_credit(io.now(), io.limits.window_bytes);
         // The second window lets a full read leave in one record.
-        self.machine.credit(io.limits.window_bytes.saturating_mul(2));
+        self.machine.add_credit(io.limits.window_bytes.saturating_mul(2));
         self.socket = Some((conn, stream));
     }
 

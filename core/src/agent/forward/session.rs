@@ -218,7 +218,7 @@ impl Session {
             Server::Open(opened.conn, Box::new(opened.stream))
         };
         if let Some((_, client)) = &mut self.client {
-            client.open(now);
+            client.open_raw(now);
             client.add_credit(now, window);
         }
         io.reports.push_back(Report::Opened(self.outcome.peer));

@@ -4,7 +4,7 @@ use crate::agent::options::ProxyProtocol;
 use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
 use crate::interface::host::Event;
-use crate::protocols::proxy_protocol::{encode_local, encode_v1};
+use crate::protocols::proxy_protocol::{encode_v1, encode_v2_local};
 use bytes::Buf as _;
 
 /// Sends the PROXY header, if any, and reads until the service closes the connection. Closing with
@@ -22,7 +22,7 @@ impl BannerReader {
         match header {
             // Not every service accepts `PROXY UNKNOWN`.
             Some(ProxyProtocol::V1) => outbox.put(&encode_v1(service, service)),
-            Some(ProxyProtocol::V2) => outbox.put(&encode_local()),
+            Some(ProxyProtocol::V2) => outbox.put(&encode_v2_local()),
             None => {}
         }
         Self { outbox, capacity: GREETING_MAX_BYTES }

@@ -106,7 +106,7 @@ impl Http1 {
     pub(super) fn has_sent(&self, conn: ConnId) -> bool {
         self.conns
             .get(conn)
-            .is_some_and(|local| local.is_established_and(client::Machine::has_sent))
+            .is_some_and(|local| local.is_established_and(client::Machine::has_sent_request_bytes))
     }
 
     /// Prevents the reuse of a connection, and closes it if it is idle.
@@ -216,7 +216,7 @@ impl Http1 {
         // Treat a TCP reset as coming from the service only on a plaintext connection. TLS does not
         // authenticate resets, so an attacker could forge one.
         if fault == Fault::Reset && cx.io.is_plain(conn) {
-            http.end_rejection_on_reset();
+            http.complete_rejection_on_reset();
         }
         self.handle_actions(cx, conn);
         self.record_service_close(cx, conn);
@@ -312,7 +312,7 @@ impl Http1 {
                 id,
                 reason,
                 local.reused_at.is_some(),
-                local.is_established_and(client::Machine::has_sent),
+                local.is_established_and(client::Machine::has_sent_request_bytes),
             )
         {
             self.connect(cx, id);

@@ -39,7 +39,7 @@ impl Session {
         (listener, client): (ListenerKey, SocketAddr),
         budget: &MemoryBudget,
     ) -> Self {
-        let machine = Machine::new(now, Role::Agent, grant.timeout, budget);
+        let machine = Machine::new(now, Role::Agent, grant.suspension_timeout, budget);
         Self {
             machine,
             grant,
@@ -57,7 +57,7 @@ impl Session {
         let is_latest = attempt > self.attempt;
         if is_latest {
             (self.attempt, self.uncredited_bytes) = (attempt, 0);
-            self.machine.attach(now);
+            self.machine.attach_call(now);
         }
         is_latest
     }
@@ -65,14 +65,14 @@ impl Session {
     /// Responds to the call that carries the connection from now on.
     pub(super) fn accept(&mut self, cx: &mut CallContext<'_>, id: CallId) {
         if cx.is_stopping(id) {
-            self.machine.pin();
+            self.machine.pin_to_call();
         }
         let Some(call) = cx.calls.get_mut(id) else { return };
         call.is_resumable = true;
-        self.machine.credit(call.request.credit());
+        self.machine.add_credit(call.request.credit());
         call.request.accept_upgrade(|event| self.on_call_event(cx.io.now(), event));
-        let mut head = tcp::call::response(tcp::call::TransportProtocol::Tcp);
-        self.grant.write(&mut head.fields);
+        let mut head = tcp::call::build_response(tcp::call::TransportProtocol::Tcp);
+        self.grant.write_header(&mut head.fields);
         cx.response(id, head, false);
     }
 
@@ -83,8 +83,8 @@ impl Session {
                 self.has_call_ended = end;
                 self.machine.receive(now, bytes, end);
             }
-            StreamEvent::Credit(count) => self.machine.credit(count),
-            StreamEvent::Reset(reset) => self.machine.detach(now, reset.reason),
+            StreamEvent::Credit(count) => self.machine.add_credit(count),
+            StreamEvent::Reset(reset) => self.machine.detach_call(now, reset.reason),
             StreamEvent::Request { .. }
             | StreamEvent::Response { .. }
             | StreamEvent::Trailers(_) => {
@@ -105,8 +105,8 @@ impl Session {
                 cx.calls.count_payload(call, 0, bytes.len());
                 self.machine.send(io.now(), bytes, end);
             }
-            tcp::Action::Written(count) => self.machine.written(io.now(), count),
-            tcp::Action::Reset(_) => self.machine.reset(io.now(), &io.limits),
+            tcp::Action::Written(count) => self.machine.on_written(io.now(), count),
+            tcp::Action::Reset(_) => self.machine.on_local_reset(io.now(), &io.limits),
             tcp::Action::Finish | tcp::Action::Closed => {
                 debug_assert!(false, "the caller handles these");
             }
@@ -167,9 +167,11 @@ impl Session {
                 _ = cx.forward_data(id, BytesMut::new(), true);
             }
             CloseReason::Reset(Reason::ServiceReset) => cx.on_service_reset(id),
-            CloseReason::Reset(reason) if resume::is_final(reason) => cx.reset(id, reason, true),
+            CloseReason::Reset(reason) if resume::is_final_reset(reason) => {
+                cx.reset(id, reason, true);
+            }
             CloseReason::Complete | CloseReason::Reset(_) | CloseReason::Expired => {
-                cx.reset(id, ResumeReason::Gone.to_wire(), true);
+                cx.reset(id, ResumeReason::ConnectionGone.to_wire(), true);
             }
         }
     }

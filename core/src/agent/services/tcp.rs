@@ -75,13 +75,13 @@ impl Tcp {
             return cx.reset(id, Reason::Draining, false);
         }
         if let Some(Request::Resume(ticket, attempt)) =
-            call.request.head().and_then(|head| Request::read(&head.fields))
+            call.request.head().and_then(|head| Request::from_headers(&head.fields))
         {
             let listener = call.route.listener;
             return self.resume(cx, (id, listener), ticket, attempt);
         }
         if let Some(head) = call.request.head().filter(|_| !self.disconnected.is_empty()) {
-            self.shorten_disconnected_timeouts(cx.io, tcp::call::addresses(head).source.ip());
+            self.shorten_disconnected_timeouts(cx.io, tcp::call::parse_addresses(head).source.ip());
         }
         let (next, route) = (call.route.resolve(cx.io, id, call.request.peer()), call.route);
         self.dial(cx, id, route, next);
@@ -118,18 +118,18 @@ impl Tcp {
             Some((conn, call, session.as_mut().filter(|it| it.listener == listener)?))
         });
         let Some((conn, current, session)) = found else {
-            return cx.reset(id, ResumeReason::Gone.to_wire(), false);
+            return cx.reset(id, ResumeReason::ConnectionGone.to_wire(), false);
         };
         if !session.resume(cx.io.now(), attempt) {
-            return cx.reset(id, ResumeReason::Moved.to_wire(), false);
+            return cx.reset(id, ResumeReason::MovedToNewCall.to_wire(), false);
         }
         self.disconnected.remove(&conn);
         cx.io.mark_dirty(conn);
         if !cx.admit_tcp(id) {
-            return session.machine.detach(cx.io.now(), Reason::Forbidden);
+            return session.machine.detach_call(cx.io.now(), Reason::Forbidden);
         }
         if let Some(old) = current.replace(id) {
-            let reset = Reset { reason: ResumeReason::Moved.to_wire(), started: true };
+            let reset = Reset { reason: ResumeReason::MovedToNewCall.to_wire(), started: true };
             cx.send(old, StreamEvent::Reset(reset));
             cx.finish(old, None);
         }
@@ -152,7 +152,7 @@ impl Tcp {
     pub(super) fn disable_resumption(&mut self, io: &mut Io, listener: Option<ListenerKey>) {
         for conn in self.resumable(listener).collect::<Vec<_>>() {
             if let Some(session) = self.conns.get_mut(conn).and_then(|it| it.session.as_mut()) {
-                session.machine.pin();
+                session.machine.pin_to_call();
                 io.mark_dirty(conn);
             }
         }
@@ -166,7 +166,7 @@ impl Tcp {
     ) {
         for conn in self.resumable(listener).collect::<Vec<_>>() {
             if let Some(session) = self.conns.get_mut(conn).and_then(|it| it.session.as_mut()) {
-                session.machine.detach(cx.io.now(), ResumeReason::Gone.to_wire());
+                session.machine.detach_call(cx.io.now(), ResumeReason::ConnectionGone.to_wire());
             }
             self.poll(cx, conn);
         }
@@ -250,7 +250,7 @@ impl Tcp {
         match self.conns.get_mut(conn).map(|local| &mut **local) {
             Some(Conn { session: Some(session), .. }) => {
                 if let StreamEvent::Reset(reset) = &event
-                    && ResumeReason::Departed.matches(reset.reason)
+                    && ResumeReason::PeerDisconnected.matches(reset.reason)
                     && !session.machine.is_suspended()
                 {
                     self.disconnected.insert(conn, session.client.ip());
@@ -344,9 +344,10 @@ impl Conn {
         budget: &MemoryBudget,
     ) -> Option<Digest> {
         let call = cx.calls.get_mut(self.call?)?;
-        let head = call.request.head().filter(|head| Request::read(&head.fields).is_some())?;
-        let (listener, client) = (call.route.listener, tcp::call::addresses(head).source);
-        let grant = Grant { ticket: cx.issue_ticket(listener), timeout };
+        let head =
+            call.request.head().filter(|head| Request::from_headers(&head.fields).is_some())?;
+        let (listener, client) = (call.route.listener, tcp::call::parse_addresses(head).source);
+        let grant = Grant { ticket: cx.issue_ticket(listener), suspension_timeout: timeout };
         self.session = Some(Box::new(Session::new(cx.io.now(), grant, (listener, client), budget)));
         Some(grant.ticket.secret.digest())
     }
@@ -365,7 +366,7 @@ impl Conn {
         call.route.path = ServiceConnState::Open { conn, stream: 0 };
         let mut outbox = Outbox::new();
         if let Some((version, head)) = version.zip(call.request.head()) {
-            let Addresses { source, destination } = tcp::call::addresses(head);
+            let Addresses { source, destination } = tcp::call::parse_addresses(head);
             outbox.put(&match version {
                 ProxyProtocol::V1 => encode_v1(source, destination),
                 ProxyProtocol::V2 => encode_v2(source, destination),
@@ -374,7 +375,7 @@ impl Conn {
         let now = cx.io.now();
         let stream =
             self.stream.insert(Stream::new(BytesMut::new(), outbox, Arc::clone(&cx.io.limits)));
-        stream.open(now);
+        stream.open_raw(now);
         self.deadline = None;
         cx.io.mark_dirty(conn);
         if let Some(session) = &mut self.session {
@@ -382,7 +383,7 @@ impl Conn {
         }
         stream.add_credit(now, call.request.credit());
         call.request.accept_upgrade(|event| send(stream, now, event));
-        cx.response(id, tcp::call::response(self.transport), false);
+        cx.response(id, tcp::call::build_response(self.transport), false);
     }
 }
 

@@ -8,7 +8,7 @@ use crate::basics::id::{ConnId, InstanceId};
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::interface::event::ListenerAccess;
-use crate::protocols::protection::{AccessReport, NODES_MAX, Protection, Restriction};
+use crate::protocols::protection::{AccessReport, Protection, REPORTED_NODES_MAX, Restriction};
 
 /// What the agent knows about who can reach one listener.
 #[derive(Default, Debug)]
@@ -77,7 +77,7 @@ impl AccessView {
         for node in self.tunnels.extract_if(.., |it| it.conn == conn).filter_map(|it| it.node) {
             self.former_nodes.insert(0, node);
         }
-        self.former_nodes.truncate(NODES_MAX);
+        self.former_nodes.truncate(REPORTED_NODES_MAX);
     }
 
     pub(super) fn receive(&mut self, conn: ConnId, report: AccessReport) {

@@ -276,7 +276,7 @@ impl Tunnels {
         mut more: Fields,
     ) {
         let RegistrationGroup { endpoint, tcp, outage, access, .. } = self.groups.at(at.listener);
-        access.protection(self.prefer_protected_agents).write(&mut more);
+        access.protection(self.prefer_protected_agents).write_header(&mut more);
         if self.report_access {
             more.push(ACCESS_REPORTS_HEADER.as_bytes(), b"1");
         }
@@ -406,7 +406,7 @@ impl Tunnels {
         refusal: &Refusal,
         token: usize,
     ) {
-        let (status, mut code) = (refusal.status, refusal.code());
+        let (status, mut code) = (refusal.status, refusal.error_code());
         // A rejection is permanent only if it comes from a Pico node. One from a proxy in front of
         // the node may be transient.
         let lasts = Refusal::is_permanent(status) && refusal.is_from_node();
@@ -428,7 +428,7 @@ impl Tunnels {
                     DisconnectReason::Reason(Reason::NotImplemented).into(),
                 );
             }
-            code = tcp::UNSUPPORTED.into();
+            code = tcp::UNSUPPORTED_ERROR_CODE.into();
         }
         // If the token can be replaced, a later token may be accepted or grant more endpoints.
         let by_token = self.can_refresh_token && matches!(status, 401 | 403);

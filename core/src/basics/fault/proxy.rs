@@ -8,7 +8,7 @@ use thiserror::Error;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Error)]
 pub enum ProxyError {
     /// The proxy responded with this status code.
-    #[error("the proxy responded with status {0}{hint}", hint = hint(*.0))]
+    #[error("the proxy responded with status {0}{hint}", hint = status_hint(*.0))]
     Status(u16),
     /// The proxy requires authentication, or rejected the credentials (status 407).
     #[error("{}", unauthorized_message(*.offered, *.shown))]
@@ -38,20 +38,20 @@ impl ProxyError {
 
 /// The set of recognized authentication schemes that a proxy offers.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Debug)]
-pub struct AuthSchemes([bool; NAMES.len()]);
+pub struct AuthSchemes([bool; AUTH_SCHEME_NAMES.len()]);
 
-const NAMES: [&str; 6] = ["Basic", "Bearer", "Digest", "Kerberos", "Negotiate", "NTLM"];
+const AUTH_SCHEME_NAMES: [&str; 6] = ["Basic", "Bearer", "Digest", "Kerberos", "Negotiate", "NTLM"];
 
 impl AuthSchemes {
     /// Adds the scheme `name` (case-insensitive). Unrecognized schemes are ignored.
     pub fn add(&mut self, name: &[u8]) {
-        for (known, offered) in NAMES.iter().zip(&mut self.0) {
+        for (known, offered) in AUTH_SCHEME_NAMES.iter().zip(&mut self.0) {
             *offered |= known.as_bytes().eq_ignore_ascii_case(name);
         }
     }
 
     fn names(self) -> Vec<&'static str> {
-        NAMES
+        AUTH_SCHEME_NAMES
             .into_iter()
             .zip(self.0)
             .filter(|(_, offered)| *offered)
@@ -78,7 +78,7 @@ const fn plaintext_proxy_hint(why: TlsError) -> &'static str {
 }
 
 /// Returns the usual cause of a proxy's error status.
-const fn hint(status: u16) -> &'static str {
+const fn status_hint(status: u16) -> &'static str {
     match status {
         401 => ": it requires different credentials",
         403 => ": it does not allow connections to this server or port",

@@ -237,22 +237,27 @@ impl Store {
                 let new = decode(value).and_then(|it| Certificate::new(crypto, name, it).ok());
                 let by_ca = self.certificates.entry(name.into()).or_default();
                 let is_changed = by_ca.get(ca) != new.as_ref();
-                by_ca.set(ca.into(), new);
+                by_ca.insert_or_remove(ca.into(), new);
                 return is_changed;
             }
             // Challenges are answered for every CA.
-            "claim" => _ = self.claims.set(name.into(), decode(value).map(|claim| (claim, now))),
-            "acknowledged" => _ = self.acknowledgments.set(name.into(), decode(value)),
+            "claim" => {
+                _ = self
+                    .claims
+                    .insert_or_remove(name.into(), decode(value).map(|claim| (claim, now)));
+            }
+            "acknowledged" => _ = self.acknowledgments.insert_or_remove(name.into(), decode(value)),
             _ if ca != self.ca => {}
-            "account" => _ = self.accounts.set(name.into(), decode(value)),
+            "account" => _ = self.accounts.insert_or_remove(name.into(), decode(value)),
             "budget" => self.budget = decode(value).unwrap_or_default(),
             "attempts" => {
-                self.attempts.set(name.into(), decode(value));
+                self.attempts.insert_or_remove(name.into(), decode(value));
                 let order = self.attempts.get(name).and_then(|it| it.order.as_ref());
-                self.challenges.set(name.into(), order.and_then(|it| it.challenge.clone()));
+                self.challenges
+                    .insert_or_remove(name.into(), order.and_then(|it| it.challenge.clone()));
             }
-            "request" => _ = self.requests.set(name.into(), decode(value)),
-            "renewal" => _ = self.renewals.set(name.into(), decode(value)),
+            "request" => _ = self.requests.insert_or_remove(name.into(), decode(value)),
+            "renewal" => _ = self.renewals.insert_or_remove(name.into(), decode(value)),
             _ => {}
         }
         false

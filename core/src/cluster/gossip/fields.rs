@@ -102,12 +102,12 @@ pub(super) fn read_member(from: &mut Cursor<'_>) -> Result<Member, Malformed> {
         state: state(from)?,
         addr: address(from)?,
         versions: (from.read_u8()?, from.read_u8()?),
-        id: NodeId::parse(from.text()?)?,
+        id: NodeId::parse(from.read_length_prefixed()?)?,
         notes: Vec::new(),
     };
     while !from.is_empty() {
         let key = from.read_u8()?;
-        let value = core::str::from_utf8(from.text()?).map_err(|_| Malformed)?;
+        let value = core::str::from_utf8(from.read_length_prefixed()?).map_err(|_| Malformed)?;
         if member.notes.len() == METADATA_MAX || value.len() > METADATA_BYTES_MAX {
             return Err(Malformed);
         }
@@ -120,7 +120,7 @@ pub(super) fn read_ops(from: &mut Cursor<'_>) -> Result<Vec<Op>, Malformed> {
     let mut ops = Vec::new();
     while !from.is_empty() {
         let weight = from.read_u8()?;
-        ops.push(Op { weight, endpoint: endpoint(from.text()?)? });
+        ops.push(Op { weight, endpoint: endpoint(from.read_length_prefixed()?)? });
     }
     Ok(ops)
 }

@@ -192,7 +192,7 @@ pub fn open(bytes: &[u8]) -> Result<(Envelope<'_>, Messages<'_>), Malformed> {
     if cursor.read_u8()? != VERSION {
         return Err(Malformed);
     }
-    let cluster = core::str::from_utf8(cursor.text()?).map_err(|_| Malformed)?;
+    let cluster = core::str::from_utf8(cursor.read_length_prefixed()?).map_err(|_| Malformed)?;
     if cluster.is_empty() || cluster.len() > CLUSTER_MAX {
         return Err(Malformed);
     }
@@ -247,13 +247,13 @@ impl Messages<'_> {
     pub(super) fn clock(&self) -> Option<(u64, UnixTime)> {
         let Self(mut cursor) = self.clone();
         cursor.read_u8().ok().filter(|kind| *kind == CLOCK_MESSAGE_TYPE)?;
-        let mut payload = Cursor::new(cursor.text().ok()?);
+        let mut payload = Cursor::new(cursor.read_length_prefixed().ok()?);
         Some((payload.read_varint().ok()?, UnixTime::from_unix(payload.read_varint().ok()?)))
     }
 
     fn decode_next(&mut self) -> Result<Option<Message>, Malformed> {
         let kind = self.0.read_u8()?;
-        let mut payload = Cursor::new(self.0.text()?);
+        let mut payload = Cursor::new(self.0.read_length_prefixed()?);
         let message = Message::read(kind, &mut payload)?;
         if message.is_some() {
             payload.finish()?;
@@ -380,7 +380,7 @@ impl Message {
             12 => Self::Behind { boot: instance_id(from)?, head: read_counter(from)? },
             13 => {
                 let instance = instance_id(from)?;
-                let name = from.text()?;
+                let name = from.read_length_prefixed()?;
                 let after = (!name.is_empty()).then(|| endpoint(name)).transpose()?;
                 Self::PageWant { boot: instance, after }
             }

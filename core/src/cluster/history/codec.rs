@@ -76,12 +76,12 @@ impl<'a> Reader<'a> {
     }
 
     pub(super) fn text(&mut self) -> Option<String> {
-        let bytes = self.0.text().ok().filter(|bytes| bytes.len() <= TEXT_MAX)?;
+        let bytes = self.0.read_length_prefixed().ok().filter(|bytes| bytes.len() <= TEXT_MAX)?;
         core::str::from_utf8(bytes).ok().map(String::from)
     }
 
     pub(super) fn address(&mut self) -> Option<IpAddr> {
-        let bytes = self.0.text().ok()?;
+        let bytes = self.0.read_length_prefixed().ok()?;
         let v6 = || <[u8; 16]>::try_from(bytes).map(IpAddr::from);
         <[u8; 4]>::try_from(bytes).map(IpAddr::from).or_else(|_| v6()).ok()
     }

@@ -21,7 +21,7 @@ impl PortIndex {
     pub(super) fn apply(&mut self, record: &Record, registry: &mut Registry) {
         if let Some(node) = record.key_text().strip_prefix('~') {
             let failures = record.value.as_ref().and_then(|it| serde_json::from_slice(it).ok());
-            self.failures.set(node.into(), failures);
+            self.failures.insert_or_remove(node.into(), failures);
             return;
         }
         let number = record.key_text().parse().ok().filter(|it| key(*it) == record.key_text());

@@ -108,8 +108,9 @@ impl Record {
     fn decode(from: &mut Cursor<'_>) -> Result<Self, Malformed> {
         let kind = Kind::new(from.read_u8()?).ok_or(Malformed)?;
         let (key, version, expires) =
-            (from.text()?.into(), from.read_varint()?, from.read_varint()?);
-        let value = if from.read_bool()? { Some(from.text()?.into()) } else { None };
+            (from.read_length_prefixed()?.into(), from.read_varint()?, from.read_varint()?);
+        let value =
+            if from.read_bool()? { Some(from.read_length_prefixed()?.into()) } else { None };
         let record = Self { kind, key, version, expires: UnixTime::from_unix(expires), value };
         let valid = record.has_valid_size()
             && version < VERSION_LIMIT

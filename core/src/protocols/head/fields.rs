@@ -12,14 +12,14 @@ use core::slice::Iter;
 #[derive(Clone, Default)]
 #[doc(alias = "Headers")]
 pub struct Fields {
-    shared: Arc<Shared>,
+    shared: Arc<FieldStorage>,
     /// A Bloom filter of the field names: the union of every field's [`Line::bloom_bit`]. Most
     /// lookups are for absent fields, which the filter detects without a scan.
     bloom_filter: u64,
 }
 
 #[derive(Clone, Default)]
-struct Shared {
+struct FieldStorage {
     text: Vec<u8>,
     lines: Vec<Line>,
     /// The offset in `text` at which the fields' RPC encoding starts, if the fields were decoded
@@ -58,16 +58,16 @@ impl Fields {
 
     /// Creates a field list from a buffer and the locations of the fields in it.
     pub(crate) fn from_text(text: Vec<u8>, lines: Vec<Line>) -> Self {
-        Self::from_block(text, lines, None)
+        Self::from_rpc_block(text, lines, None)
     }
 
     /// Like [`from_text`](Self::from_text), but the buffer is a header block of the RPC protocol.
     /// `start` is the offset of the first field in that block.
     #[inline]
-    pub(crate) fn from_block(text: Vec<u8>, lines: Vec<Line>, start: Option<usize>) -> Self {
+    pub(crate) fn from_rpc_block(text: Vec<u8>, lines: Vec<Line>, start: Option<usize>) -> Self {
         let bloom_filter = lines.iter().fold(0, |all, line| all | line.bloom_bit());
         Self {
-            shared: Arc::new(Shared { text, lines, rpc_block_offset: start.map(offset) }),
+            shared: Arc::new(FieldStorage { text, lines, rpc_block_offset: start.map(offset) }),
             bloom_filter,
         }
     }
@@ -88,7 +88,7 @@ impl Fields {
     }
 
     fn push_known(&mut self, known_name: KnownName, name: &[u8], value: &[&[u8]]) {
-        let Shared { text, lines, rpc_block_offset } = Arc::make_mut(&mut self.shared);
+        let FieldStorage { text, lines, rpc_block_offset } = Arc::make_mut(&mut self.shared);
         *rpc_block_offset = None;
         let name =
             if known_name.code().is_some() { Span::default() } else { Span::append(text, name) };
@@ -103,27 +103,28 @@ impl Fields {
 
     /// Appends a field whose value is already in the buffer.
     #[inline(always)]
-    pub(crate) fn push_at(&mut self, name: &[u8], value: Span) {
+    pub(crate) fn push_with_value_span(&mut self, name: &[u8], value: Span) {
         let known_name = KnownName::lookup(name);
-        let name = if known_name.code().is_some() { Span::default() } else { self.append(name) };
-        self.add(Line { known_name, name, value });
+        let name =
+            if known_name.code().is_some() { Span::default() } else { self.append_to_buffer(name) };
+        self.push_line(Line { known_name, name, value });
     }
 
     /// Inserts a field at the front. Has the same requirements as [`push`](Self::push).
     pub(crate) fn push_front(&mut self, name: &[u8], value: &[u8]) {
         self.push(name, value);
-        self.last_to_front();
+        self.move_last_to_front();
     }
 
     /// Moves the last field to the front.
-    pub(crate) fn last_to_front(&mut self) {
+    pub(crate) fn move_last_to_front(&mut self) {
         self.make_mut().lines.rotate_right(1);
     }
 
     /// Calls `change` with each field's name and value, and replaces the value if it returns
     /// `Some`.
-    pub(crate) fn rewrite(&mut self, change: impl Fn(&[u8], &[u8]) -> Option<Vec<u8>>) {
-        let Shared { text, lines, .. } = self.make_mut();
+    pub(crate) fn rewrite_values(&mut self, change: impl Fn(&[u8], &[u8]) -> Option<Vec<u8>>) {
+        let FieldStorage { text, lines, .. } = self.make_mut();
         for line in lines {
             if let Some(new) = change(line.name(text), slice(text, line.value)) {
                 line.value = Span::append(text, &new);
@@ -133,7 +134,7 @@ impl Fields {
 
     /// Changes lowercase names to their conventional spelling in HTTP/1, such as `Content-Type`.
     pub(crate) fn capitalize_names(&mut self) {
-        let Shared { text, lines, .. } = self.make_mut();
+        let FieldStorage { text, lines, .. } = self.make_mut();
         for line in lines {
             if let Some(known) = line.known_name.capitalized() {
                 line.known_name = known;
@@ -144,7 +145,7 @@ impl Fields {
     }
 
     /// Appends a field whose name and value are already in the buffer.
-    pub(crate) fn add(&mut self, line: Line) {
+    pub(crate) fn push_line(&mut self, line: Line) {
         self.bloom_filter |= line.bloom_bit();
         self.make_mut().lines.push(line);
     }
@@ -166,15 +167,15 @@ impl Fields {
 
     /// Estimates the total length of the fields and the message's start line in constant time,
     /// unlike [`size`](Self::size), which visits every field.
-    pub(crate) fn text_len(&self) -> usize {
-        self.shared.text.len() + self.len() * NAME_BYTES
+    pub(crate) fn estimated_text_len(&self) -> usize {
+        self.shared.text.len() + self.len() * TYPICAL_NAME_BYTES
     }
 
     /// Returns the RPC header block that the fields were decoded from, so that it can be forwarded
     /// without encoding it again. Returns `None` if there is no such block, or if a field was
     /// changed or moved.
-    pub(crate) fn as_block(&self) -> Option<&[u8]> {
-        let Shared { lines, rpc_block_offset, .. } = &*self.shared;
+    pub(crate) fn as_rpc_block(&self) -> Option<&[u8]> {
+        let FieldStorage { lines, rpc_block_offset, .. } = &*self.shared;
         Some(self.bytes_at(Span { start: (*rpc_block_offset)?, end: lines.last()?.value.end }))
     }
 
@@ -206,7 +207,7 @@ impl Fields {
     /// Iterates over the values of all fields called `name`.
     #[inline(always)]
     pub fn all(&self, name: &str) -> impl Iterator<Item = &[u8]> {
-        self.lines_of(name).map(|line| self.bytes_at(line.value))
+        self.lines_named(name).map(|line| self.bytes_at(line.value))
     }
 
     /// Iterates over all fields, yielding each field's name and its location in the buffer.
@@ -217,12 +218,12 @@ impl Fields {
     /// Returns the location in the buffer of the first field called `name`. The location remains
     /// valid after the field is removed.
     #[inline(always)]
-    pub(crate) fn line(&self, name: &str) -> Option<Line> {
-        self.lines_of(name).next().copied()
+    pub(crate) fn find_line(&self, name: &str) -> Option<Line> {
+        self.lines_named(name).next().copied()
     }
 
     #[inline(always)]
-    fn lines_of(&self, name: &str) -> impl Iterator<Item = &Line> {
+    fn lines_named(&self, name: &str) -> impl Iterator<Item = &Line> {
         let (name, index) = (name.as_bytes(), KnownName::lookup(name.as_bytes()).index());
         let may_be = self.bloom_filter & bloom_bit(index, name.len()) != 0;
         let mut rest = may_be.then(|| self.shared.lines.iter());
@@ -246,7 +247,7 @@ impl Fields {
 
     /// Keeps only the fields for which `keep(name, value)` returns `true`.
     pub fn retain(&mut self, mut keep: impl FnMut(&[u8], &[u8]) -> bool) {
-        let Shared { text, lines, .. } = self.make_mut();
+        let FieldStorage { text, lines, .. } = self.make_mut();
         lines.retain(|line| keep(line.name(text), slice(text, line.value)));
     }
 
@@ -254,14 +255,14 @@ impl Fields {
     /// as end-to-end are always kept, without calling `keep`.
     pub(crate) fn retain_by_name(&mut self, keep: impl Fn(&[u8]) -> bool) {
         let keep = |line: &Line, text: &[u8]| line.is_end_to_end() || keep(line.name(text));
-        let Shared { text, lines, .. } = &*self.shared;
+        let FieldStorage { text, lines, .. } = &*self.shared;
         let Some(first) = lines.iter().position(|line| !keep(line, text)) else { return };
         if first + 1 == lines.len() {
             // Only the last field is removed, so the stored RPC encoding of the other fields
             // remains valid and can still be forwarded.
             Arc::make_mut(&mut self.shared).lines.pop();
         } else {
-            let Shared { text, lines, .. } = self.make_mut();
+            let FieldStorage { text, lines, .. } = self.make_mut();
             let mut is_first = true;
             let goes = |line: &mut Line| core::mem::take(&mut is_first) || !keep(line, text);
             lines.extract_if(first.., goes).for_each(drop);
@@ -272,8 +273,8 @@ impl Fields {
     /// Appends a field if there is none. Has the same requirements as [`push`](Self::push).
     pub fn set(&mut self, name: &[u8], value: &[u8]) {
         let mut found = false;
-        let value = self.append(value);
-        let Shared { text, lines, .. } = self.make_mut();
+        let value = self.append_to_buffer(value);
+        let FieldStorage { text, lines, .. } = self.make_mut();
         lines.retain_mut(|line| {
             if !line.name(text).eq_ignore_ascii_case(name) {
                 return true;
@@ -282,17 +283,17 @@ impl Fields {
             !core::mem::replace(&mut found, true)
         });
         if !found {
-            self.push_at(name, value);
+            self.push_with_value_span(name, value);
         }
     }
 
     /// Appends bytes to the buffer without adding a field, and returns their location.
-    pub(crate) fn append(&mut self, bytes: &[u8]) -> Span {
+    pub(crate) fn append_to_buffer(&mut self, bytes: &[u8]) -> Span {
         Span::append(&mut self.make_mut().text, bytes)
     }
 
     #[inline(never)]
-    fn make_mut(&mut self) -> &mut Shared {
+    fn make_mut(&mut self) -> &mut FieldStorage {
         let shared = Arc::make_mut(&mut self.shared);
         shared.rpc_block_offset = None;
         shared
@@ -358,7 +359,7 @@ impl Line {
     }
 
     /// Returns the static table code of the field's name, if it has one.
-    pub(crate) fn code(&self) -> Option<u8> {
+    pub(crate) fn static_table_code(&self) -> Option<u8> {
         self.known_name.code()
     }
 
@@ -460,7 +461,7 @@ fn bloom_bit(index: u8, len: usize) -> u64 {
 }
 
 /// The assumed length of a typical field name in bytes, for estimating the size of a field list.
-const NAME_BYTES: usize = 12;
+const TYPICAL_NAME_BYTES: usize = 12;
 
 fn offset(at: usize) -> u32 {
     u32::try_from(at).expect("message head is smaller than 4 GiB")

@@ -10,7 +10,9 @@ mod values;
 pub use fields::Fields;
 pub(crate) use fields::{Line, Span, same_name};
 pub(crate) use static_table::KnownName;
-pub(crate) use values::{address, parse_quality, quality, text, unchecked_path};
+pub(crate) use values::{
+    accept_quality, loggable_path, parse_forwarded_ip, parse_quality, to_string_lossy,
+};
 
 use crate::basics::reason::Reason;
 use core::net::Ipv6Addr;
@@ -29,7 +31,7 @@ pub struct RequestHead {
 impl RequestHead {
     /// Creates a request head. The caller must ensure that `target` contains only visible ASCII.
     pub fn new(method: Method, target: &[u8], mut fields: Fields) -> Self {
-        let target = fields.append(target);
+        let target = fields.append_to_buffer(target);
         Self { method, fields, target }
     }
 
@@ -68,7 +70,7 @@ impl RequestHead {
 
     /// Replaces the request target.
     pub fn set_target(&mut self, target: &[u8]) {
-        self.target = self.fields.append(target);
+        self.target = self.fields.append_to_buffer(target);
     }
 }
 
@@ -110,7 +112,7 @@ pub struct ResponseHead {
 impl ResponseHead {
     /// Creates a response head. The caller must ensure that `phrase` contains no CR, LF or NUL.
     pub fn new(status: StatusCode, phrase: &[u8], mut fields: Fields) -> Self {
-        let phrase = fields.append(phrase);
+        let phrase = fields.append_to_buffer(phrase);
         Self { status, fields, phrase }
     }
 
@@ -156,7 +158,7 @@ pub fn elements(list: &[u8]) -> impl Iterator<Item = &[u8]> {
     let mut rest = Some(list);
     let parts = core::iter::from_fn(move || {
         let list = rest?;
-        let Some((part, more)) = find_separator(list).and_then(|at| list.split_at_checked(at))
+        let Some((part, more)) = find_unquoted_comma(list).and_then(|at| list.split_at_checked(at))
         else {
             rest = None;
             return Some(list);
@@ -168,7 +170,7 @@ pub fn elements(list: &[u8]) -> impl Iterator<Item = &[u8]> {
 }
 
 /// Returns the position of the first comma that is outside a quoted string.
-fn find_separator(list: &[u8]) -> Option<usize> {
+fn find_unquoted_comma(list: &[u8]) -> Option<usize> {
     // Fast path: most lists have a single element.
     list.iter().find(|byte| **byte == b',')?;
     let mut quoted = false;
@@ -203,11 +205,11 @@ pub fn valid_value(value: &[u8]) -> bool {
 /// except tab.
 pub(crate) fn is_valid_phrase(phrase: &[u8]) -> bool {
     let is_clear = if phrase.len() >= 16 {
-        has_no_controls::<16>(phrase)
+        has_no_control_bytes::<16>(phrase)
     } else if phrase.len() >= 8 {
-        has_no_controls::<8>(phrase)
+        has_no_control_bytes::<8>(phrase)
     } else {
-        has_no_controls::<4>(phrase)
+        has_no_control_bytes::<4>(phrase)
     };
     is_clear || phrase.iter().all(|byte| matches!(byte, b'\t' | b' '..=b'~' | 0x80..))
 }
@@ -215,7 +217,7 @@ pub(crate) fn is_valid_phrase(phrase: &[u8]) -> bool {
 /// Returns whether `text` has at least `N` bytes and no control byte. Checks `N` bytes at a time,
 /// so that the compiler can vectorize the loop.
 #[inline]
-fn has_no_controls<const N: usize>(text: &[u8]) -> bool {
+fn has_no_control_bytes<const N: usize>(text: &[u8]) -> bool {
     let control = |byte: &u8| u8::from(byte.is_ascii_control());
     let clear = |some: &[u8; N]| some.iter().fold(0, |any, byte| any | control(byte)) == 0;
     text.last_chunk().is_some_and(clear) && text.as_chunks().0.iter().all(clear)
@@ -243,7 +245,7 @@ pub(crate) fn is_valid_authority(authority: &[u8]) -> bool {
         [b'[', address @ .., b']'] => {
             core::str::from_utf8(address).is_ok_and(|text| text.parse::<Ipv6Addr>().is_ok())
         }
-        [..] => host.iter().all(|b| is_host_byte(*b)) && has_valid_escapes(host),
+        [..] => host.iter().all(|b| is_host_byte(*b)) && has_valid_percent_encoding(host),
     };
     let numbered = match port {
         [] => true,
@@ -254,22 +256,22 @@ pub(crate) fn is_valid_authority(authority: &[u8]) -> bool {
 }
 
 /// Returns whether every `%` starts a valid percent-encoded byte (RFC 3986, section 2.1).
-fn has_valid_escapes(text: &[u8]) -> bool {
+fn has_valid_percent_encoding(text: &[u8]) -> bool {
     let mut parts = text.split(|b| *b == b'%').skip(1);
     parts.all(|part| part.get(..2).is_some_and(|code| code.iter().all(u8::is_ascii_hexdigit)))
 }
 
 /// Lookup table of the bytes that are valid in a token (`tchar` in RFC 9110).
-static TCHAR: [bool; 256] = alphanumeric_and(b"!#$%&'*+-.^_`|~");
+static TCHAR: [bool; 256] = alphanumeric_table_with(b"!#$%&'*+-.^_`|~");
 
-static HOST_BYTES: [bool; 256] = alphanumeric_and(b"-._~%!$&'()*+;=");
+static HOST_BYTES: [bool; 256] = alphanumeric_table_with(b"-._~%!$&'()*+;=");
 
 #[expect(
     clippy::indexing_slicing,
     clippy::as_conversions,
     reason = "errors here occur at compile time"
 )]
-const fn alphanumeric_and(marks: &[u8]) -> [bool; 256] {
+const fn alphanumeric_table_with(marks: &[u8]) -> [bool; 256] {
     let mut table = [false; 256];
     let mut byte = 0_u8;
     while byte < 0x80 {

@@ -25,7 +25,7 @@ impl KnownName {
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "lets the compiler resolve constant names")]
     pub(crate) fn lookup(name: &[u8]) -> Self {
-        let index = TABLES.slots.get(perfect_hash(name)).copied().unwrap_or(0);
+        let index = TABLES.index_by_hash.get(perfect_hash(name)).copied().unwrap_or(0);
         let code = if name.first().is_some_and(u8::is_ascii_uppercase) {
             index | CAPITALIZED
         } else {
@@ -93,7 +93,7 @@ const fn perfect_hash(name: &[u8]) -> usize {
 /// Lookup tables that are computed from [`NAMES`] at compile time.
 struct NameTables {
     /// Maps the perfect hash of a field name to the name's index in the static table.
-    slots: [u8; 1024],
+    index_by_hash: [u8; 1024],
     /// Maps a wire code to the text of the field name.
     spellings: [Option<&'static [u8]>; 256],
     /// Maps an index to whether the field is [end-to-end](KnownName::is_end_to_end).
@@ -131,7 +131,7 @@ static TABLES: NameTables = {
                 | b"x-request-id"
         );
     }
-    NameTables { slots, spellings, end_to_end }
+    NameTables { index_by_hash: slots, spellings, end_to_end }
 };
 
 /// The field names, starting at index 1. Their order is part of the wire protocol.

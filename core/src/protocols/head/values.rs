@@ -4,21 +4,21 @@ use super::{RequestHead, elements};
 use crate::basics::prelude::*;
 
 /// Converts header bytes to a string for logging, replacing invalid UTF-8.
-pub(crate) fn text(bytes: &[u8]) -> String {
+pub(crate) fn to_string_lossy(bytes: &[u8]) -> String {
     // Try the strict conversion first: `from_utf8_lossy` takes twice as long on valid input.
     core::str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes).into(), String::from)
 }
 
 /// Returns the part of a possibly malformed request target that can be logged. A target that may
 /// contain user information is omitted entirely, because a password can contain any delimiter.
-pub(crate) fn unchecked_path(target: &[u8]) -> &[u8] {
+pub(crate) fn loggable_path(target: &[u8]) -> &[u8] {
     let path = target.split(|byte| b"?#".contains(byte)).next().unwrap_or_default();
     let has_authority = !path.starts_with(b"/") || path.starts_with(b"//") || path.contains(&b':');
     if has_authority && target.contains(&b'@') { b"[redacted]" } else { path }
 }
 
 /// Parses an IP address from a forwarding header. Some proxies append the port.
-pub(crate) fn address(text: &[u8]) -> Option<IpAddr> {
+pub(crate) fn parse_forwarded_ip(text: &[u8]) -> Option<IpAddr> {
     let text = core::str::from_utf8(text).ok()?;
     let with_port = || text.parse().map(|address: SocketAddr| address.ip());
     let bare = text.strip_prefix('[').and_then(|text| text.strip_suffix(']')).unwrap_or(text);
@@ -26,7 +26,7 @@ pub(crate) fn address(text: &[u8]) -> Option<IpAddr> {
 }
 
 /// Returns the quality, in thousandths, with which the `Accept` header names a media type.
-pub(crate) fn quality(head: &RequestHead, media_type: &str) -> u32 {
+pub(crate) fn accept_quality(head: &RequestHead, media_type: &str) -> u32 {
     let weights = head.fields.all("accept").flat_map(elements).filter_map(|element| {
         let mut parts = core::str::from_utf8(element).ok()?.split(';').map(str::trim);
         parts.next().filter(|kind| kind.eq_ignore_ascii_case(media_type))?;

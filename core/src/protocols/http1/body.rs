@@ -1,6 +1,6 @@
 //! Decoding and encoding of HTTP/1 body framing (RFC 9112, sections 6 and 7).
 
-use super::framing::Body;
+use super::framing::BodyFraming;
 use super::head::{self, HeadScanner, ParseError, Syntax};
 use super::rules::{self, ConnectionOptions};
 use crate::basics::limits::Limits;
@@ -26,7 +26,7 @@ pub(crate) struct ChunkedDecoder {
     stage: Stage,
     /// The received part of an incomplete line or trailer section.
     partial: BytesMut,
-    search: HeadScanner,
+    scanner: HeadScanner,
     /// The fields that the message's `Connection` header lists, to be removed from the trailers.
     connection_options: ConnectionOptions,
     syntax: Syntax,
@@ -61,15 +61,15 @@ pub(crate) enum Decoded {
 
 impl Decoder {
     /// Creates a decoder for a body with the given framing. `fields` are the message's headers.
-    pub(crate) fn new(body: Body, fields: &Fields, syntax: Syntax) -> Self {
+    pub(crate) fn new(body: BodyFraming, fields: &Fields, syntax: Syntax) -> Self {
         match body {
-            Body::None => Self::Length(0),
-            Body::Length(length) => Self::Length(length),
-            Body::Chunked => Self::Chunked(Box::new(ChunkedDecoder::new(
+            BodyFraming::None => Self::Length(0),
+            BodyFraming::Length(length) => Self::Length(length),
+            BodyFraming::Chunked => Self::Chunked(Box::new(ChunkedDecoder::new(
                 ConnectionOptions::from_headers(fields),
                 syntax,
             ))),
-            Body::UntilClose => Self::UntilClose,
+            BodyFraming::UntilClose => Self::UntilClose,
         }
     }
 
@@ -95,7 +95,7 @@ impl ChunkedDecoder {
         Self {
             stage: Stage::Size,
             partial: BytesMut::new(),
-            search: HeadScanner::default(),
+            scanner: HeadScanner::default(),
             connection_options,
             syntax,
         }
@@ -153,10 +153,10 @@ impl ChunkedDecoder {
         let line = within.get(..end).unwrap_or(&[]);
         let had = self.partial.len();
         let size = if had == 0 {
-            parse_size(line, self.syntax)
+            parse_chunk_size(line, self.syntax)
         } else {
             self.partial.extend_from_slice(line);
-            parse_size(&self.partial, self.syntax)
+            parse_chunk_size(&self.partial, self.syntax)
         };
         let Some(size) = size else {
             self.partial.truncate(had);
@@ -193,17 +193,18 @@ impl ChunkedDecoder {
         let more = input.get(..capacity).unwrap_or(input);
         self.partial.extend_from_slice(more);
         let more = more.len();
-        let end = match self.search.find(&self.partial, limits.head_bytes, Syntax::Strict) {
-            Ok(Some(end)) => end,
-            Ok(None) => {
-                input.advance(more);
-                return Decoded::Pending;
-            }
-            Err(flaw) => {
-                self.partial.truncate(had);
-                return self.fail(input, flaw);
-            }
-        };
+        let end =
+            match self.scanner.find_section_end(&self.partial, limits.head_bytes, Syntax::Strict) {
+                Ok(Some(end)) => end,
+                Ok(None) => {
+                    input.advance(more);
+                    return Decoded::Pending;
+                }
+                Err(flaw) => {
+                    self.partial.truncate(had);
+                    return self.fail(input, flaw);
+                }
+            };
         input.advance(end - had);
         let mut section = core::mem::take(&mut self.partial);
         match head::parse_trailers(&mut section, end, limits) {
@@ -233,7 +234,7 @@ fn take_payload(input: &mut BytesMut, left: &mut u64, credit: usize) -> Decoded 
 
 /// Parses the size from a chunk-size line whose LF was removed (RFC 9112, section 7.1). Chunk
 /// extensions may contain any byte that is valid in a field value.
-fn parse_size(line: &[u8], syntax: Syntax) -> Option<u64> {
+fn parse_chunk_size(line: &[u8], syntax: Syntax) -> Option<u64> {
     let mut line = line.strip_suffix(b"\r")?;
     if syntax == Syntax::Lenient {
         let zeros = line.iter().take_while(|byte| **byte == b'0').count();
@@ -292,12 +293,12 @@ pub(crate) struct LengthMismatch;
 
 impl Encoder {
     /// Creates an encoder for a body with the given framing.
-    pub(crate) fn new(body: Body) -> Self {
+    pub(crate) fn new(body: BodyFraming) -> Self {
         match body {
-            Body::None => Self::NoBody,
-            Body::Length(remaining) => Self::Length { remaining, withheld_byte: None },
-            Body::Chunked => Self::Chunked { last_chunk_size: 0 },
-            Body::UntilClose => Self::UntilClose,
+            BodyFraming::None => Self::NoBody,
+            BodyFraming::Length(remaining) => Self::Length { remaining, withheld_byte: None },
+            BodyFraming::Chunked => Self::Chunked { last_chunk_size: 0 },
+            BodyFraming::UntilClose => Self::UntilClose,
         }
     }
 
@@ -306,8 +307,8 @@ impl Encoder {
     ///
     /// Call this directly after writing the head to `out`. Do not use it if the peer must receive
     /// the head before the body can end.
-    pub(crate) fn after_head(body: Body, out: &mut Outbox) -> Self {
-        let held = body == Body::Length(0) && out.rewrite_tail(1, BytesMut::truncate);
+    pub(crate) fn after_head(body: BodyFraming, out: &mut Outbox) -> Self {
+        let held = body == BodyFraming::Length(0) && out.rewrite_tail(1, BytesMut::truncate);
         if held { Self::Empty } else { Self::new(body) }
     }
 
@@ -331,7 +332,7 @@ impl Encoder {
             }
             Self::Chunked { last_chunk_size } => {
                 *last_chunk_size = bytes.len();
-                out.put(SizeLine::new(bytes.len()).bytes());
+                out.put(ChunkSizeLine::new(bytes.len()).bytes());
                 out.push(bytes);
                 out.put(b"\r\n");
             }
@@ -394,7 +395,7 @@ fn coalesce_chunk(out: &mut Outbox, last: usize, bytes: &[u8]) -> bool {
     if last == 0 || joined > COPY_MAX {
         return false;
     }
-    let (before, after) = (SizeLine::new(last), SizeLine::new(joined));
+    let (before, after) = (ChunkSizeLine::new(last), ChunkSizeLine::new(joined));
     let (before, after) = (before.bytes(), after.bytes());
     out.rewrite_tail(before.len() + last + 2, |tail, start| {
         tail.truncate(tail.len() - 2);
@@ -415,12 +416,12 @@ fn coalesce_chunk(out: &mut Outbox, last: usize, bytes: &[u8]) -> bool {
 }
 
 /// A formatted chunk-size line, including its CRLF.
-struct SizeLine {
+struct ChunkSizeLine {
     text: [u8; 18],
     start: usize,
 }
 
-impl SizeLine {
+impl ChunkSizeLine {
     fn new(size: usize) -> Self {
         let mut text = *b"0000000000000000\r\n";
         let mut start = 16;

@@ -5,7 +5,7 @@
 //! logic that depends on message heads. The *parent* is the component that owns the state machine.
 
 use super::body::{Decoded, Decoder, Encoder, LengthMismatch};
-use super::framing::Body;
+use super::framing::BodyFraming;
 use super::head::{HeadProgress, ParseError, Syntax};
 use crate::basics::limits::Limits;
 use crate::basics::machine::next_action;
@@ -109,7 +109,7 @@ pub(crate) enum Activity {
     Sent,
     /// The owner of this state machine submitted part of the outgoing message.
     Submitted,
-    Neither,
+    NoProgress,
 }
 
 /// The reason why a body cannot be read to its end.
@@ -236,7 +236,7 @@ impl<A: CommonAction> Connection<A> {
         match decoder.next(&mut self.input, self.credit, &self.limits) {
             Decoded::Data(bytes) => {
                 self.credit = self.credit.saturating_sub(bytes.len());
-                self.deliver(bytes, false);
+                self.emit_data(bytes, false);
                 return Ok(true);
             }
             Decoded::Trailers(fields) => {
@@ -248,7 +248,7 @@ impl<A: CommonAction> Connection<A> {
             Decoded::Pending if !decoder.ends_at_close() => return Err(BodyError::Truncated),
             Decoded::End | Decoded::Pending => {
                 self.read_state = ReadState::Done;
-                self.deliver(BytesMut::new(), true);
+                self.emit_data(BytesMut::new(), true);
             }
         }
         Ok(false)
@@ -261,12 +261,12 @@ impl<A: CommonAction> Connection<A> {
         if count > 0 {
             self.credit -= count;
             let bytes = take_front(&mut self.input, count);
-            self.deliver(bytes, false);
+            self.emit_data(bytes, false);
             return true;
         }
         if self.input.is_empty() && self.eof {
             self.read_state = ReadState::RawDone;
-            self.deliver(BytesMut::new(), true);
+            self.emit_data(BytesMut::new(), true);
         }
         false
     }
@@ -275,7 +275,7 @@ impl<A: CommonAction> Connection<A> {
     pub(super) fn on_sent(&mut self, count: usize) -> Activity {
         let count = count.min(self.outbox.len());
         self.outbox.advance(count);
-        if count == 0 { Activity::Neither } else { Activity::Sent }
+        if count == 0 { Activity::NoProgress } else { Activity::Sent }
     }
 
     /// Queues a piece of the outgoing body, or raw bytes after an upgrade. Returns whether this
@@ -352,7 +352,7 @@ impl<A: CommonAction> Connection<A> {
     /// Gracefully closes a connection that has no queued data and will carry no more requests (RFC
     /// 9112, section 9.5). Closing without FIN would cause a TCP reset, which destroys data that
     /// the peer has not read yet.
-    pub(super) fn close_by_fin(&mut self, reason: Reason) {
+    pub(super) fn close_gracefully(&mut self, reason: Reason) {
         self.actions.push_back(A::FINISH);
         self.close(reason);
     }
@@ -409,10 +409,10 @@ impl<A: CommonAction> Connection<A> {
     }
 
     /// Queues a `Data` action. Small pieces are merged into the previous action.
-    fn deliver(&mut self, more: BytesMut, last: bool) {
+    fn emit_data(&mut self, more: BytesMut, last: bool) {
         if let Some((bytes, end)) = self.actions.back_mut().and_then(A::as_data)
             && !*end
-            && (more.is_empty() || bytes.len() + more.len() <= MERGED_MAX)
+            && (more.is_empty() || bytes.len() + more.len() <= MERGED_DATA_BYTES_MAX)
         {
             bytes.extend_from_slice(&more);
             *end = last;
@@ -424,14 +424,14 @@ impl<A: CommonAction> Connection<A> {
 
 impl ReadState {
     /// Returns the read state that follows a head, given the framing of its body.
-    pub(super) fn after_head(body: Body, fields: &Fields, syntax: Syntax) -> Self {
+    pub(super) fn after_head(body: BodyFraming, fields: &Fields, syntax: Syntax) -> Self {
         if body.is_empty() { Self::Done } else { Self::Body(Decoder::new(body, fields, syntax)) }
     }
 }
 
 /// The maximum size of a `Data` action that merges small body pieces. Copying a few memory pages is
 /// cheaper than passing another action through every layer above.
-const MERGED_MAX: usize = 4 * COPY_MAX;
+const MERGED_DATA_BYTES_MAX: usize = 4 * COPY_MAX;
 
 /// An empty action queue is deallocated if its capacity exceeds this number.
 const ACTIONS_CAPACITY_MAX: usize = 8;

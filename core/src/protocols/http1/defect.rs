@@ -102,8 +102,8 @@ impl Defect {
             return Self::for_response(Cause::NoHttp1);
         }
         for (at, line) in lines() {
-            if let Some(cause) = cause(at, line) {
-                return Self { line: Some(at + 1), word: word(line), cause };
+            if let Some(cause) = diagnose_line(at, line) {
+                return Self { line: Some(at + 1), word: escaped_first_word(line), cause };
             }
         }
         let whole = text.ends_with(b"\n\r\n") || text.ends_with(b"\n\n");
@@ -127,7 +127,7 @@ impl fmt::Display for Defect {
 
 /// Parses one line of a rejected response head in isolation and returns its error, if any. `at` is
 /// the line's zero-based index.
-fn cause(at: usize, line: &[u8]) -> Option<Cause> {
+fn diagnose_line(at: usize, line: &[u8]) -> Option<Cause> {
     let mut text = Vec::new();
     if at == 0 && line.trim_ascii().is_empty() && line.ends_with(b"\n") {
         return Some(Cause::StatusLine);
@@ -158,7 +158,7 @@ fn cause(at: usize, line: &[u8]) -> Option<Cause> {
 
 /// Returns the first word of a line, escaped for an error message. Stops before anything that could
 /// be a header value, which may be secret.
-fn word(line: &[u8]) -> String {
+fn escaped_first_word(line: &[u8]) -> String {
     let plain = |byte: &&u8| !b" \t\r\n:=".contains(byte);
     let word = line.iter().take_while(plain).take(WORD_BYTES);
     word.flat_map(|byte| core::ascii::escape_default(*byte)).map(char::from).collect()

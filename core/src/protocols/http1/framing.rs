@@ -11,7 +11,7 @@ use http::{Method, StatusCode, Version};
 
 /// The framing of a body, which determines where the body ends.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Body {
+pub(crate) enum BodyFraming {
     /// The message has no body.
     None,
     /// The body has a fixed length in bytes.
@@ -22,7 +22,7 @@ pub(crate) enum Body {
     UntilClose,
 }
 
-impl Body {
+impl BodyFraming {
     /// Returns whether the body is known to be empty.
     pub(crate) fn is_empty(self) -> bool {
         matches!(self, Self::None | Self::Length(0))
@@ -30,8 +30,8 @@ impl Body {
 }
 
 /// Validates a request head and returns the framing of its body.
-pub(crate) fn request(head: &RequestHead, version: Version) -> Result<Body, Reason> {
-    let body = body(&head.fields, version)?;
+pub(crate) fn for_request(head: &RequestHead, version: Version) -> Result<BodyFraming, Reason> {
+    let body = declared_framing(&head.fields, version)?;
     if head.fields.names_not_end_to_end().any(rules::resembles_framing_header) {
         return Err(Reason::BadFraming);
     }
@@ -43,7 +43,7 @@ pub(crate) fn request(head: &RequestHead, version: Version) -> Result<Body, Reas
         return Err(Reason::NotImplemented);
     }
     check_target(head)?;
-    let body = body.unwrap_or(Body::None);
+    let body = body.unwrap_or(BodyFraming::None);
     // TRACE must not have a body, because the response echoes the request (RFC 9110, section
     // 9.3.8).
     if head.method == Method::TRACE && !body.is_empty() {
@@ -54,9 +54,9 @@ pub(crate) fn request(head: &RequestHead, version: Version) -> Result<Body, Reas
 
 /// Validates the head of a CONNECT request, which has no body (RFC 9110, section 9.3.6). `Host` is
 /// not checked, because it only repeats the target and some clients omit it.
-pub(crate) fn connect(head: &RequestHead, version: Version) -> Result<Body, Reason> {
-    let has_body = body(&head.fields, version)?.is_some_and(|body| !body.is_empty());
-    if has_body { Err(Reason::BadRequest) } else { Ok(Body::None) }
+pub(crate) fn for_connect(head: &RequestHead, version: Version) -> Result<BodyFraming, Reason> {
+    let has_body = declared_framing(&head.fields, version)?.is_some_and(|body| !body.is_empty());
+    if has_body { Err(Reason::BadRequest) } else { Ok(BodyFraming::None) }
 }
 
 /// Returns the body framing of a final response to a `method` request, and removes conflicting
@@ -64,23 +64,23 @@ pub(crate) fn connect(head: &RequestHead, version: Version) -> Result<Body, Reas
 ///
 /// Pico generates new framing for the response, so it can resolve redundant headers safely: chunked
 /// encoding overrides `Content-Length` (RFC 9112, section 6.3), and identical values are merged.
-pub(crate) fn response(
+pub(crate) fn for_response(
     head: &mut ResponseHead,
     version: Version,
     method: &Method,
-) -> Result<Body, Reason> {
+) -> Result<BodyFraming, Reason> {
     if is_bodiless(head.status, method) {
-        return Ok(Body::None);
+        return Ok(BodyFraming::None);
     }
-    match body(&head.fields, version) {
-        Ok(body) => Ok(body.unwrap_or(Body::UntilClose)),
+    match declared_framing(&head.fields, version) {
+        Ok(body) => Ok(body.unwrap_or(BodyFraming::UntilClose)),
         Err(_) => resolve_redundant_framing(&mut head.fields, version),
     }
 }
 
 /// Resolves the framing of a response with redundant or conflicting framing headers.
 #[cold]
-fn resolve_redundant_framing(fields: &mut Fields, version: Version) -> Result<Body, Reason> {
+fn resolve_redundant_framing(fields: &mut Fields, version: Version) -> Result<BodyFraming, Reason> {
     // Drop `Transfer-Encoding: identity`, which meant "no transfer coding" in RFC 2616.
     if fields.all("transfer-encoding").map(|coding| rules::is(coding, b"identity")).eq([true]) {
         fields.retain(|name, _| !rules::is(name, b"transfer-encoding"));
@@ -93,17 +93,17 @@ fn resolve_redundant_framing(fields: &mut Fields, version: Version) -> Result<Bo
         {
             fields.set(b"Transfer-Encoding", b"chunked");
         }
-    } else if let Some(length) = repeated_length(fields) {
+    } else if let Some(length) = repeated_content_length(fields) {
         fields.set(b"Content-Length", &length);
     }
-    match body(fields, version) {
-        Ok(body) => Ok(body.unwrap_or(Body::UntilClose)),
+    match declared_framing(fields, version) {
+        Ok(body) => Ok(body.unwrap_or(BodyFraming::UntilClose)),
         Err(_) => Err(Reason::BadResponse),
     }
 }
 
 /// Returns the `Content-Length` value if it is repeated and all values are identical.
-fn repeated_length(fields: &Fields) -> Option<Vec<u8>> {
+fn repeated_content_length(fields: &Fields) -> Option<Vec<u8>> {
     let mut lengths = fields.all("content-length").flat_map(elements);
     let first = lengths.next()?;
     let mut others = lengths.peekable();
@@ -136,17 +136,17 @@ fn requests_upgrade(fields: &Fields, version: Version) -> bool {
 pub(crate) fn accepts_offered_upgrade(fields: &Fields, offered: &[Vec<u8>]) -> bool {
     let offers = |name: &[u8]| offered.iter().any(|other| other.eq_ignore_ascii_case(name));
     fields.get("upgrade").is_some_and(|protocols| !protocols.is_empty())
-        && fields.all("upgrade").flat_map(elements).map(protocol_name).all(offers)
+        && fields.all("upgrade").flat_map(elements).map(upgrade_protocol_name).all(offers)
 }
 
 /// Returns the name of an upgrade protocol without its version.
-pub(crate) fn protocol_name(protocol: &[u8]) -> &[u8] {
+pub(crate) fn upgrade_protocol_name(protocol: &[u8]) -> &[u8] {
     protocol.split(|byte| *byte == b'/').next().unwrap_or_default().trim_ascii()
 }
 
 /// Returns whether the client may wait for `100 Continue` before sending the request body (RFC
 /// 9110, section 10.1.1).
-pub(crate) fn expects_continue(head: &RequestHead, version: Version, body: Body) -> bool {
+pub(crate) fn expects_continue(head: &RequestHead, version: Version, body: BodyFraming) -> bool {
     version == Version::HTTP_11
         && !body.is_empty()
         && head.fields.has_token("expect", "100-continue")
@@ -157,17 +157,17 @@ pub(crate) fn expects_continue(head: &RequestHead, version: Version, body: Body)
 /// The new protocol starts after the body, so the body must be absent or have a known length of at
 /// most `held` bytes. `h2c` is excluded because the connection would carry requests that Pico has
 /// not inspected (RFC 9113, appendix B, has dropped that upgrade).
-pub(crate) fn offers_upgrade(
+pub(crate) fn offers_supported_upgrade(
     head: &RequestHead,
     version: Version,
-    body: Body,
+    body: BodyFraming,
     held: usize,
 ) -> bool {
-    let h2c = |protocol: &[u8]| protocol_name(protocol).eq_ignore_ascii_case(b"h2c");
+    let h2c = |protocol: &[u8]| upgrade_protocol_name(protocol).eq_ignore_ascii_case(b"h2c");
     let bounded = match body {
-        Body::None => true,
-        Body::Length(length) => usize::try_from(length).is_ok_and(|length| length <= held),
-        Body::Chunked | Body::UntilClose => false,
+        BodyFraming::None => true,
+        BodyFraming::Length(length) => usize::try_from(length).is_ok_and(|length| length <= held),
+        BodyFraming::Chunked | BodyFraming::UntilClose => false,
     };
     bounded
         && requests_upgrade(&head.fields, version)
@@ -189,16 +189,16 @@ pub(crate) fn upgrade_body_length(fields: &Fields) -> u64 {
     content_length(fields).ok().flatten().unwrap_or_default()
 }
 
-fn body(fields: &Fields, version: Version) -> Result<Option<Body>, Reason> {
+fn declared_framing(fields: &Fields, version: Version) -> Result<Option<BodyFraming>, Reason> {
     let length = content_length(fields)?;
     if fields.get("transfer-encoding").is_none() {
-        return Ok(length.map(Body::Length));
+        return Ok(length.map(BodyFraming::Length));
     }
     if length.is_some() || version == Version::HTTP_10 {
         return Err(Reason::BadFraming);
     }
     check_transfer_coding(fields)?;
-    Ok(Some(Body::Chunked))
+    Ok(Some(BodyFraming::Chunked))
 }
 
 /// Checks that the transfer coding is a single plain `chunked`. Returns `NotImplemented` for an

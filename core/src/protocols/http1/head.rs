@@ -1,6 +1,6 @@
 //! Parsing and serialization of HTTP/1 message heads (RFC 9112, sections 2 to 5).
 
-use super::framing::Body;
+use super::framing::BodyFraming;
 use crate::basics::limits::Limits;
 use crate::basics::outbox::{COPY_MAX, Outbox};
 use crate::basics::prelude::*;
@@ -42,7 +42,7 @@ impl HeadScanner {
     /// it is complete. The part of `text` that was already scanned must be unchanged.
     ///
     /// The reported error depends only on the bytes, not on how they were split across reads.
-    pub(crate) fn find(
+    pub(crate) fn find_section_end(
         &mut self,
         text: &[u8],
         bytes_max: usize,
@@ -70,7 +70,7 @@ impl HeadScanner {
 
     /// Returns whether no input has been scanned yet. If so, callers try to parse the head directly
     /// and skip this search, because most heads arrive in one read.
-    pub(crate) fn is_new(self) -> bool {
+    pub(crate) fn is_at_start(self) -> bool {
         self.scanned == 0
     }
 
@@ -144,8 +144,8 @@ pub(crate) fn parse_request(
     bytes_max: usize,
     limits: &Limits,
 ) -> Result<(RequestHead, Version), ParseError> {
-    let text = head_within(input, bytes_max)?;
-    let (len, method, target, version, lines) = with_headers(limits, |headers| {
+    let text = limit_head_input(input, bytes_max)?;
+    let (len, method, target, version, lines) = with_header_slots(limits, |headers| {
         let mut request = httparse::Request::new(&mut []);
         let status = request.parse_with_uninit_headers(text, headers)?;
         let (httparse::Status::Complete(len), Some(method), Some(target), Some(minor)) =
@@ -165,18 +165,18 @@ pub(crate) fn parse_request(
         }
         let method = Method::from_bytes(method.as_bytes()).map_err(|_| ParseError::Malformed)?;
         let target = Span::locate(text, target.as_bytes());
-        Ok((len, method, target, version(minor), lines_of(text, request.headers)))
+        Ok((len, method, target, version(minor), locate_fields(text, request.headers)))
     })?;
     let fields = Fields::from_text(split_off_head(input, len), lines);
     let mut head = RequestHead::from_text(method, target, fields);
     if !head.target().is_ascii() {
-        head.set_target(&escape(head.target()));
+        head.set_target(&percent_encode_non_ascii(head.target()));
     }
     Ok((head, version))
 }
 
 /// Percent-encodes all non-ASCII bytes of a request target (RFC 3987, section 3.1).
-pub(crate) fn escape(target: &[u8]) -> Vec<u8> {
+pub(crate) fn percent_encode_non_ascii(target: &[u8]) -> Vec<u8> {
     let mut escaped = Vec::with_capacity(target.len() * 2);
     for byte in target {
         if byte.is_ascii() {
@@ -200,7 +200,7 @@ pub(crate) fn parse_response(
     folded: bool,
     limits: &Limits,
 ) -> Result<(ResponseHead, Version), ParseError> {
-    let text = head_within(input, bytes_max)?;
+    let text = limit_head_input(input, bytes_max)?;
     if folded {
         let mut whole = unfold(text);
         let whole_len = whole.len();
@@ -208,7 +208,7 @@ pub(crate) fn parse_response(
         input.advance(bytes_max);
         return Ok(parsed);
     }
-    let (len, status, phrase, version, lines) = with_headers(limits, |headers| {
+    let (len, status, phrase, version, lines) = with_header_slots(limits, |headers| {
         let mut response = httparse::Response::new(&mut []);
         let parsed =
             lenient_config().parse_response_with_uninit_headers(&mut response, text, headers)?;
@@ -219,7 +219,7 @@ pub(crate) fn parse_response(
         };
         let status = StatusCode::from_u16(code).map_err(|_| ParseError::Malformed)?;
         let phrase = Span::locate(text, response.reason.unwrap_or_default().as_bytes());
-        Ok((len, status, phrase, version(minor), lines_of(text, response.headers)))
+        Ok((len, status, phrase, version(minor), locate_fields(text, response.headers)))
     })?;
     let fields = Fields::from_text(split_off_head(input, len), lines);
     Ok((ResponseHead::from_text(status, phrase, fields), version))
@@ -227,7 +227,7 @@ pub(crate) fn parse_response(
 
 /// Returns the first `bytes_max` bytes of `input`, within which the head must end. Rejects a
 /// leading empty line, because `httparse` would skip any number of them.
-fn head_within(input: &[u8], bytes_max: usize) -> Result<&[u8], ParseError> {
+fn limit_head_input(input: &[u8], bytes_max: usize) -> Result<&[u8], ParseError> {
     match input.get(..bytes_max).unwrap_or(input) {
         [b'\r' | b'\n', ..] => Err(ParseError::Malformed),
         text => Ok(text),
@@ -271,7 +271,7 @@ pub(crate) fn parse_trailers(
     let text = input.get(..len).ok_or(ParseError::Malformed)?;
     let mut headers = alloc::vec![httparse::EMPTY_HEADER; limits.head_fields];
     let lines = match httparse::parse_headers(text, &mut headers)? {
-        httparse::Status::Complete((end, headers)) if end == len => lines_of(text, headers),
+        httparse::Status::Complete((end, headers)) if end == len => locate_fields(text, headers),
         httparse::Status::Complete(_) | httparse::Status::Partial => {
             return Err(ParseError::Malformed);
         }
@@ -312,7 +312,7 @@ pub(crate) fn put_section(
     keep: impl Fn(&[u8], &Line) -> bool,
     extra: &[&[u8]],
 ) {
-    out.write(size(fields), |text| {
+    out.write(estimate_encoded_size(fields), |text| {
         for part in first {
             text.extend_from_slice(part);
         }
@@ -331,23 +331,23 @@ pub(crate) fn put_section(
 
 /// Reserves outbox space for a message head with the given fields, and for the start of the body,
 /// which may be copied into the same buffer.
-pub(super) fn reserve(out: &mut Outbox, fields: &Fields, body: Body) {
+pub(super) fn reserve(out: &mut Outbox, fields: &Fields, body: BodyFraming) {
     let copied = match body {
-        Body::None => 0,
-        Body::Length(length) => to_usize(length).min(COPY_MAX),
-        Body::Chunked | Body::UntilClose => COPY_MAX,
+        BodyFraming::None => 0,
+        BodyFraming::Length(length) => to_usize(length).min(COPY_MAX),
+        BodyFraming::Chunked | BodyFraming::UntilClose => COPY_MAX,
     };
-    out.reserve(size(fields) + copied);
+    out.reserve(estimate_encoded_size(fields) + copied);
 }
 
 /// Returns a slight overestimate of the serialized size of a section with these fields.
-fn size(fields: &Fields) -> usize {
-    fields.text_len() + b": \r\n".len() * fields.len() + EXTRA_BYTES
+fn estimate_encoded_size(fields: &Fields) -> usize {
+    fields.estimated_text_len() + b": \r\n".len() * fields.len() + ENCODING_OVERHEAD_BYTES
 }
 
 /// Calls `parse` with space for as many headers as the limits allow. Tries a stack array first, and
 /// allocates only if the head has more headers.
-fn with_headers<'b, T>(
+fn with_header_slots<'b, T>(
     limits: &Limits,
     parse: impl Fn(&mut [MaybeUninit<Header<'b>>]) -> Result<T, ParseError>,
 ) -> Result<T, ParseError> {
@@ -362,7 +362,7 @@ fn with_headers<'b, T>(
     parse(&mut many)
 }
 
-fn lines_of(text: &[u8], headers: &[Header<'_>]) -> Vec<Line> {
+fn locate_fields(text: &[u8], headers: &[Header<'_>]) -> Vec<Line> {
     let mut lines = Vec::with_capacity(headers.len() + SPARE_FIELDS);
     lines.extend(
         headers.iter().map(|header| Line::locate(text, header.name.as_bytes(), header.value)),
@@ -391,7 +391,7 @@ const SPARE_FIELDS: usize = 6;
 
 /// The estimated size in bytes of the text that serialization adds to a head: the HTTP version,
 /// `Date` and the framing header.
-const EXTRA_BYTES: usize = 64;
+const ENCODING_OVERHEAD_BYTES: usize = 64;
 
 /// The number of headers that are parsed without a heap allocation. Most heads have fewer.
 const STACK_FIELDS: usize = 100;

@@ -17,4 +17,4 @@ pub mod server;
 pub use defect::{Cause, Defect, WORD_BYTES};
 
 pub(crate) use connection::{Activity, impl_protocol};
-pub(crate) use head::{escape, put_response};
+pub(crate) use head::{percent_encode_non_ascii, put_response};

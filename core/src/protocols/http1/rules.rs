@@ -17,12 +17,16 @@ use http::StatusCode;
 /// - `Proxy-Authenticate` and `Proxy-Authorization`. They concern the client and the proxy that
 ///   requested credentials (RFC 9110, section 11.7), which is never Pico.
 pub fn strip_hop_by_hop(fields: &mut Fields, upgrade: bool) {
-    strip_fields(fields, upgrade, |_| false);
+    strip_hop_by_hop_with(fields, upgrade, |_| false);
 }
 
 /// Like [`strip_hop_by_hop`], but also removes the fields whose names match the predicate `ours`.
 /// The predicate is not called for known end-to-end fields.
-pub(crate) fn strip_fields(fields: &mut Fields, upgrade: bool, ours: impl Fn(&[u8]) -> bool) {
+pub(crate) fn strip_hop_by_hop_with(
+    fields: &mut Fields,
+    upgrade: bool,
+    ours: impl Fn(&[u8]) -> bool,
+) {
     let named = ConnectionOptions::from_headers(fields);
     let is_upgrade = |name: &[u8]| is(name, b"upgrade");
     fields.retain_by_name(|name| {
@@ -55,12 +59,12 @@ pub fn accepts_trailers(fields: &Fields) -> bool {
 ///
 /// [stripped]: strip_hop_by_hop
 pub fn accept_trailers(fields: &mut Fields) {
-    fields.push(b"TE", TRAILERS);
+    fields.push(b"TE", TE_TRAILERS);
 }
 
 /// Returns whether the headers have the `TE: trailers` that [`accept_trailers`] adds.
-pub(crate) fn keeps_trailers(fields: &Fields) -> bool {
-    fields.get("te") == Some(TRAILERS)
+pub(crate) fn has_te_trailers(fields: &Fields) -> bool {
+    fields.get("te") == Some(TE_TRAILERS)
 }
 
 /// Returns whether a request uses connection-bound authentication. With NTLM and Negotiate (RFC
@@ -73,7 +77,7 @@ pub(crate) fn uses_connection_auth(fields: &Fields) -> bool {
 
 /// Returns whether a response is an NTLM or Negotiate challenge, which the client must answer on
 /// the same connection.
-pub(crate) fn is_challenge(head: &ResponseHead) -> bool {
+pub(crate) fn is_connection_auth_challenge(head: &ResponseHead) -> bool {
     let mut schemes = head.fields.all("www-authenticate").flat_map(elements);
     head.status == StatusCode::UNAUTHORIZED
         && schemes.any(|scheme| is_connection_bound(scheme) && scheme.contains(&b' '))
@@ -82,7 +86,7 @@ pub(crate) fn is_challenge(head: &ResponseHead) -> bool {
 /// Returns whether the sender of a final response may still read the rest of the request body (RFC
 /// 9110, section 7.5). Any other status rejects that body, and a gRPC response ends its call.
 pub(crate) fn accepts_request_body(head: &ResponseHead) -> bool {
-    head.status.is_success() && !is_grpc(&head.fields) || is_challenge(head)
+    head.status.is_success() && !is_grpc(&head.fields) || is_connection_auth_challenge(head)
 }
 
 fn is_connection_bound(credentials: &[u8]) -> bool {
@@ -126,12 +130,12 @@ impl ConnectionOptions {
     }
 }
 
-/// Returns whether `Connection` has at most [`OPTIONS_MAX`] options. No legitimate message lists
-/// more options than a head can have fields.
+/// Returns whether `Connection` has at most [`CONNECTION_OPTIONS_MAX`] options. No legitimate
+/// message lists more options than a head can have fields.
 pub(crate) fn connection_options_within_limit(fields: &Fields) -> bool {
     let lists = || fields.all("connection");
-    lists().map(<[u8]>::len).sum::<usize>() <= OPTIONS_MAX
-        || lists().flat_map(elements).nth(OPTIONS_MAX).is_none()
+    lists().map(<[u8]>::len).sum::<usize>() <= CONNECTION_OPTIONS_MAX
+        || lists().flat_map(elements).nth(CONNECTION_OPTIONS_MAX).is_none()
 }
 
 /// Removes the fields that are not allowed in trailers (RFC 9110, section 6.5.1). Otherwise such
@@ -146,13 +150,15 @@ pub(crate) fn strip_response_trailers(fields: &mut Fields) {
     if fields.get("grpc-status").is_none() {
         return strip_trailers(fields);
     }
-    strip_fields(fields, false, |name| is_pico_header(name) || is(name, b"content-length"));
+    strip_hop_by_hop_with(fields, false, |name| {
+        is_pico_header(name) || is(name, b"content-length")
+    });
 }
 
 /// Returns whether a field is allowed in trailers. Framing, routing, hop-by-hop, forwarding,
 /// authentication and message control fields are not.
 pub(crate) fn is_allowed_in_trailers(name: &[u8]) -> bool {
-    const HEAD_ONLY: [&[u8]; 32] = [
+    const FORBIDDEN_TRAILERS: [&[u8]; 32] = [
         b"age",
         b"authorization",
         b"cache-control",
@@ -186,7 +192,7 @@ pub(crate) fn is_allowed_in_trailers(name: &[u8]) -> bool {
         b"warning",
         b"www-authenticate",
     ];
-    let early = HEAD_ONLY.iter().any(|other| normalizes_to(name, other));
+    let early = FORBIDDEN_TRAILERS.iter().any(|other| normalizes_to(name, other));
     !early && !is_hop_by_hop(name) && !is_pico_header(name) && !is_forwarding_header(name)
 }
 
@@ -227,7 +233,7 @@ pub(crate) const RESUME_HEADER: &str = "x-pico-resume";
 pub(crate) const SILENCE_HEADER: &str = "x-pico-silence";
 
 /// Returns whether a field is one of the internal headers that travel to the agent's tunnel.
-pub(crate) fn is_for_agent(name: &[u8]) -> bool {
+pub(crate) fn is_header_for_agent(name: &[u8]) -> bool {
     [
         CONNECTION_ID_HEADER,
         CLIENT_IP_HEADER,
@@ -316,8 +322,8 @@ fn eq_normalized(name: &[u8], other: &[u8]) -> bool {
 }
 
 /// The `TE` value that indicates support for trailers.
-const TRAILERS: &[u8] = b"trailers";
+const TE_TRAILERS: &[u8] = b"trailers";
 
 /// Maximum total number of options in a head's `Connection` headers. Equal to the default of
 /// [`Limits::head_fields`](crate::Limits::head_fields).
-const OPTIONS_MAX: usize = 100;
+const CONNECTION_OPTIONS_MAX: usize = 100;

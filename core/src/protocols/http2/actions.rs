@@ -85,7 +85,7 @@ pub(super) fn push_data<A: CommonAction>(
     if let Some((other, bytes, end)) = actions.back_mut().and_then(A::as_data)
         && other == id
         && !*end
-        && (more.is_empty() || bytes.len() + more.len() <= MERGED_MAX)
+        && (more.is_empty() || bytes.len() + more.len() <= MERGED_DATA_BYTES_MAX)
     {
         bytes.extend_from_slice(&more);
         *end = last;
@@ -103,4 +103,4 @@ pub(super) fn push_written<A: CommonAction>(actions: &mut VecDeque<A>, id: Strea
 
 /// The maximum size of a `Data` action that merges small body pieces. Copying a few memory pages is
 /// cheaper than passing another action through every layer above.
-const MERGED_MAX: usize = 4 * COPY_MAX;
+const MERGED_DATA_BYTES_MAX: usize = 4 * COPY_MAX;

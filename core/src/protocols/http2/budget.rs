@@ -17,13 +17,13 @@ pub(super) struct TokenBucket {
 
 impl TokenBucket {
     /// Creates the bucket for stream resets that the peer sends or provokes.
-    pub(super) fn for_resets(now: Instant) -> Self {
+    pub(super) fn for_peer_resets(now: Instant) -> Self {
         Self { tokens: 1000, capacity: 1000, refill_per_second: 33, last_refill: now }
     }
 
     /// Creates the bucket for PING, SETTINGS, PRIORITY, empty and unknown frames, and small window
     /// updates.
-    pub(super) fn for_frames(now: Instant) -> Self {
+    pub(super) fn for_overhead_frames(now: Instant) -> Self {
         Self { tokens: 10_000, capacity: 10_000, refill_per_second: 330, last_refill: now }
     }
 
@@ -62,7 +62,7 @@ mod tests {
     #[test]
     fn reset_budget_refills_with_time_and_useful_work() {
         let start = Instant::ZERO;
-        let mut budget = TokenBucket::for_resets(start);
+        let mut budget = TokenBucket::for_peer_resets(start);
         let spent = (0..2000).take_while(|_| budget.try_acquire(start)).count();
         assert_eq!(spent, 1000);
         budget.add_tokens(2);

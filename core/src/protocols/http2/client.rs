@@ -13,11 +13,11 @@
 use super::StreamId;
 use super::connection::{Connection, Side};
 use super::ending::Lifecycle;
-use super::flow::Incoming;
+use super::flow::IncomingBody;
 use super::frame::{ErrorCode, U31_MAX};
 use super::liveness::LivenessState;
 use super::receiving::Event;
-use super::section::{ParseError, SHORT_BODY, Section};
+use super::section::{ParseError, SHORT_BODY_CAUSE, Section};
 use super::settings;
 use super::shared_window::window_to_reserve;
 use super::stream::Timeout;
@@ -137,7 +137,7 @@ impl Machine {
         conn.sender.outbox.put(super::PREFACE);
         conn.send_settings(&[
             (settings::ENABLE_PUSH, 0),
-            (settings::INITIAL_WINDOW_SIZE, conn.stream_window()),
+            (settings::INITIAL_WINDOW_SIZE, conn.initial_receive_window()),
             (settings::MAX_HEADER_LIST_SIZE, settings::header_list_size(&conn.limits)),
         ]);
         conn.replenish_window();
@@ -175,8 +175,8 @@ impl Machine {
     /// exhausted, because a request that the service does not read could block the new one.
     pub fn next_stream(&self) -> Option<StreamId> {
         let streams = self.conn.streams.len() + self.conn.pending_resets.len();
-        let full =
-            streams >= usize::try_from(self.conn.streams_max).ok()? || self.conn.sender.window <= 0;
+        let full = streams >= usize::try_from(self.conn.peer_streams_max).ok()?
+            || self.conn.sender.window <= 0;
         let next = if self.conn.last_stream_id == 0 { 1 } else { self.conn.last_stream_id + 2 };
         (!full && !self.is_draining()).then_some(next)
     }
@@ -191,10 +191,10 @@ impl Machine {
     fn abort(&mut self, id: StreamId) {
         let Some(stream) = self.conn.remove_stream(id) else { return };
         if stream.has_final_response {
-            self.conn.reset(id, ErrorCode::Cancel);
+            self.conn.reset_stream(id, ErrorCode::Cancel);
         } else {
             self.conn.pending_resets.add(id);
-            self.conn.put_resets();
+            self.conn.send_pending_resets();
         }
     }
 
@@ -232,25 +232,25 @@ impl Machine {
     }
 
     /// Opens a stream and writes the request head.
-    fn request(&mut self, id: StreamId, head: &RequestHead, end: bool) {
+    fn send_request(&mut self, id: StreamId, head: &RequestHead, end: bool) {
         if self.next_stream() != Some(id) {
             return;
         }
         let read_timeout = self.conn.limits.response_timeout;
-        let window = self.conn.stream_window();
-        let stream = self.conn.open_stream(id, Incoming::awaiting_head(window));
-        stream.is_head = head.method == Method::HEAD;
+        let window = self.conn.initial_receive_window();
+        let stream = self.conn.open_stream(id, IncomingBody::awaiting_head(window));
+        stream.is_head_request = head.method == Method::HEAD;
         stream.is_grpc = super::is_grpc(&head.fields);
         stream.read_timeout = read_timeout;
         stream.reserved_window = (!end).then(|| window_to_reserve(&head.fields));
         let length = framing::content_length(&head.fields);
         let begun = length.is_ok_and(|length| stream.outgoing.begin(length, end).is_ok());
         if !begun {
-            return self.conn.fail(id, Reason::BadFraming, false);
+            return self.conn.fail_stream_if_open(id, Reason::BadFraming, false);
         }
         let sender = &mut self.conn.sender;
         let named = ConnectionOptions::from_headers(&head.fields);
-        sender.begin_block();
+        sender.begin_header_block();
         sender.encode_field(b":method", head.method.as_str().as_bytes());
         sender.encode_field(b":scheme", self.scheme.as_bytes());
         if let Some(host) = head.fields.get("host") {
@@ -264,10 +264,10 @@ impl Machine {
                 sender.encode_field(name, value);
             }
         }
-        if rules::keeps_trailers(&head.fields) {
+        if rules::has_te_trailers(&head.fields) {
             sender.encode_field(b"te", b"trailers");
         }
-        sender.put_block(id, end);
+        sender.put_header_block(id, end);
         self.conn.start_liveness_timer();
     }
 
@@ -291,8 +291,8 @@ impl Machine {
                 // The headers exceed the limits, so later hops would not accept them either.
                 Err(ParseError::Refused(_)) => ErrorCode::Cancel,
             };
-            if let Err(code) = self.conn.stream_error(stream, code) {
-                self.conn.connection_error(code);
+            if let Err(code) = self.conn.on_stream_error(stream, code) {
+                self.conn.on_connection_error(code);
             }
         }
     }
@@ -310,24 +310,24 @@ impl Machine {
         let mut head = section.into_response()?;
         if head.status.is_informational() {
             stream.interim_count += 1;
-            if end || stream.interim_count > INTERIM_MAX {
+            if end || stream.interim_count > INTERIM_RESPONSES_MAX {
                 return Err(ParseError::Malformed("interim responses end the stream or never end"));
             }
             self.conn.actions.push_back(Action::Response { stream: id, head, end });
             return Ok(());
         }
-        let method = if stream.is_head { Method::HEAD } else { Method::GET };
-        let length = match framing::response(&mut head, Version::HTTP_2, &method) {
-            Ok(framing::Body::None) => Some(0),
-            Ok(framing::Body::Length(length)) => Some(length),
-            Ok(framing::Body::Chunked | framing::Body::UntilClose) => None,
+        let method = if stream.is_head_request { Method::HEAD } else { Method::GET };
+        let length = match framing::for_response(&mut head, Version::HTTP_2, &method) {
+            Ok(framing::BodyFraming::None) => Some(0),
+            Ok(framing::BodyFraming::Length(length)) => Some(length),
+            Ok(framing::BodyFraming::Chunked | framing::BodyFraming::UntilClose) => None,
             Err(_) => return Err(ParseError::Malformed("content-length is invalid")),
         };
         head.fields.retain(|name, _| !rules::resembles_framing_header(name));
         stream.has_final_response = true;
         (stream.read_timeout, stream.read_wait_start) = (stall, now);
         stream.duplex = !stream.outgoing.is_forwarded() && rules::accepts_request_body(&head);
-        stream.incoming.begin(length, end).map_err(|_| ParseError::Malformed(SHORT_BODY))?;
+        stream.incoming.begin(length, end).map_err(|_| ParseError::Malformed(SHORT_BODY_CAUSE))?;
         self.conn.actions.push_back(Action::Response { stream: id, head, end });
         if end {
             self.conn.on_receive_end(id);
@@ -355,15 +355,15 @@ impl crate::Machine for Machine {
             }
             Input::Eof | Input::Truncated => {
                 self.conn.on_eof();
-                Activity::Neither
+                Activity::NoProgress
             }
             Input::Lost => {
                 self.conn.close_lost(Reason::ConnectionLost);
-                Activity::Neither
+                Activity::NoProgress
             }
             Input::Sent(count) => self.conn.on_sent(count),
             Input::Request { stream, head, end } => {
-                self.request(stream, &head, end);
+                self.send_request(stream, &head, end);
                 Activity::Submitted
             }
             Input::Data { stream, bytes, end } => {
@@ -378,16 +378,16 @@ impl crate::Machine for Machine {
             }
             Input::Abort(stream) => {
                 self.abort(stream);
-                Activity::Neither
+                Activity::NoProgress
             }
             Input::Credit(stream, count) => {
                 self.conn.add_credit(stream, count);
                 named = Some(stream);
-                Activity::Neither
+                Activity::NoProgress
             }
             Input::Drain => {
                 self.conn.drain();
-                Activity::Neither
+                Activity::NoProgress
             }
         };
         self.conn.advance(moved);
@@ -399,9 +399,9 @@ impl crate::Machine for Machine {
     fn tick(&mut self, now: Instant) {
         self.conn.clock.advance(now);
         while self.conn.on_timeout() {
-            self.conn.advance(Activity::Neither);
+            self.conn.advance(Activity::NoProgress);
         }
-        while let Some((id, late)) = self.conn.next_timeout() {
+        while let Some((id, late)) = self.conn.next_expired_stream() {
             let answered =
                 self.conn.live_stream(id).is_some_and(|stream| stream.has_final_response);
             let reason = match late {
@@ -409,9 +409,9 @@ impl crate::Machine for Machine {
                 Timeout::Read => Reason::UpstreamTimeout,
                 Timeout::Write | Timeout::Linger => Reason::WriteTimeout,
             };
-            self.conn.reset(id, ErrorCode::Cancel);
-            self.conn.fail(id, reason, true);
-            self.conn.advance(Activity::Neither);
+            self.conn.reset_stream(id, ErrorCode::Cancel);
+            self.conn.fail_stream_if_open(id, reason, true);
+            self.conn.advance(Activity::NoProgress);
         }
     }
 
@@ -426,4 +426,4 @@ impl crate::Machine for Machine {
 
 /// Maximum number of interim responses per request. It is far above any legitimate use, and stops a
 /// service from delaying its final response forever.
-const INTERIM_MAX: usize = 1000;
+const INTERIM_RESPONSES_MAX: usize = 1000;

@@ -8,13 +8,13 @@ use super::StreamId;
 use super::actions::{CommonAction, push_data, push_written};
 use super::budget::TokenBucket;
 use super::ending::{Lifecycle, Timer};
-use super::flow::{BodyPart, Incoming, LengthMismatch, Outgoing};
+use super::flow::{BodyPart, IncomingBody, LengthMismatch, OutgoingBody};
 use super::frame::{self, ErrorCode, Kind};
 use super::hpack::Decoder;
 use super::liveness::{LivenessState, UNRESPONSIVE_TIMEOUT};
 use super::pending_resets::PendingResets;
 use super::receiving::{PartialHeaderBlock, ReadState};
-use super::section::{ParseError, SHORT_BODY, Section};
+use super::section::{ParseError, SHORT_BODY_CAUSE, Section};
 use super::sending::Sender;
 use super::settings;
 use super::stream::{SendProgress, Stream, Upgrade};
@@ -49,7 +49,7 @@ pub(super) struct Connection<A> {
     pub(super) decoder: Decoder,
     /// The field count and byte size of the previous request head, used to preallocate the next
     /// one.
-    pub(super) size_hint: (usize, usize),
+    pub(super) head_size_hint: (usize, usize),
     /// The number of SETTINGS frames that the peer has not acknowledged yet.
     pub(super) unacked_settings: u32,
     pub(super) pending_resets: PendingResets,
@@ -58,12 +58,12 @@ pub(super) struct Connection<A> {
     pub(super) sender: Sender,
     pub(super) streams: BTreeMap<StreamId, Stream>,
     /// The total size of the request heads of a server's open streams.
-    pub(super) head_bytes: usize,
+    pub(super) open_head_bytes: usize,
     /// The requests in the latest received bytes that were reset as malformed.
-    pub(super) violations: Vec<Violation>,
+    pub(super) malformed_requests: Vec<Violation>,
     /// Streams that were reported as canceled but not yet released with an `Abort` input. They
     /// still count toward the stream limit.
-    pub(super) canceled: BTreeSet<StreamId>,
+    pub(super) canceled_streams: BTreeSet<StreamId>,
     /// Recently reset streams. Their frames are ignored, because the peer may have sent them before
     /// it received the reset.
     pub(super) recently_reset: VecDeque<StreamId>,
@@ -73,7 +73,7 @@ pub(super) struct Connection<A> {
     /// streams.
     pub(super) receive_window: usize,
     /// The peer's limit on concurrent streams.
-    pub(super) streams_max: u32,
+    pub(super) peer_streams_max: u32,
     pub(super) reset_budget: TokenBucket,
     pub(super) frame_budget: TokenBucket,
     pub(super) actions: VecDeque<A>,
@@ -109,21 +109,21 @@ impl<A: CommonAction> Connection<A> {
             unresponsive_timeout: UNRESPONSIVE_TIMEOUT,
             partial_header_block: None,
             decoder: Decoder::default(),
-            size_hint: (0, 0),
+            head_size_hint: (0, 0),
             unacked_settings: 0,
             pending_resets: PendingResets::new(now),
             has_progressed: false,
             sender: Sender::new(),
             streams: BTreeMap::new(),
-            head_bytes: 0,
-            violations: Vec::new(),
-            canceled: BTreeSet::new(),
+            open_head_bytes: 0,
+            malformed_requests: Vec::new(),
+            canceled_streams: BTreeSet::new(),
             recently_reset: VecDeque::new(),
             last_stream_id: 0,
             receive_window: INITIAL_WINDOW,
-            streams_max: STREAMS_MAX,
-            reset_budget: TokenBucket::for_resets(now),
-            frame_budget: TokenBucket::for_frames(now),
+            peer_streams_max: DEFAULT_PEER_STREAMS_MAX,
+            reset_budget: TokenBucket::for_peer_resets(now),
+            frame_budget: TokenBucket::for_overhead_frames(now),
             actions: VecDeque::new(),
             lifecycle: Lifecycle::Open,
             eof: false,
@@ -136,7 +136,7 @@ impl<A: CommonAction> Connection<A> {
 
     /// Returns the initial receive window of a stream. The peer may send this much even if the
     /// body's consumer has granted no credit yet.
-    pub(super) fn stream_window(&self) -> usize {
+    pub(super) fn initial_receive_window(&self) -> usize {
         // Never go below the default window, which the peer may use until it receives our SETTINGS.
         self.limits.window_bytes.max(INITIAL_WINDOW)
     }
@@ -149,9 +149,9 @@ impl<A: CommonAction> Connection<A> {
     }
 
     /// Opens a stream in both directions.
-    pub(super) fn open_stream(&mut self, id: StreamId, incoming: Incoming) -> &mut Stream {
+    pub(super) fn open_stream(&mut self, id: StreamId, incoming: IncomingBody) -> &mut Stream {
         self.last_stream_id = id;
-        let outgoing = Outgoing::new(self.sender.stream_window);
+        let outgoing = OutgoingBody::new(self.sender.initial_stream_window);
         let stream = Stream::new(self.clock.now(), incoming, outgoing);
         self.timers.clear(Timer::Idle);
         self.streams.insert(id, stream);
@@ -159,21 +159,21 @@ impl<A: CommonAction> Connection<A> {
     }
 
     /// Emits a stream's buffered body data and trailers, up to the granted flow-control credit.
-    pub(super) fn deliver(&mut self, id: StreamId) {
+    pub(super) fn deliver_body(&mut self, id: StreamId) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
-        while let Some(piece) = stream.incoming.take() {
+        while let Some(piece) = stream.incoming.take_body_part() {
             match piece {
                 BodyPart::Data(bytes, end) => push_data(&mut self.actions, id, bytes, end),
                 BodyPart::Trailers(fields) => self.actions.push_back(A::trailers(id, fields)),
             }
         }
-        self.check_finished(id);
+        self.finish_stream_if_complete(id);
     }
 
     /// Sends `WINDOW_UPDATE` for a stream if its window should grow. Call this only between frames,
     /// so that the output does not depend on how the input was split across reads.
     pub(super) fn send_window_update(&mut self, id: StreamId) {
-        let least = self.stream_window();
+        let least = self.initial_receive_window();
         let more =
             self.streams.get_mut(&id).map_or(0, |stream| stream.incoming.take_window_update(least));
         if more > 0 {
@@ -189,7 +189,7 @@ impl<A: CommonAction> Connection<A> {
         if stream.incoming.add_credit(more) {
             stream.read_wait_start = now;
         }
-        self.deliver(id);
+        self.deliver_body(id);
         self.send_window_update(id);
     }
 
@@ -237,8 +237,8 @@ impl<A: CommonAction> Connection<A> {
         if written.is_ok() {
             return self.sender.mark_ready(id);
         }
-        self.reset(id, ErrorCode::Internal);
-        self.fail(id, Reason::BadResponse, true);
+        self.reset_stream(id, ErrorCode::Internal);
+        self.fail_stream_if_open(id, Reason::BadResponse, true);
     }
 
     /// Returns the stream unless it is unknown or closed.
@@ -247,7 +247,7 @@ impl<A: CommonAction> Connection<A> {
     }
 
     /// Moves frames from the ready streams to the outbox, round-robin, until the outbox is full.
-    pub(super) fn send_ready(&mut self) {
+    pub(super) fn send_ready_streams(&mut self) {
         while self.sender.outbox.len() < self.limits.outbox_bytes
             && let Some(id) = self.sender.next_ready_stream()
         {
@@ -259,14 +259,14 @@ impl<A: CommonAction> Connection<A> {
             let last = if let Some((len, last)) = self.sender.put_data(id, &mut stream.outgoing) {
                 // Refill the flood-protection bucket for useful data. A frame that is small only
                 // because the peer keeps its window small earns no tokens.
-                if len >= SMALL_WINDOW || !stream.outgoing.has_pending() {
+                if len >= SMALL_WINDOW_INCREMENT || !stream.outgoing.has_pending() {
                     self.frame_budget.add_tokens(2);
                 }
                 last
             } else if let Some(fields) = stream.outgoing.take_trailers() {
-                self.sender.begin_block();
+                self.sender.begin_header_block();
                 fields.iter().for_each(|(name, value)| self.sender.encode_field(name, value));
-                self.sender.put_block(id, true);
+                self.sender.put_header_block(id, true);
                 true
             } else {
                 self.sender.mark_blocked(id);
@@ -305,7 +305,7 @@ impl<A: CommonAction> Connection<A> {
             ));
         }
         let ended = stream.incoming.finish(Some(fields).filter(|fields| !fields.is_empty()));
-        ended.map_err(|_| ParseError::Malformed(SHORT_BODY))?;
+        ended.map_err(|_| ParseError::Malformed(SHORT_BODY_CAUSE))?;
         self.on_receive_end(id);
         Ok(())
     }
@@ -314,7 +314,7 @@ impl<A: CommonAction> Connection<A> {
     /// to.
     pub(super) fn on_sent(&mut self, count: usize) -> Activity {
         let moved = self.sender.on_sent(count);
-        while let Some(mark) = self.sender.next_sent() {
+        while let Some(mark) = self.sender.pop_sent_frame() {
             let Some(stream) = self.streams.get_mut(&mark.stream) else { continue };
             stream.send_progress = stream.send_progress.max(SendProgress::Partial);
             if mark.ends_stream {
@@ -328,18 +328,19 @@ impl<A: CommonAction> Connection<A> {
                 }
                 push_written(&mut self.actions, mark.stream, mark.body_bytes);
             }
-            self.check_finished(mark.stream);
+            self.finish_stream_if_complete(mark.stream);
             if mark.ends_stream && self.side == Side::Client {
                 self.schedule_stream_timeout(mark.stream);
             }
         }
-        if moved { Activity::Sent } else { Activity::Neither }
+        if moved { Activity::Sent } else { Activity::NoProgress }
     }
 
     /// Emits `Finished` and removes the stream if both directions are complete and fully sent.
-    fn check_finished(&mut self, id: StreamId) {
-        let over =
-            |stream: &Stream| stream.send_progress == SendProgress::Sent && stream.is_forwarded();
+    fn finish_stream_if_complete(&mut self, id: StreamId) {
+        let over = |stream: &Stream| {
+            stream.send_progress == SendProgress::Sent && stream.is_fully_forwarded()
+        };
         if self.streams.get(&id).is_some_and(over) {
             if self.remove_stream(id).is_some_and(|stream| !stream.refused) {
                 self.reset_budget.add_tokens(1);
@@ -351,7 +352,7 @@ impl<A: CommonAction> Connection<A> {
     /// Removes a stream's state without sending a frame or emitting an action.
     pub(super) fn remove_stream(&mut self, id: StreamId) -> Option<Stream> {
         let stream = self.streams.remove(&id)?;
-        self.head_bytes -= stream.head_bytes;
+        self.open_head_bytes -= stream.head_bytes;
         self.stream_timers.forget(id);
         self.sender.mark_blocked(id);
         Some(stream)
@@ -392,11 +393,11 @@ pub(super) const INITIAL_WINDOW: usize = 65_535;
 
 /// The limit on concurrent streams that is assumed until the peer announces one (RFC 9113, section
 /// 6.5.2).
-const STREAMS_MAX: u32 = 100;
+const DEFAULT_PEER_STREAMS_MAX: u32 = 100;
 
 /// A `WINDOW_UPDATE` with a smaller increment than this costs the peer a token from the
 /// flood-protection bucket.
-pub(super) const SMALL_WINDOW: usize = 256;
+pub(super) const SMALL_WINDOW_INCREMENT: usize = 256;
 
 /// An empty action queue is deallocated if its capacity exceeds this number.
 const ACTIONS_CAPACITY_MAX: usize = 32;

@@ -3,8 +3,8 @@
 
 use super::StreamId;
 use super::actions::CommonAction;
-use super::connection::{Connection, SMALL_WINDOW, Side};
-use super::ending::{Lifecycle, SHUTDOWN_PING};
+use super::connection::{Connection, SMALL_WINDOW_INCREMENT, Side};
+use super::ending::{Lifecycle, SHUTDOWN_PING_PAYLOAD};
 use super::frame::{self, ACK, ErrorCode, FrameHeader, Kind, U31_MAX};
 use super::settings;
 use core::time::Duration;
@@ -30,7 +30,7 @@ impl<A: CommonAction> Connection<A> {
                 Ok(())
             }
             (Kind::Ping, 8) if head.has_flag(ACK) => {
-                if payload == SHUTDOWN_PING {
+                if payload == SHUTDOWN_PING_PAYLOAD {
                     self.send_final_goaway();
                 }
                 self.charge_frame_budget()
@@ -52,14 +52,14 @@ impl<A: CommonAction> Connection<A> {
                 if unborn {
                     Err(ErrorCode::Protocol)
                 } else {
-                    self.stream_error(head.stream, ErrorCode::Protocol)
+                    self.on_stream_error(head.stream, ErrorCode::Protocol)
                 }
             }
             (Kind::Priority, 5) | (Kind::GoAway, 8..) | (Kind::Other, _) => {
                 self.charge_frame_budget()
             }
             (Kind::Priority, _) if self.is_idle_stream(head.stream) => Err(ErrorCode::FrameSize),
-            (Kind::Priority, _) => self.stream_error(head.stream, ErrorCode::FrameSize),
+            (Kind::Priority, _) => self.on_stream_error(head.stream, ErrorCode::FrameSize),
             (Kind::Settings | Kind::Ping | Kind::WindowUpdate | Kind::Reset | Kind::GoAway, _) => {
                 Err(ErrorCode::FrameSize)
             }
@@ -78,9 +78,9 @@ impl<A: CommonAction> Connection<A> {
             return self.charge_frame_budget();
         };
         self.unacked_settings = left;
-        if left == 0 && self.pending_resets.is_full() {
-            self.pending_resets.acknowledge();
-            self.put_resets();
+        if left == 0 && self.pending_resets.is_batch_full() {
+            self.pending_resets.on_batch_ack();
+            self.send_pending_resets();
         }
         Ok(())
     }
@@ -95,7 +95,7 @@ impl<A: CommonAction> Connection<A> {
                 settings::ENABLE_PUSH if value > u32::from(self.side == Side::Server) => {
                     return Err(ErrorCode::Protocol);
                 }
-                settings::MAX_CONCURRENT_STREAMS => self.streams_max = value,
+                settings::MAX_CONCURRENT_STREAMS => self.peer_streams_max = value,
                 settings::INITIAL_WINDOW_SIZE => {
                     let window = Some(value).filter(|value| *value <= U31_MAX);
                     self.resize_windows(i64::from(window.ok_or(ErrorCode::FlowControl)?))?;
@@ -112,13 +112,13 @@ impl<A: CommonAction> Connection<A> {
     /// Applies a new initial window size from the peer. The change also affects open streams, whose
     /// send windows can become negative (RFC 9113, section 6.9.2).
     fn resize_windows(&mut self, window: i64) -> Result<(), ErrorCode> {
-        let more = window - core::mem::replace(&mut self.sender.stream_window, window);
+        let more = window - core::mem::replace(&mut self.sender.initial_stream_window, window);
         if more == 0 {
             return Ok(());
         }
         // Charge flood-protection tokens for each window size change. One SETTINGS frame can
         // contain thousands of changes, and each change touches every stream.
-        for _ in 0..=self.streams.len() / STREAMS_PER_TOKEN {
+        for _ in 0..=self.streams.len() / RESIZED_STREAMS_PER_TOKEN {
             self.charge_frame_budget()?;
         }
         for (id, stream) in self.streams.iter_mut().filter(|(_, stream)| !stream.is_closed()) {
@@ -130,14 +130,14 @@ impl<A: CommonAction> Connection<A> {
         }
         // Send immediately, so that the output does not depend on how the input was split across
         // reads.
-        self.send_ready();
+        self.send_ready_streams();
         Ok(())
     }
 
     /// Handles `WINDOW_UPDATE` for a stream, or for the connection if `id` is 0 (RFC 9113, section
     /// 6.9).
     fn on_window_update(&mut self, id: StreamId, more: u32) -> Result<(), ErrorCode> {
-        if usize::try_from(more).is_ok_and(|more| more < SMALL_WINDOW) {
+        if usize::try_from(more).is_ok_and(|more| more < SMALL_WINDOW_INCREMENT) {
             self.charge_frame_budget()?;
         }
         let most = i64::from(U31_MAX);
@@ -147,12 +147,12 @@ impl<A: CommonAction> Connection<A> {
             if more == 0 || self.sender.window > most {
                 return Err(if more == 0 { ErrorCode::Protocol } else { ErrorCode::FlowControl });
             }
-            self.sender.window_max = self.sender.window_max.max(self.sender.window);
+            self.sender.peak_window = self.sender.peak_window.max(self.sender.window);
             if held_up {
                 let waiting =
                     self.streams.iter().filter(|(_, stream)| stream.outgoing.has_pending());
                 waiting.for_each(|(id, _)| self.sender.mark_ready(*id));
-                self.send_ready();
+                self.send_ready_streams();
             }
             return Ok(());
         }
@@ -162,13 +162,13 @@ impl<A: CommonAction> Connection<A> {
         let Some(stream) = self.live_stream(id) else { return Ok(()) };
         stream.outgoing.window += i64::from(more);
         if more == 0 {
-            return self.stream_error(id, ErrorCode::Protocol);
+            return self.on_stream_error(id, ErrorCode::Protocol);
         }
         if stream.outgoing.window > most {
-            return self.stream_error(id, ErrorCode::FlowControl);
+            return self.on_stream_error(id, ErrorCode::FlowControl);
         }
         self.sender.mark_ready(id);
-        self.send_ready();
+        self.send_ready_streams();
         Ok(())
     }
 
@@ -184,11 +184,12 @@ impl<A: CommonAction> Connection<A> {
         // completes, it is limited by the number of concurrent streams.
         let now = self.clock.now();
         let is_free = self.streams.get(&id).is_some_and(|stream| {
-            let waited = stream.has_final_response || now >= stream.opened_at + RAPID_RESET;
+            let waited =
+                stream.has_final_response || now >= stream.opened_at + RAPID_RESET_THRESHOLD;
             self.side == Side::Client || waited && !stream.is_closed()
         });
         self.stop_lingering(id);
-        self.fail(id, self.abandoned_reason(), !refused);
+        self.fail_stream_if_open(id, self.abandoned_reason(), !refused);
         if !is_free {
             return self.charge_reset_budget();
         }
@@ -199,9 +200,13 @@ impl<A: CommonAction> Connection<A> {
 
     /// Handles a stream error that the peer caused: resets the stream and emits an action that
     /// reports the failure.
-    pub(super) fn stream_error(&mut self, id: StreamId, code: ErrorCode) -> Result<(), ErrorCode> {
-        self.reset(id, code);
-        self.fail(id, self.reason_for(code), true);
+    pub(super) fn on_stream_error(
+        &mut self,
+        id: StreamId,
+        code: ErrorCode,
+    ) -> Result<(), ErrorCode> {
+        self.reset_stream(id, code);
+        self.fail_stream_if_open(id, self.reason_for(code), true);
         self.charge_reset_budget()
     }
 
@@ -223,7 +228,7 @@ impl<A: CommonAction> Connection<A> {
 }
 
 /// A reset counts as rapid (CVE-2023-44487) if it cancels an unanswered request within this time.
-const RAPID_RESET: Duration = Duration::from_secs(1);
+const RAPID_RESET_THRESHOLD: Duration = Duration::from_secs(1);
 
 /// A change of the initial window size costs one more flood-protection token per this many streams.
-const STREAMS_PER_TOKEN: usize = 128;
+const RESIZED_STREAMS_PER_TOKEN: usize = 128;

@@ -21,18 +21,18 @@ impl<A: CommonAction> Connection<A> {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         if self.side == Side::Client {
             stream.linger_timeout = None;
-            return self.deliver(id);
+            return self.deliver_body(id);
         }
         if stream.upgrade == Upgrade::Accepted {
             return;
         }
         if stream.duplex {
-            return self.flush_request(id);
+            return self.deliver_remaining_request(id);
         }
         stream.incoming.discard();
         if stream.incoming.is_open() && stream.is_grpc {
             // gRPC clients expect the reset immediately.
-            self.reset(id, ErrorCode::NoError);
+            self.reset_stream(id, ErrorCode::NoError);
         } else if stream.incoming.is_open() {
             let more = stream.incoming.open_window_fully();
             if more > 0 {
@@ -52,7 +52,7 @@ impl<A: CommonAction> Connection<A> {
                 // another frame arrives.
                 frame::put(&mut self.sender.outbox, Kind::Ping, 0, 0, &[0; 8]);
                 self.frame_budget.add_tokens(1);
-                self.flush_request(id);
+                self.deliver_remaining_request(id);
             }
             Side::Client if stream.duplex && !outlived => {
                 self.linger(id, self.limits.stall_timeout);
@@ -62,11 +62,11 @@ impl<A: CommonAction> Connection<A> {
                 stream.send_progress = SendProgress::Sent;
                 // Use `CANCEL`, because some servers mistake a `NO_ERROR` reset for the end of the
                 // body.
-                self.reset(id, ErrorCode::Cancel);
+                self.reset_stream(id, ErrorCode::Cancel);
             }
             Side::Client | Side::Server => {}
         }
-        self.deliver(id);
+        self.deliver_body(id);
     }
 
     /// Sets whether a server delivers a request body after the end of the response.
@@ -76,16 +76,16 @@ impl<A: CommonAction> Connection<A> {
         let is_stopped = core::mem::replace(&mut stream.duplex, duplex) && !duplex;
         if is_stopped && stream.outgoing.is_forwarded() {
             self.on_send_end(id);
-            self.deliver(id);
+            self.deliver_body(id);
         }
     }
 
     /// Delivers the buffered rest of an answered request regardless of credit, if that request has
     /// ended. The client considers the exchange complete and may close the connection.
-    fn flush_request(&mut self, id: StreamId) {
+    fn deliver_remaining_request(&mut self, id: StreamId) {
         if let Some(stream) = self.streams.get_mut(&id).filter(|one| one.incoming.has_ended()) {
             stream.incoming.add_credit(usize::MAX);
-            self.deliver(id);
+            self.deliver_body(id);
         }
     }
 
@@ -100,7 +100,7 @@ impl<A: CommonAction> Connection<A> {
             stream.outgoing.discard();
             stream.send_progress = SendProgress::Sent;
         }
-        self.deliver(id);
+        self.deliver_body(id);
     }
 
     fn linger(&mut self, id: StreamId, span: Duration) {

@@ -1,11 +1,11 @@
 //! Completion, errors and timeouts for HTTP/2 streams and connections.
 //!
-//! To end a stream, [`reset`](Connection::reset) notifies the peer and [`fail`](Connection::fail)
-//! notifies the parent. These are the ways to end a connection, from the most to the least
-//! graceful:
+//! To end a stream, [`reset_stream`](Connection::reset_stream) notifies the peer and
+//! [`fail_stream_if_open`](Connection::fail_stream_if_open) notifies the parent. These are the ways
+//! to end a connection, from the most to the least graceful:
 //!
 //! - [`drain`](Connection::drain) lets open streams complete.
-//! - [`connection_error`](Connection::connection_error) sends GOAWAY with an error code.
+//! - [`on_connection_error`](Connection::on_connection_error) sends GOAWAY with an error code.
 //! - [`close_lost`](Connection::close_lost) closes immediately and sends nothing.
 
 use super::StreamId;
@@ -55,7 +55,7 @@ pub(super) enum Timer {
 impl<A: CommonAction> Connection<A> {
     /// Sends `RST_STREAM`, and ignores frames that the peer sends on the stream before it receives
     /// the reset.
-    pub(super) fn reset(&mut self, id: StreamId, code: ErrorCode) {
+    pub(super) fn reset_stream(&mut self, id: StreamId, code: ErrorCode) {
         frame::put_reset(&mut self.sender.outbox, id, code);
         self.ignore_stream(id);
         self.stop_lingering(id);
@@ -68,10 +68,10 @@ impl<A: CommonAction> Connection<A> {
 
     /// Sends the queued `RST_STREAM` frames of canceled requests, until a batch is full and must be
     /// acknowledged by the server.
-    pub(super) fn put_resets(&mut self) {
+    pub(super) fn send_pending_resets(&mut self) {
         while let Some(id) = self.pending_resets.next() {
-            self.reset(id, ErrorCode::Cancel);
-            if self.pending_resets.is_full() {
+            self.reset_stream(id, ErrorCode::Cancel);
+            if self.pending_resets.is_batch_full() {
                 self.send_settings(&[]);
             }
         }
@@ -83,7 +83,7 @@ impl<A: CommonAction> Connection<A> {
             return;
         }
         if self.recently_reset.len()
-            >= IGNORED_MIN.max(self.limits.client_streams.saturating_mul(2))
+            >= RECENTLY_RESET_CAPACITY_MIN.max(self.limits.client_streams.saturating_mul(2))
         {
             self.recently_reset.pop_front();
         }
@@ -92,7 +92,7 @@ impl<A: CommonAction> Connection<A> {
 
     /// Emits the action that reports a failed request, unless the request's stream is already
     /// closed.
-    pub(super) fn fail(&mut self, id: StreamId, reason: Reason, started: bool) {
+    pub(super) fn fail_stream_if_open(&mut self, id: StreamId, reason: Reason, started: bool) {
         if self.live_stream(id).is_some() {
             self.fail_stream(id, reason, started);
         }
@@ -101,7 +101,7 @@ impl<A: CommonAction> Connection<A> {
     fn fail_stream(&mut self, id: StreamId, reason: Reason, started: bool) {
         let Some(stream) = self.remove_stream(id) else { return };
         if self.side == Side::Server {
-            self.canceled.insert(id);
+            self.canceled_streams.insert(id);
         }
         let heard = stream.has_final_response || stream.interim_count > 0;
         self.actions.push_back(A::failed(id, reason, started || heard));
@@ -109,7 +109,7 @@ impl<A: CommonAction> Connection<A> {
 
     /// Fails every stream that matches the predicate `missing`, which selects the streams that can
     /// no longer complete.
-    fn fail_all(&mut self, reason: Reason, missing: impl Fn(&Stream) -> bool) {
+    fn fail_matching_streams(&mut self, reason: Reason, missing: impl Fn(&Stream) -> bool) {
         let all: Vec<StreamId> = self.streams.keys().copied().collect();
         for id in all {
             self.stop_lingering(id);
@@ -129,11 +129,11 @@ impl<A: CommonAction> Connection<A> {
 
     /// Handles a connection error by the peer: sends GOAWAY with `code`, fails the open streams and
     /// closes.
-    pub(super) fn connection_error(&mut self, code: ErrorCode) {
+    pub(super) fn on_connection_error(&mut self, code: ErrorCode) {
         self.put_goaway(self.last_stream_id, code);
         let reason = self.reason_for(code);
-        self.fail_all(reason, |stream| !stream.is_closed());
-        self.finish(reason);
+        self.fail_matching_streams(reason, |stream| !stream.is_closed());
+        self.start_graceful_close(reason);
     }
 
     /// Returns the failure reason to report when the peer causes the HTTP/2 error `code`.
@@ -154,7 +154,7 @@ impl<A: CommonAction> Connection<A> {
 
     /// Starts a graceful close: FIN follows the queued data, and the connection lingers so that the
     /// peer can read it.
-    fn finish(&mut self, reason: Reason) {
+    fn start_graceful_close(&mut self, reason: Reason) {
         if !matches!(self.lifecycle, Lifecycle::Closing(_) | Lifecycle::Closed) {
             self.lifecycle = Lifecycle::Closing(reason);
             self.read_state = ReadState::Discard;
@@ -180,7 +180,7 @@ impl<A: CommonAction> Connection<A> {
         }
         self.lifecycle = Lifecycle::GoAwaySent;
         self.put_goaway(U31_MAX, ErrorCode::NoError);
-        frame::put(&mut self.sender.outbox, Kind::Ping, 0, 0, &SHUTDOWN_PING);
+        frame::put(&mut self.sender.outbox, Kind::Ping, 0, 0, &SHUTDOWN_PING_PAYLOAD);
         self.timers.set(Timer::GoAwaySent, self.clock.now() + self.limits.linger_timeout);
     }
 
@@ -205,7 +205,7 @@ impl<A: CommonAction> Connection<A> {
             // Close without flushing, so that an unsent request can be retried elsewhere.
             return self.close_lost(Reason::ConnectionLost);
         }
-        self.fail_all(self.abandoned_reason(), missing);
+        self.fail_matching_streams(self.abandoned_reason(), missing);
     }
 
     /// Handles GOAWAY from the server, and stops starting new streams. The server did not process
@@ -214,7 +214,7 @@ impl<A: CommonAction> Connection<A> {
         let late = self.streams.range(last.saturating_add(1)..).map(|(id, _)| *id);
         for id in late.collect::<Vec<StreamId>>() {
             self.stop_lingering(id);
-            self.fail(id, Reason::ConnectionLost, false);
+            self.fail_stream_if_open(id, Reason::ConnectionLost, false);
         }
         if matches!(self.lifecycle, Lifecycle::Open | Lifecycle::GoAwaySent) {
             self.lifecycle = Lifecycle::Draining;
@@ -225,7 +225,8 @@ impl<A: CommonAction> Connection<A> {
     /// before each frame, so that the result does not depend on how the input was split across
     /// reads.
     pub(super) fn is_drained(&self) -> bool {
-        self.lifecycle == Lifecycle::Draining && self.streams.values().all(Stream::is_forwarded)
+        self.lifecycle == Lifecycle::Draining
+            && self.streams.values().all(Stream::is_fully_forwarded)
     }
 
     /// Returns the failure reason for a stream that the peer abandoned: `Canceled` if the peer is a
@@ -251,7 +252,7 @@ impl<A: CommonAction> Connection<A> {
             return;
         }
         self.lifecycle = Lifecycle::Closed;
-        self.fail_all(stream_reason, |_| true);
+        self.fail_matching_streams(stream_reason, |_| true);
         self.read_state = ReadState::Discard;
         self.input = BytesMut::new();
         self.timers.clear_all();
@@ -266,7 +267,7 @@ impl<A: CommonAction> Connection<A> {
 
     /// Sends pending data, advances the shutdown if nothing is left to do, and updates the timers.
     pub(super) fn advance(&mut self, moved: Activity) {
-        self.send_ready();
+        self.send_ready_streams();
         let quiet = self.streams.is_empty() && self.sender.outbox.is_empty();
         match self.lifecycle {
             Lifecycle::Closed => return,
@@ -274,10 +275,10 @@ impl<A: CommonAction> Connection<A> {
                 if self.side == Side::Client && !self.eof {
                     self.put_goaway(0, ErrorCode::NoError);
                 }
-                self.finish(Reason::Closed);
+                self.start_graceful_close(Reason::Closed);
             }
             Lifecycle::Open | Lifecycle::GoAwaySent | Lifecycle::Draining if self.eof && quiet => {
-                self.finish(Reason::Closed);
+                self.start_graceful_close(Reason::Closed);
             }
             Lifecycle::Open
             | Lifecycle::GoAwaySent
@@ -346,7 +347,7 @@ impl<A: CommonAction> Connection<A> {
     }
 
     /// Returns the next stream that has timed out, and the kind of timeout.
-    pub(super) fn next_timeout(&mut self) -> Option<(StreamId, Timeout)> {
+    pub(super) fn next_expired_stream(&mut self) -> Option<(StreamId, Timeout)> {
         let now = self.clock.now();
         while let Some(id) = self.stream_timers.pop(now) {
             let Some(stream) = self.streams.get_mut(&id) else { continue };
@@ -372,12 +373,12 @@ impl<A: CommonAction> Connection<A> {
                 let serves = self.side == Side::Server;
                 let reason = if serves { Reason::HeadTimeout } else { Reason::UpstreamTimeout };
                 self.put_goaway(self.last_stream_id, ErrorCode::NoError);
-                self.fail_all(reason, |stream| !stream.is_closed());
-                self.finish(reason);
+                self.fail_matching_streams(reason, |stream| !stream.is_closed());
+                self.start_graceful_close(reason);
             }
             Timer::Idle => {
                 self.put_goaway(self.last_stream_id, ErrorCode::NoError);
-                self.finish(Reason::IdleTimeout);
+                self.start_graceful_close(Reason::IdleTimeout);
             }
             Timer::Write => self.close_lost(Reason::WriteTimeout),
             Timer::GoAwaySent => self.send_final_goaway(),
@@ -401,9 +402,9 @@ impl<A: CommonAction> Connection<A> {
 }
 
 /// The payload of the PING whose acknowledgment proves that the peer has received the first GOAWAY.
-pub(super) const SHUTDOWN_PING: [u8; 8] = *b"leaving\0";
+pub(super) const SHUTDOWN_PING_PAYLOAD: [u8; 8] = *b"leaving\0";
 
 /// The minimum capacity of the list of recently reset streams, whose frames are ignored. A peer
 /// receives a reset long before it can open this many more streams, so older entries are safe to
 /// evict.
-const IGNORED_MIN: usize = 256;
+const RECENTLY_RESET_CAPACITY_MIN: usize = 256;

@@ -2,7 +2,7 @@
 
 use super::connection::INITIAL_WINDOW;
 use super::frame::{ErrorCode, PAYLOAD_MAX, U31_MAX};
-use crate::basics::outbox::{COPY_MAX, enqueue, split_front};
+use crate::basics::outbox::{COPY_MAX, enqueue_body_chunk, split_front};
 use crate::basics::prelude::*;
 use crate::protocols::head::Fields;
 
@@ -23,7 +23,7 @@ pub(super) enum BodyState {
 
 /// A body that is received from the peer.
 #[derive(Default, Debug)]
-pub(super) struct Incoming {
+pub(super) struct IncomingBody {
     /// Received data that is buffered until the body's consumer grants flow-control credit.
     buffer: BytesMut,
     /// The flow-control credit: the number of bytes that the body's consumer can still accept.
@@ -48,7 +48,7 @@ pub(super) enum BodyPart {
 
 /// How much of an incoming body is buffered before its consumer has granted any credit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Buffered {
+pub(crate) enum BufferedBody {
     /// The whole body, which has this length and no trailers.
     Whole(usize),
     /// A part, and the rest may follow without credit.
@@ -57,7 +57,7 @@ pub(crate) enum Buffered {
     Streamed,
 }
 
-impl Incoming {
+impl IncomingBody {
     /// Creates an incoming body with a receive window of `window` bytes and an optional declared
     /// length. If `end` is set, the message has no body.
     pub(super) fn new(window: usize, remaining: Option<u64>, end: bool) -> Self {
@@ -82,7 +82,7 @@ impl Incoming {
     }
 
     /// Pauses or resumes the delivery of buffered body data.
-    pub(super) fn pause(&mut self, paused: bool) {
+    pub(super) fn set_paused(&mut self, paused: bool) {
         self.paused = paused;
     }
 
@@ -116,7 +116,7 @@ impl Incoming {
         if self.is_discarding {
             return;
         }
-        if self.buffer.is_empty() && bytes.len() <= self.allowed() {
+        if self.buffer.is_empty() && bytes.len() <= self.usable_credit() {
             self.buffer = bytes;
         } else {
             self.buffer.extend_from_slice(&bytes);
@@ -144,8 +144,8 @@ impl Incoming {
     }
 
     /// Returns the next piece of the body to deliver, no larger than the flow-control credit.
-    pub(super) fn take(&mut self) -> Option<BodyPart> {
-        let count = self.buffer.len().min(self.allowed());
+    pub(super) fn take_body_part(&mut self) -> Option<BodyPart> {
+        let count = self.buffer.len().min(self.usable_credit());
         if self.paused || self.is_discarding || count == 0 && !self.buffer.is_empty() {
             return None;
         }
@@ -196,14 +196,14 @@ impl Incoming {
     }
 
     /// Returns how much of the body is buffered. Only meaningful before any credit is granted.
-    pub(super) fn buffered(&self) -> Buffered {
+    pub(super) fn buffered(&self) -> BufferedBody {
         match self.state {
-            BodyState::Ended => Buffered::Whole(self.buffer.len()),
-            BodyState::Open if self.buffer.len() < INITIAL_WINDOW => Buffered::Partial,
+            BodyState::Ended => BufferedBody::Whole(self.buffer.len()),
+            BodyState::Open if self.buffer.len() < INITIAL_WINDOW => BufferedBody::Partial,
             BodyState::AwaitingHead
             | BodyState::Open
             | BodyState::Trailers(_)
-            | BodyState::Forwarded => Buffered::Streamed,
+            | BodyState::Forwarded => BufferedBody::Streamed,
         }
     }
 
@@ -224,10 +224,10 @@ impl Incoming {
 
     /// Returns whether the body has not ended and its consumer is ready for more data.
     pub(super) fn wants_data(&self) -> bool {
-        self.is_open() && self.allowed() > 0
+        self.is_open() && self.usable_credit() > 0
     }
 
-    fn allowed(&self) -> usize {
+    fn usable_credit(&self) -> usize {
         if self.paused || self.is_discarding { 0 } else { self.credit }
     }
 
@@ -240,10 +240,10 @@ impl Incoming {
 
 /// A body that is sent to the peer.
 #[derive(Default, Debug)]
-pub(super) struct Outgoing {
+pub(super) struct OutgoingBody {
     queue: VecDeque<BytesMut>,
     /// The number of bytes in the queue.
-    queued: usize,
+    queued_bytes: usize,
     /// The stream's send window. It can be negative if the peer has reduced the initial window size
     /// (RFC 9113, section 6.9.2).
     pub(super) window: i64,
@@ -258,7 +258,7 @@ pub(super) struct Outgoing {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct LengthMismatch;
 
-impl Outgoing {
+impl OutgoingBody {
     /// Creates an outgoing body with a send window of `window` bytes.
     pub(super) fn new(window: i64) -> Self {
         Self { window, ..Self::default() }
@@ -288,10 +288,10 @@ impl Outgoing {
             let count = u64::try_from(bytes.len()).unwrap_or(u64::MAX);
             *remaining = remaining.checked_sub(count).ok_or(LengthMismatch)?;
         }
-        self.queued = self.queued.saturating_add(bytes.len());
+        self.queued_bytes = self.queued_bytes.saturating_add(bytes.len());
         match self.queue.back_mut() {
             Some(last) if last.len() + bytes.len() <= COPY_MAX => last.extend_from_slice(&bytes),
-            _ => enqueue(&mut self.queue, bytes),
+            _ => enqueue_body_chunk(&mut self.queue, bytes),
         }
         Ok(())
     }
@@ -314,14 +314,14 @@ impl Outgoing {
     /// data.
     pub(super) fn next_frame_len(&self, window: i64) -> Option<(usize, bool)> {
         let window = usize::try_from(self.window.min(window)).unwrap_or_default();
-        let count = self.queued.min(window).min(PAYLOAD_MAX);
-        let last = count == self.queued && matches!(self.state, BodyState::Ended);
+        let count = self.queued_bytes.min(window).min(PAYLOAD_MAX);
+        let last = count == self.queued_bytes && matches!(self.state, BodyState::Ended);
         (count > 0 || last).then_some((count, last))
     }
 
     /// Dequeues `count` bytes for a DATA frame, and passes them to the callback `put` piece by
     /// piece. Call [`next_frame_len`](Self::next_frame_len) first to get the frame's length.
-    pub(super) fn take(&mut self, count: usize, mut put: impl FnMut(BytesMut)) {
+    pub(super) fn take_data(&mut self, count: usize, mut put: impl FnMut(BytesMut)) {
         let mut left = count;
         while left > 0
             && let Some(mut piece) = self.queue.pop_front()
@@ -333,16 +333,16 @@ impl Outgoing {
             left = left.saturating_sub(piece.len());
             put(piece);
         }
-        self.queued = self.queued.saturating_sub(count);
+        self.queued_bytes = self.queued_bytes.saturating_sub(count);
         self.window -= i64::try_from(count).unwrap_or(i64::MAX);
-        if self.queued == 0 && matches!(self.state, BodyState::Ended) {
+        if self.queued_bytes == 0 && matches!(self.state, BodyState::Ended) {
             self.state = BodyState::Forwarded;
         }
     }
 
     /// Takes the trailers once all data has been dequeued.
     pub(super) fn take_trailers(&mut self) -> Option<Fields> {
-        if self.queued > 0 || !matches!(self.state, BodyState::Trailers(_)) {
+        if self.queued_bytes > 0 || !matches!(self.state, BodyState::Trailers(_)) {
             return None;
         }
         match core::mem::replace(&mut self.state, BodyState::Forwarded) {
@@ -356,7 +356,7 @@ impl Outgoing {
     /// Discards the queued data and ends the body.
     pub(super) fn discard(&mut self) {
         self.queue = VecDeque::new();
-        self.queued = 0;
+        self.queued_bytes = 0;
         self.state = BodyState::Forwarded;
     }
 
@@ -372,6 +372,6 @@ impl Outgoing {
 
     /// Returns whether data or the end of the body is waiting to be framed.
     pub(super) fn has_pending(&self) -> bool {
-        self.queued > 0 || matches!(self.state, BodyState::Ended | BodyState::Trailers(_))
+        self.queued_bytes > 0 || matches!(self.state, BodyState::Ended | BodyState::Trailers(_))
     }
 }

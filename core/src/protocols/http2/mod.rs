@@ -32,7 +32,7 @@ mod tests;
 mod violation;
 
 pub(crate) use crate::protocols::head::is_grpc;
-pub(crate) use flow::Buffered;
+pub(crate) use flow::BufferedBody;
 pub(crate) use liveness::UNRESPONSIVE_TIMEOUT;
 pub(crate) use violation::Violation;
 

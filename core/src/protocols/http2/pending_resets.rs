@@ -44,18 +44,18 @@ impl PendingResets {
 
     /// Returns the next stream to reset, unless the current batch is full.
     pub(super) fn next(&mut self) -> Option<StreamId> {
-        let next = if self.is_full() { None } else { self.waiting.pop_front() };
+        let next = if self.is_batch_full() { None } else { self.waiting.pop_front() };
         self.batch_len += usize::from(next.is_some());
         next
     }
 
     /// Returns whether the server must acknowledge the current batch before more resets are sent.
-    pub(super) const fn is_full(&self) -> bool {
+    pub(super) const fn is_batch_full(&self) -> bool {
         self.batch_len >= BATCH_MAX
     }
 
     /// Starts a new batch after the server has acknowledged the previous one.
-    pub(super) const fn acknowledge(&mut self) {
+    pub(super) const fn on_batch_ack(&mut self) {
         self.batch_len = 0;
     }
 

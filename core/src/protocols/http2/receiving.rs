@@ -8,7 +8,7 @@ use super::frame::{
     self, ACK, END_HEADERS, END_STREAM, ErrorCode, FrameHeader, HEADER_BYTES, Kind, PADDED,
     PAYLOAD_MAX, PRIORITY, U31_MAX,
 };
-use super::section::{SHORT_BODY, Section};
+use super::section::{SHORT_BODY_CAUSE, Section};
 use crate::basics::outbox::{release_read_buffer, take_front};
 use bytes::{Buf as _, BytesMut};
 use core::time::Duration;
@@ -22,7 +22,7 @@ pub(super) enum ReadState {
     Settings,
     Frame,
     /// The payload of a DATA frame.
-    Data(Data),
+    Data(PartialDataFrame),
     /// The parser expects no more frames, because the connection is closing. All input is
     /// discarded.
     Discard,
@@ -30,7 +30,7 @@ pub(super) enum ReadState {
 
 /// The unread remainder of a DATA frame.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Data {
+pub(super) struct PartialDataFrame {
     /// The stream that receives the data, or `None` if the data is discarded.
     stream: Option<StreamId>,
     remaining: usize,
@@ -47,7 +47,7 @@ pub(super) struct PartialHeaderBlock {
     /// an error.
     self_dependent: bool,
     text: BytesMut,
-    frames: usize,
+    frame_count: usize,
 }
 
 /// A decoded head or trailer section for the client or server to handle. If the stream is unknown,
@@ -88,7 +88,7 @@ impl<A: CommonAction> Connection<A> {
                     release_read_buffer(&mut self.input);
                     return None;
                 }
-                Err(code) => self.connection_error(code),
+                Err(code) => self.on_connection_error(code),
             }
         }
     }
@@ -146,7 +146,7 @@ impl<A: CommonAction> Connection<A> {
             return Err(ErrorCode::Protocol);
         }
         if head.kind == Kind::Data {
-            return self.begin_data(head);
+            return self.begin_data_frame(head);
         }
         if self.input.len() < HEADER_BYTES + head.len {
             return Ok(Step::NeedInput);
@@ -157,7 +157,7 @@ impl<A: CommonAction> Connection<A> {
         self.has_received_frame = true;
         self.has_progressed |= !continues;
         match head.kind {
-            Kind::Headers => self.headers(head, payload),
+            Kind::Headers => self.on_headers(head, payload),
             Kind::Continuation => self.on_continuation(head, &payload),
             Kind::Settings
             | Kind::Ping
@@ -172,7 +172,7 @@ impl<A: CommonAction> Connection<A> {
     }
 
     /// Handles the header of a DATA frame. The payload is then passed on as it arrives.
-    fn begin_data(&mut self, head: FrameHeader) -> Result<Step, ErrorCode> {
+    fn begin_data_frame(&mut self, head: FrameHeader) -> Result<Step, ErrorCode> {
         let padded = usize::from(head.has_flag(PADDED));
         let Some(rest) = self.input.get(HEADER_BYTES..HEADER_BYTES + padded) else {
             return Ok(Step::NeedInput);
@@ -189,13 +189,13 @@ impl<A: CommonAction> Connection<A> {
         if remaining == 0 && !end {
             self.charge_frame_budget()?;
         }
-        let stream = self.data_stream(head, padding + padded)?;
-        self.read_state = ReadState::Data(Data { stream, remaining, padding, end });
+        let stream = self.stream_for_data_frame(head, padding + padded)?;
+        self.read_state = ReadState::Data(PartialDataFrame { stream, remaining, padding, end });
         Ok(Step::Continue)
     }
 
     /// Returns the stream that receives a DATA frame's payload, or `None` to discard the payload.
-    fn data_stream(
+    fn stream_for_data_frame(
         &mut self,
         head: FrameHeader,
         padding: usize,
@@ -211,7 +211,7 @@ impl<A: CommonAction> Connection<A> {
             if self.side == Side::Client {
                 return self.ignore_late_frame(id, head.has_flag(END_STREAM)).map(|()| None);
             }
-            self.stream_error(id, ErrorCode::StreamClosed)?;
+            self.on_stream_error(id, ErrorCode::StreamClosed)?;
             return Ok(None);
         };
         match stream.incoming.begin_frame(head.len, padding) {
@@ -220,7 +220,7 @@ impl<A: CommonAction> Connection<A> {
                 if code == ErrorCode::Protocol {
                     self.report_malformed(id, "the body is longer than content-length");
                 }
-                self.stream_error(id, code).map(|()| None)
+                self.on_stream_error(id, code).map(|()| None)
             }
         }
     }
@@ -257,7 +257,7 @@ impl<A: CommonAction> Connection<A> {
     }
 
     /// Passes on the available part of a DATA frame's payload, and skips its padding.
-    fn read_data(&mut self, mut data: Data) -> Result<Step, ErrorCode> {
+    fn read_data(&mut self, mut data: PartialDataFrame) -> Result<Step, ErrorCode> {
         if data.remaining > 0 {
             let count = data.remaining.min(self.input.len());
             if count == 0 {
@@ -285,33 +285,33 @@ impl<A: CommonAction> Connection<A> {
                 return Ok(Step::NeedInput);
             }
             self.read_state = ReadState::Frame;
-            return self.end_data(data).map(|()| Step::Continue);
+            return self.end_data_frame(data).map(|()| Step::Continue);
         }
-        data.stream.into_iter().for_each(|id| self.deliver(id));
+        data.stream.into_iter().for_each(|id| self.deliver_body(id));
         Ok(Step::Continue)
     }
 
     /// Handles the end of a DATA frame.
-    fn end_data(&mut self, data: Data) -> Result<(), ErrorCode> {
+    fn end_data_frame(&mut self, data: PartialDataFrame) -> Result<(), ErrorCode> {
         let Some(id) = data.stream else { return Ok(()) };
         let Some(stream) = self.streams.get_mut(&id) else { return Ok(()) };
         if data.end
             && stream.incoming.is_open()
             && let Err(code) = stream.incoming.finish(None)
         {
-            self.report_malformed(id, SHORT_BODY);
-            return self.stream_error(id, code);
+            self.report_malformed(id, SHORT_BODY_CAUSE);
+            return self.on_stream_error(id, code);
         }
         if data.end {
             self.on_receive_end(id);
         }
-        self.deliver(id);
+        self.deliver_body(id);
         self.send_window_update(id);
         Ok(())
     }
 
     /// Handles a HEADERS frame.
-    fn headers(&mut self, head: FrameHeader, mut payload: BytesMut) -> Result<Step, ErrorCode> {
+    fn on_headers(&mut self, head: FrameHeader, mut payload: BytesMut) -> Result<Step, ErrorCode> {
         if head.stream == 0 {
             return Err(ErrorCode::Protocol);
         }
@@ -338,7 +338,7 @@ impl<A: CommonAction> Connection<A> {
             end,
             self_dependent,
             text: payload,
-            frames: 1,
+            frame_count: 1,
         });
         Ok(Step::Continue)
     }
@@ -348,9 +348,9 @@ impl<A: CommonAction> Connection<A> {
     fn on_continuation(&mut self, head: FrameHeader, payload: &[u8]) -> Result<Step, ErrorCode> {
         let Some(block) = &mut self.partial_header_block else { return Err(ErrorCode::Protocol) };
         block.text.extend_from_slice(payload);
-        block.frames += 1;
+        block.frame_count += 1;
         let bytes_max = self.limits.head_bytes.saturating_mul(2).max(PAYLOAD_MAX);
-        if block.text.len() > bytes_max || block.frames > FRAMES_MAX {
+        if block.text.len() > bytes_max || block.frame_count > HEADER_BLOCK_FRAMES_MAX {
             return Err(ErrorCode::EnhanceYourCalm);
         }
         if !head.has_flag(END_HEADERS) {
@@ -371,7 +371,7 @@ impl<A: CommonAction> Connection<A> {
         self_dependent: bool,
         block: &[u8],
     ) -> Result<Step, ErrorCode> {
-        let (count, bytes) = self.size_hint;
+        let (count, bytes) = self.head_size_hint;
         let mut section = Section::with_capacity(count + SPARE_FIELDS, bytes + SPARE_BYTES);
         if self_dependent {
             section.mark_malformed("the priority of a stream depends on the stream itself");
@@ -398,8 +398,8 @@ impl<A: CommonAction> Connection<A> {
                 self.ignore_stream(stream);
                 return Ok(Step::Continue);
             }
-            let (count, bytes) = section.size();
-            self.size_hint = (count.min(SIZE_HINT_MAX.0), bytes.min(SIZE_HINT_MAX.1));
+            let (count, bytes) = section.field_count_and_size();
+            self.head_size_hint = (count.min(SIZE_HINT_MAX.0), bytes.min(SIZE_HINT_MAX.1));
             self.last_stream_id = stream;
             self.timers.clear(Timer::Idle);
         }
@@ -408,7 +408,7 @@ impl<A: CommonAction> Connection<A> {
 }
 
 /// Maximum number of frames in one header block.
-const FRAMES_MAX: usize = 64;
+const HEADER_BLOCK_FRAMES_MAX: usize = 64;
 
 /// The number of spare fields to preallocate in a head. They cover the headers that a proxy is
 /// likely to add, and a head that is larger than the previous one.

@@ -6,10 +6,10 @@ use crate::basics::limits::Limits;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::protocols::head::{
-    Fields, RequestHead, ResponseHead, Span, is_valid_authority, is_valid_phrase, text,
-    unchecked_path, valid_name, valid_target,
+    Fields, RequestHead, ResponseHead, Span, is_valid_authority, is_valid_phrase, loggable_path,
+    to_string_lossy, valid_name, valid_target,
 };
-use crate::protocols::http1::{escape, framing, rules};
+use crate::protocols::http1::{framing, percent_encode_non_ascii, rules};
 use ParseError::Malformed;
 use http::{Method, StatusCode, Version};
 
@@ -18,11 +18,11 @@ use http::{Method, StatusCode, Version};
 pub(super) struct Section {
     fields: Fields,
     /// The value of each pseudo-header, in the order of [`PSEUDO_HEADERS`].
-    pseudo: [Option<Span>; PSEUDO_HEADERS.len()],
+    pseudo_headers: [Option<Span>; PSEUDO_HEADERS.len()],
     /// The section's size so far, as it would be in HTTP/1.
     size: usize,
     /// The values of the `cookie` fields after the first, each preceded by `; `.
-    cookies: Vec<u8>,
+    extra_cookies: Vec<u8>,
     error: Option<ParseError>,
     /// The name of the field that caused `error`, if that name is safe to log.
     invalid_field_name: Option<String>,
@@ -44,7 +44,7 @@ pub(super) enum ParseError {
 pub(super) struct ParsedRequest {
     pub(super) head: RequestHead,
     /// The declared length of the body, if any.
-    pub(super) length: Option<u64>,
+    pub(super) content_length: Option<u64>,
     /// Whether the request opens a WebSocket.
     pub(super) upgrade: bool,
 }
@@ -58,7 +58,14 @@ impl Section {
     pub(super) fn with_capacity(count: usize, bytes: usize) -> Self {
         let fields = Fields::with_capacity(count, bytes);
         let pseudo = [None; PSEUDO_HEADERS.len()];
-        Self { fields, pseudo, size: 0, cookies: Vec::new(), error: None, invalid_field_name: None }
+        Self {
+            fields,
+            pseudo_headers: pseudo,
+            size: 0,
+            extra_cookies: Vec::new(),
+            error: None,
+            invalid_field_name: None,
+        }
     }
 
     /// Marks the section as malformed, regardless of its fields.
@@ -76,7 +83,8 @@ impl Section {
         }
         let joins = name == b"cookie" && self.fields.get("cookie").is_some();
         let unnamed = joins || name.starts_with(b":");
-        let overhead = if unnamed { COOKIE_SEPARATOR.len() } else { name.len() + FIELD_BYTES };
+        let overhead =
+            if unnamed { COOKIE_SEPARATOR.len() } else { name.len() + FIELD_OVERHEAD_BYTES };
         self.size = self.size.saturating_add(overhead + value.len());
         if self.size > limits.head_bytes || !joins && self.fields.len() >= limits.head_fields {
             let target = name == b":path" && value.len() > limits.head_bytes / 2;
@@ -86,7 +94,7 @@ impl Section {
             self.error = Some(Malformed(cause));
             // A name that is not a token may be a whole header line, with a secret.
             let is_token = valid_name(name.strip_prefix(b":").unwrap_or(name));
-            self.invalid_field_name = is_token.then(|| excerpt(name));
+            self.invalid_field_name = is_token.then(|| log_excerpt(name));
         }
     }
 
@@ -102,7 +110,7 @@ impl Section {
         let trimmed = value.trim_ascii();
         if name.starts_with(b":") {
             let known = PSEUDO_HEADERS.iter().position(|pseudo| *pseudo == name);
-            let slot = known.and_then(|at| self.pseudo.get_mut(at));
+            let slot = known.and_then(|at| self.pseudo_headers.get_mut(at));
             let slot = slot.ok_or("a pseudo-header is unknown")?;
             if slot.is_some() || !self.fields.is_empty() {
                 return Err("a pseudo-header is repeated or follows a regular header");
@@ -111,7 +119,7 @@ impl Section {
             if trimmed.len() < value.len() && name != b":authority" {
                 return Err("a pseudo-header has leading or trailing whitespace");
             }
-            *slot = Some(self.fields.append(trimmed));
+            *slot = Some(self.fields.append_to_buffer(trimmed));
         } else if !valid_name(name) {
             return Err("a header name is empty or contains an invalid character");
         } else if name.iter().any(u8::is_ascii_uppercase) {
@@ -123,15 +131,15 @@ impl Section {
         } else if !joins {
             self.fields.push(name, trimmed);
         } else if !trimmed.is_empty() {
-            self.cookies.extend_from_slice(COOKIE_SEPARATOR);
-            self.cookies.extend_from_slice(trimmed);
+            self.extra_cookies.extend_from_slice(COOKIE_SEPARATOR);
+            self.extra_cookies.extend_from_slice(trimmed);
         }
         Ok(())
     }
 
     /// Returns whether the section is a HEAD request, whose response has no body.
-    pub(super) fn is_head(&self) -> bool {
-        let [method, ..] = self.pseudo;
+    pub(super) fn is_head_request(&self) -> bool {
+        let [method, ..] = self.pseudo_headers;
         self.pseudo_value(method) == Some(b"HEAD")
     }
 
@@ -141,7 +149,7 @@ impl Section {
     }
 
     /// Returns the section's field count and byte size.
-    pub(super) fn size(&self) -> (usize, usize) {
+    pub(super) fn field_count_and_size(&self) -> (usize, usize) {
         (self.fields.len(), self.size)
     }
 
@@ -152,18 +160,18 @@ impl Section {
 
     /// Returns the method and the path without secrets, as far as they are known, for logging.
     pub(super) fn describe_request(&self) -> (Option<Method>, String) {
-        let [method, _, _, path, ..] = self.pseudo;
+        let [method, _, _, path, ..] = self.pseudo_headers;
         let method = self.pseudo_value(method).filter(|method| method.len() <= EXCERPT_BYTES);
-        let path = self.pseudo_value(path).map(unchecked_path);
+        let path = self.pseudo_value(path).map(loggable_path);
         let method = method.and_then(|method| Method::from_bytes(method).ok());
-        (method, path.map(excerpt).unwrap_or_default())
+        (method, path.map(log_excerpt).unwrap_or_default())
     }
 
     /// Checks the section against the rules for a request head (RFC 9113, section 8.3.1). `end` is
     /// set if the request has no body.
     pub(super) fn check_request(&mut self, end: bool) -> Result<RequestLine, ParseError> {
         self.finish()?;
-        let [method, scheme, authority, path, protocol, status] = self.pseudo;
+        let [method, scheme, authority, path, protocol, status] = self.pseudo_headers;
         let method = self.pseudo_value(method).and_then(|method| Method::from_bytes(method).ok());
         let method = method.ok_or(Malformed(":method is missing or invalid"))?;
         if status.is_some() || protocol.is_some() && method != Method::CONNECT {
@@ -180,7 +188,7 @@ impl Section {
             _ if scheme.eq_ignore_ascii_case(b"https") => b":443",
             _ => return Err(ParseError::Refused(Reason::BadRequest)),
         };
-        let target = self.target(path.ok_or(Malformed(":path is missing"))?)?;
+        let target = self.path_to_target(path.ok_or(Malformed(":path is missing"))?)?;
         self.insert_host(authority, default_port)?;
         if self.pseudo_value(protocol).is_some_and(|name| !name.eq_ignore_ascii_case(b"websocket"))
         {
@@ -191,7 +199,7 @@ impl Section {
             return Err(Malformed("a WebSocket request ends its stream or has a content-length"));
         }
         if end && has_length {
-            return Err(Malformed(SHORT_BODY));
+            return Err(Malformed(SHORT_BODY_CAUSE));
         }
         Ok(RequestLine(method, target))
     }
@@ -215,21 +223,24 @@ impl Section {
             self.fields.push(b"sec-websocket-key", key().as_bytes());
         }
         let head = RequestHead::from_text(method, target, self.fields);
-        let length = match framing::request(&head, Version::HTTP_2).map_err(ParseError::Refused)? {
-            // The stream carries the WebSocket's data, not a body.
-            _ if upgrade => None,
-            framing::Body::Length(length) => Some(length),
-            // TRACE must not have a body, but may end with an empty DATA frame.
-            _ if head.method == Method::TRACE => Some(0),
-            framing::Body::None | framing::Body::Chunked | framing::Body::UntilClose => None,
-        };
-        Ok(ParsedRequest { head, length, upgrade })
+        let length =
+            match framing::for_request(&head, Version::HTTP_2).map_err(ParseError::Refused)? {
+                // The stream carries the WebSocket's data, not a body.
+                _ if upgrade => None,
+                framing::BodyFraming::Length(length) => Some(length),
+                // TRACE must not have a body, but may end with an empty DATA frame.
+                _ if head.method == Method::TRACE => Some(0),
+                framing::BodyFraming::None
+                | framing::BodyFraming::Chunked
+                | framing::BodyFraming::UntilClose => None,
+            };
+        Ok(ParsedRequest { head, content_length: length, upgrade })
     }
 
     /// Converts the section to a response head (RFC 9113, section 8.3.2).
     pub(super) fn into_response(mut self) -> Result<ResponseHead, ParseError> {
         self.finish()?;
-        let [method, scheme, authority, path, protocol, status] = self.pseudo;
+        let [method, scheme, authority, path, protocol, status] = self.pseudo_headers;
         let asks = [method, scheme, authority, path, protocol].iter().any(Option::is_some);
         let status = self.pseudo_value(status).filter(|status| status.len() == 3 && !asks);
         let status = status.and_then(|status| StatusCode::from_bytes(status).ok());
@@ -244,7 +255,7 @@ impl Section {
     /// valid in a head.
     pub(super) fn into_trailers(mut self, reader: Side) -> Result<Fields, ParseError> {
         self.finish()?;
-        if self.pseudo.iter().any(Option::is_some) {
+        if self.pseudo_headers.iter().any(Option::is_some) {
             return Err(Malformed("trailers contain a pseudo-header"));
         }
         match reader {
@@ -258,10 +269,10 @@ impl Section {
     /// HTTP/2 allows sending them separately (RFC 9113, section 8.2.3).
     fn finish(&mut self) -> Result<(), ParseError> {
         self.error.map_or(Ok(()), Err)?;
-        if let Some(others) = self.cookies.strip_prefix(COOKIE_SEPARATOR) {
+        if let Some(others) = self.extra_cookies.strip_prefix(COOKIE_SEPARATOR) {
             let joined = match self.fields.get("cookie") {
                 Some([]) | None => others.to_vec(),
-                Some(first) => [first, &self.cookies].concat(),
+                Some(first) => [first, &self.extra_cookies].concat(),
             };
             self.fields.set(b"cookie", &joined);
         }
@@ -274,7 +285,7 @@ impl Section {
 
     /// Converts `:path` to a request target in origin form, or `*` for OPTIONS. As in HTTP/1,
     /// non-ASCII characters that a client sent unescaped are percent-encoded.
-    fn target(&mut self, path: Span) -> Result<Span, ParseError> {
+    fn path_to_target(&mut self, path: Span) -> Result<Span, ParseError> {
         let text = self.fields.bytes_at(path);
         if !matches!(text, [b'/', ..] | b"*") {
             return Err(Malformed(":path does not start with a slash"));
@@ -282,11 +293,11 @@ impl Section {
         if valid_target(text) {
             return Ok(path);
         }
-        let escaped = escape(text);
+        let escaped = percent_encode_non_ascii(text);
         if core::str::from_utf8(text).is_err() || !valid_target(&escaped) {
             return Err(ParseError::Refused(Reason::BadRequest));
         }
-        Ok(self.fields.append(&escaped))
+        Ok(self.fields.append_to_buffer(&escaped))
     }
 
     /// Inserts `:authority` as the first header, `host`. If the request has both, they must match
@@ -311,15 +322,15 @@ impl Section {
             return Err(Malformed("host is repeated or differs from :authority"));
         }
         self.fields.retain(|name, _| name != b"host");
-        self.fields.push_at(b"host", authority);
-        self.fields.last_to_front();
+        self.fields.push_with_value_span(b"host", authority);
+        self.fields.move_last_to_front();
         Ok(())
     }
 }
 
 /// Converts the start of a peer's text to a string for logging.
-fn excerpt(bytes: &[u8]) -> String {
-    text(bytes.get(..EXCERPT_BYTES).unwrap_or(bytes))
+fn log_excerpt(bytes: &[u8]) -> String {
+    to_string_lossy(bytes.get(..EXCERPT_BYTES).unwrap_or(bytes))
 }
 
 /// Returns whether a field is connection-specific, which HTTP/2 forbids (RFC 9113, section 8.2.2).
@@ -336,7 +347,7 @@ const PSEUDO_HEADERS: [&[u8]; 6] =
     [b":method", b":scheme", b":authority", b":path", b":protocol", b":status"];
 
 /// The bytes that HTTP/1 adds to each field: a colon, a space and CRLF.
-const FIELD_BYTES: usize = 4;
+const FIELD_OVERHEAD_BYTES: usize = 4;
 
 /// The separator between the values of `cookie` fields.
 const COOKIE_SEPARATOR: &[u8] = b"; ";
@@ -345,4 +356,4 @@ const COOKIE_SEPARATOR: &[u8] = b"; ";
 const EXCERPT_BYTES: usize = 256;
 
 /// The cause that is logged for a body that ends before its declared length.
-pub(super) const SHORT_BODY: &str = "the body is shorter than content-length";
+pub(super) const SHORT_BODY_CAUSE: &str = "the body is shorter than content-length";

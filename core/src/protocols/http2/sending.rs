@@ -2,7 +2,7 @@
 //! round-robin.
 
 use super::StreamId;
-use super::flow::Outgoing;
+use super::flow::OutgoingBody;
 use super::frame::{self, END_HEADERS, END_STREAM, FrameHeader, Kind, PAYLOAD_MAX};
 use super::hpack::Encoder;
 use crate::basics::outbox::Outbox;
@@ -19,15 +19,15 @@ pub(super) struct Sender {
     frame_markers: VecDeque<FrameMarker>,
     encoder: Encoder,
     /// The header block that is being encoded.
-    block: Vec<u8>,
+    header_block: Vec<u8>,
     /// The connection's send window: the number of bytes that the peer accepts across all streams.
     pub(super) window: i64,
     /// The largest value that the send window has had, which estimates its full size.
-    pub(super) window_max: i64,
+    pub(super) peak_window: i64,
     /// The initial send window of a new stream.
-    pub(super) stream_window: i64,
+    pub(super) initial_stream_window: i64,
     /// The streams that may have data to send.
-    ready: BTreeSet<StreamId>,
+    ready_streams: BTreeSet<StreamId>,
     /// The stream that sent most recently, which is the position of the round-robin scheduler.
     pub(super) last_scheduled: StreamId,
 }
@@ -48,16 +48,16 @@ impl Sender {
     pub(super) fn new() -> Self {
         Self {
             window: INITIAL_WINDOW,
-            window_max: INITIAL_WINDOW,
-            stream_window: INITIAL_WINDOW,
+            peak_window: INITIAL_WINDOW,
+            initial_stream_window: INITIAL_WINDOW,
             ..Self::default()
         }
     }
 
     /// Starts a header block for a head or trailer section.
-    pub(super) fn begin_block(&mut self) {
-        self.block.clear();
-        self.encoder.begin_block(&mut self.block);
+    pub(super) fn begin_header_block(&mut self) {
+        self.header_block.clear();
+        self.encoder.begin_block(&mut self.header_block);
     }
 
     /// Adds a field to the header block. Converts the name to lowercase and removes whitespace
@@ -65,25 +65,25 @@ impl Sender {
     pub(super) fn encode_field(&mut self, name: &[u8], value: &[u8]) {
         let value = value.trim_ascii();
         if name.iter().any(u8::is_ascii_uppercase) {
-            self.encoder.encode_field(&name.to_ascii_lowercase(), value, &mut self.block);
+            self.encoder.encode_field(&name.to_ascii_lowercase(), value, &mut self.header_block);
         } else {
-            self.encoder.encode_field(name, value, &mut self.block);
+            self.encoder.encode_field(name, value, &mut self.header_block);
         }
     }
 
     /// Writes the header block as a HEADERS frame and as many CONTINUATION frames as needed.
-    pub(super) fn put_block(&mut self, stream: StreamId, end: bool) {
+    pub(super) fn put_header_block(&mut self, stream: StreamId, end: bool) {
         let mut kind = Kind::Headers;
         let mut flags = if end { END_STREAM } else { 0 };
-        let mut parts = self.block.chunks(PAYLOAD_MAX).peekable();
+        let mut parts = self.header_block.chunks(PAYLOAD_MAX).peekable();
         while let Some(part) = parts.next() {
             flags |= if parts.peek().is_none() { END_HEADERS } else { 0 };
             frame::put(&mut self.outbox, kind, flags, stream, part);
             (kind, flags) = (Kind::Continuation, 0);
         }
         self.push_marker(stream, 0, end);
-        if self.block.capacity() > BLOCK_CAPACITY_MAX {
-            self.block = Vec::new();
+        if self.header_block.capacity() > BLOCK_CAPACITY_MAX {
+            self.header_block = Vec::new();
         }
     }
 
@@ -92,12 +92,12 @@ impl Sender {
     pub(super) fn put_data(
         &mut self,
         stream: StreamId,
-        body: &mut Outgoing,
+        body: &mut OutgoingBody,
     ) -> Option<(usize, bool)> {
         let (len, last) = body.next_frame_len(self.window)?;
         let flags = if last { END_STREAM } else { 0 };
         FrameHeader { len, kind: Kind::Data, flags, stream }.put(&mut self.outbox, &[]);
-        body.take(len, |piece| self.outbox.push(piece));
+        body.take_data(len, |piece| self.outbox.push(piece));
         self.window -= i64::try_from(len).unwrap_or(i64::MAX);
         self.push_marker(stream, len, last);
         Some((len, last))
@@ -105,23 +105,23 @@ impl Sender {
 
     /// Marks a stream as ready to send.
     pub(super) fn mark_ready(&mut self, stream: StreamId) {
-        self.ready.insert(stream);
+        self.ready_streams.insert(stream);
     }
 
     /// Returns whether a stream is ready to send and only waiting for the scheduler.
     pub(super) fn is_ready(&self, stream: StreamId) -> bool {
-        self.ready.contains(&stream)
+        self.ready_streams.contains(&stream)
     }
 
     /// Removes a stream that cannot send now from the ready set.
     pub(super) fn mark_blocked(&mut self, stream: StreamId) {
-        self.ready.remove(&stream);
+        self.ready_streams.remove(&stream);
     }
 
     /// Returns the next stream to send, round-robin in order of stream ID.
     pub(super) fn next_ready_stream(&self) -> Option<StreamId> {
-        let behind = self.ready.range(self.last_scheduled.saturating_add(1)..).next();
-        behind.or_else(|| self.ready.first()).copied()
+        let behind = self.ready_streams.range(self.last_scheduled.saturating_add(1)..).next();
+        behind.or_else(|| self.ready_streams.first()).copied()
     }
 
     /// Removes `count` bytes that the socket has accepted from the outbox. Returns whether any
@@ -134,7 +134,7 @@ impl Sender {
     }
 
     /// Removes and returns the marker of the next frame that the socket has accepted completely.
-    pub(super) fn next_sent(&mut self) -> Option<FrameMarker> {
+    pub(super) fn pop_sent_frame(&mut self) -> Option<FrameMarker> {
         self.frame_markers.pop_front_if(|mark| mark.end_offset <= self.bytes_sent)
     }
 
@@ -158,7 +158,7 @@ impl Sender {
 
     /// Applies the peer's limit on the size of the HPACK dynamic table.
     pub(super) fn resize_table(&mut self, size: usize) {
-        self.encoder.resize(size);
+        self.encoder.resize_table(size);
     }
 
     fn push_marker(&mut self, stream: StreamId, body_bytes: usize, ends_stream: bool) {

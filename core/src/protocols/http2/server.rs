@@ -24,7 +24,7 @@
 
 use super::StreamId;
 use super::connection::{Connection, Side};
-use super::flow::{Buffered, Incoming};
+use super::flow::{BufferedBody, IncomingBody};
 use super::frame::ErrorCode;
 use super::receiving::Event;
 use super::section::{ParseError, ParsedRequest, Section};
@@ -147,7 +147,7 @@ impl Machine {
         let mut conn = Connection::new(now, limits, Side::Server);
         conn.send_settings(&[
             (settings::MAX_CONCURRENT_STREAMS, streams_max(&conn.limits)),
-            (settings::INITIAL_WINDOW_SIZE, conn.stream_window()),
+            (settings::INITIAL_WINDOW_SIZE, conn.initial_receive_window()),
             (settings::MAX_HEADER_LIST_SIZE, settings::header_list_size(&conn.limits)),
             (settings::ENABLE_CONNECT_PROTOCOL, 1),
         ]);
@@ -197,17 +197,17 @@ impl Machine {
     pub(crate) fn set_duplex(&mut self, now: Instant, stream: StreamId, duplex: bool) {
         self.conn.clock.advance(now);
         self.conn.set_duplex(stream, duplex);
-        self.conn.advance(Activity::Neither);
+        self.conn.advance(Activity::NoProgress);
     }
 
     /// Returns how much of a request's body is buffered, before any credit is granted for it.
-    pub(crate) fn buffered(&self, stream: StreamId) -> Buffered {
-        self.conn.streams.get(&stream).map_or(Buffered::Streamed, |one| one.incoming.buffered())
+    pub(crate) fn buffered_body(&self, stream: StreamId) -> BufferedBody {
+        self.conn.streams.get(&stream).map_or(BufferedBody::Streamed, |one| one.incoming.buffered())
     }
 
     /// Takes the requests that were reset as malformed during the latest [`Input::Received`].
     pub(crate) fn take_violations(&mut self) -> Vec<Violation> {
-        core::mem::take(&mut self.conn.violations)
+        core::mem::take(&mut self.conn.malformed_requests)
     }
 
     /// Returns whether a request is a gRPC call. Such a request needs a gRPC response even if its
@@ -226,7 +226,7 @@ impl Machine {
     fn read(&mut self) {
         while let Some(Event { stream, section, end }) = self.conn.next_event() {
             let known = self.conn.live_stream(stream).is_some();
-            let (is_head, is_grpc) = (section.is_head(), section.is_grpc());
+            let (is_head, is_grpc) = (section.is_head_request(), section.is_grpc());
             let taken = if known {
                 self.conn.on_trailers(stream, section, end)
             } else {
@@ -244,10 +244,11 @@ impl Machine {
                 Err(ParseError::Refused(Reason::StreamLimit)) => ErrorCode::RefusedStream,
                 Err(ParseError::Refused(reason)) => {
                     if !known {
-                        let window = self.conn.stream_window();
+                        let window = self.conn.initial_receive_window();
                         let stream =
-                            self.conn.open_stream(stream, Incoming::new(window, None, end));
-                        (stream.is_head, stream.is_grpc, stream.refused) = (is_head, is_grpc, true);
+                            self.conn.open_stream(stream, IncomingBody::new(window, None, end));
+                        (stream.is_head_request, stream.is_grpc, stream.refused) =
+                            (is_head, is_grpc, true);
                     }
                     self.refuse(stream, reason);
                     if self.conn.charge_reset_budget().is_err() {
@@ -259,8 +260,8 @@ impl Machine {
                     continue;
                 }
             };
-            if let Err(code) = self.conn.stream_error(stream, code) {
-                self.conn.connection_error(code);
+            if let Err(code) = self.conn.on_stream_error(stream, code) {
+                self.conn.on_connection_error(code);
             }
         }
     }
@@ -275,8 +276,8 @@ impl Machine {
         let conn = &mut self.conn;
         let limits = Arc::clone(&conn.limits);
         // HPACK can expand a few bytes to a whole head, so limit the heads' total size too.
-        if conn.streams.len() + conn.canceled.len() >= streams_max(&limits)
-            || conn.head_bytes >= limits.head_bytes.saturating_mul(LARGE_HEADS_MAX)
+        if conn.streams.len() + conn.canceled_streams.len() >= streams_max(&limits)
+            || conn.open_head_bytes >= limits.head_bytes.saturating_mul(LARGE_HEADS_MAX)
         {
             return Err(ParseError::Refused(Reason::StreamLimit));
         }
@@ -284,15 +285,17 @@ impl Machine {
             if let ParseError::Malformed(cause) = *error {
                 let (header, request) =
                     (section.invalid_field_name(), Some(section.describe_request()));
-                conn.violations.push(Violation { stream: id, cause, header, request });
+                conn.malformed_requests.push(Violation { stream: id, cause, header, request });
             }
         })?;
-        let (_, head_bytes) = section.size();
-        let parsed = section.into_request(line, || handshake::key(&mut self.websocket_key_rng))?;
-        conn.head_bytes += head_bytes;
-        let ParsedRequest { head, length, upgrade } = parsed;
-        let stream = conn.open_stream(id, Incoming::new(conn.stream_window(), length, end));
-        stream.is_head = head.method == Method::HEAD;
+        let (_, head_bytes) = section.field_count_and_size();
+        let parsed =
+            section.into_request(line, || handshake::generate_key(&mut self.websocket_key_rng))?;
+        conn.open_head_bytes += head_bytes;
+        let ParsedRequest { head, content_length: length, upgrade } = parsed;
+        let stream =
+            conn.open_stream(id, IncomingBody::new(conn.initial_receive_window(), length, end));
+        stream.is_head_request = head.method == Method::HEAD;
         stream.is_grpc = super::is_grpc(&head.fields);
         stream.head_bytes = head_bytes;
         stream.read_timeout = limits.body_timeout;
@@ -306,7 +309,7 @@ impl Machine {
         }
         if upgrade {
             stream.upgrade = Upgrade::Offered;
-            stream.incoming.pause(true);
+            stream.incoming.set_paused(true);
         }
         let request = Request { head, version: Version::HTTP_2, end, upgrade };
         conn.actions.push_back(Action::Request(id, request));
@@ -318,8 +321,8 @@ impl Machine {
     fn refuse(&mut self, id: StreamId, reason: Reason) {
         let Some(stream) = self.conn.streams.get_mut(&id) else { return };
         if stream.has_final_response {
-            self.conn.reset(id, ErrorCode::Cancel);
-            return self.conn.fail(id, reason, true);
+            self.conn.reset_stream(id, ErrorCode::Cancel);
+            return self.conn.fail_stream_if_open(id, reason, true);
         }
         stream.incoming.discard();
         self.conn.actions.push_back(Action::Malformed(id, reason));
@@ -344,23 +347,23 @@ impl Machine {
         stream.has_final_response = true;
         if switches {
             if stream.upgrade != Upgrade::Offered {
-                self.conn.reset(id, ErrorCode::Internal);
-                return self.conn.fail(id, Reason::BadResponse, true);
+                self.conn.reset_stream(id, ErrorCode::Internal);
+                return self.conn.fail_stream_if_open(id, Reason::BadResponse, true);
             }
             stream.upgrade = Upgrade::Accepted;
             // Disable the body timeout, because a WebSocket client may only listen.
             stream.read_timeout = Duration::MAX;
-            stream.incoming.pause(false);
+            stream.incoming.set_paused(false);
             let _ = stream.outgoing.begin(None, false);
             self.put_head(id, head, StatusCode::OK, false);
-            return self.conn.deliver(id);
+            return self.conn.deliver_body(id);
         }
         // A long-lived bidirectional call gets its response before the request ends, so allow
         // longer pauses in the request body from now on. A gRPC client owes nothing more, so only
         // the agent's timeout for the response limits an idle call.
         let pause = if stream.is_grpc { Duration::MAX } else { self.conn.limits.stall_timeout };
         stream.read_timeout = stream.read_timeout.max(pause);
-        let method = if stream.is_head { Method::HEAD } else { Method::GET };
+        let method = if stream.is_head_request { Method::HEAD } else { Method::GET };
         stream.outgoing.bodiless = framing::is_bodiless(head.status, &method);
         let length = framing::content_length(&head.fields).ok().flatten();
         let length = length.filter(|_| !stream.outgoing.bodiless);
@@ -368,8 +371,8 @@ impl Machine {
             stream.incoming.discard();
         }
         if stream.outgoing.begin(length, end).is_err() {
-            self.conn.reset(id, ErrorCode::Internal);
-            return self.conn.fail(id, Reason::BadResponse, true);
+            self.conn.reset_stream(id, ErrorCode::Internal);
+            return self.conn.fail_stream_if_open(id, Reason::BadResponse, true);
         }
         self.put_head(id, head, head.status, end);
         if end {
@@ -383,7 +386,7 @@ impl Machine {
         let named = ConnectionOptions::from_headers(&head.fields);
         let interim = head.status.is_informational();
         let bare = interim || status == StatusCode::NO_CONTENT;
-        sender.begin_block();
+        sender.begin_header_block();
         sender.encode_field(b":status", status.as_str().as_bytes());
         for (name, value) in head.fields.iter() {
             let is = |other: &[u8]| name.eq_ignore_ascii_case(other);
@@ -399,14 +402,14 @@ impl Machine {
         {
             sender.encode_field(b"date", format!("{unix_time}").as_bytes());
         }
-        sender.put_block(id, end);
+        sender.put_header_block(id, end);
     }
 
     /// Handles an `Abort` input: resets the stream if it is open. If the stream was already
     /// canceled, stops counting it toward the client's stream limit.
     fn abort(&mut self, id: StreamId) {
-        if !self.conn.canceled.remove(&id) && self.conn.remove_stream(id).is_some() {
-            self.conn.reset(id, ErrorCode::Internal);
+        if !self.conn.canceled_streams.remove(&id) && self.conn.remove_stream(id).is_some() {
+            self.conn.reset_stream(id, ErrorCode::Internal);
         }
     }
 }
@@ -423,18 +426,18 @@ impl crate::Machine for Machine {
         let mut named = None;
         let moved = match input {
             Input::Received(bytes) => {
-                self.conn.violations.clear();
+                self.conn.malformed_requests.clear();
                 self.conn.receive(bytes);
                 self.read();
                 Activity::Received
             }
             Input::Eof | Input::Truncated => {
                 self.conn.on_eof();
-                Activity::Neither
+                Activity::NoProgress
             }
             Input::Lost => {
                 self.conn.close_lost(Reason::ConnectionLost);
-                Activity::Neither
+                Activity::NoProgress
             }
             Input::Sent(count) => self.conn.on_sent(count),
             Input::Respond { stream, head, end } => {
@@ -454,20 +457,20 @@ impl crate::Machine for Machine {
             }
             Input::Abort(stream) => {
                 self.abort(stream);
-                Activity::Neither
+                Activity::NoProgress
             }
             Input::Credit(stream, count) => {
                 self.conn.add_credit(stream, count);
                 named = Some(stream);
-                Activity::Neither
+                Activity::NoProgress
             }
             Input::Wall(unix_time) => {
                 self.unix_time = Some(unix_time);
-                Activity::Neither
+                Activity::NoProgress
             }
             Input::Drain => {
                 self.conn.drain();
-                Activity::Neither
+                Activity::NoProgress
             }
         };
         self.conn.advance(moved);
@@ -479,19 +482,19 @@ impl crate::Machine for Machine {
     fn tick(&mut self, now: Instant) {
         self.conn.clock.advance(now);
         while self.conn.on_timeout() {
-            self.conn.advance(Activity::Neither);
+            self.conn.advance(Activity::NoProgress);
         }
-        while let Some((id, late)) = self.conn.next_timeout() {
+        while let Some((id, late)) = self.conn.next_expired_stream() {
             match late {
                 Timeout::Read => self.refuse(id, Reason::BodyTimeout),
-                Timeout::Linger => self.conn.reset(id, ErrorCode::NoError),
+                Timeout::Linger => self.conn.reset_stream(id, ErrorCode::NoError),
                 Timeout::Write => {
-                    self.conn.reset(id, ErrorCode::Cancel);
-                    self.conn.fail(id, Reason::WriteTimeout, true);
+                    self.conn.reset_stream(id, ErrorCode::Cancel);
+                    self.conn.fail_stream_if_open(id, Reason::WriteTimeout, true);
                 }
             }
             self.conn.schedule_stream_timeout(id);
-            self.conn.advance(Activity::Neither);
+            self.conn.advance(Activity::NoProgress);
         }
     }
 

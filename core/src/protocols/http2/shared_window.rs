@@ -27,13 +27,13 @@ impl<A> Connection<A> {
     /// the bodies of the open streams.
     pub(super) fn has_window_for(&self, claim: i64) -> bool {
         // The stream window limits how much of one body the server can leave unread.
-        let unread_max = |claim: i64| claim.min(self.sender.stream_window);
+        let unread_max = |claim: i64| claim.min(self.sender.initial_stream_window);
         let is_read = |stream: &Stream| stream.has_final_response && stream.outgoing.is_forwarded();
         let of = |stream: &Stream| {
             stream.reserved_window.map(|claim| if is_read(stream) { 0 } else { claim })
         };
         let others = self.streams.values().filter_map(of).map(unread_max);
-        let half = self.sender.window_max / 2;
+        let half = self.sender.peak_window / 2;
         // The current window also reveals unread data for which nothing was set aside.
         others
             .reduce(i64::saturating_add)

@@ -1,6 +1,6 @@
 //! The state of one HTTP/2 stream, which carries a request and its response.
 
-use super::flow::{Incoming, Outgoing};
+use super::flow::{IncomingBody, OutgoingBody};
 use crate::basics::limits::Limits;
 use crate::basics::time::Instant;
 use core::time::Duration;
@@ -9,14 +9,14 @@ use core::time::Duration;
 #[derive(Default, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(super) struct Stream {
-    pub(super) incoming: Incoming,
-    pub(super) outgoing: Outgoing,
+    pub(super) incoming: IncomingBody,
+    pub(super) outgoing: OutgoingBody,
     /// When the stream was opened.
     pub(super) opened_at: Instant,
     /// The size of the request head, on a server.
     pub(super) head_bytes: usize,
     /// Whether the request's method is HEAD.
-    pub(super) is_head: bool,
+    pub(super) is_head_request: bool,
     /// Whether the request is a gRPC call.
     pub(super) is_grpc: bool,
     /// Whether the request was rejected because of its headers.
@@ -66,7 +66,7 @@ pub(super) enum Upgrade {
 }
 
 impl Stream {
-    pub(super) fn new(now: Instant, incoming: Incoming, outgoing: Outgoing) -> Self {
+    pub(super) fn new(now: Instant, incoming: IncomingBody, outgoing: OutgoingBody) -> Self {
         Self {
             incoming,
             outgoing,
@@ -81,12 +81,12 @@ impl Stream {
     /// Returns whether the stream is closed at the protocol level. Received data may still be
     /// buffered, waiting for flow-control credit.
     pub(super) fn is_closed(&self) -> bool {
-        self.is_forwarded() || self.outgoing.is_forwarded() && self.incoming.has_ended()
+        self.is_fully_forwarded() || self.outgoing.is_forwarded() && self.incoming.has_ended()
     }
 
     /// Returns whether the stream's work is done: the incoming body was delivered or discarded, the
     /// outgoing body is in the outbox, and the stream is not waiting for the rest of a request.
-    pub(super) fn is_forwarded(&self) -> bool {
+    pub(super) fn is_fully_forwarded(&self) -> bool {
         self.outgoing.is_forwarded()
             && self.incoming.is_forwarded()
             && self.linger_timeout.is_none()

@@ -25,7 +25,7 @@ impl<A: CommonAction> Connection<A> {
     /// Reports that the body or the trailers of a request are malformed.
     pub(super) fn report_malformed(&mut self, stream: StreamId, cause: &'static str) {
         if self.side == Side::Server {
-            self.violations.push(Violation { stream, cause, header: None, request: None });
+            self.malformed_requests.push(Violation { stream, cause, header: None, request: None });
         }
     }
 }

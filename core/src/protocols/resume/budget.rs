@@ -42,7 +42,7 @@ pub(super) struct MemoryReservation {
 
 impl MemoryReservation {
     /// Records the size of the buffer, including the data that it has promised to accept.
-    pub(super) fn set(&mut self, size: usize) {
+    pub(super) fn set_buffer_size(&mut self, size: usize) {
         let bytes = size.saturating_sub(WINDOW_MIN_BYTES);
         if bytes != self.bytes {
             self.budget.used.fetch_add(bytes, Relaxed);
@@ -52,7 +52,7 @@ impl MemoryReservation {
 
     /// Returns the size that the buffer may reach. It gets an eighth of what the other buffers
     /// leave (dynamic thresholds; Choudhury and Hahne, 1998).
-    pub(super) fn limit(&self) -> usize {
+    pub(super) fn buffer_size_limit(&self) -> usize {
         let spare = self.budget.total.saturating_sub(self.budget.used() - self.bytes);
         (WINDOW_MIN_BYTES + spare / 8).min(WINDOW_MAX_BYTES)
     }
@@ -60,7 +60,7 @@ impl MemoryReservation {
 
 impl Drop for MemoryReservation {
     fn drop(&mut self) {
-        self.set(0);
+        self.set_buffer_size(0);
     }
 }
 

@@ -22,7 +22,7 @@ pub(crate) struct Digest([u8; 16]);
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Ticket {
     /// The digest of the key of the listener that holds the connection.
-    pub(crate) listener: Digest,
+    pub(crate) listener_digest: Digest,
     pub(crate) secret: Secret,
 }
 
@@ -40,21 +40,21 @@ pub(crate) enum Request {
 pub(crate) struct Grant {
     pub(crate) ticket: Ticket,
     /// How long the connection may be suspended.
-    pub(crate) timeout: Duration,
+    pub(crate) suspension_timeout: Duration,
 }
 
 /// A header whose value is a duration. Comparing the two tells an agent's successor from a replica.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum DurationHeader {
+pub(crate) enum DurationHeaderName {
     /// In a registration: how long the agent has been running.
     Uptime,
     /// In an attempt: how long the forwarder has received nothing from its agent.
     Silence,
 }
 
-impl DurationHeader {
+impl DurationHeaderName {
     pub(crate) fn read(self, fields: &Fields) -> Option<Duration> {
-        str::from_utf8(fields.single_value(self.name())?)
+        str::from_utf8(fields.single_value(self.as_str())?)
             .ok()?
             .parse()
             .ok()
@@ -62,10 +62,10 @@ impl DurationHeader {
     }
 
     pub(crate) fn write(self, age: Duration, fields: &mut Fields) {
-        fields.push(self.name().as_bytes(), age.as_millis().to_string().as_bytes());
+        fields.push(self.as_str().as_bytes(), age.as_millis().to_string().as_bytes());
     }
 
-    const fn name(self) -> &'static str {
+    const fn as_str(self) -> &'static str {
         match self {
             Self::Uptime => "x-pico-uptime",
             Self::Silence => SILENCE_HEADER,
@@ -79,11 +79,11 @@ impl Secret {
     }
 
     /// Reads a listener's key from its registration.
-    pub(crate) fn read(fields: &Fields) -> Option<Self> {
-        decode(text(fields)?).map(Self)
+    pub(crate) fn from_headers(fields: &Fields) -> Option<Self> {
+        decode_hex(resume_header_value(fields)?).map(Self)
     }
 
-    pub(crate) fn write(self, fields: &mut Fields) {
+    pub(crate) fn write_header(self, fields: &mut Fields) {
         fields.push(RESUME_HEADER.as_bytes(), HEXLOWER.encode(&self.0).as_bytes());
     }
 
@@ -100,16 +100,16 @@ impl core::fmt::Debug for Secret {
 }
 
 impl Request {
-    pub(crate) fn read(fields: &Fields) -> Option<Self> {
-        match text(fields)? {
-            OFFER => Some(Self::New),
+    pub(crate) fn from_headers(fields: &Fields) -> Option<Self> {
+        match resume_header_value(fields)? {
+            OFFER_HEADER_VALUE => Some(Self::New),
             other => Ticket::parse(other).map(|(ticket, attempt)| Self::Resume(ticket, attempt)),
         }
     }
 
-    pub(crate) fn write(self, fields: &mut Fields) {
+    pub(crate) fn write_header(self, fields: &mut Fields) {
         let value = match self {
-            Self::New => OFFER.into(),
+            Self::New => OFFER_HEADER_VALUE.into(),
             Self::Resume(ticket, attempt) => ticket.format(attempt),
         };
         fields.push(RESUME_HEADER.as_bytes(), value.as_bytes());
@@ -121,13 +121,13 @@ impl Request {
 }
 
 impl Grant {
-    pub(crate) fn read(fields: &Fields) -> Option<Self> {
-        let (ticket, millis) = Ticket::parse(text(fields)?)?;
-        Some(Self { ticket, timeout: Duration::from_millis(millis) })
+    pub(crate) fn from_headers(fields: &Fields) -> Option<Self> {
+        let (ticket, millis) = Ticket::parse(resume_header_value(fields)?)?;
+        Some(Self { ticket, suspension_timeout: Duration::from_millis(millis) })
     }
 
-    pub(crate) fn write(self, fields: &mut Fields) {
-        let millis = self.timeout.as_millis().try_into().unwrap_or(u64::MAX);
+    pub(crate) fn write_header(self, fields: &mut Fields) {
+        let millis = self.suspension_timeout.as_millis().try_into().unwrap_or(u64::MAX);
         fields.push(RESUME_HEADER.as_bytes(), self.ticket.format(millis).as_bytes());
     }
 }
@@ -136,22 +136,26 @@ impl Ticket {
     fn parse(text: &str) -> Option<(Self, u64)> {
         let (listener, rest) = text.split_once('.')?;
         let (secret, number) = rest.split_once('.')?;
-        let ticket = Self { listener: Digest(decode(listener)?), secret: Secret(decode(secret)?) };
+        let ticket = Self {
+            listener_digest: Digest(decode_hex(listener)?),
+            secret: Secret(decode_hex(secret)?),
+        };
         Some((ticket, number.parse().ok()?))
     }
 
     fn format(self, number: u64) -> String {
-        let [listener, secret] = [self.listener.0, self.secret.0].map(|it| HEXLOWER.encode(&it));
+        let [listener, secret] =
+            [self.listener_digest.0, self.secret.0].map(|it| HEXLOWER.encode(&it));
         format!("{listener}.{secret}.{number}")
     }
 }
 
-fn text(fields: &Fields) -> Option<&str> {
+fn resume_header_value(fields: &Fields) -> Option<&str> {
     str::from_utf8(fields.single_value(RESUME_HEADER)?).ok()
 }
 
-fn decode(text: &str) -> Option<[u8; 16]> {
+fn decode_hex(text: &str) -> Option<[u8; 16]> {
     HEXLOWER.decode(text.as_bytes()).ok()?.try_into().ok()
 }
 
-const OFFER: &str = "v1";
+const OFFER_HEADER_VALUE: &str = "v1";

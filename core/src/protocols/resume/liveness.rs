@@ -1,6 +1,6 @@
 //! Decides when a resumable connection is suspended, and when it expires.
 
-use super::{Role, TIMEOUT};
+use super::{DEFAULT_SUSPENSION_TIMEOUT, Role};
 use crate::basics::time::Instant;
 use core::time::Duration;
 
@@ -11,16 +11,16 @@ pub(super) struct Liveness {
     timeout: Duration,
     pub(super) last_received_at: Instant,
     /// When the forwarder sends its next ping, unless it is waiting for an answer.
-    ping_at: Option<Instant>,
+    next_ping_at: Option<Instant>,
     /// When the current call counts as silent, unless it already does or has ended.
-    silent_at: Option<Instant>,
+    silence_deadline: Option<Instant>,
     /// When the latest ping on the current call was sent, or is due if this end is the agent.
-    pinged_at: Option<Instant>,
+    last_ping_at: Option<Instant>,
     /// The longest recent wait for an answer, and when it was last updated.
     peak_delay: (Duration, Instant),
     suspension: Option<Suspension>,
     /// Whether the forwarder is known to have the ticket.
-    is_confirmed: bool,
+    is_ticket_confirmed: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -37,25 +37,25 @@ impl Liveness {
             role,
             timeout,
             last_received_at: now,
-            ping_at: None,
-            silent_at: None,
-            pinged_at: None,
+            next_ping_at: None,
+            silence_deadline: None,
+            last_ping_at: None,
             peak_delay: (Duration::ZERO, now),
             suspension: None,
-            is_confirmed: false,
+            is_ticket_confirmed: false,
         };
         this.on_received(now);
-        this.is_confirmed = role == Role::Forwarder;
+        this.is_ticket_confirmed = role == Role::Forwarder;
         this
     }
 
     pub(super) fn on_received(&mut self, now: Instant) {
-        if let Some(at) = self.pinged_at {
+        if let Some(at) = self.last_ping_at {
             self.on_round_trip(now, now.since(at));
         }
-        (self.suspension, self.is_confirmed, self.last_received_at) = (None, true, now);
-        let ping_at = now + IDLE_PING;
-        (self.ping_at, self.pinged_at, self.silent_at) = match self.role {
+        (self.suspension, self.is_ticket_confirmed, self.last_received_at) = (None, true, now);
+        let ping_at = now + IDLE_PING_DELAY;
+        (self.next_ping_at, self.last_ping_at, self.silence_deadline) = match self.role {
             Role::Forwarder => (Some(ping_at), None, None),
             Role::Agent => {
                 (None, Some(ping_at), Some(ping_at + PING_TIMEOUT + self.timeout_margin()))
@@ -67,7 +67,7 @@ impl Liveness {
     pub(super) fn on_round_trip(&mut self, now: Instant, sample: Duration) {
         let (longest, at) = self.peak_delay;
         if sample >= longest || now.since(at) >= DELAY_HALF_LIFE {
-            self.peak_delay = (sample.max(longest / 2).min(DELAY_MAX), now);
+            self.peak_delay = (sample.max(longest / 2).min(DELAY_SAMPLE_MAX), now);
         }
     }
 
@@ -78,48 +78,48 @@ impl Liveness {
 
     /// Schedules the next ping earlier, because an application is probably waiting for data.
     pub(super) fn on_data(&mut self, now: Instant) {
-        self.ping_by(now + ACTIVE_PING);
+        self.schedule_ping_by(now + ACTIVE_PING_DELAY);
     }
 
     /// Requires a prompt answer, because earlier delays may have belonged to another network.
     pub(super) fn probe(&mut self, now: Instant) {
-        (self.peak_delay, self.pinged_at) = ((Duration::ZERO, now), None);
-        self.silent_at = self.silent_at.map(|at| at.min(now + PING_TIMEOUT));
-        self.ping_by(now);
+        (self.peak_delay, self.last_ping_at) = ((Duration::ZERO, now), None);
+        self.silence_deadline = self.silence_deadline.map(|at| at.min(now + PING_TIMEOUT));
+        self.schedule_ping_by(now);
     }
 
     /// Handles a new call. The connection stays suspended until a record arrives on that call.
-    pub(super) fn on_attached(&mut self, now: Instant) {
+    pub(super) fn on_call_attached(&mut self, now: Instant) {
         self.on_silent(now);
-        self.silent_at = Some(now + PING_TIMEOUT + self.timeout_margin());
+        self.silence_deadline = Some(now + PING_TIMEOUT + self.timeout_margin());
     }
 
     /// Handles the end of a call. If an attempt has replaced the call, the connection would have
     /// continued without resumption, so a short timeout does not apply.
-    pub(super) fn on_lost(&mut self, now: Instant, is_replaced: bool) {
-        self.pinged_at = None;
+    pub(super) fn on_call_lost(&mut self, now: Instant, is_replaced: bool) {
+        self.last_ping_at = None;
         if is_replaced || self.suspension.is_some_and(|it| it.is_handover) {
             self.on_silent(now);
             self.suspension.iter_mut().for_each(|it| it.is_handover = true);
         } else {
-            self.suspend(now, if self.is_confirmed { self.timeout } else { Duration::ZERO });
+            self.suspend(now, if self.is_ticket_confirmed { self.timeout } else { Duration::ZERO });
         }
     }
 
     pub(super) fn shorten_suspension(&mut self, now: Instant) {
         if let Some(suspension) = &mut self.suspension {
-            suspension.expires_at = suspension.expires_at.min(now + RECONNECT_TIME);
+            suspension.expires_at = suspension.expires_at.min(now + RECONNECT_TIME_MIN);
         }
     }
 
     /// Fires the expired timers. Returns whether a ping must be sent.
     pub(super) fn tick(&mut self, now: Instant) -> bool {
-        if self.silent_at.is_some_and(|at| at <= now) {
+        if self.silence_deadline.is_some_and(|at| at <= now) {
             self.on_silent(now);
         }
-        let pings = self.ping_at.take_if(|at| *at <= now).is_some();
+        let pings = self.next_ping_at.take_if(|at| *at <= now).is_some();
         if pings {
-            (self.pinged_at, self.silent_at) =
+            (self.last_ping_at, self.silence_deadline) =
                 (Some(now), Some(now + PING_TIMEOUT + self.timeout_margin()));
         }
         pings
@@ -127,49 +127,49 @@ impl Liveness {
 
     pub(super) fn deadline(&self) -> Option<Instant> {
         let expires_at = self.suspension.map(|it| it.expires_at);
-        [self.ping_at, self.silent_at, expires_at].into_iter().flatten().min()
+        [self.next_ping_at, self.silence_deadline, expires_at].into_iter().flatten().min()
     }
 
     pub(super) const fn is_suspended(&self) -> bool {
         self.suspension.is_some()
     }
 
-    pub(super) const fn needs_call(&self) -> bool {
-        self.is_suspended() && self.silent_at.is_none()
+    pub(super) const fn needs_new_call(&self) -> bool {
+        self.is_suspended() && self.silence_deadline.is_none()
     }
 
     pub(super) fn has_expired(&self, now: Instant) -> bool {
         self.suspension.is_some_and(|it| it.expires_at <= now)
     }
 
-    fn ping_by(&mut self, latest: Instant) {
-        self.ping_at = self.ping_at.map(|at| at.min(latest));
+    fn schedule_ping_by(&mut self, latest: Instant) {
+        self.next_ping_at = self.next_ping_at.map(|at| at.min(latest));
     }
 
     /// A short timeout must not end an open call, which would continue without resumption.
     fn on_silent(&mut self, now: Instant) {
         // The call may still deliver the ticket, however late.
-        self.is_confirmed = true;
-        self.suspend(now, self.timeout.max(TIMEOUT));
+        self.is_ticket_confirmed = true;
+        self.suspend(now, self.timeout.max(DEFAULT_SUSPENSION_TIMEOUT));
     }
 
     fn suspend(&mut self, now: Instant, total: Duration) {
         let since = self.suspension.map_or(now, |it| it.since);
-        let expires_at = (since + total).max(now + self.timeout.min(RECONNECT_TIME));
+        let expires_at = (since + total).max(now + self.timeout.min(RECONNECT_TIME_MIN));
         let is_handover = self.suspension.is_some_and(|it| it.is_handover);
         self.suspension = Some(Suspension { since, expires_at, is_handover });
-        (self.ping_at, self.silent_at) = (None, None);
+        (self.next_ping_at, self.silence_deadline) = (None, None);
     }
 }
 
 /// How long the forwarder receives nothing before it sends a ping.
-const IDLE_PING: Duration = Duration::from_secs(10);
+const IDLE_PING_DELAY: Duration = Duration::from_secs(10);
 /// The same after data in either direction.
-const ACTIVE_PING: Duration = Duration::from_secs(1);
+const ACTIVE_PING_DELAY: Duration = Duration::from_secs(1);
 const PING_TIMEOUT: Duration = Duration::from_secs(3);
 /// The minimum time for replacing a lost call, however long that call was silent.
-const RECONNECT_TIME: Duration = Duration::from_secs(20);
+const RECONNECT_TIME_MIN: Duration = Duration::from_secs(20);
 /// A longer wait is an outage, and says nothing about the round-trip time.
-const DELAY_MAX: Duration = Duration::from_secs(15);
+const DELAY_SAMPLE_MAX: Duration = Duration::from_secs(15);
 /// Spans several pings even on an idle connection.
 const DELAY_HALF_LIFE: Duration = Duration::from_secs(30);

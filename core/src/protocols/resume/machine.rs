@@ -4,7 +4,7 @@ use super::liveness::Liveness;
 use super::receiver::Receiver;
 use super::record::{self, HEADER_BYTES, Item, Reader};
 use super::sender::Sender;
-use super::{MemoryBudget, ResumeReason, is_final};
+use super::{MemoryBudget, ResumeReason, is_final_reset};
 use crate::basics::limits::Limits;
 use crate::basics::outbox::split_front;
 use crate::basics::prelude::*;
@@ -24,7 +24,7 @@ pub struct Machine {
     liveness: Liveness,
     call: Option<Call>,
     /// When data was last sent.
-    sent_at: Instant,
+    last_sent_at: Instant,
     /// After a local reset, how long the peer's socket may stall.
     flush_timeout: Option<Duration>,
     flush_deadline: Option<Instant>,
@@ -48,7 +48,7 @@ pub enum Role {
 pub enum Action {
     /// Send these bytes on the current call. They are within its credit.
     Transmit(BytesMut),
-    /// Write to the local socket, and report the progress with [`Machine::written`].
+    /// Write to the local socket, and report the progress with [`Machine::on_written`].
     Deliver {
         /// The peer's bytes.
         bytes: BytesMut,
@@ -99,7 +99,7 @@ impl Machine {
             receiver,
             liveness: Liveness::new(now, role, timeout),
             call: Some(Call::default()),
-            sent_at: now,
+            last_sent_at: now,
             flush_timeout: None,
             flush_deadline: None,
             is_pinned: false,
@@ -115,24 +115,24 @@ impl Machine {
     }
 
     /// Handles a reset of the local socket, which the peer receives after the data before it.
-    pub fn reset(&mut self, now: Instant, limits: &Limits) {
+    pub fn on_local_reset(&mut self, now: Instant, limits: &Limits) {
         self.flush_timeout = Some(flush_timeout(limits, self.sender.has_ended()));
         self.sender.reset();
         self.liveness.on_data(now);
     }
 
     /// Records that the local socket has accepted `count` delivered bytes.
-    pub fn written(&mut self, now: Instant, count: usize) {
+    pub fn on_written(&mut self, now: Instant, count: usize) {
         self.receiver.on_written(now, count);
     }
 
     /// Continues on a new call. Nothing from an earlier call may be passed in afterward.
-    pub fn attach(&mut self, now: Instant) {
+    pub fn attach_call(&mut self, now: Instant) {
         self.on_resume_attempt();
-        self.detach(now, ResumeReason::Moved.to_wire());
+        self.detach_call(now, ResumeReason::MovedToNewCall.to_wire());
         self.call = Some(Call::default());
         self.receiver.schedule_ack(now, true);
-        self.liveness.on_attached(now);
+        self.liveness.on_call_attached(now);
     }
 
     /// Records the start of an attempt, for which the agent will reset the current call.
@@ -143,21 +143,21 @@ impl Machine {
     }
 
     /// Handles the reset of the current call, which suspends or ends the connection.
-    pub fn detach(&mut self, now: Instant, reason: Reason) {
+    pub fn detach_call(&mut self, now: Instant, reason: Reason) {
         let is_replaced = self.call.take().is_some_and(|it| it.has_resume_attempt)
-            && ResumeReason::Moved.matches(reason);
+            && ResumeReason::MovedToNewCall.matches(reason);
         self.flush_deadline = None;
-        self.sender.restart();
-        self.receiver.restart();
-        if is_final(reason) {
+        self.sender.pause_until_ack();
+        self.receiver.withdraw_credit();
+        if is_final_reset(reason) {
             self.close(CloseReason::Reset(reason));
         } else {
-            self.liveness.on_lost(now, is_replaced);
+            self.liveness.on_call_lost(now, is_replaced);
         }
     }
 
     /// Allows `count` more bytes to be transmitted on the current call.
-    pub const fn credit(&mut self, count: usize) {
+    pub const fn add_credit(&mut self, count: usize) {
         if let Some(call) = &mut self.call {
             call.credit = call.credit.saturating_add(count);
         }
@@ -185,7 +185,7 @@ impl Machine {
     }
 
     /// Makes an agent announce that the connection cannot move to another call anymore.
-    pub const fn pin(&mut self) {
+    pub const fn pin_to_call(&mut self) {
         self.is_pinned = true;
     }
 
@@ -236,8 +236,8 @@ impl Machine {
         if self.is_closed || !self.actions.is_empty() {
             return self.actions.pop_front();
         }
-        self.actions.shrink_to(ACTIONS_KEPT);
-        if let Some(bytes) = self.transmit(now) {
+        self.actions.shrink_to(ACTIONS_CAPACITY_MAX);
+        if let Some(bytes) = self.poll_transmit(now) {
             return Some(Action::Transmit(bytes));
         }
         // The agent waits for the end of the call, in case its last acknowledgment is lost.
@@ -251,7 +251,7 @@ impl Machine {
         }
         let timeout = self.flush_timeout.filter(|_| self.sender.is_blocked());
         self.flush_deadline = timeout.map(|timeout| self.flush_deadline.unwrap_or(now + timeout));
-        Some(self.sender.request()).filter(|count| *count > 0).map(Action::Read)
+        Some(self.sender.grant_read_credit()).filter(|count| *count > 0).map(Action::Read)
     }
 
     /// Returns when [`tick`](Self::tick) must next be called.
@@ -269,12 +269,13 @@ impl Machine {
 
     /// Returns whether the local socket has ended, and the peer has acknowledged all of its data.
     pub(crate) fn has_delivered_all(&self) -> bool {
-        (self.sender.has_ended() || self.sender.is_reset()) && self.sender.is_flushed()
+        (self.sender.has_ended() || self.sender.is_reset())
+            && self.sender.is_all_data_acknowledged()
     }
 
     /// Returns whether the forwarder should open another call.
-    pub const fn needs_call(&self) -> bool {
-        self.liveness.needs_call()
+    pub const fn needs_new_call(&self) -> bool {
+        self.liveness.needs_new_call()
     }
 
     pub(crate) fn unacknowledged_bytes(&self) -> usize {
@@ -302,7 +303,7 @@ impl Machine {
             Item::Header(record::RESET, 0) => return Err(reset_reason(self.role == Role::Agent)),
             Item::Header(record::ACK, position) => {
                 self.sender.on_ack(position)?;
-                if self.sender.is_busy() {
+                if self.sender.awaits_ack() {
                     self.liveness.on_data(now);
                 }
             }
@@ -310,11 +311,13 @@ impl Machine {
                 self.sender.on_credit(to_usize(count.into()))?;
                 self.liveness.on_data(now);
             }
-            Item::Header(record::RELEASE, record::PIN) if self.role == Role::Forwarder => {
-                self.pin();
+            Item::Header(record::RELEASE, record::RELEASE_VALUE_PIN)
+                if self.role == Role::Forwarder =>
+            {
+                self.pin_to_call();
             }
             Item::Header(record::RELEASE, count) => {
-                self.receiver.on_release(to_usize(count.into()))?;
+                self.receiver.on_credit_released(to_usize(count.into()))?;
             }
             Item::Header(record::PING, 0) => self.receiver.schedule_ack(now, true),
             Item::Header(..) => return Err(Reason::ProtocolError),
@@ -324,26 +327,29 @@ impl Machine {
 
     /// Returns the next bytes for the call. Records are encoded only when they can leave, so a peer
     /// that sends pings without reading cannot make them pile up.
-    fn transmit(&mut self, now: Instant) -> Option<BytesMut> {
+    fn poll_transmit(&mut self, now: Instant) -> Option<BytesMut> {
         let is_complete = self.is_complete();
         let call = self.call.as_mut().filter(|call| call.credit > 0)?;
         let out = &mut call.output;
         if out.is_empty() {
-            let has_data = self.sender.is_ready();
+            let has_data = self.sender.has_record_to_send();
             if self.receiver.ack_at().is_some_and(|at| at <= now || has_data || is_complete) {
-                self.receiver.write(now, out);
+                self.receiver.write_ack_and_credit(now, out);
             }
             if core::mem::take(&mut call.is_ping_pending) {
-                record::put(out, record::PING, 0);
+                record::put_header(out, record::PING, 0);
             }
             if self.is_pinned && self.role == Role::Agent && !call.has_sent_pin {
                 call.has_sent_pin = true;
-                record::put(out, record::RELEASE, record::PIN);
+                record::put_header(out, record::RELEASE, record::RELEASE_VALUE_PIN);
             }
             if has_data {
-                self.sent_at = now;
-                self.sender.write(out, call.credit.saturating_sub(out.len() + HEADER_BYTES).max(1));
-            } else if !out.is_empty() && now.since(self.sent_at) >= RELEASE_AFTER {
+                self.last_sent_at = now;
+                self.sender.write_next_record(
+                    out,
+                    call.credit.saturating_sub(out.len() + HEADER_BYTES).max(1),
+                );
+            } else if !out.is_empty() && now.since(self.last_sent_at) >= RELEASE_CREDIT_AFTER {
                 self.sender.release_credit(out);
             }
         }
@@ -364,6 +370,6 @@ const fn reset_reason(is_by_client: bool) -> Reason {
 }
 
 /// How long a direction must be idle before it gives back its credit.
-const RELEASE_AFTER: Duration = Duration::from_secs(5);
+const RELEASE_CREDIT_AFTER: Duration = Duration::from_secs(5);
 /// The largest capacity that the action queue keeps while it is empty.
-const ACTIONS_KEPT: usize = 4;
+const ACTIONS_CAPACITY_MAX: usize = 4;

@@ -23,7 +23,7 @@ use core::time::Duration;
 use handshake::Request;
 
 /// The default for how long a connection may be suspended.
-pub const TIMEOUT: Duration = Duration::from_mins(5);
+pub const DEFAULT_SUSPENSION_TIMEOUT: Duration = Duration::from_mins(5);
 
 /// The credit with which each direction starts. A buffer of this size needs no [`MemoryBudget`].
 pub const WINDOW_MIN_BYTES: usize = 64 * 1024;
@@ -32,17 +32,17 @@ const WINDOW_MAX_BYTES: usize = 8 * 1024 * 1024;
 
 /// The refusals after which no further attempt to resume is made.
 pub(crate) const FINAL_REFUSALS: [Reason; 3] =
-    [ResumeReason::Gone.to_wire(), Reason::Forbidden, Reason::Unauthenticated];
+    [ResumeReason::ConnectionGone.to_wire(), Reason::Forbidden, Reason::Unauthenticated];
 
 /// Returns whether a request resumes a TCP connection.
-pub(crate) fn is_attempt(head: &RequestHead) -> bool {
+pub(crate) fn is_resume_attempt(head: &RequestHead) -> bool {
     TransportProtocol::from_request(head) == Some(TransportProtocol::Tcp)
-        && Request::read(&head.fields).is_some_and(Request::is_resumption)
+        && Request::from_headers(&head.fields).is_some_and(Request::is_resumption)
 }
 
 /// Returns whether the reset of a call also ends its connection.
-pub(crate) fn is_final(reason: Reason) -> bool {
+pub(crate) fn is_final_reset(reason: Reason) -> bool {
     matches!(reason, Reason::Canceled | Reason::ServiceReset | Reason::Closed)
-        || ResumeReason::Idle.matches(reason)
+        || ResumeReason::IdleTimeout.matches(reason)
         || FINAL_REFUSALS.contains(&reason)
 }

@@ -8,28 +8,28 @@ use crate::basics::reason::Reason;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ResumeReason {
     /// From a node: the other end has closed its socket without notice.
-    Departed,
+    PeerDisconnected,
     /// The connection continues on another call.
-    Moved,
+    MovedToNewCall,
     /// From an agent: it does not hold the connection anymore.
-    Gone,
+    ConnectionGone,
     /// From a node: another agent has started since the connection's agent stopped responding.
-    Replaced,
+    AgentReplaced,
     /// From a node to the forwarder: the connection has reached the idle timeout.
-    Idle,
+    IdleTimeout,
 }
 
 impl ResumeReason {
     /// Returns the reason whose codes represent this one in resets, close frames and responses.
     pub const fn to_wire(self) -> Reason {
         match self {
-            Self::Departed => Reason::NoUpstream,
-            Self::Moved => Reason::Draining,
-            Self::Gone => Reason::NotFound,
+            Self::PeerDisconnected => Reason::NoUpstream,
+            Self::MovedToNewCall => Reason::Draining,
+            Self::ConnectionGone => Reason::NotFound,
             // TCP listeners have no path routes, so no version sends this for another cause.
-            Self::Replaced => Reason::RouteUnreachable,
+            Self::AgentReplaced => Reason::RouteUnreachable,
             // `IdleTimeout` has the close code of a clean end.
-            Self::Idle => Reason::BodyTimeout,
+            Self::IdleTimeout => Reason::BodyTimeout,
         }
     }
 
@@ -42,11 +42,14 @@ impl ResumeReason {
 
 #[cfg(test)]
 mod tests {
-    use super::ResumeReason::{Departed, Gone, Idle, Moved, Replaced};
+    use super::ResumeReason::{
+        AgentReplaced, ConnectionGone, IdleTimeout, MovedToNewCall, PeerDisconnected,
+    };
 
     #[test]
     fn reasons_keep_their_released_rpc_codes() {
-        let reasons = [Departed, Moved, Gone, Replaced, Idle];
+        let reasons =
+            [PeerDisconnected, MovedToNewCall, ConnectionGone, AgentReplaced, IdleTimeout];
         assert_eq!(reasons.map(|reason| reason.to_wire().codes().rpc), [31, 35, 11, 47, 23]);
     }
 }

@@ -18,13 +18,13 @@ pub(super) struct Receiver {
     /// The number of bytes that the peer may still send on the current call.
     credit: usize,
     /// The number of received bytes that the local socket has not accepted yet.
-    backlog: usize,
+    unwritten_bytes: usize,
     /// The numbers of bytes received and written since the last acknowledgment.
-    received: usize,
-    written: usize,
+    received_since_ack: usize,
+    written_since_ack: usize,
     ack_at: Option<Instant>,
     /// The start of the current [`RATE_PERIOD`], and the bytes written in it and in the one before.
-    rate: (Instant, usize, usize),
+    write_rate: (Instant, usize, usize),
     reservation: MemoryReservation,
 }
 
@@ -34,27 +34,27 @@ impl Receiver {
             position: 0,
             has_ended: false,
             credit: WINDOW_MIN_BYTES,
-            backlog: 0,
-            received: 0,
-            written: 0,
+            unwritten_bytes: 0,
+            received_since_ack: 0,
+            written_since_ack: 0,
             ack_at: None,
-            rate: (now, 0, 0),
+            write_rate: (now, 0, 0),
             reservation,
         }
     }
 
     /// Withdraws the credit of a call that has ended.
-    pub(super) fn restart(&mut self) {
-        (self.credit, self.written) = (0, 0);
-        self.reservation.set(self.backlog);
+    pub(super) fn withdraw_credit(&mut self) {
+        (self.credit, self.written_since_ack) = (0, 0);
+        self.reservation.set_buffer_size(self.unwritten_bytes);
     }
 
     pub(super) fn on_data(&mut self, now: Instant, count: usize) -> Result<(), Reason> {
         self.advance(count)?;
         self.credit = self.credit.checked_sub(count).ok_or(Reason::FlowControl)?;
-        self.backlog += count;
-        self.received += count;
-        self.schedule_ack(now, self.received >= WINDOW_MIN_BYTES / 2);
+        self.unwritten_bytes += count;
+        self.received_since_ack += count;
+        self.schedule_ack(now, self.received_since_ack >= WINDOW_MIN_BYTES / 2);
         Ok(())
     }
 
@@ -65,18 +65,18 @@ impl Receiver {
         Ok(())
     }
 
-    pub(super) fn on_release(&mut self, count: usize) -> Result<(), Reason> {
+    pub(super) fn on_credit_released(&mut self, count: usize) -> Result<(), Reason> {
         self.credit = self.credit.checked_sub(count).ok_or(Reason::FlowControl)?;
-        self.reservation.set(self.credit + self.backlog);
+        self.reservation.set_buffer_size(self.credit + self.unwritten_bytes);
         Ok(())
     }
 
     pub(super) fn on_written(&mut self, now: Instant, count: usize) {
-        self.backlog = self.backlog.saturating_sub(count);
-        self.written = self.written.saturating_add(count);
-        let window = self.window(now);
-        self.rate.1 = self.rate.1.saturating_add(count);
-        self.schedule_ack(now, self.written >= window / 4 || self.credit < window / 2);
+        self.unwritten_bytes = self.unwritten_bytes.saturating_sub(count);
+        self.written_since_ack = self.written_since_ack.saturating_add(count);
+        let window = self.target_window(now);
+        self.write_rate.1 = self.write_rate.1.saturating_add(count);
+        self.schedule_ack(now, self.written_since_ack >= window / 4 || self.credit < window / 2);
     }
 
     /// Schedules an acknowledgment.
@@ -86,17 +86,17 @@ impl Receiver {
     }
 
     /// Appends an acknowledgment, and any new credit.
-    pub(super) fn write(&mut self, now: Instant, out: &mut BytesMut) {
-        record::put(out, ACK, self.position);
+    pub(super) fn write_ack_and_credit(&mut self, now: Instant, out: &mut BytesMut) {
+        record::put_header(out, ACK, self.position);
         // A window shrinks gradually, so that the peer sees a slow socket make progress.
-        let free = self.window(now).saturating_sub(self.credit + self.backlog);
-        let more = free.max(self.written / 2);
+        let free = self.target_window(now).saturating_sub(self.credit + self.unwritten_bytes);
+        let more = free.max(self.written_since_ack / 2);
         if more > 0 && !self.has_ended {
-            record::put(out, CREDIT, record::value(more));
+            record::put_header(out, CREDIT, record::count_to_value(more));
             self.credit += more;
         }
-        self.reservation.set(self.credit + self.backlog);
-        (self.received, self.written, self.ack_at) = (0, 0, None);
+        self.reservation.set_buffer_size(self.credit + self.unwritten_bytes);
+        (self.received_since_ack, self.written_since_ack, self.ack_at) = (0, 0, None);
     }
 
     pub(super) const fn ack_at(&self) -> Option<Instant> {
@@ -108,22 +108,22 @@ impl Receiver {
     }
 
     fn advance(&mut self, count: usize) -> Result<(), Reason> {
-        self.position = self.position.wrapping_add(record::value(count));
+        self.position = self.position.wrapping_add(record::count_to_value(count));
         if self.has_ended { Err(Reason::ProtocolError) } else { Ok(()) }
     }
 
     /// Returns about what the local socket accepts in a second. A window that limits the peer
     /// quadruples with each round trip, which outpaces TCP's slow start.
-    fn window(&mut self, now: Instant) -> usize {
-        let age = now.since(self.rate.0);
+    fn target_window(&mut self, now: Instant) -> usize {
+        let age = now.since(self.write_rate.0);
         if age >= RATE_PERIOD {
-            self.rate = (now, 0, if age < RATE_PERIOD * 4 { self.rate.1 } else { 0 });
+            self.write_rate = (now, 0, if age < RATE_PERIOD * 4 { self.write_rate.1 } else { 0 });
         }
-        self.rate
+        self.write_rate
             .1
-            .max(self.rate.2)
+            .max(self.write_rate.2)
             .saturating_mul(4)
-            .clamp(WINDOW_MIN_BYTES, self.reservation.limit())
+            .clamp(WINDOW_MIN_BYTES, self.reservation.buffer_size_limit())
     }
 }
 

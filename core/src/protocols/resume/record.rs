@@ -13,19 +13,19 @@ pub(super) const PING: u8 = 6;
 
 /// The value of a RELEASE that pins a connection to its call. Version 0.1.3 ignores this record,
 /// but would end the connection at a new type.
-pub(super) const PIN: u32 = 0;
+pub(super) const RELEASE_VALUE_PIN: u32 = 0;
 
 /// The length of a record's type and value.
 pub(super) const HEADER_BYTES: usize = 5;
 
 /// Appends a record's type and value.
-pub(super) fn put(out: &mut BytesMut, kind: u8, value: u32) {
+pub(super) fn put_header(out: &mut BytesMut, kind: u8, value: u32) {
     out.put_u8(kind);
     out.put_u32(value);
 }
 
 /// Converts a number of bytes to a record's value, modulo 2^32.
-pub(super) fn value(count: usize) -> u32 {
+pub(super) fn count_to_value(count: usize) -> u32 {
     let [.., a, b, c, d] = to_u64(count).to_be_bytes();
     u32::from_be_bytes([a, b, c, d])
 }
@@ -34,7 +34,7 @@ pub(super) fn value(count: usize) -> u32 {
 #[derive(Default, Debug)]
 pub(crate) struct Reader {
     header: [u8; HEADER_BYTES],
-    filled: usize,
+    header_bytes_read: usize,
     /// The number of payload bytes that the current DATA record still lacks.
     payload_remaining: usize,
     is_pinned: bool,
@@ -49,9 +49,9 @@ pub(super) enum Item {
 
 /// What a part of a call contains, as far as it matters to a node.
 #[derive(Clone, Copy, Default, Debug)]
-pub(crate) struct Summary {
+pub(crate) struct ScanSummary {
     /// The number of the connection's own bytes.
-    pub(crate) payload: usize,
+    pub(crate) payload_bytes: usize,
     /// The first of those bytes.
     pub(crate) first_byte: Option<u8>,
     pub(crate) fin: bool,
@@ -68,17 +68,21 @@ impl Reader {
             self.payload_remaining -= count;
             return (count, Item::Payload);
         }
-        let count = bytes.len().min(HEADER_BYTES - self.filled);
-        self.header.iter_mut().skip(self.filled).zip(bytes).for_each(|(to, from)| *to = *from);
-        self.filled += count;
-        if self.filled < HEADER_BYTES {
+        let count = bytes.len().min(HEADER_BYTES - self.header_bytes_read);
+        self.header
+            .iter_mut()
+            .skip(self.header_bytes_read)
+            .zip(bytes)
+            .for_each(|(to, from)| *to = *from);
+        self.header_bytes_read += count;
+        if self.header_bytes_read < HEADER_BYTES {
             return (count, Item::Incomplete);
         }
         let [kind, value @ ..] = self.header;
         let value = u32::from_be_bytes(value);
-        (self.filled, self.payload_remaining) =
+        (self.header_bytes_read, self.payload_remaining) =
             (0, if kind == DATA { to_usize(value.into()) } else { 0 });
-        self.is_pinned |= (kind, value) == (RELEASE, PIN);
+        self.is_pinned |= (kind, value) == (RELEASE, RELEASE_VALUE_PIN);
         (count, Item::Header(kind, value))
     }
 
@@ -88,14 +92,14 @@ impl Reader {
     }
 
     /// Consumes all of `bytes`, without validating them.
-    pub(crate) fn scan(&mut self, mut bytes: &[u8]) -> Summary {
-        let mut summary = Summary::default();
+    pub(crate) fn scan(&mut self, mut bytes: &[u8]) -> ScanSummary {
+        let mut summary = ScanSummary::default();
         while let Some(first) = bytes.first() {
             let (count, item) = self.read(bytes);
             summary.is_active |= matches!(item, Item::Payload | Item::Header(FIN | CREDIT, _));
             match item {
                 Item::Payload => {
-                    summary.payload += count;
+                    summary.payload_bytes += count;
                     summary.first_byte.get_or_insert(*first);
                 }
                 Item::Header(FIN, _) => summary.fin = true,

@@ -12,7 +12,7 @@ use bytes::{Buf as _, BytesMut};
 #[derive(Debug)]
 pub(super) struct Sender {
     /// The peer's latest acknowledgment, which is the position of the first buffered byte.
-    acknowledged: u32,
+    acknowledged_position: u32,
     in_flight: Outbox,
     unsent: Outbox,
     fin: SignalState,
@@ -21,7 +21,7 @@ pub(super) struct Sender {
     /// current call.
     credit: Option<usize>,
     /// The number of bytes that the local socket may still supply.
-    requested: usize,
+    read_credit: usize,
     reservation: MemoryReservation,
 }
 
@@ -37,24 +37,24 @@ enum SignalState {
 impl Sender {
     pub(super) fn new(reservation: MemoryReservation) -> Self {
         Self {
-            acknowledged: 0,
+            acknowledged_position: 0,
             in_flight: Outbox::new(),
             unsent: Outbox::new(),
             fin: SignalState::None,
             reset: SignalState::None,
             credit: Some(WINDOW_MIN_BYTES),
-            requested: 0,
+            read_credit: 0,
             reservation,
         }
     }
 
     pub(super) fn push(&mut self, bytes: BytesMut, end: bool) {
-        self.requested = self.requested.saturating_sub(bytes.len());
+        self.read_credit = self.read_credit.saturating_sub(bytes.len());
         if !bytes.is_empty() {
             self.unsent.push(bytes);
         }
         if end {
-            (self.fin, self.requested) = (SignalState::Queued, 0);
+            (self.fin, self.read_credit) = (SignalState::Queued, 0);
         }
     }
 
@@ -63,22 +63,22 @@ impl Sender {
     }
 
     /// Stops sending until the first acknowledgment on a new call.
-    pub(super) const fn restart(&mut self) {
+    pub(super) const fn pause_until_ack(&mut self) {
         self.credit = None;
     }
 
     pub(super) fn on_ack(&mut self, position: u32) -> Result<(), Reason> {
-        let count = to_usize(position.wrapping_sub(self.acknowledged).into());
+        let count = to_usize(position.wrapping_sub(self.acknowledged_position).into());
         match count.saturating_sub(self.in_flight.len()) {
             0 => {}
             1 if self.fin == SignalState::Sent => self.fin = SignalState::Acknowledged,
             _ => return Err(Reason::ProtocolError),
         }
         self.in_flight.advance(count.min(self.in_flight.len()));
-        self.acknowledged = position;
+        self.acknowledged_position = position;
         if self.credit.is_none() {
             self.credit = Some(0);
-            self.rewind();
+            self.requeue_unacknowledged();
         }
         Ok(())
     }
@@ -90,25 +90,28 @@ impl Sender {
 
     /// Returns how many more bytes the local socket may supply. Little waits unsent, so the
     /// backpressure of the call reaches the socket.
-    pub(super) fn request(&mut self) -> usize {
-        let waiting = self.unsent.len() + self.requested;
-        let capacity =
-            self.reservation.limit().saturating_sub(self.in_flight.len()).min(WINDOW_MIN_BYTES);
+    pub(super) fn grant_read_credit(&mut self) -> usize {
+        let waiting = self.unsent.len() + self.read_credit;
+        let capacity = self
+            .reservation
+            .buffer_size_limit()
+            .saturating_sub(self.in_flight.len())
+            .min(WINDOW_MIN_BYTES);
         let is_open = !self.has_ended() && !self.is_reset();
         let more = if is_open { capacity.saturating_sub(waiting) } else { 0 };
-        self.requested += more;
-        self.reservation.set(self.in_flight.len() + waiting + more);
+        self.read_credit += more;
+        self.reservation.set_buffer_size(self.in_flight.len() + waiting + more);
         more
     }
 
     /// Appends the next record, with at most `most` bytes of payload.
-    pub(super) fn write(&mut self, out: &mut BytesMut, most: usize) {
-        debug_assert!(self.is_ready() && most > 0, "the record would be empty");
+    pub(super) fn write_next_record(&mut self, out: &mut BytesMut, most: usize) {
+        debug_assert!(self.has_record_to_send() && most > 0, "the record would be empty");
         let credit = self.credit.unwrap_or_default();
         if let Some(bytes) = self.unsent.take_up_to(credit.min(most)) {
             self.credit = Some(credit - bytes.len());
             out.reserve(HEADER_BYTES + bytes.len());
-            record::put(out, DATA, record::value(bytes.len()));
+            record::put_header(out, DATA, record::count_to_value(bytes.len()));
             out.extend_from_slice(&bytes);
             self.in_flight.push(bytes);
             if self.unsent.is_empty() {
@@ -116,10 +119,10 @@ impl Sender {
             }
         } else if self.fin == SignalState::Queued {
             self.fin = SignalState::Sent;
-            record::put(out, FIN, 0);
+            record::put_header(out, FIN, 0);
         } else {
             self.reset = SignalState::Sent;
-            record::put(out, RESET, 0);
+            record::put_header(out, RESET, 0);
         }
     }
 
@@ -128,13 +131,13 @@ impl Sender {
         if let Some(credit) = self.credit.filter(|credit| *credit > WINDOW_MIN_BYTES)
             && self.unsent.is_empty()
         {
-            record::put(out, RELEASE, record::value(credit - WINDOW_MIN_BYTES));
+            record::put_header(out, RELEASE, record::count_to_value(credit - WINDOW_MIN_BYTES));
             self.credit = Some(WINDOW_MIN_BYTES);
         }
     }
 
-    /// Returns whether [`write`](Self::write) has a record.
-    pub(super) fn is_ready(&self) -> bool {
+    /// Returns whether [`write_next_record`](Self::write_next_record) has a record.
+    pub(super) fn has_record_to_send(&self) -> bool {
         let has_signal = self.fin == SignalState::Queued || self.reset == SignalState::Queued;
         self.credit.is_some_and(|it| if self.unsent.is_empty() { has_signal } else { it > 0 })
     }
@@ -145,12 +148,12 @@ impl Sender {
     }
 
     /// Returns whether data awaits its acknowledgment.
-    pub(super) fn is_busy(&self) -> bool {
+    pub(super) fn awaits_ack(&self) -> bool {
         !self.in_flight.is_empty()
     }
 
     /// Returns whether the peer has acknowledged all data so far.
-    pub(super) fn is_flushed(&self) -> bool {
+    pub(super) fn is_all_data_acknowledged(&self) -> bool {
         self.in_flight.is_empty() && self.unsent.is_empty()
     }
 
@@ -171,7 +174,7 @@ impl Sender {
     }
 
     /// Queues everything that was lost with the previous call again.
-    fn rewind(&mut self) {
+    fn requeue_unacknowledged(&mut self) {
         self.in_flight.append(&mut self.unsent);
         self.unsent = core::mem::take(&mut self.in_flight);
         for signal in [&mut self.fin, &mut self.reset] {

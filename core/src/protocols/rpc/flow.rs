@@ -2,7 +2,7 @@
 
 use super::frame::Kind;
 use super::machine::Machine;
-use super::stream::{Group, Stage};
+use super::stream::{FairnessGroup, Stage};
 use crate::basics::id::StreamId;
 use crate::basics::limits::Limits;
 use crate::basics::varint;
@@ -14,7 +14,7 @@ impl<T: Copy> Machine<T> {
     /// while the tunnel has used less than a quarter of its budget for window growth, so that
     /// silent streams cannot starve active ones.
     pub(super) fn grow_window_early(&mut self, id: StreamId) {
-        if self.is_high_latency() && self.has_grown_below(4) {
+        if self.is_high_latency() && self.is_growth_below_fraction(4) {
             self.grow_window(id, self.local_settings.initial_window);
             self.grant_credit(id);
         }
@@ -26,18 +26,18 @@ impl<T: Copy> Machine<T> {
         // of a whole one, so that the window grows in time. In TCP slow start, the first window
         // takes many round trips and the next only a few, and packet loss delays credit by several
         // more.
-        let early = self.is_high_latency() && self.has_grown_below(2);
+        let early = self.is_high_latency() && self.is_growth_below_fraction(2);
         let Some(stream) = self.streams.get_mut(id) else { return };
-        let size = stream.window.size();
+        let size = stream.receive_window.size();
         let enough = if early { size / 4 } else { size };
-        let sample = stream.window.on_consumed(count, enough, self.clock.now());
-        if stream.abandoned && !stream.is_undelivered() {
-            return self.end_abandoned(id);
+        let sample = stream.receive_window.on_consumed(count, enough, self.clock.now());
+        if stream.is_response_declined && !stream.has_unconsumed_request() {
+            return self.end_abandoned_call(id);
         }
         if stream.inbound == Stage::Ended {
             return;
         }
-        let most = self.heartbeat.rtt.unwrap_or_default().saturating_mul(GROWTH_RTTS);
+        let most = self.heartbeat.rtt.unwrap_or_default().saturating_mul(WINDOW_GROWTH_RTTS);
         if let Some((taken, _)) = sample.filter(|(_, span)| *span <= most) {
             self.grow_window(id, taken);
         }
@@ -51,14 +51,15 @@ impl<T: Copy> Machine<T> {
     /// grow faster than TCP's congestion window, or TCP would mistake the flow-control limit for
     /// the path's capacity and be slow to recover.
     fn grow_window(&mut self, id: StreamId, taken: usize) {
-        let (spare_budget, plenty) = (self.remaining_window_budget(), self.has_grown_below(2));
+        let (spare_budget, plenty) =
+            (self.remaining_window_budget(), self.is_growth_below_fraction(2));
         let Some(stream) = self.streams.get(id) else { return };
-        let size = stream.window.size();
+        let size = stream.receive_window.size();
         let wanted = taken.min(size).saturating_mul(if plenty { 3 } else { 1 });
         let more = wanted.min(self.limits.window_bytes_max.saturating_sub(size)).min(spare_budget);
-        let more = self.cap_to_share(&stream.group, more);
+        let more = self.cap_growth_to_group_share(&stream.group, more);
         if let Some(stream) = self.streams.get_mut(id) {
-            stream.window.grow(more);
+            stream.receive_window.grow(more);
             self.window_growth += more;
         }
     }
@@ -66,7 +67,7 @@ impl<T: Copy> Machine<T> {
     /// Limits the growth `more` so that a group never holds more of the growth budget than remains
     /// spare (dynamic thresholds; Choudhury and Hahne, 1998). Windows never shrink, so the stalled
     /// streams of one group could otherwise keep the whole budget.
-    fn cap_to_share(&self, group: &Group, more: usize) -> usize {
+    fn cap_growth_to_group_share(&self, group: &FairnessGroup, more: usize) -> usize {
         let spare = self.remaining_window_budget();
         // Skip the scan if the limit would hold even if all growth so far were this group's.
         if group.is_none() || more <= spare.saturating_sub(self.window_growth) / 2 {
@@ -74,13 +75,14 @@ impl<T: Copy> Machine<T> {
         }
         let members = self.streams.iter().filter(|(_, stream)| stream.group == *group);
         let held = members
-            .map(|(_, stream)| stream.window.size() - self.local_settings.initial_window)
+            .map(|(_, stream)| stream.receive_window.size() - self.local_settings.initial_window)
             .sum();
         more.min(spare.saturating_sub(held) / 2)
     }
 
     fn grant_credit(&mut self, id: StreamId) {
-        if let Some(grant) = self.streams.get_mut(id).and_then(|stream| stream.window.take_credit())
+        if let Some(grant) =
+            self.streams.get_mut(id).and_then(|stream| stream.receive_window.take_credit())
         {
             self.sender.send_header_block(Kind::Credit, id, false, usize::MAX, |out| {
                 varint::put(out, varint::to_u64(grant));
@@ -109,18 +111,18 @@ impl<T: Copy> Machine<T> {
     /// Returns the total bytes by which the tunnel's receive windows may still grow beyond their
     /// initial sizes.
     fn remaining_window_budget(&self) -> usize {
-        self.limits.tunnel_bytes - initial_windows(&self.limits) - self.window_growth
+        self.limits.tunnel_bytes - total_initial_window_bytes(&self.limits) - self.window_growth
     }
 
     /// Returns `true` if the tunnel's receive windows have grown by less than the fraction `1 /
     /// parts` of the total growth allowed.
-    fn has_grown_below(&self, parts: usize) -> bool {
+    fn is_growth_below_fraction(&self, parts: usize) -> bool {
         self.window_growth < (self.window_growth + self.remaining_window_budget()) / parts
     }
 }
 
 /// Returns the sum of all initial receive windows if both sides open the maximum number of streams.
-pub(super) fn initial_windows(limits: &Limits) -> usize {
+pub(super) fn total_initial_window_bytes(limits: &Limits) -> usize {
     limits.window_bytes.saturating_mul(limits.streams).saturating_mul(2)
 }
 
@@ -129,6 +131,6 @@ const HIGH_LATENCY_RTT: Duration = Duration::from_millis(10);
 /// A receive window is enlarged if it is consumed within this many round trips, because it may be
 /// limiting the sender. One round trip would be enough in theory. The margin covers head-of-line
 /// blocking after packet loss, and windows that have just grown.
-const GROWTH_RTTS: u32 = 4;
+const WINDOW_GROWTH_RTTS: u32 = 4;
 /// The minimum interval between the RTT measurements that window auto-tuning triggers.
 const RTT_REMEASURE_INTERVAL: Duration = Duration::from_millis(100);

@@ -57,10 +57,10 @@ const FLAG_END: u8 = 0x01;
 
 /// The bit in a frame type that marks it as optional: a receiver that does not support the type
 /// ignores the frame.
-const SKIPPABLE: u8 = 0x80;
+const SKIPPABLE_TYPE_BIT: u8 = 0x80;
 
 /// The maximum payload length, regardless of flow-control credit.
-const LENGTH_MAX: u64 = 1 << 31;
+const PAYLOAD_MAX: u64 = 1 << 31;
 
 /// The maximum payload length of a HELLO frame.
 const HELLO_MAX: usize = 4096;
@@ -69,7 +69,7 @@ const HELLO_MAX: usize = 4096;
 pub(super) const URLS_MAX: usize = 4096;
 
 /// The payload length of a PING or PONG frame.
-pub(super) const TOKEN_SIZE: usize = 8;
+pub(super) const PING_PAYLOAD_BYTES: usize = 8;
 
 impl Kind {
     const fn code(self) -> u8 {
@@ -93,7 +93,7 @@ impl Kind {
             Self::Shortcut => 0x85,
             Self::Health => 0x86,
             Self::Access => 0x87,
-            Self::Skippable => SKIPPABLE,
+            Self::Skippable => SKIPPABLE_TYPE_BIT,
         }
     }
 
@@ -118,8 +118,8 @@ impl Kind {
             0x85 => Self::Shortcut,
             0x86 => Self::Health,
             0x87 => Self::Access,
-            SKIPPABLE.. => Self::Skippable,
-            0x0c..SKIPPABLE => return Err(Reason::ProtocolError),
+            SKIPPABLE_TYPE_BIT.. => Self::Skippable,
+            0x0c..SKIPPABLE_TYPE_BIT => return Err(Reason::ProtocolError),
         })
     }
 
@@ -135,11 +135,11 @@ impl Kind {
     }
 
     /// Returns the minimum and maximum payload length for this frame type.
-    const fn length_range(self, block_max: usize) -> (usize, usize) {
+    const fn payload_length_range(self, block_max: usize) -> (usize, usize) {
         match self {
             Self::Hello => (0, HELLO_MAX),
             Self::Urls => (0, URLS_MAX),
-            Self::Access => (2, 2 + 8 * crate::protocols::protection::NODES_MAX),
+            Self::Access => (2, 2 + 8 * crate::protocols::protection::REPORTED_NODES_MAX),
             Self::Token => (1, TOKEN_MAX),
             Self::Paused | Self::Health => (1, 1),
             Self::Shortcut => (9, 9),
@@ -150,7 +150,7 @@ impl Kind {
             Self::End | Self::Drain | Self::DrainAck => (0, 0),
             Self::Reset => (2, 1 + varint::SIZE_MAX),
             Self::Credit | Self::ClusterSize => (1, varint::SIZE_MAX),
-            Self::Ping | Self::Pong => (TOKEN_SIZE, TOKEN_SIZE),
+            Self::Ping | Self::Pong => (PING_PAYLOAD_BYTES, PING_PAYLOAD_BYTES),
         }
     }
 }
@@ -187,9 +187,9 @@ impl Header {
         }
         let rest = rest.get(stream_size..).unwrap_or_default();
         let Some((length, length_size)) = varint::read(rest)? else { return Ok(None) };
-        let (min, max) = kind.length_range(block_max);
+        let (min, max) = kind.payload_length_range(block_max);
         let fits = usize::try_from(length).ok().filter(|n| (min..=max).contains(n));
-        let Some(length) = fits.filter(|_| length <= LENGTH_MAX) else {
+        let Some(length) = fits.filter(|_| length <= PAYLOAD_MAX) else {
             return Err(Reason::BadFrame);
         };
         let end = known != 0 && flags & FLAG_END != 0;
@@ -217,12 +217,12 @@ pub(super) struct Reader {
     pub(super) state: State,
     /// A partially received header or payload. Stays empty while frames arrive whole.
     partial: BytesMut,
-    block_max: usize,
+    header_block_max: usize,
 }
 
 impl Reader {
     pub(super) fn new(block_max: usize) -> Self {
-        Self { state: State::Header, partial: BytesMut::new(), block_max }
+        Self { state: State::Header, partial: BytesMut::new(), header_block_max: block_max }
     }
 
     /// Returns `true` at a frame boundary, the only place where a WebSocket message may end.
@@ -251,7 +251,7 @@ impl Reader {
         input: &mut BytesMut,
     ) -> Result<Option<(Header, usize)>, Reason> {
         if self.partial.is_empty()
-            && let Some(found) = Header::read(input, self.block_max)?
+            && let Some(found) = Header::read(input, self.header_block_max)?
         {
             return Ok(Some(found));
         }
@@ -262,7 +262,7 @@ impl Reader {
     fn buffer_header(&mut self, input: &mut BytesMut) -> Result<Option<(Header, usize)>, Reason> {
         while !input.is_empty() {
             self.buffer(input, 1);
-            if let Some((header, _)) = Header::read(&self.partial, self.block_max)? {
+            if let Some((header, _)) = Header::read(&self.partial, self.header_block_max)? {
                 self.partial.clear();
                 return Ok(Some((header, 0)));
             }

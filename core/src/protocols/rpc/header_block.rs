@@ -8,7 +8,7 @@ use crate::protocols::head::{self, Fields, KnownName, Line, RequestHead, Respons
 use http::{Method, StatusCode};
 
 /// The code for a header name or method that is not in the static table and follows as a literal.
-const LITERAL: u8 = 0;
+const LITERAL_CODE: u8 = 0;
 
 /// Spare capacity in a decoded block's buffer, so that a few headers can be added without
 /// reallocating.
@@ -33,7 +33,7 @@ pub(super) fn put_request(out: &mut Vec<u8>, head: &RequestHead) {
     if let Some(code) = index.and_then(|index| u8::try_from(index + 1).ok()) {
         out.push(code);
     } else {
-        out.push(LITERAL);
+        out.push(LITERAL_CODE);
         put_length_prefixed(out, head.method.as_str().as_bytes());
     }
     put_length_prefixed(out, head.target());
@@ -49,14 +49,14 @@ pub(super) fn put_response(out: &mut Vec<u8>, head: &ResponseHead) {
 
 /// Appends encoded header fields, which on their own form the header block of a trailer section.
 pub(super) fn put_fields(out: &mut Vec<u8>, fields: &Fields) {
-    if let Some(block) = fields.as_block() {
+    if let Some(block) = fields.as_rpc_block() {
         return out.extend_from_slice(block);
     }
     for (name, line) in fields.lines() {
-        if let Some(code) = line.code() {
+        if let Some(code) = line.static_table_code() {
             out.push(code);
         } else {
-            out.push(LITERAL);
+            out.push(LITERAL_CODE);
             put_length_prefixed(out, name);
         }
         put_length_prefixed(out, fields.bytes_at(line.value));
@@ -64,23 +64,25 @@ pub(super) fn put_fields(out: &mut Vec<u8>, fields: &Fields) {
 }
 
 /// Decodes a request's header block, which may have at most `fields_max` headers.
-pub(super) fn request(block: &[u8], fields_max: usize) -> Result<RequestHead, Reason> {
+pub(super) fn decode_request(block: &[u8], fields_max: usize) -> Result<RequestHead, Reason> {
     let mut cursor = Cursor::new(block);
     let method = match cursor.read_u8()? {
-        LITERAL => Method::from_bytes(cursor.text()?).map_err(|_| Reason::BadFrame)?,
+        LITERAL_CODE => {
+            Method::from_bytes(cursor.read_length_prefixed()?).map_err(|_| Reason::BadFrame)?
+        }
         code => METHODS.get(usize::from(code) - 1).ok_or(Reason::BadFrame)?.clone(),
     };
-    let target = valid(cursor.text()?, head::valid_target)?;
+    let target = validate(cursor.read_length_prefixed()?, head::valid_target)?;
     let fields = decode_fields(block, cursor, fields_max)?;
     Ok(RequestHead::from_text(method, Span::locate(block, target), fields))
 }
 
 /// Decodes a response's header block, which may have at most `fields_max` headers.
-pub(super) fn response(block: &[u8], fields_max: usize) -> Result<ResponseHead, Reason> {
+pub(super) fn decode_response(block: &[u8], fields_max: usize) -> Result<ResponseHead, Reason> {
     let mut cursor = Cursor::new(block);
     let status = u16::try_from(cursor.read_varint()?).map_err(|_| Reason::BadFrame)?;
     let status = StatusCode::from_u16(status).map_err(|_| Reason::BadFrame)?;
-    let phrase = valid(cursor.text()?, head::is_valid_phrase)?;
+    let phrase = validate(cursor.read_length_prefixed()?, head::is_valid_phrase)?;
     let fields = decode_fields(block, cursor, fields_max)?;
     Ok(ResponseHead::from_text(status, Span::locate(block, phrase), fields))
 }
@@ -102,11 +104,11 @@ fn decode_fields(
     let mut lines = Vec::with_capacity(fields_max.min(16));
     let mut start = Some(block.len() - cursor.len());
     while let Ok(code) = cursor.read_u8() {
-        let (known, name) = if code == LITERAL {
-            let name = cursor.text()?;
+        let (known, name) = if code == LITERAL_CODE {
+            let name = cursor.read_length_prefixed()?;
             let known = KnownName::lookup(name);
             if known == KnownName::default() {
-                valid(name, head::valid_name)?;
+                validate(name, head::valid_name)?;
             } else if known.code().is_some() {
                 // The peer spelled out a header name that is in the static table. Do not reuse the
                 // received encoding when these headers are forwarded.
@@ -116,16 +118,16 @@ fn decode_fields(
         } else {
             (KnownName::from_code(code).ok_or(Reason::BadFrame)?, Span::default())
         };
-        let value = cursor.text()?;
+        let value = cursor.read_length_prefixed()?;
         if lines.len() == fields_max || !head::valid_value(value) {
             return Err(Reason::BadFrame);
         }
         lines.push(Line::new(known, name, Span::locate_within(block, value)));
     }
-    Ok(Fields::from_block(text, lines, start))
+    Ok(Fields::from_rpc_block(text, lines, start))
 }
 
-fn valid(text: &[u8], rule: impl FnOnce(&[u8]) -> bool) -> Result<&[u8], Reason> {
+fn validate(text: &[u8], rule: impl FnOnce(&[u8]) -> bool) -> Result<&[u8], Reason> {
     if rule(text) { Ok(text) } else { Err(Reason::BadFrame) }
 }
 
@@ -144,10 +146,10 @@ mod tests {
         let changes: [fn(&mut Fields); 9] = [
             |_| (),
             |fields| fields.push(b"Via", b"1.1 a"),
-            |fields| fields.push_at(b"Via", Span::default()),
+            |fields| fields.push_with_value_span(b"Via", Span::default()),
             |fields| fields.push_front(b"Via", b"1.1 b"),
             |fields| fields.set(b"host", b"b"),
-            |fields| fields.rewrite(|_, _| Some(b"c".into())),
+            |fields| fields.rewrite_values(|_, _| Some(b"c".into())),
             |fields| fields.retain(|name, _| name != b"Host"),
             |fields| fields.retain_by_name(|name| name != b"x-pico-endpoint"),
             |fields| fields.retain_by_name(|name| name != b"X-Empty"),
@@ -174,9 +176,9 @@ mod tests {
 
     #[test]
     fn a_request_that_a_node_relays_is_not_encoded_again() {
-        let mut head = request(b"\x01\x01/\x81\x01a\x18\x03web", 2).unwrap();
+        let mut head = decode_request(b"\x01\x01/\x81\x01a\x18\x03web", 2).unwrap();
         head.fields.retain_by_name(|name| name != b"x-pico-endpoint");
-        assert_eq!(head.fields.as_block(), Some(&b"\x81\x01a"[..]));
+        assert_eq!(head.fields.as_rpc_block(), Some(&b"\x81\x01a"[..]));
     }
 
     #[test]

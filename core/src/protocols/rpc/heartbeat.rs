@@ -15,7 +15,7 @@ pub(super) struct Heartbeat {
     pub(super) expires_at: Instant,
     /// Whether the heartbeat deadline has been extended because this process was suspended. This is
     /// allowed only once until more bytes arrive.
-    pub(super) extended: bool,
+    pub(super) extended_after_suspend: bool,
     /// When to send the next ping.
     pub(super) next_ping: Instant,
     /// The number of pings sent (wrapping), which is also the payload of the latest ping.
@@ -32,7 +32,7 @@ pub(super) struct Heartbeat {
     pub(super) retired: bool,
     /// How many more pongs must arrive to show that the peer has received the last bytes of the
     /// TCP connections that have ended on this side.
-    pub(super) pongs_needed: u8,
+    pub(super) pongs_until_delivered: u8,
 }
 
 impl<T: Copy> Machine<T> {
@@ -64,14 +64,14 @@ impl<T: Copy> Machine<T> {
 
     /// Returns `true` if both sides use the default heartbeat interval.
     pub(crate) const fn has_default_heartbeat(&self) -> bool {
-        self.local_settings.default_heartbeat && self.peer_settings.default_heartbeat
+        self.local_settings.uses_default_heartbeat && self.peer_settings.uses_default_heartbeat
     }
 
     /// Returns `true` if the tunnel carries an established TCP connection or an upgraded call,
     /// or if the end of a TCP connection may still be in transit.
-    pub(crate) fn has_sessions(&self) -> bool {
-        self.heartbeat.pongs_needed > 0
-            || self.streams.iter().any(|(_, stream)| stream.is_session())
+    pub(crate) fn has_tcp_or_upgraded_calls(&self) -> bool {
+        self.heartbeat.pongs_until_delivered > 0
+            || self.streams.iter().any(|(_, stream)| stream.is_tcp_or_upgraded())
     }
 
     pub(crate) const fn is_retired(&self) -> bool {
@@ -82,12 +82,13 @@ impl<T: Copy> Machine<T> {
     pub(crate) const fn is_retired_and_idle(&self) -> bool {
         self.heartbeat.retired
             && self.heartbeat.idle_heartbeats > 1
-            && self.heartbeat.pongs_needed == 0
+            && self.heartbeat.pongs_until_delivered == 0
     }
 
     /// Returns `true` if a tick at `now` would close the tunnel because the peer is silent.
     pub(crate) fn has_timed_out(&self, now: Instant) -> bool {
-        let Heartbeat { expires_at, next_ping, extended, .. } = self.heartbeat;
+        let Heartbeat { expires_at, next_ping, extended_after_suspend: extended, .. } =
+            self.heartbeat;
         let is_late = now.since(next_ping.min(expires_at)) > self.limits.heartbeat / 4;
         self.state == ConnectionState::Open && now >= expires_at && (extended || !is_late)
     }
@@ -97,7 +98,7 @@ impl<T: Copy> Machine<T> {
     pub(crate) fn retire(&mut self, expires_at: Instant) {
         self.heartbeat.expires_at = expires_at;
         if !core::mem::replace(&mut self.heartbeat.retired, true) {
-            let others = self.streams.iter().filter(|(_, stream)| !stream.is_session());
+            let others = self.streams.iter().filter(|(_, stream)| !stream.is_tcp_or_upgraded());
             for id in others.map(|(id, _)| id).collect::<Vec<_>>() {
                 self.abort(id, Reason::HeartbeatTimeout);
             }
@@ -108,12 +109,12 @@ impl<T: Copy> Machine<T> {
     /// Resets the heartbeat timeout after receiving bytes from the peer.
     pub(super) fn reset_heartbeat_timeout(&mut self) {
         self.heartbeat.expires_at = self.clock.now() + self.limits.heartbeat.saturating_mul(2);
-        self.heartbeat.extended = false;
+        self.heartbeat.extended_after_suspend = false;
     }
 
     /// Schedules the next heartbeat, and sends a ping unless one is outstanding.
     pub(super) fn send_heartbeat(&mut self) {
-        self.count_idle();
+        self.count_idle_heartbeat();
         let dormant = self.is_dormant() && !self.is_dialer();
         self.schedule_ping(if dormant { 6 } else { 4 });
         if dormant {
@@ -129,8 +130,9 @@ impl<T: Copy> Machine<T> {
     /// Handles a ping from the peer. If this side dialed the tunnel and has no calls, it postpones
     /// its own next ping, because the peer's pings are enough to check liveness.
     pub(super) fn handle_ping(&mut self) {
-        if self.is_dialer() && self.streams.is_empty() && self.heartbeat.pongs_needed == 0 {
-            self.count_idle();
+        if self.is_dialer() && self.streams.is_empty() && self.heartbeat.pongs_until_delivered == 0
+        {
+            self.count_idle_heartbeat();
             self.schedule_ping(if self.is_dormant() { 7 } else { 5 });
         }
     }
@@ -147,7 +149,7 @@ impl<T: Copy> Machine<T> {
 
     /// On a tunnel without calls, counts one more idle heartbeat interval and frees the stream map
     /// and the read buffer.
-    fn count_idle(&mut self) {
+    fn count_idle_heartbeat(&mut self) {
         if self.streams.is_empty() {
             self.heartbeat.idle_heartbeats = self.heartbeat.idle_heartbeats.saturating_add(1);
             self.streams = StreamMap::default();
@@ -166,7 +168,7 @@ impl<T: Copy> Machine<T> {
     fn is_dormant(&self) -> bool {
         let prompt = self.heartbeat.rtt.is_some_and(|rtt| rtt <= self.limits.heartbeat / 20);
         let usual = self.has_default_heartbeat();
-        self.heartbeat.idle_heartbeats > DORMANT_AFTER
+        self.heartbeat.idle_heartbeats > DORMANT_AFTER_HEARTBEATS
             && usual
             && prompt
             && self.heartbeat.ping_sent_at.is_none()
@@ -178,7 +180,7 @@ impl<T: Copy> Machine<T> {
 }
 
 /// The number of idle heartbeats after which a tunnel may ping less often.
-const DORMANT_AFTER: u8 = 6;
+const DORMANT_AFTER_HEARTBEATS: u8 = 6;
 /// The granularity, in nanoseconds, to which the ping timers of long-idle tunnels are rounded.
 /// Waking the process costs more than a ping, so coalescing timers saves CPU time.
 const DORMANT_TIMER_STEP: u64 = 100_000_000;

@@ -8,7 +8,7 @@ use crate::basics::reason::Reason;
 use crate::basics::varint::{self, Cursor};
 
 /// The lowest and highest supported protocol versions.
-const VERSIONS: (u64, u64) = (1, 1);
+const SUPPORTED_VERSION_RANGE: (u64, u64) = (1, 1);
 
 /// The maximum length of an ID or software name, in bytes.
 const NAME_MAX: usize = 255;
@@ -19,7 +19,7 @@ pub(super) const CREDIT_MAX: u64 = 1 << 31;
 
 /// The number of bytes by which a header block may exceed `Limits::head_bytes`. The slack is needed
 /// because each proxy hop adds headers to a request that was within the limit.
-const BLOCK_SLACK: usize = 4096;
+const HEADER_BLOCK_SLACK_BYTES: usize = 4096;
 /// The number of headers by which a header block may exceed `Limits::head_fields`, to allow for the
 /// headers that proxy hops add.
 const FIELDS_SLACK: usize = 16;
@@ -32,14 +32,14 @@ const SETTING_MAX_HEADERS: u64 = 5;
 const SETTING_HEARTBEAT: u64 = 6;
 const SETTING_ID: u64 = 7;
 const SETTING_SOFTWARE: u64 = 8;
-const KNOWN_MAX: u64 = SETTING_SOFTWARE;
+const KNOWN_SETTING_MAX: u64 = SETTING_SOFTWARE;
 const SETTING_FEATURES: u64 = 9;
 
 /// The default heartbeat interval, in milliseconds.
-const DEFAULT_HEARTBEAT: u16 = 10_000;
+const DEFAULT_HEARTBEAT_MS: u16 = 10_000;
 
 /// The feature flag that announces support for upgrade requests with a body.
-const UPGRADE_BODY: &str = "upgrade-body";
+const FEATURE_UPGRADE_BODY: &str = "upgrade-body";
 
 /// The settings that one side announces in its HELLO and that its peer must respect.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -53,10 +53,10 @@ pub(super) struct Settings {
     /// The maximum number of headers in a header block.
     pub(super) max_headers: usize,
     /// Whether this side accepts upgrade requests that have a body.
-    pub(super) upgrade_body: bool,
+    pub(super) accepts_upgrade_body: bool,
     /// Whether this side uses the default heartbeat interval. Pings are never delayed under a
     /// custom interval, because the operator may depend on its exact value.
-    pub(super) default_heartbeat: bool,
+    pub(super) uses_default_heartbeat: bool,
 }
 
 impl Settings {
@@ -65,10 +65,11 @@ impl Settings {
         Self {
             max_streams: limits.streams,
             initial_window: limits.window_bytes,
-            max_header_block_bytes: limits.head_bytes.saturating_add(BLOCK_SLACK),
+            max_header_block_bytes: limits.head_bytes.saturating_add(HEADER_BLOCK_SLACK_BYTES),
             max_headers: limits.head_fields.saturating_add(FIELDS_SLACK),
-            upgrade_body: true,
-            default_heartbeat: limits.heartbeat.as_millis() == u128::from(DEFAULT_HEARTBEAT),
+            accepts_upgrade_body: true,
+            uses_default_heartbeat: limits.heartbeat.as_millis()
+                == u128::from(DEFAULT_HEARTBEAT_MS),
         }
     }
 }
@@ -81,8 +82,8 @@ impl Default for Settings {
             initial_window: 64 * 1024,
             max_header_block_bytes: 68 * 1024,
             max_headers: 116,
-            upgrade_body: false,
-            default_heartbeat: false,
+            accepts_upgrade_body: false,
+            uses_default_heartbeat: false,
         }
     }
 }
@@ -92,15 +93,19 @@ pub(super) fn encode(me: &Identity, limits: &Limits) -> BytesMut {
     let settings = Settings::local(limits);
     let heartbeat = u64::try_from(limits.heartbeat.as_millis()).unwrap_or(u64::MAX);
     let mut out = BytesMut::new();
-    put(&mut out, SETTING_VERSION, &[VERSIONS.0, VERSIONS.1]);
-    put(&mut out, SETTING_MAX_STREAMS, &[varint::to_u64(settings.max_streams)]);
-    put(&mut out, SETTING_WINDOW, &[varint::to_u64(settings.initial_window)]);
-    put(&mut out, SETTING_MAX_HEADER_BLOCK, &[varint::to_u64(settings.max_header_block_bytes)]);
-    put(&mut out, SETTING_MAX_HEADERS, &[varint::to_u64(settings.max_headers)]);
-    put(&mut out, SETTING_HEARTBEAT, &[heartbeat.min(varint::VALUE_LIMIT - 1)]);
+    put_numbers(&mut out, SETTING_VERSION, &[SUPPORTED_VERSION_RANGE.0, SUPPORTED_VERSION_RANGE.1]);
+    put_numbers(&mut out, SETTING_MAX_STREAMS, &[varint::to_u64(settings.max_streams)]);
+    put_numbers(&mut out, SETTING_WINDOW, &[varint::to_u64(settings.initial_window)]);
+    put_numbers(
+        &mut out,
+        SETTING_MAX_HEADER_BLOCK,
+        &[varint::to_u64(settings.max_header_block_bytes)],
+    );
+    put_numbers(&mut out, SETTING_MAX_HEADERS, &[varint::to_u64(settings.max_headers)]);
+    put_numbers(&mut out, SETTING_HEARTBEAT, &[heartbeat.min(varint::VALUE_LIMIT - 1)]);
     put_name(&mut out, SETTING_ID, &me.id);
     put_name(&mut out, SETTING_SOFTWARE, &me.agent);
-    put_value(&mut out, SETTING_FEATURES, UPGRADE_BODY.as_bytes());
+    put_value(&mut out, SETTING_FEATURES, FEATURE_UPGRADE_BODY.as_bytes());
     out
 }
 
@@ -113,12 +118,13 @@ pub(super) fn decode(payload: &[u8]) -> Result<(Identity, Settings), Reason> {
     let mut seen = 0_u64;
     while !cursor.is_empty() {
         let key = cursor.read_varint()?;
-        let value = cursor.text()?;
+        let value = cursor.read_length_prefixed()?;
         if key == SETTING_FEATURES {
             let mut names = value.split(|b| *b == b',');
-            settings.upgrade_body |= names.any(|name| name == UPGRADE_BODY.as_bytes());
+            settings.accepts_upgrade_body |=
+                names.any(|name| name == FEATURE_UPGRADE_BODY.as_bytes());
         }
-        if !(SETTING_VERSION..=KNOWN_MAX).contains(&key) {
+        if !(SETTING_VERSION..=KNOWN_SETTING_MAX).contains(&key) {
             continue;
         }
         if seen & (1 << key) != 0 {
@@ -132,10 +138,11 @@ pub(super) fn decode(payload: &[u8]) -> Result<(Identity, Settings), Reason> {
             SETTING_MAX_HEADER_BLOCK => settings.max_header_block_bytes = parse_number(value)?,
             SETTING_MAX_HEADERS => settings.max_headers = parse_number(value)?,
             SETTING_HEARTBEAT => {
-                settings.default_heartbeat = parse_number(value)? == usize::from(DEFAULT_HEARTBEAT);
+                settings.uses_default_heartbeat =
+                    parse_number(value)? == usize::from(DEFAULT_HEARTBEAT_MS);
             }
-            SETTING_ID => identity.id = name(value)?,
-            SETTING_SOFTWARE => identity.agent = name(value)?,
+            SETTING_ID => identity.id = parse_name(value)?,
+            SETTING_SOFTWARE => identity.agent = parse_name(value)?,
             _ => return Err(Reason::BadFrame),
         }
     }
@@ -143,13 +150,13 @@ pub(super) fn decode(payload: &[u8]) -> Result<(Identity, Settings), Reason> {
         return Err(Reason::BadFrame);
     }
     let (min, max) = versions.ok_or(Reason::BadFrame)?;
-    if min > VERSIONS.1 || max < VERSIONS.0 {
+    if min > SUPPORTED_VERSION_RANGE.1 || max < SUPPORTED_VERSION_RANGE.0 {
         return Err(Reason::VersionMismatch);
     }
     Ok((identity, settings))
 }
 
-fn put(out: &mut BytesMut, key: u64, numbers: &[u64]) {
+fn put_numbers(out: &mut BytesMut, key: u64, numbers: &[u64]) {
     let mut value = BytesMut::new();
     for number in numbers {
         varint::put(&mut value, *number);
@@ -180,7 +187,7 @@ fn parse_number(value: &[u8]) -> Result<usize, Reason> {
     varint::read_whole(value).map(varint::to_usize)
 }
 
-fn name(value: &[u8]) -> Result<String, Reason> {
+fn parse_name(value: &[u8]) -> Result<String, Reason> {
     let text = core::str::from_utf8(value).map_err(|_| Reason::BadFrame)?;
     if value.len() > NAME_MAX || text.chars().any(char::is_control) {
         return Err(Reason::BadFrame);

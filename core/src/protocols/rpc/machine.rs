@@ -1,6 +1,6 @@
 //! The RPC state machine: input dispatch, opening calls, timers and shutdown.
 
-use super::flow::initial_windows;
+use super::flow::total_initial_window_bytes;
 use super::frame::{Kind, Reader, URLS_MAX};
 use super::heartbeat::Heartbeat;
 use super::hello::{self, Settings};
@@ -95,7 +95,7 @@ impl<T: Copy> Machine<T> {
     pub fn new(now: Instant, role: Role, me: &Identity, limits: Arc<Limits>) -> Self {
         let local_settings = Settings::local(&limits);
         assert!(
-            initial_windows(&limits) <= limits.tunnel_bytes,
+            total_initial_window_bytes(&limits) <= limits.tunnel_bytes,
             "the initial windows of both sides' calls must fit in tunnel_bytes"
         );
         assert!(
@@ -170,7 +170,7 @@ impl<T: Copy> Machine<T> {
 
     /// Returns `true` if the peer accepts upgrade requests that have a body.
     pub const fn takes_upgrade_body(&self) -> bool {
-        self.peer_settings.upgrade_body
+        self.peer_settings.accepts_upgrade_body
     }
 
     /// Returns the number of active calls opened by either side.
@@ -210,14 +210,15 @@ impl<T: Copy> Machine<T> {
     }
 
     /// Removes a queued [`Action::Closed`] ahead of the other actions, and returns its reason.
-    pub(crate) fn take_closed(&mut self) -> Option<Reason> {
+    pub(crate) fn take_close_reason(&mut self) -> Option<Reason> {
         let Some(&Action::Closed(reason)) = self.actions.back() else { return None };
         self.actions.pop_back();
         Some(reason)
     }
 
-    /// Assigns a new stream to a [group](super::stream::Group), before any data is sent on it.
-    pub(crate) fn set_group(&mut self, id: StreamId, group: Arc<[u8]>) {
+    /// Assigns a new stream to a [group](super::stream::FairnessGroup), before any data is sent on
+    /// it.
+    pub(crate) fn set_stream_group(&mut self, id: StreamId, group: Arc<[u8]>) {
         if let Some(stream) = self.streams.get_mut(id) {
             debug_assert!(!stream.has_queued_data(), "the stream is queued in its previous group");
             stream.group = Some(group);
@@ -260,14 +261,20 @@ impl<T: Copy> Machine<T> {
         }
         self.local_calls.open += 1;
         let outbound = if end { Stage::Ended } else { Stage::Body };
-        self.insert(id, Some(tag), Stage::Head, outbound, TransportProtocol::from_request(head));
+        self.insert_stream(
+            id,
+            Some(tag),
+            Stage::Head,
+            outbound,
+            TransportProtocol::from_request(head),
+        );
         if end {
             self.grow_window_early(id);
         }
     }
 
     /// Registers a new stream, and emits a `Credit` event with its initial send credit.
-    pub(super) fn insert(
+    pub(super) fn insert_stream(
         &mut self,
         id: StreamId,
         tag: Option<T>,
@@ -280,16 +287,16 @@ impl<T: Copy> Machine<T> {
             group: None,
             inbound,
             outbound,
-            window: ReceiveWindow::new(self.local_settings.initial_window),
-            credit: 0,
+            receive_window: ReceiveWindow::new(self.local_settings.initial_window),
+            send_credit: 0,
             withheld_credit: varint::to_u64(self.peer_settings.initial_window),
-            queue: Outbox::new(),
+            send_queue: Outbox::new(),
             pending_end: PendingEnd::None,
-            message: self.sender.message(),
+            request_message_index: self.sender.current_message_index(),
             interim_responses: 0,
             pending_reset: None,
             transport,
-            abandoned: false,
+            is_response_declined: false,
         });
         if let Some(credit) = credit_action(id, &mut stream, &self.limits) {
             self.actions.push_back(credit);
@@ -300,7 +307,7 @@ impl<T: Copy> Machine<T> {
 
     /// Emits a `Credit` event for a stream's newly available send credit, unless the local side has
     /// finished sending.
-    pub(super) fn release_credit(&mut self, id: StreamId) {
+    pub(super) fn emit_send_credit(&mut self, id: StreamId) {
         if let Some(stream) = self.streams.get_mut(id) {
             self.actions.extend(credit_action(id, stream, &self.limits));
         }
@@ -318,10 +325,10 @@ impl<T: Copy> Machine<T> {
                 && !stream.has_ended_both_ways()
             {
                 self.send_reset(id, reset);
-                self.remove(id);
+                self.remove_stream(id);
             } else {
-                self.release_credit(id);
-                self.remove_done(id);
+                self.emit_send_credit(id);
+                self.remove_stream_if_done(id);
             }
         }
     }
@@ -355,23 +362,23 @@ impl<T: Copy> Machine<T> {
     }
 
     /// Removes a stream if both directions have ended and no data is queued.
-    pub(super) fn remove_done(&mut self, id: StreamId) {
+    pub(super) fn remove_stream_if_done(&mut self, id: StreamId) {
         if self.streams.get(id).is_some_and(|stream| stream.is_done()) {
-            self.remove(id);
+            self.remove_stream(id);
         }
     }
 
     /// Removes a stream, makes the bytes by which its receive window grew available to other
     /// streams, and checks whether a drain is done.
-    pub(super) fn remove(&mut self, id: StreamId) {
+    pub(super) fn remove_stream(&mut self, id: StreamId) {
         let Some(stream) = self.streams.remove(id) else { return };
-        if stream.is_session() && stream.is_done() {
+        if stream.is_tcp_or_upgraded() && stream.is_done() {
             // An outstanding ping precedes the last bytes.
-            self.heartbeat.pongs_needed = 1 + u8::from(self.awaits_pong());
+            self.heartbeat.pongs_until_delivered = 1 + u8::from(self.awaits_pong());
         }
         self.sender.remove_stream(id, &stream);
-        self.window_growth -= stream.window.size() - self.local_settings.initial_window;
-        if self.is_local(id) {
+        self.window_growth -= stream.receive_window.size() - self.local_settings.initial_window;
+        if self.is_local_stream(id) {
             self.local_calls.open -= 1;
         } else {
             self.remote_calls.open -= 1;
@@ -390,9 +397,10 @@ impl<T: Copy> Machine<T> {
     /// request reported as not started is guaranteed never to reach the peer.
     pub(super) fn close(&mut self, reason: Reason) {
         self.state = ConnectionState::Closed;
-        for (id, stream) in self.streams.take() {
+        for (id, stream) in self.streams.take_all() {
             if !stream.is_detached() {
-                let started = !self.is_local(id) || self.sender.was_taken(stream.message);
+                let started = !self.is_local_stream(id)
+                    || self.sender.was_message_taken(stream.request_message_index);
                 let event = StreamEvent::Reset(Reset { reason, started });
                 self.actions.push_back(Action::Said { stream: id, tag: stream.tag, word: event });
             }
@@ -429,7 +437,7 @@ impl<T: Copy> Machine<T> {
         self.access_report.take()
     }
 
-    pub(super) fn is_local(&self, id: StreamId) -> bool {
+    pub(super) fn is_local_stream(&self, id: StreamId) -> bool {
         id.0 % 2 == self.local_calls.next_stream_id % 2
     }
 }
@@ -489,7 +497,7 @@ impl<T: Copy> crate::Machine for Machine<T> {
             ConnectionState::Open if now >= self.heartbeat.expires_at => {
                 // This process was suspended, and the peer's bytes may be waiting in the socket.
                 // Extend the deadline once.
-                self.heartbeat.extended = true;
+                self.heartbeat.extended_after_suspend = true;
                 self.heartbeat.expires_at = now + self.limits.heartbeat;
                 self.send_heartbeat();
             }
@@ -528,7 +536,11 @@ fn credit_action<T: Copy>(
         return None;
     }
     let is_udp = stream.transport == Some(TransportProtocol::Udp);
-    let most = if is_udp { udp::BACKLOG_BYTES } else { limits.window_bytes_max.max(RELEASED_MIN) };
+    let most = if is_udp {
+        udp::BACKLOG_BYTES
+    } else {
+        limits.window_bytes_max.max(RELEASED_CREDIT_CAP_MIN)
+    };
     let credit = stream.release_credit(most)?;
     Some(Action::Said { stream: id, tag: stream.tag, word: StreamEvent::Credit(credit) })
 }
@@ -536,4 +548,4 @@ fn credit_action<T: Copy>(
 /// The cap on a stream's usable send credit plus its queued data, in bytes. `window_bytes_max`
 /// applies instead if it is higher. The cap is needed because everything sent against credit may
 /// have to be buffered locally, and a peer can grant more than is safe to buffer.
-const RELEASED_MIN: usize = 16 * 1024 * 1024;
+const RELEASED_CREDIT_CAP_MIN: usize = 16 * 1024 * 1024;

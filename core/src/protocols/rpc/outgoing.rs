@@ -23,13 +23,13 @@ impl<T: Copy> Machine<T> {
                 }
                 let open = matches!(stream.outbound, Stage::Body | Stage::Raw);
                 assert!(open, "data must be sent after the head and before the end of the stream");
-                let left = stream.credit.checked_sub(bytes.len());
-                stream.credit = left.expect("data must not exceed the flow-control credit");
+                let left = stream.send_credit.checked_sub(bytes.len());
+                stream.send_credit = left.expect("data must not exceed the flow-control credit");
                 self.sender.send_data(id, stream, bytes, end);
                 if end {
                     self.end_outbound(id);
                 } else if stream.withheld_credit > 0 {
-                    self.release_credit(id);
+                    self.emit_send_credit(id);
                 }
             }
             StreamEvent::Trailers(fields) => {
@@ -48,7 +48,7 @@ impl<T: Copy> Machine<T> {
                     self.sender.send_end(id, stream, PendingEnd::Trailers(Box::new(fields)));
                     self.end_outbound(id);
                 } else {
-                    let ours = self.is_local(id);
+                    let ours = self.is_local_stream(id);
                     self.abort(id, if ours { Reason::HeadTooLarge } else { Reason::BadResponse });
                 }
             }
@@ -60,7 +60,8 @@ impl<T: Copy> Machine<T> {
     fn send_response(&mut self, id: StreamId, head: &ResponseHead, end: bool) {
         let Some(stream) = self.streams.get_mut(id) else { return };
         assert!(stream.outbound == Stage::Head, "only an unanswered inbound call takes a response");
-        let stage = stage_after(head, end).expect("an interim response must not end a call");
+        let stage =
+            stage_after_response(head, end).expect("an interim response must not end a call");
         let put = |out: &mut _| header_block::put_response(out, head);
         let few = head.fields.len() <= self.peer_settings.max_headers;
         if few
@@ -75,8 +76,8 @@ impl<T: Copy> Machine<T> {
             stream.outbound = stage;
             if end {
                 self.end_outbound(id);
-            } else if stream.abandoned && !stream.is_undelivered() {
-                self.end_abandoned(id);
+            } else if stream.is_response_declined && !stream.has_unconsumed_request() {
+                self.end_abandoned_call(id);
             }
         } else {
             self.abort(id, Reason::BadResponse);
@@ -88,7 +89,7 @@ impl<T: Copy> Machine<T> {
         if let Some(stream) = self.streams.get_mut(id) {
             stream.outbound = Stage::Ended;
             if stream.is_done() {
-                self.remove(id);
+                self.remove_stream(id);
             }
         }
     }
@@ -107,7 +108,7 @@ impl<T: Copy> Machine<T> {
             return;
         }
         self.send_reset(id, reset);
-        self.remove(id);
+        self.remove_stream(id);
     }
 
     /// Aborts a call: sends a reset to the peer, and emits the same reset locally.
@@ -115,12 +116,12 @@ impl<T: Copy> Machine<T> {
         let reset = Reset { reason, started: true };
         self.send_reset(id, reset);
         self.deliver_reset(id, reset);
-        self.remove(id);
+        self.remove_stream(id);
     }
 
     /// Returns `true` if the call was just aborted because its response headers or trailers exceed
     /// the peer's limits.
-    pub(crate) fn aborted_oversized(&self, id: StreamId) -> bool {
+    pub(crate) fn was_aborted_as_oversized(&self, id: StreamId) -> bool {
         matches!(
             self.actions.back(),
             Some(Action::Said { stream, word: StreamEvent::Reset(reset), .. })
@@ -130,9 +131,9 @@ impl<T: Copy> Machine<T> {
 
     /// Ends a call whose response the peer has declined: emits the reset that was held back until
     /// the request body was consumed, and removes the stream.
-    pub(super) fn end_abandoned(&mut self, id: StreamId) {
+    pub(super) fn end_abandoned_call(&mut self, id: StreamId) {
         self.deliver_reset(id, STOP_SENDING);
-        self.remove(id);
+        self.remove_stream(id);
     }
 
     /// Emits a reset for a call, unless the call's last event has already been emitted.
@@ -153,7 +154,7 @@ impl<T: Copy> Machine<T> {
 
 /// Returns the stream's stage after a response head, or `None` for the invalid case of an interim
 /// response that ends the stream.
-pub(super) fn stage_after(head: &ResponseHead, end: bool) -> Option<Stage> {
+pub(super) fn stage_after_response(head: &ResponseHead, end: bool) -> Option<Stage> {
     match (head.status.as_u16(), end) {
         (100..200, true) => None,
         (101, false) => Some(Stage::Raw),

@@ -2,7 +2,7 @@
 
 use super::frame::{Header, Kind, State};
 use super::machine::{ConnectionState, Drain, Machine};
-use super::outgoing::{STOP_SENDING, stage_after};
+use super::outgoing::{STOP_SENDING, stage_after_response};
 use super::stream::{Stage, Stream};
 use super::{Action, Reset, StreamEvent, header_block, hello};
 use crate::basics::id::{InstanceId, StreamId};
@@ -22,7 +22,7 @@ impl<T: Copy> Machine<T> {
             self.reset_heartbeat_timeout();
         }
         while !bytes.is_empty() {
-            if let Err(reason) = self.read(&mut bytes) {
+            if let Err(reason) = self.read_frame(&mut bytes) {
                 return self.close(reason);
             }
         }
@@ -35,7 +35,7 @@ impl<T: Copy> Machine<T> {
     }
 
     /// Consumes one frame, or part of one, from the front of `input`.
-    fn read(&mut self, input: &mut BytesMut) -> Result<(), Reason> {
+    fn read_frame(&mut self, input: &mut BytesMut) -> Result<(), Reason> {
         match self.reader.state {
             State::Header => {
                 let Some((header, start)) = self.reader.read_header(input)? else { return Ok(()) };
@@ -78,7 +78,7 @@ impl<T: Copy> Machine<T> {
             self.reader.state = State::Payload(header);
         } else if self.state != ConnectionState::Open {
             return Err(Reason::ProtocolError);
-        } else if kind == Kind::Data && self.accept_data(header)? {
+        } else if kind == Kind::Data && self.accept_data_header(header)? {
             self.reader.state = State::Data { stream, remaining: length, end };
         } else {
             self.reader.skip(length);
@@ -93,8 +93,8 @@ impl<T: Copy> Machine<T> {
         let id = header.stream;
         match header.kind {
             Kind::Hello => self.on_hello(payload),
-            Kind::Request => self.request(id, payload, header.end),
-            Kind::Response => self.response(id, payload, header.end),
+            Kind::Request => self.on_request(id, payload, header.end),
+            Kind::Response => self.on_response(id, payload, header.end),
             Kind::Trailers => self.on_trailers(id, payload),
             Kind::End => self.on_end(id),
             Kind::Reset => self.on_reset(id, payload),
@@ -117,7 +117,7 @@ impl<T: Copy> Machine<T> {
                     Some(AccessReport::decode(payload).ok_or(Reason::BadFrame)?.into());
                 Ok(())
             }
-            Kind::Token => self.token(payload),
+            Kind::Token => self.on_token(payload),
             Kind::Paused => self.on_paused(payload),
             Kind::Shortcut => self.on_shortcut(payload),
             Kind::Health => parse_bool(payload).map(|healthy| self.peer_healthy = healthy),
@@ -135,12 +135,12 @@ impl<T: Copy> Machine<T> {
         Ok(())
     }
 
-    fn request(&mut self, id: StreamId, payload: &[u8], end: bool) -> Result<(), Reason> {
+    fn on_request(&mut self, id: StreamId, payload: &[u8], end: bool) -> Result<(), Reason> {
         let drain_acked = matches!(self.local_drain, Drain::Acknowledged | Drain::Done);
-        if self.is_local(id) || id.0 < self.remote_calls.next_stream_id || drain_acked {
+        if self.is_local_stream(id) || id.0 < self.remote_calls.next_stream_id || drain_acked {
             return Err(Reason::ProtocolError);
         }
-        let head = header_block::request(payload, self.local_settings.max_headers)?;
+        let head = header_block::decode_request(payload, self.local_settings.max_headers)?;
         self.remote_calls.next_stream_id = id.0 + 2;
         if self.heartbeat.retired {
             // The request may be minutes old, and its client may already have received an error.
@@ -150,55 +150,67 @@ impl<T: Copy> Machine<T> {
         if self.remote_calls.open >= self.limits.streams {
             // The peer no longer counts calls whose response it has declined toward the stream
             // limit. Remove one such call to make room, or refuse the new call if there is none.
-            let Some((oldest, _)) = self.streams.iter().find(|(_, stream)| stream.abandoned) else {
+            let Some((oldest, _)) =
+                self.streams.iter().find(|(_, stream)| stream.is_response_declined)
+            else {
                 self.send_reset(id, Reset { reason: Reason::StreamLimit, started: false });
                 return Ok(());
             };
-            self.end_abandoned(oldest);
+            self.end_abandoned_call(oldest);
         }
         self.remote_calls.open += 1;
         let transport = TransportProtocol::from_request(&head);
         self.actions.push_back(Action::Opened { stream: id, head, end });
-        self.insert(id, None, if end { Stage::Ended } else { Stage::Body }, Stage::Head, transport);
+        self.insert_stream(
+            id,
+            None,
+            if end { Stage::Ended } else { Stage::Body },
+            Stage::Head,
+            transport,
+        );
         Ok(())
     }
 
-    fn response(&mut self, id: StreamId, payload: &[u8], end: bool) -> Result<(), Reason> {
+    fn on_response(&mut self, id: StreamId, payload: &[u8], end: bool) -> Result<(), Reason> {
         let fields_max = self.local_settings.max_headers;
         let Some(stream) = self.find_stream(id)? else { return Ok(()) };
         if stream.inbound != Stage::Head {
             return Err(Reason::ProtocolError);
         }
-        let head = header_block::response(payload, fields_max)?;
-        stream.inbound = stage_after(&head, end).ok_or(Reason::ProtocolError)?;
+        let head = header_block::decode_response(payload, fields_max)?;
+        stream.inbound = stage_after_response(&head, end).ok_or(Reason::ProtocolError)?;
         if stream.inbound == Stage::Head {
             stream.interim_responses += 1;
-            if stream.interim_responses > INTERIMS_MAX {
+            if stream.interim_responses > INTERIM_RESPONSES_MAX {
                 self.abort(id, Reason::BadResponse);
                 return Ok(());
             }
         }
-        self.deliver(id, StreamEvent::Response { head, end });
+        self.deliver_event(id, StreamEvent::Response { head, end });
         Ok(())
     }
 
     /// Validates a DATA frame's header against its stream's state and window, before the payload is
     /// read. Returns `false` if the call has ended and the payload must be skipped.
-    fn accept_data(&mut self, header: Header) -> Result<bool, Reason> {
+    fn accept_data_header(&mut self, header: Header) -> Result<bool, Reason> {
         let Some(stream) = self.find_stream(header.stream)? else { return Ok(false) };
         if !matches!(stream.inbound, Stage::Body | Stage::Raw) {
             return Err(Reason::ProtocolError);
         }
-        if stream.window.allows(header.length) { Ok(true) } else { Err(Reason::FlowControl) }
+        if stream.receive_window.allows(header.length) {
+            Ok(true)
+        } else {
+            Err(Reason::FlowControl)
+        }
     }
 
     fn on_data(&mut self, id: StreamId, bytes: BytesMut, end: bool) {
         if let Some(stream) = self.streams.get_mut(id) {
-            stream.window.on_received(bytes.len(), self.clock.now());
+            stream.receive_window.on_received(bytes.len(), self.clock.now());
             if end {
                 stream.inbound = Stage::Ended;
             }
-            self.deliver(id, StreamEvent::Data { bytes, end });
+            self.deliver_event(id, StreamEvent::Data { bytes, end });
         }
     }
 
@@ -210,7 +222,7 @@ impl<T: Copy> Machine<T> {
         }
         let fields = header_block::decode_trailers(payload, fields_max)?;
         stream.inbound = Stage::Ended;
-        self.deliver(id, StreamEvent::Trailers(fields));
+        self.deliver_event(id, StreamEvent::Trailers(fields));
         Ok(())
     }
 
@@ -220,7 +232,7 @@ impl<T: Copy> Machine<T> {
             return Err(Reason::ProtocolError);
         }
         stream.inbound = Stage::Ended;
-        self.deliver(id, StreamEvent::Data { bytes: BytesMut::new(), end: true });
+        self.deliver_event(id, StreamEvent::Data { bytes: BytesMut::new(), end: true });
         Ok(())
     }
 
@@ -230,11 +242,11 @@ impl<T: Copy> Machine<T> {
         let started = cursor.read_bool()?;
         let reset = Reset { reason: Reason::from_rpc(cursor.read_varint()?), started };
         cursor.finish()?;
-        if reset == STOP_SENDING && stream.is_undelivered() {
-            stream.abandoned = true;
+        if reset == STOP_SENDING && stream.has_unconsumed_request() {
+            stream.is_response_declined = true;
         } else {
             self.deliver_reset(id, reset);
-            self.remove(id);
+            self.remove_stream(id);
         }
         Ok(())
     }
@@ -249,7 +261,7 @@ impl<T: Copy> Machine<T> {
             return Ok(());
         }
         stream.add_credit(count)?;
-        self.release_credit(id);
+        self.emit_send_credit(id);
         Ok(())
     }
 
@@ -258,7 +270,8 @@ impl<T: Copy> Machine<T> {
             && let Some(sent) = self.heartbeat.ping_sent_at.take()
         {
             let rtt = self.clock.now().since(sent);
-            self.heartbeat.pongs_needed = self.heartbeat.pongs_needed.saturating_sub(1);
+            self.heartbeat.pongs_until_delivered =
+                self.heartbeat.pongs_until_delivered.saturating_sub(1);
             self.heartbeat.rtt = Some(rtt);
             self.heartbeat.min_rtt =
                 Some(self.heartbeat.min_rtt.map_or(rtt, |least| least.min(rtt)));
@@ -294,14 +307,14 @@ impl<T: Copy> Machine<T> {
     fn on_urls(&mut self, payload: &[u8]) -> Result<(), Reason> {
         let (mut cursor, mut urls) = (Cursor::new(payload), Vec::new());
         while !cursor.is_empty() {
-            let url = Some(cursor.text()?).filter(|url| valid_target(url));
+            let url = Some(cursor.read_length_prefixed()?).filter(|url| valid_target(url));
             urls.push(String::from_utf8_lossy(url.ok_or(Reason::BadFrame)?).into_owned());
         }
         self.actions.push_back(Action::Urls(urls));
         Ok(())
     }
 
-    fn token(&mut self, payload: &[u8]) -> Result<(), Reason> {
+    fn on_token(&mut self, payload: &[u8]) -> Result<(), Reason> {
         let token = Some(payload).filter(|token| valid_target(token)).ok_or(Reason::BadFrame)?;
         self.actions.push_back(Action::Token(Token::new(token)));
         Ok(())
@@ -324,23 +337,27 @@ impl<T: Copy> Machine<T> {
     /// Looks up the stream of a received frame. Returns `None` if the call has ended, and an error
     /// if the stream was never opened.
     fn find_stream(&mut self, id: StreamId) -> Result<Option<&mut Stream<T>>, Reason> {
-        let calls = if self.is_local(id) { self.local_calls } else { self.remote_calls };
+        let calls = if self.is_local_stream(id) { self.local_calls } else { self.remote_calls };
         if id.0 >= calls.next_stream_id {
             return Err(Reason::ProtocolError);
         }
-        Ok(self.streams.get_mut(id).map(|stream| &mut **stream).filter(|stream| !stream.abandoned))
+        Ok(self
+            .streams
+            .get_mut(id)
+            .map(|stream| &mut **stream)
+            .filter(|stream| !stream.is_response_declined))
     }
 
     /// Emits a stream event for a call, unless the local side has stopped receiving on that call.
     /// Removes the stream if it is finished.
     #[inline]
-    fn deliver(&mut self, id: StreamId, event: StreamEvent) {
+    fn deliver_event(&mut self, id: StreamId, event: StreamEvent) {
         if let Some(stream) = self.streams.get(id) {
             if stream.pending_reset.is_none() {
                 self.actions.push_back(Action::Said { stream: id, tag: stream.tag, word: event });
             }
             if stream.is_done() {
-                self.remove(id);
+                self.remove_stream(id);
             }
         }
     }
@@ -356,4 +373,4 @@ const fn parse_bool(bytes: &[u8]) -> Result<bool, Reason> {
 }
 
 /// The maximum number of interim (1xx) responses per call. Flow control does not limit them.
-const INTERIMS_MAX: usize = 1000;
+const INTERIM_RESPONSES_MAX: usize = 1000;

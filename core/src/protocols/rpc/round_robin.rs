@@ -1,6 +1,6 @@
 //! The order in which streams with queued data are served.
 
-use super::stream::Group;
+use super::stream::FairnessGroup;
 use crate::basics::id::StreamId;
 use crate::basics::prelude::*;
 
@@ -10,12 +10,12 @@ use crate::basics::prelude::*;
 pub(super) struct RoundRobin {
     /// The groups, next first. A group that has become empty stays until its next turn, because the
     /// stream that was just served usually returns.
-    groups: VecDeque<(Group, VecDeque<StreamId>)>,
+    groups: VecDeque<(FairnessGroup, VecDeque<StreamId>)>,
 }
 
 impl RoundRobin {
     /// Adds a stream behind the other streams of its group.
-    pub(super) fn push(&mut self, group: &Group, id: StreamId) {
+    pub(super) fn push(&mut self, group: &FairnessGroup, id: StreamId) {
         match self.groups.iter_mut().rfind(|(other, _)| other == group) {
             Some((_, streams)) => streams.push_back(id),
             None => self.groups.push_back((group.clone(), VecDeque::from([id]))),
@@ -34,7 +34,7 @@ impl RoundRobin {
     }
 
     /// Removes a stream, wherever it is in the queue.
-    pub(super) fn remove(&mut self, group: &Group, id: StreamId) {
+    pub(super) fn remove(&mut self, group: &FairnessGroup, id: StreamId) {
         self.groups.retain_mut(|(other, streams)| {
             if other == group {
                 streams.retain(|stream| *stream != id);

@@ -39,7 +39,7 @@ struct SendQueues {
     round_robin: RoundRobin,
     /// The bytes that may still bypass the round-robin queue. Only the turn of a bulk transfer
     /// renews this allowance, which bounds the outbox and prevents starvation.
-    bypass_bytes: usize,
+    bypass_bytes_remaining: usize,
     /// A buffer for encoding header blocks, whose length must be known before they are framed.
     scratch: Vec<u8>,
 }
@@ -65,19 +65,19 @@ impl Sender {
     }
 
     /// Returns the index of the message that holds the most recent frame.
-    pub(super) fn message(&self) -> u64 {
+    pub(super) fn current_message_index(&self) -> u64 {
         self.messages_taken
             + self.queues.as_ref().map_or(0, |queues| varint::to_u64(queues.full_messages.len()))
     }
 
     /// Returns `true` if the message with this index has been handed to the WebSocket.
-    pub(super) const fn was_taken(&self, message: u64) -> bool {
+    pub(super) const fn was_message_taken(&self, message: u64) -> bool {
         message < self.messages_taken
     }
 
     /// Sends a frame with the given payload and no end flag.
     pub(super) fn send_frame(&mut self, kind: Kind, stream: StreamId, payload: &[u8]) {
-        self.put(Header { kind, end: false, stream, length: payload.len() }, payload);
+        self.put_frame(Header { kind, end: false, stream, length: payload.len() }, payload);
     }
 
     /// Sends a frame whose payload `put` encodes, unless it exceeds `max` bytes. Returns whether
@@ -95,7 +95,7 @@ impl Sender {
         put(&mut scratch);
         let fits = scratch.len() <= max;
         if fits {
-            self.put(Header { kind, end, stream, length: scratch.len() }, &scratch);
+            self.put_frame(Header { kind, end, stream, length: scratch.len() }, &scratch);
         }
         self.queues().scratch = scratch;
         fits
@@ -134,14 +134,15 @@ impl Sender {
             }
             let queues = self.queues();
             if !queues.round_robin.is_empty()
-                && let Some(left) = queues.bypass_bytes.checked_sub(bytes.len() + FRAMING_BYTES)
+                && let Some(left) =
+                    queues.bypass_bytes_remaining.checked_sub(bytes.len() + FRAMING_BYTES)
             {
-                queues.bypass_bytes = left;
+                queues.bypass_bytes_remaining = left;
                 return self.put_data(id, bytes, end);
             }
             queues.round_robin.push(&stream.group, id);
         }
-        stream.queue.push(bytes);
+        stream.send_queue.push(bytes);
         if end {
             stream.pending_end = PendingEnd::End;
         }
@@ -180,11 +181,11 @@ impl Sender {
     /// Sends one chunk of a stream's queued data as a DATA frame. After the last chunk, also sends
     /// any pending end of stream or trailers.
     pub(super) fn send_chunk<T>(&mut self, id: StreamId, stream: &mut Stream<T>) {
-        let Some(piece) = stream.queue.take_up_to(self.max_chunk_len()) else { return };
+        let Some(piece) = stream.send_queue.take_up_to(self.max_chunk_len()) else { return };
         let last = !stream.has_queued_data();
         let ends = last && matches!(stream.pending_end, PendingEnd::End);
         if piece.len() >= CHUNK_MIN {
-            self.queues().bypass_bytes = CHUNK_MIN;
+            self.queues().bypass_bytes_remaining = CHUNK_MIN;
         }
         self.put_data(id, piece, ends);
         if ends {
@@ -233,9 +234,9 @@ impl Sender {
     fn put_data(&mut self, stream: StreamId, payload: BytesMut, end: bool) {
         let header = Header { kind: Kind::Data, end, stream, length: payload.len() };
         if payload.len() <= COPY_MAX {
-            self.put(header, &payload);
+            self.put_frame(header, &payload);
         } else {
-            self.put(header, &[]).push(payload);
+            self.put_frame(header, &[]).push(payload);
         }
     }
 
@@ -248,7 +249,7 @@ impl Sender {
     /// Appends a frame header and the payload bytes in `copied` to the current WebSocket message.
     /// Starts a new message first if the whole frame would not fit. Returns the message, so that
     /// the caller can append any remaining payload.
-    fn put(&mut self, header: Header, copied: &[u8]) -> &mut Outbox {
+    fn put_frame(&mut self, header: Header, copied: &[u8]) -> &mut Outbox {
         let SendQueues { full_messages, current_message, .. } =
             &mut **self.queues.get_or_insert_default();
         let size = header.encoded_len() + header.length;

@@ -36,28 +36,28 @@ pub(super) enum PendingEnd {
 
 /// The name under which streams share a tunnel's window growth and write capacity. On a link, it is
 /// the endpoint ID. The streams of an agent's tunnel all belong to the group `None`.
-pub(super) type Group = Option<Arc<[u8]>>;
+pub(super) type FairnessGroup = Option<Arc<[u8]>>;
 
 /// The state of one call, on either the caller's or the callee's side.
 #[derive(Debug)]
 pub(super) struct Stream<T> {
     pub(super) tag: Option<T>,
-    pub(super) group: Group,
+    pub(super) group: FairnessGroup,
     /// The stage of the data that is received from the peer.
     pub(super) inbound: Stage,
     /// The stage of the data that is sent to the peer. It advances when data is submitted, even if
     /// that data is still queued.
     pub(super) outbound: Stage,
-    pub(super) window: ReceiveWindow,
+    pub(super) receive_window: ReceiveWindow,
     /// The remaining send credit: the number of body bytes that the local side may still send.
-    pub(super) credit: usize,
+    pub(super) send_credit: usize,
     /// Credit that the peer has granted but that has not been emitted in a `Credit` event yet.
     pub(super) withheld_credit: u64,
     /// Outbound data waiting for write capacity.
-    pub(super) queue: Outbox,
+    pub(super) send_queue: Outbox,
     pub(super) pending_end: PendingEnd,
     /// For a locally opened call, the index of the WebSocket message that holds its request.
-    pub(super) message: u64,
+    pub(super) request_message_index: u64,
     /// The number of interim (1xx) responses received.
     pub(super) interim_responses: usize,
     /// The reset to send after the queued data. The local side wants no more events.
@@ -66,13 +66,13 @@ pub(super) struct Stream<T> {
     pub(super) transport: Option<TransportProtocol>,
     /// Whether the peer sent its whole request and then declined the response. The peer's reset is
     /// held back until the request body has been consumed.
-    pub(super) abandoned: bool,
+    pub(super) is_response_declined: bool,
 }
 
 impl<T> Stream<T> {
     /// Returns `true` if outbound data is queued. The stream's end is only ever queued behind data.
     pub(super) fn has_queued_data(&self) -> bool {
-        !self.queue.is_empty()
+        !self.send_queue.is_empty()
     }
 
     /// Returns `true` if no more events are emitted for this call, because both directions have
@@ -83,13 +83,15 @@ impl<T> Stream<T> {
 
     /// Returns `true` if the peer's request has fully arrived, but the local side has neither
     /// consumed all of its body nor responded.
-    pub(super) fn is_undelivered(&self) -> bool {
-        self.inbound == Stage::Ended && self.outbound == Stage::Head && self.window.unread > 0
+    pub(super) fn has_unconsumed_request(&self) -> bool {
+        self.inbound == Stage::Ended
+            && self.outbound == Stage::Head
+            && self.receive_window.unread > 0
     }
 
     /// Returns `true` for an established TCP connection or an upgraded call. A UDP flow is not
     /// worth keeping through an outage, because its next datagram starts another.
-    pub(super) fn is_session(&self) -> bool {
+    pub(super) fn is_tcp_or_upgraded(&self) -> bool {
         let stages = [self.inbound, self.outbound];
         match self.transport {
             None => stages.contains(&Stage::Raw),
@@ -112,7 +114,7 @@ impl<T> Stream<T> {
 
     /// Adds credit granted by the peer. Fails if the total would exceed the protocol's maximum.
     pub(super) fn add_credit(&mut self, count: u64) -> Result<(), Reason> {
-        let open = varint::to_u64(self.credit.saturating_add(self.queue.len()));
+        let open = varint::to_u64(self.send_credit.saturating_add(self.send_queue.len()));
         if open.saturating_add(self.withheld_credit).saturating_add(count) > CREDIT_MAX {
             return Err(Reason::FlowControl);
         }
@@ -124,14 +126,14 @@ impl<T> Stream<T> {
     /// credit plus queued data never exceeds `most` bytes, whatever the peer grants, because all of
     /// it may have to be buffered locally.
     pub(super) fn release_credit(&mut self, most: usize) -> Option<usize> {
-        let open = self.credit.saturating_add(self.queue.len());
+        let open = self.send_credit.saturating_add(self.send_queue.len());
         let capacity = varint::to_u64(most.saturating_sub(open));
         let count = self.withheld_credit.min(capacity);
         if count == 0 || count < self.withheld_credit && count < varint::to_u64(most / 4) {
             return None;
         }
         self.withheld_credit -= count;
-        self.credit += varint::to_usize(count);
+        self.send_credit += varint::to_usize(count);
         Some(varint::to_usize(count))
     }
 }
@@ -145,7 +147,7 @@ pub(super) struct ReceiveWindow {
     unread: usize,
     /// The bytes consumed in the current auto-tuning sample. The first sample starts at the first
     /// consumed byte, to exclude the sender's processing time.
-    consumed: usize,
+    consumed_in_sample: usize,
     sample_start: Option<Instant>,
     /// When the consumer fell behind, meaning that unread data came to exceed an eighth of the
     /// window.
@@ -158,7 +160,7 @@ impl ReceiveWindow {
             size,
             remaining_credit: size,
             unread: 0,
-            consumed: 0,
+            consumed_in_sample: 0,
             sample_start: None,
             backlog_since: None,
         }
@@ -203,18 +205,18 @@ impl ReceiveWindow {
             return None;
         }
         self.unread -= count;
-        self.consumed = self.consumed.saturating_add(count);
+        self.consumed_in_sample = self.consumed_in_sample.saturating_add(count);
         let span = now.since(*self.sample_start.get_or_insert(now));
         if self.has_backlog() {
             return None;
         }
         let waited = now.since(self.backlog_since.take().unwrap_or(now));
-        if self.consumed < enough {
+        if self.consumed_in_sample < enough {
             return None;
         }
         self.sample_start = Some(now);
-        let times = u32::try_from(self.consumed / enough.max(1)).unwrap_or(u32::MAX);
-        Some((core::mem::take(&mut self.consumed), waited.max(span / times)))
+        let times = u32::try_from(self.consumed_in_sample / enough.max(1)).unwrap_or(u32::MAX);
+        Some((core::mem::take(&mut self.consumed_in_sample), waited.max(span / times)))
     }
 
     pub(super) fn grow(&mut self, count: usize) {

@@ -9,7 +9,7 @@ use http::{Method, StatusCode};
 
 /// What the entry node knows about the two ends of a client's connection.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Origin {
+pub(crate) struct ClientAddresses {
     /// The socket's peer, which may be an HTTP proxy.
     pub(crate) peer: SocketAddr,
     /// The client's IP address, or `None` if a proxy did not supply a valid one.
@@ -29,7 +29,7 @@ impl TransportProtocol {
     /// Returns the transport of a request on a tunnel or link, or `None` for HTTP.
     pub(crate) fn from_request(head: &RequestHead) -> Option<Self> {
         let is_udp = || head.fields.get("upgrade") == Some(Self::Udp.upgrade_token());
-        is_request(head).then(|| if is_udp() { Self::Udp } else { Self::Tcp })
+        is_tcp_or_udp_request(head).then(|| if is_udp() { Self::Udp } else { Self::Tcp })
     }
 
     const fn upgrade_token(self) -> &'static [u8] {
@@ -41,13 +41,13 @@ impl TransportProtocol {
 }
 
 /// Builds the request that asks an agent to connect to its service.
-pub(crate) fn request(
+pub(crate) fn build_request(
     transport: TransportProtocol,
     endpoint: &str,
-    origin: Origin,
+    origin: ClientAddresses,
     request_id: &str,
 ) -> RequestHead {
-    let Origin { peer, client, local } = origin;
+    let ClientAddresses { peer, client, local } = origin;
     let ip = client.unwrap_or(UNKNOWN_ADDRESS.ip());
     let source = SocketAddr::new(ip, if ip == peer.ip().to_canonical() { peer.port() } else { 0 });
     let unknown = if ip.is_ipv4() { UNKNOWN_ADDRESS } else { (Ipv6Addr::UNSPECIFIED, 0).into() };
@@ -63,12 +63,12 @@ pub(crate) fn request(
 
 /// Returns whether a request on a tunnel or link opens a TCP call or a UDP flow. A node never
 /// forwards a client's own CONNECT request, so a client cannot imitate such a call.
-pub(crate) fn is_request(head: &RequestHead) -> bool {
+pub(crate) fn is_tcp_or_udp_request(head: &RequestHead) -> bool {
     head.method == Method::CONNECT
 }
 
-/// Returns the addresses in a [`request`]. Missing or invalid addresses count as unknown.
-pub(crate) fn addresses(head: &RequestHead) -> Addresses {
+/// Returns the addresses in a [`build_request`]. Missing or invalid addresses count as unknown.
+pub(crate) fn parse_addresses(head: &RequestHead) -> Addresses {
     let parse = || {
         let text = str::from_utf8(head.fields.get(rules::ADDRESSES_HEADER)?).ok()?;
         let (source, destination) = text.split_once(' ')?;
@@ -78,24 +78,24 @@ pub(crate) fn addresses(head: &RequestHead) -> Addresses {
 }
 
 /// Builds the response with which an agent reports that it has connected to its service.
-pub(crate) fn response(transport: TransportProtocol) -> ResponseHead {
+pub(crate) fn build_response(transport: TransportProtocol) -> ResponseHead {
     let mut fields = Fields::with_capacity(1, 16);
     fields.push(b"upgrade", transport.upgrade_token());
     ResponseHead::new(StatusCode::SWITCHING_PROTOCOLS, b"", fields)
 }
 
 /// Builds the response with which the owning node refuses a client of a private endpoint.
-pub(crate) fn private_refusal() -> ResponseHead {
+pub(crate) fn build_private_refusal() -> ResponseHead {
     ResponseHead::new(StatusCode::UNAUTHORIZED, b"", Fields::new())
 }
 
-/// Returns whether `head` is a [`private_refusal`].
+/// Returns whether `head` is a [`build_private_refusal`].
 pub(crate) fn is_private_refusal(head: &ResponseHead) -> bool {
     head.status == StatusCode::UNAUTHORIZED
 }
 
-/// Returns whether `head` is a valid [`response`].
-pub(crate) fn is_response(transport: TransportProtocol, head: &ResponseHead) -> bool {
+/// Returns whether `head` is a valid [`build_response`].
+pub(crate) fn is_valid_response(transport: TransportProtocol, head: &ResponseHead) -> bool {
     head.status == StatusCode::SWITCHING_PROTOCOLS
         && head.fields.get("upgrade") == Some(transport.upgrade_token())
 }

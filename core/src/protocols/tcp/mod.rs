@@ -12,23 +12,23 @@ use crate::basics::reason::Reason;
 use core::time::Duration;
 
 /// The path prefix at which a client opens a WebSocket to a TCP endpoint. The endpoint ID follows.
-pub const PATH: &str = "/pico/v1/tcp/";
+pub const PATH_PREFIX: &str = "/pico/v1/tcp/";
 
 /// The subprotocol of a WebSocket that carries a TCP connection.
 pub const SUBPROTOCOL: &str = "pico.tcp.v1";
 
 /// The value of `x-pico-endpoint` in a client's handshake. It is not a valid ID, so a node without
 /// TCP support rejects the handshake instead of passing it to the HTTP endpoint that `Host` names.
-pub(crate) const NO_ENDPOINT: &str = "/tcp";
+pub(crate) const ENDPOINT_HEADER_PLACEHOLDER: &str = "/tcp";
 
 /// The end of the path at which an agent registers a TCP endpoint.
 pub(crate) const REGISTRATION_SUFFIX: &str = "/tcp";
 
 /// The same for a private TCP endpoint. A node that cannot keep it private rejects the path.
-pub(crate) const PRIVATE_SUFFIX: &str = "/tcp/private";
+pub(crate) const PRIVATE_REGISTRATION_SUFFIX: &str = "/tcp/private";
 
 /// The error code that an agent reports if its server predates TCP endpoints. No node sends it.
-pub const UNSUPPORTED: &str = "tcp_unsupported";
+pub const UNSUPPORTED_ERROR_CODE: &str = "tcp_unsupported";
 
 /// Returns the limits of a TCP endpoint's tunnel.
 ///

@@ -5,7 +5,7 @@ use crate::basics::time::Instant;
 /// The first message of a connection, as far as [`parse`] recognizes it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FirstMessage {
-    /// More bytes are needed, up to [`REQUEST_BYTES`].
+    /// More bytes are needed, up to [`ENCRYPTION_REQUEST_BYTES`].
     Incomplete,
     /// An `SSLRequest`.
     Tls,
@@ -25,7 +25,7 @@ pub fn parse(bytes: &[u8]) -> FirstMessage {
         [0, 0, 0, 8, 4, 210, 22, 47, ..] => FirstMessage::Tls,
         [0, 0, 0, 8, 4, 210, 22, 48, ..] => FirstMessage::Gssapi,
         [0, 0, _, _, 4, 210, 22, 46, ..] | [0, 0, _, _, 0, 3, _, _, ..] => FirstMessage::Plaintext,
-        [] | [0] | [0, 0, ..] if bytes.len() < REQUEST_BYTES => FirstMessage::Incomplete,
+        [] | [0] | [0, 0, ..] if bytes.len() < ENCRYPTION_REQUEST_BYTES => FirstMessage::Incomplete,
         _ => FirstMessage::Other,
     }
 }
@@ -35,17 +35,17 @@ pub fn parse(bytes: &[u8]) -> FirstMessage {
 /// PostgreSQL rejects bytes that arrive before its answer. The request is therefore the first input
 /// of the client's stream, and the credit for all further input is withheld until the answer.
 #[derive(Default, Debug)]
-pub(crate) struct Negotiation {
+pub(crate) struct TlsNegotiation {
     /// The total credit that the call has granted.
     granted_credit: usize,
     /// When the service must have answered, once it is connected.
     pub(crate) deadline: Option<Instant>,
 }
 
-impl Negotiation {
+impl TlsNegotiation {
     /// Records new credit, and returns the part that may be used before the answer.
     pub(crate) fn on_credit(&mut self, more: usize) -> usize {
-        let missing = REQUEST_BYTES.saturating_sub(self.granted_credit);
+        let missing = ENCRYPTION_REQUEST_BYTES.saturating_sub(self.granted_credit);
         self.granted_credit = self.granted_credit.saturating_add(more);
         more.min(missing)
     }
@@ -53,15 +53,16 @@ impl Negotiation {
     /// Returns the withheld credit if the service's first bytes accept TLS. A TLS server sends
     /// nothing more before the `ClientHello`.
     pub(crate) fn on_response(self, bytes: &[u8], end: bool) -> Option<usize> {
-        (bytes == ACCEPT && !end).then_some(self.granted_credit.saturating_sub(REQUEST_BYTES))
+        (bytes == ACCEPT_TLS && !end)
+            .then_some(self.granted_credit.saturating_sub(ENCRYPTION_REQUEST_BYTES))
     }
 }
 
 /// The length of a request for encryption.
-pub const REQUEST_BYTES: usize = 8;
+pub const ENCRYPTION_REQUEST_BYTES: usize = 8;
 /// The request for TLS.
 pub const SSL_REQUEST: &[u8] = &[0, 0, 0, 8, 4, 210, 22, 47];
 /// The answer that accepts TLS.
-pub const ACCEPT: &[u8] = b"S";
+pub const ACCEPT_TLS: &[u8] = b"S";
 /// The answer that declines a request for encryption.
-pub const DECLINE: &[u8] = b"N";
+pub const DECLINE_ENCRYPTION: &[u8] = b"N";

@@ -100,8 +100,8 @@ enum Shutdown {
 }
 
 impl Stream {
-    /// Creates a stream that waits for [`open`](Self::open). `input` and `outbox` hold the bytes
-    /// that a preceding handshake left unread and unsent.
+    /// Creates a stream that waits for [`open_raw`](Self::open_raw). `input` and `outbox` hold the
+    /// bytes that a preceding handshake left unread and unsent.
     pub fn new(mut input: BytesMut, outbox: Outbox, limits: Arc<Limits>) -> Self {
         release_read_buffer(&mut input);
         Self {
@@ -122,7 +122,7 @@ impl Stream {
 
     /// Returns the outbox of a stream that is still waiting, to add a response or header. Those
     /// bytes are not reported as [`Action::Written`].
-    pub fn preamble(&mut self) -> Option<&mut Outbox> {
+    pub fn preamble_outbox(&mut self) -> Option<&mut Outbox> {
         match &mut self.framing {
             Framing::Raw(outbox) => Some(outbox).filter(|_| self.state == State::Waiting),
             Framing::WebSocket(_) => None,
@@ -130,7 +130,7 @@ impl Stream {
     }
 
     /// Starts forwarding raw bytes.
-    pub fn open(&mut self, now: Instant) {
+    pub fn open_raw(&mut self, now: Instant) {
         if self.state == State::Waiting {
             self.state = State::Open;
             self.advance(now);
@@ -139,7 +139,7 @@ impl Stream {
 
     /// Starts forwarding bytes in WebSocket messages. `seed` generates a client's masking keys.
     pub fn open_websocket(&mut self, now: Instant, role: ws::Role, seed: &Seed) {
-        let Some(outbox) = self.preamble().map(core::mem::take) else { return };
+        let Some(outbox) = self.preamble_outbox().map(core::mem::take) else { return };
         let mut machine = ws::Machine::new(role, seed, Arc::clone(&self.limits), outbox);
         machine.handle(now, ws::Input::Received(core::mem::take(&mut self.input)));
         if self.eof {
@@ -147,11 +147,11 @@ impl Stream {
         }
         self.inbound = Inbound::Open;
         self.framing = Framing::WebSocket(Box::new(WebSocket::new(now, machine, role)));
-        self.open(now);
+        self.open_raw(now);
     }
 
     /// Closes a waiting stream gracefully, after the error response in its
-    /// [preamble](Self::preamble).
+    /// [preamble](Self::preamble_outbox).
     pub fn refuse(&mut self, now: Instant) {
         if self.state == State::Waiting {
             self.state = State::Refusing(now + self.limits.linger_timeout);
@@ -255,7 +255,7 @@ impl Stream {
             (State::Aborting(until) | State::Refusing(until), _) if until <= now => self.close(),
             // Do not tick an open WebSocket: its write timeout would end a connection that is only
             // under backpressure.
-            (State::Open, Framing::WebSocket(ws)) => ws.keep_alive(now),
+            (State::Open, Framing::WebSocket(ws)) => ws.ping_if_due(now),
             (State::Closing, Framing::WebSocket(ws)) => {
                 // A stalled peer would never see a FIN behind the unsent data.
                 let is_late = ws.machine.deadline().is_some_and(|due| due <= now);
@@ -271,7 +271,7 @@ impl Stream {
 
     /// Returns the next action.
     pub fn poll(&mut self) -> Option<Action> {
-        let grown = self.actions.capacity() > ACTIONS_KEPT;
+        let grown = self.actions.capacity() > ACTIONS_CAPACITY_MAX;
         next_action(&mut self.actions, grown)
     }
 
@@ -279,7 +279,7 @@ impl Stream {
     pub fn deadline(&self) -> Option<Instant> {
         match (self.state, &self.framing) {
             (State::Aborting(until) | State::Refusing(until), _) => Some(until),
-            (State::Open, Framing::WebSocket(ws)) => Some(ws.ping_at),
+            (State::Open, Framing::WebSocket(ws)) => Some(ws.next_ping_at),
             (State::Closing, Framing::WebSocket(ws)) => ws.machine.deadline(),
             _ => None,
         }
@@ -372,12 +372,12 @@ impl Stream {
             let Framing::WebSocket(ws) = &mut self.framing else { return };
             match (ws.poll(), self.inbound) {
                 (Some(Message::Data(bytes)), Inbound::Open) => self.input = bytes,
-                (Some(Message::End), Inbound::Open) => self.inbound = Inbound::Ending,
-                (Some(Message::Data(_) | Message::End | Message::Invalid), _) => {
+                (Some(Message::EndOfData), Inbound::Open) => self.inbound = Inbound::Ending,
+                (Some(Message::Data(_) | Message::EndOfData | Message::Invalid), _) => {
                     self.actions.push_back(Action::Reset(Reason::ProtocolError));
                     self.abort(now, Reason::ProtocolError);
                 }
-                (Some(Message::Finish), _) => self.finish(),
+                (Some(Message::ShutdownWrite), _) => self.finish(),
                 (Some(Message::Closed(reason)), _) => {
                     self.on_peer_closed(reason);
                     self.close();
@@ -424,8 +424,8 @@ impl Stream {
             && let Some(message) = ws.poll()
         {
             match message {
-                Message::Data(_) | Message::End | Message::Invalid => {}
-                Message::Finish => self.finish(),
+                Message::Data(_) | Message::EndOfData | Message::Invalid => {}
+                Message::ShutdownWrite => self.finish(),
                 Message::Closed(_) => {
                     // A TCP reset could destroy the Close frame and the data before it.
                     self.finish();
@@ -467,4 +467,4 @@ impl Stream {
 }
 
 /// The largest capacity that the action queue keeps while it is empty.
-const ACTIONS_KEPT: usize = 4;
+const ACTIONS_CAPACITY_MAX: usize = 4;

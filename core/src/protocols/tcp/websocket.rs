@@ -13,9 +13,9 @@ pub(super) struct WebSocket {
     pub(super) machine: ws::Machine,
     pub(super) role: ws::Role,
     /// The part of [`END_MESSAGE`] that the current text message has yet to match.
-    expected: &'static [u8],
+    end_message_remaining: &'static [u8],
     /// When to send a Ping, unless data is sent before.
-    pub(super) ping_at: Instant,
+    pub(super) next_ping_at: Instant,
 }
 
 /// Something that the peer sent, or a step of the closing handshake.
@@ -23,23 +23,28 @@ pub(super) struct WebSocket {
 pub(super) enum Message {
     Data(BytesMut),
     /// The peer's direction has ended.
-    End,
+    EndOfData,
     /// A text message other than the end of data.
     Invalid,
     /// The socket's write side must be shut down.
-    Finish,
+    ShutdownWrite,
     /// The connection is over.
     Closed(Reason),
 }
 
 impl WebSocket {
     pub(super) fn new(now: Instant, machine: ws::Machine, role: ws::Role) -> Self {
-        Self { machine, role, expected: END_MESSAGE, ping_at: now + PING_INTERVAL }
+        Self {
+            machine,
+            role,
+            end_message_remaining: END_MESSAGE,
+            next_ping_at: now + PING_INTERVAL,
+        }
     }
 
     /// Sends data, followed by the end of data if `end` is set.
     pub(super) fn send(&mut self, now: Instant, bytes: BytesMut, end: bool) {
-        self.ping_at = now + PING_INTERVAL;
+        self.next_ping_at = now + PING_INTERVAL;
         if !bytes.is_empty() {
             self.machine.send(Kind::Binary, bytes);
         }
@@ -49,9 +54,9 @@ impl WebSocket {
     }
 
     /// Sends a Ping if one is due, unless earlier output is still waiting.
-    pub(super) fn keep_alive(&mut self, now: Instant) {
-        if self.ping_at <= now {
-            self.ping_at = now + PING_INTERVAL;
+    pub(super) fn ping_if_due(&mut self, now: Instant) {
+        if self.next_ping_at <= now {
+            self.next_ping_at = now + PING_INTERVAL;
             if self.machine.outbox().is_empty() {
                 self.machine.handle(now, ws::Input::Ping(BytesMut::new()));
             }
@@ -66,17 +71,18 @@ impl WebSocket {
                     return Some(Message::Data(bytes));
                 }
                 ws::Action::Piece { kind: Kind::Text, bytes } => {
-                    let Some(rest) = self.expected.strip_prefix(&bytes[..]) else {
+                    let Some(rest) = self.end_message_remaining.strip_prefix(&bytes[..]) else {
                         return Some(Message::Invalid);
                     };
-                    self.expected = rest;
+                    self.end_message_remaining = rest;
                 }
                 ws::Action::MessageEnd { kind: Kind::Text } => {
-                    let is_end = core::mem::replace(&mut self.expected, END_MESSAGE).is_empty();
-                    return Some(if is_end { Message::End } else { Message::Invalid });
+                    let is_end =
+                        core::mem::replace(&mut self.end_message_remaining, END_MESSAGE).is_empty();
+                    return Some(if is_end { Message::EndOfData } else { Message::Invalid });
                 }
                 ws::Action::MessageEnd { kind: Kind::Binary } | ws::Action::Pong(_) => {}
-                ws::Action::Finish => return Some(Message::Finish),
+                ws::Action::Finish => return Some(Message::ShutdownWrite),
                 ws::Action::Closed(reason) => return Some(Message::Closed(reason)),
             }
         }

@@ -18,12 +18,12 @@ use crate::protocols::{rpc, tcp, ws};
 pub struct ClientHandshake {
     http: client::Machine,
     /// The `Sec-WebSocket-Key`, from which the response's accept value must be derived.
-    key: String,
+    websocket_key: String,
     subprotocol: &'static str,
     /// The server's rejection, while its response body is being read.
     refusal: Option<Refusal>,
     /// Returns `true` for the HTTP error statuses whose response body should be read.
-    reads_body: fn(u16) -> bool,
+    should_read_refusal_body: fn(u16) -> bool,
 }
 
 /// An HTTP response that rejects the handshake.
@@ -62,7 +62,7 @@ impl Refusal {
     /// Returns `true` if the response came from a Pico node. The error code alone does not settle
     /// that: API gateways also send codes, and a newer node can send unknown ones.
     pub(crate) fn is_from_node(&self) -> bool {
-        let code = self.code();
+        let code = self.error_code();
         let known = Reason::ALL.iter().any(|reason| reason.codes().code == code);
         let has = |key: &[u8]| memchr::memmem::find(&self.body, key).is_some();
         let is_foreign = has(b"\"message\"") || has(b"\"msg\"");
@@ -78,7 +78,7 @@ impl Refusal {
 
     /// Returns the `"code"` value from the JSON body, or an empty string. A substring search is
     /// enough, because nodes write the code without escapes.
-    pub(crate) fn code(&self) -> String {
+    pub(crate) fn error_code(&self) -> String {
         let name = b"\"code\"";
         let Some(at) = memchr::memmem::find(&self.body, name) else { return String::new() };
         let rest = self.body.get(at + name.len()..).unwrap_or_default().trim_ascii_start();
@@ -87,7 +87,7 @@ impl Refusal {
         let plain = |b: &u8| b.is_ascii_alphanumeric() || *b == b'_' || *b == b'-';
         let code = rest.split(|b| !plain(b)).next().unwrap_or_default();
         let closed = rest.get(code.len()) == Some(&b'"');
-        if closed && code.len() <= CODE_MAX {
+        if closed && code.len() <= ERROR_CODE_LEN_MAX {
             String::from_utf8_lossy(code).into_owned()
         } else {
             String::new()
@@ -119,9 +119,9 @@ impl ClientHandshake {
         more: &Fields,
         limits: Arc<Limits>,
     ) -> Self {
-        let request = ws::handshake::request_with(rng, host, target, tcp::SUBPROTOCOL);
+        let request = ws::handshake::request_with_subprotocol(rng, host, target, tcp::SUBPROTOCOL);
         let handshake = Self::start(now, request, tcp::SUBPROTOCOL, more, limits);
-        Self { reads_body: |status| status >= 400, ..handshake }
+        Self { should_read_refusal_body: |status| status >= 400, ..handshake }
     }
 
     fn start(
@@ -136,14 +136,20 @@ impl ClientHandshake {
         }
         let mut http = client::Machine::new(now, limits);
         http.handle(now, client::Input::Request { head, end: false, upgrade: true });
-        Self { http, key, subprotocol, refusal: None, reads_body: Refusal::is_permanent }
+        Self {
+            http,
+            websocket_key: key,
+            subprotocol,
+            refusal: None,
+            should_read_refusal_body: Refusal::is_permanent,
+        }
     }
 
     /// Configures the handshake for a link to another node, so that it also reads the body of a 503
     /// response. Agents skip that body, because it may come from a load balancer and be slow to
     /// arrive. Links never pass through a load balancer.
-    pub(crate) fn for_link(self) -> Self {
-        Self { reads_body: |status| status == 503, ..self }
+    pub(crate) fn for_node_link(self) -> Self {
+        Self { should_read_refusal_body: |status| status == 503, ..self }
     }
 
     /// Passes a socket event to the handshake.
@@ -201,21 +207,27 @@ impl ClientHandshake {
     ) -> Option<HandshakeEvent> {
         let status = head.status.as_u16();
         if status == 101 {
-            return Some(match ws::handshake::check_with(&self.key, &head, self.subprotocol) {
-                Ok(()) => HandshakeEvent::Agreed(head),
-                Err(reason) => self.abort(reason),
-            });
+            return Some(
+                match ws::handshake::check_with_subprotocol(
+                    &self.websocket_key,
+                    &head,
+                    self.subprotocol,
+                ) {
+                    Ok(()) => HandshakeEvent::Agreed(head),
+                    Err(reason) => self.abort(reason),
+                },
+            );
         }
         if head.status.is_informational() {
             return None;
         }
-        let retry_after = retry_after(&head.fields);
+        let retry_after = parse_retry_after(&head.fields);
         let refusal = Refusal { status, retry_after, body: BytesMut::new() };
-        if end || !(self.reads_body)(status) {
+        if end || !(self.should_read_refusal_body)(status) {
             return Some(HandshakeEvent::Refused(refusal));
         }
         self.refusal = Some(refusal);
-        self.http.handle(now, client::Input::Credit(REFUSAL_MAX));
+        self.http.handle(now, client::Input::Credit(REFUSAL_BODY_MAX));
         None
     }
 
@@ -223,9 +235,9 @@ impl ClientHandshake {
     /// limit.
     fn handle_refusal_body(&mut self, bytes: &[u8], end: bool) -> Option<HandshakeEvent> {
         let refusal = self.refusal.as_mut()?;
-        let capacity = REFUSAL_MAX.saturating_sub(refusal.body.len());
+        let capacity = REFUSAL_BODY_MAX.saturating_sub(refusal.body.len());
         refusal.body.extend_from_slice(bytes.get(..capacity).unwrap_or(bytes));
-        let whole = end || refusal.body.len() >= REFUSAL_MAX;
+        let whole = end || refusal.body.len() >= REFUSAL_BODY_MAX;
         whole.then(|| self.abort(Reason::Closed))
     }
 
@@ -237,7 +249,7 @@ impl ClientHandshake {
 
     /// Returns the bytes received after the response, and the unsent bytes. Call this only after
     /// [`HandshakeEvent::Agreed`].
-    pub(crate) fn into_raw(self) -> (BytesMut, Outbox) {
+    pub(crate) fn into_buffers(self) -> (BytesMut, Outbox) {
         self.http.into_raw()
     }
 
@@ -249,7 +261,7 @@ impl ClientHandshake {
         seed: &Seed,
         limits: Arc<Limits>,
     ) -> Machine<T> {
-        let (early, outbox) = self.into_raw();
+        let (early, outbox) = self.into_buffers();
         let mut tunnel = Machine::new(now, rpc::Role::Dialer, me, seed, limits, outbox);
         if !early.is_empty() {
             tunnel.handle(now, super::Input::Received(early));
@@ -260,13 +272,13 @@ impl ClientHandshake {
 
 /// Parses `Retry-After` as a number of seconds. An HTTP date yields zero, because the core crate
 /// has no calendar.
-fn retry_after(fields: &Fields) -> Duration {
+fn parse_retry_after(fields: &Fields) -> Duration {
     let text = fields.get("retry-after").and_then(|value| core::str::from_utf8(value).ok());
     let digits = text.filter(|text| text.bytes().all(|b| b.is_ascii_digit()));
     digits.and_then(|text| text.parse().ok()).map_or(Duration::ZERO, Duration::from_secs)
 }
 
 /// The maximum number of bytes of a rejection's body that are read to find its error code.
-const REFUSAL_MAX: usize = 4096;
+const REFUSAL_BODY_MAX: usize = 4096;
 /// The maximum length of an error code, which exceeds that of any code a node sends.
-const CODE_MAX: usize = 64;
+const ERROR_CODE_LEN_MAX: usize = 64;

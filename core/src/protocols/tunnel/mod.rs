@@ -158,7 +158,7 @@ impl<T: Copy> Machine<T> {
     }
 
     /// Reports who can reach the tunnel's endpoint, unless the tunnel is closing.
-    pub(crate) fn send_access(&mut self, report: &AccessReport) {
+    pub(crate) fn send_access_report(&mut self, report: &AccessReport) {
         if self.stage == Stage::Open {
             self.rpc.send_access(report);
         }
@@ -200,8 +200,8 @@ impl<T: Copy> Machine<T> {
 
     /// Assigns a new stream to a group, such as an endpoint. Groups get fair shares of the tunnel's
     /// window growth and write capacity, however many streams each has.
-    pub(crate) fn set_group(&mut self, stream: StreamId, group: Arc<[u8]>) {
-        self.rpc.set_group(stream, group);
+    pub(crate) fn set_stream_group(&mut self, stream: StreamId, group: Arc<[u8]>) {
+        self.rpc.set_stream_group(stream, group);
     }
 
     /// Returns `true` if unsent bytes exceed `outbox_bytes`. The caller should then skip optional
@@ -226,12 +226,12 @@ impl<T: Copy> Machine<T> {
             self.rpc.handle(self.clock.now(), input);
             self.close_if_rpc_closed();
         } else if let rpc::Input::Open { stream, tag, .. } = input {
-            self.refuse(stream, tag);
+            self.refuse_call(stream, tag);
         }
     }
 
     /// Resets a call that was opened on a closing tunnel, and marks it as not started.
-    fn refuse(&mut self, stream: StreamId, tag: T) {
+    fn refuse_call(&mut self, stream: StreamId, tag: T) {
         let (reason, closed) = match (self.stage, self.actions.back()) {
             (Stage::Closing(reason), _) => (reason, None),
             // `Closed` is queued but not yet polled. It must stay last, so insert the reset before
@@ -247,13 +247,14 @@ impl<T: Copy> Machine<T> {
 
     /// Starts the WebSocket closing handshake if the RPC state machine has just closed.
     fn close_if_rpc_closed(&mut self) {
-        if let Some(reason) = self.rpc.take_closed() {
+        if let Some(reason) = self.rpc.take_close_reason() {
             self.flush();
             self.stage = Stage::Closing(reason);
             let is_orderly = matches!(reason, Reason::Closed | Reason::Draining);
             let rtt = self.rpc.min_rtt().filter(|_| is_orderly).unwrap_or_default();
-            let more =
-                rtt.saturating_mul(CLOSE_ROUND_TRIPS).min(self.rpc.limits.tunnel_write_timeout);
+            let more = rtt
+                .saturating_mul(CLOSE_TIMEOUT_ROUND_TRIPS)
+                .min(self.rpc.limits.tunnel_write_timeout);
             self.ws.close(self.clock.now(), reason, more);
         }
     }
@@ -296,7 +297,7 @@ impl<T: Copy> Machine<T> {
     /// twice `outbox_bytes`, because large writes are cheaper. The higher limit does not apply
     /// while a Pong is waiting to be sent, because the Pong needs the outbox to shrink to
     /// `outbox_bytes`.
-    fn data_max(&self) -> usize {
+    fn queued_data_max(&self) -> usize {
         let (budget, usual) = (self.send_budget.limit(), self.rpc.limits.outbox_bytes);
         let fast = budget > BUDGET_DEFAULT && !self.ws.has_pending_pong();
         budget.min(if fast { usual.saturating_mul(2) } else { usual })
@@ -324,7 +325,7 @@ impl<T: Copy> Machine<T> {
             return;
         }
         let now = self.clock.now();
-        let most = self.data_max();
+        let most = self.queued_data_max();
         loop {
             let capacity = most.saturating_sub(self.outbox().len());
             self.rpc.set_write_capacity(capacity);
@@ -399,7 +400,7 @@ pub(crate) const PER_LISTENER_MAX: usize = 8;
 
 /// The number of round trips that are added to the timeout of a graceful WebSocket close. Response
 /// data in the kernel's socket buffers can delay the Close frame by half that many.
-const CLOSE_ROUND_TRIPS: u32 = 16;
+const CLOSE_TIMEOUT_ROUND_TRIPS: u32 = 16;
 
 // Keep the state machine within 768 bytes. The allocator's next size class is a sixth larger, which
 // would add to the memory use of every idle tunnel.

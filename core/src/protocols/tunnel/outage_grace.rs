@@ -42,13 +42,13 @@ impl OutageGrace {
         // If only the outgoing direction fails, data still arrives and the heartbeat does not time
         // out. The write timeout detects such an outage instead.
         let is_blocked =
-            extends_writes && tunnel.ws.write_times_out(now) && tunnel.rpc.is_ping_overdue(now);
+            extends_writes && tunnel.ws.has_write_timed_out(now) && tunnel.rpc.is_ping_overdue(now);
         if tunnel.rpc.is_retired_and_idle() {
             tunnel.handle(now, Input::Close(Reason::Closed));
         } else if (tunnel.rpc.has_timed_out(now) || is_blocked)
             && !is_stopping
             && tunnel.rpc.has_default_heartbeat()
-            && tunnel.rpc.has_sessions()
+            && tunnel.rpc.has_tcp_or_upgraded_calls()
             && now < *self.expires_at.get_or_insert(now + GRACE_MAX)
         {
             tunnel.rpc.retire(now + CHECK_INTERVAL);

@@ -21,7 +21,7 @@ pub(crate) struct ShortcutHeader {
 
 impl ShortcutHeader {
     /// Parses the shortcut header. Returns `None` if it is missing or malformed.
-    pub(crate) fn read(fields: &Fields) -> Option<Self> {
+    pub(crate) fn from_headers(fields: &Fields) -> Option<Self> {
         let mut words = fields.get(HEADER_NAME)?.splitn(3, |byte| *byte == b' ');
         let (entry_node, owning_node) =
             (parse_instance_id(words.next()?)?, parse_instance_id(words.next()?)?);
@@ -31,7 +31,7 @@ impl ShortcutHeader {
     }
 
     /// Adds the shortcut header to a handshake's headers.
-    pub(crate) fn push(self, fields: &mut Fields) {
+    pub(crate) fn write_header(self, fields: &mut Fields) {
         let splice = if self.allows_splice { " splice" } else { "" };
         let value = format!("{:016x} {:016x}{splice}", self.entry_node.0, self.owning_node.0);
         fields.push(HEADER_NAME.as_bytes(), value.as_bytes());

@@ -21,7 +21,7 @@ pub(crate) enum Stage<H, T> {
 
 /// The progress of an outgoing connection before its tunnel opens.
 #[derive(Debug)]
-pub(crate) enum Dial {
+pub(crate) enum DialProgress {
     /// The connection attempt has been in progress since the given time.
     Connecting(Instant),
     /// The connection is established, and the WebSocket handshake is in progress.
@@ -139,7 +139,7 @@ impl<H: Handshake, T: Copy> Stage<H, T> {
     }
 }
 
-impl Handshake for Dial {
+impl Handshake for DialProgress {
     fn on_socket_event(&mut self, now: Instant, event: Event) {
         if let Self::Upgrading(handshake) = self {
             handshake.handle(now, event.into());

@@ -1,6 +1,6 @@
 //! The flows of a worker's UDP ports.
 
-use super::framing::WAIT_MAX;
+use super::framing::QUEUE_DELAY_MAX;
 use super::sources::SourceLimits;
 use super::{Decoder, DropCounts, DropReason, Queue};
 use crate::basics::id::{ConnId, ConnMap};
@@ -16,22 +16,22 @@ pub struct Flows {
     /// The open flows, and those that rest (`None`).
     by_key: BTreeMap<FlowKey, Option<ConnId>>,
     /// The open flows of each port, in the order of eviction.
-    ports: BTreeMap<usize, BTreeSet<EvictionRank>>,
+    eviction_order_by_port: BTreeMap<usize, BTreeSet<EvictionRank>>,
     /// The closed flows, which count for their address until the given time.
-    closed: VecDeque<(Instant, FlowKey)>,
-    sources: SourceLimits,
+    recently_closed: VecDeque<(Instant, FlowKey)>,
+    source_limits: SourceLimits,
     capacity: usize,
     /// The memory of all queues, and when expired datagrams were last removed from all of them.
-    queued: (usize, Instant),
+    queue_memory: (usize, Instant),
 }
 
 /// What identifies a flow.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct FlowKey {
     /// The driver's number for the socket.
-    pub port: usize,
+    pub socket_index: usize,
     /// The address that the client has called, if the system reports it.
-    pub local: Option<IpAddr>,
+    pub local_ip: Option<IpAddr>,
     /// The client's address.
     pub peer: SocketAddr,
 }
@@ -76,7 +76,7 @@ type EvictionRank = (Stage, Instant, ConnId);
 
 impl Flows {
     /// The default limit on replies to one address, in bytes per second: 100 Mbit/s.
-    pub const REPLY_RATE: usize = 12_500_000;
+    pub const DEFAULT_REPLY_RATE: usize = 12_500_000;
 
     /// Creates a table for a worker with a limit of `connections`, most of which it leaves to TCP.
     pub fn new(connections: usize, reply_rate: usize) -> Self {
@@ -84,11 +84,11 @@ impl Flows {
             drops: DropCounts::default(),
             open: ConnMap::new(),
             by_key: BTreeMap::new(),
-            ports: BTreeMap::new(),
-            closed: VecDeque::new(),
-            sources: SourceLimits::new(reply_rate),
+            eviction_order_by_port: BTreeMap::new(),
+            recently_closed: VecDeque::new(),
+            source_limits: SourceLimits::new(reply_rate),
             capacity: (connections / 4).clamp(1, FLOWS_MAX),
-            queued: (0, Instant::ZERO),
+            queue_memory: (0, Instant::ZERO),
         }
     }
 
@@ -118,14 +118,14 @@ impl Flows {
     /// Returns the next encoded datagrams of a flow.
     pub fn read(&mut self, now: Instant, conn: ConnId) -> Option<BytesMut> {
         let queue = &mut self.open.get_mut(conn)?.queue;
-        let (before, bytes) = (queue.bytes(), queue.pop(now, &mut self.drops));
-        self.queued.0 -= before - queue.bytes();
+        let (before, bytes) = (queue.memory_usage(), queue.pop(now, &mut self.drops));
+        self.queue_memory.0 -= before - queue.memory_usage();
         bytes
     }
 
     /// Handles encoded replies, and passes those within the limits to `send`, which returns whether
     /// the system has accepted the datagram.
-    pub fn write(
+    pub fn write_replies(
         &mut self,
         now: Instant,
         conn: ConnId,
@@ -135,44 +135,49 @@ impl Flows {
         let Some(flow) = self.open.get_mut(conn) else { return };
         let Flow { key, stage, decoder, reply_allowance, .. } = &mut **flow;
         decoder.push(bytes, |datagram| {
-            let size = datagram.len() + HEADER_BYTES;
-            let weight = if *stage == Stage::Assured { 1 } else { UNASSURED_WEIGHT };
+            let size = datagram.len() + IP_UDP_HEADER_BYTES;
+            let weight = if *stage == Stage::Assured { 1 } else { UNASSURED_REPLY_COST_FACTOR };
             let excess = size.saturating_sub(*reply_allowance) * weight;
-            if excess > 0 && !self.sources.allows_reply(now, key.peer.ip(), excess) {
+            if excess > 0 && !self.source_limits.try_charge_reply(now, key.peer.ip(), excess) {
                 return self.drops.add(DropReason::ReplyLimit, 1);
             }
             *reply_allowance = reply_allowance.saturating_sub(size);
             self.drops.add(DropReason::Socket, u64::from(!send(key, datagram)));
         });
-        flow.advance(conn, Stage::Unanswered, Stage::Answered, &mut self.ports);
+        flow.advance_stage(
+            conn,
+            Stage::Unanswered,
+            Stage::Answered,
+            &mut self.eviction_order_by_port,
+        );
     }
 
     /// Removes a flow. If it was short-lived, its client's datagrams are dropped for a moment, so
     /// that a refused client does not cause a call for each datagram.
     pub fn close(&mut self, now: Instant, conn: ConnId) {
         let Some(mut flow) = self.open.remove(conn) else { return };
-        self.queued.0 -= flow.queue.bytes();
+        self.queue_memory.0 -= flow.queue.memory_usage();
         flow.queue.clear(&mut self.drops);
         let Flow { key, stage, opened_at, .. } = *flow;
-        if let Some(ranks) = self.ports.get_mut(&key.port) {
+        if let Some(ranks) = self.eviction_order_by_port.get_mut(&key.socket_index) {
             ranks.remove(&(stage, opened_at, conn));
             if ranks.is_empty() {
-                self.ports.remove(&key.port);
+                self.eviction_order_by_port.remove(&key.socket_index);
             }
         }
         if now.since(opened_at) < FAILURE_COOLDOWN {
             self.by_key.insert(key, None);
-            self.closed.push_back((now + FAILURE_COOLDOWN, key));
+            self.recently_closed.push_back((now + FAILURE_COOLDOWN, key));
             self.forget_closed(now);
         } else {
             self.by_key.remove(&key);
-            self.sources.release(key.peer.ip());
+            self.source_limits.remove_flow(key.peer.ip());
         }
     }
 
     /// Iterates over the flows of a port.
     pub fn flows_on_port(&self, port: usize) -> impl Iterator<Item = ConnId> {
-        self.ports.get(&port).into_iter().flatten().map(|(_, _, conn)| *conn)
+        self.eviction_order_by_port.get(&port).into_iter().flatten().map(|(_, _, conn)| *conn)
     }
 
     fn open(
@@ -183,9 +188,9 @@ impl Flows {
     ) -> Result<(ConnId, Option<ConnId>), DropReason> {
         let is_full = self.open.len() >= self.capacity;
         let evicted = is_full
-            .then(|| self.eviction_candidate(key.port).ok_or(DropReason::FlowLimit))
+            .then(|| self.eviction_candidate(key.socket_index).ok_or(DropReason::FlowLimit))
             .transpose()?;
-        if !self.sources.acquire(now, key.peer.ip()) {
+        if !self.source_limits.try_add_flow(now, key.peer.ip()) {
             return Err(DropReason::FlowLimit);
         }
         if let Some(conn) = evicted {
@@ -195,15 +200,15 @@ impl Flows {
         let flow = Flow { key, opened_at: now, stage, queue, decoder, reply_allowance: 0 };
         self.open.insert(conn, Box::new(flow));
         self.by_key.insert(key, Some(conn));
-        self.ports.entry(key.port).or_default().insert((stage, now, conn));
+        self.eviction_order_by_port.entry(key.socket_index).or_default().insert((stage, now, conn));
         Ok((conn, evicted))
     }
 
     /// Chooses the flow that makes room for a new one on `port`. The port with the most flows gives
     /// one up, so that a flood on one port cannot harm another tenant.
     fn eviction_candidate(&self, port: usize) -> Option<ConnId> {
-        let own = self.ports.get(&port);
-        let largest = self.ports.values().max_by_key(|ranks| ranks.len())?;
+        let own = self.eviction_order_by_port.get(&port);
+        let largest = self.eviction_order_by_port.values().max_by_key(|ranks| ranks.len())?;
         if largest.len() > own.map_or(0, BTreeSet::len) + 1 {
             return largest.first().map(|(_, _, conn)| *conn);
         }
@@ -212,37 +217,42 @@ impl Flows {
 
     /// Queues a datagram, and returns whether the flow had nothing to read before.
     fn enqueue(&mut self, now: Instant, conn: ConnId, datagram: &[u8]) -> bool {
-        if self.queued.0 >= QUEUED_BYTES_MAX && now.since(self.queued.1) > WAIT_MAX {
+        if self.queue_memory.0 >= QUEUED_BYTES_MAX
+            && now.since(self.queue_memory.1) > QUEUE_DELAY_MAX
+        {
             self.open.values_mut().for_each(|flow| flow.queue.expire(now, &mut self.drops));
-            self.queued = (self.open.iter().map(|(_, flow)| flow.queue.bytes()).sum(), now);
+            self.queue_memory =
+                (self.open.iter().map(|(_, flow)| flow.queue.memory_usage()).sum(), now);
         }
         let Some(flow) = self.open.get_mut(conn) else { return false };
-        flow.advance(conn, Stage::Answered, Stage::Assured, &mut self.ports);
-        let earned = (datagram.len() + HEADER_BYTES) * AMPLIFICATION;
-        flow.reply_allowance = (flow.reply_allowance + earned).min(ALLOWANCE_MAX);
-        let before = flow.queue.bytes();
+        flow.advance_stage(conn, Stage::Answered, Stage::Assured, &mut self.eviction_order_by_port);
+        let earned = (datagram.len() + IP_UDP_HEADER_BYTES) * AMPLIFICATION_FACTOR;
+        flow.reply_allowance = (flow.reply_allowance + earned).min(REPLY_ALLOWANCE_MAX);
+        let before = flow.queue.memory_usage();
         // A flow that keeps up is not affected by the backlog of others.
-        if self.queued.0 >= QUEUED_BYTES_MAX && before + datagram.len() > SMALL_QUEUE_BYTES {
+        if self.queue_memory.0 >= QUEUED_BYTES_MAX && before + datagram.len() > SMALL_QUEUE_BYTES {
             self.drops.add(DropReason::Congestion, 1);
             return false;
         }
         flow.queue.push(now, datagram, &mut self.drops);
-        self.queued.0 = self.queued.0 + flow.queue.bytes() - before;
+        self.queue_memory.0 = self.queue_memory.0 + flow.queue.memory_usage() - before;
         before == 0
     }
 
     fn forget_closed(&mut self, now: Instant) {
-        let mut excess = self.closed.len().saturating_sub(self.capacity);
-        while let Some((_, key)) = self.closed.pop_front_if(|(at, _)| *at <= now || excess > 0) {
+        let mut excess = self.recently_closed.len().saturating_sub(self.capacity);
+        while let Some((_, key)) =
+            self.recently_closed.pop_front_if(|(at, _)| *at <= now || excess > 0)
+        {
             excess = excess.saturating_sub(1);
             self.by_key.remove(&key);
-            self.sources.release(key.peer.ip());
+            self.source_limits.remove_flow(key.peer.ip());
         }
     }
 }
 
 impl Flow {
-    fn advance(
+    fn advance_stage(
         &mut self,
         conn: ConnId,
         from: Stage,
@@ -250,7 +260,7 @@ impl Flow {
         ports: &mut BTreeMap<usize, BTreeSet<EvictionRank>>,
     ) {
         if self.stage == from
-            && let Some(ranks) = ports.get_mut(&self.key.port)
+            && let Some(ranks) = ports.get_mut(&self.key.socket_index)
         {
             ranks.remove(&(from, self.opened_at, conn));
             ranks.insert((to, self.opened_at, conn));
@@ -267,10 +277,10 @@ const SMALL_QUEUE_BYTES: usize = 4 * 1024;
 /// The lifetime below which a flow counts as failed, and the time for which it then rests.
 const FAILURE_COOLDOWN: Duration = Duration::from_millis(500);
 /// The factor by which replies may exceed requests without a rate limit (RFC 9000, section 8.1).
-const AMPLIFICATION: usize = 3;
+const AMPLIFICATION_FACTOR: usize = 3;
 /// The largest allowance, which covers a burst of replies but not a stream.
-const ALLOWANCE_MAX: usize = 1 << 20;
+const REPLY_ALLOWANCE_MAX: usize = 1 << 20;
 /// The factor by which the rate limit is lower until a client has answered a reply.
-const UNASSURED_WEIGHT: usize = 100;
+const UNASSURED_REPLY_COST_FACTOR: usize = 100;
 /// The size of the IPv4 and UDP headers, which makes empty datagrams count.
-const HEADER_BYTES: usize = 28;
+const IP_UDP_HEADER_BYTES: usize = 28;

@@ -8,7 +8,7 @@ use crate::basics::time::Instant;
 #[derive(Default, Debug)]
 pub struct Queue {
     batches: VecDeque<Batch>,
-    bytes: usize,
+    memory_usage: usize,
 }
 
 /// Datagrams that arrived at the same time.
@@ -23,11 +23,16 @@ impl Queue {
     /// Appends a datagram, or drops it if the queue is full.
     pub fn push(&mut self, now: Instant, datagram: &[u8], losses: &mut DropCounts) {
         self.expire(now, losses);
-        let length = u16::try_from(datagram.len()).ok().filter(|_| self.bytes < QUEUE_BYTES);
+        let length =
+            u16::try_from(datagram.len()).ok().filter(|_| self.memory_usage < QUEUE_BYTES_MAX);
         let Some(length) = length else { return losses.add(DropReason::Congestion, 1) };
-        let size = PREFIX_BYTES + datagram.len();
-        if self.batches.back().is_none_or(|it| it.arrived != now || it.bytes.len() >= BATCH_BYTES) {
-            self.bytes += BATCH_OVERHEAD;
+        let size = LENGTH_PREFIX_BYTES + datagram.len();
+        if self
+            .batches
+            .back()
+            .is_none_or(|it| it.arrived != now || it.bytes.len() >= BATCH_BYTES_MAX)
+        {
+            self.memory_usage += BATCH_OVERHEAD;
             self.batches.reserve_exact(usize::from(self.batches.capacity() == 0));
             let bytes = BytesMut::with_capacity(size);
             self.batches.push_back(Batch { arrived: now, count: 0, bytes });
@@ -36,7 +41,7 @@ impl Queue {
             batch.bytes.extend_from_slice(&length.to_be_bytes());
             batch.bytes.extend_from_slice(datagram);
             batch.count += 1;
-            self.bytes += size;
+            self.memory_usage += size;
         }
     }
 
@@ -58,19 +63,19 @@ impl Queue {
     }
 
     /// Returns the approximate memory that the datagrams use.
-    pub const fn bytes(&self) -> usize {
-        self.bytes
+    pub const fn memory_usage(&self) -> usize {
+        self.memory_usage
     }
 
     /// Drops the datagrams that have waited too long.
     pub(super) fn expire(&mut self, now: Instant, losses: &mut DropCounts) {
-        while self.batches.front().is_some_and(|it| now.since(it.arrived) > WAIT_MAX) {
+        while self.batches.front().is_some_and(|it| now.since(it.arrived) > QUEUE_DELAY_MAX) {
             losses.add(DropReason::Congestion, self.pop_batch().map_or(0, |it| it.count));
         }
     }
 
     fn pop_batch(&mut self) -> Option<Batch> {
-        self.batches.pop_front().inspect(|it| self.bytes -= BATCH_OVERHEAD + it.bytes.len())
+        self.batches.pop_front().inspect(|it| self.memory_usage -= BATCH_OVERHEAD + it.bytes.len())
     }
 }
 
@@ -82,17 +87,19 @@ impl Decoder {
     /// Passes each datagram that `bytes` completes to `deliver`.
     pub fn push(&mut self, mut bytes: &[u8], mut deliver: impl FnMut(&[u8])) {
         while !bytes.is_empty() {
-            if let Some((datagram, rest)) = split(bytes).filter(|_| self.0.is_empty()) {
+            if let Some((datagram, rest)) =
+                split_first_datagram(bytes).filter(|_| self.0.is_empty())
+            {
                 deliver(datagram);
                 bytes = rest;
                 continue;
             }
             let length = self.0.first_chunk().map_or(0, |it| u16::from_be_bytes(*it).into());
-            let missing = PREFIX_BYTES + length - self.0.len();
+            let missing = LENGTH_PREFIX_BYTES + length - self.0.len();
             let (part, rest) = bytes.split_at(missing.min(bytes.len()));
             self.0.extend_from_slice(part);
             bytes = rest;
-            if let Some((datagram, _)) = split(&self.0) {
+            if let Some((datagram, _)) = split_first_datagram(&self.0) {
                 deliver(datagram);
                 self.0 = Vec::new();
             }
@@ -101,17 +108,17 @@ impl Decoder {
 }
 
 /// Returns the first datagram and the bytes after it, if the datagram is complete.
-fn split(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+fn split_first_datagram(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let (length, rest) = bytes.split_first_chunk()?;
     rest.split_at_checked(u16::from_be_bytes(*length).into())
 }
 
-const PREFIX_BYTES: usize = 2;
+const LENGTH_PREFIX_BYTES: usize = 2;
 /// How long a datagram may wait. A later one is more useful, and the loss slows its sender down.
-pub(super) const WAIT_MAX: Duration = Duration::from_millis(100);
+pub(super) const QUEUE_DELAY_MAX: Duration = Duration::from_millis(100);
 /// The size from which a queue accepts no more. It holds a burst of the largest datagrams.
-const QUEUE_BYTES: usize = 1 << 20;
+const QUEUE_BYTES_MAX: usize = 1 << 20;
 /// The size from which a batch grows no more. A batch cannot be dropped once it has been read.
-const BATCH_BYTES: usize = 16 * 1024;
+const BATCH_BYTES_MAX: usize = 16 * 1024;
 /// The memory of a batch besides its datagrams.
 const BATCH_OVERHEAD: usize = 80;

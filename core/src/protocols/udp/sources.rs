@@ -15,9 +15,9 @@ pub(super) struct SourceLimits {
 
 #[derive(Default, Debug)]
 struct Source {
-    flows: usize,
-    new_flows: TokenBucket,
-    replies: TokenBucket,
+    flow_count: usize,
+    new_flow_budget: TokenBucket,
+    reply_budget: TokenBucket,
 }
 
 /// A token bucket that holds one second, stored as the time at which it is full again (GCRA).
@@ -30,27 +30,27 @@ impl SourceLimits {
     }
 
     /// Adds a flow, unless its address starts too many.
-    pub(super) fn acquire(&mut self, now: Instant, address: IpAddr) -> bool {
-        let source = self.all.entry(network(address)).or_default();
-        let is_allowed = source.new_flows.take(now, NEW_FLOW_INTERVAL);
-        source.flows += usize::from(is_allowed);
+    pub(super) fn try_add_flow(&mut self, now: Instant, address: IpAddr) -> bool {
+        let source = self.all.entry(rate_limit_key(address)).or_default();
+        let is_allowed = source.new_flow_budget.take(now, NEW_FLOW_INTERVAL);
+        source.flow_count += usize::from(is_allowed);
         is_allowed
     }
 
-    pub(super) fn release(&mut self, address: IpAddr) {
-        let address = network(address);
+    pub(super) fn remove_flow(&mut self, address: IpAddr) {
+        let address = rate_limit_key(address);
         if let Some(source) = self.all.get_mut(&address) {
-            source.flows -= 1;
-            if source.flows == 0 {
+            source.flow_count -= 1;
+            if source.flow_count == 0 {
                 self.all.remove(&address);
             }
         }
     }
 
     /// Returns whether an address may receive `bytes` more now, and counts them if so.
-    pub(super) fn allows_reply(&mut self, now: Instant, address: IpAddr, bytes: usize) -> bool {
+    pub(super) fn try_charge_reply(&mut self, now: Instant, address: IpAddr, bytes: usize) -> bool {
         let cost = Duration::from_nanos(to_u64(bytes) * 1_000_000_000 / self.reply_rate);
-        self.all.get_mut(&network(address)).is_some_and(|it| it.replies.take(now, cost))
+        self.all.get_mut(&rate_limit_key(address)).is_some_and(|it| it.reply_budget.take(now, cost))
     }
 }
 
@@ -66,7 +66,7 @@ impl TokenBucket {
 }
 
 /// Returns the address, or its /64 for IPv6, in which a host can choose any address.
-fn network(address: IpAddr) -> IpAddr {
+fn rate_limit_key(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
         address @ IpAddr::V4(_) => address,

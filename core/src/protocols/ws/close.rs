@@ -15,15 +15,15 @@ pub(super) struct Close {
 
 /// Builds the Close frame payload for `reason`: the status code, followed by the stable error code
 /// as the reason text, which is more specific and human-readable.
-pub(super) fn body(reason: Reason) -> BytesMut {
+pub(super) fn encode_reason(reason: Reason) -> BytesMut {
     let codes = reason.codes();
-    let mut body = code_body(Some(codes.close));
+    let mut body = encode_code(Some(codes.close));
     body.put_slice(codes.code.as_bytes());
     body
 }
 
 /// Builds a Close frame payload with an optional status code and no reason text.
-pub(super) fn code_body(code: Option<u16>) -> BytesMut {
+pub(super) fn encode_code(code: Option<u16>) -> BytesMut {
     let mut body = BytesMut::new();
     if let Some(code) = code {
         body.put_u16(code);
@@ -32,7 +32,7 @@ pub(super) fn code_body(code: Option<u16>) -> BytesMut {
 }
 
 /// Parses and validates the payload of a Close frame.
-pub(super) fn read(body: &[u8]) -> Result<Close, Reason> {
+pub(super) fn parse(body: &[u8]) -> Result<Close, Reason> {
     if body.is_empty() {
         return Ok(Close { code: None, reason: Reason::Closed });
     }
@@ -44,11 +44,11 @@ pub(super) fn read(body: &[u8]) -> Result<Close, Reason> {
     if core::str::from_utf8(text).is_err() {
         return Err(Reason::BadText);
     }
-    Ok(Close { code: Some(code), reason: reason(code, text) })
+    Ok(Close { code: Some(code), reason: decode_reason(code, text) })
 }
 
 /// Returns the reason that a Pico peer named in `text`, or else the closest match for `code`.
-fn reason(code: u16, text: &[u8]) -> Reason {
+fn decode_reason(code: u16, text: &[u8]) -> Reason {
     if code == 1000 {
         return Reason::Closed;
     }

@@ -17,10 +17,10 @@ use tungstenite::protocol::frame::coding::{self, CloseCode, Data, OpCode};
 pub(super) const HEADER_MAX: usize = 14;
 
 /// The maximum payload length of a control frame, in bytes (section 5.5).
-pub(super) const CONTROL_MAX: usize = 125;
+pub(super) const CONTROL_PAYLOAD_MAX: usize = 125;
 
 /// A masking key, which a client applies to each frame's payload (section 5.3).
-pub(super) type Key = [u8; 4];
+pub(super) type MaskingKey = [u8; 4];
 
 /// The opcode of a frame.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -47,10 +47,11 @@ pub(super) struct Header {
     pub(super) opcode: Opcode,
     /// The FIN bit, which marks the final fragment of a message.
     pub(super) fin: bool,
-    /// The payload length in bytes: below 2^63, and at most [`CONTROL_MAX`] for a control frame.
+    /// The payload length in bytes: below 2^63, and at most [`CONTROL_PAYLOAD_MAX`] for a control
+    /// frame.
     pub(super) len: u64,
     /// The masking key, or `None` if the payload is not masked.
-    pub(super) key: Option<Key>,
+    pub(super) masking_key: Option<MaskingKey>,
 }
 
 /// Parses the frame header at the start of `bytes`. Returns its size and either the header or the
@@ -66,8 +67,12 @@ pub(super) fn parse(bytes: &[u8]) -> Option<(usize, Result<Header, Reason>)> {
     let header = parsed.and_then(|(header, len)| {
         let minimal = header.len(len) == used;
         let plain = !header.rsv1 && !header.rsv2 && !header.rsv3;
-        let header =
-            Header { opcode: opcode(header.opcode)?, fin: header.is_final, len, key: header.mask };
+        let header = Header {
+            opcode: parse_opcode(header.opcode)?,
+            fin: header.is_final,
+            len,
+            masking_key: header.mask,
+        };
         (minimal && plain && header.is_valid()).then_some(header)
     });
     Some((used, header.ok_or(Reason::ProtocolError)))
@@ -79,7 +84,7 @@ impl Header {
         match self.opcode {
             Opcode::Continue | Opcode::Data(_) => i64::try_from(self.len).is_ok(),
             Opcode::Control(_) => {
-                self.fin && usize::try_from(self.len).is_ok_and(|len| len <= CONTROL_MAX)
+                self.fin && usize::try_from(self.len).is_ok_and(|len| len <= CONTROL_PAYLOAD_MAX)
             }
         }
     }
@@ -96,7 +101,7 @@ impl Header {
                 Opcode::Control(Control::Ping) => OpCode::Control(coding::Control::Ping),
                 Opcode::Control(Control::Pong) => OpCode::Control(coding::Control::Pong),
             },
-            mask: self.key,
+            mask: self.masking_key,
             ..FrameHeader::default()
         };
         let mut bytes = [0; HEADER_MAX];
@@ -109,7 +114,7 @@ impl Header {
 
 /// Masks or unmasks `bytes` in place, starting with the first byte of `key` (section 5.3). Returns
 /// the key rotated to continue with the next chunk of the same payload.
-pub(super) fn mask(bytes: &mut [u8], key: Key) -> Key {
+pub(super) fn mask(bytes: &mut [u8], key: MaskingKey) -> MaskingKey {
     // Align large buffers to 32 bytes, because SIMD accesses that straddle cache lines are slower.
     let odd = if bytes.len() > COPY_MAX { bytes.as_ptr().addr().wrapping_neg() % 32 } else { 0 };
     let (front, aligned) = bytes.split_at_mut(odd);
@@ -142,7 +147,7 @@ pub(super) fn accept_key(key: &[u8]) -> String {
     tungstenite::handshake::derive_accept_key(key)
 }
 
-fn opcode(opcode: OpCode) -> Option<Opcode> {
+fn parse_opcode(opcode: OpCode) -> Option<Opcode> {
     match opcode {
         OpCode::Data(Data::Continue) => Some(Opcode::Continue),
         OpCode::Data(Data::Text) => Some(Opcode::Data(Kind::Text)),

@@ -18,22 +18,22 @@ pub const SUBPROTOCOL: &str = "pico.rpc.v1";
 const VERSION: &[u8] = b"13";
 
 /// The length in bytes of the nonce in `Sec-WebSocket-Key`.
-const NONCE: usize = 16;
+const NONCE_BYTES: usize = 16;
 
 /// Builds the client's handshake request for `target` on `host`. The HTTP/1 client adds the
 /// `Connection` header. Returns the head and the key, which [`check`] needs to verify the response.
 pub fn request(rng: &mut Rng, host: &str, target: &str) -> (RequestHead, String) {
-    request_with(rng, host, target, SUBPROTOCOL)
+    request_with_subprotocol(rng, host, target, SUBPROTOCOL)
 }
 
 /// Like [`request`], for any subprotocol.
-pub(crate) fn request_with(
+pub(crate) fn request_with_subprotocol(
     rng: &mut Rng,
     host: &str,
     target: &str,
     subprotocol: &str,
 ) -> (RequestHead, String) {
-    let key = key(rng);
+    let key = generate_key(rng);
     let mut fields = Fields::with_capacity(5, 256);
     fields.push(b"Host", host.as_bytes());
     fields.push(b"Upgrade", b"websocket");
@@ -44,7 +44,7 @@ pub(crate) fn request_with(
 }
 
 /// Generates a random `Sec-WebSocket-Key` value.
-pub(crate) fn key(rng: &mut Rng) -> String {
+pub(crate) fn generate_key(rng: &mut Rng) -> String {
     let nonce = (u128::from(rng.next_u64()) << 64) | u128::from(rng.next_u64());
     BASE64.encode(&nonce.to_le_bytes())
 }
@@ -55,13 +55,17 @@ pub(crate) fn key(rng: &mut Rng) -> String {
 /// yields [`Reason::BadResponse`], and a 101 without the subprotocol yields
 /// [`Reason::VersionMismatch`].
 pub fn check(key: &str, head: &ResponseHead) -> Result<(), Reason> {
-    check_with(key, head, SUBPROTOCOL)
+    check_with_subprotocol(key, head, SUBPROTOCOL)
 }
 
 /// Like [`check`], for any subprotocol.
-pub(crate) fn check_with(key: &str, head: &ResponseHead, subprotocol: &str) -> Result<(), Reason> {
+pub(crate) fn check_with_subprotocol(
+    key: &str,
+    head: &ResponseHead,
+    subprotocol: &str,
+) -> Result<(), Reason> {
     if head.status != StatusCode::SWITCHING_PROTOCOLS {
-        return Err(refusal(head.status));
+        return Err(refusal_reason(head.status));
     }
     let fields = &head.fields;
     let upgraded =
@@ -83,11 +87,14 @@ pub(crate) fn check_with(key: &str, head: &ResponseHead, subprotocol: &str) -> R
 /// Validates a client's handshake request and builds the 101 response. Does not check the request
 /// target.
 pub fn respond(head: &RequestHead) -> Result<ResponseHead, Reason> {
-    respond_with(head, SUBPROTOCOL)
+    respond_with_subprotocol(head, SUBPROTOCOL)
 }
 
 /// Like [`respond`], for any subprotocol.
-pub(crate) fn respond_with(head: &RequestHead, subprotocol: &str) -> Result<ResponseHead, Reason> {
+pub(crate) fn respond_with_subprotocol(
+    head: &RequestHead,
+    subprotocol: &str,
+) -> Result<ResponseHead, Reason> {
     if head.method != Method::GET {
         return Err(Reason::MethodNotAllowed);
     }
@@ -99,7 +106,7 @@ pub(crate) fn respond_with(head: &RequestHead, subprotocol: &str) -> Result<Resp
     let asked = fields.has_token("upgrade", "websocket")
         && fields.single_value("sec-websocket-version") == Some(VERSION)
         && offered;
-    let key = fields.single_value("sec-websocket-key").filter(|key| is_key(key));
+    let key = fields.single_value("sec-websocket-key").filter(|key| is_valid_key(key));
     let key = key.filter(|_| asked).ok_or(Reason::UpgradeRequired)?;
     let mut answer = Fields::with_capacity(3, 128);
     answer.push(b"Upgrade", b"websocket");
@@ -109,12 +116,12 @@ pub(crate) fn respond_with(head: &RequestHead, subprotocol: &str) -> Result<Resp
 }
 
 /// Returns `true` if `key` is the base64 encoding of a 16-byte nonce (section 4.2.1).
-fn is_key(key: &[u8]) -> bool {
-    BASE64.decode(key).is_ok_and(|nonce| nonce.len() == NONCE)
+fn is_valid_key(key: &[u8]) -> bool {
+    BASE64.decode(key).is_ok_and(|nonce| nonce.len() == NONCE_BYTES)
 }
 
 /// Maps the status of a rejected handshake to a [`Reason`].
-fn refusal(status: StatusCode) -> Reason {
+fn refusal_reason(status: StatusCode) -> Reason {
     match status.as_u16() {
         400 => Reason::BadRequest,
         401 => Reason::Unauthenticated,

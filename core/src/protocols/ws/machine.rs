@@ -27,10 +27,10 @@ pub struct Machine {
     /// Whether the reader may produce another event, which is possible even if `input` is empty.
     may_have_event: bool,
     /// The source of masking keys for a client, or `None` for a server.
-    masks: Option<Box<MaskingKeys>>,
+    masking_keys: Option<Box<MaskingKeys>>,
     stage: Stage,
     /// The payload of the latest Ping whose Pong is deferred because the outbox is full.
-    pending_ping: Option<Box<BytesMut>>,
+    pending_pong_payload: Option<Box<BytesMut>>,
     clock: Monotonic,
     limits: Arc<Limits>,
 }
@@ -66,9 +66,9 @@ impl Machine {
             reader: Reader::new(!client),
             input: BytesMut::new(),
             may_have_event: false,
-            masks: client.then(|| Box::new(MaskingKeys::new(seed.fork("ws masks")))),
+            masking_keys: client.then(|| Box::new(MaskingKeys::new(seed.fork("ws masks")))),
             stage: Stage::Open { write_deadline: None },
-            pending_ping: None,
+            pending_pong_payload: None,
             clock: Monotonic::default(),
             limits,
         }
@@ -123,7 +123,7 @@ impl Machine {
         match event {
             Event::Action(action) => self.actions.push_back(action),
             Event::Ping(payload) => {
-                self.pending_ping = Some(Box::new(payload));
+                self.pending_pong_payload = Some(Box::new(payload));
                 self.send_pong();
             }
             Event::Close(body) => self.on_peer_close(&body),
@@ -135,21 +135,21 @@ impl Machine {
     fn send_pong(&mut self) {
         if self.stage.is_open()
             && self.outbox.len() <= self.limits.outbox_bytes
-            && let Some(payload) = self.pending_ping.take()
+            && let Some(payload) = self.pending_pong_payload.take()
         {
             self.send_control(Control::Pong, *payload);
         }
     }
 
     fn on_peer_close(&mut self, body: &[u8]) {
-        let close = match close::read(body) {
+        let close = match close::parse(body) {
             Ok(close) => close,
             Err(reason) => return self.fail(reason),
         };
         let reason = if self.stage.is_open() { close.reason } else { Reason::Closed };
-        self.linger(close::code_body(close.code), reason);
+        self.linger(close::encode_code(close.code), reason);
         // The server closes the TCP connection first (section 7.1.1).
-        if self.masks.is_none() {
+        if self.masking_keys.is_none() {
             self.actions.push_back(Action::Finish);
         }
     }
@@ -157,7 +157,7 @@ impl Machine {
     /// Fails the connection after a protocol violation: sends a Close frame and ignores all further
     /// input (section 7.1.7).
     fn fail(&mut self, reason: Reason) {
-        self.linger(close::body(reason), reason);
+        self.linger(close::encode_reason(reason), reason);
         self.actions.push_back(Action::Finish);
     }
 
@@ -170,7 +170,7 @@ impl Machine {
             self.send_control(Control::Close, body);
         }
         self.stage = Stage::Lingering { deadline, reason, remaining: self.limits.linger_bytes };
-        self.pending_ping = None;
+        self.pending_pong_payload = None;
     }
 
     fn discard(&mut self, count: usize) {
@@ -225,9 +225,9 @@ impl Machine {
         payload: impl IntoIterator<Item = BytesMut>,
     ) {
         // Use a new masking key per frame, which the payload's author cannot predict (section 5.3).
-        let mut key = self.masks.as_mut().map(|masks| masks.next());
+        let mut key = self.masking_keys.as_mut().map(|masks| masks.next());
         let len = u64::try_from(len).expect("a message is shorter than 2^63 bytes");
-        Header { opcode, fin: true, len, key }.put(&mut self.outbox);
+        Header { opcode, fin: true, len, masking_key: key }.put(&mut self.outbox);
         for mut segment in payload {
             key = key.map(|key| codec::mask(&mut segment, key));
             self.outbox.push(segment);
@@ -244,7 +244,7 @@ impl Machine {
 
     fn end(&mut self, reason: Reason) {
         self.stage = Stage::Closed;
-        self.pending_ping = None;
+        self.pending_pong_payload = None;
         self.outbox.clear();
         self.actions.push_back(Action::Closed(reason));
     }
@@ -261,7 +261,7 @@ impl Machine {
     }
 
     /// Returns `true` if a tick at `now` would close the connection because writes have stalled.
-    pub(crate) fn write_times_out(&self, now: Instant) -> bool {
+    pub(crate) fn has_write_timed_out(&self, now: Instant) -> bool {
         matches!(self.stage, Stage::Open { write_deadline: Some(due) } if due <= now)
     }
 
@@ -276,8 +276,8 @@ impl Machine {
     /// duration `more`.
     pub(crate) fn close(&mut self, now: Instant, reason: Reason, more: Duration) {
         if self.stage.is_open() {
-            self.send_control(Control::Close, close::body(reason));
-            self.pending_ping = None;
+            self.send_control(Control::Close, close::encode_reason(reason));
+            self.pending_pong_payload = None;
             let timeout = self.limits.linger_timeout.saturating_add(more);
             self.stage = Stage::Closing { deadline: self.clock.advance(now) + timeout, timeout };
         }
@@ -292,13 +292,13 @@ impl Machine {
 
     /// Returns `true` if a Pong is deferred because the outbox is full.
     pub(crate) const fn has_pending_pong(&self) -> bool {
-        self.pending_ping.is_some()
+        self.pending_pong_payload.is_some()
     }
 
     /// Frees memory that an idle connection does not need.
     pub(crate) fn shrink(&mut self) {
         self.actions.shrink_to_fit();
-        self.masks.iter_mut().for_each(|masks| masks.shrink());
+        self.masking_keys.iter_mut().for_each(|masks| masks.shrink());
     }
 
     /// Returns the bytes waiting to be written to the socket.
@@ -361,7 +361,7 @@ impl crate::Machine for Machine {
             Input::Sent(count) => self.on_sent(count),
             Input::Ping(payload) => {
                 assert!(
-                    payload.len() <= codec::CONTROL_MAX,
+                    payload.len() <= codec::CONTROL_PAYLOAD_MAX,
                     "a Ping payload must not exceed 125 bytes"
                 );
                 if self.stage.is_open() {
@@ -393,7 +393,7 @@ impl crate::Machine for Machine {
             self.read();
             self.update_write_timeout();
         }
-        let grown = self.actions.capacity() > ACTIONS_KEPT;
+        let grown = self.actions.capacity() > ACTIONS_CAPACITY_MAX;
         next_action(&mut self.actions, grown)
     }
 
@@ -403,7 +403,7 @@ impl crate::Machine for Machine {
 }
 
 /// The largest capacity that the action queue keeps while it is empty.
-const ACTIONS_KEPT: usize = 8;
+const ACTIONS_CAPACITY_MAX: usize = 8;
 
 #[cfg(test)]
 mod tests {

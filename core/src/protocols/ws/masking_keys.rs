@@ -1,6 +1,6 @@
 //! Generation of a client's masking keys (RFC 6455, section 5.3).
 
-use super::codec::Key;
+use super::codec::MaskingKey;
 use crate::basics::prelude::*;
 use crate::basics::seed::{Rng, Seed};
 
@@ -19,8 +19,8 @@ impl MaskingKeys {
         Self { seed, generated: 0, rng: None }
     }
 
-    pub(super) fn next(&mut self) -> Key {
-        let rng = self.rng.get_or_insert_with(|| Box::new(self.seed.rng_after(self.generated)));
+    pub(super) fn next(&mut self) -> MaskingKey {
+        let rng = self.rng.get_or_insert_with(|| Box::new(self.seed.rng_at_word(self.generated)));
         self.generated += 1;
         rng.next_u32().to_le_bytes()
     }

@@ -1,6 +1,6 @@
 //! The WebSocket frame parser, which unmasks payloads and tracks fragmented messages.
 
-use super::codec::{self, Control, HEADER_MAX, Header, Key, Opcode};
+use super::codec::{self, Control, HEADER_MAX, Header, MaskingKey, Opcode};
 use super::utf8::Utf8Validator;
 use super::{Action, Kind};
 use crate::basics::outbox::split_front;
@@ -23,14 +23,14 @@ pub(super) enum Event {
 #[derive(Default, Debug)]
 pub(super) struct Reader {
     /// Whether incoming frames must be masked. If `false`, they must be unmasked.
-    masked: bool,
+    requires_masking: bool,
     /// Whether text messages are accepted. If not, a text frame's header is an error.
     pub(super) accepts_text: bool,
     state: ReadState,
     /// The type of the data message in progress, from its first frame to its last.
-    message: Option<Kind>,
+    message_kind: Option<Kind>,
     /// The UTF-8 validator for the text message in progress.
-    text: Utf8Validator,
+    utf8_validator: Utf8Validator,
     /// A partially received frame header or control payload.
     partial: BytesMut,
 }
@@ -44,14 +44,14 @@ enum ReadState {
         kind: Kind,
         remaining: u64,
         /// The masking key, rotated to line up with the next payload byte.
-        key: Option<Key>,
+        key: Option<MaskingKey>,
         fin: bool,
     },
     Control {
         frame: Control,
         /// The payload length, at most 125 bytes.
         len: usize,
-        key: Option<Key>,
+        key: Option<MaskingKey>,
     },
     Refused(Reason),
 }
@@ -59,7 +59,7 @@ enum ReadState {
 impl Reader {
     /// Creates a parser for a new connection. `masked` is `true` on the server side.
     pub(super) fn new(masked: bool) -> Self {
-        Self { masked, accepts_text: true, ..Self::default() }
+        Self { requires_masking: masked, accepts_text: true, ..Self::default() }
     }
 
     /// Consumes the next event from the front of `bytes`, or returns `None` if more bytes are
@@ -134,11 +134,11 @@ impl Reader {
     /// Validates a frame header against the masking and fragmentation rules, and returns the parser
     /// state for its payload.
     fn begin_frame(&mut self, header: Header) -> Result<ReadState, Reason> {
-        let Header { opcode, fin, len, key } = header;
-        if key.is_some() != self.masked {
+        let Header { opcode, fin, len, masking_key: key } = header;
+        if key.is_some() != self.requires_masking {
             return Err(Reason::ProtocolError);
         }
-        let kind = match (opcode, self.message) {
+        let kind = match (opcode, self.message_kind) {
             (Opcode::Data(Kind::Text), None) if !self.accepts_text => {
                 return Err(Reason::UnsupportedData);
             }
@@ -151,7 +151,7 @@ impl Reader {
                 return Ok(ReadState::Control { frame, len, key });
             }
         };
-        self.message = Some(kind);
+        self.message_kind = Some(kind);
         Ok(ReadState::Data { kind, remaining: len, key, fin })
     }
 
@@ -162,14 +162,14 @@ impl Reader {
         bytes: &mut BytesMut,
         kind: Kind,
         left: u64,
-        key: Option<Key>,
+        key: Option<MaskingKey>,
         fin: bool,
     ) -> BytesMut {
         let most = usize::try_from(left).unwrap_or(usize::MAX).min(bytes.len());
         let clear = bytes.get_mut(..most).unwrap_or_default();
         let key = key.map(|key| codec::mask(clear, key));
         let good = match kind {
-            Kind::Text => self.text.validate(clear),
+            Kind::Text => self.utf8_validator.validate(clear),
             Kind::Binary => most,
         };
         self.state = if good < most {
@@ -183,15 +183,15 @@ impl Reader {
 
     /// Ends the current message. Fails if a text message ends inside a UTF-8 sequence.
     fn end_message(&mut self, kind: Kind) -> Result<Event, Reason> {
-        self.message = None;
-        if !self.text.is_complete() {
+        self.message_kind = None;
+        if !self.utf8_validator.is_complete() {
             return Err(Reason::BadText);
         }
         Ok(Event::Action(Action::MessageEnd { kind }))
     }
 
     /// Unmasks the buffered payload of a complete control frame and returns its event.
-    fn finish_control_frame(&mut self, frame: Control, key: Option<Key>) -> Event {
+    fn finish_control_frame(&mut self, frame: Control, key: Option<MaskingKey>) -> Event {
         let mut payload = core::mem::take(&mut self.partial);
         if let Some(key) = key {
             codec::mask(&mut payload, key);

@@ -1,6 +1,6 @@
 //! Buffers a body between two connections, enforcing flow control and keeping a copy for retries.
 
-use crate::basics::outbox::{COPY_MAX, enqueue, split_front};
+use crate::basics::outbox::{COPY_MAX, enqueue_body_chunk, split_front};
 use crate::basics::prelude::*;
 use crate::protocols::head::Fields;
 use crate::protocols::rpc::StreamEvent;
@@ -78,7 +78,7 @@ impl Body {
             Some(last) if last.len() + bytes.len() <= COALESCED_MAX => {
                 last.extend_from_slice(&bytes);
             }
-            Some(_) | None => enqueue(&mut self.queue, bytes),
+            Some(_) | None => enqueue_body_chunk(&mut self.queue, bytes),
         }
     }
 

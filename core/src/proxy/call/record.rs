@@ -5,7 +5,7 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::interface::log_event;
-use crate::protocols::head::{RequestHead, ResponseHead, text, unchecked_path};
+use crate::protocols::head::{RequestHead, ResponseHead, loggable_path, to_string_lossy};
 use crate::protocols::resume::ResumeReason;
 use crate::routing::Target;
 use http::{Method, StatusCode};
@@ -94,7 +94,9 @@ impl Record {
     #[inline]
     pub(super) fn failure(&self) -> Option<Reason> {
         let reason = self.reason?;
-        if self.is_resumable && ResumeReason::Moved.matches(reason) || self.is_closed_by(reason) {
+        if self.is_resumable && ResumeReason::MovedToNewCall.matches(reason)
+            || self.is_closed_by(reason)
+        {
             return None;
         }
         let was_served =
@@ -173,7 +175,7 @@ pub(crate) fn is_open_ended(head: &ResponseHead) -> bool {
 pub(crate) fn path(head: &RequestHead) -> String {
     let target = head.target();
     if !target.starts_with(b"/") {
-        return text(unchecked_path(target));
+        return to_string_lossy(loggable_path(target));
     }
-    text(target.split(|byte| *byte == b'?').next().unwrap_or_default())
+    to_string_lossy(target.split(|byte| *byte == b'?').next().unwrap_or_default())
 }

@@ -124,7 +124,7 @@ impl Call {
         }
         self.response = ResponseProgress::HeadersSent;
         if switching && self.record.is_tcp() && !self.record.is_udp {
-            self.record.is_resumable = Grant::read(&head.fields).is_some();
+            self.record.is_resumable = Grant::from_headers(&head.fields).is_some();
         }
         self.return_credit(out);
         self.duplex =

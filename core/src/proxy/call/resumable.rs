@@ -7,21 +7,26 @@ use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::basics::varint::to_u64;
 use crate::protocols::resume::ResumeReason;
-use crate::protocols::resume::record::Summary;
+use crate::protocols::resume::record::ScanSummary;
 use crate::protocols::rpc::{Reset, StreamEvent};
 use crate::routing::{FailedAttempt, Failure};
 
 impl Call {
     /// Corrects the statistics for `length` bytes of records from the caller.
-    pub(crate) fn count_caller_records(&mut self, length: usize, summary: Summary) {
+    pub(crate) fn count_caller_records(&mut self, length: usize, summary: ScanSummary) {
         self.record.bytes_in =
-            self.record.bytes_in.saturating_sub(to_u64(length - summary.payload));
+            self.record.bytes_in.saturating_sub(to_u64(length - summary.payload_bytes));
     }
 
     /// Corrects the statistics for `length` bytes of records from the callee.
-    pub(crate) fn count_callee_records(&mut self, now: Instant, length: usize, summary: Summary) {
+    pub(crate) fn count_callee_records(
+        &mut self,
+        now: Instant,
+        length: usize,
+        summary: ScanSummary,
+    ) {
         self.record.bytes_out =
-            self.record.bytes_out.saturating_sub(to_u64(length - summary.payload));
+            self.record.bytes_out.saturating_sub(to_u64(length - summary.payload_bytes));
         self.stats.has_fin |= summary.fin;
         if summary.reset {
             self.stats.reset_attempt(now, Reason::ServiceReset);
@@ -42,7 +47,7 @@ impl Call {
             return reason;
         }
         let has_successor = self.refused_at.iter().any(|it| it.failure == Failure::Stale);
-        if has_successor { ResumeReason::Replaced.to_wire() } else { Reason::NoUpstream }
+        if has_successor { ResumeReason::AgentReplaced.to_wire() } else { Reason::NoUpstream }
     }
 
     /// Handles a target that has not resumed the connection. Each target is tried once, until the
@@ -55,10 +60,10 @@ impl Call {
     ) {
         let AttemptFailure { target, reset } = failed;
         let is_decided =
-            ResumeReason::Gone.matches(reset.reason) || reset.reason == Reason::Forbidden;
+            ResumeReason::ConnectionGone.matches(reset.reason) || reset.reason == Reason::Forbidden;
         self.release_target(out);
         if let Some((endpoint, head)) = self.retry_request.take().filter(|_| !is_decided) {
-            let failure = if ResumeReason::Replaced.matches(reset.reason) {
+            let failure = if ResumeReason::AgentReplaced.matches(reset.reason) {
                 Failure::Stale
             } else {
                 Failure::Lost
@@ -78,7 +83,7 @@ impl Call {
     /// Passes a reset to the forwarder unchanged, because its reason decides about resuming.
     #[cold]
     pub(super) fn forward_reset(&mut self, reset: Reset, out: &mut VecDeque<Action>) {
-        let is_ordinary = ResumeReason::Moved.matches(reset.reason)
+        let is_ordinary = ResumeReason::MovedToNewCall.matches(reset.reason)
             || matches!(reset.reason, Reason::Canceled | Reason::ServiceReset);
         self.record.reason =
             Some(if is_ordinary { reset.reason } else { reason_for_client(reset.reason, true) });

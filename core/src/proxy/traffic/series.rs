@@ -89,5 +89,5 @@ impl Series {
 }
 
 fn read<'a>(cursor: &mut Cursor<'a>) -> Option<(u64, &'a [u8])> {
-    Some((cursor.read_varint().ok()?, cursor.text().ok()?))
+    Some((cursor.read_varint().ok()?, cursor.read_length_prefixed().ok()?))
 }

@@ -8,8 +8,8 @@ use crate::interface::host::Port;
 use crate::protocols::head::{RequestHead, ResponseHead};
 use crate::protocols::http1::server::Request;
 use crate::protocols::protection::{self, Protection};
-use crate::protocols::resume::handshake::{Digest, DurationHeader, Secret};
-use crate::protocols::tcp::{PRIVATE_SUFFIX, REGISTRATION_SUFFIX};
+use crate::protocols::resume::handshake::{Digest, DurationHeaderName, Secret};
+use crate::protocols::tcp::{PRIVATE_REGISTRATION_SUFFIX, REGISTRATION_SUFFIX};
 use crate::protocols::tunnel::node;
 use crate::protocols::tunnel::shortcut::ShortcutHeader;
 use crate::protocols::udp;
@@ -82,7 +82,7 @@ impl Admission {
         let shortcut = shortcuts::granted_shortcut(&self.config, &request.head.fields);
         let shortcut = shortcut.filter(|_| key.protocol == Protocol::Http);
         if let Some(shortcut) = shortcut {
-            shortcut.push(&mut response.fields);
+            shortcut.write_header(&mut response.fields);
         }
         let wants_access_reports = shortcut.is_none()
             && request.head.fields.get(protection::ACCESS_REPORTS_HEADER).is_some();
@@ -97,12 +97,12 @@ impl Admission {
             on_proxy_port: port == Port::Proxy,
             agent_report: AgentReport::read(&request.head.fields),
             private: is_private,
-            listener_digest: Secret::read(&request.head.fields).map(Secret::digest),
-            uptime: DurationHeader::Uptime.read(&request.head.fields),
+            listener_digest: Secret::from_headers(&request.head.fields).map(Secret::digest),
+            uptime: DurationHeaderName::Uptime.read(&request.head.fields),
             protection: match (is_private, key.protocol) {
                 (true, _) => Protection::Exclusive,
                 (false, Protocol::Tcp | Protocol::Udp) => Protection::Unspecified,
-                (false, Protocol::Http) => Protection::read(&request.head.fields),
+                (false, Protocol::Http) => Protection::from_headers(&request.head.fields),
             },
             wants_access_reports,
         };
@@ -115,7 +115,7 @@ impl Admission {
 fn registered_endpoint(head: &RequestHead) -> Result<(RouteKey, bool), Reason> {
     let path = head.target().split(|byte| *byte == b'?').next().unwrap_or_default();
     let endpoint = path.strip_prefix(LISTENER_PATH).ok_or(Reason::NotFound)?;
-    let private = endpoint.strip_suffix(PRIVATE_SUFFIX.as_bytes());
+    let private = endpoint.strip_suffix(PRIVATE_REGISTRATION_SUFFIX.as_bytes());
     let tcp = private.or_else(|| endpoint.strip_suffix(REGISTRATION_SUFFIX.as_bytes()));
     let udp = endpoint.strip_suffix(udp::REGISTRATION_SUFFIX.as_bytes());
     let raw = tcp.map(|id| (Protocol::Tcp, id)).or(udp.map(|id| (Protocol::Udp, id)));

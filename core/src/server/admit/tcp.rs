@@ -66,9 +66,9 @@ impl Admission {
     /// Returns whether a request on the proxy port asks for a connection to a TCP endpoint.
     pub(in crate::server) fn is_tcp_request(&self, head: &RequestHead) -> bool {
         let offered = || head.fields.all("sec-websocket-protocol").flat_map(elements);
-        let is_marker = |value: &[u8]| value == tcp::NO_ENDPOINT.as_bytes();
+        let is_marker = |value: &[u8]| value == tcp::ENDPOINT_HEADER_PLACEHOLDER.as_bytes();
         head.method == Method::CONNECT
-            || head.target().starts_with(tcp::PATH.as_bytes())
+            || head.target().starts_with(tcp::PATH_PREFIX.as_bytes())
                 && head.method == Method::GET
                 && offered().any(|protocol| protocol == tcp::SUBPROTOCOL.as_bytes())
                 && (!self.config.selects_by_header(&head.fields)
@@ -91,14 +91,14 @@ impl Admission {
             };
         }
         let path = request.head.target().split(|byte| *byte == b'?').next().unwrap_or_default();
-        let resumption = handshake::Request::read(&request.head.fields);
+        let resumption = handshake::Request::from_headers(&request.head.fields);
         let suffix = if resumption.is_some_and(handshake::Request::is_resumption) {
             PATH_SUFFIX
         } else {
             ""
         };
         let path = path.strip_suffix(suffix.as_bytes()).unwrap_or_default();
-        let endpoint = EndpointId::parse(path.get(tcp::PATH.len()..).unwrap_or_default());
+        let endpoint = EndpointId::parse(path.get(tcp::PATH_PREFIX.len()..).unwrap_or_default());
         let (endpoint, accept_response) = match accept_websocket(&request) {
             Ok(accept_response) => {
                 (endpoint.and_then(validate_endpoint), Some(Box::new(accept_response)))
@@ -124,7 +124,7 @@ fn accept_websocket(request: &Request) -> Result<ResponseHead, Reason> {
     if framing::upgrade_body_length(&request.head.fields) > 0 || !request.upgrade && !request.end {
         return Err(Reason::BadRequest);
     }
-    let accept = ws::handshake::respond_with(&request.head, tcp::SUBPROTOCOL)?;
+    let accept = ws::handshake::respond_with_subprotocol(&request.head, tcp::SUBPROTOCOL)?;
     if request.upgrade { Ok(accept) } else { Err(Reason::UpgradeRequired) }
 }
 

@@ -6,7 +6,7 @@
 use crate::basics::limits::Limits;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
-use crate::protocols::http1::framing::{self, Body};
+use crate::protocols::http1::framing::{self, BodyFraming};
 use crate::protocols::http1::{rules, server::Request};
 
 /// An upgrade request with a chunked body, and the part of the body received so far.
@@ -27,8 +27,8 @@ impl ChunkedUpgrade {
         let Request { head, version, end, upgrade } = request;
         !(*end || *upgrade)
             && head.fields.get("transfer-encoding").is_some()
-            && framing::offers_upgrade(head, *version, Body::None, 0)
-            && !framing::expects_continue(head, *version, Body::Chunked)
+            && framing::offers_supported_upgrade(head, *version, BodyFraming::None, 0)
+            && !framing::expects_continue(head, *version, BodyFraming::Chunked)
     }
 
     pub(super) fn new(now: Instant, request: Request, limits: &Limits) -> Self {

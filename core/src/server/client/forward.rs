@@ -34,17 +34,17 @@ pub(super) fn request(head: &mut RequestHead, context: &RequestContext<'_>) {
         let scheme = fields.bytes_at(line.value).get(..6);
         scheme.is_some_and(|scheme| scheme.eq_ignore_ascii_case(b"basic "))
     };
-    let password = fields.line(rules::PICO_AUTHORIZATION_HEADER).filter(is_basic);
-    rules::strip_fields(fields, context.upgrade, |name| {
+    let password = fields.find_line(rules::PICO_AUTHORIZATION_HEADER).filter(is_basic);
+    rules::strip_hop_by_hop_with(fields, context.upgrade, |name| {
         rules::is_pico_header(name) || rules::is_forwarding_header(name)
     });
     if let Some(password) = password {
-        fields.add(password);
+        fields.push_line(password);
     }
     if trailers {
         rules::accept_trailers(fields);
     }
-    let host = fields.line("host").map(|line| line.value);
+    let host = fields.find_line("host").map(|line| line.value);
     let client = client.map(|it| it.map_or_else(|| "unknown".into(), |ip| format!("{ip}")));
     if let Some(client) = &client {
         fields.push(rules::CLIENT_IP_HEADER.as_bytes(), client.as_bytes());
@@ -66,7 +66,7 @@ pub(super) fn request(head: &mut RequestHead, context: &RequestContext<'_>) {
         // Some services send less content or disable compression when a request has a `Via` header.
         fields.push(b"CDN-Loop", CDN_LOOP_ID);
     }
-    proxied.other_headers.iter().for_each(|line| fields.add(*line));
+    proxied.other_headers.iter().for_each(|line| fields.push_line(*line));
     match client.filter(|_| context.only_client) {
         Some(client) => fields.push(b"X-Forwarded-For", client.as_bytes()),
         None => {
@@ -78,8 +78,8 @@ pub(super) fn request(head: &mut RequestHead, context: &RequestContext<'_>) {
     }
     fields
         .push(b"X-Forwarded-Proto", proxied.scheme.as_deref().unwrap_or(context.scheme.as_bytes()));
-    if let Some(value) = proxied.host.map(|host| fields.append(&host)).or(host) {
-        fields.push_at(b"X-Forwarded-Host", value);
+    if let Some(value) = proxied.host.map(|host| fields.append_to_buffer(&host)).or(host) {
+        fields.push_with_value_span(b"X-Forwarded-Host", value);
     }
     fields.push(b"X-Request-Id", context.request_id.as_bytes());
 }
@@ -181,7 +181,11 @@ fn to_origin_form(head: &mut RequestHead) {
 
 /// Prepares an upstream's response for the client.
 pub(super) fn response(head: &mut ResponseHead, config: &NodeConfig) {
-    rules::strip_fields(&mut head.fields, rules::upgrades(head.status), rules::is_pico_header);
+    rules::strip_hop_by_hop_with(
+        &mut head.fields,
+        rules::upgrades(head.status),
+        rules::is_pico_header,
+    );
     if config.via && !head.status.is_informational() {
         push_via(&mut head.fields, "1.1", &config.node_id);
     }

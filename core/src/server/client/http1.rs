@@ -47,7 +47,7 @@ impl Http1Connection {
         let limits = Arc::clone(&client.config.limits);
         let mut http = http1::Machine::new(client.clock.now(), limits);
         if client.redirect_port.is_none() {
-            http.accept_connect();
+            http.enable_connect_method();
         }
         let preface_bytes = client.config.http2.then_some(0);
         let (exchange, chunked_upgrade, tcp_request) = (Exchange::default(), None, None);
@@ -159,7 +159,7 @@ impl Http1Connection {
             self.begin_chunked_upgrade(end);
         } else if end {
             offer.complete();
-            self.http.offer_upgrade();
+            self.http.treat_as_upgrade();
             self.begin_chunked_upgrade(false);
         }
     }

@@ -7,7 +7,7 @@
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::protocols::http1::server::Request;
-use crate::protocols::http2::{self, Buffered, StreamId};
+use crate::protocols::http2::{self, BufferedBody, StreamId};
 use http::Method;
 
 /// The requests of one connection that are waiting for their bodies. The bodies stay in the
@@ -36,7 +36,7 @@ impl AwaitedBodies {
             return Some(request);
         }
         if request.end {
-            return Some(with_body(request, Buffered::Whole(0)));
+            return Some(with_body(request, BufferedBody::Whole(0)));
         }
         // The body follows only after a response, or needs chunked encoding for its trailers.
         if fields.has_token("expect", "100-continue") || fields.get("trailer").is_some() {
@@ -47,7 +47,7 @@ impl AwaitedBodies {
     }
 
     /// Ends the wait of a request, if it is waiting.
-    pub(super) fn take(&mut self, stream: StreamId, body: Buffered) -> Option<Request> {
+    pub(super) fn take(&mut self, stream: StreamId, body: BufferedBody) -> Option<Request> {
         self.requests.remove(&stream).map(|(request, _)| with_body(request, body))
     }
 
@@ -55,10 +55,10 @@ impl AwaitedBodies {
     pub(super) fn take_ready(
         &mut self,
         now: Instant,
-        buffered: impl Fn(StreamId) -> Buffered,
+        buffered: impl Fn(StreamId) -> BufferedBody,
     ) -> Vec<(StreamId, Request)> {
         let ready = self.requests.extract_if(.., |stream, (_, until)| {
-            *until <= now || buffered(*stream) != Buffered::Partial
+            *until <= now || buffered(*stream) != BufferedBody::Partial
         });
         ready.map(|(stream, (request, _))| (stream, with_body(request, buffered(stream)))).collect()
     }
@@ -75,8 +75,8 @@ impl AwaitedBodies {
 
 /// Declares the length of a request's body if it is known. A request without a body gets a length
 /// only if its method expects a body (RFC 9110, section 8.6).
-fn with_body(mut request: Request, body: Buffered) -> Request {
-    if let Buffered::Whole(length) = body {
+fn with_body(mut request: Request, body: BufferedBody) -> Request {
+    if let BufferedBody::Whole(length) = body {
         request.end = length == 0;
         if length > 0 || [Method::POST, Method::PUT, Method::PATCH].contains(&request.head.method) {
             request.head.fields.push(b"Content-Length", length.to_string().as_bytes());

@@ -14,7 +14,7 @@ use crate::basics::unix_time::UnixTime;
 use crate::interface::event;
 use crate::interface::host::{Event, Port};
 use crate::protocols::http1::server::Request;
-use crate::protocols::http2::{Buffered, StreamId, Violation, server as http2};
+use crate::protocols::http2::{BufferedBody, StreamId, Violation, server as http2};
 use crate::protocols::rpc::StreamEvent;
 use crate::proxy::call::{Call, RoutingResult};
 use crate::routing::EndpointId;
@@ -78,7 +78,7 @@ impl Http2Connection {
                     }
                 }
                 http2::Action::Malformed(stream, reason) => {
-                    self.begin_awaited(stream, Buffered::Streamed);
+                    self.begin_awaited(stream, BufferedBody::Streamed);
                     let grpc = self.http.is_grpc(stream);
                     self.streams
                         .entry(stream)
@@ -87,13 +87,13 @@ impl Http2Connection {
                 }
                 http2::Action::Data { stream, bytes, end } => {
                     // A waiting request has no credit, so this can only be the end of an empty body.
-                    self.begin_awaited(stream, Buffered::Whole(0));
+                    self.begin_awaited(stream, BufferedBody::Whole(0));
                     self.with_exchange(stream, |one, client| {
                         one.on_caller_event(client, StreamEvent::Data { bytes, end });
                     });
                 }
                 http2::Action::Trailers(stream, fields) => {
-                    self.begin_awaited(stream, Buffered::Streamed);
+                    self.begin_awaited(stream, BufferedBody::Streamed);
                     self.with_exchange(stream, |one, client| {
                         one.on_caller_event(client, StreamEvent::Trailers(fields));
                     });
@@ -109,7 +109,7 @@ impl Http2Connection {
                 }
                 http2::Action::Canceled(stream, reason) => {
                     // Start the request only so that it is counted and logged.
-                    self.begin_awaited(stream, Buffered::Streamed);
+                    self.begin_awaited(stream, BufferedBody::Streamed);
                     if let Some(mut exchange) = self.streams.remove(&stream) {
                         exchange.abort(&mut self.client, reason);
                     }
@@ -134,7 +134,7 @@ impl Http2Connection {
     }
 
     /// Starts a request if it has been waiting for its body.
-    fn begin_awaited(&mut self, stream: StreamId, body: Buffered) {
+    fn begin_awaited(&mut self, stream: StreamId, body: BufferedBody) {
         if let Some(request) = self.awaiting_body.take(stream, body) {
             self.begin(stream, request);
         }
@@ -145,7 +145,9 @@ impl Http2Connection {
     fn begin_ready(&mut self, until: Instant) {
         self.pump();
         if self.awaiting_body.len() > 0 {
-            for (id, request) in self.awaiting_body.take_ready(until, |id| self.http.buffered(id)) {
+            for (id, request) in
+                self.awaiting_body.take_ready(until, |id| self.http.buffered_body(id))
+            {
                 self.begin(id, request);
             }
             self.pump();

@@ -23,7 +23,7 @@ use crate::protocols::resume::ResumeReason;
 use crate::protocols::resume::handshake::Grant;
 use crate::protocols::rpc::StreamEvent;
 use crate::protocols::tcp::call::TransportProtocol;
-use crate::protocols::tcp::postgres::{self, Negotiation};
+use crate::protocols::tcp::postgres::{self, TlsNegotiation};
 use crate::protocols::tcp::{self, Stream};
 use crate::protocols::{resume, ws};
 use crate::proxy::call::{Call, RoutingResult};
@@ -45,7 +45,7 @@ pub(in crate::server) struct TcpConnection {
     transport: TransportProtocol,
     stage: Stage,
     /// The TLS negotiation with a PostgreSQL service, until the service has answered.
-    postgres: Option<Negotiation>,
+    postgres: Option<TlsNegotiation>,
     resumption: Resumption,
     /// Whether the node has stopped listening, so that a resumable connection must move.
     must_migrate: bool,
@@ -63,7 +63,7 @@ impl TcpConnection {
         let input = if info.is_postgres { postgres::SSL_REQUEST.into() } else { BytesMut::new() };
         let stream = Stream::new(input, Outbox::new(), limits);
         let stage = Stage::direct(&client, endpoint, info);
-        let postgres = info.is_postgres.then(Negotiation::default);
+        let postgres = info.is_postgres.then(TlsNegotiation::default);
         let transport = if info.is_udp { TransportProtocol::Udp } else { TransportProtocol::Tcp };
         let this = Self::new(client, Exchange::default(), stream, ConnectMethod::Direct, stage);
         Self { transport, postgres, ..this }
@@ -76,7 +76,7 @@ impl TcpConnection {
         http: http1::Machine,
         request: Request,
     ) -> Self {
-        let end = http.end_of_input();
+        let end = http.eof_event();
         let (input, outbox) = http.into_raw();
         let mut stream = Stream::new(input, outbox, Arc::clone(&client.config.limits));
         if let Some(event) = end {
@@ -128,7 +128,7 @@ impl TcpConnection {
         self.stage = Stage::Connecting(request.accept_response.take());
         if self.transport == TransportProtocol::Udp {
             // The first datagrams follow the request at once, which saves a round trip.
-            self.stream.open(now);
+            self.stream.open_raw(now);
         }
         self.with_exchange(now, |exchange, client| exchange.begin_tcp(client, *request));
     }
@@ -183,10 +183,10 @@ impl TcpConnection {
     }
 
     fn on_client_reset(&mut self, reason: Reason) {
-        self.reset_resumable(if resume::is_final(reason) {
+        self.reset_resumable(if resume::is_final_reset(reason) {
             reason
         } else {
-            ResumeReason::Departed.to_wire()
+            ResumeReason::PeerDisconnected.to_wire()
         });
         let reason = if reason == Reason::ConnectionLost { Reason::Canceled } else { reason };
         self.exchange.abort(&mut self.client, reason);
@@ -206,9 +206,9 @@ impl TcpConnection {
         let can_move = self.must_migrate && !self.resumption.is_pinned();
         if can_move
             && (self.transport == TransportProtocol::Udp
-                || self.reset_resumable(ResumeReason::Moved.to_wire()))
+                || self.reset_resumable(ResumeReason::MovedToNewCall.to_wire()))
         {
-            self.abort(ResumeReason::Moved.to_wire());
+            self.abort(ResumeReason::MovedToNewCall.to_wire());
         }
     }
 
@@ -221,8 +221,10 @@ impl TcpConnection {
                 let usable = self.postgres.as_mut().map_or(more, |it| it.on_credit(more));
                 self.stream.add_credit(now, usable);
             }
-            StreamEvent::Response { head, .. } if tcp::call::is_response(self.transport, &head) => {
-                let grant = Grant::read(&head.fields);
+            StreamEvent::Response { head, .. }
+                if tcp::call::is_valid_response(self.transport, &head) =>
+            {
+                let grant = Grant::from_headers(&head.fields);
                 if grant.is_some() && matches!(self.resumption, Resumption::Off) {
                     return self.abort(Reason::BadResponse);
                 }
@@ -240,7 +242,7 @@ impl TcpConnection {
             // Any other response is the node's own error response, whose body has one chunk.
             StreamEvent::Response { head, .. } => self.write_refusal(now, head),
             StreamEvent::Data { bytes, .. } => {
-                self.stream.preamble().into_iter().for_each(|outbox| outbox.put(&bytes));
+                self.stream.preamble_outbox().into_iter().for_each(|outbox| outbox.put(&bytes));
                 self.stream.refuse(now);
                 self.exchange.finish(&mut self.client);
             }
@@ -296,7 +298,7 @@ impl TcpConnection {
             let head = ResponseHead::new(StatusCode::OK, b"Connection established", Fields::new());
             self.write_head(&head, b"");
         }
-        self.stream.open(now);
+        self.stream.open_raw(now);
     }
 
     /// Writes the head of an error response, or resets a connection that does not use HTTP.
@@ -326,7 +328,7 @@ impl TcpConnection {
     fn write_head(&mut self, head: &ResponseHead, connection: &[u8]) {
         let unix_time = self.unix_time.filter(|_| head.status.as_u16() >= 400);
         let date = unix_time.map(|unix_time| format!("Date: {unix_time}\r\n")).unwrap_or_default();
-        if let Some(outbox) = self.stream.preamble() {
+        if let Some(outbox) = self.stream.preamble_outbox() {
             put_response(outbox, head, |_| true, &[date.as_bytes(), connection]);
         }
     }

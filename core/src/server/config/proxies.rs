@@ -4,7 +4,7 @@ use super::NodeConfig;
 use crate::access::quotas::{Claim, Owner, Quota};
 use crate::basics::prelude::*;
 use crate::interface::host::Port;
-use crate::protocols::head::{Fields, address};
+use crate::protocols::head::{Fields, parse_forwarded_ip};
 use ipnet::IpNet;
 
 impl NodeConfig {
@@ -30,7 +30,7 @@ impl NodeConfig {
             let lines = more.into_iter().rev().chain(first);
             let chain = lines.flat_map(|part| part.rsplit(|byte| *byte == b','));
             for text in chain.map(<[u8]>::trim_ascii).filter(|text| !text.is_empty()) {
-                client = address(text)?;
+                client = parse_forwarded_ip(text)?;
                 if !self.is_trusted_proxy(client) {
                     break;
                 }

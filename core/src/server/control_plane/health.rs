@@ -41,7 +41,8 @@ impl ControlPlane {
 
     fn set_agent_state(&mut self, endpoint: &RouteKey, target: Target, state: AgentState) {
         let is_available = state == AgentState::Available;
-        let before = self.health.unavailable.set(target, (!is_available).then_some(state));
+        let before =
+            self.health.unavailable.insert_or_remove(target, (!is_available).then_some(state));
         if is_available != before.is_none() {
             let count = (!is_available).then_some(0);
             self.routes.set_available(&ShortKey::of(endpoint), target, count);

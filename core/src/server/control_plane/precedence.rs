@@ -7,7 +7,7 @@ use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::cluster::api::Text;
 use crate::interface::host::Port;
-use crate::protocols::protection::{AccessReport, NODES_MAX, Protection, Restriction};
+use crate::protocols::protection::{AccessReport, Protection, REPORTED_NODES_MAX, Restriction};
 use crate::routing::{EndpointId, Protocol, RouteChange, RouteKey, Routes, ShortKey, Target};
 use crate::server::directory_entry::DirectoryEntry;
 use crate::server::message::{AgentDeclaration, ToWorker};
@@ -97,7 +97,7 @@ impl Precedence {
                 }
             };
         }
-        let shared = agents.len() > 1 || nodes.len() > NODES_MAX;
+        let shared = agents.len() > 1 || nodes.len() > REPORTED_NODES_MAX;
         let nodes = nodes.into_iter().filter(|_| !shared).collect();
         AccessReport { shared, nodes, ..AccessReport::default() }
     }
@@ -142,7 +142,7 @@ impl ControlPlane {
         node: InstanceId,
         level: Option<Protection>,
     ) {
-        self.precedence.nodes.set((key.clone(), node), level);
+        self.precedence.nodes.insert_or_remove((key.clone(), node), level);
         let long = self.precedence.long_keys.get(&key).cloned();
         self.update_precedence(&long.unwrap_or_else(|| RouteKey::decode(key.0)));
     }
@@ -251,7 +251,7 @@ impl ControlPlane {
         };
         let protection =
             upstreams.iter().filter(|target| !target.is_remote()).filter_map(entry).max();
-        if self.precedence.advertised.set(key.clone(), protection) != protection {
+        if self.precedence.advertised.insert_or_remove(key.clone(), protection) != protection {
             self.advertise(DirectoryEntry::Protection(ShortKey::of(key), protection));
         }
     }

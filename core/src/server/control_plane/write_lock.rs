@@ -106,7 +106,7 @@ impl WriteLock {
             let answer = page.map_or(Some(ResponseState::Failed), |it| {
                 it.last.then_some(ResponseState::Granted)
             });
-            round.responses.set(request.to, answer);
+            round.responses.insert_or_remove(request.to, answer);
         }
     }
 

@@ -285,7 +285,7 @@ impl Attempt {
             started: from.read_varint().ok()?,
             site: Site::decode(from)?,
             target: ReturnTarget::decode(from)?,
-            groups: AgentGroups(from.text().ok()?.to_vec()),
+            groups: AgentGroups(from.read_length_prefixed().ok()?.to_vec()),
         })
     }
 }

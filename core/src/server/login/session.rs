@@ -211,7 +211,7 @@ fn rule_digest(rule: Option<&AllowList>) -> [u8; 8] {
 }
 
 pub(super) fn string(from: &mut Cursor<'_>) -> Option<String> {
-    core::str::from_utf8(from.text().ok()?).ok().map(String::from)
+    core::str::from_utf8(from.read_length_prefixed().ok()?).ok().map(String::from)
 }
 
 /// The purpose in the associated data. A new format needs a new purpose.

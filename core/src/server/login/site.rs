@@ -75,7 +75,7 @@ impl Site {
 
     pub(super) fn decode(from: &mut Cursor<'_>) -> Option<Self> {
         let origin = super::session::string(from)?;
-        Some(Self { origin, endpoint: EndpointId::parse(from.text().ok()?).ok()? })
+        Some(Self { origin, endpoint: EndpointId::parse(from.read_length_prefixed().ok()?).ok()? })
     }
 }
 

@@ -12,7 +12,7 @@ pub(in crate::server) struct Peers(BTreeMap<InstanceId, ObjectSupport>);
 
 impl Peers {
     pub(in crate::server) fn update(&mut self, node: InstanceId, support: Option<ObjectSupport>) {
-        self.0.set(node, support);
+        self.0.insert_or_remove(node, support);
     }
 
     /// Iterates over the names of the live nodes that do not enforce objects.

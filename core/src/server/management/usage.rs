@@ -9,7 +9,7 @@ use crate::basics::varint::{to_u64, to_usize};
 use crate::cluster::api::management::Usage;
 use crate::cluster::management::{tenant_name, usage};
 use crate::cluster::records::{Kind, Record};
-use crate::protocols::head::quality;
+use crate::protocols::head::accept_quality;
 use crate::proxy::local_response::{self, Reply};
 use crate::proxy::traffic::Totals;
 use crate::server::cluster_query::Parameters;
@@ -84,7 +84,8 @@ impl Query {
         let is_monthly = choice("period", ["day", "month"])?.unwrap_or(false);
         let requires_final = choice("final", ["false", "true"])?.unwrap_or(false);
         let is_csv = choice("format", ["json", "csv"])?.unwrap_or_else(|| {
-            quality(&tx.command.head, "text/csv") > quality(&tx.command.head, "application/json")
+            accept_quality(&tx.command.head, "text/csv")
+                > accept_quality(&tx.command.head, "application/json")
         });
         let tenant = parameters.take_with("tenant", |it| tenant_name(it).ok())?;
         let from = parameters.take_with("from", |it| parse_date(it, "01"))?.unwrap_or_default();

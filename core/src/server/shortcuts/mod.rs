@@ -88,7 +88,7 @@ fn is_enabled(config: &NodeConfig) -> bool {
 /// Returns the shortcut that a handshake requests, if it ends at this node or this node may splice
 /// it through.
 pub(super) fn granted_shortcut(config: &NodeConfig, headers: &Fields) -> Option<ShortcutHeader> {
-    let (asked, me) = (ShortcutHeader::read(headers)?, config.instance_id);
+    let (asked, me) = (ShortcutHeader::from_headers(headers)?, config.instance_id);
     let is_match = asked.entry_node == me || asked.owning_node == me && asked.allows_splice;
     (is_match && is_enabled(config)).then_some(asked)
 }

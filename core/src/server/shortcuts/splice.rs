@@ -141,10 +141,10 @@ impl SpliceHalf {
     /// bytes as requests on its gossip port.
     fn on_handshake_response(&mut self, now: Instant, event: &HandshakeEvent) {
         if let HandshakeEvent::Agreed(head) = event
-            && ShortcutHeader::read(&head.fields).is_some()
+            && ShortcutHeader::from_headers(&head.fields).is_some()
             && let Stage::Upgrading(handshake) = core::mem::replace(&mut self.stage, Stage::Open)
         {
-            let (early, mut unsent) = handshake.into_raw();
+            let (early, mut unsent) = handshake.into_buffers();
             unsent.append(&mut self.outbox);
             self.outbox = unsent;
             self.on_socket_event(now, Event::Received(early));

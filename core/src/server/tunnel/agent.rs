@@ -153,7 +153,7 @@ impl AgentConnection {
     /// Reports to the agent who can reach its endpoint, if the tunnel is open.
     pub(in crate::server) fn send_access(&mut self, report: &AccessReport) {
         if let Stage::Open(tunnel) = &mut self.stage {
-            tunnel.send_access(report);
+            tunnel.send_access_report(report);
         }
     }
 

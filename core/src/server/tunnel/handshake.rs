@@ -157,7 +157,7 @@ impl ServerHandshake {
         answer: ResponseHead,
     ) -> ((BytesMut, Outbox), bool) {
         self.http.handle(now, http1::Input::Respond { head: answer, end: false });
-        let ended = self.http.has_ended();
+        let ended = self.http.has_received_fin();
         (self.http.into_raw(), ended)
     }
 

@@ -238,14 +238,15 @@ impl InboundLink {
         match admitted {
             Ok(endpoint) => {
                 if let Stage::Open(tunnel) = &mut self.stage {
-                    tunnel.set_group(stream, endpoint.encode().as_str().as_bytes().into());
+                    tunnel.set_stream_group(stream, endpoint.encode().as_str().as_bytes().into());
                 }
                 head.fields.retain_by_name(|name| {
-                    !rules::is_pico_header(name) || rules::is_for_agent(name)
+                    !rules::is_pico_header(name) || rules::is_header_for_agent(name)
                 });
-                let method = tcp::call::is_request(&head).then_some(http::Method::CONNECT);
+                let method =
+                    tcp::call::is_tcp_or_udp_request(&head).then_some(http::Method::CONNECT);
                 let mut record = Record::new(now, String::new(), method);
-                record.is_resumption = crate::protocols::resume::is_attempt(&head);
+                record.is_resumption = crate::protocols::resume::is_resume_attempt(&head);
                 record.is_udp = endpoint.protocol == crate::routing::Protocol::Udp;
                 let window = self.admission.config.limits.window_bytes;
                 let call = Call::new(Caller::Node, end, false, window, record);
@@ -291,7 +292,7 @@ impl InboundLink {
     fn migrate_resumable(&mut self, stream: StreamId) {
         let can_move = self.calls.get(stream).is_some_and(|call| call.can_migrate());
         if can_move && !self.resets.contains(stream) {
-            let reset = Reset { reason: ResumeReason::Moved.to_wire(), started: true };
+            let reset = Reset { reason: ResumeReason::MovedToNewCall.to_wire(), started: true };
             self.send_event(stream, StreamEvent::Reset(reset));
             self.apply_reset(stream, (Sender::Caller, reset));
         }
@@ -467,7 +468,7 @@ impl Connection for InboundLink {
     }
 
     fn abort_calls(&mut self, _now: Instant) -> VecDeque<Action> {
-        let calls = self.calls.take();
+        let calls = self.calls.take_all();
         self.actions
             .extend(calls.map(|_| Action::RelayedCallEnded { is_complete: false, stalls: 0 }));
         core::mem::take(&mut self.actions)

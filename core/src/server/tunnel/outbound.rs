@@ -13,7 +13,7 @@ use crate::interface::host::{Event, Fault};
 use crate::interface::log_event::DisconnectReason;
 use crate::protocols::head::{Fields, ResponseHead};
 use crate::protocols::rpc::{self, Reset, StreamEvent};
-use crate::protocols::tunnel::stage::{Dial, Stage};
+use crate::protocols::tunnel::stage::{DialProgress, Stage};
 use crate::protocols::tunnel::{self, ClientHandshake, HandshakeEvent, node};
 use crate::routing::{HEADER, Target};
 use crate::server::config::NodeConfig;
@@ -27,7 +27,7 @@ use crate::server::shortcuts;
 pub(in crate::server) struct OutboundLink {
     instance: InstanceId,
     host: String,
-    stage: Stage<Dial, CallId>,
+    stage: Stage<DialProgress, CallId>,
     /// The deadline for connecting and then for receiving the peer's hello, or `None` once the link
     /// is up.
     deadline: Option<Instant>,
@@ -63,7 +63,7 @@ impl OutboundLink {
         Self {
             instance,
             host: format!("{addr}"),
-            stage: Stage::Opening(Dial::Connecting(now)),
+            stage: Stage::Opening(DialProgress::Connecting(now)),
             deadline: Some(now + config.limits.link_timeout),
             streams: Streams::default(),
             capacity: config.limits.streams,
@@ -145,7 +145,7 @@ impl OutboundLink {
         };
         self.stage.handle_rpc_input(now, input);
         if let (Some((stream, endpoint)), Stage::Open(tunnel)) = (opened, &mut self.stage) {
-            tunnel.set_group(stream, endpoint);
+            tunnel.set_stream_group(stream, endpoint);
         }
     }
 
@@ -161,7 +161,7 @@ impl OutboundLink {
     }
 
     fn start_handshake(&mut self, now: Instant) {
-        let Stage::Opening(Dial::Connecting(since)) = self.stage else { return };
+        let Stage::Opening(DialProgress::Connecting(since)) = self.stage else { return };
         // Connecting took one round trip. Scale the handshake timeout by that time, so that a node
         // on a high-latency link is not mistaken for a dead one.
         let trips = now.since(since).saturating_mul(OPEN_ROUND_TRIPS);
@@ -175,15 +175,15 @@ impl OutboundLink {
         let limits = Arc::clone(&self.config.limits);
         let mut rng = self.seed.fork("key").into_rng();
         let handshake = ClientHandshake::new(now, &mut rng, &self.host, LINK_PATH, &more, limits);
-        self.stage = Stage::Opening(Dial::Upgrading(Box::new(handshake.for_link())));
+        self.stage = Stage::Opening(DialProgress::Upgrading(Box::new(handshake.for_node_link())));
     }
 
     /// Processes the next action of the handshake or tunnel. Returns whether there was one.
     fn pump(&mut self) -> bool {
         let now = self.clock.now();
         match &mut self.stage {
-            Stage::Opening(Dial::Connecting(_)) | Stage::Closed => false,
-            Stage::Opening(Dial::Upgrading(handshake)) => {
+            Stage::Opening(DialProgress::Connecting(_)) | Stage::Closed => false,
+            Stage::Opening(DialProgress::Upgrading(handshake)) => {
                 let Some(event) = handshake.poll(now) else { return false };
                 match event {
                     HandshakeEvent::Agreed(head) => self.on_handshake_accepted(now, &head),
@@ -191,8 +191,10 @@ impl OutboundLink {
                     // or draining. Report any other reason as a lost upstream, because the service
                     // is not at fault.
                     HandshakeEvent::Refused(refusal) => {
-                        let (code, mut known) =
-                            (refusal.code(), [Reason::Overloaded, Reason::Draining].into_iter());
+                        let (code, mut known) = (
+                            refusal.error_code(),
+                            [Reason::Overloaded, Reason::Draining].into_iter(),
+                        );
                         let reason = known
                             .find(|reason| reason.codes().code == code)
                             .unwrap_or(Reason::UpstreamLost);
@@ -268,7 +270,7 @@ impl OutboundLink {
             return self
                 .close_with_error(DisconnectReason::Reason(Reason::NotMine), Reason::NotMine);
         }
-        let Some(Dial::Upgrading(handshake)) = self.stage.take_handshake() else { return };
+        let Some(DialProgress::Upgrading(handshake)) = self.stage.take_handshake() else { return };
         let me = self.config.identity();
         let limits = Arc::clone(&self.config.limits);
         self.stage = Stage::Open(Box::new(handshake.into_tunnel(now, &me, &self.seed, limits)));
@@ -377,7 +379,7 @@ impl Connection for OutboundLink {
     fn tick(&mut self, now: Instant) {
         let now = self.clock.advance(now);
         if self.deadline.is_some_and(|due| due <= now) {
-            let why = if let Stage::Opening(Dial::Connecting(_)) = self.stage {
+            let why = if let Stage::Opening(DialProgress::Connecting(_)) = self.stage {
                 DisconnectReason::Fault(Fault::TimedOut)
             } else {
                 DisconnectReason::Reason(Reason::NodeTimeout)

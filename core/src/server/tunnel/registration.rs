@@ -10,7 +10,7 @@ use crate::interface::log_event::LogEvent;
 use crate::protocols::head::Fields;
 use crate::protocols::http1::rules;
 use crate::protocols::resume::ResumeReason;
-use crate::protocols::resume::handshake::{DurationHeader, Request};
+use crate::protocols::resume::handshake::{DurationHeaderName, Request};
 use crate::protocols::rpc;
 use crate::routing::{AgentState, RouteKey};
 use crate::server::access::Lease;
@@ -68,16 +68,16 @@ impl Registration {
     /// Refuses a TCP call that resumes a connection of another listener. Withdraws the offer of
     /// resumption if no later call could find this listener.
     pub(super) fn admit_ticket(&self, now: Instant, fields: &mut Fields) -> Result<(), Reason> {
-        if let Some(Request::Resume(ticket, _)) = Request::read(fields)
-            && self.origin.listener_digest != Some(ticket.listener)
+        if let Some(Request::Resume(ticket, _)) = Request::from_headers(fields)
+            && self.origin.listener_digest != Some(ticket.listener_digest)
         {
             // An agent that ran beside the connection's agent is a replica, and not its successor.
             let uptime =
                 self.origin.uptime.map(|it| it.saturating_add(now.since(self.serving_since)));
-            let ages = uptime.zip(DurationHeader::Silence.read(fields));
+            let ages = uptime.zip(DurationHeaderName::Silence.read(fields));
             let is_successor = ages.is_some_and(|(uptime, silence)| uptime < silence);
             return Err(if is_successor {
-                ResumeReason::Replaced.to_wire()
+                ResumeReason::AgentReplaced.to_wire()
             } else {
                 Reason::NotMine
             });

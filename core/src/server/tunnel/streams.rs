@@ -244,7 +244,7 @@ impl Streams {
             && head.status == http::StatusCode::SWITCHING_PROTOCOLS
             && let Some(open) = self.open.get_mut(stream)
         {
-            open.content = Grant::read(&head.fields)
+            open.content = Grant::from_headers(&head.fields)
                 .map_or(Content::Raw, |grant| Content::Resumable(grant.ticket.secret.digest()));
         } else if let StreamEvent::Reset(Reset { reason: reason @ Reason::ConnectionLost, .. }) =
             event
@@ -261,7 +261,7 @@ impl Streams {
         {
             *reason = match (*reason, admission.is_draining()) {
                 (Reason::ConnectionLost | Reason::Draining, false) => {
-                    ResumeReason::Departed.to_wire()
+                    ResumeReason::PeerDisconnected.to_wire()
                 }
                 (Reason::Closed, _) => Reason::Forbidden,
                 (other, _) => other,
@@ -312,7 +312,7 @@ impl Streams {
         for (stream, open) in self.open.iter_after(self.last_indexed) {
             self.by_call.insert_unique(hash(open.call), stream, rehash);
         }
-        self.last_indexed = self.last_indexed.max(self.open.last());
+        self.last_indexed = self.last_indexed.max(self.open.id_upper_bound());
         let is = |stream: &StreamId| self.open.get(*stream).is_some_and(|open| open.call == call);
         self.by_call.find(hash(call), is).copied()
     }

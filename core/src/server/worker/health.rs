@@ -219,7 +219,7 @@ impl Health {
             if before == Stage::Requested {
                 self.new_connections.push_back((now + STABLE_AFTER, key));
                 if let StreamEvent::Response { head, .. } = event {
-                    attempt.readers = Grant::read(&head.fields).map(|_| Box::default());
+                    attempt.readers = Grant::from_headers(&head.fields).map(|_| Box::default());
                 }
             } else {
                 self.fast_failures.record_data(endpoint);

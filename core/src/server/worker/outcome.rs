@@ -2,7 +2,7 @@
 
 use crate::basics::reason::Reason;
 use crate::protocols::head::ResponseHead;
-use crate::protocols::resume::record::Summary;
+use crate::protocols::resume::record::ScanSummary;
 use crate::protocols::rpc::{Reset, StreamEvent};
 use crate::protocols::tcp::postgres;
 use crate::routing::AttemptOutcome;
@@ -68,7 +68,7 @@ impl Stage {
             }
             // PostgreSQL has declined TLS. Only the caller knows whether the session can continue.
             (Self::Accepted { .. }, StreamEvent::Data { bytes, end: false })
-                if **bytes == *postgres::DECLINE =>
+                if **bytes == *postgres::DECLINE_ENCRYPTION =>
             {
                 (None, None)
             }
@@ -131,11 +131,12 @@ impl Stage {
     #[cold]
     pub(super) fn on_callee_records(
         &mut self,
-        summary: Summary,
+        summary: ScanSummary,
         expects_data: impl FnOnce() -> bool,
     ) -> Outcome {
         // Two bytes are enough to tell data from PostgreSQL's one-byte answer.
-        let bytes = summary.first_byte.into_iter().cycle().take(summary.payload.min(2)).collect();
+        let bytes =
+            summary.first_byte.into_iter().cycle().take(summary.payload_bytes.min(2)).collect();
         let data = StreamEvent::Data { bytes, end: summary.fin };
         match self.on_callee_event(&data, || true, expects_data) {
             (None, None) if summary.reset => {
@@ -148,7 +149,7 @@ impl Stage {
 
     /// Handles records from the forwarder of a resumable connection likewise.
     #[cold]
-    pub(super) fn on_caller_records(&mut self, summary: Summary) -> Outcome {
+    pub(super) fn on_caller_records(&mut self, summary: ScanSummary) -> Outcome {
         let event = if summary.reset {
             StreamEvent::Reset(Reset { reason: Reason::Canceled, started: true })
         } else {

@@ -130,7 +130,7 @@ impl PublicPorts {
 
     fn set_failure(&mut self, port: (u16, Protocol), cause: Option<String>) {
         self.has_changed |= self.failures.get(&port) != cause.as_ref();
-        self.failures.set(port, cause);
+        self.failures.insert_or_remove(port, cause);
     }
 }
 

@@ -168,8 +168,8 @@ impl Worker {
             && let Some((other, to, seed)) = self.dial_peer(shortcut.entry_node)
         {
             let mut more = Fields::new();
-            shortcut.push(&mut more);
-            origin.protection.write(&mut more);
+            shortcut.write_header(&mut more);
+            origin.protection.write_header(&mut more);
             more.push(AGENT_ADDRESS.as_bytes(), peer.to_string().as_bytes());
             if let Some((token, _)) = token {
                 more.push(b"Authorization", &[b"Bearer ", token.as_bytes()].concat());

@@ -19,7 +19,7 @@ use core::time::Duration;
 use pico_core::Instant;
 use pico_core::host::{Action, App, Event, Input, Io, Raw, Transport};
 use pico_core::id::ConnId;
-use pico_core::internal::postgres::{ACCEPT, SSL_REQUEST};
+use pico_core::internal::postgres::{ACCEPT_TLS, SSL_REQUEST};
 use std::collections::BTreeMap;
 use way::{Framing, client_hello, split_hello};
 
@@ -178,7 +178,7 @@ impl TcpPeer {
         opening.extend(bytes);
         let (id, rest) = if let Some(id) = progress.id {
             let Opening { way, host, .. } = &self.openings[&id];
-            if *way == TcpWay::Postgres && !progress.has_negotiated && opening == ACCEPT {
+            if *way == TcpWay::Postgres && !progress.has_negotiated && opening == ACCEPT_TLS {
                 (*opening, progress.has_negotiated) = (Vec::new(), true);
                 outbox.put(&client_hello(host));
             }
@@ -377,7 +377,7 @@ impl App for TcpPeer {
 }
 
 /// The first byte that a service sends. It also serves as the answer to an `SSLRequest`.
-const GREETING: u8 = ACCEPT[0];
+const GREETING: u8 = ACCEPT_TLS[0];
 const PIECE_MAX: usize = 20_000;
 /// How long a connection stays open after both directions have ended.
 const LINGER: Duration = Duration::from_secs(10);

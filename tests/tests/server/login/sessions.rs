@@ -221,7 +221,8 @@ fn tcp_connection_needs_a_token_whatever_its_cookie_or_path() {
     let rig = &mut world.cluster.nodes[0];
     let mut agent = Agent::online(rig, 0, "app/tcp");
     let connect = format!("CONNECT {APP}:1 HTTP/1.1\r\nHost: {APP}\r\n{cookie}");
-    let (path, protocol) = (pico_core::internal::tcp::PATH, pico_core::internal::tcp::SUBPROTOCOL);
+    let (path, protocol) =
+        (pico_core::internal::tcp::PATH_PREFIX, pico_core::internal::tcp::SUBPROTOCOL);
     let upgrade = format!(
         "GET {path}app HTTP/1.1\r\nHost: {APP}\r\n{cookie}{WEBSOCKET}Sec-WebSocket-Protocol: {protocol}\r\n"
     );

@@ -19,7 +19,7 @@ impl Table {
     }
 
     fn send(&mut self, port: usize, peer: &str) -> ReceiveOutcome {
-        let key = FlowKey { port, local: None, peer: peer.parse().unwrap() };
+        let key = FlowKey { socket_index: port, local_ip: None, peer: peer.parse().unwrap() };
         self.flows.receive(self.now, key, b"hi", || self.ids.issue())
     }
 
@@ -32,7 +32,7 @@ impl Table {
     /// Returns how many of `count` replies of 1,000 bytes are sent.
     fn reply(&mut self, conn: ConnId, count: usize) -> usize {
         let (mut sent, bytes) = (0, [&[3, 232][..], &[0; 1_000]].concat().repeat(count));
-        self.flows.write(self.now, conn, &bytes, |_, _| {
+        self.flows.write_replies(self.now, conn, &bytes, |_, _| {
             sent += 1;
             true
         });

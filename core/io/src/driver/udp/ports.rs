@@ -114,7 +114,7 @@ impl<P: Platform> Udp<P> {
                 Poll::Ready(Err(_)) | Poll::Pending => return (opened, Stop::Pending),
             };
             for (meta, slot) in metas.iter().zip(&slots).take(count) {
-                let key = FlowKey { port: index, local: meta.dst_ip, peer: meta.addr };
+                let key = FlowKey { socket_index: index, local_ip: meta.dst_ip, peer: meta.addr };
                 // Receive offload can combine several datagrams of one sender.
                 let datagrams = slot.get(..meta.len).unwrap_or_default().chunks(meta.stride.max(1));
                 for datagram in datagrams.chain((meta.len == 0).then_some(&[][..])) {
@@ -145,7 +145,7 @@ impl<P: Platform> Udp<P> {
 
 impl<P: Platform> Port<P> {
     fn info(&self, key: &FlowKey) -> ConnectionInfo {
-        let local = key.local.unwrap_or(self.address.ip()).to_canonical();
+        let local = key.local_ip.unwrap_or(self.address.ip()).to_canonical();
         let mut info = ConnectionInfo::default();
         info.local = Some((local, self.address.port()).into());
         (info.endpoint, info.is_udp) = (Some(self.endpoint.clone()), true);
@@ -154,7 +154,7 @@ impl<P: Platform> Port<P> {
 
     /// Sends a reply from the address that the client has called.
     fn send(&self, key: &FlowKey, contents: &[u8]) -> bool {
-        let src_ip = key.local.filter(|_| self.address.ip().is_unspecified());
+        let src_ip = key.local_ip.filter(|_| self.address.ip().is_unspecified());
         let reply =
             Transmit { destination: key.peer, ecn: None, contents, segment_size: None, src_ip };
         self.socket.socket().is_some_and(|it| self.state.try_send((&*it).into(), &reply).is_ok())
@@ -174,10 +174,13 @@ impl<P: Platform> stream::Socket for Flow<'_, P> {
 
     fn write(&mut self, outbox: &Outbox) -> Result<usize, Stop> {
         let Ports { open, flows, .. } = &mut self.udp.ports;
-        let send =
-            |key: &FlowKey, it: &[u8]| open.get(&key.port).is_some_and(|port| port.send(key, it));
+        let send = |key: &FlowKey, it: &[u8]| {
+            open.get(&key.socket_index).is_some_and(|port| port.send(key, it))
+        };
         if let Some(flows) = flows {
-            outbox.pieces().for_each(|piece| flows.write(self.udp.now, self.conn, piece, send));
+            outbox
+                .pieces()
+                .for_each(|piece| flows.write_replies(self.udp.now, self.conn, piece, send));
         }
         Ok(outbox.len())
     }

@@ -32,7 +32,10 @@ impl LogWriter {
     /// The writer keeps one pending entry for each endpoint whose weight differs from the log.
     pub fn set(&mut self, endpoint: &EndpointId, upstreams: u32) {
         let weight = weight_of(upstreams);
-        self.pending.set(endpoint.clone(), (weight != self.log.get(endpoint)).then_some(weight));
+        self.pending.insert_or_remove(
+            endpoint.clone(),
+            (weight != self.log.get(endpoint)).then_some(weight),
+        );
     }
 
     /// Appends the pending changes to the log, sorted by endpoint, and returns their sequence

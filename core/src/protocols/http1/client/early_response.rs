@@ -21,7 +21,7 @@ impl Machine {
     /// Treats a TCP reset as the normal end of a response that rejects a request body. This applies
     /// only to a non-2xx response whose body is delimited by closing the connection. A server that
     /// closes without reading the request body always causes such a reset.
-    pub(crate) fn end_rejection_on_reset(&mut self) {
+    pub(crate) fn complete_rejection_on_reset(&mut self) {
         let conn = &mut self.conn;
         let open = matches!(&conn.read_state, ReadState::Body(decoder) if decoder.ends_at_close());
         if self.exchange.is_body_rejected && open && conn.input.is_empty() {
@@ -33,7 +33,7 @@ impl Machine {
     /// Returns whether a 101 response has arrived while the body of the upgrade request is still
     /// being sent. That response must not be processed yet, because the new protocol starts after
     /// the request body.
-    pub(super) fn switches_early(&self) -> bool {
+    pub(super) fn has_early_upgrade_response(&self) -> bool {
         let conn = &self.conn;
         let owes = !self.exchange.offered_upgrades.is_empty()
             && matches!(conn.write_state, WriteState::Body(_));

@@ -20,7 +20,9 @@ impl Machine {
                 self.conn.actions.push_back(Action::Idle);
                 self.read();
             }
-            (ReadState::Done, WriteState::Done) if sent => self.conn.close_by_fin(Reason::Closed),
+            (ReadState::Done, WriteState::Done) if sent => {
+                self.conn.close_gracefully(Reason::Closed);
+            }
             // Do not reuse the connection: if the server left the body unread, it would parse the
             // body as the next request. The exception is an NTLM or Negotiate challenge. That
             // connection belongs to one client, which must continue its authentication on it.
@@ -35,7 +37,10 @@ impl Machine {
 
     /// Fails the exchange and closes the connection.
     pub(super) fn fail(&mut self, reason: Reason) {
-        self.fail_as(reason, self.exchange.has_sent || self.exchange.has_response_bytes);
+        self.fail_as(
+            reason,
+            self.exchange.has_sent_request_bytes || self.exchange.has_response_bytes,
+        );
     }
 
     /// Handles an `Abort` input by canceling the current request.
@@ -44,12 +49,12 @@ impl Machine {
     /// reset would destroy it. In that case the last chunk is flushed and the connection is closed
     /// with FIN.
     pub(super) fn abort(&mut self) {
-        let uploaded = self.exchange.has_body && self.exchange.has_sent;
+        let uploaded = self.exchange.has_body && self.exchange.has_sent_request_bytes;
         let whole = self.conn.write_state == WriteState::Done && self.conn.unreported_bytes == 0;
         if !(uploaded && whole && self.is_awaiting_head()) {
             self.conn.close(Reason::Canceled);
         } else if self.conn.outbox.is_empty() {
-            self.conn.close_by_fin(Reason::Canceled);
+            self.conn.close_gracefully(Reason::Canceled);
         } else {
             self.conn.read_state = ReadState::Done;
             self.exchange.keep_alive = false;
@@ -66,7 +71,8 @@ impl Machine {
     /// byte arrived, the server is assumed to have closed it before it saw the request (RFC 9112,
     /// section 9.3.1).
     pub(super) fn close_lost(&mut self) {
-        let started = self.exchange.has_response_bytes || self.exchange.has_sent && !self.reused;
+        let started = self.exchange.has_response_bytes
+            || self.exchange.has_sent_request_bytes && !self.reused;
         self.defect =
             self.truncation_cause().filter(|_| started).map(Defect::for_response).map(Box::new);
         self.fail_as(Reason::ConnectionLost, started);

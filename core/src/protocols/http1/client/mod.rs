@@ -126,7 +126,7 @@ pub struct Machine {
 struct Exchange {
     method: Method,
     /// Whether any byte of the request may have been sent.
-    has_sent: bool,
+    has_sent_request_bytes: bool,
     /// Whether any byte of a response has arrived.
     has_response_bytes: bool,
     /// The number of interim responses received so far.
@@ -184,8 +184,8 @@ impl Machine {
     }
 
     /// Returns whether any byte of the latest request may have reached the server.
-    pub(crate) fn has_sent(&self) -> bool {
-        self.exchange.has_sent || self.conn.outbox.committed() > 0
+    pub(crate) fn has_sent_request_bytes(&self) -> bool {
+        self.exchange.has_sent_request_bytes || self.conn.outbox.committed() > 0
     }
 
     /// Returns whether all or part of the response is still outstanding.
@@ -211,9 +211,9 @@ impl crate::Machine for Machine {
         }
         // Record whether the request may have been sent before handling the input. The input may
         // close the connection, which discards the outbox and with it that information.
-        self.exchange.has_sent = self.has_sent();
+        self.exchange.has_sent_request_bytes = self.has_sent_request_bytes();
         let moved = match input {
-            Input::Received(bytes) if bytes.is_empty() => Activity::Neither,
+            Input::Received(bytes) if bytes.is_empty() => Activity::NoProgress,
             Input::Received(bytes) => {
                 self.receive(bytes);
                 Activity::Received
@@ -224,33 +224,33 @@ impl crate::Machine for Machine {
             }
             Input::Lost => {
                 self.close_lost();
-                Activity::Neither
+                Activity::NoProgress
             }
             Input::Sent(count) => self.on_sent(count),
             Input::Request { head, end, upgrade } => {
-                self.request(&head, end, upgrade);
+                self.send_request(&head, end, upgrade);
                 Activity::Submitted
             }
             Input::Data { bytes, end } => {
                 let written = self.conn.write(bytes, end);
-                self.check_length(written);
+                self.after_write(written);
                 Activity::Submitted
             }
             Input::Trailers(fields) => {
                 let written = self.conn.write_end(Some(&fields));
-                self.check_length(written);
+                self.after_write(written);
                 Activity::Submitted
             }
             Input::Abort => {
                 self.abort();
-                Activity::Neither
+                Activity::NoProgress
             }
             Input::Credit(count) => {
                 self.conn.credit = self.conn.credit.saturating_add(count);
                 if matches!(self.conn.read_state, ReadState::Head(_)) {
                     return;
                 }
-                Activity::Neither
+                Activity::NoProgress
             }
         };
         self.advance(moved);
@@ -258,7 +258,7 @@ impl crate::Machine for Machine {
 
     fn tick(&mut self, now: Instant) {
         let now = self.conn.clock.advance(now);
-        self.exchange.has_sent = self.has_sent();
+        self.exchange.has_sent_request_bytes = self.has_sent_request_bytes();
         while let Some(timer) = self.conn.timers.pop(now) {
             self.on_timeout(timer);
         }
@@ -285,7 +285,7 @@ impl Machine {
 
     fn on_sent(&mut self, count: usize) -> Activity {
         let moved = self.conn.on_sent(count);
-        self.exchange.has_sent |= moved == Activity::Sent;
+        self.exchange.has_sent_request_bytes |= moved == Activity::Sent;
         moved
     }
 }

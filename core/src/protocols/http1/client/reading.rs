@@ -17,7 +17,7 @@ impl Machine {
     /// response to that request. For example, it may be a 408 with which the server closes an idle
     /// connection.
     pub(super) fn receive(&mut self, bytes: BytesMut) {
-        if self.reused && !self.exchange.has_sent {
+        if self.reused && !self.exchange.has_sent_request_bytes {
             return self.close_lost();
         }
         self.exchange.has_response_bytes = true;
@@ -30,7 +30,7 @@ impl Machine {
             ReadState::Idle => self.read_idle(),
             ReadState::Head(ref mut start) => {
                 let begun = start.skip_empty_line(&mut self.conn.input);
-                (begun || self.conn.eof) && !self.switches_early() && self.read_head()
+                (begun || self.conn.eof) && !self.has_early_upgrade_response() && self.read_head()
             }
             ReadState::Body(_) => self.conn.read_body().unwrap_or_else(|broken| {
                 self.reject_response(Defect::for_response(match broken {
@@ -53,7 +53,7 @@ impl Machine {
         if !self.conn.input.is_empty() {
             self.conn.close(Reason::BadResponse);
         } else if self.conn.eof {
-            self.conn.close_by_fin(Reason::Closed);
+            self.conn.close_gracefully(Reason::Closed);
         }
         false
     }
@@ -61,14 +61,14 @@ impl Machine {
     fn read_head(&mut self) -> bool {
         let Connection { read_state, input, limits, eof, .. } = &mut self.conn;
         let ReadState::Head(start) = read_state else { return false };
-        if start.scanner.is_new()
+        if start.scanner.is_at_start()
             && let Ok((head, version)) =
                 head::parse_response(input, limits.head_bytes, false, limits)
         {
             self.on_response_head(head, version);
             return true;
         }
-        let end = match start.scanner.find(input, limits.head_bytes, Syntax::Lenient) {
+        let end = match start.scanner.find_section_end(input, limits.head_bytes, Syntax::Lenient) {
             Ok(Some(end)) => end,
             Ok(None) => {
                 match (*eof, input.is_empty()) {
@@ -112,7 +112,7 @@ impl Machine {
 
     fn on_interim_response(&mut self, head: ResponseHead) {
         self.exchange.interim_count += 1;
-        if self.exchange.interim_count > INTERIM_MAX {
+        if self.exchange.interim_count > INTERIM_RESPONSES_MAX {
             return self.reject_response(Defect::for_response(Cause::Interim));
         }
         self.exchange.awaits_continue &= head.status != StatusCode::CONTINUE;
@@ -137,7 +137,7 @@ impl Machine {
         let says = |name| head.fields.get(name).is_some();
         let codings = head.fields.all("transfer-encoding").count();
         let doubtful = codings > usize::from(!says("content-length"));
-        let body = match framing::response(&mut head, version, &self.exchange.method) {
+        let body = match framing::for_response(&mut head, version, &self.exchange.method) {
             Ok(body) => body,
             Err(_) if head.fields.get("transfer-encoding").is_some() => {
                 return self
@@ -152,7 +152,7 @@ impl Machine {
         }
         let persistent = framing::is_persistent(&head.fields, version);
         let clear =
-            body != framing::Body::UntilClose && !self.exchange.awaits_continue && !doubtful;
+            body != framing::BodyFraming::UntilClose && !self.exchange.awaits_continue && !doubtful;
         self.exchange.keep_alive &= persistent && clear;
         let success = head.status.is_success();
         let sending = self.exchange.keep_alive && self.conn.write_state != WriteState::Done;
@@ -165,4 +165,4 @@ impl Machine {
 
 /// Maximum number of interim responses per request. It is far above any legitimate use, and stops a
 /// service from delaying its final response forever.
-const INTERIM_MAX: usize = 1000;
+const INTERIM_RESPONSES_MAX: usize = 1000;

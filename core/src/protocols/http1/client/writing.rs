@@ -5,13 +5,13 @@ use crate::basics::reason::Reason;
 use crate::protocols::head::{RequestHead, elements};
 use crate::protocols::http1::body::{Encoder, LengthMismatch};
 use crate::protocols::http1::connection::{ReadState, WriteState};
-use crate::protocols::http1::framing::{self, Body};
+use crate::protocols::http1::framing::{self, BodyFraming};
 use crate::protocols::http1::head::{self, HeadProgress};
 use crate::protocols::http1::rules;
 
 impl Machine {
     /// Starts an exchange by writing the request head.
-    pub(super) fn request(&mut self, head: &RequestHead, end: bool, upgrade: bool) {
+    pub(super) fn send_request(&mut self, head: &RequestHead, end: bool, upgrade: bool) {
         if !self.is_idle() {
             return;
         }
@@ -22,25 +22,26 @@ impl Machine {
             ..Exchange::default()
         };
         if upgrade {
-            let offered = head.fields.all("upgrade").flat_map(elements).map(framing::protocol_name);
+            let offered =
+                head.fields.all("upgrade").flat_map(elements).map(framing::upgrade_protocol_name);
             self.exchange.offered_upgrades = offered.map(<[u8]>::to_vec).collect();
         }
         self.conn.read_state = ReadState::Head(HeadProgress::default());
         self.conn.credit = 0;
         let bare = end || upgrade;
         let body = match framing::content_length(&head.fields) {
-            Ok(Some(length)) if !end || length == 0 => Body::Length(length),
-            Ok(None) if bare => Body::None,
-            Ok(None) => Body::Chunked,
+            Ok(Some(length)) if !end || length == 0 => BodyFraming::Length(length),
+            Ok(None) if bare => BodyFraming::None,
+            Ok(None) => BodyFraming::Chunked,
             Ok(Some(_)) | Err(_) => return self.fail(Reason::BadFraming),
         };
         self.exchange.has_body = !body.is_empty();
         let framing: &[u8] =
-            if body == Body::Chunked { b"Transfer-Encoding: chunked\r\n" } else { b"" };
+            if body == BodyFraming::Chunked { b"Transfer-Encoding: chunked\r\n" } else { b"" };
         // HTTP/1.1 requires `Host`, which an HTTP/1.0 request may lack (RFC 9112, section 3.2).
         let hosted = head.fields.get("host").is_some();
         let host: &[u8] = if hosted { b"" } else { b"Host:\r\n" };
-        let connection: &[u8] = match (upgrade, rules::keeps_trailers(&head.fields)) {
+        let connection: &[u8] = match (upgrade, rules::has_te_trailers(&head.fields)) {
             (false, false) => b"",
             (true, false) => b"Connection: Upgrade\r\n",
             (false, true) => b"Connection: TE\r\nTE: trailers\r\n",
@@ -66,7 +67,7 @@ impl Machine {
 
     /// Handles the result of writing request data. Fails the exchange if the body's length differs
     /// from the declared length.
-    pub(super) fn check_length(&mut self, written: Result<bool, LengthMismatch>) {
+    pub(super) fn after_write(&mut self, written: Result<bool, LengthMismatch>) {
         match written {
             // The body of the upgrade request is complete. Wait for the response, because data of
             // the new protocol may follow if the server accepts.

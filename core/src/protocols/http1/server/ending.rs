@@ -2,7 +2,8 @@
 //!
 //! These are the ways to end a connection, from the most to the least graceful:
 //!
-//! - [`finish`](Machine::finish) flushes the response, sends FIN and lingers.
+//! - [`start_graceful_close`](Machine::start_graceful_close) flushes the response, sends FIN and
+//!   lingers.
 //! - [`reject`](Machine::reject) asks the parent for an error response first.
 //! - [`abort`](Machine::abort) truncates the response in a way that the client can detect.
 //! - [`Connection::close`](crate::http1::connection::Connection::close) closes immediately.
@@ -41,7 +42,7 @@ impl Machine {
         // request. Serve that request even while draining.
         let has_next_request = !matches!(&self.conn.input[..], [] | b"\r" | b"\r\n");
         if !self.exchange.keep_alive || self.draining && !has_next_request {
-            self.finish(Reason::Closed);
+            self.start_graceful_close(Reason::Closed);
             self.discard_input();
             self.read();
             return false;
@@ -52,7 +53,7 @@ impl Machine {
 
     /// Starts a graceful close: FIN follows the queued data, and the connection lingers so that the
     /// client can read the response.
-    pub(super) fn finish(&mut self, reason: Reason) {
+    pub(super) fn start_graceful_close(&mut self, reason: Reason) {
         match self.lifecycle {
             Lifecycle::New | Lifecycle::Reused => {
                 self.lifecycle = Lifecycle::Closing(reason);
@@ -94,7 +95,7 @@ impl Machine {
             WriteState::Body(Encoder::Length { .. } | Encoder::Chunked { .. }) => {
                 self.conn.write_state = WriteState::Done;
                 self.discard_input();
-                self.finish(reason);
+                self.start_graceful_close(reason);
             }
             WriteState::Idle
             | WriteState::Awaiting
@@ -128,7 +129,7 @@ impl Machine {
         if self.conn.write_state == WriteState::Awaiting {
             // The outbox holds only interim responses, which the client will not read.
             self.conn.outbox = Outbox::new();
-            self.conn.close_by_fin(Reason::ConnectionLost);
+            self.conn.close_gracefully(Reason::ConnectionLost);
         } else {
             self.abort(Reason::ConnectionLost);
         }
@@ -141,15 +142,18 @@ impl Machine {
         let (now, limits) = (self.conn.clock.now(), &self.conn.limits);
         let last = *self.discard_until.get_or_insert(now + limits.discard_timeout);
         if moved == Activity::Received || self.conn.timers.get(Timer::Linger).is_none() {
-            let pause =
-                if self.is_early && !self.draining { limits.body_timeout } else { Duration::ZERO };
+            let pause = if self.has_responded_early && !self.draining {
+                limits.body_timeout
+            } else {
+                Duration::ZERO
+            };
             self.conn.timers.set(Timer::Linger, last.min(now + limits.linger_timeout.max(pause)));
         }
     }
 
     /// Closes a closing connection once all output is sent and the client has sent FIN. Until that
     /// FIN arrives, keeps discarding input (lingering close).
-    pub(super) fn check_closing(&mut self, moved: Activity) {
+    pub(super) fn continue_closing(&mut self, moved: Activity) {
         if !self.conn.outbox.is_empty() {
             return;
         }
@@ -177,7 +181,7 @@ impl Machine {
             (ReadState::Head(start), Lifecycle::Reused) if !start.has_started => {
                 self.conn.timers.clear(Timer::Head);
                 self.discard_input();
-                self.finish(Reason::Closed);
+                self.start_graceful_close(Reason::Closed);
             }
             (_, Lifecycle::Closing(_)) if self.conn.timers.get(Timer::Linger) > Some(soon) => {
                 self.conn.timers.set(Timer::Linger, soon);
@@ -192,9 +196,9 @@ impl Machine {
             (Timer::Head, ReadState::Head(start), _) if start.has_started => {
                 self.reject(Reason::HeadTimeout);
             }
-            (Timer::Head, _, _) if self.draining => self.conn.close_by_fin(Reason::Draining),
-            (Timer::Head, _, Lifecycle::New) => self.conn.close_by_fin(Reason::HeadTimeout),
-            (Timer::Head, _, _) => self.conn.close_by_fin(Reason::IdleTimeout),
+            (Timer::Head, _, _) if self.draining => self.conn.close_gracefully(Reason::Draining),
+            (Timer::Head, _, Lifecycle::New) => self.conn.close_gracefully(Reason::HeadTimeout),
+            (Timer::Head, _, _) => self.conn.close_gracefully(Reason::IdleTimeout),
             (Timer::Body, _, _) => self.reject(Reason::BodyTimeout),
             (Timer::Write, _, _) => {
                 self.cancel(Reason::WriteTimeout);

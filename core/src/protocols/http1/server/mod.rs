@@ -141,13 +141,13 @@ pub struct Machine {
     /// Whether the next response gets `Connection: close`.
     is_last_response: bool,
     /// Whether the client's FIN came without a TLS `close_notify`, and so could have been forged.
-    truncated: bool,
+    is_eof_unauthenticated: bool,
     /// The most recent wall-clock time received as an input, for the `Date` header.
     unix_time: Option<UnixTime>,
     /// The deadline for discarding the client's input during a lingering close.
     discard_until: Option<Instant>,
     /// Whether the response completed before the request body did.
-    is_early: bool,
+    has_responded_early: bool,
     /// Whether a CONNECT request is reported as an upgrade request instead of being rejected.
     accepts_connect: bool,
 }
@@ -190,17 +190,17 @@ impl Machine {
             exchange: Exchange::default(),
             draining: false,
             is_last_response: false,
-            truncated: false,
+            is_eof_unauthenticated: false,
             unix_time: None,
             discard_until: None,
-            is_early: false,
+            has_responded_early: false,
             accepts_connect: false,
         }
     }
 
     /// Reports a CONNECT request like an upgrade request. The caller must then take over the
     /// connection with [`into_raw`](Self::into_raw), and write the response itself.
-    pub(crate) const fn accept_connect(&mut self) {
+    pub(crate) const fn enable_connect_method(&mut self) {
         self.accepts_connect = true;
     }
 
@@ -242,7 +242,7 @@ impl Machine {
 
     /// Treats the request whose body just ended as an upgrade request: pauses reading until the
     /// response accepts or declines the upgrade.
-    pub(crate) fn offer_upgrade(&mut self) {
+    pub(crate) fn treat_as_upgrade(&mut self) {
         if matches!(self.conn.read_state, ReadState::Done) {
             (self.conn.read_state, self.conn.credit) = (ReadState::UpgradePending, 0);
         }
@@ -253,18 +253,22 @@ impl Machine {
     pub(crate) fn set_duplex(&mut self, now: Instant, duplex: bool) {
         if core::mem::replace(&mut self.exchange.duplex, duplex) && !duplex {
             self.conn.clock.advance(now);
-            self.advance(Activity::Neither);
+            self.advance(Activity::NoProgress);
         }
     }
 
     /// Returns whether the client has sent FIN.
-    pub(crate) const fn has_ended(&self) -> bool {
+    pub(crate) const fn has_received_fin(&self) -> bool {
         self.conn.eof
     }
 
     /// Returns the socket event that ended the client's direction, if it has ended.
-    pub(crate) fn end_of_input(&self) -> Option<Event> {
-        self.conn.eof.then_some(if self.truncated { Event::Truncated } else { Event::Eof })
+    pub(crate) fn eof_event(&self) -> Option<Event> {
+        self.conn.eof.then_some(if self.is_eof_unauthenticated {
+            Event::Truncated
+        } else {
+            Event::Eof
+        })
     }
 
     /// Takes over the connection after a 101 response, for a caller that implements the new
@@ -283,7 +287,7 @@ impl Machine {
             }
         }
         release_read_buffer(&mut self.conn.input);
-        self.check_closing(moved);
+        self.continue_closing(moved);
         self.set_timers(moved);
     }
 }
@@ -307,12 +311,12 @@ impl crate::Machine for Machine {
                 Activity::Received
             }
             Input::Truncated if self.conn.write_state != WriteState::Raw => {
-                (self.conn.eof, self.truncated) = (true, true);
+                (self.conn.eof, self.is_eof_unauthenticated) = (true, true);
                 Activity::Received
             }
             Input::Truncated | Input::Lost => {
                 self.close_lost();
-                Activity::Neither
+                Activity::NoProgress
             }
             Input::Sent(count) => self.conn.on_sent(count),
             Input::Respond { head, end } => {
@@ -331,23 +335,23 @@ impl crate::Machine for Machine {
             }
             Input::Abort => {
                 self.abort(Reason::Canceled);
-                Activity::Neither
+                Activity::NoProgress
             }
             Input::Credit(count) => {
                 self.conn.credit = self.conn.credit.saturating_add(count);
-                Activity::Neither
+                Activity::NoProgress
             }
             Input::Last => {
                 self.is_last_response = true;
-                Activity::Neither
+                Activity::NoProgress
             }
             Input::Wall(unix_time) => {
                 self.unix_time = Some(unix_time);
-                Activity::Neither
+                Activity::NoProgress
             }
             Input::Drain => {
                 self.drain();
-                Activity::Neither
+                Activity::NoProgress
             }
         };
         self.advance(moved);
@@ -357,7 +361,7 @@ impl crate::Machine for Machine {
         let now = self.conn.clock.advance(now);
         while let Some(timer) = self.conn.timers.pop(now) {
             self.on_timeout(timer);
-            self.advance(Activity::Neither);
+            self.advance(Activity::NoProgress);
         }
     }
 

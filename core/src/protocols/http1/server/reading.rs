@@ -50,7 +50,7 @@ impl Machine {
         if !start.skip_empty_line(&mut self.conn.input) {
             self.conn.read_state = ReadState::Head(start);
             if self.conn.eof {
-                self.conn.close_by_fin(Reason::Closed);
+                self.conn.close_gracefully(Reason::Closed);
             }
             return false;
         }
@@ -65,15 +65,17 @@ impl Machine {
             self.reject(Reason::BadRequest);
             return true;
         }
-        if start.scanner.is_new() && self.parse(bytes_max).is_ok() {
+        if start.scanner.is_at_start() && self.parse_request_head(bytes_max).is_ok() {
             return true;
         }
-        match start.scanner.find(&self.conn.input, bytes_max, Syntax::Strict) {
-            Ok(Some(end)) => self.parse(end).unwrap_or_else(|flaw| self.reject(flaw.reason())),
+        match start.scanner.find_section_end(&self.conn.input, bytes_max, Syntax::Strict) {
+            Ok(Some(end)) => {
+                self.parse_request_head(end).unwrap_or_else(|flaw| self.reject(flaw.reason()));
+            }
             Ok(None) => {
                 self.conn.read_state = ReadState::Head(start);
                 if self.conn.eof {
-                    self.conn.close_by_fin(Reason::ConnectionLost);
+                    self.conn.close_gracefully(Reason::ConnectionLost);
                 }
                 return false;
             }
@@ -88,7 +90,7 @@ impl Machine {
     }
 
     /// Parses a request head of at most `bytes_max` bytes and starts its exchange.
-    fn parse(&mut self, bytes_max: usize) -> Result<(), ParseError> {
+    fn parse_request_head(&mut self, bytes_max: usize) -> Result<(), ParseError> {
         let parsed = head::parse_request(&mut self.conn.input, bytes_max, &self.conn.limits);
         parsed.map(|(head, version)| self.begin_exchange(head, version))
     }
@@ -102,7 +104,7 @@ impl Machine {
             ..Exchange::default()
         };
         let connects = self.accepts_connect && head.method == Method::CONNECT;
-        let framing = if connects { framing::connect } else { framing::request };
+        let framing = if connects { framing::for_connect } else { framing::for_request };
         let body = match framing(&head, version) {
             Ok(body) => body,
             Err(reason) => {
@@ -111,7 +113,12 @@ impl Machine {
             }
         };
         let upgrade = connects
-            || framing::offers_upgrade(&head, version, body, self.conn.limits.replay_bytes);
+            || framing::offers_supported_upgrade(
+                &head,
+                version,
+                body,
+                self.conn.limits.replay_bytes,
+            );
         let behind = ReadState::after_head(body, &head.fields, Syntax::Strict);
         self.conn.read_state =
             if upgrade && body.is_empty() { ReadState::UpgradePending } else { behind };

@@ -6,7 +6,7 @@ use crate::basics::reason::Reason;
 use crate::protocols::head::ResponseHead;
 use crate::protocols::http1::body::{Encoder, LengthMismatch};
 use crate::protocols::http1::connection::{ReadState, Timer, WriteState};
-use crate::protocols::http1::framing::{self, Body};
+use crate::protocols::http1::framing::{self, BodyFraming};
 use crate::protocols::http1::{head, rules};
 use http::{StatusCode, Version};
 
@@ -51,16 +51,16 @@ impl Machine {
             // An HTTP/1.0 client may need the FIN to see the end of the response. It can keep
             // sending on the half-closed connection.
             if self.exchange.version == Version::HTTP_10 && !self.exchange.keep_alive {
-                self.finish(Reason::Closed);
+                self.start_graceful_close(Reason::Closed);
             }
             return;
         }
         if matches!(self.conn.read_state, ReadState::Body(_)) {
-            self.is_early = true;
+            self.has_responded_early = true;
             self.discard_input();
         }
         if !self.exchange.keep_alive || matches!(self.conn.read_state, ReadState::Discard) {
-            self.finish(Reason::Closed);
+            self.start_graceful_close(Reason::Closed);
         }
     }
 
@@ -78,11 +78,11 @@ impl Machine {
             self.cancel(Reason::BadResponse);
             return self.conn.close(Reason::BadResponse);
         }
-        let keep = |name: &[u8]| !is_managed_header(name) || is_upgrade(name);
+        let keep = |name: &[u8]| !is_managed_header(name) || is_upgrade_header(name);
         head::put_response(&mut self.conn.outbox, head, keep, &[CONNECTION_UPGRADE]);
         self.conn.read_state = ReadState::Raw;
         self.conn.write_state = WriteState::Raw;
-        if self.truncated {
+        if self.is_eof_unauthenticated {
             self.close_lost();
         }
     }
@@ -99,16 +99,16 @@ impl Machine {
         let length = framing::content_length(&head.fields).ok().flatten();
         let old = self.exchange.version == Version::HTTP_10;
         let body = match length {
-            _ if bodiless => Body::None,
-            Some(length) => Body::Length(length),
-            None if end => Body::Length(0),
-            None if old => Body::UntilClose,
-            None => Body::Chunked,
+            _ if bodiless => BodyFraming::None,
+            Some(length) => BodyFraming::Length(length),
+            None if end => BodyFraming::Length(0),
+            None if old => BodyFraming::UntilClose,
+            None => BodyFraming::Chunked,
         };
         let framing: &[u8] = match (body, length) {
-            (Body::Length(_), None) => b"Content-Length: 0\r\n",
-            (Body::Chunked, _) => b"Transfer-Encoding: chunked\r\n",
-            (Body::None | Body::UntilClose | Body::Length(_), _) => b"",
+            (BodyFraming::Length(_), None) => b"Content-Length: 0\r\n",
+            (BodyFraming::Chunked, _) => b"Transfer-Encoding: chunked\r\n",
+            (BodyFraming::None | BodyFraming::UntilClose | BodyFraming::Length(_), _) => b"",
         };
         self.decide_keep_alive(head, body, end);
         self.start_body_timeout();
@@ -123,7 +123,7 @@ impl Machine {
         let measured = length.is_some() && head.status != StatusCode::NO_CONTENT;
         let keep = |name: &[u8]| match () {
             () if rules::is(name, b"content-length") => measured,
-            () if is_upgrade(name) => required,
+            () if is_upgrade_header(name) => required,
             () => !is_managed_header(name),
         };
         let dated = head.fields.get("date").is_some();
@@ -145,7 +145,7 @@ impl Machine {
     }
 
     /// Decides at the start of a final response whether the connection can be reused.
-    fn decide_keep_alive(&mut self, head: &ResponseHead, body: Body, end: bool) {
+    fn decide_keep_alive(&mut self, head: &ResponseHead, body: BodyFraming, end: bool) {
         // A final response declines any offered upgrade, so the bytes after this request's body
         // belong to the next HTTP request.
         self.exchange.offers_upgrade = false;
@@ -156,7 +156,10 @@ impl Machine {
             ReadState::Body(_) => {
                 let fails = head.status.is_client_error() || head.status.is_server_error();
                 let unread = end && (self.exchange.expects_continue || !self.exchange.duplex);
-                unread || fails && (self.exchange.expects_continue || !rules::is_challenge(head))
+                unread
+                    || fails
+                        && (self.exchange.expects_continue
+                            || !rules::is_connection_auth_challenge(head))
             }
             ReadState::Discard => true,
             ReadState::Idle
@@ -168,8 +171,9 @@ impl Machine {
             | ReadState::Closed => false,
         };
         let gone = self.conn.eof && self.conn.input.is_empty();
-        let asked = self.draining || self.is_last_response && !rules::is_challenge(head);
-        let last = early || gone || asked || body == Body::UntilClose;
+        let asked =
+            self.draining || self.is_last_response && !rules::is_connection_auth_challenge(head);
+        let last = early || gone || asked || body == BodyFraming::UntilClose;
         self.exchange.keep_alive &= !last;
     }
 }
@@ -178,10 +182,10 @@ impl Machine {
 /// the response. This covers `Content-Length`, `Upgrade` and the hop-by-hop headers.
 fn is_managed_header(name: &[u8]) -> bool {
     let framing = rules::is(name, b"content-length");
-    framing || is_upgrade(name) || rules::is_hop_by_hop(name)
+    framing || is_upgrade_header(name) || rules::is_hop_by_hop(name)
 }
 
-fn is_upgrade(name: &[u8]) -> bool {
+fn is_upgrade_header(name: &[u8]) -> bool {
     name.eq_ignore_ascii_case(b"upgrade")
 }
 

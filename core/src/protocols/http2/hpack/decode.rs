@@ -9,7 +9,7 @@ use crate::basics::prelude::*;
 pub(in crate::protocols::http2) struct Decoder {
     table: Table,
     /// Scratch buffer for the literal field that is being decoded.
-    text: Vec<u8>,
+    scratch: Vec<u8>,
 }
 
 impl Decoder {
@@ -41,7 +41,7 @@ impl Decoder {
                 _ => {
                     let kept = first >= 0x40;
                     let name_len = self.decode_literal(&mut block, if kept { 6 } else { 4 })?;
-                    let (name, value) = self.text.split_at_checked(name_len).ok_or(Malformed)?;
+                    let (name, value) = self.scratch.split_at_checked(name_len).ok_or(Malformed)?;
                     on_field(name, value);
                     if kept {
                         self.table.insert(name, value);
@@ -50,8 +50,8 @@ impl Decoder {
             }
             begun = true;
         }
-        if self.text.capacity() > TEXT_CAPACITY_MAX {
-            self.text = Vec::new();
+        if self.scratch.capacity() > SCRATCH_CAPACITY_MAX {
+            self.scratch = Vec::new();
         }
         Ok(())
     }
@@ -59,16 +59,16 @@ impl Decoder {
     /// Decodes a literal field's name and value into the scratch buffer, and returns the length of
     /// the name.
     fn decode_literal(&mut self, block: &mut &[u8], prefix: u32) -> Result<usize, Malformed> {
-        self.text.clear();
+        self.scratch.clear();
         match decode_integer(block, prefix)? {
-            0 => decode_string(block, &mut self.text)?,
+            0 => decode_string(block, &mut self.scratch)?,
             index => {
                 let (name, _) = self.table.get(index).ok_or(Malformed)?;
-                self.text.extend_from_slice(name);
+                self.scratch.extend_from_slice(name);
             }
         }
-        let name_len = self.text.len();
-        decode_string(block, &mut self.text)?;
+        let name_len = self.scratch.len();
+        decode_string(block, &mut self.scratch)?;
         Ok(name_len)
     }
 }
@@ -114,4 +114,4 @@ fn decode_string(block: &mut &[u8], out: &mut Vec<u8>) -> Result<(), Malformed> 
 }
 
 /// The scratch buffer is deallocated after a block if its capacity exceeds this size.
-const TEXT_CAPACITY_MAX: usize = 4096;
+const SCRATCH_CAPACITY_MAX: usize = 4096;

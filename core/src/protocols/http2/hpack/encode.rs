@@ -1,6 +1,6 @@
 //! Encoding of HPACK header blocks (RFC 7541, section 6).
 
-use super::table::{ENTRY_BYTES, Match, Table};
+use super::table::{ENTRY_OVERHEAD_BYTES, Match, Table};
 use super::{TABLE_BYTES, huffman};
 use crate::basics::prelude::*;
 
@@ -15,7 +15,7 @@ pub(in crate::protocols::http2) struct Encoder {
 
 impl Encoder {
     /// Applies the peer's limit on the size of the dynamic table.
-    pub(in crate::protocols::http2) fn resize(&mut self, size_max: usize) {
+    pub(in crate::protocols::http2) fn resize_table(&mut self, size_max: usize) {
         let size_max = size_max.min(TABLE_BYTES);
         if size_max != self.table.size_max() {
             self.min_table_size =
@@ -44,7 +44,7 @@ impl Encoder {
         out: &mut Vec<u8>,
     ) {
         let found = self.table.find(name, value);
-        let (prefix, pattern) = match (found, indexing(name, value)) {
+        let (prefix, pattern) = match (found, choose_indexing(name, value)) {
             (Match::Field(index), _) => return encode_integer(index, 7, 0x80, out),
             (_, Indexing::Incremental) => (6, 0x40),
             (_, Indexing::Without) => (4, 0x00),
@@ -76,14 +76,14 @@ enum Indexing {
     Never,
 }
 
-fn indexing(name: &[u8], value: &[u8]) -> Indexing {
+fn choose_indexing(name: &[u8], value: &[u8]) -> Indexing {
     match name {
         b"authorization" | b"cookie" | b"proxy-authorization" | b"set-cookie" => Indexing::Never,
         // The values of the headers below usually differ in every message, so indexing them would
         // waste table space.
         b":path" | b"age" | b"content-length" | b"content-range" | b"etag" | b"if-none-match"
         | b"last-modified" | b"location" | b"x-request-id" => Indexing::Without,
-        _ if name.len() + value.len() + ENTRY_BYTES > TABLE_BYTES / 2 => Indexing::Without,
+        _ if name.len() + value.len() + ENTRY_OVERHEAD_BYTES > TABLE_BYTES / 2 => Indexing::Without,
         _ => Indexing::Incremental,
     }
 }

@@ -66,7 +66,7 @@ fn low_byte(bits: u64) -> u8 {
 /// Returns the first symbol in the bit buffer `held`, and the length of its code. If that length
 /// exceeds the number of valid bits, the symbol is meaningless.
 fn decode_symbol(held: u64) -> Result<(u8, u32), Malformed> {
-    let start = usize::try_from(held >> (64 - SHORT_BITS)).map_err(|_| Malformed)?;
+    let start = usize::try_from(held >> (64 - SHORT_CODE_BITS)).map_err(|_| Malformed)?;
     if let Some((symbol, len)) = SHORT_CODES.get(start)
         && *len > 0
     {
@@ -75,7 +75,7 @@ fn decode_symbol(held: u64) -> Result<(u8, u32), Malformed> {
     let code = held >> 32;
     let long = LONG_CODE_RANGES.iter().find(|range| code < range.end).ok_or(Malformed)?;
     let at = usize::try_from((code - long.start) >> (32 - long.len)).map_err(|_| Malformed)?;
-    let symbol = SORTED_SYMBOLS.get(long.first + at).ok_or(Malformed)?;
+    let symbol = SORTED_SYMBOLS.get(long.first_symbol_index + at).ok_or(Malformed)?;
     // Symbol 256 is EOS, which must not appear in a string.
     Ok((u8::try_from(*symbol).map_err(|_| Malformed)?, long.len))
 }
@@ -83,35 +83,39 @@ fn decode_symbol(held: u64) -> Result<(u8, u32), Malformed> {
 /// The range of all Huffman codes that have the same bit length. The bounds are left-aligned in 32
 /// bits.
 #[derive(Clone, Copy)]
-struct Range {
+struct CodeRange {
     len: u32,
     start: u64,
     end: u64,
     /// The position of the range's first symbol in [`SORTED_SYMBOLS`].
-    first: usize,
+    first_symbol_index: usize,
 }
 
 /// Codes of up to this many bits are decoded with a single table lookup. They cover letters, digits
 /// and common punctuation.
-const SHORT_BITS: u32 = 10;
-const LENGTH_MAX: u32 = 30;
-const SYMBOLS: usize = 257;
+const SHORT_CODE_BITS: u32 = 10;
+const CODE_BITS_MAX: u32 = 30;
+const SYMBOL_COUNT: usize = 257;
 
 /// All symbols, sorted by code length.
-static SORTED_SYMBOLS: [u16; SYMBOLS] = TABLES.0;
+static SORTED_SYMBOLS: [u16; SYMBOL_COUNT] = TABLES.0;
 /// The code and code length of each symbol.
-static CODES: [(u32, u32); SYMBOLS] = TABLES.1;
-/// Maps each prefix of [`SHORT_BITS`] bits to its symbol and code length. The length is 0 if the
-/// code is longer.
-static SHORT_CODES: [(u8, u8); 1 << SHORT_BITS] = TABLES.2;
-/// The ranges of the codes that are longer than [`SHORT_BITS`].
-static LONG_CODE_RANGES: [Range; LONG_COUNT] = TABLES.3;
+static CODES: [(u32, u32); SYMBOL_COUNT] = TABLES.1;
+/// Maps each prefix of [`SHORT_CODE_BITS`] bits to its symbol and code length. The length is 0 if
+/// the code is longer.
+static SHORT_CODES: [(u8, u8); 1 << SHORT_CODE_BITS] = TABLES.2;
+/// The ranges of the codes that are longer than [`SHORT_CODE_BITS`].
+static LONG_CODE_RANGES: [CodeRange; LONG_CODE_RANGE_COUNT] = TABLES.3;
 #[expect(clippy::as_conversions, reason = "widening cast in a constant")]
-const LONG_COUNT: usize = (LENGTH_MAX - SHORT_BITS) as usize;
+const LONG_CODE_RANGE_COUNT: usize = (CODE_BITS_MAX - SHORT_CODE_BITS) as usize;
 
-type Tables =
-    ([u16; SYMBOLS], [(u32, u32); SYMBOLS], [(u8, u8); 1 << SHORT_BITS], [Range; LONG_COUNT]);
-const TABLES: Tables = tables();
+type Tables = (
+    [u16; SYMBOL_COUNT],
+    [(u32, u32); SYMBOL_COUNT],
+    [(u8, u8); 1 << SHORT_CODE_BITS],
+    [CodeRange; LONG_CODE_RANGE_COUNT],
+);
+const TABLES: Tables = build_tables();
 
 #[expect(
     clippy::indexing_slicing,
@@ -119,22 +123,23 @@ const TABLES: Tables = tables();
     clippy::cast_possible_truncation,
     reason = "errors here occur at compile time"
 )]
-const fn tables() -> Tables {
-    let mut sorted = [0; SYMBOLS];
-    let mut codes = [(0, 0); SYMBOLS];
-    let mut short = [(0, 0); 1 << SHORT_BITS];
-    let mut long = [Range { len: 0, start: 0, end: 0, first: 0 }; LONG_COUNT];
+const fn build_tables() -> Tables {
+    let mut sorted = [0; SYMBOL_COUNT];
+    let mut codes = [(0, 0); SYMBOL_COUNT];
+    let mut short = [(0, 0); 1 << SHORT_CODE_BITS];
+    let mut long =
+        [CodeRange { len: 0, start: 0, end: 0, first_symbol_index: 0 }; LONG_CODE_RANGE_COUNT];
     let (mut code, mut count, mut len) = (0_u32, 0, 1);
-    while len <= LENGTH_MAX {
+    while len <= CODE_BITS_MAX {
         code <<= 1;
         let (first, first_code) = (count, code);
         let mut symbol = 0;
-        while symbol < SYMBOLS {
+        while symbol < SYMBOL_COUNT {
             if CODE_LENGTHS[symbol] as u32 == len {
                 sorted[count] = symbol as u16;
                 codes[symbol] = (code, len);
-                if len <= SHORT_BITS {
-                    let spare = SHORT_BITS - len;
+                if len <= SHORT_CODE_BITS {
+                    let spare = SHORT_CODE_BITS - len;
                     let mut rest = 0;
                     while rest < 1 << spare {
                         short[((code << spare) + rest) as usize] = (symbol as u8, len as u8);
@@ -146,9 +151,10 @@ const fn tables() -> Tables {
             }
             symbol += 1;
         }
-        if len > SHORT_BITS {
+        if len > SHORT_CODE_BITS {
             let (start, end) = ((first_code as u64) << (32 - len), (code as u64) << (32 - len));
-            long[(len - SHORT_BITS - 1) as usize] = Range { len, start, end, first };
+            long[(len - SHORT_CODE_BITS - 1) as usize] =
+                CodeRange { len, start, end, first_symbol_index: first };
         }
         len += 1;
     }
@@ -157,7 +163,7 @@ const fn tables() -> Tables {
 
 /// The code length in bits of each byte value, followed by that of EOS.
 #[rustfmt::skip]
-const CODE_LENGTHS: [u8; SYMBOLS] = [
+const CODE_LENGTHS: [u8; SYMBOL_COUNT] = [
     13, 23, 28, 28, 28, 28, 28, 28, 28, 24, 30, 28, 28, 30, 28, 28,
     28, 28, 28, 28, 28, 28, 30, 28, 28, 28, 28, 28, 28, 28, 28, 28,
     6, 10, 10, 12, 13, 6, 8, 11, 10, 10, 8, 11, 8, 6, 6, 6,

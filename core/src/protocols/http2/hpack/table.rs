@@ -24,7 +24,7 @@ struct Entry {
 }
 
 /// The overhead in bytes that each entry adds to the table's size (RFC 7541, section 4.1).
-pub(super) const ENTRY_BYTES: usize = 32;
+pub(super) const ENTRY_OVERHEAD_BYTES: usize = 32;
 
 impl Default for Table {
     fn default() -> Self {
@@ -47,9 +47,9 @@ impl Table {
     /// table.
     pub(super) fn get(&self, index: usize) -> Option<(&[u8], &[u8])> {
         let at = index.checked_sub(1)?;
-        match at.checked_sub(STATIC.len()) {
-            None => STATIC.get(at).map(|(name, value)| (name.as_bytes(), value.as_bytes())),
-            Some(at) => self.entries.get(at).map(|entry| self.text_of(*entry)),
+        match at.checked_sub(STATIC_TABLE.len()) {
+            None => STATIC_TABLE.get(at).map(|(name, value)| (name.as_bytes(), value.as_bytes())),
+            Some(at) => self.entries.get(at).map(|entry| self.name_and_value(*entry)),
         }
     }
 
@@ -74,23 +74,25 @@ impl Table {
     pub(super) fn find(&self, name: &[u8], value: &[u8]) -> Match {
         let named = |entry: &Entry| entry.name_len == name.len();
         let same = |entry: &Entry| {
-            named(entry) && entry.value_len == value.len() && self.text_of(*entry) == (name, value)
+            named(entry)
+                && entry.value_len == value.len()
+                && self.name_and_value(*entry) == (name, value)
         };
-        let index = |at| STATIC.len() + 1 + at;
+        let index = |at| STATIC_TABLE.len() + 1 + at;
         if name.starts_with(b":") {
             let known =
                 |(other, said): &(&str, &str)| (other.as_bytes(), said.as_bytes()) == (name, value);
-            if let Some(at) = STATIC.iter().position(known) {
+            if let Some(at) = STATIC_TABLE.iter().position(known) {
                 return Match::Field(at + 1);
             }
         }
         if let Some(at) = self.entries.iter().position(same) {
             return Match::Field(index(at));
         }
-        if let Some(at) = static_name(name) {
+        if let Some(at) = static_name_index(name) {
             return Match::Name(at);
         }
-        let like = |entry: &Entry| named(entry) && self.text_of(*entry).0 == name;
+        let like = |entry: &Entry| named(entry) && self.name_and_value(*entry).0 == name;
         self.entries.iter().position(like).map_or(Match::Nothing, |at| Match::Name(index(at)))
     }
 
@@ -120,7 +122,7 @@ impl Table {
         }
     }
 
-    fn text_of(&self, entry: Entry) -> (&[u8], &[u8]) {
+    fn name_and_value(&self, entry: Entry) -> (&[u8], &[u8]) {
         let text = self.text.get(entry.start..).unwrap_or_default();
         let (name, rest) = text.split_at_checked(entry.name_len).unwrap_or_default();
         (name, rest.get(..entry.value_len).unwrap_or_default())
@@ -137,18 +139,21 @@ pub(super) enum Match {
 
 impl Entry {
     fn size(self) -> usize {
-        self.name_len.saturating_add(self.value_len).saturating_add(ENTRY_BYTES)
+        self.name_len.saturating_add(self.value_len).saturating_add(ENTRY_OVERHEAD_BYTES)
     }
 }
 
 /// Returns the first index of `name` in the static table.
-fn static_name(name: &[u8]) -> Option<usize> {
+fn static_name_index(name: &[u8]) -> Option<usize> {
     if name.starts_with(b":") {
-        return STATIC.iter().position(|(other, _)| other.as_bytes() == name).map(|at| at + 1);
+        return STATIC_TABLE
+            .iter()
+            .position(|(other, _)| other.as_bytes() == name)
+            .map(|at| at + 1);
     }
     // The names are sorted, except that a name comes after the names that extend it:
     // `accept-ranges` precedes `accept`.
-    let fields = STATIC.get(PSEUDO_HEADER_COUNT..).unwrap_or_default();
+    let fields = STATIC_TABLE.get(PSEUDO_HEADER_COUNT..).unwrap_or_default();
     let found = fields.binary_search_by(|(other, _)| {
         other.bytes().chain([u8::MAX]).cmp(name.iter().copied().chain([u8::MAX]))
     });
@@ -159,7 +164,7 @@ fn static_name(name: &[u8]) -> Option<usize> {
 const PSEUDO_HEADER_COUNT: usize = 14;
 
 /// The HPACK static table (RFC 7541, appendix A).
-static STATIC: [(&str, &str); 61] = [
+static STATIC_TABLE: [(&str, &str); 61] = [
     (":authority", ""),
     (":method", "GET"),
     (":method", "POST"),

@@ -125,13 +125,13 @@ fn table_size_updates_are_sent_smallest_first() {
     let (mut encoder, mut decoder) = (Encoder::default(), Decoder::default());
     let list = [("a", "b")];
     decode(&mut decoder, &encode(&mut encoder, &list)).expect("encoder output is decodable");
-    encoder.resize(0);
-    encoder.resize(100);
+    encoder.resize_table(0);
+    encoder.resize_table(100);
     let block = encode(&mut encoder, &list);
     assert_eq!(block[..4], [0x20, 0x3f, 69, 0x40]);
     assert_eq!(decode(&mut decoder, &block).expect("encoder output is decodable").len(), 1);
     assert_eq!(encode(&mut encoder, &list), [0xbe]);
-    encoder.resize(1 << 20);
+    encoder.resize_table(1 << 20);
     assert_eq!(encode(&mut encoder, &list), [0x3f, 0xe1, 0x1f, 0xbe]);
 }
 

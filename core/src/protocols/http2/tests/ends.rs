@@ -4,7 +4,7 @@ use super::kit::{GET, List, POST, Rig, goaway, reset};
 use crate::basics::limits::Limits;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::protocols::http2::ending::SHUTDOWN_PING;
+use crate::protocols::http2::ending::SHUTDOWN_PING_PAYLOAD;
 use crate::protocols::http2::frame::{ACK, END_STREAM, ErrorCode, Kind, read_u31};
 use crate::protocols::http2::server::{Action, Input};
 
@@ -87,10 +87,10 @@ fn draining_server_answers_requests_in_flight() {
     rig.input(Input::Drain);
     let frames = rig.frames();
     assert_eq!(read_u31(&frames[0].payload), (1 << 31) - 1);
-    assert_eq!(frames[1].payload, SHUTDOWN_PING);
+    assert_eq!(frames[1].payload, SHUTDOWN_PING_PAYLOAD);
     // This request was in flight when the client received the first GOAWAY.
     rig.head(3, GET, true);
-    rig.send(Kind::Ping, ACK, 0, &SHUTDOWN_PING);
+    rig.send(Kind::Ping, ACK, 0, &SHUTDOWN_PING_PAYLOAD);
     assert_eq!(read_u31(&rig.frames()[0].payload), 3);
     rig.head(5, POST, false);
     rig.data(5, b"too late", true);
@@ -111,7 +111,7 @@ fn draining_server_also_delays_the_reset_after_an_early_response() {
     let mut rig = Rig::new();
     rig.head(1, POST, false);
     rig.input(Input::Drain);
-    rig.send(Kind::Ping, ACK, 0, &SHUTDOWN_PING);
+    rig.send(Kind::Ping, ACK, 0, &SHUTDOWN_PING_PAYLOAD);
     rig.frames();
     rig.respond(1, 403, &[], true);
     assert_eq!(rig.ended(), []);

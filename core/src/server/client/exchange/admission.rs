@@ -111,7 +111,7 @@ impl Exchange {
             candidate;
         let (admission, is_tcp) = (&client.admission, matches!(kind, CallKind::Tcp(_)));
         // The socket that an attempt replaces may still count. `RESERVE` bounds the excess.
-        if !matches!(kind, CallKind::Tcp(request) if resume::is_attempt(request)) {
+        if !matches!(kind, CallKind::Tcp(request) if resume::is_resume_attempt(request)) {
             admission.check_capacity()?;
         }
         self.check_address_rate(address.take())?;

@@ -4,9 +4,9 @@ use super::Exchange;
 use super::admission::{CallKind, UnadmittedCall};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::protocols::resume::handshake::{DurationHeader, Request};
+use crate::protocols::resume::handshake::{DurationHeaderName, Request};
 use crate::protocols::rpc::StreamEvent;
-use crate::protocols::tcp::call::{self, Origin, TransportProtocol};
+use crate::protocols::tcp::call::{self, ClientAddresses, TransportProtocol};
 use crate::proxy::call::Record;
 use crate::routing::{EndpointId, Protocol, RouteKey};
 use crate::server::admit::TcpRequest;
@@ -22,8 +22,11 @@ impl Exchange {
     ) {
         let TcpRequest { method, transport, endpoint, head, resumption, .. } = request;
         let (peer, local) = (client.peer, client.local);
-        let origin =
-            Origin { peer, local, client: client.config.client_address(peer.ip(), &head.fields) };
+        let origin = ClientAddresses {
+            peer,
+            local,
+            client: client.config.client_address(peer.ip(), &head.fields),
+        };
         let id = forward::request_id(&head.fields, client.next_salt());
         let mut record = Record::new(client.clock.now(), id.clone(), Some(Method::CONNECT));
         if client.config.log_requests {
@@ -35,14 +38,16 @@ impl Exchange {
         record.is_udp = transport == TransportProtocol::Udp;
         self.open_call(client, false, true, record);
         let name = endpoint.as_ref().map_or("", EndpointId::as_str);
-        let mut request = call::request(transport, name, origin, &id);
+        let mut request = call::build_request(transport, name, origin, &id);
         let protocol = Protocol::from_request(&request);
         self.record_route(endpoint.clone().ok().map(|id| RouteKey { protocol, id }), b"");
         if let Some(resumption) = resumption {
-            resumption.write(&mut request.fields);
+            resumption.write_header(&mut request.fields);
         }
-        if let Some(silence) = resumption.and_then(|_| DurationHeader::Silence.read(&head.fields)) {
-            DurationHeader::Silence.write(silence, &mut request.fields);
+        if let Some(silence) =
+            resumption.and_then(|_| DurationHeaderName::Silence.read(&head.fields))
+        {
+            DurationHeaderName::Silence.write(silence, &mut request.fields);
         }
         let (kind, address) = (
             CallKind::Tcp(Box::new(request)),
@@ -74,7 +79,8 @@ impl Exchange {
         let transport =
             if open.record.is_udp { TransportProtocol::Udp } else { TransportProtocol::Tcp };
         match &event {
-            StreamEvent::Response { head, end: false } if call::is_response(transport, head) => {}
+            StreamEvent::Response { head, end: false }
+                if call::is_valid_response(transport, head) => {}
             StreamEvent::Response { head, .. } if call::is_private_refusal(head) => {
                 let reason = if self.request.token.is_some() {
                     Reason::Forbidden

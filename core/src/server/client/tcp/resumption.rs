@@ -4,7 +4,7 @@ use crate::basics::reason::Reason;
 use crate::protocols::head::Fields;
 use crate::protocols::resume::ResumeReason;
 use crate::protocols::resume::handshake::Grant;
-use crate::protocols::resume::record::{Readers, Summary};
+use crate::protocols::resume::record::{Readers, ScanSummary};
 
 /// The result of negotiating resumption.
 #[derive(Debug)]
@@ -17,17 +17,17 @@ pub(super) enum Resumption {
 impl Resumption {
     /// Adds the agent's grant to the response's `fields`. All further data consists of records.
     pub(super) fn grant(&mut self, grant: Grant, fields: &mut Fields) {
-        grant.write(fields);
+        grant.write_header(fields);
         *self = Self::Granted(Readers::default());
     }
 
     /// Summarizes the records in the client's data, if the connection is resumable.
-    pub(super) fn scan_caller(&mut self, bytes: &[u8]) -> Option<Summary> {
+    pub(super) fn scan_caller(&mut self, bytes: &[u8]) -> Option<ScanSummary> {
         if let Self::Granted(readers) = self { Some(readers.caller.scan(bytes)) } else { None }
     }
 
     /// Summarizes the records in the agent's data, if the connection is resumable.
-    pub(super) fn scan_callee(&mut self, bytes: &[u8]) -> Option<Summary> {
+    pub(super) fn scan_callee(&mut self, bytes: &[u8]) -> Option<ScanSummary> {
         if let Self::Granted(readers) = self { Some(readers.callee.scan(bytes)) } else { None }
     }
 
@@ -39,7 +39,7 @@ impl Resumption {
     /// Returns the reason that the client receives when its connection is aborted for `reason`.
     pub(super) const fn close_reason(&self, reason: Reason) -> Reason {
         match (self, reason) {
-            (Self::Granted(_), Reason::IdleTimeout) => ResumeReason::Idle.to_wire(),
+            (Self::Granted(_), Reason::IdleTimeout) => ResumeReason::IdleTimeout.to_wire(),
             _ => reason,
         }
     }

@@ -6,7 +6,7 @@ use crate::basics::time::Instant;
 use crate::protocols::head::RequestHead;
 use crate::protocols::resume::{ResumeReason, handshake::Request};
 use crate::protocols::rpc::{Reset, StreamEvent};
-use crate::protocols::tcp::call::{is_request, private_refusal};
+use crate::protocols::tcp::call::{build_private_refusal, is_tcp_or_udp_request};
 use crate::protocols::tunnel::stage::Stage;
 use crate::routing::Routes;
 use crate::server::connection::Action;
@@ -35,16 +35,16 @@ impl AgentConnection {
                 return self.reset_unstarted(call, Reason::NotMine);
             }
             if let StreamEvent::Request { head, .. } = &mut event
-                && is_request(head)
+                && is_tcp_or_udp_request(head)
                 && let Err(reason) = registration.admit_ticket(now, &mut head.fields)
             {
                 return self.reset_unstarted(call, reason);
             }
             if let StreamEvent::Request { head, .. } = &mut event
-                && is_request(head)
+                && is_tcp_or_udp_request(head)
                 && !registration.admit_user(&mut head.fields)
             {
-                let refusal = StreamEvent::Response { head: private_refusal(), end: true };
+                let refusal = StreamEvent::Response { head: build_private_refusal(), end: true };
                 return self.actions.push_back(Action::ToCaller(call, refusal));
             }
             let others = || routes.upstreams(&registration.key).len() > 1;
@@ -84,12 +84,14 @@ impl AgentConnection {
     /// can take its stream. Returns whether there was such a call.
     fn free_stream(&mut self, now: Instant, head: &RequestHead) -> bool {
         let Stage::Open(tunnel) = &self.stage else { return false };
-        if !is_request(head) || !tunnel.is_busy() {
+        if !is_tcp_or_udp_request(head) || !tunnel.is_busy() {
             return false;
         }
-        let Some(Request::Resume(ticket, _)) = Request::read(&head.fields) else { return false };
+        let Some(Request::Resume(ticket, _)) = Request::from_headers(&head.fields) else {
+            return false;
+        };
         let Some(old) = self.streams.call_of(ticket) else { return false };
-        let reset = Reset { reason: ResumeReason::Moved.to_wire(), started: true };
+        let reset = Reset { reason: ResumeReason::MovedToNewCall.to_wire(), started: true };
         if let Some(input) = self.streams.on_caller_event(old, StreamEvent::Reset(reset), tunnel) {
             self.stage.handle_rpc_input(now, input);
         }

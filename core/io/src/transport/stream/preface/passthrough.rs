@@ -80,13 +80,15 @@ fn negotiate_postgres(bytes: &[u8], facts: &mut ConnectionMetadata) -> Option<Ve
         FirstMessage::Incomplete => Verdict::NeedBytes(bytes.len() + 1),
         FirstMessage::Plaintext => Verdict::RejectWith(PLAINTEXT, error_response()),
         // Someone on the path may have injected these bytes (CVE-2021-23214).
-        FirstMessage::Tls | FirstMessage::Gssapi if bytes.len() > postgres::REQUEST_BYTES => {
+        FirstMessage::Tls | FirstMessage::Gssapi
+            if bytes.len() > postgres::ENCRYPTION_REQUEST_BYTES =>
+        {
             Verdict::Reject(EARLY_DATA)
         }
-        FirstMessage::Gssapi => Verdict::Reply(postgres::DECLINE),
+        FirstMessage::Gssapi => Verdict::Reply(postgres::DECLINE_ENCRYPTION),
         FirstMessage::Tls => {
             facts.info.is_postgres = true;
-            Verdict::Reply(postgres::ACCEPT)
+            Verdict::Reply(postgres::ACCEPT_TLS)
         }
     })
 }
