@@ -529,7 +529,7 @@
   killed-by: { tests: [server::calls] }
 - name: unstarted-request-is-not-retried
   file: core/src/proxy/call/retry.rs
-  find: let harmless = !self.started || idempotent;
+  find: let harmless = !self.may_have_reached_service || idempotent;
   replace: let harmless = idempotent;
   killed-by: { tests: [server::calls] }
 - name: retry-uses-the-same-upstream
@@ -817,8 +817,8 @@
   killed-by: { tests: [agent::retry::call_is_retried_only_if_unsent_or_idempotent_and_unanswered] }
 - name: rate-limit-allows-twice-its-burst
   file: core/src/access/quotas/rates.rs
-  find: limit.part() > now + SECOND {
-  replace: limit.part() > now + SECOND * 2 {
+  find: limit.refill_interval() > now + SECOND {
+  replace: limit.refill_interval() > now + SECOND * 2 {
   killed-by: { tests: [server::quotas] }
 - name: closed-connection-keeps-its-quota
   file: core/src/server/worker/mod.rs
@@ -832,8 +832,8 @@
   killed-by: { tests: [server::quotas] }
 - name: each-worker-admits-a-whole-burst
   file: core/src/access/quotas/rates.rs
-  find: (self.unreported + self.unconfirmed)
-  replace: self.unreported
+  find: (self.unreported_usage + self.unconfirmed_usage)
+  replace: self.unreported_usage
   killed-by: { tests: [server::quotas] }
 - name: abandoned-call-is-refused-late
   file: core/src/server/worker/rates.rs
@@ -842,7 +842,9 @@
   killed-by: { tests: [server::quotas] }
 - name: deferred-requests-are-unbounded
   file: core/src/server/worker/rates.rs
-  find: self.total < DEFERRED_MAX &&
+  find: |-
+    self.total < DEFERRED_MAX
+                &&
   replace: self.total < DEFERRED_MAX * 2 &&
   killed-by: { tests: [server::quotas] }
 - name: deferred-request-is-counted-twice
@@ -1336,8 +1338,8 @@
   killed-by: { tests: [e2e::forward::sockets::tokio::peer_that_leaves] }
 - name: reload-keeps-a-denied-tcp-client
   file: core/src/agent/calls/mod.rs
-  find: "rule.check_client(call.tcp_client).is_err()"
-  replace: "rule.check_client(call.tcp_client).is_err() && false"
+  find: rule.check_client_address(call.tcp_client).is_err()
+  replace: rule.check_client_address(call.tcp_client).is_err() && false
   killed-by: { tests: [agent::tcp] }
 - name: a-half-closed-tcp-connection-is-closed
   file: core/src/protocols/tcp/stream.rs
@@ -1959,8 +1961,8 @@
 # Admission
 - name: admin-port-serves-every-host
   file: core/src/server/admit.rs
-  find: "rebinding::is_allowed(head, names)"
-  replace: "rebinding::is_allowed(head, names) || true"
+  find: rebinding::is_host_allowed(head, names)
+  replace: rebinding::is_host_allowed(head, names) || true
   killed-by: { tests: [server::ways_in] }
 - name: port-requires-no-token
   file: core/src/server/admit.rs
@@ -2146,8 +2148,8 @@
 # Grants and revocations
 - name: token-covers-every-endpoint
   file: core/src/access/auth.rs
-  find: "covers && !self.revokes(endpoint)"
-  replace: "(covers || true) && !self.revokes(endpoint)"
+  find: covers && !self.is_revoked_for(endpoint)
+  replace: (covers || true) && !self.is_revoked_for(endpoint)
   killed-by: { tests: [server::tokens] }
 - name: pattern-ignores-the-text-after-its-wildcard
   file: core/src/access/auth.rs
@@ -2181,7 +2183,11 @@
   killed-by: { tests: [server::credentials] }
 - name: revocation-applies-to-every-issuer
   file: core/src/access/auth/revocation.rs
-  find: "is_named && self.name.issuer()"
+  find: |-
+    is_named
+                && self
+                    .name
+                    .issuer()
   replace: "is_named && self.name.issuer().filter(|_| false)"
   killed-by: { tests: [server::revocations] }
 - name: revoked-address-depends-on-its-case

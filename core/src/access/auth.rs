@@ -50,14 +50,16 @@ impl Grant {
     /// Returns `true` if the token grants access to `endpoint` and is not revoked for it.
     pub fn covers(&self, endpoint: &EndpointId) -> bool {
         let covers = self.endpoints.iter().any(|pattern| pattern.fits(endpoint));
-        covers && !self.revokes(endpoint)
+        covers && !self.is_revoked_for(endpoint)
     }
 
     /// Returns `true` if the token covers `endpoint` only as a subdomain of a name that it does not
     /// cover, as `alice-*` matches `alice-x.bob`.
     pub(crate) fn is_foreign_subdomain(&self, endpoint: &EndpointId) -> bool {
         let Some((_, parent)) = endpoint.as_str().rsplit_once('.') else { return false };
-        let allows = |it: &EndpointPattern| it.matches_text(parent) || it.names_parent_of(endpoint);
+        let allows = |it: &EndpointPattern| {
+            it.matches_text(parent) || it.matches_with_explicit_parent(endpoint)
+        };
         !self.endpoints.iter().any(allows)
     }
 
@@ -68,12 +70,12 @@ impl Grant {
 
     /// Returns the issuer within which the subject names one user. The cluster issues both its
     /// signed tokens and its credentials, so they share their users.
-    pub(crate) fn realm(&self) -> TokenName {
+    pub(crate) fn subject_namespace(&self) -> TokenName {
         let issuer = self.issuer();
-        if issuer.split().0 == CREDENTIAL_ISSUER { TokenName::no_issuer() } else { issuer }
+        if issuer.split_issuer().0 == CREDENTIAL_ISSUER { TokenName::no_issuer() } else { issuer }
     }
 
-    fn revokes(&self, endpoint: &EndpointId) -> bool {
+    fn is_revoked_for(&self, endpoint: &EndpointId) -> bool {
         !self.revoked.is_empty() && self.revoked.contains(&TokenName::new(endpoint.as_str()))
     }
 }
@@ -133,7 +135,7 @@ impl EndpointPattern {
 
     /// Returns `true` if the pattern matches `endpoint`, and its author chose the last label: the
     /// wildcard either does not supply the last dot, or is the whole last label.
-    fn names_parent_of(&self, endpoint: &EndpointId) -> bool {
+    fn matches_with_explicit_parent(&self, endpoint: &EndpointId) -> bool {
         let is_explicit = |(front, back): (&str, &str)| {
             let rest = endpoint.as_str().get(front.len()..).unwrap_or_default();
             back.contains('.') || !rest.contains('.') || front.ends_with('.') && back.is_empty()

@@ -38,7 +38,7 @@ impl PrivateLink {
         self.expires.as_unix().checked_sub(now?.as_unix()).filter(|left| *left > 0)
     }
 
-    pub(crate) fn has_key(&self, key: &[u8]) -> bool {
+    pub(crate) fn matches_key(&self, key: &[u8]) -> bool {
         self.key.as_bytes().ct_eq(key).into()
     }
 
@@ -47,11 +47,11 @@ impl PrivateLink {
         let words = text.split(|byte| !byte.is_ascii_alphanumeric());
         let mut words = words.filter(|word| word.len() >= self.key.len());
         words.any(|word| {
-            word.to_ascii_lowercase().windows(self.key.len()).any(|it| self.has_key(it))
+            word.to_ascii_lowercase().windows(self.key.len()).any(|it| self.matches_key(it))
         })
     }
 
-    pub(crate) fn has_cookie(&self, value: &[u8]) -> bool {
+    pub(crate) fn matches_cookie(&self, value: &[u8]) -> bool {
         self.cookie.as_bytes().ct_eq(value).into()
     }
 

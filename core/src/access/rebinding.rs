@@ -10,7 +10,7 @@ use crate::routing::{host_name, host_of};
 
 /// Returns whether a request is addressed to an IP address, to `localhost` or to one of `names`.
 /// A request without a host is allowed, because browsers always send one.
-pub(crate) fn is_allowed(head: &RequestHead, names: &[String]) -> bool {
+pub(crate) fn is_host_allowed(head: &RequestHead, names: &[String]) -> bool {
     let host = match host_of(head) {
         Ok(host) => host,
         Err(reason) => return reason == Reason::MissingEndpoint,

@@ -99,7 +99,7 @@ impl AdminPort {
             return Err((head, body));
         }
         let allowed =
-            self.options.hosts.as_ref().is_none_or(|names| rebinding::is_allowed(head, names));
+            self.options.hosts.as_ref().is_none_or(|names| rebinding::is_host_allowed(head, names));
         if !allowed && matches!(route, Route::Metrics(_)) {
             return Err(local_response::error_with_message(Reason::Forbidden, &UNKNOWN_HOST, ""));
         }
@@ -131,7 +131,7 @@ impl AdminPort {
             (Route::Ready, Some(why)) => {
                 local_response::plain_text(503, &format!("not ready: {why}\n"))
             }
-            (Route::Metrics(format), _) => local_response::page(&(self.options.render)(
+            (Route::Metrics(format), _) => local_response::admin_page(&(self.options.render)(
                 &self.options.build_info,
                 &status,
                 format,

@@ -351,6 +351,6 @@ impl Listener {
     }
 
     pub(super) fn link(&self) -> Option<&PrivateLink> {
-        self.rule.as_ref()?.link()
+        self.rule.as_ref()?.private_link()
     }
 }

@@ -91,7 +91,7 @@ impl PathRoutes {
         let found = self.routes.iter().find(|PathRoute { prefix, .. }| {
             normalize_path(prefix.split(path).0).is_some_and(|start| prefix.covers(&start))
         });
-        let traversal = Traversal::of(path);
+        let traversal = Traversal::from_path(path);
         let is_ambiguous = match found {
             Some(_) => traversal.may_escape_prefix(),
             None => self.routes.iter().any(|route| traversal.may_enter_prefix(&route.prefix)),

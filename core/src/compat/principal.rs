@@ -10,7 +10,7 @@ impl Grant {
     /// Returns whether the token is a tenant's credential. Its name is then that of the tenant.
     #[doc(hidden)]
     pub fn is_credential(&self) -> bool {
-        self.subject.as_ref().is_some_and(|it| it.split().1 == Some(CREDENTIAL_ISSUER))
+        self.subject.as_ref().is_some_and(|it| it.split_issuer().1 == Some(CREDENTIAL_ISSUER))
     }
 }
 
@@ -28,7 +28,7 @@ impl Principal {
         };
         let matches_all = grant.endpoints.last().is_some_and(|pattern| pattern.as_str() == "*");
         let plain_names = grant.is_credential() && matches_all;
-        Self { role, grant, plain_names }
+        Self { role, grant, covers_plain_names: plain_names }
     }
 
     pub(super) fn to_grant(&self) -> Grant {
@@ -79,7 +79,7 @@ mod tests {
         let has_plain_names = |subject, pattern| {
             let endpoints = [EndpointPattern::parse(pattern).unwrap()].into();
             let grant = Grant { endpoints, subject: Some(subject), ..Grant::default() };
-            Principal::from_grant(Port::Upstream, grant).plain_names
+            Principal::from_grant(Port::Upstream, grant).covers_plain_names
         };
         assert!(has_plain_names(with_issuer("alice"), "*"));
         assert!(!has_plain_names(with_issuer("alice"), "alice-*"));

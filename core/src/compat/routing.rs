@@ -62,7 +62,7 @@ impl Routes {
 }
 
 fn released<'a>((key, route): (&'a RouteKey, &'a Route)) -> (&'a EndpointId, &'a [Upstream]) {
-    (route.encoded.as_ref().unwrap_or(&key.id), &route.upstreams)
+    (route.encoded_key.as_ref().unwrap_or(&key.id), &route.upstreams)
 }
 
 impl EndpointId {

@@ -11,20 +11,20 @@ use serde_json::Value;
 
 /// Builds the error response for `reason`, with a JSON body (see `spec/errors.md`).
 pub(crate) fn error_response(reason: Reason, request_id: &str) -> Reply {
-    error_with_message(reason, message(&reason), request_id)
+    error_with_message(reason, default_error_message(&reason), request_id)
 }
 
 /// Returns the default error message for `reason`. The message for a 401 mentions only tokens,
-/// because callers that check a password use [`PASSWORD_REQUIRED`] instead.
-pub(crate) fn message(reason: &Reason) -> &dyn Display {
-    if *reason == Reason::Unauthenticated { &TOKEN_REQUIRED } else { reason }
+/// because callers that check a password use [`PASSWORD_REQUIRED_MESSAGE`] instead.
+pub(crate) fn default_error_message(reason: &Reason) -> &dyn Display {
+    if *reason == Reason::Unauthenticated { &TOKEN_REQUIRED_MESSAGE } else { reason }
 }
 
 /// The error message for a missing or rejected token. It does not reveal why a token was rejected.
-const TOKEN_REQUIRED: &str = "a valid bearer token is required";
+const TOKEN_REQUIRED_MESSAGE: &str = "a valid bearer token is required";
 
 /// The error message for missing or wrong HTTP Basic credentials.
-pub(crate) const PASSWORD_REQUIRED: &str =
+pub(crate) const PASSWORD_REQUIRED_MESSAGE: &str =
     "a valid username and password are required (HTTP Basic authentication)";
 
 /// Builds the error response for `reason` with a custom message.
@@ -74,7 +74,7 @@ pub(crate) fn grpc_status(reason: Reason, why: &dyn Display, request_id: &str) -
 pub(crate) type Reply = (ResponseHead, BytesMut);
 
 /// Builds an admin port response. Its Content Security Policy only allows resources from that port.
-pub(crate) fn page(written: &RenderedPage) -> Reply {
+pub(crate) fn admin_page(written: &RenderedPage) -> Reply {
     let mut fields = Fields::with_capacity(6, 320);
     fields.push(b"content-type", written.kind.as_bytes());
     fields.push(b"cache-control", b"no-store");

@@ -50,7 +50,7 @@ impl Routes {
         if self.availability.is_empty() {
             return EndpointAvailability(None);
         }
-        EndpointAvailability(self.availability.get(ShortKey::of(endpoint).0.as_str()))
+        EndpointAvailability(self.availability.get(ShortKey::from_route_key(endpoint).0.as_str()))
     }
 }
 
@@ -60,19 +60,19 @@ pub(crate) struct EndpointAvailability<'a>(Option<&'a Targets>);
 
 impl EndpointAvailability<'_> {
     /// Returns `true` if no target has an unavailable tunnel.
-    pub(crate) const fn is_complete(self) -> bool {
+    pub(crate) const fn is_fully_available(self) -> bool {
         self.0.is_none()
     }
 
     /// Returns the number of available tunnels behind `upstream`.
-    pub(crate) fn tunnels(self, upstream: Upstream) -> u32 {
+    pub(crate) fn available_tunnels(self, upstream: Upstream) -> u32 {
         let count = self.0.and_then(|targets| targets.get(&upstream.place));
         count.map_or(upstream.weight, |count| upstream.weight.min(*count))
     }
 
     /// Returns `true` if at least one tunnel behind `target` is available.
-    pub(crate) fn includes(self, target: Target) -> bool {
-        self.tunnels(Upstream { place: target, weight: 1 }) > 0
+    pub(crate) fn is_available(self, target: Target) -> bool {
+        self.available_tunnels(Upstream { place: target, weight: 1 }) > 0
     }
 }
 
@@ -87,10 +87,10 @@ mod tests {
         for length in [1, 123, 124, 125, 128] {
             let [this, other]: [RouteKey; 2] =
                 ["a", "b"].map(|last| ("x".repeat(length - 1) + last).parse().unwrap());
-            let (key, mut routes) = (ShortKey::of(&this), Routes::new());
+            let (key, mut routes) = (ShortKey::from_route_key(&this), Routes::new());
             routes.set_available(&key, target, Some(0));
-            assert!(!routes.availability(&this).includes(target));
-            assert!(routes.availability(&other).includes(target));
+            assert!(!routes.availability(&this).is_available(target));
+            assert!(routes.availability(&other).is_available(target));
             routes.set_available(&key, target, None);
             assert_eq!(routes, Routes::new());
         }

@@ -16,7 +16,7 @@ pub struct Loads {
     /// The number of calls in flight to each target, and the node for which it substitutes, if any.
     calls: BTreeMap<Target, (u32, Option<InstanceId>)>,
     /// For each other node, the calls in flight on its substitutes, which count toward its load.
-    substituted: BTreeMap<Target, u32>,
+    substitute_calls: BTreeMap<Target, u32>,
     /// Targets that are congested by large bodies, each with the time at which that mark expires.
     busy: VecDeque<(Instant, Target)>,
     /// Tunnels that are suspected of being dead.
@@ -31,7 +31,7 @@ impl Loads {
     pub const fn new() -> Self {
         Self {
             calls: BTreeMap::new(),
-            substituted: BTreeMap::new(),
+            substitute_calls: BTreeMap::new(),
             busy: VecDeque::new(),
             suspected: BTreeSet::new(),
             avoided: VecDeque::new(),
@@ -84,7 +84,7 @@ impl Loads {
         let (calls, holder) = self.calls.entry(target).or_insert((0, holder));
         *calls = calls.saturating_add(1);
         if let Some(holder) = *holder {
-            let calls = self.substituted.entry(Target::Node(holder)).or_default();
+            let calls = self.substitute_calls.entry(Target::Node(holder)).or_default();
             *calls = calls.saturating_add(1);
         }
     }
@@ -93,9 +93,9 @@ impl Loads {
     pub fn end(&mut self, target: Target) {
         if let Some((calls, holder)) = self.calls.get_mut(&target) {
             if let Some(holder) = holder.map(Target::Node) {
-                match self.substituted.get_mut(&holder) {
+                match self.substitute_calls.get_mut(&holder) {
                     Some(calls) if *calls > 1 => *calls -= 1,
-                    Some(_) | None => _ = self.substituted.remove(&holder),
+                    Some(_) | None => _ = self.substitute_calls.remove(&holder),
                 }
             }
             *calls = calls.saturating_sub(1);
@@ -123,8 +123,8 @@ impl Loads {
     /// Returns the load of `target` if it received one more call. The load is the number
     /// of calls in flight, plus a penalty if large bodies congest the target.
     pub(super) fn projected_load(&self, target: Target) -> u64 {
-        let substituted = self.substituted.get(&target).copied().unwrap_or(0);
-        let busy = if self.is_busy(target) { BUSY_CALLS } else { 0 };
+        let substituted = self.substitute_calls.get(&target).copied().unwrap_or(0);
+        let busy = if self.is_busy(target) { BUSY_LOAD_PENALTY } else { 0 };
         u64::from(self.get(target)) + u64::from(substituted) + busy + 1
     }
 
@@ -179,14 +179,14 @@ impl FailedAttempt {
     /// Returns `true` if the target that just failed is still a better choice for the retry than an
     /// unhealthy target. This applies to a remote node with several upstreams, because only one of
     /// them failed.
-    fn may_serve(self, upstream: &Upstream) -> bool {
+    fn is_retry_candidate(self, upstream: &Upstream) -> bool {
         upstream.place.is_remote() && upstream.weight > 1 && self.failure != Failure::Stale
     }
 
     /// Returns `true` if the target that just failed may receive the retry as a last resort. This
     /// applies to a remote node that the call never reached, because that node has not refused the
     /// call.
-    fn may_be_reached(self, upstream: &Upstream) -> bool {
+    fn is_last_resort_candidate(self, upstream: &Upstream) -> bool {
         upstream.place.is_remote() && self.failure == Failure::Unreached
     }
 }
@@ -236,7 +236,7 @@ pub fn choose(
         may(tried, upstream).then_some(*upstream)
     };
     let healthy = upstreams.iter().any(|u| fit(true)(&u));
-    let same = again(FailedAttempt::may_serve)
+    let same = again(FailedAttempt::is_retry_candidate)
         .filter(|u| health(u) == Some(PeerHealth::Alive) && !healthy);
     if same.is_some() {
         return same;
@@ -244,7 +244,7 @@ pub fn choose(
     let mut fits = upstreams.iter().filter(fit(healthy));
     let count = fits.clone().count();
     if count == 0 {
-        return again(FailedAttempt::may_be_reached).filter(|u| health(u).is_some());
+        return again(FailedAttempt::is_last_resort_candidate).filter(|u| health(u).is_some());
     }
     if count == 1 {
         return fits.next().copied();
@@ -296,7 +296,7 @@ fn is_less_loaded(a: &Upstream, b: &Upstream, loads: &Loads) -> bool {
 /// body on it.
 pub(crate) const BUSY_DURATION: Duration = Duration::from_secs(10);
 /// The load penalty for a target that is busy with large bodies, as an equivalent number of calls.
-const BUSY_CALLS: u64 = 7;
+const BUSY_LOAD_PENALTY: u64 = 7;
 /// The maximum number of entries in each of the two lists of targets to avoid: tunnels with an
 /// unreachable service, and targets congested by large bodies.
 const AVOIDED_MAX: usize = 64;

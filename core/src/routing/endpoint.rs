@@ -111,7 +111,7 @@ pub(crate) fn endpoint_by_name(
     if let Some(endpoint) = public.and_then(|public| public.endpoint(name)) {
         return endpoint;
     }
-    if hosts.is_too_deep(host) {
+    if hosts.is_too_deep_for_wildcard(host) {
         return Err(Reason::InvalidEndpoint);
     }
     let dot = name.iter().position(|b| *b == b'.').ok_or(Reason::MissingEndpoint)?;

@@ -17,7 +17,7 @@ use core::time::Duration;
 pub(crate) struct FastFailureTracker {
     endpoints: BTreeMap<RouteKey, Streaks>,
     /// The total number of streaks.
-    count: usize,
+    streak_count: usize,
     next_sweep: Instant,
 }
 
@@ -26,9 +26,9 @@ pub(crate) struct FastFailureTracker {
 struct Streaks {
     targets: BTreeMap<Target, Streak>,
     /// The total weight of the endpoint's targets at the latest review.
-    weight: u32,
+    total_weight: u32,
     /// Whether any of the endpoint's services has sent data on a TCP connection.
-    sends_data: bool,
+    has_sent_data: bool,
 }
 
 /// A target's consecutive early ends.
@@ -57,7 +57,8 @@ impl FastFailureTracker {
         is_usable: impl Fn(Target) -> bool,
         ranks: &mut BTreeMap<Target, Rank>,
     ) {
-        let Some(Streaks { targets, weight, .. }) = self.endpoints.get_mut(endpoint) else {
+        let Some(Streaks { targets, total_weight: weight, .. }) = self.endpoints.get_mut(endpoint)
+        else {
             return;
         };
         let mut usable =
@@ -85,7 +86,8 @@ impl FastFailureTracker {
         if let Some(all) = self.endpoints.get_mut(endpoint)
             && let Some(streak) = all.targets.get_mut(&target)
         {
-            streak.share_surplus = streak.share_surplus.min(weight).saturating_add(all.weight);
+            streak.share_surplus =
+                streak.share_surplus.min(weight).saturating_add(all.total_weight);
         }
     }
 
@@ -96,8 +98,8 @@ impl FastFailureTracker {
         }
         let is_known =
             self.endpoints.get(endpoint).is_some_and(|all| all.targets.contains_key(&target));
-        if is_known || self.count < STREAKS_MAX {
-            self.count += usize::from(!is_known);
+        if is_known || self.streak_count < STREAKS_MAX {
+            self.streak_count += usize::from(!is_known);
             let all = self.endpoints.entry(endpoint.clone()).or_default();
             let streak = all.targets.entry(target).or_default();
             (streak.length, streak.expires) =
@@ -106,9 +108,9 @@ impl FastFailureTracker {
     }
 
     /// Ends the streak of a target that has served a call normally.
-    pub(crate) fn clear(&mut self, endpoint: &RouteKey, target: Target) {
+    pub(crate) fn end_streak(&mut self, endpoint: &RouteKey, target: Target) {
         if let Some(all) = self.endpoints.get_mut(endpoint) {
-            self.count -= usize::from(all.targets.remove(&target).is_some());
+            self.streak_count -= usize::from(all.targets.remove(&target).is_some());
             if all.targets.is_empty() {
                 self.endpoints.remove(endpoint);
             }
@@ -118,13 +120,13 @@ impl FastFailureTracker {
     /// Records that a service of `endpoint` has sent data on a TCP connection.
     pub(crate) fn record_data(&mut self, endpoint: &RouteKey) {
         if let Some(all) = self.endpoints.get_mut(endpoint) {
-            all.sends_data = true;
+            all.has_sent_data = true;
         }
     }
 
     /// Returns `true` if a service of `endpoint` has sent data since the endpoint has had streaks.
-    pub(crate) fn sends_data(&self, endpoint: &RouteKey) -> bool {
-        self.endpoints.get(endpoint).is_some_and(|all| all.sends_data)
+    pub(crate) fn has_sent_data(&self, endpoint: &RouteKey) -> bool {
+        self.endpoints.get(endpoint).is_some_and(|all| all.has_sent_data)
     }
 
     fn sweep(&mut self, now: Instant) {
@@ -132,7 +134,7 @@ impl FastFailureTracker {
             all.targets.retain(|_, streak| now < streak.expires);
             !all.targets.is_empty()
         });
-        self.count = self.endpoints.values().map(|all| all.targets.len()).sum();
+        self.streak_count = self.endpoints.values().map(|all| all.targets.len()).sum();
         self.next_sweep = now + SWEEP_INTERVAL;
     }
 }

@@ -19,10 +19,10 @@ pub struct Hosts {
 pub(crate) struct ManagedHosts {
     pub(crate) domains: SharedMap<EndpointId>,
     /// The keys of `domains`, by endpoint.
-    pub(crate) names: SharedMap<Vec<String>>,
+    pub(crate) names_by_endpoint: SharedMap<Vec<String>>,
     /// The wildcards among `domains`, without `*.`. Each matches one label.
     pub(crate) wildcards: SharedMap<EndpointId>,
-    pub(crate) server: ServerNames,
+    pub(crate) server_names: ServerNames,
 }
 
 /// The server's own names, which no managed wildcard captures.
@@ -41,7 +41,7 @@ struct FileHosts {
     /// Wildcard domains, keyed by the part after `*.`.
     wildcards: BTreeMap<String, EndpointId>,
     /// The exact (non-wildcard) host names of each endpoint.
-    names: BTreeMap<EndpointId, Vec<String>>,
+    names_by_endpoint: BTreeMap<EndpointId, Vec<String>>,
 }
 
 /// Why a host name cannot be assigned to an endpoint.
@@ -74,7 +74,7 @@ impl Hosts {
         }
         hosts.insert(name.clone(), endpoint.clone());
         if !host.starts_with("*.") {
-            file.names.entry(endpoint.clone()).or_default().push(name);
+            file.names_by_endpoint.entry(endpoint.clone()).or_default().push(name);
         }
         Ok(())
     }
@@ -101,13 +101,13 @@ impl Hosts {
     }
 
     /// Returns the file's exact (non-wildcard) host names of an endpoint.
-    pub(super) fn names(&self, endpoint: &EndpointId) -> &[String] {
-        self.file.names.get(endpoint).map_or(&[], Vec::as_slice)
+    pub(super) fn names_in_file(&self, endpoint: &EndpointId) -> &[String] {
+        self.file.names_by_endpoint.get(endpoint).map_or(&[], Vec::as_slice)
     }
 
     /// Iterates over the managed domains of an endpoint that the file does not assign to another.
     pub(super) fn managed_names(&self, endpoint: &EndpointId) -> impl Iterator<Item = &String> {
-        let all = self.managed.names.get(endpoint.as_str()).into_iter().flatten();
+        let all = self.managed.names_by_endpoint.get(endpoint.as_str()).into_iter().flatten();
         all.filter(move |name| self.find_in_file(name).is_none_or(|holder| holder == endpoint))
     }
 
@@ -126,8 +126,8 @@ impl Hosts {
 
     /// Returns whether a host for which [`find`](Self::find) has no endpoint lies below a managed
     /// wildcard. DNS wildcards match several labels, so the owner's domain leads such a host here.
-    pub(super) fn is_too_deep(&self, host: &[u8]) -> bool {
-        let ManagedHosts { wildcards, server, .. } = &self.managed;
+    pub(super) fn is_too_deep_for_wildcard(&self, host: &[u8]) -> bool {
+        let ManagedHosts { wildcards, server_names: server, .. } = &self.managed;
         let Some(name) = (!wildcards.is_empty()).then(|| normalize(host)).flatten() else {
             return false;
         };
@@ -160,7 +160,7 @@ impl ManagedHosts {
     fn by_wildcard(&self, name: &str) -> Option<&EndpointId> {
         let (label, parent) = name.split_once('.')?;
         let endpoint = self.wildcards.get(parent).filter(|_| !label.is_empty())?;
-        let ServerNames { public_domain, acme_domains } = &self.server;
+        let ServerNames { public_domain, acme_domains } = &self.server_names;
         let is_public = public_domain
             .as_deref()
             .is_some_and(|public_domain| [name, parent].contains(&public_domain));

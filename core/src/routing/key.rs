@@ -140,7 +140,7 @@ impl core::str::FromStr for RouteKey {
 }
 
 impl ShortKey {
-    pub(crate) fn of(key: &RouteKey) -> Self {
+    pub(crate) fn from_route_key(key: &RouteKey) -> Self {
         let key = key.encode();
         if key.0.len() + 4 <= BYTES_MAX {
             return Self(key.into_owned());

@@ -95,7 +95,7 @@ pub use hosts::{HostError, Hosts};
 pub(crate) use hosts::{ManagedHosts, ServerNames};
 pub(crate) use key::ShortKey;
 pub use key::{Protocol, RouteKey};
-pub(crate) use outliers::{AttemptKind, AttemptOutcome, Ejection, OutlierDetector, Rank};
+pub(crate) use outliers::{AttemptKind, AttemptOutcome, EjectionChange, OutlierDetector, Rank};
 pub use peers::PeerHealth;
 #[doc(hidden)]
 pub use peers::{Peer, Peers};

@@ -20,10 +20,10 @@ pub(crate) struct OutlierDetector {
     /// A target has a history only after a failure, so healthy endpoints use no memory.
     histories: BTreeMap<RouteKey, BTreeMap<Target, History>>,
     /// The total number of histories.
-    count: usize,
+    history_count: usize,
     /// When old histories were last removed.
     last_sweep: Option<Instant>,
-    changes: VecDeque<Ejection>,
+    ejection_events: VecDeque<EjectionChange>,
 }
 
 /// What one attempt of a call shows about its target.
@@ -64,7 +64,7 @@ pub(crate) enum Rank {
 
 /// The start or end of an ejection.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Ejection {
+pub struct EjectionChange {
     pub(crate) endpoint: RouteKey,
     pub(crate) target: Target,
     /// The cause if a back-off period starts, or `None` if the ejection has ended.
@@ -96,7 +96,7 @@ impl EjectionCause {
 #[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 struct History {
     /// One bit for each of the last 32 results, with the latest in the lowest bit. 1 is a failure.
-    results: u32,
+    result_bits: u32,
     /// Whether the service was unreachable and has not responded since.
     unreachable: bool,
     /// Whether an attempt has waited in vain, and the service has not responded since.
@@ -105,7 +105,7 @@ struct History {
     updated: Instant,
     ejected: bool,
     /// Whether the start of an ejection has been reported, but not its end.
-    reported: bool,
+    ejection_reported: bool,
     /// The length of the latest back-off period.
     backoff: Duration,
     /// The earliest time for the next probe.
@@ -143,7 +143,7 @@ impl OutlierDetector {
             .filter_map(|target| match histories.get(&target) {
                 // Old results still decide between targets that have no recent failures.
                 Some(history) => {
-                    let old = (history.unreachable, history.results.count_ones());
+                    let old = (history.unreachable, history.result_bits.count_ones());
                     Some((history.failures_as_reference(now)?, old, target))
                 }
                 None => Some((0, (false, 0), target)),
@@ -160,7 +160,7 @@ impl OutlierDetector {
                 history.back_off(now);
             }
             if starts || !is_outlier {
-                self.changes.extend(history.report(endpoint, target));
+                self.ejection_events.extend(history.report_ejection_change(endpoint, target));
             }
             if is_outlier {
                 let probes = history.is_probe_due(now) && is_usable(target);
@@ -198,16 +198,16 @@ impl OutlierDetector {
         verdict: AttemptOutcome,
     ) {
         if matches!(verdict, AttemptOutcome::Failure | AttemptOutcome::Unreachable) {
-            self.track(now, endpoint, target);
+            self.ensure_history(now, endpoint, target);
         }
         let Some(history) = self.histories.get_mut(endpoint).and_then(|all| all.get_mut(&target))
         else {
             return;
         };
         if history.record(now, weight, purpose, verdict) {
-            self.changes.extend(history.report(endpoint, target));
+            self.ejection_events.extend(history.report_ejection_change(endpoint, target));
         }
-        if history.results == 0 {
+        if history.result_bits == 0 {
             self.forget(endpoint, target);
         }
     }
@@ -223,7 +223,7 @@ impl OutlierDetector {
     /// waits for [`record_ping`](Self::record_ping).
     pub(crate) fn begin_ping(&mut self, now: Instant, endpoint: &RouteKey, target: Target) -> bool {
         let is_silent =
-            |one: &&mut History| one.is_unresponsive && now < one.updated + SILENCE_LIFETIME;
+            |one: &&mut History| one.is_unresponsive && now < one.updated + PROBE_POSTPONEMENT_MAX;
         let history = self.history(endpoint, target).filter(is_silent);
         history.map(|history| history.next_probe_at = now + BACKOFF_MAX).is_some()
     }
@@ -241,8 +241,8 @@ impl OutlierDetector {
             (now, history.is_unresponsive && !responded);
         if history.ejected && history.is_unresponsive {
             history.back_off(now);
-            let report = history.report(endpoint, target);
-            self.changes.extend(report);
+            let report = history.report_ejection_change(endpoint, target);
+            self.ejection_events.extend(report);
         }
     }
 
@@ -253,14 +253,14 @@ impl OutlierDetector {
         if histories.is_empty() {
             self.histories.remove(endpoint);
         }
-        self.count -= 1;
+        self.history_count -= 1;
         history.ejected = false;
-        self.changes.extend(history.report(endpoint, target));
+        self.ejection_events.extend(history.report_ejection_change(endpoint, target));
     }
 
     /// Returns the next start or end of an ejection.
-    pub(crate) fn poll(&mut self) -> Option<Ejection> {
-        self.changes.pop_front()
+    pub(crate) fn poll(&mut self) -> Option<EjectionChange> {
+        self.ejection_events.pop_front()
     }
 
     fn history(&mut self, endpoint: &RouteKey, target: Target) -> Option<&mut History> {
@@ -268,14 +268,14 @@ impl OutlierDetector {
     }
 
     /// Creates a history for a target, if it has none and there is room.
-    fn track(&mut self, now: Instant, endpoint: &RouteKey, target: Target) {
+    fn ensure_history(&mut self, now: Instant, endpoint: &RouteKey, target: Target) {
         if self.last_sweep.is_none_or(|swept| swept + SWEEP_INTERVAL <= now) {
             self.sweep(now);
         }
-        if self.count < HISTORIES_MAX {
+        if self.history_count < HISTORIES_MAX {
             self.histories.entry(endpoint.clone()).or_default().entry(target).or_insert_with(
                 || {
-                    self.count += 1;
+                    self.history_count += 1;
                     History::new(now)
                 },
             );
@@ -285,13 +285,13 @@ impl OutlierDetector {
     /// Removes old histories, such as those of closed tunnels. If the table is full, keeps only the
     /// ejected targets that are still being probed, so that other endpoints get room.
     fn sweep(&mut self, now: Instant) {
-        let is_full = self.count >= HISTORIES_MAX;
+        let is_full = self.history_count >= HISTORIES_MAX;
         let lifetime = if is_full { BACKOFF_MAX * 2 } else { HISTORY_LIFETIME };
         self.histories.retain(|_, all| {
             all.retain(|_, one| now < one.updated + lifetime && (one.ejected || !is_full));
             !all.is_empty()
         });
-        self.count = self.histories.values().map(BTreeMap::len).sum();
+        self.history_count = self.histories.values().map(BTreeMap::len).sum();
         self.last_sweep = Some(now);
     }
 }
@@ -320,7 +320,7 @@ impl History {
                 let recovered = core::mem::take(&mut self.ejected);
                 // Keep one failure after a recovery. The history then stays for a whole window, so
                 // the back-off keeps growing if the target fails again soon.
-                self.results = if recovered { 1 } else { self.results } << 1;
+                self.result_bits = if recovered { 1 } else { self.result_bits } << 1;
                 (self.unreachable, self.is_unresponsive, self.updated) = (false, false, now);
                 if recovered {
                     self.next_probe_at = now;
@@ -328,7 +328,7 @@ impl History {
                 recovered
             }
             AttemptOutcome::Failure | AttemptOutcome::Unreachable => {
-                self.results = self.results << 1 | 1;
+                self.result_bits = self.result_bits << 1 | 1;
                 // A probe that gets an error response leaves the target ejected.
                 self.unreachable =
                     verdict == AttemptOutcome::Unreachable || self.unreachable && self.ejected;
@@ -354,12 +354,16 @@ impl History {
     }
 
     /// Returns the report of the current state, or `None` if no ejection has started or ended.
-    fn report(&mut self, endpoint: &RouteKey, target: Target) -> Option<Ejection> {
-        let was_reported = core::mem::replace(&mut self.reported, self.ejected);
+    fn report_ejection_change(
+        &mut self,
+        endpoint: &RouteKey,
+        target: Target,
+    ) -> Option<EjectionChange> {
+        let was_reported = core::mem::replace(&mut self.ejection_reported, self.ejected);
         let cause =
             if self.unreachable { EjectionCause::Unreachable } else { EjectionCause::Errors };
         let cause = self.ejected.then_some(cause);
-        (self.ejected || was_reported).then(|| Ejection {
+        (self.ejected || was_reported).then(|| EjectionChange {
             endpoint: endpoint.clone(),
             target,
             cause,
@@ -372,8 +376,8 @@ impl History {
         let others = weight.clamp(1, WEIGHT_MAX) - 1;
         let margin = 2 * reference + others * CONSECUTIVE_FAILURES;
         self.unreachable
-            || self.results.trailing_ones() >= CONSECUTIVE_FAILURES + margin
-            || self.results.count_ones() >= FAILURES_IN_WINDOW + margin
+            || self.result_bits.trailing_ones() >= CONSECUTIVE_FAILURES + margin
+            || self.result_bits.count_ones() >= FAILURES_IN_WINDOW + margin
     }
 
     /// Returns the number of recent failures, or `None` if the target cannot be the reference.
@@ -384,7 +388,7 @@ impl History {
             // The target gets no calls, so only using it can show whether it is better.
             Some(0)
         } else {
-            (!self.unreachable).then_some(self.results.count_ones())
+            (!self.unreachable).then_some(self.result_bits.count_ones())
         }
     }
 
@@ -409,7 +413,7 @@ const CALLS_PER_PROBE: u32 = 10;
 /// How long a target's results count when other targets are compared with it.
 const REFERENCE_LIFETIME: Duration = Duration::from_secs(10);
 /// How long unanswered pings postpone a probe. A working service might ignore pings.
-const SILENCE_LIFETIME: Duration = Duration::from_mins(5);
+const PROBE_POSTPONEMENT_MAX: Duration = Duration::from_mins(5);
 /// How long a history is kept without a new result.
 const HISTORY_LIFETIME: Duration = Duration::from_mins(10);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(10);

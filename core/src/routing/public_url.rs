@@ -76,7 +76,8 @@ impl PublicUrl {
     /// ID unless that host name is assigned to another endpoint.
     pub(crate) fn urls_for(&self, endpoint: &EndpointId, hosts: &Hosts) -> Vec<String> {
         let Self { scheme, domain, port } = self;
-        let given = hosts.names(endpoint).iter().map(|host| format!("{scheme}{host}{port}"));
+        let given =
+            hosts.names_in_file(endpoint).iter().map(|host| format!("{scheme}{host}{port}"));
         let mut all: Vec<String> = given.collect();
         let holder = hosts.find(format!("{endpoint}{domain}").as_bytes());
         let own = self.of(endpoint).filter(|_| holder.is_none_or(|holder| holder == endpoint));

@@ -92,7 +92,7 @@ impl RouteChange {
 pub(crate) struct Route {
     pub(crate) upstreams: Arc<[Upstream]>,
     /// The encoded key, unless it equals the ID. The released iterators return references to it.
-    pub(crate) encoded: Option<EndpointId>,
+    pub(crate) encoded_key: Option<EndpointId>,
 }
 
 type Shard = BTreeMap<RouteKey, Route>;
@@ -129,7 +129,7 @@ const FAN_OUT: usize = 64;
 pub struct Routes {
     groups: Vec<Arc<Group>>,
     /// The total number of endpoints in all shards.
-    count: usize,
+    endpoint_count: usize,
     /// Direct tunnels from agents to this node that calls can use instead of the link to another
     /// node.
     pub(super) shortcuts: Arc<Shortcuts>,
@@ -143,7 +143,7 @@ impl Routes {
         let group = Arc::new(alloc::vec![Arc::default(); FAN_OUT]);
         Self {
             groups: alloc::vec![group; FAN_OUT],
-            count: 0,
+            endpoint_count: 0,
             shortcuts: Arc::default(),
             availability: Availability::default(),
         }
@@ -191,12 +191,12 @@ impl Routes {
 
     /// Returns the number of endpoints that have an upstream.
     pub fn len(&self) -> usize {
-        self.count
+        self.endpoint_count
     }
 
     /// Returns `true` if no endpoint has an upstream.
     pub fn is_empty(&self) -> bool {
-        self.count == 0
+        self.endpoint_count == 0
     }
 
     /// Applies one change to the table. Removing an endpoint's last upstream removes the endpoint.
@@ -210,14 +210,14 @@ impl Routes {
         let group = self.groups.get_mut(group).map(Arc::make_mut);
         let shard = group.and_then(|group| group.get_mut(shard)).map(Arc::make_mut);
         let shard = shard.expect("group and shard indexes are less than FAN");
-        self.count -= shard.len();
+        self.endpoint_count -= shard.len();
         if upstreams.is_empty() {
             shard.remove(key);
         } else {
             let encoded = if *encoded == key.id { None } else { Some(encoded.into_owned()) };
-            shard.insert(key.clone(), Route { upstreams, encoded });
+            shard.insert(key.clone(), Route { upstreams, encoded_key: encoded });
         }
-        self.count += shard.len();
+        self.endpoint_count += shard.len();
     }
 
     fn shards(&self) -> impl Iterator<Item = &Arc<Shard>> {

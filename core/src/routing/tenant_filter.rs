@@ -8,7 +8,7 @@ use alloc::collections::BTreeMap;
 pub(crate) struct TenantFilter<'a> {
     pub(crate) name: Option<&'a str>,
     /// Is set if the filter also selects the plain names.
-    plain: Option<&'a dyn PlainNames>,
+    plain_names: Option<&'a dyn PlainNames>,
 }
 
 /// Knows which names belong to no tenant (`spec/credentials.md`).
@@ -18,21 +18,21 @@ pub(crate) trait PlainNames: core::fmt::Debug {
 }
 
 impl<'a> TenantFilter<'a> {
-    pub(crate) const ALL: Self = Self { name: None, plain: None };
+    pub(crate) const ALL: Self = Self { name: None, plain_names: None };
 
     pub(crate) const fn for_tenant(name: &'a str) -> Self {
-        Self { name: Some(name), plain: None }
+        Self { name: Some(name), plain_names: None }
     }
 
     /// Creates the filter for the value of the parameter `tenant`.
     pub(crate) fn parse(value: Option<&'a str>, names: &'a dyn PlainNames) -> Self {
         let with_plain = value.and_then(|it| it.strip_suffix(PLAIN_SUFFIX));
-        Self { name: with_plain.or(value), plain: with_plain.map(|_| names) }
+        Self { name: with_plain.or(value), plain_names: with_plain.map(|_| names) }
     }
 
     /// Returns the name with which all selected IDs start, if there is one.
     pub(crate) fn prefix(self) -> Option<&'a str> {
-        self.name.filter(|_| self.plain.is_none())
+        self.name.filter(|_| self.plain_names.is_none())
     }
 
     pub(crate) const fn is_all(self) -> bool {
@@ -42,7 +42,7 @@ impl<'a> TenantFilter<'a> {
     /// Returns whether an endpoint is selected.
     pub(crate) fn includes(self, id: &EndpointId) -> bool {
         self.name.is_none_or(|name| name == id.tenant_name())
-            || self.plain.is_some_and(|names| names.is_plain(id.as_str()))
+            || self.plain_names.is_some_and(|names| names.is_plain(id.as_str()))
     }
 
     /// Iterates in order over the selected entries of a map, without visiting the others if there

@@ -54,7 +54,7 @@ impl Access {
 
     /// Withdraws other tenants' names from a credential with plain names.
     pub(super) fn with_registry(self, registry: &Arc<Registry>) -> Self {
-        Self { registry: self.principal.plain_names.then(|| Arc::clone(registry)), ..self }
+        Self { registry: self.principal.covers_plain_names.then(|| Arc::clone(registry)), ..self }
     }
 
     /// Withdraws the access to `revoked`, which is a subset of the connection's current endpoints.
@@ -94,9 +94,11 @@ impl Access {
     pub(super) fn user_digest(&self) -> String {
         let Grant { id, subject, name, .. } = self.grant();
         let owner = if name.is_empty() { id } else { subject };
-        let (issuer, owner) = (self.grant().realm(), owner.as_ref().map_or("", |it| it.split().0));
+        let (issuer, owner) =
+            (self.grant().subject_namespace(), owner.as_ref().map_or("", |it| it.split_issuer().0));
         // A long `owner` ends in a hash that does not resist collisions, so `name` is included.
-        HEXLOWER.encode(&Blake2s256::digest(format!("{}\n{owner}\n{name}", issuer.split().0)))
+        HEXLOWER
+            .encode(&Blake2s256::digest(format!("{}\n{owner}\n{name}", issuer.split_issuer().0)))
     }
 
     /// Returns the verified claims of the token.

@@ -92,7 +92,7 @@ impl Admission {
 
     /// Returns whether the admin port accepts the host to which a request is addressed.
     pub(super) fn allows_admin_host(&self, head: &RequestHead) -> bool {
-        self.config.admin_hosts.as_ref().is_none_or(|names| rebinding::is_allowed(head, names))
+        self.config.admin_hosts.as_ref().is_none_or(|names| rebinding::is_host_allowed(head, names))
     }
 
     /// Returns whether the connection exceeds the connection limit or a quota.
@@ -136,7 +136,7 @@ impl Admission {
         let limit_reached = self.over_limit_reason.is_some() || self.is_query_limit_reached;
         // Nodes address each other by IP address and never send `Origin`, unlike a web page.
         let is_browser = head.fields.get("origin").is_some()
-            || self.config.check_gossip_host && !rebinding::is_allowed(head, &[]);
+            || self.config.check_gossip_host && !rebinding::is_host_allowed(head, &[]);
         let allowed = if is_browser {
             Err(Reason::Forbidden)
         } else if limit_reached {

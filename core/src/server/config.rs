@@ -20,7 +20,7 @@ use crate::interface::host::Port;
 use crate::protocols::head::Fields;
 use crate::protocols::{rpc, udp};
 use crate::proxy::error_page::ErrorPage;
-use crate::proxy::traffic::SLOW_DEFAULT;
+use crate::proxy::traffic::DEFAULT_SLOW_THRESHOLD;
 use crate::routing::{EndpointId, HEADER, PublicUrl};
 use ipnet::IpNet;
 
@@ -245,7 +245,7 @@ impl NodeConfig {
             rebalance: Rebalance::default(),
             shortcut_requests: 1_000,
             log_requests: true,
-            slow_request: SLOW_DEFAULT,
+            slow_request: DEFAULT_SLOW_THRESHOLD,
             endpoint_metrics: 0,
             node_id: "pico".into(),
             instance_id: InstanceId(0),

@@ -182,7 +182,7 @@ impl Counters {
         requests.whole.add(outcome.duration);
         requests.body_in = requests.body_in.saturating_add(outcome.bytes.0);
         requests.body_out = requests.body_out.saturating_add(outcome.bytes.1);
-        self.calls.stalls += outcome.stalls;
+        self.calls.stalls += outcome.credit_stalls;
     }
 
     /// Adds the counters of another worker.
@@ -386,7 +386,7 @@ mod tests {
             time_to_headers: Some(Duration::from_millis(3)),
             duration: Duration::from_millis(4),
             bytes: (1, 2),
-            stalls: 1,
+            credit_stalls: 1,
         };
         one.count_request_start();
         one.count_request_end(&end(None, 200));

@@ -118,7 +118,7 @@ mod tests {
     #[test]
     fn entries_round_trip_through_their_released_encoding() {
         let [http, tcp]: [RouteKey; 2] = ["a", "~tcp~a"].map(|key| key.parse().unwrap());
-        let protection = |level| Entry::Protection(ShortKey::of(&http), level);
+        let protection = |level| Entry::Protection(ShortKey::from_route_key(&http), level);
         let (summary, records) =
             (Summary { sequence: 1, digest: 0xab }, "~records.0000000000000001.00000000000000ab");
         let revoked = "~.s.694a5880.f4865700.ci";
@@ -126,8 +126,8 @@ mod tests {
         for (entry, name, weight) in [
             (Entry::Route(http.clone(), 3), "a", 3),
             (Entry::Route(tcp.clone(), 0), "~tcp~a", 0),
-            (Entry::Available(ShortKey::of(&http), None), "~up.a", 0),
-            (Entry::Available(ShortKey::of(&tcp), Some(0)), "~up.~tcp~a", 1),
+            (Entry::Available(ShortKey::from_route_key(&http), None), "~up.a", 0),
+            (Entry::Available(ShortKey::from_route_key(&tcp), Some(0)), "~up.~tcp~a", 1),
             (protection(None), "~pw.a", 0),
             (protection(Some(Protection::Unspecified)), "~pw.a", 1),
             (protection(Some(Protection::Password)), "~pw.a", 2),
@@ -151,7 +151,7 @@ mod tests {
             for length in [6, 123, 124, 125, 128] {
                 let [this, other] = ["a", "b"].map(|last| {
                     let key = format!("{prefix}{}{last}", "x".repeat(length - prefix.len() - 1));
-                    Entry::Available(ShortKey::of(&key.parse().unwrap()), Some(1))
+                    Entry::Available(ShortKey::from_route_key(&key.parse().unwrap()), Some(1))
                 });
                 assert_ne!(encode(this.clone()), encode(other));
                 assert_eq!(Entry::decode(encode(this.clone())), Some(this));

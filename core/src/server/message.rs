@@ -33,7 +33,8 @@ use crate::protocols::protection::{AccessReport, Protection};
 use crate::protocols::rpc::StreamEvent;
 use crate::proxy::error_page::ErrorPage;
 use crate::routing::{
-    AgentState, Ejection, EndpointId, FailedAttempt, Peers, RouteChange, RouteKey, Routes, Target,
+    AgentState, EjectionChange, EndpointId, FailedAttempt, Peers, RouteChange, RouteKey, Routes,
+    Target,
 };
 use crate::server::login;
 
@@ -127,7 +128,7 @@ pub enum ToControlPlane {
         state: AgentState,
     },
     /// For logs and status queries: a worker has ejected or restored a target.
-    Ejection(Ejection),
+    Ejection(EjectionChange),
     /// A worker failed to connect to this node, or lost its link to it.
     LinkLost(InstanceId),
     /// A worker's tunnel has stopped responding.

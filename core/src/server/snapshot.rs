@@ -111,9 +111,9 @@ impl Snapshot {
         } else {
             let hosts = self.file_rules.hosts.with_managed(ManagedHosts {
                 domains: domains.clone(),
-                names: hosts.clone(),
+                names_by_endpoint: hosts.clone(),
                 wildcards: wildcards.clone(),
-                server: self.server_names.clone(),
+                server_names: self.server_names.clone(),
             });
             Arc::new(self.file_rules.with_managed(rules.clone(), !passthrough.is_empty(), hosts))
         };

@@ -63,7 +63,7 @@ fn counted(run: &Run) -> BTreeMap<String, Sums> {
             .or_default();
         sums.requests += counts.requests();
         sums.bytes_out += counts.bytes().1;
-        for (code, count) in counts.codes() {
+        for (code, count) in counts.by_cause_code() {
             *sums.failures.entry(code.into()).or_default() += count;
         }
     }

@@ -311,7 +311,7 @@ impl RawRule {
                     flaws.add(line, format!("{name}: {}", key.empty_list_error()));
                 }
                 (_, Some(key)) => {
-                    _ = parse_each(&name, given, flaws, |text| key.load(&mut keys, text));
+                    _ = parse_each(&name, given, flaws, |text| key.set_lenient(&mut keys, text));
                     key.warnings(&mut keys)
                         .into_iter()
                         .for_each(|message| flaws.warn(line, message));

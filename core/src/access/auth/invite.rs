@@ -14,7 +14,9 @@ pub fn invite_offsets(text: &[u8]) -> impl Iterator<Item = usize> {
         };
         let is_long_word = || {
             !before.last().is_some_and(u8::is_ascii_alphanumeric)
-                && rest.get(..WORD_MIN).is_some_and(|it| it.iter().all(u8::is_ascii_alphanumeric))
+                && rest
+                    .get(..ALPHANUMERIC_RUN_MIN)
+                    .is_some_and(|it| it.iter().all(u8::is_ascii_alphanumeric))
         };
         name.eq_ignore_ascii_case(b"pico")
             && version.is_ascii_digit()
@@ -30,4 +32,4 @@ pub fn contains_invite(text: &str) -> bool {
 /// The encoding of the first two bytes of the URL field, which `pico invite` writes first.
 const ENCODED_URL_PREFIX: &[u8] = b"aea";
 /// The number of letters and digits after the version that no ordinary name has.
-const WORD_MIN: usize = 48;
+const ALPHANUMERIC_RUN_MIN: usize = 48;

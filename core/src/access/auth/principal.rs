@@ -14,7 +14,7 @@ pub struct Principal {
     pub grant: Grant,
     /// Whether the token is a credential that also covers the names without a tenant. Its grant
     /// then matches every name, and the registry withholds the names of other tenants.
-    pub plain_names: bool,
+    pub covers_plain_names: bool,
 }
 
 /// The kind of a token's holder. Of two roles that rules give to one token, the greater applies.
@@ -35,7 +35,7 @@ pub enum Role {
 impl Principal {
     /// Creates a holder without plain names.
     pub const fn new(role: Role, grant: Grant) -> Self {
-        Self { role, grant, plain_names: false }
+        Self { role, grant, covers_plain_names: false }
     }
 
     /// Returns the tenant's name, if the token is a credential.
@@ -53,7 +53,7 @@ impl Principal {
 
     /// Returns `TENANT/ID` if the token is a credential.
     pub(crate) fn credential_key(&self) -> Option<String> {
-        Some([self.tenant()?, "/", self.grant.id.as_ref()?.split().0].concat())
+        Some([self.tenant()?, "/", self.grant.id.as_ref()?.split_issuer().0].concat())
     }
 }
 

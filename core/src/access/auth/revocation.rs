@@ -53,7 +53,7 @@ impl Revocation {
     /// An entry has no issuer. The entry of a revocation that is limited to one issuer is a
     /// stand-in, which applies to all issuers and does not expire.
     pub fn entry(&self) -> EndpointId {
-        let (name, issuer) = self.name.split();
+        let (name, issuer) = self.name.split_issuer();
         let text =
             self.encode(if issuer.is_some() { PLACEHOLDER_EXPIRY } else { self.until }, name);
         EndpointId::parse(text.as_bytes()).expect("an entry is a valid endpoint ID")
@@ -66,7 +66,7 @@ impl Revocation {
     }
 
     fn encode(&self, until: u32, name: &str) -> String {
-        format!("{PREFIX}{}.{:08x}.{until:08x}.{name}", char::from(self.of.letter()), self.at)
+        format!("{PREFIX}{}.{:08x}.{until:08x}.{name}", char::from(self.of.code_letter()), self.at)
     }
 
     /// Decodes the result of [`key`](Self::key).
@@ -76,8 +76,8 @@ impl Revocation {
             key.splitn(2, |byte| char::from(*byte) == ISSUER_SEPARATOR).map(EndpointId::parse);
         let mut revocation = Self::read(&parts.next()?.ok()?)?;
         if let Some(issuer) = parts.next() {
-            let issuer = issuer.ok().filter(|_| revocation.of.has_issuer())?;
-            revocation.name = revocation.name.join(issuer.as_str());
+            let issuer = issuer.ok().filter(|_| revocation.of.supports_issuer())?;
+            revocation.name = revocation.name.join_issuer(issuer.as_str());
         }
         Some(revocation)
     }
@@ -122,27 +122,33 @@ impl Revocation {
         let is_endpoint = || TokenName::new(endpoint.as_str()) == self.name;
         match self.of {
             Revoked::Token | Revoked::Subject => grant.is_some_and(|one| self.revokes_token(one)),
-            Revoked::Endpoint => grant.is_some_and(|one| self.is_newer(one)) && is_endpoint(),
+            Revoked::Endpoint => {
+                grant.is_some_and(|one| self.postdates_grant(one)) && is_endpoint()
+            }
             Revoked::Tunnels => is_endpoint(),
         }
     }
 
     /// Returns whether the revocation invalidates a token for all endpoints.
     pub(crate) fn revokes_token(&self, grant: &Grant) -> bool {
-        let is = |name: &TokenName| name.split().0 == self.name.split().0;
+        let is = |name: &TokenName| name.split_issuer().0 == self.name.split_issuer().0;
         let is_named = match self.of {
             Revoked::Token => grant.id.as_ref().is_some_and(is),
             // `name` may be truncated, and `subject` holds the ID of a token without a subject.
-            Revoked::Subject if self.is_newer(grant) && !grant.name.is_empty() => {
+            Revoked::Subject if self.postdates_grant(grant) && !grant.name.is_empty() => {
                 grant.subject.as_ref().is_some_and(is)
                     || TokenName::of_subject(&grant.name).any(|it| is(&it))
             }
             Revoked::Subject | Revoked::Endpoint | Revoked::Tunnels => false,
         };
-        is_named && self.name.issuer().is_none_or(|it| it == grant.issuer() || it == grant.realm())
+        is_named
+            && self
+                .name
+                .issuer()
+                .is_none_or(|it| it == grant.issuer() || it == grant.subject_namespace())
     }
 
-    fn is_newer(&self, grant: &Grant) -> bool {
+    fn postdates_grant(&self, grant: &Grant) -> bool {
         grant.issued <= u64::from(self.at)
     }
 
@@ -150,7 +156,7 @@ impl Revocation {
     pub fn read(entry: &EndpointId) -> Option<Self> {
         let mut parts = entry.as_str().strip_prefix(PREFIX)?.splitn(4, '.');
         let letter = parts.next()?.as_bytes();
-        let of = Revoked::ALL.into_iter().find(|of| letter == [of.letter()])?;
+        let of = Revoked::ALL.into_iter().find(|of| letter == [of.code_letter()])?;
         let mut time = || {
             let digits = parts.next()?;
             u32::from_str_radix(digits, 16).ok().filter(|_| digits.len() == 8)
@@ -166,11 +172,11 @@ impl Revoked {
     pub const ALL: [Self; 4] = [Self::Token, Self::Subject, Self::Endpoint, Self::Tunnels];
 
     /// Returns whether revocations of this kind can be limited to one issuer.
-    pub(crate) const fn has_issuer(self) -> bool {
+    pub(crate) const fn supports_issuer(self) -> bool {
         matches!(self, Self::Token | Self::Subject)
     }
 
-    const fn letter(self) -> u8 {
+    const fn code_letter(self) -> u8 {
         match self {
             Self::Token => b't',
             Self::Subject => b's',
@@ -218,16 +224,16 @@ impl TokenName {
 
     /// Returns the name with an email address in lowercase, unless the address was truncated.
     pub(crate) fn normalized(&self) -> Self {
-        let (name, issuer) = self.split();
+        let (name, issuer) = self.split_issuer();
         if !name.contains("~40") || self.is_truncated() {
             return self.clone();
         }
         let folded = Self::new(&self.without_issuer().text().to_ascii_lowercase());
-        issuer.map_or_else(|| folded.clone(), |issuer| folded.join(issuer))
+        issuer.map_or_else(|| folded.clone(), |issuer| folded.join_issuer(issuer))
     }
 
     pub(crate) fn is_truncated(&self) -> bool {
-        self.split().0.contains("~~")
+        self.split_issuer().0.contains("~~")
     }
 
     /// Returns the name that stands for the issuer of tokens without an `iss` claim.
@@ -238,26 +244,26 @@ impl TokenName {
     /// Limits the name to the tokens of one issuer (`iss`).
     #[must_use]
     pub fn with_issuer(&self, issuer: &Self) -> Self {
-        self.join(issuer.split().0)
+        self.join_issuer(issuer.split_issuer().0)
     }
 
     /// Returns the name for the tokens of all issuers.
     #[must_use]
     pub fn without_issuer(&self) -> Self {
-        Self(self.split().0.into())
+        Self(self.split_issuer().0.into())
     }
 
     /// Returns the issuer to which the name is limited, if any.
     pub fn issuer(&self) -> Option<Self> {
-        self.split().1.map(|issuer| Self(issuer.into()))
+        self.split_issuer().1.map(|issuer| Self(issuer.into()))
     }
 
-    fn join(&self, issuer: &str) -> Self {
-        Self(format!("{}{ISSUER_SEPARATOR}{issuer}", self.split().0).into())
+    fn join_issuer(&self, issuer: &str) -> Self {
+        Self(format!("{}{ISSUER_SEPARATOR}{issuer}", self.split_issuer().0).into())
     }
 
     /// Returns the encoded name and the encoded issuer.
-    pub(crate) fn split(&self) -> (&str, Option<&str>) {
+    pub(crate) fn split_issuer(&self) -> (&str, Option<&str>) {
         self.0
             .split_once(ISSUER_SEPARATOR)
             .map_or((&self.0, None), |(name, issuer)| (name, Some(issuer)))

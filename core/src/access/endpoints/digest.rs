@@ -54,7 +54,7 @@ fn rule_digest(rule: &Rule, lists: &mut BTreeMap<usize, String>) -> String {
         Authentication::Public => json!("public"),
         Authentication::Basic(users) => {
             let compute = || digest(&users.entries().collect());
-            json!(lists.entry(users.address()).or_insert_with(compute))
+            json!(lists.entry(users.allocation_id()).or_insert_with(compute))
         }
         Authentication::Login(_) | Authentication::Link(_) => json!(digest(&json!([]))),
     };

@@ -38,16 +38,18 @@ pub enum InvalidUser {
     Unsupported(&'static str),
     /// The hash still has the escaping of a Compose file, a Makefile or a shell.
     #[error("the hash is quoted or escaped: remove the quotes, and write each $$ or \\$ as $")]
-    Escaped,
+    EscapedHash,
     /// The hash has a supported prefix, but not the right form.
     #[error("the hash is incomplete or damaged: create it again with htpasswd -B")]
     Malformed,
     /// Verifying the hash would take too long, or bcrypt does not allow the cost.
-    #[error("expected a bcrypt cost from 4 to {COST_MAX}: create the hash with htpasswd -B -C 10")]
+    #[error(
+        "expected a bcrypt cost from 4 to {BCRYPT_COST_MAX}: create the hash with htpasswd -B -C 10"
+    )]
     InvalidCost,
     /// The user already has a hash. More would multiply the cost of a wrong password.
     #[error("an earlier line has a hash for the same user: remove one of the lines")]
-    SecondHash,
+    DuplicateHash,
 }
 
 /// The part of a line after the user name.
@@ -64,7 +66,7 @@ impl<'a> Password<'a> {
         }
         // Apache and nginx ignore further fields after a hash.
         let field = text.split(':').next().unwrap_or_default().trim();
-        let scheme = if let Some(rest) = strip_any(field, &["$2y$", "$2a$", "$2b$"]) {
+        let scheme = if let Some(rest) = strip_any_prefix(field, &["$2y$", "$2a$", "$2b$"]) {
             check_bcrypt(rest)?;
             Scheme::Bcrypt
         } else if let Some(rest) = field.strip_prefix("$apr1$") {
@@ -99,7 +101,7 @@ fn check_bcrypt(text: &str) -> Result<(), InvalidUser> {
     if !is_complete || cost.len() != 2 || !cost.bytes().all(|byte| byte.is_ascii_digit()) {
         return Err(InvalidUser::Malformed);
     }
-    let is_allowed = cost.parse().is_ok_and(|cost| (4..=COST_MAX).contains(&cost));
+    let is_allowed = cost.parse().is_ok_and(|cost| (4..=BCRYPT_COST_MAX).contains(&cost));
     if is_allowed { Ok(()) } else { Err(InvalidUser::InvalidCost) }
 }
 
@@ -118,9 +120,9 @@ fn unusable_hash_error(text: &str) -> Option<InvalidUser> {
     let bare = unquoted.trim_start_matches(['!', '*']);
     let unescaped = unquoted.replace("\\$", "$").replace("$$", "$");
     let last_field = bare.rsplit_once(':').map(|(_, last)| last);
-    let kind = if strip_any(&unescaped, &["$2y$", "$2a$", "$2b$", "$apr1$"]).is_some() {
-        return Some(InvalidUser::Escaped);
-    } else if strip_any(&unescaped, &CRYPT_PREFIXES).is_some() || is_modular_crypt(bare) {
+    let kind = if strip_any_prefix(&unescaped, &["$2y$", "$2a$", "$2b$", "$apr1$"]).is_some() {
+        return Some(InvalidUser::EscapedHash);
+    } else if strip_any_prefix(&unescaped, &CRYPT_PREFIXES).is_some() || is_modular_crypt(bare) {
         "a hash other than bcrypt or apr1"
     } else if has_scheme_label(bare) {
         "a hash with a label such as {SHA}"
@@ -140,7 +142,7 @@ fn unusable_hash_error(text: &str) -> Option<InvalidUser> {
 fn is_modular_crypt(text: &str) -> bool {
     let is_base64 = |byte: u8| byte.is_ascii_alphanumeric() || b"./+=_-".contains(&byte);
     text.rsplit_once('$').is_some_and(|(start, digest)| {
-        start.contains('$') && digest.len() >= DIGEST_MIN && digest.bytes().all(is_base64)
+        start.contains('$') && digest.len() >= DIGEST_LEN_MIN && digest.bytes().all(is_base64)
     })
 }
 
@@ -150,8 +152,8 @@ fn has_scheme_label(text: &str) -> bool {
         return false;
     };
     let is_name = label.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
-    strip_any(label, &["SHA", "SSHA", "MD5", "SMD5", "CRYPT"]).is_some()
-        || is_name && (digest.len() >= DIGEST_MIN || label.eq_ignore_ascii_case("crypt"))
+    strip_any_prefix(label, &["SHA", "SSHA", "MD5", "SMD5", "CRYPT"]).is_some()
+        || is_name && (digest.len() >= DIGEST_LEN_MIN || label.eq_ignore_ascii_case("crypt"))
 }
 
 /// Recognizes traditional and extended DES crypt, which have no distinctive prefix.
@@ -178,16 +180,16 @@ fn is_hex(text: &str, length: usize) -> bool {
     text.len() == length && text.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
-fn strip_any<'a>(text: &'a str, prefixes: &[&str]) -> Option<&'a str> {
+fn strip_any_prefix<'a>(text: &'a str, prefixes: &[&str]) -> Option<&'a str> {
     prefixes.iter().find_map(|prefix| text.strip_prefix(prefix))
 }
 
 /// Prefixes that identify a hash even if the rest is damaged.
 const CRYPT_PREFIXES: [&str; 7] = ["$1$", "$2x$", "$5$", "$6$", "$7$", "$y$", "$argon2"];
 /// The length from which text can be a digest. A 128-bit digest has 22 characters in Base64.
-const DIGEST_MIN: usize = 20;
+const DIGEST_LEN_MIN: usize = 20;
 /// The highest bcrypt cost. Each step doubles the time, and 15 takes about two seconds.
-const COST_MAX: u8 = 15;
+const BCRYPT_COST_MAX: u8 = 15;
 
 #[cfg(test)]
 mod tests {
@@ -214,9 +216,9 @@ mod tests {
             (format!("$2y$10${}", &BCRYPT[1..]), Err(InvalidUser::Malformed)),
             (format!("$2y$10${}", BCRYPT.replace("uu", "uv")), Err(InvalidUser::Malformed)),
             (format!("{APR1} # ann"), Err(InvalidUser::Malformed)),
-            (APR1.replace('$', "$$"), Err(InvalidUser::Escaped)),
-            (APR1.replace('$', "\\$"), Err(InvalidUser::Escaped)),
-            (format!("'{APR1}'"), Err(InvalidUser::Escaped)),
+            (APR1.replace('$', "$$"), Err(InvalidUser::EscapedHash)),
+            (APR1.replace('$', "\\$"), Err(InvalidUser::EscapedHash)),
+            (format!("'{APR1}'"), Err(InvalidUser::EscapedHash)),
         ] {
             assert_eq!(scheme(&text), expected, "{text}");
         }

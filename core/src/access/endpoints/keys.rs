@@ -95,37 +95,37 @@ pub const KEYS: &[Key] = &[
         name: "networks",
         help: "Allow only these client addresses",
         since_version: [0, 1, 3],
-        field: Field::List(&values::NETWORKS, |keys| &mut keys.networks),
+        field: Field::List(&values::NETWORK_SYNTAX, |keys| &mut keys.networks),
     },
     Key {
         name: "deny-networks",
         help: "Refuse these client addresses, even if networks allows them",
         since_version: [0, 1, 4],
-        field: Field::List(&values::NETWORKS, |keys| &mut keys.deny_networks),
+        field: Field::List(&values::NETWORK_SYNTAX, |keys| &mut keys.deny_networks),
     },
     Key {
         name: "methods",
         help: "Allow only these methods",
         since_version: [0, 1, 3],
-        field: Field::List(&values::METHODS, |keys| &mut keys.methods),
+        field: Field::List(&values::METHOD_SYNTAX, |keys| &mut keys.methods),
     },
     Key {
         name: "paths",
         help: "Allow only these paths, such as '/hooks/*'",
         since_version: [0, 1, 3],
-        field: Field::List(&values::PATHS, |keys| &mut keys.paths),
+        field: Field::List(&values::PATH_SYNTAX, |keys| &mut keys.paths),
     },
     Key {
         name: "allow",
         help: "Require a login as ann@example.com, '*@example.com' or group:NAME",
         since_version: [0, 1, 3],
-        field: Field::List(&values::ACCOUNTS, |keys| &mut keys.allow),
+        field: Field::List(&values::ACCOUNT_SYNTAX, |keys| &mut keys.allow),
     },
     Key {
         name: "public-paths",
         help: "Require no credentials for these paths",
         since_version: [0, 1, 3],
-        field: Field::List(&values::PATHS, |keys| &mut keys.public_paths),
+        field: Field::List(&values::PATH_SYNTAX, |keys| &mut keys.public_paths),
     },
     Key {
         name: "cors-preflight",
@@ -188,27 +188,31 @@ impl RuleKeys {
         let rule = Rule {
             endpoint,
             authentication: authentication(*access, users, allow)?,
-            public_paths: parse_each("public-paths", public_paths, values::path)?,
+            public_paths: parse_each("public-paths", public_paths, values::parse_path_pattern)?,
             cors_preflight: *cors_preflight,
-            methods: values::with_head(parse_each("methods", methods, values::method)?),
-            paths: parse_each("paths", paths, values::path)?,
+            methods: values::add_implied_head(parse_each(
+                "methods",
+                methods,
+                values::parse_method,
+            )?),
+            paths: parse_each("paths", paths, values::parse_path_pattern)?,
             networks: parse_each("networks", networks, values::parse_network)?,
             deny_networks: Vec::from_iter((!denied.is_empty()).then(|| NetworkSet::new(denied))),
-            is_ban: self.is_ban(),
+            is_ban: self.only_denies_networks(),
             passthrough: *passthrough,
         };
         if *access == Some(AccessMode::Token) && !requires_tokens {
-            Err(invalid("access", NO_TOKENS))
+            Err(invalid("access", NO_TOKENS_MESSAGE))
         } else if rule.passthrough && rule.authentication.is_required(requires_tokens) {
-            Err(invalid("passthrough", ENCRYPTED_CREDENTIALS))
+            Err(invalid("passthrough", PASSTHROUGH_CREDENTIALS_MESSAGE))
         } else if rule.passthrough && rule.needs_http() {
-            Err(invalid("passthrough", ENCRYPTED_REQUESTS))
+            Err(invalid("passthrough", PASSTHROUGH_REQUESTS_MESSAGE))
         } else {
             Ok(rule)
         }
     }
 
-    fn is_ban(&self) -> bool {
+    fn only_denies_networks(&self) -> bool {
         let rest = Self { deny_networks: Vec::new(), conflict: false, ..self.clone() };
         !self.deny_networks.is_empty() && rest == Self::default()
     }
@@ -218,7 +222,7 @@ impl RuleKeys {
         use AccessMode::{Basic, Login, Public, Token};
         let (access, users, allow) = match (self.access, other.access) {
             // A ban leaves a wider rule in effect, which can have any restriction.
-            _ if self.is_ban() != other.is_ban() => return None,
+            _ if self.only_denies_networks() != other.only_denies_networks() => return None,
             (Some(Basic), Some(Basic)) => {
                 let is_common =
                     |(name, hash): &(String, String)| other.users.get(name) == Some(hash);
@@ -272,7 +276,7 @@ impl Key {
     /// Adds the items in `text` to a list, or sets a switch.
     pub fn set(&self, keys: &mut RuleKeys, text: &str) -> Result<(), String> {
         match self.field {
-            Field::List(syntax, list) => list(keys).extend(syntax.read(text)?),
+            Field::List(syntax, list) => list(keys).extend(syntax.parse_items(text)?),
             Field::Switch(switch) => *switch(keys) = values::parse_bool(text)?,
         }
         Ok(())
@@ -280,7 +284,7 @@ impl Key {
 
     /// Like [`Self::set`], for a value that is already deployed. An item that cannot match is kept
     /// for [`Self::warnings`], so that it does not invalidate the other items and rules.
-    pub fn load(&self, keys: &mut RuleKeys, text: &str) -> Result<(), String> {
+    pub fn set_lenient(&self, keys: &mut RuleKeys, text: &str) -> Result<(), String> {
         self.set(keys, text).or_else(|why| match self.field {
             Field::List(syntax, list) if (syntax.is_valid_stored)(text) => {
                 list(keys).push(text.into());
@@ -319,7 +323,7 @@ impl Key {
 
     /// Returns the error for an empty list. Ignoring the key would silently remove a restriction.
     pub fn empty_list_error(&self) -> &'static str {
-        if self.name == "allow" { AllowList::EMPTY_MESSAGE } else { EMPTY_MESSAGE }
+        if self.name == "allow" { AllowList::EMPTY_MESSAGE } else { EMPTY_LIST_MESSAGE }
     }
 }
 
@@ -369,10 +373,10 @@ fn invalid(key: &'static str, why: impl Into<String>) -> InvalidRule {
     InvalidRule { key, message: why.into() }
 }
 
-const EMPTY_MESSAGE: &str = "expected at least one value; remove the key to use the default";
-const NO_TOKENS: &str = "the proxy port does not require tokens; set proxy.auth.keys-file or \
-    proxy.auth.rules-file";
-const ENCRYPTED_CREDENTIALS: &str = "the node cannot read tokens or passwords in encrypted \
-    requests; set access to public, and let the service authenticate its clients";
-const ENCRYPTED_REQUESTS: &str =
+const EMPTY_LIST_MESSAGE: &str = "expected at least one value; remove the key to use the default";
+const NO_TOKENS_MESSAGE: &str = "the proxy port does not require tokens; set proxy.auth.keys-file \
+    or proxy.auth.rules-file";
+const PASSTHROUGH_CREDENTIALS_MESSAGE: &str = "the node cannot read tokens or passwords in \
+    encrypted requests; set access to public, and let the service authenticate its clients";
+const PASSTHROUGH_REQUESTS_MESSAGE: &str =
     "the node cannot check methods or paths in encrypted requests; remove those keys";

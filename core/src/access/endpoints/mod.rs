@@ -19,7 +19,7 @@ pub(crate) mod values;
 pub use super::auth::EndpointPattern;
 pub use passwords::PasswordCheck;
 pub use paths::PathPattern;
-pub(crate) use paths::{normalize as normalize_path, path_of, unescaped};
+pub(crate) use paths::{normalize as normalize_path, path_of, percent_decode_fully};
 pub use rule::{Authentication, Rule};
 pub(crate) use rule::{RuleRejection, basic_challenge};
 pub use rules::Rules;

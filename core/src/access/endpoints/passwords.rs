@@ -38,9 +38,9 @@ impl fmt::Debug for Digest {
 #[derive(Clone, PartialEq, Eq)]
 pub struct PasswordCheck {
     /// Covers the credentials and the hash, so a result never applies to a changed or removed user.
-    key: Digest,
+    cache_key: Digest,
     /// Whether the hash belongs to the user. Otherwise it is computed only to take the same time.
-    pub(super) is_own: bool,
+    pub(super) hash_belongs_to_user: bool,
     /// The endpoint pattern of the rule. Capacity is shared by rule and not by endpoint, because a
     /// client can invent any number of endpoints that match a wildcard.
     #[doc(hidden)]
@@ -62,7 +62,7 @@ pub struct PasswordCheck {
 /// The answer to a [`PasswordCheck`]. It is valid for every worker of the process.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PasswordResult {
-    key: Digest,
+    cache_key: Digest,
     accepted: bool,
 }
 
@@ -76,8 +76,8 @@ impl PasswordCheck {
     ) -> Self {
         let (rule, text) = (rule.as_str(), hash.text.as_bytes());
         Self {
-            key: Digest::of(&[rule.as_bytes(), name, password, text, &[is_own.into()]]),
-            is_own,
+            cache_key: Digest::of(&[rule.as_bytes(), name, password, text, &[is_own.into()]]),
+            hash_belongs_to_user: is_own,
             rule: rule.into(),
             tenant: None,
             password: password.into(),
@@ -100,13 +100,13 @@ impl PasswordCheck {
     /// Returns `true` if one result answers both checks.
     #[doc(hidden)]
     pub fn is_same(&self, other: &Self) -> bool {
-        self.key == other.key
+        self.cache_key == other.cache_key
     }
 
     /// Creates the answer, given whether the password matches the hash.
     #[doc(hidden)]
     pub const fn result(&self, matches: bool) -> PasswordResult {
-        PasswordResult { key: self.key, accepted: matches && self.is_own }
+        PasswordResult { cache_key: self.cache_key, accepted: matches && self.hash_belongs_to_user }
     }
 }
 
@@ -131,15 +131,15 @@ impl PasswordResult {
 /// The password checks of one worker or agent. `W` identifies a waiting request.
 #[derive(Debug)]
 pub(crate) struct PasswordChecker<W> {
-    accepted: LruSet,
+    accepted_cache: LruSet,
     /// Separate from `accepted`, so that wrong passwords cannot evict correct ones.
-    rejected: LruSet,
+    rejected_cache: LruSet,
     pending: BTreeMap<Digest, Pending<W>>,
     timeouts: TimerQueue<Digest>,
     /// The usage of each rule that has pending checks.
-    usage: BTreeMap<Arc<str>, Usage>,
+    usage_by_rule: BTreeMap<Arc<str>, Usage>,
     /// The number of pending checks of each tenant.
-    tenants: Occupancy,
+    checks_by_tenant: Occupancy,
 }
 
 #[derive(Debug)]
@@ -167,12 +167,12 @@ pub(crate) enum CheckStatus {
 impl<W> PasswordChecker<W> {
     pub(crate) const fn new() -> Self {
         Self {
-            accepted: LruSet::new(ACCEPTED_MAX),
-            rejected: LruSet::new(REJECTED_MAX),
+            accepted_cache: LruSet::new(ACCEPTED_MAX),
+            rejected_cache: LruSet::new(REJECTED_MAX),
             pending: BTreeMap::new(),
             timeouts: TimerQueue::new(),
-            usage: BTreeMap::new(),
-            tenants: Occupancy::new(),
+            usage_by_rule: BTreeMap::new(),
+            checks_by_tenant: Occupancy::new(),
         }
     }
 
@@ -183,40 +183,43 @@ impl<W> PasswordChecker<W> {
         mut check: Box<PasswordCheck>,
         request: W,
     ) -> CheckStatus {
-        if self.accepted.touch(check.key) {
+        if self.accepted_cache.touch(check.cache_key) {
             return CheckStatus::Decided(Ok(()));
         }
-        if self.rejected.touch(check.key) {
+        if self.rejected_cache.touch(check.cache_key) {
             return CheckStatus::Decided(Err(Reason::Unauthenticated));
         }
-        let is_new = !self.pending.contains_key(&check.key);
-        let used = self.usage.get(&check.rule).copied().unwrap_or_default();
+        let is_new = !self.pending.contains_key(&check.cache_key);
+        let used = self.usage_by_rule.get(&check.rule).copied().unwrap_or_default();
         let tenant = check.tenant.clone();
         let has_capacity = self.pending.len() < CHECKS_MAX
-            && tenant.as_ref().is_none_or(|name| self.tenants.amount_of(name) < TENANT_CHECKS_MAX);
+            && tenant
+                .as_ref()
+                .is_none_or(|name| self.checks_by_tenant.amount_of(name) < TENANT_CHECKS_MAX);
         let checks_max = if has_capacity { RULE_CHECKS_MAX } else { 1 };
         if used.requests >= RULE_REQUESTS_MAX || is_new && used.checks >= checks_max {
             return CheckStatus::Decided(Err(Reason::Overloaded));
         }
         let usage =
             Usage { checks: used.checks + usize::from(is_new), requests: used.requests + 1 };
-        self.usage.insert(Arc::clone(&check.rule), usage);
+        self.usage_by_rule.insert(Arc::clone(&check.rule), usage);
         if let Some(name) = &tenant {
-            self.tenants.add(name, is_new.into());
+            self.checks_by_tenant.add(name, is_new.into());
         }
         let pending = || Pending { rule: Arc::clone(&check.rule), tenant, waiting: Vec::new() };
-        self.pending.entry(check.key).or_insert_with(pending).waiting.push(request);
+        self.pending.entry(check.cache_key).or_insert_with(pending).waiting.push(request);
         check.deadline = now + TIMEOUT;
-        self.timeouts.schedule(check.key, Some(check.deadline));
+        self.timeouts.schedule(check.cache_key, Some(check.deadline));
         CheckStatus::Waiting(is_new.then_some(check))
     }
 
     /// Caches a result, even a late one, and returns the requests that waited for it.
     pub(crate) fn complete(&mut self, result: PasswordResult) -> Vec<W> {
-        let cache = if result.accepted { &mut self.accepted } else { &mut self.rejected };
-        cache.insert(result.key);
-        self.timeouts.forget(result.key);
-        self.remove(result.key)
+        let cache =
+            if result.accepted { &mut self.accepted_cache } else { &mut self.rejected_cache };
+        cache.insert(result.cache_key);
+        self.timeouts.forget(result.cache_key);
+        self.remove(result.cache_key)
     }
 
     /// Returns the requests whose check has timed out.
@@ -238,11 +241,11 @@ impl<W> PasswordChecker<W> {
             return Vec::new();
         };
         if let Some(name) = tenant {
-            self.tenants.subtract(&name, 1);
+            self.checks_by_tenant.subtract(&name, 1);
         }
-        if let Some(used) = self.usage.remove(&rule).filter(|used| used.checks > 1) {
+        if let Some(used) = self.usage_by_rule.remove(&rule).filter(|used| used.checks > 1) {
             let requests = used.requests - waiting.len();
-            self.usage.insert(rule, Usage { checks: used.checks - 1, requests });
+            self.usage_by_rule.insert(rule, Usage { checks: used.checks - 1, requests });
         }
         waiting
     }
@@ -323,7 +326,7 @@ mod tests {
         }
         assert_eq!(queued(&mut all, (0..70).map(|it| (100, it))), RULE_CHECKS_MAX);
         all.expire(Instant::ZERO + TIMEOUT);
-        assert_eq!(all.tenants.holder_count(), 0);
+        assert_eq!(all.checks_by_tenant.holder_count(), 0);
     }
 
     #[test]
@@ -335,7 +338,7 @@ mod tests {
         assert_eq!(queued(&mut all, (0..5).map(|it| (100, it))), 1);
         assert_eq!(queued(&mut all, (0..5_000).map(|_| (101, 0))), RULE_REQUESTS_MAX);
         assert_eq!(all.expire(Instant::ZERO + TIMEOUT).len(), CHECKS_MAX + 1 + RULE_REQUESTS_MAX);
-        assert!(all.pending.is_empty() && all.usage.is_empty() && all.deadline().is_none());
+        assert!(all.pending.is_empty() && all.usage_by_rule.is_empty() && all.deadline().is_none());
     }
 
     #[test]
@@ -344,7 +347,7 @@ mod tests {
         for password in 0..2 * REJECTED_MAX {
             all.complete(login(0, password).result(password == 0));
         }
-        assert!(all.rejected.young.len() + all.rejected.old.len() <= REJECTED_MAX);
+        assert!(all.rejected_cache.young.len() + all.rejected_cache.old.len() <= REJECTED_MAX);
         assert!(matches!(
             all.check(Instant::ZERO, login(0, 0).into(), ()),
             CheckStatus::Decided(Ok(()))

@@ -8,7 +8,7 @@ use http::Method;
 /// A pattern that matches an exact path or, if it ends with `*`, a path prefix.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PathPattern {
-    start: Vec<u8>,
+    prefix: Vec<u8>,
     /// Whether the pattern requires an exact match instead of a prefix match.
     is_exact: bool,
 }
@@ -20,23 +20,23 @@ impl PathPattern {
         let (path, is_exact) = start.map_or((text, true), |start| (start, false));
         let is_path = path.starts_with('/') && !path.contains(['*', '?', '#']);
         let start = normalize(path.as_bytes()).filter(|_| is_path)?;
-        Some(Self { start, is_exact })
+        Some(Self { prefix: start, is_exact })
     }
 
     /// Returns the pattern as text, in its normalized form.
     pub(crate) fn to_text(&self) -> String {
-        String::from_utf8_lossy(&self.start).into_owned() + if self.is_exact { "" } else { "*" }
+        String::from_utf8_lossy(&self.prefix).into_owned() + if self.is_exact { "" } else { "*" }
     }
 
     /// Returns the normalized path, and whether it must match exactly.
     pub(super) fn parts(&self) -> (&[u8], bool) {
-        (&self.start, self.is_exact)
+        (&self.prefix, self.is_exact)
     }
 
     /// Returns `true` if the pattern matches `path`, which must have been normalized by
     /// [`normalize`].
     fn matches_normalized(&self, path: &[u8]) -> bool {
-        path.strip_prefix(&*self.start).is_some_and(|rest| rest.is_empty() || !self.is_exact)
+        path.strip_prefix(&*self.prefix).is_some_and(|rest| rest.is_empty() || !self.is_exact)
     }
 }
 
@@ -65,7 +65,7 @@ pub(crate) fn path_of(head: &RequestHead) -> Option<&[u8]> {
 /// Returns `None` if a service could interpret the path as having a different prefix, for example
 /// because of dot segments or control characters.
 pub(crate) fn normalize(path: &[u8]) -> Option<Vec<u8>> {
-    let all = unescaped(path);
+    let all = percent_decode_fully(path);
     let text = core::str::from_utf8(&all).ok()?;
     if text.chars().any(char::is_control) || text.split(['/', '\\']).any(resembles_dot_segment) {
         return None;
@@ -90,7 +90,7 @@ pub(crate) fn normalize(path: &[u8]) -> Option<Vec<u8>> {
 }
 
 /// Fully percent-decodes a path, including multiply encoded escapes such as `%252e`.
-pub(crate) fn unescaped(path: &[u8]) -> Vec<u8> {
+pub(crate) fn percent_decode_fully(path: &[u8]) -> Vec<u8> {
     let mut text = Vec::with_capacity(path.len());
     for byte in path {
         text.push(*byte);
@@ -200,6 +200,6 @@ mod tests {
     #[test]
     fn deeply_nested_percent_encoding_is_fully_decoded() {
         let path = ["/%", &"25".repeat(30_000), "2e"].concat();
-        assert_eq!(unescaped(path.as_bytes()), b"/.");
+        assert_eq!(percent_decode_fully(path.as_bytes()), b"/.");
     }
 }

@@ -1,6 +1,6 @@
 //! Path prefixes of whole segments, which select the routes of a listener (`spec/agent.md`).
 
-use super::paths::{normalize, resembles_dot_segment, unescaped};
+use super::paths::{normalize, percent_decode_fully, resembles_dot_segment};
 use crate::basics::prelude::*;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
@@ -69,8 +69,8 @@ impl fmt::Display for PathPrefix {
 pub(crate) struct Traversal(Vec<u8>);
 
 impl Traversal {
-    pub(crate) fn of(path: &[u8]) -> Self {
-        Self(unescaped(path))
+    pub(crate) fn from_path(path: &[u8]) -> Self {
+        Self(percent_decode_fully(path))
     }
 
     /// Returns `true` if a service could resolve the path to one outside its own prefix. Some
@@ -83,7 +83,7 @@ impl Traversal {
         let is_wide = |text: &[u8]| {
             IIS_UNICODE_ESCAPES.iter().any(|it| text.eq_ignore_ascii_case(it.as_bytes()))
         };
-        self.tail().next().is_some()
+        self.segments_from_first_dot().next().is_some()
             || self.0.windows(2).any(is_overlong)
             || self.0.windows(6).any(is_wide)
     }
@@ -91,11 +91,11 @@ impl Traversal {
     /// Returns `true` if a segment of `prefix` follows a dot segment.
     pub(crate) fn may_enter_prefix(&self, prefix: &PathPrefix) -> bool {
         let own = || prefix.normalized.split(|byte| *byte == b'/').skip(1);
-        self.tail().any(|segment| own().any(|own| own == segment))
+        self.segments_from_first_dot().any(|segment| own().any(|own| own == segment))
     }
 
     /// Iterates over the segments, without their parameters, from the first dot segment.
-    fn tail(&self) -> impl Iterator<Item = &[u8]> {
+    fn segments_from_first_dot(&self) -> impl Iterator<Item = &[u8]> {
         let segments = self.0.split(|byte| b"/\\".contains(byte));
         let is_dot_segment = |text: &str| {
             // A service may drop control characters and invalid UTF-8.

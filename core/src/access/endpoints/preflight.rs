@@ -18,9 +18,10 @@ pub(crate) fn is_preflight(head: &RequestHead) -> bool {
 /// Removes all but the CORS headers from the response to a preflight. Many services answer
 /// `OPTIONS` like `GET`, and the client has presented no credentials.
 pub(crate) fn strip_preflight_response(fields: &mut Fields) {
-    const CORS: &[u8] = b"access-control-";
+    const CORS_HEADER_PREFIX: &[u8] = b"access-control-";
     fields.retain(|name, _| {
-        name.get(..CORS.len()).is_some_and(|start| start.eq_ignore_ascii_case(CORS))
+        name.get(..CORS_HEADER_PREFIX.len())
+            .is_some_and(|start| start.eq_ignore_ascii_case(CORS_HEADER_PREFIX))
             || [&b"allow"[..], b"date", b"vary"].iter().any(|kept| rules::is(name, kept))
     });
 }

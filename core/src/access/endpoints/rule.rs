@@ -84,7 +84,7 @@ impl Rule {
     }
 
     /// Checks the client's address, which is `None` if it is unknown.
-    pub(crate) fn check_client(&self, client: Option<IpAddr>) -> Result<(), RuleRejection> {
+    pub(crate) fn check_client_address(&self, client: Option<IpAddr>) -> Result<(), RuleRejection> {
         let contains = |network: &IpNet| client.is_some_and(|client| network.contains(&client));
         let is_allowed = self.networks.is_empty() || self.networks.iter().any(contains);
         let denies = |set: &NetworkSet| client.is_none_or(|client| set.contains(client));
@@ -128,7 +128,7 @@ impl Rule {
             && let Some(text) = basic_credentials(fields, "authorization")
             && match look_up(users, &text, &self.endpoint) {
                 Lookup::Accepted => true,
-                Lookup::NeedsHashCheck(check) => check.is_own,
+                Lookup::NeedsHashCheck(check) => check.hash_belongs_to_user,
                 Lookup::Rejected => false,
             }
         {
@@ -147,7 +147,7 @@ impl Rule {
         if let Authentication::Login(list) = &self.authentication { Some(list) } else { None }
     }
 
-    pub(crate) fn link(&self) -> Option<&PrivateLink> {
+    pub(crate) fn private_link(&self) -> Option<&PrivateLink> {
         if let Authentication::Link(link) = &self.authentication { Some(link) } else { None }
     }
 

@@ -52,7 +52,7 @@ impl Users {
     }
 
     /// Returns a number that only the clones of this list share.
-    pub(super) fn address(&self) -> usize {
+    pub(super) fn allocation_id(&self) -> usize {
         Arc::as_ptr(&self.0).addr()
     }
 
@@ -122,7 +122,7 @@ pub fn add_user(users: &mut Users, line: &str) -> Result<(), InvalidUser> {
         Some((name, Ok(Password::Hashed(hash)))) => {
             let first = entries.hashed.entry(Digest::of(&[name.as_bytes()]));
             if *first.or_insert_with(|| hash.clone()) != hash {
-                return Err(InvalidUser::SecondHash);
+                return Err(InvalidUser::DuplicateHash);
             }
         }
         Some((_, Err(error))) => return Err(error),
@@ -210,7 +210,10 @@ mod tests {
         let mut users = Users::default();
         add_user(&mut users, HASHED).unwrap();
         add_user(&mut users, "bob:plain").unwrap();
-        assert_eq!(add_user(&mut users, &HASHED.replace("H6", "h6")), Err(InvalidUser::SecondHash));
+        assert_eq!(
+            add_user(&mut users, &HASHED.replace("H6", "h6")),
+            Err(InvalidUser::DuplicateHash)
+        );
         assert!(matches!(look_up(&users, "bob:plain"), Lookup::Accepted));
         for name in ["ann", "bob", "cid", "dan", "eve", ""] {
             let Lookup::NeedsHashCheck(check) = look_up(&users, &[name, ":password"].concat())

@@ -21,7 +21,7 @@ pub(super) struct Syntax {
     lint: fn(&str) -> Option<&'static str>,
 }
 
-pub(super) const NETWORKS: Syntax = Syntax {
+pub(super) const NETWORK_SYNTAX: Syntax = Syntax {
     placeholder: "CIDR,...",
     // A netmask must be refused together with its address.
     starts_item: |_, word| !word.starts_with("255."),
@@ -31,24 +31,24 @@ pub(super) const NETWORKS: Syntax = Syntax {
     is_valid_stored: |text| parse_network(text).is_ok(),
     lint: |_| None,
 };
-pub(super) const METHODS: Syntax = Syntax {
+pub(super) const METHOD_SYNTAX: Syntax = Syntax {
     placeholder: "METHOD,...",
     starts_item: |_, _| true,
     normalize: normalize_method,
-    is_valid_stored: |text| method(text).is_ok(),
+    is_valid_stored: |text| parse_method(text).is_ok(),
     lint: |text| {
         let is_known = KNOWN_METHODS.split(' ').any(|known| known.eq_ignore_ascii_case(text));
         (!is_known).then_some("is not a common HTTP method; check its spelling")
     },
 };
-pub(super) const PATHS: Syntax = Syntax {
+pub(super) const PATH_SYNTAX: Syntax = Syntax {
     placeholder: "PATH,...",
     starts_item: |_, word| word.starts_with('/'),
-    normalize: |text| path(text).and(check_literal_path(text)).map(|()| text.into()),
-    is_valid_stored: |text| path(text).is_ok(),
+    normalize: |text| parse_path_pattern(text).and(check_literal_path(text)).map(|()| text.into()),
+    is_valid_stored: |text| parse_path_pattern(text).is_ok(),
     lint: |_| None,
 };
-pub(super) const ACCOUNTS: Syntax = Syntax {
+pub(super) const ACCOUNT_SYNTAX: Syntax = Syntax {
     placeholder: "WHO,...",
     starts_item: starts_account,
     normalize: normalize_account,
@@ -62,7 +62,7 @@ pub(super) const ACCOUNTS: Syntax = Syntax {
 
 impl Syntax {
     /// Returns the items in `text`, in the form in which they are stored.
-    pub(super) fn read(&self, text: &str) -> Result<Vec<String>, String> {
+    pub(super) fn parse_items(&self, text: &str) -> Result<Vec<String>, String> {
         let mut items: Vec<String> = Vec::new();
         for word in clean(text).trim_matches(is_separator).split_inclusive(is_separator) {
             let start = word.trim_start_matches(QUOTES);
@@ -79,7 +79,7 @@ impl Syntax {
 
     /// Returns why a stored item probably does not match what its author meant.
     pub(super) fn warning(&self, item: &str) -> Option<String> {
-        self.read(item).err().or_else(|| Some(format!("{item:?} {}", (self.lint)(item)?)))
+        self.parse_items(item).err().or_else(|| Some(format!("{item:?} {}", (self.lint)(item)?)))
     }
 }
 
@@ -91,20 +91,20 @@ fn is_separator(c: char) -> bool {
 fn starts_account(before: &str, word: &str) -> bool {
     // The search in `before` is bounded, so that splitting takes linear time.
     let start = before.get(..before.floor_char_boundary(512)).unwrap_or_default();
-    if !is_named(start.trim_start_matches(QUOTES)) {
+    if !is_group_or_user(start.trim_start_matches(QUOTES)) {
         return start.contains('@');
     }
     let is_address = word.contains('@') && !word.contains(['=', '<']);
-    is_named(word) || is_address && !start.trim_end().ends_with([':', '|'])
+    is_group_or_user(word) || is_address && !start.trim_end().ends_with([':', '|'])
 }
 
-fn is_named(account: &str) -> bool {
+fn is_group_or_user(account: &str) -> bool {
     account.starts_with("group:") || account.starts_with("user:")
 }
 
 /// Corrects `Ann <ann@example.com>`, `mailto:`, `@example.com` and a final period.
 fn normalize_account(text: &str) -> Result<String, String> {
-    if let Some((kind, name)) = text.split_once(':').filter(|_| is_named(text)) {
+    if let Some((kind, name)) = text.split_once(':').filter(|_| is_group_or_user(text)) {
         let entry = format!("{kind}:{}", clean(name));
         return AllowList::parse([entry.as_str()]).map(|_| entry);
     }
@@ -162,13 +162,13 @@ pub fn parse_bool(text: &str) -> Result<bool, String> {
     }
 }
 
-pub(super) fn method(text: &str) -> Result<Method, String> {
+pub(super) fn parse_method(text: &str) -> Result<Method, String> {
     let method = Method::from_bytes(text.to_ascii_uppercase().as_bytes());
     method.map_err(|_| format!("expected a method such as GET, not {text:?}"))
 }
 
 /// Removes the duplicates from an allowlist of methods, and allows HEAD if GET is allowed.
-pub(super) fn with_head(given: Vec<Method>) -> Vec<Method> {
+pub(super) fn add_implied_head(given: Vec<Method>) -> Vec<Method> {
     let mut methods = Vec::new();
     for method in given {
         let head = (method == Method::GET).then_some(Method::HEAD);
@@ -182,7 +182,7 @@ pub(super) fn with_head(given: Vec<Method>) -> Vec<Method> {
 }
 
 /// Parses an exact path or a path prefix that ends in `*`.
-pub(super) fn path(text: &str) -> Result<PathPattern, String> {
+pub(super) fn parse_path_pattern(text: &str) -> Result<PathPattern, String> {
     let path = PathPattern::parse(text);
     path.ok_or_else(|| format!("expected a path such as /hooks/new or /hooks/*, not {text:?}"))
 }
@@ -210,36 +210,40 @@ mod tests {
     #[test]
     fn lists_are_split_and_corrected() {
         let cases: &[(&Syntax, &str, &[&str])] = &[
-            (&ACCOUNTS, "group:a,group:b", &["group:a", "group:b"]),
-            (&ACCOUNTS, "a@x.com, b@x.com;c@x.com,", &["a@x.com", "b@x.com", "c@x.com"]),
+            (&ACCOUNT_SYNTAX, "group:a,group:b", &["group:a", "group:b"]),
+            (&ACCOUNT_SYNTAX, "a@x.com, b@x.com;c@x.com,", &["a@x.com", "b@x.com", "c@x.com"]),
             (
-                &ACCOUNTS,
+                &ACCOUNT_SYNTAX,
                 "group:Sales Team *@x.com user:1",
                 &["group:Sales Team", "*@x.com", "user:1"],
             ),
             (
-                &ACCOUNTS,
+                &ACCOUNT_SYNTAX,
                 "group:cn=a, mail=a@x.com,group:b",
                 &["group:cn=a, mail=a@x.com", "group:b"],
             ),
-            (&ACCOUNTS, "group: eng@x.com", &["group:eng@x.com"]),
-            (&ACCOUNTS, "user:samlp|corp|a@x.com", &["user:samlp|corp|a@x.com"]),
-            (&ACCOUNTS, "group:“Sales\u{a0}Team”", &["group:Sales Team"]),
-            (&ACCOUNTS, "“*@x.com”, ‘group:a’", &["*@x.com", "group:a"]),
-            (&ACCOUNTS, "\"a@x.com, o'b@x.com\"", &["a@x.com", "o'b@x.com"]),
-            (&ACCOUNTS, "\u{200b}@x.com.", &["*@x.com"]),
-            (&ACCOUNTS, "Ann Lee <a@x.com>; mailto:b@x.com", &["a@x.com", "b@x.com"]),
-            (&PATHS, "/a /b, /c/*;/d", &["/a", "/b", "/c/*", "/d"]),
-            (&PATHS, "“/my files/*”", &["/my files/*"]),
-            (&PATHS, "/$metadata,/a:b;v=1,/%7Bid%7D", &["/$metadata", "/a:b;v=1", "/%7Bid%7D"]),
-            (&METHODS, "get|Post, 'PUT'", &["GET", "POST", "PUT"]),
-            (&NETWORKS, "“10.0.0.0/8” ::1; 192.0.2.1.", &["10.0.0.0/8", "::1", "192.0.2.1"]),
+            (&ACCOUNT_SYNTAX, "group: eng@x.com", &["group:eng@x.com"]),
+            (&ACCOUNT_SYNTAX, "user:samlp|corp|a@x.com", &["user:samlp|corp|a@x.com"]),
+            (&ACCOUNT_SYNTAX, "group:“Sales\u{a0}Team”", &["group:Sales Team"]),
+            (&ACCOUNT_SYNTAX, "“*@x.com”, ‘group:a’", &["*@x.com", "group:a"]),
+            (&ACCOUNT_SYNTAX, "\"a@x.com, o'b@x.com\"", &["a@x.com", "o'b@x.com"]),
+            (&ACCOUNT_SYNTAX, "\u{200b}@x.com.", &["*@x.com"]),
+            (&ACCOUNT_SYNTAX, "Ann Lee <a@x.com>; mailto:b@x.com", &["a@x.com", "b@x.com"]),
+            (&PATH_SYNTAX, "/a /b, /c/*;/d", &["/a", "/b", "/c/*", "/d"]),
+            (&PATH_SYNTAX, "“/my files/*”", &["/my files/*"]),
+            (
+                &PATH_SYNTAX,
+                "/$metadata,/a:b;v=1,/%7Bid%7D",
+                &["/$metadata", "/a:b;v=1", "/%7Bid%7D"],
+            ),
+            (&METHOD_SYNTAX, "get|Post, 'PUT'", &["GET", "POST", "PUT"]),
+            (&NETWORK_SYNTAX, "“10.0.0.0/8” ::1; 192.0.2.1.", &["10.0.0.0/8", "::1", "192.0.2.1"]),
         ];
         for (syntax, text, items) in cases {
-            assert_eq!(syntax.read(text).unwrap(), *items, "{text}");
+            assert_eq!(syntax.parse_items(text).unwrap(), *items, "{text}");
             for item in *items {
                 // `pico rule set` reads a value, and the node reads the result again.
-                assert_eq!(syntax.read(item).unwrap(), [*item]);
+                assert_eq!(syntax.parse_items(item).unwrap(), [*item]);
                 assert!((syntax.is_valid_stored)(item) && syntax.warning(item).is_none(), "{item}");
             }
         }
@@ -248,27 +252,42 @@ mod tests {
     #[test]
     fn values_that_cannot_match_are_refused() {
         let cases: &[(&Syntax, &[&str])] = &[
-            (&ACCOUNTS, &["x.com", "*.x.com", "*@*.x.com", "*@.x.com", "a@x..com", "*@x.com/"]),
-            (&ACCOUNTS, &["“a@x.com", "a@x.com,b", "x.com, Bob <b@x.com>", "^a@x\\.com$", "@"]),
-            (&PATHS, &["^/api", "/api$", "/api/.*", "/api/.+", "/(a|b)", "/a/*/b", "/api/**"]),
             (
-                &PATHS,
+                &ACCOUNT_SYNTAX,
+                &["x.com", "*.x.com", "*@*.x.com", "*@.x.com", "a@x..com", "*@x.com/"],
+            ),
+            (
+                &ACCOUNT_SYNTAX,
+                &["“a@x.com", "a@x.com,b", "x.com, Bob <b@x.com>", "^a@x\\.com$", "@"],
+            ),
+            (
+                &PATH_SYNTAX,
+                &["^/api", "/api$", "/api/.*", "/api/.+", "/(a|b)", "/a/*/b", "/api/**"],
+            ),
+            (
+                &PATH_SYNTAX,
                 &["/u/{id}", "/u/:id", "/u/<id>", "/u/[id]", "https://x.com/a", "/a?b", "/a,b"],
             ),
-            (&METHODS, &["*", "all", "ANY", "GET/POST", "[GET]", "GET."]),
-            (&NETWORKS, &["10.0.0.0 255.0.0.0", "10.0.0.1 - 10.0.0.9", "10.0.*.*"]),
+            (&METHOD_SYNTAX, &["*", "all", "ANY", "GET/POST", "[GET]", "GET."]),
+            (&NETWORK_SYNTAX, &["10.0.0.0 255.0.0.0", "10.0.0.1 - 10.0.0.9", "10.0.*.*"]),
         ];
         for (syntax, texts) in cases {
             for text in texts.iter().chain(&["", " , ", "“”", "\u{200b}"]) {
-                assert!(syntax.read(text).is_err(), "{text}: {:?}", syntax.read(text));
+                assert!(
+                    syntax.parse_items(text).is_err(),
+                    "{text}: {:?}",
+                    syntax.parse_items(text)
+                );
             }
         }
     }
 
     #[test]
     fn ambiguous_values_are_kept_with_a_warning() {
-        for (syntax, text) in [(ACCOUNTS, "group:a,b"), (ACCOUNTS, "user:1;2"), (METHODS, "PSOT")] {
-            assert_eq!(syntax.read(text).unwrap(), [text]);
+        for (syntax, text) in
+            [(ACCOUNT_SYNTAX, "group:a,b"), (ACCOUNT_SYNTAX, "user:1;2"), (METHOD_SYNTAX, "PSOT")]
+        {
+            assert_eq!(syntax.parse_items(text).unwrap(), [text]);
             assert!(syntax.warning(text).is_some(), "{text}");
         }
     }

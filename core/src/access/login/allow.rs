@@ -33,7 +33,7 @@ impl AllowList {
                     "expected at most {ENTRY_MAX_BYTES} bytes without control characters"
                 ));
             }
-            (Some((kind @ ("group" | "user"), name)), _) if is_name(name.trim()) => {
+            (Some((kind @ ("group" | "user"), name)), _) if is_valid_name(name.trim()) => {
                 let set = if kind == "group" { &mut self.groups } else { &mut self.subjects };
                 (set, name.trim().into())
             }
@@ -49,13 +49,14 @@ impl AllowList {
 
     /// Returns whether an entry matches the user. A domain does not match its subdomains.
     pub fn allows(&self, user: &Identity) -> bool {
-        self.allows_primary(user) || user.other_emails.iter().any(|email| self.has_email(email))
+        self.allows_primary_identity(user)
+            || user.other_emails.iter().any(|email| self.has_email(email))
     }
 
     /// Makes another verified address the user's main one, if only that address admits the user.
-    pub(crate) fn select_email(&self, user: &mut Identity) {
+    pub(crate) fn promote_allowed_email(&self, user: &mut Identity) {
         if let Some(at) = user.other_emails.iter().position(|email| self.has_email(email))
-            && !self.allows_primary(user)
+            && !self.allows_primary_identity(user)
         {
             let listed = user.other_emails.remove(at);
             if let Some(primary) = user.email.replace(listed) {
@@ -89,7 +90,7 @@ impl AllowList {
         )
     }
 
-    fn allows_primary(&self, user: &Identity) -> bool {
+    fn allows_primary_identity(&self, user: &Identity) -> bool {
         user.email.as_ref().is_some_and(|email| self.has_email(email))
             || self.subjects.contains(&user.subject)
             || user.username().is_some_and(|name| contains_any_case(&self.subjects, name))
@@ -125,7 +126,7 @@ fn is_literal(text: &str) -> bool {
     !text.contains(|c: char| c.is_whitespace() || "*,;<>\"".contains(c))
 }
 
-fn is_name(text: &str) -> bool {
+fn is_valid_name(text: &str) -> bool {
     !text.is_empty() && !text.contains('*')
 }
 

@@ -9,7 +9,7 @@ pub(crate) enum Cookie {
     /// Holds the encrypted session.
     Session,
     /// Holds a random value that binds all logins in progress to one browser.
-    Binding,
+    BrowserBinding,
 }
 
 impl Cookie {
@@ -35,15 +35,15 @@ impl Cookie {
         match (self, is_secure) {
             (Self::Session, true) => "__Host-pico-session",
             (Self::Session, false) => "pico-session",
-            (Self::Binding, true) => "__Host-pico-login",
-            (Self::Binding, false) => "pico-login",
+            (Self::BrowserBinding, true) => "__Host-pico-login",
+            (Self::BrowserBinding, false) => "pico-login",
         }
     }
 }
 
 /// Returns whether a request has a cookie of a login.
 pub(crate) fn is_present(fields: &Fields) -> bool {
-    fields.all("cookie").any(has_reserved)
+    fields.all("cookie").any(contains_login_cookie)
 }
 
 /// Removes the cookies of a login from a request, and leaves all others as they are.
@@ -53,8 +53,8 @@ pub(crate) fn strip_request(fields: &mut Fields) {
     }
     let is_cookie = |name: &[u8]| name.eq_ignore_ascii_case(b"cookie");
     fields.rewrite_values(|name, line| {
-        (is_cookie(name) && has_reserved(line)).then(|| {
-            let others = line.split(|byte| *byte == b';').filter(|pair| !is_reserved(pair));
+        (is_cookie(name) && contains_login_cookie(line)).then(|| {
+            let others = line.split(|byte| *byte == b';').filter(|pair| !is_login_cookie(pair));
             others.collect::<Vec<_>>().join(&b';').trim_ascii().to_vec()
         })
     });
@@ -63,14 +63,15 @@ pub(crate) fn strip_request(fields: &mut Fields) {
 
 /// Removes the headers of a service's response that would set or delete a cookie of a login.
 pub(crate) fn strip_response(fields: &mut Fields) {
-    if fields.all("set-cookie").any(is_reserved) {
-        fields
-            .retain(|name, line| !(name.eq_ignore_ascii_case(b"set-cookie") && is_reserved(line)));
+    if fields.all("set-cookie").any(is_login_cookie) {
+        fields.retain(|name, line| {
+            !(name.eq_ignore_ascii_case(b"set-cookie") && is_login_cookie(line))
+        });
     }
 }
 
 /// Keeps shared caches from storing a response. They do not treat a cookie as a credential.
-pub(crate) fn make_private(fields: &mut Fields) {
+pub(crate) fn disable_shared_caching(fields: &mut Fields) {
     if fields.has_token("cache-control", "private") || fields.has_token("cache-control", "no-store")
     {
         return;
@@ -81,13 +82,13 @@ pub(crate) fn make_private(fields: &mut Fields) {
     fields.set(b"Cache-Control", &value);
 }
 
-fn has_reserved(line: &[u8]) -> bool {
-    is_reserved(line)
-        || memchr::memchr_iter(b';', line).any(|at| line.get(at + 1..).is_some_and(is_reserved))
+fn contains_login_cookie(line: &[u8]) -> bool {
+    is_login_cookie(line)
+        || memchr::memchr_iter(b';', line).any(|at| line.get(at + 1..).is_some_and(is_login_cookie))
 }
 
 /// Returns whether the text starts with the name of a cookie of a login.
-fn is_reserved(text: &[u8]) -> bool {
+fn is_login_cookie(text: &[u8]) -> bool {
     // A browser returns the nameless cookie `=name=value` as `name=value`.
     let text = text.trim_ascii_start();
     let text = text.strip_prefix(b"=").map_or(text, <[u8]>::trim_ascii_start);

@@ -12,7 +12,7 @@ pub(crate) fn announce_support(fields: &mut Fields) {
 }
 
 /// Returns whether the response to a tunnel's handshake announces login.
-pub(crate) fn is_announced(fields: &Fields) -> bool {
+pub(crate) fn is_support_announced(fields: &Fields) -> bool {
     fields.get(LOGIN_HEADER) == Some(b"1")
 }
 
@@ -61,7 +61,7 @@ pub(crate) fn read_login_required(fields: &Fields) -> Option<Vec<String>> {
 }
 
 /// Replaces the headers that name the user to a service, in all their spellings.
-pub(crate) fn set_forwarded(fields: &mut Fields, user: Option<&Identity>) {
+pub(crate) fn set_forwarded_identity(fields: &mut Fields, user: Option<&Identity>) {
     fields
         .retain(|name, _| !FORWARDED_HEADERS.iter().any(|known| rules::normalizes_to(name, known)));
     let Some(user) = user else { return };
@@ -80,11 +80,12 @@ pub(crate) fn set_forwarded(fields: &mut Fields, user: Option<&Identity>) {
 
 /// Percent-encodes what would change the meaning of a value in a list header.
 fn escape(text: &str) -> String {
-    const SPECIAL: &AsciiSet = &CONTROLS.add(b'%').add(b',');
-    const WITH_SPACE: &AsciiSet = &SPECIAL.add(b' ');
+    const ESCAPED_CHARS: &AsciiSet = &CONTROLS.add(b'%').add(b',');
+    const ESCAPED_CHARS_WITH_SPACE: &AsciiSet = &ESCAPED_CHARS.add(b' ');
     // Recipients trim the elements of a list.
     let is_padded = text.starts_with(' ') || text.ends_with(' ');
-    utf8_percent_encode(text, if is_padded { WITH_SPACE } else { SPECIAL }).collect()
+    utf8_percent_encode(text, if is_padded { ESCAPED_CHARS_WITH_SPACE } else { ESCAPED_CHARS })
+        .collect()
 }
 
 /// The header of the announcement and of the mark.

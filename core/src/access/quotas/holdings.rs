@@ -11,7 +11,7 @@ pub(crate) struct Holdings {
     held: BTreeMap<(WorkerId, ConnId), Vec<Claim>>,
     /// The quota claims of unresponsive tunnels. These claims are set aside and not counted, so
     /// that new tunnels can replace dead ones.
-    silent: BTreeMap<(WorkerId, ConnId), Vec<Claim>>,
+    unresponsive: BTreeMap<(WorkerId, ConnId), Vec<Claim>>,
     counts: BTreeMap<Claim, u32>,
 }
 
@@ -30,7 +30,7 @@ impl Holdings {
         let most = |quota| quotas.get(quota).unwrap_or(u32::MAX);
         let excess = |claim: &Claim| (self.count(claim) + 1).saturating_sub(most(claim.quota));
         let exceeded = claims.iter().find_map(|claim| {
-            let excess = excess(&self.increased_counter(claim)?);
+            let excess = excess(&self.counter_to_increment(claim)?);
             (excess > 0).then(|| LimitExceeded::Node { claim: claim.clone(), excess })
         });
         let stays = |claim: &Claim| {
@@ -38,7 +38,7 @@ impl Holdings {
         };
         if exceeded.is_none() || claims.iter().all(stays) {
             for claim in &claims {
-                self.add(claim);
+                self.increment(claim);
             }
             self.held.entry(who).or_default().extend(claims);
         }
@@ -50,18 +50,18 @@ impl Holdings {
     pub(crate) fn stop_counting(&mut self, who: (WorkerId, ConnId)) {
         if let Some(claims) = self.held.remove(&who) {
             for claim in &claims {
-                self.take(claim);
+                self.decrement(claim);
             }
-            self.silent.insert(who, claims);
+            self.unresponsive.insert(who, claims);
         }
     }
 
     /// Counts a previously unresponsive connection against its quotas again, even if that exceeds a
     /// quota.
     pub(crate) fn resume_counting(&mut self, who: (WorkerId, ConnId)) {
-        if let Some(claims) = self.silent.remove(&who) {
+        if let Some(claims) = self.unresponsive.remove(&who) {
             for claim in &claims {
-                self.add(claim);
+                self.increment(claim);
             }
             self.held.entry(who).or_default().extend(claims);
         }
@@ -69,9 +69,9 @@ impl Holdings {
 
     /// Releases all quota units that a closed connection held.
     pub(crate) fn release(&mut self, who: (WorkerId, ConnId)) {
-        self.silent.remove(&who);
+        self.unresponsive.remove(&who);
         for claim in self.held.remove(&who).into_iter().flatten() {
-            self.take(&claim);
+            self.decrement(&claim);
         }
     }
 
@@ -88,7 +88,7 @@ impl Holdings {
     /// Returns the usage counter that granting `claim` would increase. Returns `None` for the
     /// endpoints-per-token quota if the token already serves the endpoint, because that quota
     /// counts distinct endpoints.
-    fn increased_counter(&self, claim: &Claim) -> Option<Claim> {
+    fn counter_to_increment(&self, claim: &Claim) -> Option<Claim> {
         match per_token_claim(claim) {
             Some(_) if self.count(claim) > 0 => None,
             Some(per_token_claim) => Some(per_token_claim),
@@ -96,20 +96,20 @@ impl Holdings {
         }
     }
 
-    fn add(&mut self, claim: &Claim) {
-        if let Some(per_token) = self.increased_counter(claim).filter(|other| other != claim) {
-            self.add(&per_token);
+    fn increment(&mut self, claim: &Claim) {
+        if let Some(per_token) = self.counter_to_increment(claim).filter(|other| other != claim) {
+            self.increment(&per_token);
         }
         *self.counts.entry(claim.clone()).or_default() += 1;
     }
 
-    fn take(&mut self, claim: &Claim) {
+    fn decrement(&mut self, claim: &Claim) {
         let Some(count) = self.counts.get_mut(claim) else { return };
         *count -= 1;
         if *count == 0 {
             self.counts.remove(claim);
             if let Some(per_token_claim) = per_token_claim(claim) {
-                self.take(&per_token_claim);
+                self.decrement(&per_token_claim);
             }
         }
     }
@@ -136,7 +136,8 @@ mod tests {
         let (mut all, mut ids) = (Holdings::default(), ConnIds::new(Side::Accepted));
         let mut open = |all: &mut Holdings, token: &str, endpoint: &str| {
             let who = (WorkerId(0), ids.issue());
-            let claims = quotas.tunnel(&endpoint.parse().unwrap(), Some(&TokenName::new(token)));
+            let claims =
+                quotas.claims_for_tunnel(&endpoint.parse().unwrap(), Some(&TokenName::new(token)));
             let exceeded = all.claim(who, claims, &quotas).err();
             (who, exceeded.map(|exceeded| exceeded.limit()))
         };

@@ -27,7 +27,7 @@ impl fmt::Display for Limit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Node(quota) => write!(f, "{quota}"),
-            Self::Tenant(limit) => write!(f, "{} ({})", limit.message(), limit.key()),
+            Self::Tenant(limit) => write!(f, "{} ({})", limit.exceeded_message(), limit.key()),
         }
     }
 }
@@ -53,7 +53,7 @@ impl TenantLimit {
         }
     }
 
-    const fn message(self) -> &'static str {
+    const fn exceeded_message(self) -> &'static str {
         match self {
             Self::Requests => "rate limit exceeded for this tenant: retry later",
             Self::Tunnels | Self::Endpoints => {
@@ -81,7 +81,7 @@ impl LimitExceeded {
     }
 
     /// Formats the refused address, token subject or endpoint for logs.
-    pub(crate) fn owner(&self) -> String {
+    pub(crate) fn format_owner(&self) -> String {
         match self {
             Self::Node { claim, .. } => claim.owner.text(),
             Self::Tenant { endpoint, .. } => endpoint.to_string(),
@@ -118,7 +118,7 @@ impl RateKey {
     }
 
     /// Formats the address, token subject, tenant or endpoint for logs.
-    pub(crate) fn owner(&self) -> String {
+    pub(crate) fn format_owner(&self) -> String {
         match self {
             Self::Address(address) => address.to_string(),
             Self::Token(subject) => subject.text(),

@@ -61,7 +61,7 @@ impl Quota {
     }
 
     /// Returns the error message for a client or agent that exceeds the quota.
-    const fn message(self) -> &'static str {
+    const fn exceeded_message(self) -> &'static str {
         match self {
             Self::ClientConnections | Self::AgentConnections => {
                 "too many connections from your address: close one, or retry later"
@@ -93,7 +93,7 @@ impl Quota {
 
 impl fmt::Display for Quota {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} ({})", self.message(), self.key())
+        write!(f, "{} ({})", self.exceeded_message(), self.key())
     }
 }
 
@@ -119,7 +119,11 @@ impl Quotas {
 
     /// Returns the quota units that a new tunnel for `endpoint` must reserve. `token` is the
     /// subject of the agent's token.
-    pub(crate) fn tunnel(&self, endpoint: &EndpointId, token: Option<&TokenName>) -> Vec<Claim> {
+    pub(crate) fn claims_for_tunnel(
+        &self,
+        endpoint: &EndpointId,
+        token: Option<&TokenName>,
+    ) -> Vec<Claim> {
         let by_token = |quota, owner| Some(Claim { quota, owner });
         let all = [
             by_token(Quota::EndpointTunnels, Owner::Endpoint(endpoint.clone())),
@@ -150,7 +154,7 @@ pub enum Owner {
 impl Owner {
     /// Returns the key under which quotas count an IP address. All IPv6 addresses in one /64
     /// network share a key.
-    pub(crate) fn at(address: IpAddr) -> Self {
+    pub(crate) fn from_address(address: IpAddr) -> Self {
         Self::Address(client_network(address))
     }
 

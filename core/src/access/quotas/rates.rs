@@ -25,25 +25,27 @@ pub(crate) struct Rates {
     /// from the control plane to the workers.
     updates: Vec<(RateKey, Duration)>,
     /// When the token buckets were last scanned to remove those that had refilled completely.
-    swept: Option<Instant>,
+    last_sweep: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Default, Debug)]
 struct Bucket {
     /// The time at which the token bucket will have refilled completely.
-    full: Instant,
+    full_at: Instant,
     /// The usage that has not been reported yet, expressed as the time that the token bucket needs
     /// to refill it.
-    unreported: Duration,
+    unreported_usage: Duration,
     /// The usage that a worker has reported, and for which it has no receipt yet.
-    unconfirmed: Duration,
+    unconfirmed_usage: Duration,
 }
 
 impl Bucket {
     fn verdict(&self, now: Instant, limit: &RateLimit) -> Verdict {
-        if self.full.max(now) + limit.part() > now + SECOND {
+        if self.full_at.max(now) + limit.refill_interval() > now + SECOND {
             Verdict::Refused
-        } else if (self.unreported + self.unconfirmed) * u32::from(limit.workers) * 2 >= SECOND {
+        } else if (self.unreported_usage + self.unconfirmed_usage) * u32::from(limit.workers) * 2
+            >= SECOND
+        {
             Verdict::Deferred
         } else {
             Verdict::Allowed
@@ -56,15 +58,15 @@ impl Bucket {
 pub(crate) struct RateLimit {
     pub(crate) key: RateKey,
     /// The limit, in requests per second.
-    pub(crate) most: u32,
+    pub(crate) requests_per_second: u32,
     /// The number of workers that share the limit.
     pub(crate) workers: u16,
 }
 
 impl RateLimit {
     /// Returns the time that the bucket needs to refill one request.
-    fn part(&self) -> Duration {
-        SECOND / self.most.max(1)
+    fn refill_interval(&self) -> Duration {
+        SECOND / self.requests_per_second.max(1)
     }
 }
 
@@ -82,43 +84,43 @@ pub(crate) enum Verdict {
 pub struct RateReceipt {
     pub(crate) key: RateKey,
     /// The usage that the worker reported.
-    spent: Duration,
+    reported_usage: Duration,
     /// The time until the node's token bucket has refilled completely.
-    filled: Duration,
+    time_until_full: Duration,
 }
 
 impl RateReceipt {
     /// Confirms usage without any information about the other workers.
     pub fn local((key, spent): &(RateKey, Duration)) -> Self {
-        Self { key: key.clone(), spent: *spent, filled: Duration::ZERO }
+        Self { key: key.clone(), reported_usage: *spent, time_until_full: Duration::ZERO }
     }
 }
 
 impl Rates {
     /// Takes one request from a worker's bucket, if the request is allowed.
-    pub(crate) fn take(&mut self, now: Instant, limit: &RateLimit) -> Verdict {
-        let part = limit.part();
+    pub(crate) fn try_acquire(&mut self, now: Instant, limit: &RateLimit) -> Verdict {
+        let part = limit.refill_interval();
         let workers = u32::from(limit.workers);
         let bucket = self.bucket(now, &limit.key);
         let verdict = bucket.verdict(now, limit);
         if verdict != Verdict::Allowed {
             return verdict;
         }
-        bucket.full = bucket.full.max(now) + part;
+        bucket.full_at = bucket.full_at.max(now) + part;
         if workers > 1 {
-            bucket.unreported += part;
+            bucket.unreported_usage += part;
         }
         // Report at half of the worker's share, so that the other half covers the round trip.
-        if bucket.unreported * workers * 4 >= SECOND {
-            let unreported = core::mem::take(&mut bucket.unreported);
-            bucket.unconfirmed += unreported;
+        if bucket.unreported_usage * workers * 4 >= SECOND {
+            let unreported = core::mem::take(&mut bucket.unreported_usage);
+            bucket.unconfirmed_usage += unreported;
             self.updates.push((limit.key.clone(), unreported));
         }
         Verdict::Allowed
     }
 
-    /// Returns whether [`Self::take`] would defer a request.
-    pub(crate) fn defers(&self, now: Instant, limit: &RateLimit) -> bool {
+    /// Returns whether [`Self::try_acquire`] would defer a request.
+    pub(crate) fn would_defer(&self, now: Instant, limit: &RateLimit) -> bool {
         self.buckets
             .get(&limit.key)
             .is_some_and(|bucket| bucket.verdict(now, limit) == Verdict::Deferred)
@@ -127,31 +129,36 @@ impl Rates {
     /// Adds a worker's reported usage to the control plane's token bucket, and queues an update for
     /// the workers if the total exceeds the rate limit. To limit messages, an update is queued only
     /// after the usage has grown by an eighth of the bucket's capacity.
-    pub(crate) fn add(&mut self, now: Instant, key: RateKey, spent: Duration) -> RateReceipt {
+    pub(crate) fn add_reported_usage(
+        &mut self,
+        now: Instant,
+        key: RateKey,
+        spent: Duration,
+    ) -> RateReceipt {
         let bucket = self.bucket(now, &key);
-        bucket.full = bucket.full.max(now) + spent;
-        bucket.unreported += spent;
-        let filled = bucket.full - now;
-        if filled > SECOND && bucket.unreported * 8 >= SECOND {
-            bucket.unreported = Duration::ZERO;
+        bucket.full_at = bucket.full_at.max(now) + spent;
+        bucket.unreported_usage += spent;
+        let filled = bucket.full_at - now;
+        if filled > SECOND && bucket.unreported_usage * 8 >= SECOND {
+            bucket.unreported_usage = Duration::ZERO;
             self.updates.push((key.clone(), filled));
         }
-        RateReceipt { key, spent, filled }
+        RateReceipt { key, reported_usage: spent, time_until_full: filled }
     }
 
     /// Applies a receipt to a worker's token bucket.
-    pub(crate) fn confirm(&mut self, now: Instant, receipt: &RateReceipt) {
+    pub(crate) fn apply_receipt(&mut self, now: Instant, receipt: &RateReceipt) {
         let bucket = self.bucket(now, &receipt.key);
-        bucket.full = bucket.full.max(now + receipt.filled);
+        bucket.full_at = bucket.full_at.max(now + receipt.time_until_full);
         // The bucket may have been evicted since the report.
-        bucket.unconfirmed = bucket.unconfirmed.saturating_sub(receipt.spent);
+        bucket.unconfirmed_usage = bucket.unconfirmed_usage.saturating_sub(receipt.reported_usage);
     }
 
     /// Applies the node-wide usage from the control plane to a worker's token bucket. `filled` is
     /// the minimum time from now until the bucket has refilled completely.
     pub(crate) fn apply_update(&mut self, now: Instant, key: &RateKey, filled: Duration) {
         let bucket = self.bucket(now, key);
-        bucket.full = bucket.full.max(now + filled);
+        bucket.full_at = bucket.full_at.max(now + filled);
     }
 
     /// Removes and returns the token bucket updates that are waiting to be sent, if there are any.
@@ -173,9 +180,9 @@ impl Rates {
     /// space, an arbitrary bucket is evicted (the next after `key` in key order), which is
     /// unlikely to belong to a heavy user.
     fn evict(&mut self, now: Instant, key: &RateKey) {
-        if self.swept.is_none_or(|last| last + SECOND / 8 <= now) {
-            self.swept = Some(now);
-            self.buckets.retain(|_, bucket| bucket.full > now);
+        if self.last_sweep.is_none_or(|last| last + SECOND / 8 <= now) {
+            self.last_sweep = Some(now);
+            self.buckets.retain(|_, bucket| bucket.full_at > now);
         }
         if self.buckets.len() >= BUCKETS_MAX {
             let next = self.buckets.range(key..).chain(&self.buckets).next();
@@ -197,14 +204,18 @@ mod tests {
     use core::net::Ipv4Addr;
 
     fn limit(address: u32, most: u32, workers: u16) -> RateLimit {
-        RateLimit { key: RateKey::Address(Ipv4Addr::from_bits(address).into()), most, workers }
+        RateLimit {
+            key: RateKey::Address(Ipv4Addr::from_bits(address).into()),
+            requests_per_second: most,
+            workers,
+        }
     }
 
     #[test]
     fn rate_limit_allows_a_one_second_burst_and_then_a_steady_rate() {
         for most in [1, 3, 100, 1_000_000_000] {
             let (mut rates, mut now) = (Rates::default(), Instant::from_nanos(5));
-            let mut take = |now| rates.take(now, &limit(1, most, 1)) == Verdict::Allowed;
+            let mut take = |now| rates.try_acquire(now, &limit(1, most, 1)) == Verdict::Allowed;
             let first = (0..most.min(1000)).filter(|_| take(now)).count();
             assert_eq!(first, usize::try_from(most.min(1000)).unwrap());
             if most > 1000 {
@@ -231,7 +242,7 @@ mod tests {
                 let now = Instant::ZERO + Duration::from_millis(u64::from(millisecond));
                 for _ in 0..10 {
                     let at = usize::try_from(rng.below(u64::from(workers))).unwrap();
-                    let verdict = all[at].take(now, &limit(1, most, workers));
+                    let verdict = all[at].try_acquire(now, &limit(1, most, workers));
                     taken += u32::from(verdict == Verdict::Allowed);
                 }
                 if millisecond % interval == 0 {
@@ -247,7 +258,7 @@ mod tests {
     fn synchronize(now: Instant, node: &mut Rates, workers: &mut [Rates]) {
         for worker in &mut *workers {
             for (key, spent) in worker.take_updates().into_iter().flatten() {
-                worker.confirm(now, &node.add(now, key, spent));
+                worker.apply_receipt(now, &node.add_reported_usage(now, key, spent));
             }
         }
         for (key, filled) in node.take_updates().into_iter().flatten() {
@@ -262,8 +273,11 @@ mod tests {
         let (mut rates, mut let_through) = (Rates::default(), 0);
         for address in 0..200_000_u32 {
             let now = Instant::from_nanos(u64::from(address) * 1_000);
-            assert_eq!(rates.take(now, &limit(address.reverse_bits(), 1, 1)), Verdict::Allowed);
-            let_through += u32::from(rates.take(now, &limit(7, 10, 1)) == Verdict::Allowed);
+            assert_eq!(
+                rates.try_acquire(now, &limit(address.reverse_bits(), 1, 1)),
+                Verdict::Allowed
+            );
+            let_through += u32::from(rates.try_acquire(now, &limit(7, 10, 1)) == Verdict::Allowed);
             assert!(rates.buckets.len() <= BUCKETS_MAX);
         }
         assert!(let_through < 100, "{let_through}");

@@ -60,8 +60,10 @@ pub(super) fn admit(
     end: bool,
     now: Option<UnixTime>,
 ) -> Result<Admitted, Denial> {
-    let presented = rule.link().map(|link| (link, link::take_secrets(link, head)));
-    client_addresses(&head.fields).into_iter().try_for_each(|client| rule.check_client(client))?;
+    let presented = rule.private_link().map(|link| (link, link::take_secrets(link, head)));
+    client_addresses(&head.fields)
+        .into_iter()
+        .try_for_each(|client| rule.check_client_address(client))?;
     let is_tcp = || crate::protocols::tcp::call::is_tcp_or_udp_request(head);
     let is_public = rule.has_public_path(head) && !is_tcp();
     // The link's own path is exempt from `methods` and `paths`.
@@ -85,7 +87,7 @@ pub(super) fn admit(
         _ if is_public => {
             rule.strip_password(&mut head.fields);
             cookie::strip_request(&mut head.fields);
-            wire::set_forwarded(&mut head.fields, None);
+            wire::set_forwarded_identity(&mut head.fields, None);
             (None, Some(ClientAccess::Public(rule.public_paths.clone())))
         }
         Authentication::Basic(users) => (check_password(rule, users, head)?, None),
@@ -154,7 +156,7 @@ fn admit_preflight(rule: &Rule, head: &mut RequestHead) -> Result<(), RuleReject
             || rules::is(name, AUTHORIZATION.as_bytes())
             || rules::is(name, b"cookie"))
     });
-    wire::set_forwarded(&mut head.fields, None);
+    wire::set_forwarded_identity(&mut head.fields, None);
     Ok(())
 }
 
@@ -163,11 +165,11 @@ fn admit_preflight(rule: &Rule, head: &mut RequestHead) -> Result<(), RuleReject
 fn admit_user(allow: &AllowList, head: &mut RequestHead) -> Result<Identity, Denial> {
     let mut user = wire::read_identity(&head.fields);
     if let Some(user) = &mut user {
-        allow.select_email(user);
+        allow.promote_allowed_email(user);
     }
     // Older entry nodes forward the session cookie, and the identity headers of a trusted proxy.
     cookie::strip_request(&mut head.fields);
-    wire::set_forwarded(&mut head.fields, user.as_ref());
+    wire::set_forwarded_identity(&mut head.fields, user.as_ref());
     let (reason, message) = match user {
         Some(user) if allow.allows(&user) => return Ok(user),
         Some(_) => (Reason::Forbidden, "this account is not allowed to use the endpoint"),
@@ -203,7 +205,11 @@ pub(super) fn denial_response(
     let request_id = request.and_then(|head| head.fields.get("x-request-id")).map(to_string_lossy);
     let request_id = request_id.unwrap_or_default();
     let (mut head, bytes) = if reason == Reason::Unauthenticated {
-        local_response::error_with_message(reason, &local_response::PASSWORD_REQUIRED, &request_id)
+        local_response::error_with_message(
+            reason,
+            &local_response::PASSWORD_REQUIRED_MESSAGE,
+            &request_id,
+        )
     } else {
         local_response::error_response(reason, &request_id)
     };

@@ -190,8 +190,11 @@ impl CallContext<'_> {
         let id = head.fields.get("x-request-id").map(to_string_lossy).unwrap_or_default();
         let mut record = Record::new(self.io.now(), id, Some(head.method.clone()));
         record.http2 = http2;
-        record.path =
-            if self.calls.log_queries { to_string_lossy(head.target()) } else { call::path(head) };
+        record.path = if self.calls.log_queries {
+            to_string_lossy(head.target())
+        } else {
+            call::path_for_log(head)
+        };
         if tcp::call::is_tcp_or_udp_request(head) {
             record.path = tcp::call::parse_addresses(head).source.to_string();
             record.is_udp = TransportProtocol::from_request(head) == Some(TransportProtocol::Udp);

@@ -26,8 +26,9 @@ pub fn take_secrets(link: &PrivateLink, head: &mut RequestHead) -> PresentedSecr
     let name = if is_https(&head.fields) { SECURE_COOKIE } else { COOKIE };
     let pairs = head.fields.all("cookie").flat_map(|list| list.split(|byte| *byte == b';'));
     // A sibling host can add a cookie with the plain name, which must not lock the client out.
-    let has_cookie =
-        pairs.map(split_pair).any(|(key, value)| key == name.as_bytes() && link.has_cookie(value));
+    let has_cookie = pairs
+        .map(split_pair)
+        .any(|(key, value)| key == name.as_bytes() && link.matches_cookie(value));
     head.fields
         .rewrite_values(|name, list| rules::is(name, b"cookie").then(|| other_cookies(list))?);
     // An error page at the link's address can load resources, or have links.
@@ -45,7 +46,7 @@ pub fn take_secrets(link: &PrivateLink, head: &mut RequestHead) -> PresentedSecr
     let query = rest.and_then(|rest| rest.strip_prefix(b"?")).unwrap_or_default();
     let mut parameters = query.split(|byte| *byte == b'&');
     let key = parameters.find_map(|parameter| parameter.strip_prefix(b"key="));
-    let has_key = key.is_some_and(|key| link.has_key(key));
+    let has_key = key.is_some_and(|key| link.matches_key(key));
     head.set_target(PrivateLink::PATH.as_bytes());
     PresentedSecret::Key(has_key)
 }

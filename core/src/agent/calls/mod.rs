@@ -40,7 +40,7 @@ use crate::basics::varint::to_u64;
 use crate::interface::host::Fault;
 use crate::protocols::head::{Fields, RequestHead};
 use crate::protocols::resume::ResumeReason;
-use crate::proxy::call::{BUSY_BYTES, Record, ResponseProgress};
+use crate::proxy::call::{BUSY_THRESHOLD_BYTES, Record, ResponseProgress};
 use deferred_end::DeferredEnd;
 use diagnosis::MismatchDetector;
 use host_rewrite::HostRewrite;
@@ -60,7 +60,7 @@ pub(super) struct Calls {
     /// The calls that were just opened on the tunnel being polled. Stream events that the tunnel
     /// had already queued for them lack the call ID, so they are matched by stream ID here.
     untagged: Vec<(StreamId, CallId)>,
-    /// Tunnels on which a call has just transferred another `BUSY_BYTES`.
+    /// Tunnels on which a call has just transferred another `BUSY_THRESHOLD_BYTES`.
     busy_tunnels: VecDeque<ConnId>,
     /// Listeners whose service has just left a connection attempt unanswered.
     pub(super) unresponsive_listeners: Vec<(ListenerKey, Fault)>,
@@ -101,8 +101,9 @@ pub(super) struct Call {
     pub(super) is_resumable: bool,
     /// The time after which a failure to connect to the service is final.
     retry_until: Instant,
-    /// Body bytes transferred in both directions. Each time the count reaches `BUSY_BYTES`, it
-    /// restarts and the call's tunnel is reported as busy with a large body.
+    /// Body bytes transferred in both directions. Each time the count reaches
+    /// `BUSY_THRESHOLD_BYTES`, it restarts and the call's tunnel is reported as busy with a large
+    /// body.
     bytes_transferred: u64,
     /// How much of the response has been forwarded.
     response: ResponseProgress,
@@ -170,7 +171,7 @@ impl Calls {
     pub(super) fn denied_by(&self, key: ListenerKey, listener: &Listener) -> Vec<CallId> {
         let (Some(rule), Some(_)) = (&listener.rule, listener.tcp) else { return Vec::new() };
         let own = self.all.iter().filter(|(_, call)| call.route.listener == key);
-        own.filter(|(_, call)| rule.check_client(call.tcp_client).is_err())
+        own.filter(|(_, call)| rule.check_client_address(call.tcp_client).is_err())
             .map(|(id, _)| CallId(id))
             .collect()
     }
@@ -323,10 +324,11 @@ impl Call {
             && !self.request.is_complete()
     }
 
-    /// Counts transferred body bytes, and returns the call's tunnel after every `BUSY_BYTES`.
+    /// Counts transferred body bytes, and returns the call's tunnel after every
+    /// `BUSY_THRESHOLD_BYTES`.
     fn count_body(&mut self, count: usize) -> Option<ConnId> {
         self.bytes_transferred = self.bytes_transferred.saturating_add(to_u64(count));
-        if self.bytes_transferred < BUSY_BYTES {
+        if self.bytes_transferred < BUSY_THRESHOLD_BYTES {
             return None;
         }
         self.bytes_transferred = 0;

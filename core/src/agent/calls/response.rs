@@ -71,7 +71,7 @@ impl CallContext<'_> {
             Some(ClientAccess::PrivateLink) => {
                 link::strip_response(&mut head.fields);
                 if !head.status.is_informational() {
-                    cookie::make_private(&mut head.fields);
+                    cookie::disable_shared_caching(&mut head.fields);
                 }
             }
             Some(ClientAccess::Preflight) => {

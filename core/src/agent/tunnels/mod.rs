@@ -348,7 +348,7 @@ impl Tunnels {
     /// Handles a successful WebSocket handshake. Closes the connection instead of opening a tunnel
     /// if the listener already has a tunnel to this node.
     fn on_accepted(&mut self, io: &mut Io, at: RegistrationId, conn: ConnId, answer: &Fields) {
-        if self.group(at).access.needs_login() && !wire::is_announced(answer) {
+        if self.group(at).access.needs_login() && !wire::is_support_announced(answer) {
             return self.on_login_unsupported(io, at, conn);
         }
         self.group_mut(at).unsupported_retries_remaining = None;

@@ -1,6 +1,6 @@
 //! HTTP-01 challenges (RFC 8555, section 8.3).
 
-use crate::access::endpoints::unescaped;
+use crate::access::endpoints::percent_decode_fully;
 use crate::basics::prelude::*;
 use crate::protocols::head::RequestHead;
 use http::Method;
@@ -78,7 +78,7 @@ impl HttpChallenges {
 
 /// Returns a host in lowercase, without escapes, its port and trailing dots.
 fn normalize_host(host: &[u8]) -> String {
-    let host = unescaped(host).to_ascii_lowercase();
+    let host = percent_decode_fully(host).to_ascii_lowercase();
     let name = host.split(|byte| *byte == b':').next().unwrap_or_default();
     String::from_utf8_lossy(name).trim_end_matches('.').into()
 }
@@ -89,7 +89,7 @@ fn is_challenge_path(path: &[u8]) -> bool {
     if !path.contains(&b'%') && !path.windows(DIRECTORY.len()).any(is_directory) {
         return false;
     }
-    let path = unescaped(path).to_ascii_lowercase();
+    let path = percent_decode_fully(path).to_ascii_lowercase();
     let mut resolved: Vec<&[u8]> = Vec::new();
     for segment in path.split(|byte| b"/\\".contains(byte)) {
         match segment.split(|byte| b";?#\0".contains(byte)).next().unwrap_or_default().trim_ascii()

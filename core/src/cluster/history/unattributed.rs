@@ -75,8 +75,8 @@ impl UnattributedFailures {
         let known = self.0.iter().position(|series| series.failure == failure);
         let (first, count) =
             known.map(|at| self.0.remove(at)).map_or((now, 0), |it| (it.first_seen, it.count));
-        let owner = Owner::at(failure.address);
-        let is_same = |series: &Series| Owner::at(series.failure.address) == owner;
+        let owner = Owner::from_address(failure.address);
+        let is_same = |series: &Series| Owner::from_address(series.failure.address) == owner;
         if self.0.iter().filter(|series| is_same(series)).count() >= PER_ADDRESS_MAX
             && let Some(oldest) = self.0.iter().position(is_same)
         {

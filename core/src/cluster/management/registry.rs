@@ -105,14 +105,14 @@ impl Registry {
         holder: &Principal,
         endpoint: &EndpointId,
     ) -> bool {
-        holder.plain_names
+        holder.covers_plain_names
             && endpoint.tenant_name() != holder.grant.name
             && !self.is_plain(endpoint.as_str())
     }
 
     /// Returns whether a credential has lost its plain names, because its tenant is suspended.
     pub(crate) fn suspends_plain_names(&self, holder: &Principal) -> bool {
-        holder.plain_names && self.suspended.get(&holder.grant.name).is_some()
+        holder.covers_plain_names && self.suspended.get(&holder.grant.name).is_some()
     }
 
     /// Returns a tenant's limits, if they restrict its endpoints or tunnels.

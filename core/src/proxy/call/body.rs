@@ -23,7 +23,7 @@ pub(crate) struct Body {
     end: End,
     end_sent: bool,
     /// A copy of all data passed to the receiver, kept while a retry is possible.
-    replay: Option<BytesMut>,
+    replay_buffer: Option<BytesMut>,
     /// The maximum size of that copy, in bytes.
     replay_max: usize,
     /// The number of times that credit ran out before the end of the body.
@@ -49,7 +49,7 @@ impl Body {
             sender_credit_total: 0,
             end: if end { End::WithoutTrailers } else { End::Open },
             end_sent: end,
-            replay: replay.map(|_| BytesMut::new()),
+            replay_buffer: replay.map(|_| BytesMut::new()),
             replay_max: replay.unwrap_or_default(),
             stalls: 0,
         }
@@ -82,8 +82,8 @@ impl Body {
         }
     }
 
-    /// Equivalent to [`push`](Self::push) followed by [`next`](Self::next), with a fast path for
-    /// the common case in which the chunk does not need to be queued.
+    /// Equivalent to [`push`](Self::push) followed by [`next_event`](Self::next_event), with a fast
+    /// path for the common case in which the chunk does not need to be queued.
     #[inline]
     pub(crate) fn forward(&mut self, bytes: BytesMut, end: bool) -> Option<StreamEvent> {
         if self.queue.is_empty() && (1..=self.available_credit).contains(&bytes.len()) {
@@ -93,7 +93,7 @@ impl Body {
             return Some(self.consume_credit(bytes));
         }
         self.push(bytes, end);
-        self.next()
+        self.next_event()
     }
 
     /// Ends the body with trailers from the sender.
@@ -103,14 +103,14 @@ impl Body {
 
     /// Discards the replay buffer, once a retry is no longer possible.
     pub(crate) fn discard_replay(&mut self) {
-        self.replay = None;
+        self.replay_buffer = None;
     }
 
     /// Returns `true` if the body can be resent from the start. That is possible if the replay
     /// buffer holds a copy, or if nothing has been sent yet because the receiver has granted no
     /// credit.
     pub(crate) fn can_replay(&self) -> bool {
-        self.receiver_credit_total == 0 || self.replay.is_some()
+        self.receiver_credit_total == 0 || self.replay_buffer.is_some()
     }
 
     /// Returns `true` if the sender has finished the body.
@@ -124,7 +124,7 @@ impl Body {
     }
 
     /// Returns the number of bytes that wait for credit.
-    pub(crate) fn queued(&self) -> usize {
+    pub(crate) fn queued_bytes(&self) -> usize {
         self.queue.iter().map(BytesMut::len).sum()
     }
 
@@ -139,8 +139,8 @@ impl Body {
     }
 
     /// Rewinds the body for a retry with a new receiver. Returns `true` if the body is empty.
-    pub(crate) fn restart(&mut self) -> bool {
-        if let Some(mut sent) = self.replay.as_mut().map(core::mem::take) {
+    pub(crate) fn rewind(&mut self) -> bool {
+        if let Some(mut sent) = self.replay_buffer.as_mut().map(core::mem::take) {
             self.queue.drain(..).for_each(|unsent| sent.unsplit(unsent));
             self.queue.extend((!sent.is_empty()).then_some(sent));
         }
@@ -152,7 +152,7 @@ impl Body {
 
     /// Returns the next body chunk or end-of-body event for the receiver. A chunk is limited to the
     /// receiver's flow-control credit.
-    pub(crate) fn next(&mut self) -> Option<StreamEvent> {
+    pub(crate) fn next_event(&mut self) -> Option<StreamEvent> {
         if let Some(piece) = self.queue.front_mut() {
             let fits = piece.len().min(self.available_credit);
             if fits == 0 {
@@ -179,8 +179,8 @@ impl Body {
     /// Deducts `bytes` from the receiver's credit and wraps them in a data event.
     fn consume_credit(&mut self, bytes: BytesMut) -> StreamEvent {
         self.available_credit -= bytes.len();
-        self.replay.take_if(|sent| sent.len() + bytes.len() > self.replay_max);
-        if let Some(sent) = &mut self.replay {
+        self.replay_buffer.take_if(|sent| sent.len() + bytes.len() > self.replay_max);
+        if let Some(sent) = &mut self.replay_buffer {
             sent.extend_from_slice(&bytes);
         }
         let end = self.queue.is_empty() && matches!(self.end, End::WithoutTrailers);
@@ -206,12 +206,14 @@ mod tests {
         let held = |queue: &VecDeque<BytesMut>| queue.iter().map(BytesMut::capacity).sum::<usize>();
         assert!(body.queue.len() <= 17 && held(&body.queue) <= 1 << 18);
         body.push(BytesMut::new(), true);
-        assert!(!body.restart());
+        assert!(!body.rewind());
         body.add_credit(1 << 20);
-        let Some(StreamEvent::Data { bytes, end: true }) = body.next() else { panic!("no end") };
+        let Some(StreamEvent::Data { bytes, end: true }) = body.next_event() else {
+            panic!("no end")
+        };
         assert_eq!(bytes.len(), 1 << 16);
-        assert!(body.next().is_none() && body.is_finished());
-        assert!(body.replay.as_ref().is_some_and(|held| held.capacity() <= 1 << 17));
+        assert!(body.next_event().is_none() && body.is_finished());
+        assert!(body.replay_buffer.as_ref().is_some_and(|held| held.capacity() <= 1 << 17));
     }
 
     #[test]
@@ -221,13 +223,13 @@ mod tests {
         for _ in 0..2 {
             body.add_credit(4);
             assert_eq!(
-                body.next(),
+                body.next_event(),
                 Some(StreamEvent::Data { bytes: b"abcd"[..].into(), end: false })
             );
-            assert!(body.can_replay() && !body.restart());
+            assert!(body.can_replay() && !body.rewind());
         }
         body.add_credit(5);
-        assert!(body.next().is_some() && !body.can_replay());
+        assert!(body.next_event().is_some() && !body.can_replay());
     }
 
     #[test]
@@ -251,7 +253,7 @@ mod tests {
                 let (credit, piece) = (few(), BytesMut::from(&[byte; 3][..few()]));
                 assert_eq!(one.add_credit(credit), other.add_credit(credit));
                 other.push(piece.clone(), byte == 5);
-                assert_eq!(one.forward(piece, byte == 5), other.next());
+                assert_eq!(one.forward(piece, byte == 5), other.next_event());
                 assert_eq!(alloc::format!("{one:?}"), alloc::format!("{other:?}"));
             }
         }
@@ -262,17 +264,19 @@ mod tests {
         let mut body = Body::new(false, Some(100));
         body.add_credit(2);
         body.push(BytesMut::from(&b"hello"[..]), false);
-        let Some(StreamEvent::Data { bytes, end: false }) = body.next() else { panic!("no chunk") };
+        let Some(StreamEvent::Data { bytes, end: false }) = body.next_event() else {
+            panic!("no chunk")
+        };
         assert_eq!(bytes, b"he"[..]);
-        assert!(body.can_replay() && !body.restart());
+        assert!(body.can_replay() && !body.rewind());
         body.push(BytesMut::from(&b"!"[..]), true);
         for _ in 0..2 {
             body.add_credit(100);
-            let Some(StreamEvent::Data { bytes, end: true }) = body.next() else {
+            let Some(StreamEvent::Data { bytes, end: true }) = body.next_event() else {
                 panic!("no end")
             };
             assert_eq!(bytes, b"hello!"[..]);
-            assert!(body.can_replay() && !body.restart());
+            assert!(body.can_replay() && !body.rewind());
         }
     }
 }

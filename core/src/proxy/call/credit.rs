@@ -8,7 +8,7 @@
 #[derive(Debug)]
 pub(super) struct RelayCredit {
     /// The initial window that the entry node may send, in bytes, until the callee's is known.
-    window: Option<usize>,
+    initial_window: Option<usize>,
     /// The number of forwarded bytes for which no credit has been returned yet.
     uncredited_bytes: usize,
     released: bool,
@@ -17,7 +17,7 @@ pub(super) struct RelayCredit {
 impl RelayCredit {
     /// Creates the state for a call whose caller may send `window` bytes without further credit.
     pub(super) const fn new(window: usize) -> Self {
-        Self { window: Some(window), uncredited_bytes: 0, released: false }
+        Self { initial_window: Some(window), uncredited_bytes: 0, released: false }
     }
 
     /// Records that the callee has granted `count` bytes.
@@ -26,7 +26,7 @@ impl RelayCredit {
     /// reading. A callee with a larger window than the caller's may never send a later grant unless
     /// it receives more data, so the credit is not delayed for such a callee.
     pub(super) fn on_granted(&mut self, count: usize) {
-        self.released |= self.window.take().is_none_or(|window| count > window);
+        self.released |= self.initial_window.take().is_none_or(|window| count > window);
     }
 
     /// Records that `count` bytes were passed to the callee.
@@ -35,12 +35,12 @@ impl RelayCredit {
     }
 
     /// Stops delaying credit.
-    pub(super) const fn release(&mut self) {
+    pub(super) const fn stop_delaying(&mut self) {
         self.released = true;
     }
 
     /// Takes the credit that must be returned to the caller now, if any.
-    pub(super) fn take(&mut self) -> Option<usize> {
+    pub(super) fn take_due(&mut self) -> Option<usize> {
         (self.released && self.uncredited_bytes > 0)
             .then(|| core::mem::take(&mut self.uncredited_bytes))
     }

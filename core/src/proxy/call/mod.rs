@@ -16,7 +16,7 @@ mod stats;
 mod unsent_body;
 
 pub(crate) use body::Body;
-pub(crate) use record::{Outcome, Record, is_open_ended, path};
+pub(crate) use record::{Outcome, Record, is_open_ended, path_for_log};
 pub(crate) use unsent_body::UnsentBody;
 
 use crate::basics::id::InstanceId;
@@ -50,7 +50,7 @@ pub(crate) struct Call {
     retried_after_loss: bool,
     /// Targets that would refuse the call again: agents that are paused or cannot reach their
     /// service, and targets that no longer serve the endpoint.
-    refused_at: Vec<FailedAttempt>,
+    refusing_targets: Vec<FailedAttempt>,
     /// The request body.
     request_body: Body,
     /// The credit for the request body that is owed to the caller, if the caller is another node.
@@ -59,17 +59,17 @@ pub(crate) struct Call {
     /// it.
     response_body: Body,
     /// Whether any part of the request may have reached a service.
-    started: bool,
+    may_have_reached_service: bool,
     /// Body bytes transferred in both directions. Reset to 0 whenever the count reaches
-    /// [`BUSY_BYTES`] and the call reports its target as busy with a large body.
+    /// [`BUSY_THRESHOLD_BYTES`] and the call reports its target as busy with a large body.
     bytes_transferred: u64,
-    response: ResponseProgress,
+    response_progress: ResponseProgress,
     /// Whether the service may read the rest of a client's request body after its final response.
     duplex: bool,
     /// Whether `100 Continue` has been forwarded. Some clients wait for it before they send a body.
     has_forwarded_continue: bool,
     /// Whether the request asks for a protocol upgrade.
-    upgrade: bool,
+    wants_upgrade: bool,
     /// The number of body bytes still expected in an upgrade request. Later bytes belong to the
     /// upgraded protocol.
     upgrade_body_left: u64,
@@ -187,16 +187,16 @@ impl Call {
             retry_request: None,
             refusals: 0,
             retried_after_loss: false,
-            refused_at: Vec::new(),
+            refusing_targets: Vec::new(),
             request_body: Body::new(end, replay),
             relay_credit: (caller == Caller::Node).then(|| RelayCredit::new(replay_bytes)),
             response_body: Body::new(false, None),
-            started: false,
+            may_have_reached_service: false,
             bytes_transferred: 0,
-            response: ResponseProgress::None,
+            response_progress: ResponseProgress::None,
             duplex: false,
             has_forwarded_continue: false,
-            upgrade,
+            wants_upgrade: upgrade,
             upgrade_body_left: 0,
             stop_sending: None,
             response_deadline: None,
@@ -214,12 +214,12 @@ impl Call {
         end: bool,
         out: &mut VecDeque<Action>,
     ) {
-        if self.upgrade {
+        if self.wants_upgrade {
             self.upgrade_body_left =
                 framing::upgrade_body_length(&head.fields).saturating_sub(self.record.bytes_in);
         }
         self.stage = Stage::Routing(None);
-        self.await_response(now);
+        self.restart_response_timeout(now);
         out.push_back(Action::Route { endpoint, failed_attempt: None, head, end });
     }
 
@@ -241,7 +241,7 @@ impl Call {
                 self.stage = Stage::InFlight(target);
                 self.record.target = Some(target);
                 self.stats.begin_attempt(now, target, bypassed_node);
-                self.send(now, target, out);
+                self.forward_request_body(now, target, out);
             }
             Err(route_error) => {
                 let route_error = self.resume_failure_reason(route_error);
@@ -254,7 +254,9 @@ impl Call {
                         Action::Finished(false),
                     ]);
                 } else {
-                    let mapped = first.map(|reset| reason_for_client(reset.reason, self.started));
+                    let mapped = first.map(|reset| {
+                        reason_for_client(reset.reason, self.may_have_reached_service)
+                    });
                     let mapped = mapped.filter(|reason| *reason != Reason::NoUpstream);
                     self.fail(mapped.unwrap_or(route_error), out);
                 }
@@ -280,7 +282,7 @@ impl Call {
                 let record = &mut self.record;
                 let taken = to_u64(bytes.len());
                 record.bytes_in = record.bytes_in.saturating_add(taken);
-                if !self.upgrade && self.response <= ResponseProgress::Interim {
+                if !self.wants_upgrade && self.response_progress <= ResponseProgress::Interim {
                     self.stats.uploaded_at = now;
                 }
                 self.upgrade_body_left = self.upgrade_body_left.saturating_sub(taken);
@@ -290,7 +292,7 @@ impl Call {
             StreamEvent::Trailers(fields) => self.request_body.push_trailers(fields),
             StreamEvent::Credit(more) => {
                 self.response_body.add_credit(more);
-                return self.deliver(out);
+                return self.forward_response_body(out);
             }
             StreamEvent::Reset(reset) => {
                 if let Stage::InFlight(target) = self.stage {
@@ -298,7 +300,7 @@ impl Call {
                 }
                 self.release_target(out);
                 let is_answered =
-                    self.response_body.is_finished() || self.record.is_closed_by(reset.reason);
+                    self.response_body.is_finished() || self.record.is_normal_close(reset.reason);
                 return out.push_back(Action::Finished(is_answered));
             }
             // Ignore request and response heads. A caller never sends a response, and its request
@@ -306,7 +308,7 @@ impl Call {
             StreamEvent::Request { .. } | StreamEvent::Response { .. } => return,
         }
         if let Stage::InFlight(target) = self.stage {
-            self.send(now, target, out);
+            self.forward_request_body(now, target, out);
         }
     }
 
@@ -314,7 +316,7 @@ impl Call {
     /// to the client's socket.
     pub(crate) fn on_written(&mut self, count: usize, out: &mut VecDeque<Action>) {
         if let Stage::InFlight(target) = self.stage
-            && self.response < ResponseProgress::Ended
+            && self.response_progress < ResponseProgress::Ended
         {
             out.push_back(Action::ToCallee(target, StreamEvent::Credit(count)));
         }
@@ -329,7 +331,7 @@ impl Call {
         body: usize,
         reason: Option<Reason>,
     ) {
-        self.response = ResponseProgress::Ended;
+        self.response_progress = ResponseProgress::Ended;
         self.response_deadline = None;
         self.record.record_response(now, status);
         self.record.reason = reason;
@@ -343,7 +345,8 @@ impl Call {
 
     /// Returns whether the call is in flight and has no final response yet.
     pub(crate) fn awaits_response(&self) -> bool {
-        matches!(self.stage, Stage::InFlight(_)) && self.response <= ResponseProgress::Interim
+        matches!(self.stage, Stage::InFlight(_))
+            && self.response_progress <= ResponseProgress::Interim
     }
 
     /// Resets the call at the callee with `reason`, if the call is in flight.
@@ -361,8 +364,10 @@ impl Call {
     /// clients do not wait for the response. This does not apply to HTTP/2, where such a client
     /// cannot be distinguished from one that cancels.
     pub(crate) fn on_client_disconnect(&mut self, out: &mut VecDeque<Action>) {
-        let uploaded = self.record.bytes_in > 0 && self.request_body.is_finished() && !self.upgrade;
-        let delivers = uploaded && !self.record.http2 && self.response <= ResponseProgress::Interim;
+        let uploaded =
+            self.record.bytes_in > 0 && self.request_body.is_finished() && !self.wants_upgrade;
+        let delivers =
+            uploaded && !self.record.http2 && self.response_progress <= ResponseProgress::Interim;
         self.cancel(if delivers { Reason::Closed } else { Reason::Canceled }, out);
     }
 
@@ -370,7 +375,8 @@ impl Call {
     /// the service has yet to read that rest. The remainder takes over the call's target.
     pub(crate) fn take_unsent_body(&mut self) -> Option<UnsentBody> {
         let Stage::InFlight(target) = self.stage else { return None };
-        let is_complete = self.response == ResponseProgress::Ended && self.request_body.has_ended();
+        let is_complete =
+            self.response_progress == ResponseProgress::Ended && self.request_body.has_ended();
         (self.duplex && is_complete).then(|| {
             self.stage = Stage::Finished;
             UnsentBody::new(
@@ -400,8 +406,8 @@ impl Call {
     }
 
     /// Returns the targets that refused the call and would refuse it again.
-    pub(crate) fn refused_at(&self) -> &[FailedAttempt] {
-        &self.refused_at
+    pub(crate) fn refusing_targets(&self) -> &[FailedAttempt] {
+        &self.refusing_targets
     }
 
     /// Returns `true` if the service has accepted a client's request and waits for more of its body.
@@ -413,7 +419,8 @@ impl Call {
     /// Returns whether the callee of a raw stream ended its output and has gone with `reset`. As
     /// after the exit of a process with a socket, the client still receives all of that output.
     pub(crate) fn outlives_callee(&self, reset: Reset) -> bool {
-        let has_ended = self.response == ResponseProgress::Ended || self.response_body.has_ended();
+        let has_ended =
+            self.response_progress == ResponseProgress::Ended || self.response_body.has_ended();
         let is_raw = self.record.status == 101 && !self.record.is_resumable;
         is_raw && has_ended && tcp::is_callee_disconnect(reset.reason)
     }
@@ -429,19 +436,19 @@ impl Call {
     }
 
     /// Returns how much of the response has been sent.
-    pub(crate) const fn response(&self) -> ResponseProgress {
-        self.response
+    pub(crate) const fn response_progress(&self) -> ResponseProgress {
+        self.response_progress
     }
 
     /// Returns the number of times that the request or response body ran out of credit.
-    pub(crate) fn stalls(&self) -> u64 {
+    pub(crate) fn credit_stalls(&self) -> u64 {
         self.request_body.stalls() + self.response_body.stalls()
     }
 
     /// Forwards as much of the request body as the callee's credit allows.
-    fn send(&mut self, now: Instant, target: Target, out: &mut VecDeque<Action>) {
+    fn forward_request_body(&mut self, now: Instant, target: Target, out: &mut VecDeque<Action>) {
         let mut moved = false;
-        while let Some(event) = self.request_body.next() {
+        while let Some(event) = self.request_body.next_event() {
             if let Some(credit) = &mut self.relay_credit {
                 credit.on_forwarded(body_len(&event));
             }
@@ -450,7 +457,7 @@ impl Call {
         }
         self.return_credit(out);
         if !self.finish_if_complete(out) && moved {
-            self.await_response(now);
+            self.restart_response_timeout(now);
         }
     }
 
@@ -459,16 +466,16 @@ impl Call {
         let Some(credit) = &mut self.relay_credit else { return };
         // A response rules out a retry. After the end of the body, credit only tells the link that
         // the data has been consumed, which an abandoned call waits for.
-        if self.response > ResponseProgress::None || self.request_body.has_ended() {
-            credit.release();
+        if self.response_progress > ResponseProgress::None || self.request_body.has_ended() {
+            credit.stop_delaying();
         }
-        out.extend(credit.take().map(|count| Action::ToCaller(StreamEvent::Credit(count))));
+        out.extend(credit.take_due().map(|count| Action::ToCaller(StreamEvent::Credit(count))));
     }
 
     /// Starts or restarts the response timeout, which runs from the last forwarded request byte.
-    fn await_response(&mut self, now: Instant) {
+    fn restart_response_timeout(&mut self, now: Instant) {
         if let Caller::Client(timeout) = self.caller
-            && self.response <= ResponseProgress::Interim
+            && self.response_progress <= ResponseProgress::Interim
         {
             self.response_deadline = Some(now + timeout);
         }
@@ -477,7 +484,7 @@ impl Call {
     /// Releases the call's target if the request and response are both complete. Returns `true` if
     /// the call has now finished.
     fn finish_if_complete(&mut self, out: &mut VecDeque<Action>) -> bool {
-        if self.response < ResponseProgress::Ended
+        if self.response_progress < ResponseProgress::Ended
             || !(self.request_body.is_finished() || self.stop_sending.is_some())
         {
             return false;
@@ -495,19 +502,19 @@ impl Call {
     /// Reports a failure to the client: with an error response if the response has not started, and
     /// otherwise by visibly aborting the response.
     fn fail(&mut self, reason: Reason, out: &mut VecDeque<Action>) {
-        if self.response <= ResponseProgress::Interim {
+        if self.response_progress <= ResponseProgress::Interim {
             return out.push_back(Action::Refuse(reason));
         }
         self.record.reason = Some(reason);
         out.push_back(Action::ToCaller(StreamEvent::Reset(Reset { reason, started: true })));
     }
 
-    /// Counts transferred body bytes. After every [`BUSY_BYTES`], marks the target as busy so that
-    /// load balancing steers other calls away from it.
+    /// Counts transferred body bytes. After every [`BUSY_THRESHOLD_BYTES`], marks the target as
+    /// busy so that load balancing steers other calls away from it.
     fn count_transferred(&mut self, count: u64, out: &mut VecDeque<Action>) {
         self.bytes_transferred = self.bytes_transferred.saturating_add(count);
         if let Stage::InFlight(target) = self.stage
-            && self.bytes_transferred >= BUSY_BYTES
+            && self.bytes_transferred >= BUSY_THRESHOLD_BYTES
         {
             self.bytes_transferred = 0;
             out.push_back(Action::MarkBusy(target));
@@ -524,13 +531,14 @@ impl Call {
     /// Returns `true` if the service declined the request's upgrade and the whole request body has
     /// arrived.
     fn is_upgrade_declined(&self) -> bool {
-        let refused = self.response >= ResponseProgress::HeadersSent && !self.is_upgraded();
-        self.upgrade && refused && self.upgrade_body_left == 0
+        let refused =
+            self.response_progress >= ResponseProgress::HeadersSent && !self.is_upgraded();
+        self.wants_upgrade && refused && self.upgrade_body_left == 0
     }
 
     /// Returns `true` if the connection was upgraded, so that each direction closes independently.
     fn is_upgraded(&self) -> bool {
-        self.upgrade && self.record.status == 101
+        self.wants_upgrade && self.record.status == 101
     }
 }
 
@@ -551,4 +559,4 @@ fn body_len(event: &StreamEvent) -> usize {
 
 /// The number of body bytes in one call after which its connection counts as busy, because other
 /// calls would suffer head-of-line blocking.
-pub(crate) const BUSY_BYTES: u64 = 1 << 20;
+pub(crate) const BUSY_THRESHOLD_BYTES: u64 = 1 << 20;

@@ -69,7 +69,7 @@ pub(crate) struct Outcome {
     /// The number of body bytes received from the client and sent to it, in that order.
     pub(crate) bytes: (u64, u64),
     /// The number of times that the request or response body ran out of credit.
-    pub(crate) stalls: u64,
+    pub(crate) credit_stalls: u64,
 }
 
 impl Record {
@@ -95,7 +95,7 @@ impl Record {
     pub(super) fn failure(&self) -> Option<Reason> {
         let reason = self.reason?;
         if self.is_resumable && ResumeReason::MovedToNewCall.matches(reason)
-            || self.is_closed_by(reason)
+            || self.is_normal_close(reason)
         {
             return None;
         }
@@ -106,13 +106,13 @@ impl Record {
     }
 
     /// Returns `true` if `reason` is the ordinary end of an open-ended response or of a UDP flow.
-    pub(super) fn is_closed_by(&self, reason: Reason) -> bool {
+    pub(super) fn is_normal_close(&self, reason: Reason) -> bool {
         let ends_flow = matches!(reason, Reason::Canceled | Reason::IdleTimeout | Reason::Draining);
-        self.is_open_ended && reason == Reason::Canceled || self.is_open_flow() && ends_flow
+        self.is_open_ended && reason == Reason::Canceled || self.is_accepted_udp_flow() && ends_flow
     }
 
     /// Returns `true` if the agent has accepted the call as a UDP flow.
-    pub(super) const fn is_open_flow(&self) -> bool {
+    pub(super) const fn is_accepted_udp_flow(&self) -> bool {
         self.is_udp && self.status == 101
     }
 
@@ -126,12 +126,19 @@ impl Record {
     pub(crate) fn outcome(&self, now: Instant, stalls: u64) -> Outcome {
         let (status, reason, time_to_headers) = (self.status, self.failure(), self.time_to_headers);
         let bytes = (self.bytes_in, self.bytes_out);
-        Outcome { status, reason, time_to_headers, duration: now - self.started_at, bytes, stalls }
+        Outcome {
+            status,
+            reason,
+            time_to_headers,
+            duration: now - self.started_at,
+            bytes,
+            credit_stalls: stalls,
+        }
     }
 
     /// Converts the record of a call that finished at `now` into an access log event.
     pub(crate) fn into_log_event(self, now: Instant) -> log_event::Request {
-        let reason = self.reason.filter(|reason| !self.is_closed_by(*reason));
+        let reason = self.reason.filter(|reason| !self.is_normal_close(*reason));
         log_event::Request {
             id: self.id,
             endpoint: self.endpoint,
@@ -162,17 +169,19 @@ impl Record {
 /// WebSocket, or a stream of server-sent events.
 #[inline]
 pub(crate) fn is_open_ended(head: &ResponseHead) -> bool {
-    const EVENTS: &[u8] = b"text/event-stream";
+    const EVENT_STREAM_TYPE: &[u8] = b"text/event-stream";
     let is_events = |value: &[u8]| {
-        matches!(value.get(EVENTS.len()), None | Some(b';' | b' '))
-            && value.get(..EVENTS.len()).is_some_and(|name| name.eq_ignore_ascii_case(EVENTS))
+        matches!(value.get(EVENT_STREAM_TYPE.len()), None | Some(b';' | b' '))
+            && value
+                .get(..EVENT_STREAM_TYPE.len())
+                .is_some_and(|name| name.eq_ignore_ascii_case(EVENT_STREAM_TYPE))
     };
     head.status == StatusCode::SWITCHING_PROTOCOLS
         || head.fields.get("content-type").is_some_and(is_events)
 }
 
 /// Returns the request path without its query string, for logging.
-pub(crate) fn path(head: &RequestHead) -> String {
+pub(crate) fn path_for_log(head: &RequestHead) -> String {
     let target = head.target();
     if !target.starts_with(b"/") {
         return to_string_lossy(loggable_path(target));

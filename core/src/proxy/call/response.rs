@@ -39,7 +39,7 @@ impl Call {
                 } else if extra > 0 {
                     out.push_back(Action::ToCaller(StreamEvent::Credit(extra)));
                 }
-                self.send(now, target, out);
+                self.forward_request_body(now, target, out);
             }
             StreamEvent::Response { head, end } => self.on_response_head(now, head, end, full, out),
             StreamEvent::Data { bytes, end } if self.caller == Caller::Node => {
@@ -47,9 +47,9 @@ impl Call {
                     self.stats.record_reader.get_or_insert_default().scan(&bytes);
                 }
                 if let Some(event) = self.response_body.forward(bytes, end) {
-                    self.relay(event, out);
+                    self.relay_response_chunk(event, out);
                 }
-                self.deliver(out);
+                self.forward_response_body(out);
             }
             StreamEvent::Data { bytes, end } => {
                 out.push_back(Action::ToCaller(StreamEvent::Data { bytes, end }));
@@ -59,7 +59,7 @@ impl Call {
             }
             StreamEvent::Trailers(fields) if self.caller == Caller::Node => {
                 self.response_body.push_trailers(fields);
-                self.deliver(out);
+                self.forward_response_body(out);
             }
             StreamEvent::Trailers(_) => {
                 out.push_back(Action::ToCaller(event));
@@ -72,9 +72,9 @@ impl Call {
     }
 
     /// Forwards as much of the response body as the calling node's credit allows.
-    pub(super) fn deliver(&mut self, out: &mut VecDeque<Action>) {
-        while let Some(event) = self.response_body.next() {
-            self.relay(event, out);
+    pub(super) fn forward_response_body(&mut self, out: &mut VecDeque<Action>) {
+        while let Some(event) = self.response_body.next_event() {
+            self.relay_response_chunk(event, out);
         }
         if self.response_body.is_finished() {
             self.on_response_end(out);
@@ -84,7 +84,7 @@ impl Call {
     /// Forwards a chunk of the response body to the calling node, and grants the callee the same
     /// amount of credit.
     #[inline]
-    fn relay(&self, event: StreamEvent, out: &mut VecDeque<Action>) {
+    fn relay_response_chunk(&self, event: StreamEvent, out: &mut VecDeque<Action>) {
         let taken = body_len(&event);
         out.push_back(Action::ToCaller(event));
         if let Stage::InFlight(target) = self.stage
@@ -107,22 +107,22 @@ impl Call {
         let for_client = self.caller != Caller::Node;
         // In HTTP/2, the client would take any 2xx status to mean that the upgrade succeeded (RFC
         // 8441, section 5).
-        let seems_granted = self.upgrade && self.record.http2 && head.status.is_success();
-        if for_client && (switching && !self.upgrade || seems_granted) {
+        let seems_granted = self.wants_upgrade && self.record.http2 && head.status.is_success();
+        if for_client && (switching && !self.wants_upgrade || seems_granted) {
             self.cancel(Reason::ProtocolError, out);
             return self.fail(Reason::BadResponse, out);
         }
         self.retry_request = None;
         self.request_body.discard_replay();
         if head.status.is_informational() && !switching {
-            self.response = ResponseProgress::Interim;
+            self.response_progress = ResponseProgress::Interim;
             self.return_credit(out);
             if should_forward_interim(head.status, &mut self.has_forwarded_continue, full) {
                 out.push_back(Action::ToCaller(StreamEvent::Response { head, end: false }));
             }
             return;
         }
-        self.response = ResponseProgress::HeadersSent;
+        self.response_progress = ResponseProgress::HeadersSent;
         if switching && self.record.is_tcp() && !self.record.is_udp {
             self.record.is_resumable = Grant::from_headers(&head.fields).is_some();
         }
@@ -139,7 +139,7 @@ impl Call {
             // protocol.
             self.request_body.push(BytesMut::new(), true);
             if let Stage::InFlight(target) = self.stage {
-                self.send(now, target, out);
+                self.forward_request_body(now, target, out);
             }
         }
         if end {
@@ -151,7 +151,7 @@ impl Call {
     /// Handles the end of the response. If a client is still sending a request body that the
     /// response has rejected, cancels the rest. Otherwise the callee decides whether it needs more.
     fn on_response_end(&mut self, out: &mut VecDeque<Action>) {
-        self.response = ResponseProgress::Ended;
+        self.response_progress = ResponseProgress::Ended;
         let continues = self.caller == Caller::Node || self.duplex || self.is_upgraded();
         if !self.finish_if_complete(out) && !continues {
             self.cancel(Reason::Closed, out);

@@ -29,14 +29,14 @@ impl Call {
             self.record.bytes_out.saturating_sub(to_u64(length - summary.payload_bytes));
         self.stats.has_fin |= summary.fin;
         if summary.reset {
-            self.stats.reset_attempt(now, Reason::ServiceReset);
+            self.stats.record_attempt_reset(now, Reason::ServiceReset);
         }
     }
 
     /// Returns whether the connection of a relayed call can resume through another node, or its
     /// next datagram can start a flow there.
     pub(crate) fn can_migrate(&self) -> bool {
-        self.record.is_open_flow()
+        self.record.is_accepted_udp_flow()
             || self.record.is_resumable
                 && self.stats.record_reader.as_ref().is_none_or(|it| !it.is_pinned())
     }
@@ -46,7 +46,7 @@ impl Call {
         if !self.record.is_resumption || reason == Reason::Draining {
             return reason;
         }
-        let has_successor = self.refused_at.iter().any(|it| it.failure == Failure::Stale);
+        let has_successor = self.refusing_targets.iter().any(|it| it.failure == Failure::Stale);
         if has_successor { ResumeReason::AgentReplaced.to_wire() } else { Reason::NoUpstream }
     }
 
@@ -69,9 +69,9 @@ impl Call {
                 Failure::Lost
             };
             let tried = FailedAttempt { place: target, failure };
-            self.refused_at.push(tried);
+            self.refusing_targets.push(tried);
             self.stage = Stage::Routing(None);
-            let end = self.request_body.restart();
+            let end = self.request_body.rewind();
             out.push_back(Action::Route { endpoint, failed_attempt: Some(tried), head, end });
         } else if self.caller == Caller::Node {
             out.extend([Action::ToCaller(StreamEvent::Reset(reset)), Action::Finished(false)]);

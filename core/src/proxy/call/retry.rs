@@ -42,17 +42,17 @@ impl AttemptFailure {
     }
 
     /// Classifies a failure on a target that substitutes for the node `holder`.
-    fn tried_on_substitute(self, holder: InstanceId) -> FailedAttempt {
+    fn to_failed_substitute_attempt(self, holder: InstanceId) -> FailedAttempt {
         // A lost tunnel or an unreachable service also counts against the bypassed node. That node
         // leads to the same service, and may be the reason that the substitute broke.
-        let shared = self.is_cut_off()
+        let shared = self.is_tunnel_down()
             || matches!(self.reset.reason, Reason::ServiceUnreachable | Reason::RouteUnreachable);
         let target = if self.is_refusal() && !shared { self.target } else { Target::Node(holder) };
         FailedAttempt { place: target, failure: Failure::Lost }
     }
 
     /// Returns `true` if the call's tunnel was lost or stopped responding.
-    fn is_cut_off(self) -> bool {
+    fn is_tunnel_down(self) -> bool {
         self.is_lost()
             || matches!(self.reset.reason, Reason::HeartbeatTimeout | Reason::WriteTimeout)
     }
@@ -67,24 +67,24 @@ impl Call {
         reset: Reset,
         out: &mut VecDeque<Action>,
     ) {
-        self.started |= reset.started;
-        self.stats.reset_attempt(now, reset.reason);
+        self.may_have_reached_service |= reset.started;
+        self.stats.record_attempt_reset(now, reset.reason);
         let failed = AttemptFailure { target, reset };
-        if self.record.is_resumption && self.response == ResponseProgress::None {
+        if self.record.is_resumption && self.response_progress == ResponseProgress::None {
             return self.try_next_resume_target(failed, out);
         } else if self.record.is_resumable && self.caller != Caller::Node {
             return self.forward_reset(reset, out);
         }
         let retry_request = if self.may_retry(failed) { self.retry_request.take() } else { None };
         let tried = match self.bypassed_node {
-            Some(holder) => failed.tried_on_substitute(holder),
-            None => failed.to_failed_attempt(self.caller, self.started),
+            Some(holder) => failed.to_failed_substitute_attempt(holder),
+            None => failed.to_failed_attempt(self.caller, self.may_have_reached_service),
         };
         let avoided = matches!(reset.reason, Reason::ServiceUnreachable | Reason::Paused);
         out.extend(avoided.then_some(Action::AvoidTarget(target)));
         let refused =
             avoided || reset.reason == Reason::RouteUnreachable || tried.failure == Failure::Stale;
-        self.refused_at.extend(refused.then_some(FailedAttempt { place: target, ..tried }));
+        self.refusing_targets.extend(refused.then_some(FailedAttempt { place: target, ..tried }));
         self.release_target(out);
         if let Some((endpoint, mut head)) = retry_request {
             // Remove the endpoint header that was added for another node: the next target may be a
@@ -94,9 +94,9 @@ impl Call {
                 self.refusals += u8::from(failed.is_refusal());
                 self.retried_after_loss |= !failed.is_refusal();
             }
-            let end = self.request_body.restart();
+            let end = self.request_body.rewind();
             self.stage = Stage::Routing(Some(failed));
-            self.await_response(now);
+            self.restart_response_timeout(now);
             return out.push_back(Action::Route {
                 endpoint,
                 failed_attempt: Some(tried),
@@ -106,11 +106,11 @@ impl Call {
         }
         if self.caller != Caller::Node {
             // A client must notice if a body that the service has accepted cannot be delivered.
-            if self.response < ResponseProgress::Ended
+            if self.response_progress < ResponseProgress::Ended
                 || self.duplex && reset.reason != Reason::Closed
             {
                 let passes = reset.reason == Reason::ServiceReset && self.is_upgraded();
-                let mapped = reason_for_client(reset.reason, self.started);
+                let mapped = reason_for_client(reset.reason, self.may_have_reached_service);
                 self.fail(if passes { reset.reason } else { mapped }, out);
             } else if self.is_upgraded() {
                 // The service's FIN was already forwarded, but the client must also stop sending,
@@ -134,22 +134,24 @@ impl Call {
     /// [`REFUSALS_MAX`] times, and a lost call only once.
     fn may_retry(&self, failed: AttemptFailure) -> bool {
         let idempotent = self.caller != Caller::Node && self.record.is_idempotent();
-        let harmless = !self.started || idempotent;
+        let harmless = !self.may_have_reached_service || idempotent;
         let left = if failed.is_refusal() {
             self.refusals < REFUSALS_MAX
         } else {
             !self.retried_after_loss
         };
         let live = matches!(self.stage, Stage::InFlight(_));
-        let replayable = self.request_body.can_replay() && self.response == ResponseProgress::None;
+        let replayable =
+            self.request_body.can_replay() && self.response_progress == ResponseProgress::None;
         live && harmless && left && replayable
     }
 
     /// If the call is being retried because a substitute was lost, returns the node that it
     /// bypassed. The fault may lie with the agent, that node, or the substitute alone.
-    pub(crate) fn holder_of_lost_substitute(&self) -> Option<InstanceId> {
-        self.bypassed_node
-            .filter(|_| matches!(self.stage, Stage::Routing(Some(failed)) if failed.is_cut_off()))
+    pub(crate) fn node_bypassed_by_lost_substitute(&self) -> Option<InstanceId> {
+        self.bypassed_node.filter(
+            |_| matches!(self.stage, Stage::Routing(Some(failed)) if failed.is_tunnel_down()),
+        )
     }
 }
 

@@ -49,14 +49,14 @@ impl CallStats {
     }
 
     /// Keeps a request that is meant for the node itself from counting as one for an unknown name.
-    pub(crate) const fn exclude(&mut self) {
+    pub(crate) const fn exclude_from_counts(&mut self) {
         self.reported.request = true;
     }
 
     /// Also keeps the request out of the recent failures. A refused agent retries indefinitely, and
     /// would displace the requests of clients.
-    pub(crate) const fn hide(&mut self) {
-        self.exclude();
+    pub(crate) const fn exclude_from_counts_and_traces(&mut self) {
+        self.exclude_from_counts();
         self.is_hidden = true;
     }
 
@@ -68,12 +68,14 @@ impl CallStats {
     ) {
         let previous =
             self.attempt.replace(Attempt { target, bypassed_node, started_at: now, reset: None });
-        if let Some(previous) = previous.filter(|_| self.earlier_attempts.len() < ATTEMPTS_MAX) {
+        if let Some(previous) =
+            previous.filter(|_| self.earlier_attempts.len() < TRACED_ATTEMPTS_MAX)
+        {
             self.earlier_attempts.push(previous);
         }
     }
 
-    pub(super) const fn reset_attempt(&mut self, now: Instant, reason: Reason) {
+    pub(super) const fn record_attempt_reset(&mut self, now: Instant, reason: Reason) {
         if let Some(attempt) = &mut self.attempt {
             attempt.reset = Some((now, reason));
         }
@@ -83,13 +85,13 @@ impl CallStats {
 impl Call {
     /// Reports the progress of a call that is still open, if it has made any. A request is slow from
     /// the latency `slow`.
-    pub(crate) fn sample_open(&mut self, now: Instant, slow: Duration) -> Option<Sample> {
+    pub(crate) fn sample_progress(&mut self, now: Instant, slow: Duration) -> Option<Sample> {
         self.stats.attempt?;
         let is_overdue = self.wait_time(now).is_some_and(|wait| wait >= slow);
         let mut sample = self.sample(now, slow, false);
         sample.open_delta = update_gauge_flag(&mut self.stats.reported.open, true);
         sample.overdue_delta = update_gauge_flag(&mut self.stats.reported.waiting, is_overdue);
-        let is_news = sample.request || sample.cause.is_some() || sample.bytes != (0, 0);
+        let is_news = sample.counts_request || sample.cause.is_some() || sample.bytes != (0, 0);
         (is_news || sample.open_delta != 0 || sample.overdue_delta != 0).then(|| {
             sample.endpoint.clone_from(&self.stats.endpoint);
             sample
@@ -115,11 +117,11 @@ impl Call {
         let has_response = self.stats.responded_at.is_some();
         let mut sample = Sample { routed: self.stats.attempt.is_some(), ..Sample::default() };
         if has_ended || has_response {
-            sample.request = !core::mem::replace(&mut self.stats.reported.request, true);
+            sample.counts_request = !core::mem::replace(&mut self.stats.reported.request, true);
             sample.cause = self.cause().filter(|_| !self.stats.reported.cause);
             self.stats.reported.cause |= sample.cause.is_some();
         }
-        if sample.request {
+        if sample.counts_request {
             let latency = self.latency(now, slow);
             sample.latency = latency.map(|one| u32::try_from(one.as_micros()).unwrap_or(u32::MAX));
             sample.slow = latency.is_some_and(|latency| latency >= slow);
@@ -165,7 +167,7 @@ impl Call {
             matches!(reason, Reason::Canceled | Reason::ConnectionLost | Reason::Closed)
         };
         let cause = Cause::Pico(self.record.failure().filter(|reason| !is_normal(reason))?);
-        if self.is_unserved_connection() {
+        if self.is_rejected_by_tcp_service() {
             // A UDP service has no handshake, and refuses a flow with an ICMP error.
             let is_udp = self.record.is_udp;
             let reason = if is_udp { Reason::ServiceUnreachable } else { Reason::BadResponse };
@@ -180,18 +182,18 @@ impl Call {
 
     /// Returns whether a TCP service has failed the TLS negotiation, or has reset a new connection.
     #[cold]
-    fn is_unserved_connection(&self) -> bool {
+    fn is_rejected_by_tcp_service(&self) -> bool {
         let reset = self.stats.attempt.and_then(|attempt| attempt.reset);
         let is_new = reset
             .zip(self.stats.responded_at)
-            .is_some_and(|((at, _), opened)| at < opened + NEW_FOR);
+            .is_some_and(|((at, _), opened)| at < opened + NEW_CONNECTION_PERIOD);
         let failure = self.record.failure().filter(|_| self.record.is_tcp());
         failure == Some(Reason::BadResponse)
             || failure == Some(Reason::ServiceReset) && is_new && self.is_service_sending()
     }
 
     fn is_service_sending(&self) -> bool {
-        self.response < ResponseProgress::Ended && !self.stats.has_fin
+        self.response_progress < ResponseProgress::Ended && !self.stats.has_fin
     }
 
     /// Returns how long the service took to respond. If it never did, returns how long the client
@@ -210,7 +212,7 @@ impl Call {
     /// Returns how long a complete request has been waiting for the service's response.
     fn wait_time(&self, now: Instant) -> Option<Duration> {
         let is_sent =
-            self.stats.attempt.is_some() && (self.upgrade || self.request_body.has_ended());
+            self.stats.attempt.is_some() && (self.wants_upgrade || self.request_body.has_ended());
         (is_sent && self.stats.responded_at.is_none()).then(|| now - self.stats.uploaded_at)
     }
 
@@ -245,8 +247,8 @@ fn update_gauge_flag(flag: &mut bool, value: bool) -> i8 {
 }
 
 /// How long a TCP connection counts as new. After that, its service may be one that only receives.
-const NEW_FOR: Duration = Duration::from_secs(5);
+const NEW_CONNECTION_PERIOD: Duration = Duration::from_secs(5);
 /// The maximum number of attempts that a trace lists before the last one.
-const ATTEMPTS_MAX: usize = 7;
+const TRACED_ATTEMPTS_MAX: usize = 7;
 /// The number of bytes of a method that a trace keeps.
 const METHOD_MAX_BYTES: usize = 24;

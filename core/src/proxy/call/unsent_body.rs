@@ -31,8 +31,8 @@ impl UnsentBody {
     }
 
     /// Returns the next stream event for the callee, as far as its credit allows.
-    pub(crate) fn next(&mut self) -> Option<StreamEvent> {
-        if self.is_reset { None } else { self.body.next() }
+    pub(crate) fn next_event(&mut self) -> Option<StreamEvent> {
+        if self.is_reset { None } else { self.body.next_event() }
     }
 
     /// Returns the target of the call.

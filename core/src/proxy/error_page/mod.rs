@@ -52,7 +52,7 @@ pub(crate) fn respond(
 ) -> Reply {
     let wants_password =
         head.fields.get("www-authenticate").is_some_and(|value| value.starts_with(b"Basic"));
-    let (title, message) = match explain(reason, wants_password) {
+    let (title, message) = match visitor_explanation(reason, wants_password) {
         Some((title, message)) => (title, message.into()),
         None => (head.status.canonical_reason().unwrap_or("Error"), to_sentence(why)),
     };
@@ -96,7 +96,10 @@ pub(crate) fn add_vary_header(head: &mut ResponseHead) {
 
 /// Returns a title and a message for the errors that ordinary visitors of a site encounter.
 #[expect(clippy::wildcard_enum_match_arm, reason = "the other errors keep their JSON message")]
-fn explain(reason: Reason, wants_password: bool) -> Option<(&'static str, &'static str)> {
+fn visitor_explanation(
+    reason: Reason,
+    wants_password: bool,
+) -> Option<(&'static str, &'static str)> {
     Some(match reason {
         Reason::NoUpstream => (
             "This site is offline",

@@ -56,15 +56,17 @@ impl Activity {
             let age = now.saturating_sub(step);
             if sum.requests() == 0 {
                 activity.age = age;
-            } else if sum.requests() >= LATEST_REQUESTS || age > activity.age + LATEST_STEPS {
-                latest.get_or_insert_with(|| sum.to_outline());
+            } else if sum.requests() >= DIAGNOSIS_REQUESTS
+                || age > activity.age + DIAGNOSIS_LOOKBACK_STEPS
+            {
+                latest.get_or_insert_with(|| sum.to_diagnosis_counts());
             }
             sum.add_encoded(bytes);
             if age <= 1 {
                 activity.current = sum.requests();
             }
         }
-        activity.latest = latest.unwrap_or_else(|| sum.to_outline());
+        activity.latest = latest.unwrap_or_else(|| sum.to_diagnosis_counts());
         activity.counts = sum.to_sparse();
         activity
     }
@@ -79,9 +81,9 @@ impl Activity {
             return;
         }
         // What one node saw long before the other's latest requests is outdated.
-        if self.latest.is_empty() || other.age.saturating_add(LATEST_STEPS) < self.age {
+        if self.latest.is_empty() || other.age.saturating_add(DIAGNOSIS_LOOKBACK_STEPS) < self.age {
             (self.latest, self.age) = (other.latest, other.age);
-        } else if other.age <= self.age.saturating_add(LATEST_STEPS) {
+        } else if other.age <= self.age.saturating_add(DIAGNOSIS_LOOKBACK_STEPS) {
             self.latest.add(&other.latest);
             self.age = self.age.min(other.age);
         }
@@ -94,7 +96,7 @@ impl Activity {
 
     /// Returns whether the latest errors were mainly caused by the lack of an agent.
     pub(crate) fn lacks_upstream(&self) -> bool {
-        matches!(self.latest.counts().main_error(), Some(Cause::Pico(Reason::NoUpstream)))
+        matches!(self.latest.counts().most_frequent_error(), Some(Cause::Pico(Reason::NoUpstream)))
     }
 
     /// Returns the state of an endpoint with this many upstreams, of which `available` are neither
@@ -113,11 +115,13 @@ impl Activity {
             Some(Cause::Pico(Reason::NoUpstream)) => self.age > 1,
             Some(_) | None => false,
         };
-        if is_significant(latest.errors(), latest.requests()) && !is_resolved(latest.main_error()) {
+        if is_significant(latest.errors(), latest.requests())
+            && !is_resolved(latest.most_frequent_error())
+        {
             State::Failing
         } else if available == 0 {
             State::Unhealthy
-        } else if is_significant(self.slow(&latest), self.samples(&latest)) {
+        } else if is_significant(self.slow_count(&latest), self.sample_count(&latest)) {
             State::Slow
         } else {
             State::Ok
@@ -132,7 +136,7 @@ impl Activity {
         let mut diagnosis = match state {
             State::Idle | State::Ok => return None,
             State::Offline => Diagnosis::from_cause(Cause::Pico(Reason::NoUpstream)),
-            State::Failing => Diagnosis::from_cause(latest.main_error()?),
+            State::Failing => Diagnosis::from_cause(latest.most_frequent_error()?),
             State::Slow => Diagnosis::slow(slow),
             State::Unhealthy => Diagnosis {
                 cause: "unavailable",
@@ -146,19 +150,19 @@ impl Activity {
             diagnosis.text = format!("{text} ({percent}% of requests{when})");
         } else if state == State::Slow {
             let (percent, waiting) =
-                (percent(self.slow(&latest), self.samples(&latest)), self.waiting);
+                (percent(self.slow_count(&latest), self.sample_count(&latest)), self.waiting);
             let when = if waiting > 0 { format!(", {waiting} still waiting") } else { when };
             diagnosis.text = format!("{text} ({percent}% of requests{when})");
         }
         Some(diagnosis)
     }
 
-    fn slow(&self, latest: &Counts) -> u64 {
+    fn slow_count(&self, latest: &Counts) -> u64 {
         latest.slow().saturating_add(self.waiting)
     }
 
-    fn samples(&self, latest: &Counts) -> u64 {
-        latest.samples().saturating_add(self.waiting)
+    fn sample_count(&self, latest: &Counts) -> u64 {
+        latest.latency_samples().saturating_add(self.waiting)
     }
 }
 
@@ -202,6 +206,6 @@ fn percent(part: u64, whole: u64) -> u64 {
 }
 
 /// The number of requests that suffices for a diagnosis.
-const LATEST_REQUESTS: u64 = 100;
+const DIAGNOSIS_REQUESTS: u64 = 100;
 /// How many steps a diagnosis looks back from the last request, if there are fewer requests.
-const LATEST_STEPS: u64 = 3;
+const DIAGNOSIS_LOOKBACK_STEPS: u64 = 3;

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 /// All counters are in one array, so that adding and encoding treat them alike. Nodes exchange the
 /// indexes (`spec/traffic.md`), which therefore must not change.
 #[derive(Clone)]
-pub struct Counts([u64; LEN]);
+pub struct Counts([u64; COUNTER_COUNT]);
 
 /// The nonzero counters of a [`Counts`] with their indexes, as nodes exchange them.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -20,7 +20,7 @@ pub(crate) struct SparseCounts(Vec<(u8, u64)>);
 impl Counts {
     /// Adds one sample.
     pub(super) fn add_sample(&mut self, sample: &Sample) {
-        self.increase(REQUESTS, sample.request.into());
+        self.increase(REQUESTS, sample.counts_request.into());
         self.increase(BYTES_IN, sample.bytes.0);
         self.increase(BYTES_OUT, sample.bytes.1);
         self.increase(SLOW, sample.slow.into());
@@ -34,7 +34,7 @@ impl Counts {
             );
         }
         if let Some(cause) = sample.cause {
-            self.increase(index(cause), 1);
+            self.increase(cause_index(cause), 1);
         }
     }
 
@@ -70,20 +70,20 @@ impl Counts {
     }
 
     /// Iterates over the causes that occurred, by name, with their numbers of requests.
-    pub fn codes(&self) -> impl Iterator<Item = (&'static str, u64)> {
+    pub fn by_cause_code(&self) -> impl Iterator<Item = (&'static str, u64)> {
         self.causes().map(|(cause, count)| (cause.code(), count))
     }
 
     /// Returns the number of latency samples.
-    pub fn samples(&self) -> u64 {
-        self.buckets().fold(0, u64::saturating_add)
+    pub fn latency_samples(&self) -> u64 {
+        self.latency_buckets().fold(0, u64::saturating_add)
     }
 
     /// Returns the number of latencies up to `limit`. It is exact if `limit` is a bucket boundary.
-    pub fn samples_up_to(&self, limit: Duration) -> u64 {
+    pub fn latency_samples_up_to(&self, limit: Duration) -> u64 {
         let count =
             LATENCY_BUCKET_BOUNDS.partition_point(|bound| Duration::from_micros(*bound) <= limit);
-        self.buckets().take(count).fold(0, u64::saturating_add)
+        self.latency_buckets().take(count).fold(0, u64::saturating_add)
     }
 
     /// Returns the sum of all latencies.
@@ -101,16 +101,16 @@ impl Counts {
 
     /// Returns the number of requests whose cause [is an error](Cause::is_error).
     pub(crate) fn errors(&self) -> u64 {
-        self.sum_of(Cause::is_error)
+        self.sum_causes(Cause::is_error)
     }
 
     /// Returns the number of requests that were refused or ended because of their client.
     pub(crate) fn rejected(&self) -> u64 {
-        self.sum_of(|cause| !cause.is_error() && cause != Cause::StreamReset)
+        self.sum_causes(|cause| !cause.is_error() && cause != Cause::StreamReset)
     }
 
     /// Returns the most frequent cause that is an error.
-    pub(super) fn main_error(&self) -> Option<Cause> {
+    pub(super) fn most_frequent_error(&self) -> Option<Cause> {
         let errors = self.causes().filter(|(cause, _)| cause.is_error());
         errors.max_by_key(|(_, count)| *count).map(|(cause, _)| cause)
     }
@@ -118,10 +118,10 @@ impl Counts {
     /// Estimates a percentile of the latency in microseconds, by linear interpolation within its
     /// bucket. The 100th percentile is exact. Returns `None` if there are no samples.
     pub(crate) fn percentile(&self, percent: u64) -> Option<u64> {
-        let mut rank = self.samples().saturating_mul(percent).div_ceil(100).max(1);
+        let mut rank = self.latency_samples().saturating_mul(percent).div_ceil(100).max(1);
         let (max, mut lower) = (self.get(LATENCY_MAX), 0);
         for (count, upper) in
-            self.buckets().zip(LATENCY_BUCKET_BOUNDS.into_iter().chain([u64::MAX]))
+            self.latency_buckets().zip(LATENCY_BUCKET_BOUNDS.into_iter().chain([u64::MAX]))
         {
             let upper = upper.min(max);
             if rank <= count {
@@ -142,13 +142,13 @@ impl Counts {
     }
 
     /// Returns only the counters that a diagnosis needs, with all latency buckets combined.
-    pub(super) fn to_outline(&self) -> SparseCounts {
+    pub(super) fn to_diagnosis_counts(&self) -> SparseCounts {
         let mut outline = Self::default();
         outline.increase(REQUESTS, self.requests());
         outline.increase(SLOW, self.slow());
-        outline.increase(FIRST_BUCKET_INDEX, self.samples());
+        outline.increase(FIRST_BUCKET_INDEX, self.latency_samples());
         for (cause, count) in self.causes().filter(|(cause, _)| cause.is_error()) {
-            outline.increase(index(cause), count);
+            outline.increase(cause_index(cause), count);
         }
         outline.to_sparse()
     }
@@ -169,18 +169,19 @@ impl Counts {
         self.0.iter().copied().enumerate().filter(|(_, value)| *value > 0)
     }
 
-    fn buckets(&self) -> impl Iterator<Item = u64> {
+    fn latency_buckets(&self) -> impl Iterator<Item = u64> {
         self.0.iter().skip(FIRST_BUCKET_INDEX).take(LATENCY_BUCKET_BOUNDS.len() + 1).copied()
     }
 
     fn causes(&self) -> impl Iterator<Item = (Cause, u64)> {
-        let own = [Cause::Service5xx, Cause::StreamReset].map(|one| (one, self.get(index(one))));
+        let own =
+            [Cause::Service5xx, Cause::StreamReset].map(|one| (one, self.get(cause_index(one))));
         let reasons = Reason::ALL.iter().map(|reason| Cause::Pico(*reason));
         let reasons = reasons.zip(self.0.iter().skip(FIRST_REASON_INDEX).copied());
         own.into_iter().chain(reasons).filter(|(_, count)| *count > 0)
     }
 
-    fn sum_of(&self, is_included: impl Fn(Cause) -> bool) -> u64 {
+    fn sum_causes(&self, is_included: impl Fn(Cause) -> bool) -> u64 {
         let included = self.causes().filter(|(cause, _)| is_included(*cause));
         included.fold(0, |sum, (_, count)| sum.saturating_add(count))
     }
@@ -188,7 +189,7 @@ impl Counts {
 
 impl Default for Counts {
     fn default() -> Self {
-        Self([0; LEN])
+        Self([0; COUNTER_COUNT])
     }
 }
 
@@ -217,7 +218,7 @@ impl SparseCounts {
     }
 }
 
-fn index(cause: Cause) -> usize {
+fn cause_index(cause: Cause) -> usize {
     match cause {
         Cause::Service5xx => SERVICE_5XX,
         Cause::StreamReset => STREAM_RESET,
@@ -238,7 +239,7 @@ const STREAM_RESET: usize = 8;
 const FIRST_BUCKET_INDEX: usize = 11;
 /// The index of the reason with RPC code 0.
 const FIRST_REASON_INDEX: usize = FIRST_BUCKET_INDEX + LATENCY_BUCKET_BOUNDS.len() + 1;
-const LEN: usize = FIRST_REASON_INDEX + Reason::ALL.len();
+const COUNTER_COUNT: usize = FIRST_REASON_INDEX + Reason::ALL.len();
 
 /// The upper bounds of the latency buckets, in microseconds: ten for each power of ten. They include
 /// the usual bounds of Prometheus histograms. A last bucket has no bound.
@@ -262,7 +263,7 @@ mod tests {
         let mut counts = Counts::default();
         for micros in all {
             counts.add_sample(&Sample {
-                request: true,
+                counts_request: true,
                 latency: Some(micros),
                 ..Sample::default()
             });
@@ -294,7 +295,7 @@ mod tests {
         sparse.add(&other.to_sparse());
         assert_eq!(decoded.0, sparse.counts().0);
         assert_eq!((decoded.requests(), decoded.percentile(100)), (3, Some(70_000)));
-        assert!(decoded.codes().eq(Reason::ALL.map(|reason| (reason.codes().code, 1))));
+        assert!(decoded.by_cause_code().eq(Reason::ALL.map(|reason| (reason.codes().code, 1))));
     }
 
     #[test]

@@ -13,7 +13,7 @@ pub(crate) struct Meter {
     /// The hash of each endpoint in `readings`, and its position there, sorted by hash.
     index: Vec<(u64, usize)>,
     /// The number of traces in `readings`.
-    traces: usize,
+    trace_count: usize,
     /// The end of the current reporting interval, if a request was in flight during it.
     report_at: Option<Instant>,
 }
@@ -55,7 +55,7 @@ impl Meter {
     /// Intervals are aligned with the steps of the time series. Otherwise a constant load would
     /// appear to fluctuate.
     #[inline]
-    pub(crate) fn schedule(&mut self, now: Instant) {
+    pub(crate) fn schedule_report(&mut self, now: Instant) {
         if self.report_at.is_none() {
             let end = (now.as_nanos() / INTERVAL_NANOS + 1).saturating_mul(INTERVAL_NANOS);
             self.report_at = Some(Instant::from_nanos(end));
@@ -78,30 +78,30 @@ impl Meter {
         let reading = self.readings.get_mut(at).expect("the index holds positions of readings");
         reading.routed |= sample.routed;
         reading.counts.add_sample(&sample);
-        reading.usage.count(&sample);
+        reading.usage.add_sample(&sample);
         reading.open_delta += i32::from(sample.open_delta);
         reading.overdue_delta += i32::from(sample.overdue_delta);
         if let Some(trace) = sample.trace {
             let [failed, rejected] = &mut reading.traces;
             let traces = if trace.is_rejection() { rejected } else { failed };
             if traces.len() < ENDPOINT_TRACES_MAX {
-                self.traces += 1;
+                self.trace_count += 1;
             } else {
                 traces.pop_front();
             }
             traces.push_back(*trace);
         }
-        let is_full = self.readings.len() >= READINGS_MAX || self.traces >= TRACES_MAX;
-        if is_full { self.take(now) } else { None }
+        let is_full = self.readings.len() >= READINGS_MAX || self.trace_count >= TRACES_MAX;
+        if is_full { self.take_batch(now) } else { None }
     }
 
     /// Takes the readings, if there are any.
-    pub(crate) fn take(&mut self, now: Instant) -> Option<Batch> {
+    pub(crate) fn take_batch(&mut self, now: Instant) -> Option<Batch> {
         let last = self.report_at.map(|due| Instant::from_nanos(due.as_nanos() - 1));
         let at = last.map_or(now, |last| last.min(now));
         self.report_at.take_if(|due| *due <= now);
         self.index.clear();
-        self.traces = 0;
+        self.trace_count = 0;
         let readings = core::mem::take(&mut self.readings);
         (!readings.is_empty()).then_some(Batch { at, readings })
     }

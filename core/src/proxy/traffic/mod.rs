@@ -36,7 +36,7 @@ pub(crate) struct Sample {
     /// Whether the call was sent to an upstream, which proves that the endpoint exists.
     pub(crate) routed: bool,
     /// Whether this sample counts the request. Exactly one sample of each call does.
-    pub(crate) request: bool,
+    pub(crate) counts_request: bool,
     /// The service's latency, in microseconds.
     pub(crate) latency: Option<u32>,
     pub(crate) slow: bool,
@@ -57,4 +57,4 @@ pub(crate) const STEP_SECONDS: u64 = 10;
 /// The number of steps in a time series, and the longest window of a query.
 pub(crate) const STEPS: u64 = 90;
 /// The latency from which a request is slow, unless configured otherwise.
-pub(crate) const SLOW_DEFAULT: Duration = Duration::from_secs(1);
+pub(crate) const DEFAULT_SLOW_THRESHOLD: Duration = Duration::from_secs(1);

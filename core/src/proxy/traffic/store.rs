@@ -17,23 +17,23 @@ use core::ops::Bound;
 pub(crate) struct Store {
     endpoints: BTreeMap<RouteKey, Entry>,
     /// The number of entries that each tenant has in `endpoints`.
-    tenants: Occupancy,
+    entries_by_tenant: Occupancy,
     /// The total size of the series in `endpoints`.
     series_bytes: usize,
     /// The sum for all known endpoints.
     total: Entry,
     /// The requests that named no known endpoint.
-    unknown: Series,
+    unknown_endpoint_series: Series,
     /// The endpoints that recently lost their last upstream: the newer and the older generation.
     recently_offline: [BTreeSet<RouteKey>; 2],
     /// When the traffic of each deleted tenant was erased, and whether a new tenant has its name.
-    erased: BTreeMap<String, (Instant, bool)>,
-    labeled: LabeledCounters,
+    erased_tenants: BTreeMap<String, (Instant, bool)>,
+    labeled_counters: LabeledCounters,
     traces: Traces,
     /// The seconds to add to the monotonic clock so that steps start with those of other nodes.
     step_offset: Option<u64>,
     /// When to expire old data next, and the endpoint after which to continue.
-    cleanup: Option<(Instant, Option<RouteKey>)>,
+    next_cleanup: Option<(Instant, Option<RouteKey>)>,
 }
 
 #[derive(Debug, Default)]
@@ -69,12 +69,12 @@ pub(crate) enum SortKey {
 
 impl Store {
     /// Enables the metrics by endpoint, for up to `limit` endpoints.
-    pub(crate) const fn label_endpoints(&mut self, limit: usize) {
-        self.labeled.limit = limit;
+    pub(crate) const fn enable_endpoint_labels(&mut self, limit: usize) {
+        self.labeled_counters.limit = limit;
     }
 
     /// Aligns the steps with the first wall-clock time. Later jumps of that clock have no effect.
-    pub(crate) fn align(&mut self, now: Instant, unix_time: UnixTime) {
+    pub(crate) fn align_to_wall_clock(&mut self, now: Instant, unix_time: UnixTime) {
         let phase =
             (unix_time.as_unix() + STEP_SECONDS - seconds(now) % STEP_SECONDS) % STEP_SECONDS;
         self.step_offset.get_or_insert(phase - phase % INTERVAL_SECONDS);
@@ -86,7 +86,11 @@ impl Store {
         if !routes.upstreams(endpoint).is_empty() {
             return;
         }
-        if self.erased.get(endpoint.id.tenant_name()).is_some_and(|(_, is_reused)| !is_reused) {
+        if self
+            .erased_tenants
+            .get(endpoint.id.tenant_name())
+            .is_some_and(|(_, is_reused)| !is_reused)
+        {
             return self.remove(endpoint);
         }
         let [newer, older] = &mut self.recently_offline;
@@ -98,7 +102,7 @@ impl Store {
 
     /// Forgets the traffic of a tenant that was deleted, or whose name `is_name_reused` by a new
     /// tenant.
-    pub(crate) fn erase(&mut self, now: Instant, name: &str, is_reused: bool) {
+    pub(crate) fn erase_tenant(&mut self, now: Instant, name: &str, is_reused: bool) {
         let tenant = TenantFilter::for_tenant(name);
         let owned: Vec<_> = tenant
             .entries(&self.endpoints, RouteKey::for_all_protocols, |key| &key.id)
@@ -111,13 +115,13 @@ impl Store {
             generation.retain(|key| !tenant.includes(&key.id));
         }
         self.traces.erase(|key| tenant.includes(&key.id));
-        self.erased.insert(name.into(), (now, is_reused));
+        self.erased_tenants.insert(name.into(), (now, is_reused));
     }
 
     fn remove(&mut self, endpoint: &RouteKey) {
         if let Some(entry) = self.endpoints.remove(endpoint) {
             self.series_bytes -= entry.series.size();
-            self.tenants.subtract(endpoint.id.tenant_name(), 1);
+            self.entries_by_tenant.subtract(endpoint.id.tenant_name(), 1);
         }
     }
 
@@ -125,7 +129,7 @@ impl Store {
     /// the tenant's last calls end after the deletion.
     fn is_erased(&self, reading: &Reading, routes: &Routes) -> bool {
         let Some(key) = &reading.endpoint else { return false };
-        self.erased.get(key.id.tenant_name()).is_some_and(|(at, is_reused)| {
+        self.erased_tenants.get(key.id.tenant_name()).is_some_and(|(at, is_reused)| {
             reading.since <= *at
                 || reading.traces.iter().flatten().any(|trace| trace.started_at <= *at)
                 || !is_reused && reading.routed && routes.upstreams(key).is_empty()
@@ -134,7 +138,7 @@ impl Store {
 
     /// Adds a worker's readings.
     pub(crate) fn add(&mut self, now: Instant, batch: Batch, routes: &Routes) {
-        let step = self.step(batch.at);
+        let step = self.step_at(batch.at);
         let (mut total, mut unknown) = (Reading::default(), Counts::default());
         for mut reading in batch.readings {
             let is_known = |key: &RouteKey| {
@@ -154,7 +158,7 @@ impl Store {
             if let Some(endpoint) = endpoint {
                 total.counts.add(&reading.counts);
                 total.open_delta += reading.open_delta;
-                self.labeled.add(&endpoint, step, &reading.counts);
+                self.labeled_counters.add(&endpoint, step, &reading.counts);
                 if !is_erased {
                     self.add_to_endpoint(endpoint, step, &reading);
                 }
@@ -164,9 +168,9 @@ impl Store {
         }
         self.total.add(step, &total);
         if !unknown.is_empty() {
-            self.unknown.add(step, &unknown);
+            self.unknown_endpoint_series.add(step, &unknown);
         }
-        self.cleanup.get_or_insert((now + CLEANUP_INTERVAL, None));
+        self.next_cleanup.get_or_insert((now + CLEANUP_INTERVAL, None));
     }
 
     fn add_to_endpoint(&mut self, endpoint: RouteKey, step: u64, reading: &Reading) {
@@ -176,9 +180,11 @@ impl Store {
                 let Some(victim) = self.eviction_candidate(tenant) else { return };
                 self.remove(&victim);
             }
-            self.tenants.add(tenant, 1);
+            self.entries_by_tenant.add(tenant, 1);
         }
-        let share = SERIES_MAX_BYTES / self.tenants.holder_count() / self.tenants.amount_of(tenant);
+        let share = SERIES_MAX_BYTES
+            / self.entries_by_tenant.holder_count()
+            / self.entries_by_tenant.amount_of(tenant);
         let entry = self.endpoints.entry(endpoint).or_default();
         self.series_bytes -= entry.series.size();
         entry.add(step, reading);
@@ -191,7 +197,7 @@ impl Store {
     /// Returns an endpoint of the tenant with the most entries, if it has more than `tenant` would.
     fn eviction_candidate(&self, tenant: &str) -> Option<RouteKey> {
         let largest = TenantFilter::for_tenant(
-            self.tenants.largest_above(self.tenants.amount_of(tenant) + 1)?,
+            self.entries_by_tenant.largest_above(self.entries_by_tenant.amount_of(tenant) + 1)?,
         );
         largest
             .entries(&self.endpoints, RouteKey::for_all_protocols, |key| &key.id)
@@ -201,10 +207,10 @@ impl Store {
 
     /// Frees the data that has expired, for a limited number of endpoints at a time.
     pub(crate) fn tick(&mut self, now: Instant) {
-        let Some((_, after)) = self.cleanup.take_if(|(due, _)| *due <= now) else { return };
-        let (step, from) = (self.step(now), after.map_or(Bound::Unbounded, Bound::Excluded));
+        let Some((_, after)) = self.next_cleanup.take_if(|(due, _)| *due <= now) else { return };
+        let (step, from) = (self.step_at(now), after.map_or(Bound::Unbounded, Bound::Excluded));
         let (mut idle, mut last) = (Vec::new(), None);
-        let slice = self.endpoints.range((from, Bound::Unbounded)).take(CLEANUP_ENDPOINTS);
+        let slice = self.endpoints.range((from, Bound::Unbounded)).take(CLEANUP_BATCH_SIZE);
         let slice: Vec<_> = slice.map(|(endpoint, _)| endpoint.clone()).collect();
         for (count, endpoint) in (1..).zip(&slice) {
             let entry = self.endpoints.get_mut(endpoint).expect("the endpoint was just listed");
@@ -214,28 +220,28 @@ impl Store {
             if entry.series.is_empty() && entry.open_calls == 0 {
                 idle.push(endpoint.clone());
             }
-            last = (count == CLEANUP_ENDPOINTS).then(|| endpoint.clone());
+            last = (count == CLEANUP_BATCH_SIZE).then(|| endpoint.clone());
         }
         for endpoint in idle {
             self.remove(&endpoint);
         }
         if last.is_some() {
-            self.cleanup = Some((now + CLEANUP_PAUSE, last));
+            self.next_cleanup = Some((now + CLEANUP_PAUSE, last));
             return;
         }
-        self.labeled.expire(step);
-        if !self.endpoints.is_empty() || !self.labeled.is_empty() {
-            self.cleanup = Some((now + CLEANUP_INTERVAL, None));
+        self.labeled_counters.expire(step);
+        if !self.endpoints.is_empty() || !self.labeled_counters.is_empty() {
+            self.next_cleanup = Some((now + CLEANUP_INTERVAL, None));
         }
     }
 
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        self.cleanup.as_ref().map(|(due, _)| *due)
+        self.next_cleanup.as_ref().map(|(due, _)| *due)
     }
 
     /// Returns the traffic of an endpoint in the current step and the `window` steps before it.
     pub(crate) fn activity(&self, of: &RouteKey, now: Instant, window: u64) -> Activity {
-        self.endpoints.get(of).map(|it| it.activity(self.step(now), window)).unwrap_or_default()
+        self.endpoints.get(of).map(|it| it.activity(self.step_at(now), window)).unwrap_or_default()
     }
 
     /// Returns the activity and the series for the sum of the known endpoints that `tenant` selects.
@@ -249,18 +255,21 @@ impl Store {
             .entries(&self.endpoints, RouteKey::for_all_protocols, |key| &key.id)
             .map(|(_, entry)| entry);
         let own = tenant.name.map(|_| Entry::sum(entries));
-        let (sum, step) = (own.as_ref().unwrap_or(&self.total), self.step(now));
+        let (sum, step) = (own.as_ref().unwrap_or(&self.total), self.step_at(now));
         (sum.activity(step, window), sum.steps_by_age(step))
     }
 
     /// Returns the number of requests in the window that named no known endpoint.
     pub(crate) fn unknown_requests(&self, now: Instant, window: u64) -> u64 {
-        Activity::new(&self.unknown, self.step(now), window, 0, 0).counts.counts().requests()
+        Activity::new(&self.unknown_endpoint_series, self.step_at(now), window, 0, 0)
+            .counts
+            .counts()
+            .requests()
     }
 
     /// Returns the steps of an endpoint, by how many steps ago they were.
     pub(crate) fn series(&self, of: &RouteKey, now: Instant) -> BTreeMap<u8, SparseCounts> {
-        self.endpoints.get(of).map(|it| it.steps_by_age(self.step(now))).unwrap_or_default()
+        self.endpoints.get(of).map(|it| it.steps_by_age(self.step_at(now))).unwrap_or_default()
     }
 
     /// Iterates over the endpoints with traffic in the window, each with an estimate of its `rank`.
@@ -271,16 +280,16 @@ impl Store {
         window: u64,
         rank: SortKey,
     ) -> impl Iterator<Item = (u64, &RouteKey)> {
-        let step = self.step(now);
+        let step = self.step_at(now);
         let entries = tenant.entries(&self.endpoints, RouteKey::for_all_protocols, |key| &key.id);
         let active = entries
             .filter(move |(_, one)| one.last_active_step + window >= step || one.open_calls > 0);
-        active.map(move |(endpoint, entry)| (entry.estimate(step, rank), endpoint))
+        active.map(move |(endpoint, entry)| (entry.estimate_rank(step, rank), endpoint))
     }
 
     /// Returns the counters for the metrics by endpoint.
-    pub(crate) fn labeled(&self) -> Vec<(Option<RouteKey>, Counts)> {
-        self.labeled.snapshot()
+    pub(crate) fn labeled_counters(&self) -> Vec<(Option<RouteKey>, Counts)> {
+        self.labeled_counters.snapshot()
     }
 
     pub(crate) fn traces(&self) -> impl Iterator<Item = &Trace> {
@@ -288,12 +297,12 @@ impl Store {
     }
 
     /// Returns how much of the current step has passed.
-    pub(crate) fn elapsed(&self, now: Instant) -> Duration {
+    pub(crate) fn elapsed_in_step(&self, now: Instant) -> Duration {
         let shifted = now + Duration::from_secs(self.step_offset.unwrap_or_default());
-        shifted - (Instant::ZERO + Duration::from_secs(self.step(now) * STEP_SECONDS))
+        shifted - (Instant::ZERO + Duration::from_secs(self.step_at(now) * STEP_SECONDS))
     }
 
-    fn step(&self, at: Instant) -> u64 {
+    fn step_at(&self, at: Instant) -> u64 {
         (seconds(at) + self.step_offset.unwrap_or_default()) / STEP_SECONDS
     }
 }
@@ -357,7 +366,7 @@ impl Entry {
         Scores { requests, errors, slow, latency, bytes }
     }
 
-    fn estimate(&self, step: u64, rank: SortKey) -> u64 {
+    fn estimate_rank(&self, step: u64, rank: SortKey) -> u64 {
         let Scores { requests, errors, slow, latency, bytes } = self.scores_at(step);
         match rank {
             SortKey::State => {
@@ -388,5 +397,5 @@ const SCORE_UNIT: u64 = 256;
 const HALF_LIFE_STEPS: u64 = 12;
 const CLEANUP_INTERVAL: Duration = Duration::from_mins(1);
 /// The number of endpoints that a cleanup visits before it pauses for other work.
-const CLEANUP_ENDPOINTS: usize = 4_096;
+const CLEANUP_BATCH_SIZE: usize = 4_096;
 const CLEANUP_PAUSE: Duration = Duration::from_millis(50);

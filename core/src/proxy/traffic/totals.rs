@@ -42,14 +42,14 @@ impl Totals {
         self.bytes_out = combine(self.bytes_out, other.bytes_out);
     }
 
-    pub(super) fn count(&mut self, sample: &Sample) {
+    pub(super) fn add_sample(&mut self, sample: &Sample) {
         let (bytes_in, mut bytes_out) = sample.bytes;
         match sample.billing {
             Billing::Nothing => return,
             Billing::Upload => bytes_out = 0,
             Billing::Resumption => {}
-            Billing::Request => self.requests += u64::from(sample.request),
-            Billing::Connection => self.connections += u64::from(sample.request),
+            Billing::Request => self.requests += u64::from(sample.counts_request),
+            Billing::Connection => self.connections += u64::from(sample.counts_request),
         }
         self.add(Self { bytes_in, bytes_out, ..Self::default() });
     }

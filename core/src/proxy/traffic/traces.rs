@@ -64,8 +64,8 @@ pub(crate) struct Path {
 pub(super) struct Traces {
     queues: BTreeMap<Key, VecDeque<Trace>>,
     /// The queues of each tenant, in the order of eviction.
-    order: BTreeSet<(String, Reverse<usize>, Instant, Key)>,
-    tenants: Occupancy,
+    eviction_order: BTreeSet<(String, Reverse<usize>, Instant, Key)>,
+    count_by_tenant: Occupancy,
     /// The queues by the time of their oldest trace.
     by_age: BTreeSet<(Instant, Key)>,
     len: usize,
@@ -141,11 +141,11 @@ impl Traces {
     /// Adds a trace of `endpoint`, which is `None` if the request named no known endpoint.
     pub(super) fn add(&mut self, endpoint: Option<RouteKey>, trace: Trace) {
         let now = trace.ended_at;
-        self.change((endpoint, trace.is_rejection()), |queue| queue.push_back(trace));
+        self.update_queue((endpoint, trace.is_rejection()), |queue| queue.push_back(trace));
         if self.len > TRACES_MAX {
             let old = self.by_age.first().filter(|(ended, _)| now.since(*ended) >= EVICTION_AGE);
             if let Some(key) = old.map(|(_, key)| key).or_else(|| self.longest_queue()).cloned() {
-                self.change(key, |queue| drop(queue.pop_front()));
+                self.update_queue(key, |queue| drop(queue.pop_front()));
             }
         }
     }
@@ -155,7 +155,7 @@ impl Traces {
         let keys = self.queues.keys().filter(|(id, _)| id.as_ref().is_none_or(&is_erased));
         let is_kept = |trace: &Trace| !trace.endpoint.as_ref().is_some_and(&is_erased);
         for key in keys.cloned().collect::<Vec<_>>() {
-            self.change(key, |queue| queue.retain(is_kept));
+            self.update_queue(key, |queue| queue.retain(is_kept));
         }
     }
 
@@ -165,33 +165,34 @@ impl Traces {
 
     /// Returns the longest queue of the tenant with the most traces, or the oldest if all have one.
     fn longest_queue(&self) -> Option<&Key> {
-        let Some(name) = self.tenants.largest_above(1) else {
+        let Some(name) = self.count_by_tenant.largest_above(1) else {
             return self.by_age.first().map(|(_, key)| key);
         };
         let first = (String::from(name), Reverse(usize::MAX), Instant::ZERO, (None, false));
-        self.order.range(first..).next().map(|(.., key)| key)
+        self.eviction_order.range(first..).next().map(|(.., key)| key)
     }
 
-    fn change(&mut self, key: Key, change: impl FnOnce(&mut VecDeque<Trace>)) {
+    fn update_queue(&mut self, key: Key, change: impl FnOnce(&mut VecDeque<Trace>)) {
         let tenant = key.0.as_ref().map_or("", |key| key.id.tenant_name());
         let rank = |queue: &VecDeque<Trace>| {
             Some((String::from(tenant), Reverse(queue.len()), queue.front()?.ended_at, key.clone()))
         };
         let mut queue = self.queues.remove(&key).unwrap_or_default();
         if let Some(rank) = rank(&queue) {
-            self.order.remove(&rank);
+            self.eviction_order.remove(&rank);
             self.by_age.remove(&(rank.2, rank.3));
         }
         let before = queue.len();
         change(&mut queue);
         self.len = self.len - before + queue.len();
-        self.tenants.set(tenant, self.tenants.amount_of(tenant) - before + queue.len());
+        self.count_by_tenant
+            .set(tenant, self.count_by_tenant.amount_of(tenant) - before + queue.len());
         if queue.capacity() > 2 * queue.len() {
             queue.shrink_to_fit();
         }
         if let Some(rank) = rank(&queue) {
             self.by_age.insert((rank.2, key.clone()));
-            self.order.insert(rank);
+            self.eviction_order.insert(rank);
             self.queues.insert(key, queue);
         }
     }

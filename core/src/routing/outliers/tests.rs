@@ -74,7 +74,7 @@ fn probes_back_off_and_one_success_restores_the_target() {
     assert_eq!(seconds, [1, 2, 4, 8, 16, 30, 30]);
     let calls = (0..4_000).filter(|_| rig.call(PAUSE, |_, _| AttemptOutcome::Success) == 0).count();
     assert!(calls > 500, "{calls}");
-    assert!(rig.outliers.histories.is_empty() && rig.outliers.count == 0);
+    assert!(rig.outliers.histories.is_empty() && rig.outliers.history_count == 0);
 }
 
 #[test]

@@ -91,8 +91,8 @@ pub enum Renderer {
 impl Renderer {
     pub(in crate::server) fn page(self, page: AdminPage<'_>) -> Reply {
         match self {
-            Self::Detailed(render) => local_response::page(&render(page)),
-            Self::Legacy(Some(write)) => local_response::page(&page.render_released(write)),
+            Self::Detailed(render) => local_response::admin_page(&render(page)),
+            Self::Legacy(Some(write)) => local_response::admin_page(&page.render_released(write)),
             Self::Legacy(None) => local_response::error_response(Reason::NotFound, ""),
         }
     }

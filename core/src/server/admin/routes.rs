@@ -335,7 +335,7 @@ fn parse_revocation(target: &RouteMatch<'_>, endpoint: Revoked) -> Result<Route,
     }
     let (&[(of, ref name)], 1..) = (&names[..], lasts) else { return Err(Reason::InvalidQuery) };
     let name = match issuer.as_deref() {
-        Some(_) if !of.has_issuer() => return Err(Reason::InvalidQuery),
+        Some(_) if !of.supports_issuer() => return Err(Reason::InvalidQuery),
         Some("*") | None => TokenName::new(name),
         Some(issuer) => TokenName::new(name).with_issuer(&TokenName::new(issuer)),
     };
@@ -348,7 +348,7 @@ fn parse_revocation(target: &RouteMatch<'_>, endpoint: Revoked) -> Result<Route,
     let at = u32::try_from(unix_time.as_unix()).unwrap_or(u32::MAX);
     // The workers first report the tunnels that the revocation affects.
     let mut query = StatusQuery::new(Query::Revoke(Revocation::with_duration(of, name, at, lasts)));
-    query.issuers = (of.has_issuer() && issuer.is_none()).then(BTreeSet::new);
+    query.issuers = (of.supports_issuer() && issuer.is_none()).then(BTreeSet::new);
     Ok(run(query, None))
 }
 
@@ -469,7 +469,7 @@ mod tests {
         let revoke = |of, name, lasts, issuer_omitted| {
             Ok(Parsed::Revoke(Revocation::with_duration(of, name, 0, lasts), issuer_omitted))
         };
-        let ended = |of, name, lasts| revoke(of, TokenName::new(name), lasts, of.has_issuer());
+        let ended = |of, name, lasts| revoke(of, TokenName::new(name), lasts, of.supports_issuer());
         let name = TokenName::new("a");
         let scoped = name.with_issuer(&TokenName::new("b"));
         let removal = asked(Method::DELETE, "/revocations?token=a&issuer=b", "");

@@ -58,7 +58,7 @@ impl Caller {
         if node.is_some() && !job.is_cluster_wide() {
             return Err("only the server's operator can query another node");
         }
-        let has_plain_names = self.principal().is_some_and(|holder| holder.plain_names);
+        let has_plain_names = self.principal().is_some_and(|holder| holder.covers_plain_names);
         let suffix = if has_plain_names && job.tenant() != Some(name) { PLAIN_SUFFIX } else { "" };
         if job.restrict(&[name, suffix].concat()) {
             Ok(())

@@ -46,7 +46,7 @@ impl Admission {
         let Some(rule) = rule else { return self.port_credentials(&head.fields, known) };
         if rule.allow_list().is_some() {
             // Not even a trusted proxy can name the user of such an endpoint.
-            wire::set_forwarded(&mut head.fields, None);
+            wire::set_forwarded_identity(&mut head.fields, None);
         }
         let is_preflight = rule.admits_preflight(head);
         let credentials = if is_preflight || rule.has_public_path(head) {

@@ -90,7 +90,8 @@ impl Admission {
         head: &RequestHead,
         peer: IpAddr,
     ) -> Result<(), Refusal> {
-        let check = |rule: &Rule| rule.check_client(self.config.client_address(peer, &head.fields));
+        let check =
+            |rule: &Rule| rule.check_client_address(self.config.client_address(peer, &head.fields));
         self.snapshot.rules.bans(endpoint).chain(rule).try_for_each(check).map_err(Refusal::ByRule)
     }
 

@@ -102,7 +102,9 @@ impl Downloads {
                 self.scheduler.charge(cx.now, &download.tenant, count, turn.rate);
                 download.length -= count;
                 download.body.add_credit(count);
-                out.extend(core::iter::from_fn(|| download.body.next()).map(|event| (call, event)));
+                out.extend(
+                    core::iter::from_fn(|| download.body.next_event()).map(|event| (call, event)),
+                );
                 if download.length > 0 {
                     download.ticket = self.scheduler.enqueue(cx, &download.tenant, call);
                 } else {

@@ -162,7 +162,11 @@ impl Exchange {
     /// Ends the request when its connection closes. It counts as canceled unless the response was
     /// complete.
     pub(super) fn close(&mut self, client: &mut Client) {
-        if self.request.call.as_ref().is_some_and(|call| call.response() == ResponseProgress::Ended)
+        if self
+            .request
+            .call
+            .as_ref()
+            .is_some_and(|call| call.response_progress() == ResponseProgress::Ended)
         {
             self.finish(client);
         } else {
@@ -185,7 +189,7 @@ impl Exchange {
         // Discard the remaining events for the client, which can no longer receive them.
         while self.poll(client).is_some() {}
         let now = client.clock.now();
-        let outcome = call.record.outcome(now, call.stalls());
+        let outcome = call.record.outcome(now, call.credit_stalls());
         client.idle_since = now;
         let sample = call.sample_end(now, client.admission.config.slow_request);
         client.actions.push_back(Action::RequestEnded(outcome, sample));

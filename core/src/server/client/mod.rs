@@ -150,7 +150,7 @@ impl Client {
         let id = forward::request_id(&head.fields, self.next_salt());
         let mut record = Record::new(self.clock.now(), id, Some(head.method.clone()));
         if self.config.log_requests {
-            record.path = call::path(head);
+            record.path = call::path_for_log(head);
         }
         let peer = self.peer.ip().to_canonical();
         record.client = self.config.client_address(peer, &head.fields).or(Some(peer));

@@ -57,7 +57,7 @@ impl NodeConfig {
         if self.is_trusted_proxy(peer) || self.is_layer4_proxy(peer) {
             return None;
         }
-        Some(Claim { quota, owner: Owner::at(peer) })
+        Some(Claim { quota, owner: Owner::from_address(peer) })
     }
 }
 

@@ -92,7 +92,7 @@ impl Evacuation {
             matches!(one.place, Target::Node(instance)
                 if self.live_peers.contains(&instance))
         };
-        let elsewhere = upstreams.iter().filter(stays).map(|one| available.tunnels(*one));
+        let elsewhere = upstreams.iter().filter(stays).map(|one| available.available_tunnels(*one));
         let elsewhere = elsewhere.fold(0, u32::saturating_add);
         let peak = self.endpoints.entry(endpoint.clone()).or_default();
         // Redundant tunnels count as progress too, because the others may be queued behind them.

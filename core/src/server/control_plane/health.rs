@@ -8,7 +8,7 @@ use crate::basics::id::WorkerId;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::interface::event::Event;
-use crate::routing::{AgentState, Ejection, RouteKey, ShortKey, Target, Upstream};
+use crate::routing::{AgentState, EjectionChange, RouteKey, ShortKey, Target, Upstream};
 use crate::server::directory_entry::DirectoryEntry;
 use crate::server::status::entries::{AvoidedUpstreams, TunnelHealth};
 use crate::server::status::report::HealthMetrics;
@@ -45,7 +45,7 @@ impl ControlPlane {
             self.health.unavailable.insert_or_remove(target, (!is_available).then_some(state));
         if is_available != before.is_none() {
             let count = (!is_available).then_some(0);
-            self.routes.set_available(&ShortKey::of(endpoint), target, count);
+            self.routes.set_available(&ShortKey::from_route_key(endpoint), target, count);
             self.has_route_changes = true;
             self.advertise_availability(endpoint);
         }
@@ -61,14 +61,17 @@ impl ControlPlane {
     pub(super) fn advertise_availability(&mut self, endpoint: &RouteKey) {
         let available = self.routes.availability(endpoint);
         let local = self.routes.upstreams(endpoint).iter().filter(|one| !one.place.is_remote());
-        let is_complete = local.clone().all(|one| available.includes(one.place));
-        let count: u32 = local.map(|one| available.tunnels(*one)).sum();
+        let is_complete = local.clone().all(|one| available.is_available(one.place));
+        let count: u32 = local.map(|one| available.available_tunnels(*one)).sum();
         let count = (!is_complete).then_some(count);
-        self.advertise(DirectoryEntry::Available(ShortKey::of(endpoint), count));
+        self.advertise(DirectoryEntry::Available(ShortKey::from_route_key(endpoint), count));
     }
 
     /// Handles a worker's report that an ejection has started, continues or has ended.
-    pub(super) fn record_ejection(&mut self, Ejection { endpoint, target, cause }: Ejection) {
+    pub(super) fn record_ejection(
+        &mut self,
+        EjectionChange { endpoint, target, cause }: EjectionChange,
+    ) {
         let (now, key) = (self.clock.now(), (endpoint.clone(), target));
         if self.health.last_pruned_at.is_none_or(|last| last + EJECTION_LIFETIME <= now) {
             self.health.last_pruned_at = Some(now);
@@ -128,7 +131,7 @@ impl ControlPlane {
         endpoint: &RouteKey,
         upstream: Upstream,
     ) -> AvoidedUpstreams {
-        let available = self.routes.availability(endpoint).tunnels(upstream);
+        let available = self.routes.availability(endpoint).available_tunnels(upstream);
         let until = self.health.ejected.get(&(endpoint.clone(), upstream.place));
         let is_ejected = until.is_some_and(|until| self.clock.now() < *until);
         AvoidedUpstreams {

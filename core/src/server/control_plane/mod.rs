@@ -214,7 +214,7 @@ impl ControlPlane {
             events: Events::default(),
             config: shared,
         };
-        node.traffic.label_endpoints(config.endpoint_metrics);
+        node.traffic.enable_endpoint_labels(config.endpoint_metrics);
         if let Some(stored) = &config.storage {
             node.records.enable_storage();
             node.handle(now, Input::Wall(stored.now));
@@ -508,7 +508,7 @@ impl Machine for ControlPlane {
             return;
         }
         if let Input::Wall(unix_time) = input {
-            self.traffic.align(now, unix_time);
+            self.traffic.align_to_wall_clock(now, unix_time);
             let before = self.records.unix_time();
             self.send_to_records(records::Input::UnixTime(unix_time));
             self.set_history_time(before, unix_time);

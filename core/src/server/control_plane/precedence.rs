@@ -58,7 +58,9 @@ impl Precedence {
     fn protection(&self, key: &RouteKey, target: Target) -> Protection {
         let stated = match target {
             Target::Tunnel { .. } => self.tunnels.get(&target).map(|(agent, _)| agent.protection),
-            Target::Node(instance) => self.nodes.get(&(ShortKey::of(key), instance)).copied(),
+            Target::Node(instance) => {
+                self.nodes.get(&(ShortKey::from_route_key(key), instance)).copied()
+            }
         };
         stated.unwrap_or_default()
     }
@@ -85,7 +87,7 @@ impl Precedence {
 
     /// Returns the part of a report that describes the other agents of an endpoint.
     fn other_agents(&self, key: &RouteKey, upstreams: &[Target]) -> AccessReport {
-        let key = ShortKey::of(key);
+        let key = ShortKey::from_route_key(key);
         let entries = self.nodes.range((key.clone(), InstanceId(0))..=(key, InstanceId(u64::MAX)));
         let mut nodes: BTreeSet<_> = entries.map(|((_, instance), _)| *instance).collect();
         let mut agents = BTreeSet::new();
@@ -174,7 +176,7 @@ impl ControlPlane {
     /// so they never see a new target that has to yield.
     fn update_precedence(&mut self, key: &RouteKey) {
         let targets = self.precedence.targets(key, &self.routes);
-        let shortened = ShortKey::of(key);
+        let shortened = ShortKey::from_route_key(key);
         if targets.is_empty() {
             self.precedence.long_keys.remove(&shortened);
         } else if shortened.0 != *key.encode() {
@@ -252,7 +254,7 @@ impl ControlPlane {
         let protection =
             upstreams.iter().filter(|target| !target.is_remote()).filter_map(entry).max();
         if self.precedence.advertised.insert_or_remove(key.clone(), protection) != protection {
-            self.advertise(DirectoryEntry::Protection(ShortKey::of(key), protection));
+            self.advertise(DirectoryEntry::Protection(ShortKey::from_route_key(key), protection));
         }
     }
 

@@ -157,7 +157,10 @@ impl ControlPlane {
         usage: Vec<(RateKey, Duration)>,
     ) -> Vec<RateReceipt> {
         let rates = &mut self.quotas.rates;
-        let receipts = usage.into_iter().map(|(key, spent)| rates.add(now, key, spent)).collect();
+        let receipts = usage
+            .into_iter()
+            .map(|(key, spent)| rates.add_reported_usage(now, key, spent))
+            .collect();
         if let Some(exceeded) = rates.take_updates() {
             self.broadcast(&ToWorker::Quota(QuotaDecision::RatesExceeded(exceeded.into())));
         }

@@ -22,7 +22,7 @@ impl ControlPlane {
     /// the limit.
     #[doc(hidden)]
     pub fn endpoint_metrics(&self) -> Vec<(Option<RouteKey>, Counts)> {
-        self.traffic.labeled()
+        self.traffic.labeled_counters()
     }
 
     /// Returns the control plane's part of a result, and the number of workers that also have one.

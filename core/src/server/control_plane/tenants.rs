@@ -35,7 +35,7 @@ impl ControlPlane {
                 registry.tenants.get(name)
                 && before.get(name).is_none_or(|old| (old.epoch, old.exists) != (epoch, exists))
             {
-                self.traffic.erase(now, name, exists);
+                self.traffic.erase_tenant(now, name, exists);
                 if let Some(history) = &mut self.history {
                     let deletion = Deletion { epoch, deleted_at, is_name_reused: exists };
                     history.handle(now, Input::TenantDeleted(name.into(), deletion));

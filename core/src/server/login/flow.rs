@@ -121,7 +121,12 @@ impl Flow<'_> {
             redirect(&format!("{url}{}{query}", if url.contains('?') { '&' } else { '?' }));
         // The cookie outlives the attempt, so that a late attempt starts again instead of failing.
         let seconds = 2 * ATTEMPT_SECONDS;
-        Cookie::Binding.set(&mut reply.0.fields, attempt.site.is_secure(), &binding, seconds);
+        Cookie::BrowserBinding.set(
+            &mut reply.0.fields,
+            attempt.site.is_secure(),
+            &binding,
+            seconds,
+        );
         Ok(reply).into()
     }
 
@@ -311,7 +316,7 @@ pub fn callback_url(public: &PublicUrl) -> String {
 /// Returns the well-formed bindings in a request's cookies.
 pub(crate) fn bindings(fields: &Fields, site: &Site) -> Vec<Binding> {
     let decode = |text| Binding::try_from(BASE64URL_NOPAD.decode(text).ok()?).ok();
-    Cookie::Binding.values(fields, site.is_secure()).filter_map(decode).collect()
+    Cookie::BrowserBinding.values(fields, site.is_secure()).filter_map(decode).collect()
 }
 
 /// Deletes the cookies of a site. A redirect would log the user in again at once.
@@ -320,7 +325,7 @@ pub(crate) fn log_out(site: &Site, target: &ReturnTarget) -> Reply {
     let mut reply = local_response::ok(b"text/html; charset=utf-8", page.as_bytes());
     reply.0.fields.push(b"cache-control", b"no-store");
     // curl 7.88 applies only the last deletion in a response.
-    for cookie in [Cookie::Binding, Cookie::Session] {
+    for cookie in [Cookie::BrowserBinding, Cookie::Session] {
         cookie.set(&mut reply.0.fields, site.is_secure(), "", 0);
     }
     reply

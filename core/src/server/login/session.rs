@@ -37,7 +37,7 @@ impl Session {
         agent: &AgentGroups,
     ) -> Option<Self> {
         if let Some(rule) = rule {
-            rule.select_email(&mut user);
+            rule.promote_allowed_email(&mut user);
         }
         let is_name = |name: &String| (1..=NAME_MAX).contains(&name.len());
         if !is_name(&user.subject) || !user.email.iter().all(is_name) {

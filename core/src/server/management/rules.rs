@@ -148,7 +148,7 @@ fn parse(
         for item in items {
             // A client that changes one key sends the others back.
             let is_stored = stored.is_some_and(|all| all.iter().any(|it| *it == item));
-            let read = if is_stored { Key::load } else { Key::set };
+            let read = if is_stored { Key::set_lenient } else { Key::set };
             read(key, &mut rule, &item).map_err(|why| Error::invalid(key.name, why))?;
         }
     }

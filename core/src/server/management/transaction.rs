@@ -63,7 +63,7 @@ impl<'a> Transaction<'a> {
 
     /// Returns whether the caller is a tenant who also manages the names without a tenant.
     pub(super) fn has_plain_names(&self) -> bool {
-        self.request.caller.principal().is_some_and(|holder| holder.plain_names)
+        self.request.caller.principal().is_some_and(|holder| holder.covers_plain_names)
     }
 
     /// Returns the epoch of the owner of `endpoint`.

@@ -30,7 +30,7 @@ impl<'a> Writer<'a> {
             node,
             part,
             window,
-            elapsed: node.traffic().elapsed(cx.now),
+            elapsed: node.traffic().elapsed_in_step(cx.now),
             unix_time: cx.request.received_at,
         }
     }
@@ -75,7 +75,7 @@ impl<'a> Writer<'a> {
             rejected: counts.rejected(),
             slow: counts.slow(),
             service_4xx: counts.service_4xx(),
-            causes: counts.codes().map(|(code, count)| (code.into(), count)).collect(),
+            causes: counts.by_cause_code().map(|(code, count)| (code.into(), count)).collect(),
             max_ms: percentile(&counts, 100),
             open: activity.open,
         }

@@ -237,7 +237,7 @@ impl RankedEndpoint<'_> {
 pub(super) fn count_upstreams(routes: &Routes, key: &RouteKey, all: &[Upstream]) -> (u64, u64) {
     let available = routes.availability(key);
     let total = all.iter().map(|one| u64::from(one.weight)).sum();
-    (total, all.iter().map(|one| u64::from(available.tunnels(*one))).sum())
+    (total, all.iter().map(|one| u64::from(available.available_tunnels(*one))).sum())
 }
 
 /// Returns the maximum number of endpoints in a node's part. It limits the time that the merging

@@ -71,7 +71,7 @@ impl DeferredResets {
             Sender::Caller => request,
             Sender::Callee => response,
         });
-        let queued = body.map_or(0, Body::queued);
+        let queued = body.map_or(0, Body::queued_bytes);
         if queued == 0 {
             return self.release(stream);
         }

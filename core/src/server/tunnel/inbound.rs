@@ -336,7 +336,7 @@ impl InboundLink {
                 call::Action::MarkBusy(target) => self.actions.push_back(Action::MarkBusy(target)),
                 call::Action::ToCaller(event) => self.send_event(stream, event),
                 call::Action::Finished(is_complete) => {
-                    let stalls = self.calls.remove(stream).map_or(0, |call| call.stalls());
+                    let stalls = self.calls.remove(stream).map_or(0, |call| call.credit_stalls());
                     self.actions.push_back(Action::RelayedCallEnded { is_complete, stalls });
                 }
                 // Send no error response here: the node that forwarded the call generates one for

@@ -116,7 +116,10 @@ impl Worker {
     /// Returns the issuers of the tunnels that `revocation` would close.
     pub(in crate::server) fn affected_issuers(&self, of: &Revocation) -> BTreeSet<TokenName> {
         let tunnels = self.authorizer.revoked_tunnels(&self.conns, of);
-        tunnels.filter_map(AgentConnection::credentials).map(|it| it.2.grant().realm()).collect()
+        tunnels
+            .filter_map(AgentConnection::credentials)
+            .map(|it| it.2.grant().subject_namespace())
+            .collect()
     }
 
     /// Closes the tunnels that match a predicate, including draining ones, and aborts their calls.

@@ -47,9 +47,9 @@ impl Worker {
         let Some(caller) = caller.filter(asks) else { return };
         let forwarded = caller.role() != Role::Client;
         let known = caller.call(pending.call.serial);
-        let mut refused_at = known.map_or(&[][..], Call::refused_at).to_vec();
+        let mut refused_at = known.map_or(&[][..], Call::refusing_targets).to_vec();
         let resumes = known.is_some_and(|call| call.record.is_resumption);
-        let holder = known.and_then(Call::holder_of_lost_substitute);
+        let holder = known.and_then(Call::node_bypassed_by_lost_substitute);
         if !forwarded {
             self.extend_drain_delay();
         }
@@ -285,7 +285,7 @@ impl Worker {
     /// Forwards as much of a finished client's request body as the callee accepts, and keeps the
     /// rest.
     pub(super) fn forward_unsent_body(&mut self, call: CallId, mut remainder: Box<UnsentBody>) {
-        while let Some(event) = remainder.next() {
+        while let Some(event) = remainder.next_event() {
             self.send_to_callee(remainder.target(), call, event);
         }
         if remainder.is_finished() {
@@ -296,7 +296,8 @@ impl Worker {
     }
 }
 
-/// Returns the upstreams that are still eligible for a retry, given the refusals in `refused_at`.
+/// Returns the upstreams that are still eligible for a retry, given the refusals in
+/// `refusing_targets`.
 ///
 /// A remote node with several upstreams gets one attempt for each of them. The reason is that the
 /// remote node does not try all its upstreams itself if the request has a body.

@@ -196,7 +196,7 @@ impl Worker {
     pub(super) fn count_request(&mut self, role: Option<Role>) {
         if role == Some(Role::Client) {
             self.counters.count_request_start();
-            self.traffic_meter.schedule(self.clock.now());
+            self.traffic_meter.schedule_report(self.clock.now());
         } else {
             self.counters.relayed.accepted += 1;
             self.counters.relayed.in_flight += 1;

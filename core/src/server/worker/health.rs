@@ -12,8 +12,8 @@ use crate::protocols::resume::handshake::Grant;
 use crate::protocols::resume::record::Readers;
 use crate::protocols::rpc::StreamEvent;
 use crate::routing::{
-    AttemptKind, AttemptOutcome, Ejection, Failure, FastFailureTracker, OutlierDetector, Protocol,
-    Rank, RouteKey, Routes, Target, Upstream,
+    AttemptKind, AttemptOutcome, EjectionChange, Failure, FastFailureTracker, OutlierDetector,
+    Protocol, Rank, RouteKey, Routes, Target, Upstream,
 };
 use crate::server::message::{CallId, PendingCall};
 
@@ -92,7 +92,7 @@ impl Health {
     ) -> Ranking {
         let (endpoint, mut ranking) = (&call.endpoint, Ranking::default());
         let available = routes.availability(endpoint);
-        if available.is_complete()
+        if available.is_fully_available()
             && !self.outliers.has_suspects(endpoint)
             && !self.fast_failures.has_suspects(now, endpoint)
         {
@@ -106,7 +106,7 @@ impl Health {
             shortcuts.map(|&(target, _)| Upstream { place: target, weight: 1 }).collect();
         for group in [&mut upstreams, &mut shortcuts] {
             group.retain_mut(|one| {
-                let tunnels = available.tunnels(*one);
+                let tunnels = available.available_tunnels(*one);
                 if tunnels == 0 {
                     ranking.ranks.insert(one.place, Rank::Unavailable);
                     // The agent reports its recovery, which makes a back-off unnecessary.
@@ -208,7 +208,7 @@ impl Health {
         let Some(attempt) = self.attempts.get_mut(&key) else { return };
         let (before, endpoint) = (attempt.stage, &attempt.endpoint);
         let is_tcp = || endpoint.protocol == Protocol::Tcp;
-        let expects_data = || self.fast_failures.sends_data(endpoint);
+        let expects_data = || self.fast_failures.has_sent_data(endpoint);
         let outcome = match (&mut attempt.readers, event) {
             (Some(readers), StreamEvent::Data { bytes, .. }) => {
                 attempt.stage.on_callee_records(readers.callee.scan(bytes), expects_data)
@@ -253,7 +253,7 @@ impl Health {
     }
 
     /// Returns the next change of an ejection, which the control plane must learn of.
-    pub(super) fn poll(&mut self) -> Option<Ejection> {
+    pub(super) fn poll(&mut self) -> Option<EjectionChange> {
         self.outliers.poll()
     }
 
@@ -280,7 +280,7 @@ impl Attempt {
             Some(AttemptEnd::FastFailure) if !self.sticky => {
                 early_ends.record_failure(now, &self.endpoint, target);
             }
-            Some(AttemptEnd::Normal) => early_ends.clear(&self.endpoint, target),
+            Some(AttemptEnd::Normal) => early_ends.end_streak(&self.endpoint, target),
             Some(AttemptEnd::FastFailure | AttemptEnd::Other) | None => {}
         }
         end.is_some()

@@ -225,7 +225,7 @@ impl Worker {
     }
 
     fn report_unattributed(&mut self, address: IpAddr, stranger: UnattributedFailure) {
-        if self.history.unattributed.allows(self.clock.now(), Owner::at(address)) {
+        if self.history.unattributed.allows(self.clock.now(), Owner::from_address(address)) {
             self.observe(Observation::Unattributed(stranger));
         }
     }

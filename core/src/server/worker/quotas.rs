@@ -72,7 +72,7 @@ impl Worker {
         }
         self.conns.mark_dirty(conn);
         if let Err(exceeded) = result {
-            self.log_exceeded(exceeded.limit(), || exceeded.owner());
+            self.log_exceeded(exceeded.limit(), || exceeded.format_owner());
             if is_new
                 && let LimitExceeded::Node { excess, .. } = exceeded
                 && usize::try_from(excess).is_ok_and(|excess| excess > OVERFLOW_CONNECTIONS)

@@ -22,7 +22,8 @@ impl DeferredRequests {
     /// requests could not be admitted anyway.
     fn has_capacity(&self, limit: &RateLimit) -> bool {
         let waiting = self.queues.get(&limit.key).map_or(0, VecDeque::len);
-        self.total < DEFERRED_MAX && u32::try_from(waiting).is_ok_and(|count| count < limit.most)
+        self.total < DEFERRED_MAX
+            && u32::try_from(waiting).is_ok_and(|count| count < limit.requests_per_second)
     }
 
     fn push(&mut self, key: RateKey, charge: RateLimitCheck) {
@@ -82,14 +83,22 @@ impl Worker {
 
     fn rate_limit(&self, quota: Quota, key: impl FnOnce() -> RateKey) -> Option<RateLimit> {
         let most = self.config.quotas.get(quota)?;
-        Some(RateLimit { key: key(), most, workers: self.config.quotas.workers })
+        Some(RateLimit {
+            key: key(),
+            requests_per_second: most,
+            workers: self.config.quotas.workers,
+        })
     }
 
     fn tenant_rate_limit(&self, endpoint: &EndpointId) -> Option<RateLimit> {
         let name = self.has_tenants().then(|| endpoint.tenant_name())?;
         let most = self.snapshot.registry.tenant(name)?.limits.requests?;
         let most = u32::try_from(most).unwrap_or(u32::MAX);
-        Some(RateLimit { key: RateKey::Tenant(name.into()), most, workers: self.workers })
+        Some(RateLimit {
+            key: RateKey::Tenant(name.into()),
+            requests_per_second: most,
+            workers: self.workers,
+        })
     }
 
     /// Continues, refuses or defers a request.
@@ -97,7 +106,7 @@ impl Worker {
         let RateLimitCheck { conn, serial, .. } = charge;
         for slot in &mut charge.limits {
             let Some(limit) = slot else { continue };
-            match self.rate_limits.take(self.clock.now(), limit) {
+            match self.rate_limits.try_acquire(self.clock.now(), limit) {
                 Verdict::Allowed => *slot = None,
                 Verdict::Deferred if self.deferred_requests.has_capacity(limit) => {
                     return self.deferred_requests.push(limit.key.clone(), charge);
@@ -114,16 +123,16 @@ impl Worker {
     }
 
     fn refuse_over_rate(&mut self, conn: ConnId, serial: u64, key: &RateKey) {
-        self.log_exceeded(key.limit(), || key.owner());
+        self.log_exceeded(key.limit(), || key.format_owner());
         self.deliver_decision(conn, &Decision::Quota(serial, Err(key.limit())));
     }
 
     /// Applies the control plane's receipts, and retries the requests that wait for them.
     pub(crate) fn handle_receipts(&mut self, receipts: &[RateReceipt]) {
         for receipt in receipts {
-            self.rate_limits.confirm(self.clock.now(), receipt);
+            self.rate_limits.apply_receipt(self.clock.now(), receipt);
             while let Some(limit) = self.deferred_requests.next_limit(&receipt.key)
-                && !self.rate_limits.defers(self.clock.now(), limit)
+                && !self.rate_limits.would_defer(self.clock.now(), limit)
                 && let Some(charge) = self.deferred_requests.pop(&receipt.key)
             {
                 if !self.is_abandoned(&charge) {

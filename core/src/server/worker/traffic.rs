@@ -74,15 +74,15 @@ impl Worker {
             for entry in clients {
                 entry.connection_mut().visit_calls(&mut |call| {
                     send(
-                        call.sample_open(now, slow)
+                        call.sample_progress(now, slow)
                             .and_then(|one| self.traffic_meter.add(now, one)),
                     );
                 });
             }
         }
-        send(self.traffic_meter.take(now));
+        send(self.traffic_meter.take_batch(now));
         if has_calls {
-            self.traffic_meter.schedule(now);
+            self.traffic_meter.schedule_report(now);
         }
     }
 }

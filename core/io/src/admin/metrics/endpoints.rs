@@ -34,7 +34,7 @@ pub(super) fn write(
     let name = "pico_endpoint_failures";
     let mut metric = page.0.encode_descriptor(name, help, None, MetricType::Counter)?;
     for ([endpoint, protocol], counts) in &all {
-        for (code, count) in counts.codes() {
+        for (code, count) in counts.by_cause_code() {
             encode_counter(metric.encode_family(&[*endpoint, *protocol, ("code", code)])?, count)?;
         }
     }
@@ -43,7 +43,7 @@ pub(super) fn write(
     let (name, unit) = ("pico_endpoint_latency", Some(&Unit::Seconds));
     let mut metric = page.0.encode_descriptor(name, help, unit, MetricType::Histogram)?;
     for (labels, counts) in &all {
-        let (sum, samples) = (counts.latency_sum().as_secs_f64(), counts.samples());
+        let (sum, samples) = (counts.latency_sum().as_secs_f64(), counts.latency_samples());
         let mut family = metric.encode_family(labels)?;
         family.encode_histogram::<NoLabelSet>(sum, samples, &buckets(counts), None)?;
     }
@@ -59,9 +59,9 @@ fn labels(key: Option<&RouteKey>) -> [(&'static str, &str); 2] {
 /// Returns the upper bound of each bucket in seconds, and its number of samples.
 fn buckets(counts: &TrafficCounts) -> Vec<(f64, u64)> {
     let bounds = BOUNDS_MS.map(Duration::from_millis);
-    let finite = bounds.map(|bound| (bound.as_secs_f64(), counts.samples_up_to(bound)));
+    let finite = bounds.map(|bound| (bound.as_secs_f64(), counts.latency_samples_up_to(bound)));
     let mut below = 0;
-    let all = finite.into_iter().chain([(f64::INFINITY, counts.samples())]);
+    let all = finite.into_iter().chain([(f64::INFINITY, counts.latency_samples())]);
     all.map(|(bound, count)| (bound, count - std::mem::replace(&mut below, count))).collect()
 }
 

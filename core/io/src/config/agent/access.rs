@@ -118,7 +118,7 @@ impl ServiceAccess {
             (_, Some(key)) if text.is_empty() && key.placeholder().is_some() => {
                 key.unset(&mut self.keys);
             }
-            (_, Some(key)) => key.load(&mut self.keys, text)?,
+            (_, Some(key)) => key.set_lenient(&mut self.keys, text)?,
             ("private", None) => self.private = flag(text)?,
             ("link-lifetime", None) => self.link_lifetime = Some(long_duration(text)?),
             (_, None) => set_file(&mut self.users_file, text)?,

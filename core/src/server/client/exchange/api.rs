@@ -42,7 +42,7 @@ impl Exchange {
         self.open_call(client, request.end, request.upgrade, record);
         self.record_route(None, head.target());
         if let Some(call) = &mut self.request.call {
-            call.stats.exclude();
+            call.stats.exclude_from_counts();
         }
         if let Some(reason) = client.admission.over_limit_reason {
             self.refuse(client, reason);
@@ -115,7 +115,7 @@ impl Exchange {
         match next {
             NextStep::Verify(token) => {
                 let address = self.request.call.as_ref().and_then(|call| call.record.client);
-                let check = Check::Token(Port::Admin, token, address.map(Owner::at));
+                let check = Check::Token(Port::Admin, token, address.map(Owner::from_address));
                 client.actions.push_back(Action::Check(check));
             }
             NextStep::Read(interim, credit) => {

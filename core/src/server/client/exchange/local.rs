@@ -55,9 +55,9 @@ impl Exchange {
                 // The only 401 with a header of its own is the HTTP Basic challenge.
                 let wants_password = reason == Reason::Unauthenticated && hint.is_some();
                 let why = if wants_password {
-                    &local_response::PASSWORD_REQUIRED
+                    &local_response::PASSWORD_REQUIRED_MESSAGE
                 } else {
-                    local_response::message(&reason)
+                    local_response::default_error_message(&reason)
                 };
                 self.send_error(client, (reason, why), hint);
                 self.log_rule_refusal(client, endpoint, reason);
@@ -99,7 +99,7 @@ impl Exchange {
 
     /// Sends an error response, or aborts the response if it has already started.
     pub(super) fn refuse(&mut self, client: &mut Client, reason: Reason) {
-        self.refuse_with(client, reason, local_response::message(&reason));
+        self.refuse_with(client, reason, local_response::default_error_message(&reason));
     }
 
     /// Refuses the request with a custom error message, or aborts the response if it has already
@@ -107,7 +107,7 @@ impl Exchange {
     pub(super) fn refuse_with(&mut self, client: &mut Client, reason: Reason, why: &dyn Display) {
         let Some(call) = &mut self.request.call else { return };
         call.cancel(Reason::Canceled, &mut client.call_actions);
-        if call.response() > ResponseProgress::Interim {
+        if call.response_progress() > ResponseProgress::Interim {
             let cut = StreamEvent::Reset(Reset { reason, started: true });
             return client.call_actions.push_back(call::Action::ToCaller(cut));
         }

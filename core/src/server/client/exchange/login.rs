@@ -55,7 +55,7 @@ impl Login {
         let Some(session) = self.session() else { return };
         wire::write_identity(fields, &session.user);
         if self.depends_on_rule {
-            wire::set_forwarded(fields, Some(&session.user));
+            wire::set_forwarded_identity(fields, Some(&session.user));
         }
     }
 }
@@ -205,7 +205,7 @@ impl Exchange {
         let replaces_login =
             self.request.token.is_some() && !client.config.token_ports.contains(&Port::Proxy);
         if (replaces_login || self.session().is_some()) && !head.status.is_informational() {
-            cookie::make_private(&mut head.fields);
+            cookie::disable_shared_caching(&mut head.fields);
         }
         let Some(login) = &self.request.login else { return false };
         let (session, can_redirect) = (login.session().cloned(), login.visitor.start.is_some());
@@ -291,7 +291,7 @@ impl Exchange {
     fn end_session(&mut self, client: &mut Client, error: &Error) {
         let retry = self.request.login.take().and_then(|login| login.retry_url());
         let Some(call) = &mut self.request.call else { return };
-        if call.response() > crate::proxy::call::ResponseProgress::Interim {
+        if call.response_progress() > crate::proxy::call::ResponseProgress::Interim {
             return self.refuse(client, error.reason());
         }
         call.cancel(Reason::Canceled, &mut client.call_actions);

@@ -120,7 +120,7 @@ impl Exchange {
         match &self.request.call {
             Some(call)
                 if core::mem::take(&mut self.request.can_end_with_status)
-                    && call.response() < ResponseProgress::Ended =>
+                    && call.response_progress() < ResponseProgress::Ended =>
             {
                 StreamEvent::Trailers(local_response::grpc_status(
                     reset.reason,

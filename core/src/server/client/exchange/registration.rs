@@ -47,7 +47,7 @@ impl Exchange {
     pub(super) fn check_registration(&mut self, client: &mut Client, agent: Box<Registration>) {
         match agent.token.clone() {
             Ok(Some(token)) => {
-                let owner = Owner::at(client.peer.ip());
+                let owner = Owner::from_address(client.peer.ip());
                 let check =
                     self.present_token((Port::Upstream, token), &agent.admitted.key.id, owner);
                 self.suspend(client, check, SuspendedRequest::Registration(agent));
@@ -95,7 +95,7 @@ impl Exchange {
     fn open_refused(&mut self, client: &mut Client, end: bool, record: Record) {
         self.open_call(client, end, false, record);
         if let Some(call) = &mut self.request.call {
-            call.stats.hide();
+            call.stats.exclude_from_counts_and_traces();
         }
     }
 }

@@ -59,7 +59,7 @@ impl Exchange {
         let record = client.new_record(&request.head);
         self.open_call(client, request.end, request.upgrade, record);
         if let Some(call) = &mut self.request.call {
-            call.stats.exclude();
+            call.stats.exclude_from_counts();
         }
         if let Some(reason) = client.admission.over_limit_reason {
             self.refuse(client, reason);

@@ -53,7 +53,7 @@ impl ControlPlane {
             let meant = self
                 .config
                 .endpoint_at(&revocation.name.text())
-                .filter(|_| !revocation.of.has_issuer());
+                .filter(|_| !revocation.of.supports_issuer());
             let why = misspelling_hint(revocation, &self.snapshot.registry)
                 .map(|why| why + ", or name an issuer to keep this spelling");
             if let Some(why) = why.or(meant.map(|id| format!("expected {id}, not its host name"))) {
@@ -223,7 +223,7 @@ fn misspelling_hint(
     Revocation { of, name, .. }: &Revocation,
     objects: &Registry,
 ) -> Option<String> {
-    let text = Some(name.text()).filter(|_| of.has_issuer() && name.issuer().is_none())?;
+    let text = Some(name.text()).filter(|_| of.supports_issuer() && name.issuer().is_none())?;
     let is_entry = ["*@", "@", "group:", "user:"].iter().any(|start| text.starts_with(start));
     if *of == Revoked::Subject
         && (is_entry || text.split([',', ';', ' ']).filter(|it| it.contains('@')).count() > 1)

@@ -52,7 +52,7 @@ impl AgentConnection {
             (Ok(admitted), Ok(Some(token))) => {
                 let waiting = PendingCheck::Token(admitted, token.clone());
                 self.pending_check = Some(Box::new(waiting));
-                self.verify(token, Owner::at(self.peer.ip()));
+                self.verify(token, Owner::from_address(self.peer.ip()));
             }
             (Ok(admitted), Err(reason)) => self.refuse_agent(now, reason, &admitted, None, ""),
             (Err(reason), _) => self.refuse(now, reason),
@@ -87,7 +87,7 @@ impl AgentConnection {
         // The upstream port has already counted its connections when it accepted them.
         let connection = config.connection_claim(Port::Upstream, self.peer.ip());
         let mut claims = Vec::from_iter(connection.filter(|_| admitted.origin.on_proxy_port));
-        claims.extend(config.quotas.tunnel(&admitted.key.id, subject));
+        claims.extend(config.quotas.claims_for_tunnel(&admitted.key.id, subject));
         let limits = registry.tunnel_limits(admitted.key.id.tenant_name());
         if admitted.shortcut.is_some() && limits.is_some_and(|it| it.tunnels.is_some()) {
             // The shortcut could take the tunnel that one of the tenant's agents needs.

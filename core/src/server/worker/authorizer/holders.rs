@@ -38,7 +38,7 @@ enum Key {
 
 impl Key {
     fn name(name: &TokenName) -> Self {
-        Self::Name(fnv1a(name.split().0.as_bytes()))
+        Self::Name(fnv1a(name.split_issuer().0.as_bytes()))
     }
 
     fn owner(endpoint: &str) -> Self {

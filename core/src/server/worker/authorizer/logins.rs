@@ -108,7 +108,7 @@ impl Authorizer {
             Some(Err(outcome)) => return Some(*outcome),
             None => return Some(Err(Error::ProviderUnavailable).into()),
         };
-        let share = address.map(Owner::at);
+        let share = address.map(Owner::from_address);
         if !self.logins.shares.acquire(&share) {
             return Some(attempt.fail(Error::ProviderUnavailable));
         }

@@ -186,7 +186,7 @@ impl Authorizer {
                 .map_err(TokenError::Other)
         });
         let subdomains = cx.config.public_url.is_some();
-        self.has_plain_names |= found.as_ref().is_ok_and(|holder| holder.plain_names);
+        self.has_plain_names |= found.as_ref().is_ok_and(|holder| holder.covers_plain_names);
         let access = found.map(|holder| {
             Access::new(cx.now, holder)
                 .with_subdomains(subdomains)
