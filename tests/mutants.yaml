@@ -981,7 +981,7 @@
 - name: nodes-that-consider-each-other-dead-do-not-refute
   file: core/src/cluster/gossip/states.rs
   find: self.append(reply, &Message::Member(self.local_member.clone()));
-  replace: drop(reply.capacity());
+  replace: drop(reply.free_bytes());
   killed-by: { tests: [gossip::messages, simulator::regressions] }
 - name: snapshot-omits-later-operations
   file: core/src/cluster/gossip/snapshots.rs
@@ -1014,7 +1014,7 @@
                     self.record_suspicion(claim.boot, claim.incarnation, claim.by);
   replace: |-
     State::Dead if self.members.is_live(claim.boot) => {
-                    self.put(claim.boot, claim.incarnation, claim.state);
+                    self.set_member_state(claim.boot, claim.incarnation, claim.state);
   killed-by: { tests: [gossip::messages] }
 - name: reported-death-revives-a-member
   file: core/src/cluster/gossip/states.rs
@@ -1053,7 +1053,7 @@
   killed-by: { tests: [gossip::directory] }
 - name: suspect-is-never-declared-dead
   file: core/src/cluster/gossip/states.rs
-  find: self.put(instance, known.member.incarnation, State::Dead);
+  find: self.set_member_state(instance, known.member.incarnation, State::Dead);
   replace: let _ = known;
   killed-by: { tests: [gossip::cluster, laws::exhaustive_gossip] }
 - name: routes-of-a-dead-node-remain
@@ -1169,8 +1169,8 @@
   killed-by: { tests: [gossip::hostile] }
 - name: refused-scan-counts-toward-the-limit
   file: core/src/cluster/gossip/anti_entropy.rs
-  find: if !few || reply.scans_left == 0 {
-  replace: if !few || reply.scans_left == 0 { self.full_scans += u32::from(reply.is_datagram());
+  find: if !few || reply.full_scans_remaining == 0 {
+  replace: if !few || reply.full_scans_remaining == 0 { self.full_scans += u32::from(reply.is_datagram());
   killed-by: { tests: [gossip::hostile] }
 
 # Calls between nodes
@@ -1373,8 +1373,8 @@
   killed-by: { tests: [server::managed_rules] }
 - name: any-endpoint-proves-a-claim
   file: core/src/server/domains/cluster_names.rs
-  find: owner(it.as_str()) == tenant
-  replace: owner(it.as_str()).len() + tenant.len() > 0
+  find: owning_tenant(it.as_str()) == tenant
+  replace: owning_tenant(it.as_str()).len() + tenant.len() > 0
   killed-by: { tests: [server::domains] }
 - name: a-late-proof-restores-a-claim
   file: core/src/cluster/management/domain.rs
@@ -1410,7 +1410,7 @@
   killed-by: { tests: [simulator::acme] }
 - name: own-names-wait-behind-custom-domains
   file: core/src/cluster/acme/schedule.rs
-  find: "!wanted.is_own"
+  find: "!wanted.is_server_name"
   replace: "false"
   killed-by: { tests: [simulator::acme_recovery] }
 - name: a-node-orders-what-it-cannot-store
@@ -1435,8 +1435,8 @@
   killed-by: { tests: [simulator::acme_recovery] }
 - name: accounts-are-created-without-limit
   file: core/src/cluster/acme/account.rs
-  find: ">= ACCOUNTS_MAX"
-  replace: ">= ACCOUNTS_MAX * 100"
+  find: ">= NEW_ACCOUNTS_MAX"
+  replace: ">= NEW_ACCOUNTS_MAX * 100"
   killed-by: { tests: [simulator::acme_recovery] }
 - name: a-challenge-is-validated-before-all-nodes-answer-it
   file: core/src/cluster/acme/peers.rs
@@ -1452,8 +1452,8 @@
   killed-by: { tests: [server::history] }
 - name: agent-takes-over-the-entry-of-another
   file: core/src/cluster/history/machine.rs
-  find: "agent.instance = agent.substitute_instance();"
-  replace: "let _ = agent.substitute_instance();"
+  find: agent.instance = agent.fallback_instance_id();
+  replace: let _ = agent.fallback_instance_id();
   killed-by: { tests: [server::history] }
 - name: history-keeps-the-older-revision
   file: core/src/cluster/history/log.rs
@@ -1784,8 +1784,8 @@
   killed-by: { tests: [server::backups] }
 - name: audit-log-evicts-only-by-age
   file: core/src/cluster/records/audit_budget.rs
-  find: "limit / SHARES"
-  replace: "limit * SHARES"
+  find: limit / TENANT_SHARE_DIVISOR
+  replace: limit * TENANT_SHARE_DIVISOR
   killed-by: { tests: [server::audit_budget] }
 - name: usage-ignores-the-watermarks
   file: core/src/server/management/completeness.rs
@@ -2344,8 +2344,8 @@
   killed-by: { tests: [server::tcp] }
 - name: port-reopens-after-another-tenant-had-its-name
   file: core/src/cluster/management/port.rs
-  find: "epoch(registry, name) > self.name_epoch"
-  replace: "epoch(registry, name) < self.name_epoch"
+  find: owner_epoch(registry, name) > self.name_epoch
+  replace: owner_epoch(registry, name) < self.name_epoch
   killed-by: { tests: [server::ports] }
 - name: released-port-does-not-rest
   file: core/src/server/management/reservations.rs

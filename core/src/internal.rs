@@ -9,7 +9,7 @@ pub mod acme {
     pub use crate::cluster::acme::{
         Action, Certificate, CertificateSpec, Challenge, ChallengeType, Counters, Crypto, Event,
         ExternalAccount, Input, Leaf, Manager, Options, RenewalState, Request, Response, Status,
-        certificate_name, is_private,
+        is_private, parse_certificate_name,
     };
 }
 
@@ -111,7 +111,7 @@ pub mod management {
     pub use crate::cluster::management::token::{InviteWriter, is_credential};
     pub use crate::cluster::management::{
         ActiveCredential, Creator, Credential, Domain, Index, OpenPort, Registry, Scope, Tenant,
-        TenantLimits, TenantState, owner, reconcile, tenant_name,
+        TenantLimits, TenantState, owning_tenant, parse_tenant_name, reconcile,
     };
     pub use crate::proxy::traffic::Totals;
     pub use crate::server::management::Command;

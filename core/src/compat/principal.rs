@@ -65,7 +65,7 @@ const READ_ONLY: &str = "~read-only";
 mod tests {
     use super::*;
     use crate::access::auth::TokenName;
-    use crate::cluster::management::grants::with_issuer;
+    use crate::cluster::management::grants::revocation_name;
 
     #[test]
     fn token_errors_survive_conversion() {
@@ -81,8 +81,8 @@ mod tests {
             let grant = Grant { endpoints, subject: Some(subject), ..Grant::default() };
             Principal::from_grant(Port::Upstream, grant).covers_plain_names
         };
-        assert!(has_plain_names(with_issuer("alice"), "*"));
-        assert!(!has_plain_names(with_issuer("alice"), "alice-*"));
+        assert!(has_plain_names(revocation_name("alice"), "*"));
+        assert!(!has_plain_names(revocation_name("alice"), "alice-*"));
         assert!(!has_plain_names(TokenName::new("alice"), "*"));
     }
 }

@@ -5,7 +5,7 @@ use super::config::NodeConfig;
 use crate::access::endpoints::Rules;
 use crate::basics::prelude::*;
 use crate::cluster::challenges::HttpChallenges;
-use crate::cluster::management::{Registry, owner};
+use crate::cluster::management::{Registry, owning_tenant};
 use crate::proxy::error_page::ErrorPage;
 use crate::routing::{ManagedHosts, Protocol, PublicUrl, RouteKey, ServerNames, port_url};
 
@@ -96,16 +96,24 @@ impl Snapshot {
     pub(super) fn changes_certificate_names(&self, before: &Self) -> bool {
         let (new, old) = (&self.registry, &before.registry);
         // An endpoint's own rule can override the passthrough of its pattern.
-        let is_exception = |key| new.passthrough.get(&[owner(key), "-*"].concat()).is_some();
+        let is_exception =
+            |key| new.passthrough_rules.get(&[owning_tenant(key), "-*"].concat()).is_some();
         !Arc::ptr_eq(&self.file_rules, &before.file_rules)
             || self.certificate_files != before.certificate_files
             || new.verified_domains != old.verified_domains
-            || new.passthrough != old.passthrough
+            || new.passthrough_rules != old.passthrough_rules
             || new.rules.changes_since(&old.rules).into_iter().any(is_exception)
     }
 
     fn combine_rules(&mut self) {
-        let Registry { rules, passthrough, domains, hosts, wildcards, .. } = &*self.registry;
+        let Registry {
+            rules,
+            passthrough_rules: passthrough,
+            domains,
+            domains_by_endpoint: hosts,
+            wildcards,
+            ..
+        } = &*self.registry;
         self.rules = if rules.is_empty() && domains.is_empty() {
             Arc::clone(&self.file_rules)
         } else {

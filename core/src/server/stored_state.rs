@@ -35,7 +35,7 @@ impl StoredState {
     }
 
     pub(super) fn has_objects(&self) -> bool {
-        self.records.iter().any(|record| record.kind.is_object())
+        self.records.iter().any(|record| record.kind.is_managed_object())
     }
 }
 

@@ -103,9 +103,9 @@ impl Cluster {
     pub fn want(&mut self, name: &str, method: ChallengeType) {
         self.add(CertificateSpec {
             name: name.into(),
-            method,
+            challenge_type: method,
             fallback: None,
-            is_own: false,
+            is_server_name: false,
             tenant: None,
         });
     }
@@ -115,9 +115,9 @@ impl Cluster {
         let (name, tenant) = (name.into(), Some(tenant.into()));
         self.add(CertificateSpec {
             name,
-            method: ChallengeType::Http01,
+            challenge_type: ChallengeType::Http01,
             fallback: None,
-            is_own: false,
+            is_server_name: false,
             tenant,
         });
     }
@@ -126,9 +126,9 @@ impl Cluster {
     pub fn want_own(&mut self, name: &str, method: ChallengeType, fallback: Option<ChallengeType>) {
         self.add(CertificateSpec {
             name: name.into(),
-            method,
+            challenge_type: method,
             fallback,
-            is_own: true,
+            is_server_name: true,
             tenant: None,
         });
     }
@@ -160,7 +160,7 @@ impl Cluster {
         node.manager =
             Some(Manager::new(options, Box::new(FakeCrypto(seed.clone().into_rng())), &seed));
         self.send(index, Input::UnixTime(UnixTime::from_unix(self.unix_time_of(index))));
-        self.send(index, Input::Wanted(self.wanted.clone()));
+        self.send(index, Input::WantedCertificates(self.wanted.clone()));
         for record in self.nodes[index].replica.changes(&mut 0) {
             self.send(index, Input::Record { key: record.key, value: record.value });
         }
@@ -280,7 +280,8 @@ impl Cluster {
 
     fn add(&mut self, wanted: CertificateSpec) {
         self.wanted.push(wanted);
-        (0..self.nodes.len()).for_each(|node| self.send(node, Input::Wanted(self.wanted.clone())));
+        (0..self.nodes.len())
+            .for_each(|node| self.send(node, Input::WantedCertificates(self.wanted.clone())));
     }
 
     fn handle(&mut self, event: Event) {
@@ -326,7 +327,7 @@ impl Cluster {
             let domain = record.trim_start_matches("_acme-challenge.");
             let mut names =
                 self.wanted.iter().filter(|it| it.name.trim_start_matches("*.") == domain);
-            names.any(|it| it.fallback.unwrap_or(it.method) == ChallengeType::Dns01Command)
+            names.any(|it| it.fallback.unwrap_or(it.challenge_type) == ChallengeType::Dns01Command)
         };
         self.ca.respond(unix_time, request, &mut |challenge| match challenge {
             Challenge::Http { host, .. } => {
@@ -385,7 +386,7 @@ impl Cluster {
                         Input::Flushed { id, success: self.nodes[node].full_disk.is_none() };
                     self.schedule_soon(Event::Deliver { node, run, input });
                 }
-                Action::Command { id, present, name, value } => {
+                Action::RunDnsCommand { id, present, name, value } => {
                     let result = if self.misdirected.contains(&name) {
                         Err("no such zone".into())
                     } else {
@@ -400,7 +401,7 @@ impl Cluster {
                     let delay = Duration::from_secs(self.command_time) + self.latency();
                     self.schedule(delay, Event::Deliver { node, run, input });
                 }
-                Action::Challenges(challenges) => self.nodes[node].challenges = challenges,
+                Action::SetChallenges(challenges) => self.nodes[node].challenges = challenges,
                 Action::CertificatesChanged => {}
                 Action::Event(event) => {
                     self.log.push(format!(

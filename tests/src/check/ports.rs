@@ -5,7 +5,7 @@ use crate::actors::{Answer, Query};
 use crate::case::Role;
 use crate::run::{Instance, Phase, Run};
 use http::Method;
-use pico_core::internal::management::owner;
+use pico_core::internal::management::owning_tenant;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Compares the nodes' listeners with the vendor's reservations, and with the nodes' objects.
@@ -40,7 +40,7 @@ impl Checker {
         let open: BTreeSet<_> =
             node.machines.iter().flat_map(|it| run.world.public_ports(*it)).collect();
         for &(port, _, endpoint) in &open {
-            let tenant = owner(endpoint);
+            let tenant = owning_tenant(endpoint);
             if !may_have(run, tenant, port) {
                 return Err(format!(
                     "leads port {port} to {endpoint}, for whom it is not reserved"

@@ -151,7 +151,7 @@ fn index<'a>(all: impl Iterator<Item = &'a Record>) -> Index {
     let mut records = records::Machine::new(records::Options::new(InstanceId(1)));
     let mut index = Index::new(false);
     for record in all {
-        records.adopt(record.clone()).expect("a page fits");
+        records.merge_from_backup(record.clone()).expect("a page fits");
         index.apply(record, &records);
     }
     index

@@ -336,7 +336,7 @@ fn unverified_failures_with_one_reason_are_one_event() {
             UnattributedFailure::new([203, 0, 113, host].into(), Cause::TokenMissing, false);
         net.input(
             1,
-            Input::Observed(Observation::Unattributed(stranger.with_claim(id("shop"), ""))),
+            Input::Observed(Observation::Unattributed(stranger.with_registration(id("shop"), ""))),
         );
     }
     net.pass(5);

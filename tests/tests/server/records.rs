@@ -191,7 +191,7 @@ fn write_overrides_a_record_from_a_faster_clock_but_import_does_not() {
     net.settle(MINUTE);
     net.nodes[1].delete(KIND, b"a").unwrap();
     net.settle(MINUTE);
-    net.nodes[0].import(KIND, b"a", b"imported", NEVER_EXPIRES).unwrap();
+    net.nodes[0].import_unversioned(KIND, b"a", b"imported", NEVER_EXPIRES).unwrap();
     assert_eq!(net.nodes[0].get(KIND, b"a"), None);
 }
 
@@ -233,7 +233,7 @@ fn oversized_keys_and_values_are_rejected() {
     for (key, value) in [(0, 0), (KEY_MAX + 1, 0), (1, VALUE_MAX + 1)] {
         assert_eq!(
             node.put(KIND, &vec![0; key], &vec![0; value], NEVER_EXPIRES),
-            Err(WriteError::Size)
+            Err(WriteError::InvalidSize)
         );
     }
     node.put(KIND, &vec![0; KEY_MAX], &vec![0; VALUE_MAX], NEVER_EXPIRES).unwrap();

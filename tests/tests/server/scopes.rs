@@ -116,8 +116,9 @@ fn populate(rig: &mut Rig, name: &str) -> [Agent; 2] {
     let lost = Agent::online(rig, 0, name);
     rig.lose(lost.at);
     let stranger = UnattributedFailure::new([192, 0, 2, 7].into(), Cause::Forbidden, false);
-    let seen =
-        Input::Observed(Observation::Unattributed(stranger.with_claim(id("acme-api"), name)));
+    let seen = Input::Observed(Observation::Unattributed(
+        stranger.with_registration(id("acme-api"), name),
+    ));
     rig.write_to(Address::Node, Message::ControlPlane(ToControlPlane::History(seen.into())));
     [agent, Agent::online(rig, 0, &format!("{name}-db/tcp"))]
 }

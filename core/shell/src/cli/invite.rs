@@ -11,7 +11,7 @@ use super::{flag, option};
 use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint};
 use http::Method;
 use pico_core::auth::EndpointPattern;
-use pico_core::internal::management::{owner, tenant_name};
+use pico_core::internal::management::{owning_tenant, parse_tenant_name};
 use pico_io::auth::token::{ADMIN, audience};
 use pico_io::config::Refusal;
 use pico_io::log;
@@ -23,7 +23,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 pub(super) fn command() -> Command {
-    let name = Arg::new(NAME_ARG).value_name("NAME").required(true).value_parser(tenant_name);
+    let name = Arg::new(NAME_ARG).value_name("NAME").required(true).value_parser(parse_tenant_name);
     Command::new("invite")
         .about("Print the line with which a user logs in to this server")
         .after_help(HELP)
@@ -185,7 +185,7 @@ fn credential_unavailable_reason(
 ) -> Option<String> {
     let more = matches.get_many::<EndpointPattern>(ENDPOINT_ARG).unwrap_or_default();
     // `NAME-*` does not cover names with dots.
-    let is_outside = |pattern: &&str| owner(pattern) != name || pattern.contains('.');
+    let is_outside = |pattern: &&str| owning_tenant(pattern) != name || pattern.contains('.');
     if let Some(pattern) = more.map(EndpointPattern::as_str).find(is_outside) {
         return Some(format!("the tenant's names {name} and {name}-* do not cover {pattern}"));
     }

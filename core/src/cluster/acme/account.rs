@@ -8,9 +8,10 @@ use super::node_state::NodeState;
 use super::store::{Account, Change, Key};
 use crate::basics::prelude::*;
 
-/// How many accounts may be created in [`PERIOD`]. Let's Encrypt allows 10 per address.
-const ACCOUNTS_MAX: usize = 3;
-const PERIOD: u64 = 3 * HOUR;
+/// How many accounts may be created in [`ACCOUNT_CREATION_PERIOD`]. Let's Encrypt allows 10 per
+/// address.
+const NEW_ACCOUNTS_MAX: usize = 3;
+const ACCOUNT_CREATION_PERIOD: u64 = 3 * HOUR;
 
 /// The choice of an account during one attempt.
 #[derive(Default)]
@@ -30,8 +31,11 @@ impl AccountSelector {
             return Ok(account.clone());
         }
         let mut created = local.unix_time();
-        let recent = local.store.accounts().filter(|it| it.created.abs_diff(created) < PERIOD);
-        if recent.count() >= ACCOUNTS_MAX {
+        let recent = local
+            .store
+            .accounts()
+            .filter(|it| it.created.abs_diff(created) < ACCOUNT_CREATION_PERIOD);
+        if recent.count() >= NEW_ACCOUNTS_MAX {
             return Err(Failure::temporary(
                 "the CA keeps deactivating new accounts; contact the CA, or change acme.directory",
             ));

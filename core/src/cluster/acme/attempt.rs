@@ -16,21 +16,21 @@ const SUSPENSION_MIN: u64 = 5;
 const DEFERRALS_MAX: u32 = 5;
 
 /// Ends all waiting times if the operator has requested this attempt.
-pub(super) fn start(local: &mut NodeState, name: &str) {
+pub(super) fn start_requested_renewal(local: &mut NodeState, name: &str) {
     if local.store.renewal_state(name) != Some(RenewalState::Requested) {
         return;
     }
-    let mut attempts = local.store.edit_attempts(name);
+    let mut attempts = local.store.clone_attempts(name);
     attempts.other_error = None;
     skip_backoff(&mut attempts);
     local.write(&Change::Attempts(name, &attempts));
     local.write(&Change::OrderBudget(OrderBudget { retry_after: 0, ..local.schedule().budget() }));
-    update_request(local, name, RenewalState::Ordering);
+    set_renewal_state(local, name, RenewalState::Ordering);
 }
 
 /// Leaves the open order for later, so that other names get their turn.
 pub(super) fn suspend(local: &mut NodeState, name: &str, retry_after: u64) {
-    let mut attempts = local.store.edit_attempts(name);
+    let mut attempts = local.store.clone_attempts(name);
     let backoff = SUSPENSION_MIN << attempts.suspensions.min(8);
     attempts.resume_at = local.unix_time() + backoff.max(retry_after).min(SUSPENSION_MAX);
     attempts.suspensions = attempts.suspensions.saturating_add(1);
@@ -38,7 +38,7 @@ pub(super) fn suspend(local: &mut NodeState, name: &str, retry_after: u64) {
 }
 
 /// Makes the other names wait if a failure may concern them too.
-pub(super) fn pause_others(local: &mut NodeState, failure: &Failure) {
+pub(super) fn pause_other_names(local: &mut NodeState, failure: &Failure) {
     let Some(retry_after) = failure.retry_after else { return };
     let mut budget = local.schedule().budget();
     if failure.cause == Cause::Overloaded {
@@ -53,10 +53,10 @@ pub(super) fn pause_others(local: &mut NodeState, failure: &Failure) {
 }
 
 /// Records a failed attempt.
-pub(super) fn fail(local: &mut NodeState, wanted: &CertificateSpec, failure: &Failure) {
+pub(super) fn record_failure(local: &mut NodeState, wanted: &CertificateSpec, failure: &Failure) {
     let (name, now, retry_after) =
         (&wanted.name, local.unix_time(), failure.retry_after.unwrap_or(0));
-    let mut attempts = local.store.edit_attempts(name);
+    let mut attempts = local.store.clone_attempts(name);
     attempts.failures = attempts.failures.saturating_add(1);
     attempts.error = Some(failure.text.clone());
     if !failure.is_local() {
@@ -75,7 +75,7 @@ pub(super) fn fail(local: &mut NodeState, wanted: &CertificateSpec, failure: &Fa
     let mut is_final = true;
     if wanted.fallback.is_some() && matches!(failure.cause, Cause::Validation | Cause::Command) {
         attempts.fallback = !attempts.fallback;
-        let error = format!("{}: {}", local.store.method(wanted).as_str(), failure.text);
+        let error = format!("{}: {}", local.store.challenge_type(wanted).as_str(), failure.text);
         if let Some(other) = attempts.other_error.replace(error.clone()) {
             attempts.error = Some(format!("{error}; {other}"));
         } else if is_requested || attempts.rejections <= 1 {
@@ -85,7 +85,7 @@ pub(super) fn fail(local: &mut NodeState, wanted: &CertificateSpec, failure: &Fa
     }
     local.write(&Change::Attempts(name, &attempts));
     if is_requested && is_final {
-        update_request(local, name, RenewalState::Failed);
+        set_renewal_state(local, name, RenewalState::Failed);
     }
 }
 
@@ -93,8 +93,8 @@ const fn skip_backoff(attempts: &mut Attempts) {
     (attempts.rejected_at, attempts.retry_after, attempts.resume_at) = (0, 0, 0);
 }
 
-fn update_request(local: &mut NodeState, name: &str, state: RenewalState) {
-    if let Some(request) = local.store.request(name).cloned() {
+fn set_renewal_state(local: &mut NodeState, name: &str, state: RenewalState) {
+    if let Some(request) = local.store.renewal_request(name).cloned() {
         local.write(&Change::Request(name, &RenewalRequest { state, ..request }));
     }
 }

@@ -19,7 +19,7 @@ const CHECK_INTERVAL: u64 = 6 * HOUR;
 
 pub(super) enum Job {
     /// Fetching the directory before an order.
-    Prepare {
+    PrepareOrder {
         spec: CertificateSpec,
         account: Box<Account>,
         open: Option<OpenOrder>,
@@ -71,7 +71,7 @@ impl Job {
         response: &Response,
     ) -> Result<NextStep, Failure> {
         match self {
-            Self::Prepare { spec, account, open, replaces, suspensions } => {
+            Self::PrepareOrder { spec, account, open, replaces, suspensions } => {
                 let session = Session::new(read_directory(cx, response)?, (**account).clone());
                 let order =
                     Order::new(spec.clone(), session, open.take(), replaces.take(), *suspensions);

@@ -18,7 +18,7 @@ use crate::basics::unix_time::UnixTime;
 /// CA's validations would reach nodes that do not know this node's challenges.
 const JOIN_WAIT: Duration = Duration::from_mins(5);
 /// How long a tenant's last order counts, even if the tenant deletes its domains.
-const TURN_MEMORY: Duration = Duration::from_hours(24);
+const LAST_ORDER_RETENTION: Duration = Duration::from_hours(24);
 
 /// Obtains and renews certificates together with the managers of the other nodes. It runs one
 /// order or check at a time, besides one order that waits for a slow DNS command.
@@ -32,9 +32,9 @@ pub struct Manager {
     task: Option<Task>,
     parked: Option<ParkedTask>,
     /// The most urgent due work, and since when no node has taken it.
-    waiting: Option<(Work, Instant)>,
+    unclaimed_work: Option<(Work, Instant)>,
     /// When any node last worked on an order for each tenant, or for a name without a tenant.
-    last_orders: BTreeMap<Option<Arc<str>>, Instant>,
+    last_order_by_tenant: BTreeMap<Option<Arc<str>>, Instant>,
     backoffs: Backoffs,
     challenges: Vec<Challenge>,
     counters: Counters,
@@ -44,7 +44,7 @@ pub struct Manager {
 #[derive(Clone, PartialEq, Eq)]
 enum Work {
     Order(CertificateSpec),
-    Check(CertificateSpec),
+    CheckRenewalInfo(CertificateSpec),
 }
 
 impl Manager {
@@ -58,8 +58,8 @@ impl Manager {
             postponed_until: Instant::ZERO,
             task: None,
             parked: None,
-            waiting: None,
-            last_orders: BTreeMap::new(),
+            unclaimed_work: None,
+            last_order_by_tenant: BTreeMap::new(),
             backoffs: Backoffs::default(),
             challenges: Vec::new(),
             counters: Counters::default(),
@@ -82,7 +82,7 @@ impl Manager {
             let ordering = peers.ordering_nodes().find(|(_, claim)| claim.name == *name);
             Status {
                 name: name.clone(),
-                method: self.state.store.method(wanted),
+                method: self.state.store.challenge_type(wanted),
                 validity: self
                     .state
                     .store
@@ -106,7 +106,8 @@ impl Manager {
     fn next_attempt(&self, name: &str) -> UnixTime {
         let earliest = self.earliest_start().max(self.backoffs.name_retry_at(name));
         let earliest = self.state.unix_time_at(earliest.max(self.state.clock.now()));
-        let due = self.specs.get(name).map_or(0, |wanted| self.state.schedule().order_at(wanted));
+        let due =
+            self.specs.get(name).map_or(0, |wanted| self.state.schedule().order_due_at(wanted));
         UnixTime::from_unix(due.max(earliest))
     }
 
@@ -152,7 +153,7 @@ impl Manager {
         };
         for (_, claim) in self.state.peers().ordering_nodes() {
             if let Some(wanted) = self.specs.get(&claim.name) {
-                self.last_orders.insert(wanted.tenant.clone(), now);
+                self.last_order_by_tenant.insert(wanted.tenant.clone(), now);
             }
         }
         self.deadline = wake.into_iter().chain(self.state.peers().next_expiry()).min();
@@ -163,9 +164,9 @@ impl Manager {
         let challenges = self.state.peers().challenges();
         if challenges != self.challenges {
             self.challenges.clone_from(&challenges);
-            self.state.actions.push_back(Action::Challenges(challenges));
+            self.state.actions.push_back(Action::SetChallenges(challenges));
         }
-        if let Some(ids) = self.state.peers().to_acknowledge().filter(|_| self.is_ready()) {
+        if let Some(ids) = self.state.peers().claims_to_acknowledge().filter(|_| self.is_ready()) {
             self.state.write(&Change::Acknowledge(&ids));
         }
     }
@@ -176,7 +177,7 @@ impl Manager {
 
     /// Starts the most urgent work if it is this node's turn. Otherwise returns when to try again.
     fn start_task(&mut self) -> Result<(), Option<Instant>> {
-        let waiting = self.waiting.take();
+        let waiting = self.unclaimed_work.take();
         if !self.is_ready() {
             return Err(None);
         }
@@ -193,17 +194,19 @@ impl Manager {
         let work = self.due_work()?;
         let now = self.state.clock.now();
         let since = waiting.filter(|(old, _)| *old == work).map_or(now, |(_, since)| since);
-        let (Work::Order(wanted) | Work::Check(wanted)) = &work;
+        let (Work::Order(wanted) | Work::CheckRenewalInfo(wanted)) = &work;
         // The claim of a parked order keeps the other nodes from taking the work.
         let delay = self.parked.is_none().then(|| self.state.peers().rank_delay(&wanted.name));
         let start = self.earliest_start().max(since + delay.unwrap_or_default());
         if now < start {
-            self.waiting = Some((work, since));
+            self.unclaimed_work = Some((work, since));
             return Err(Some(start));
         }
         self.task = match work {
             Work::Order(wanted) => Some(Task::new_order(&mut self.state, wanted)),
-            Work::Check(wanted) => Some(Task::new_renewal_check(&self.state, wanted).ok_or(None)?),
+            Work::CheckRenewalInfo(wanted) => {
+                Some(Task::new_renewal_check(&self.state, wanted).ok_or(None)?)
+            }
         };
         Ok(())
     }
@@ -216,23 +219,27 @@ impl Manager {
         };
         let names = self.specs.values().filter(|it| !is_blocked(it));
         let orders = names.clone().filter(|it| {
-            schedule.order_at(it) <= schedule.now
+            schedule.order_due_at(it) <= schedule.now
                 && self.backoffs.name_retry_at(&it.name) <= self.state.clock.now()
         });
-        let order = orders
-            .min_by_key(|it| schedule.priority(it, self.last_orders.get(&it.tenant).copied()));
+        let order = orders.min_by_key(|it| {
+            schedule.priority(it, self.last_order_by_tenant.get(&it.tenant).copied())
+        });
         // Orders that keep failing may always be due, and must not starve the checks.
         let is_urgent = order.is_some_and(|it| schedule.is_urgent(it));
-        let is_due = |name: &str| schedule.check_at(name).is_some_and(|at| at <= schedule.now);
+        let is_due =
+            |name: &str| schedule.renewal_check_at(name).is_some_and(|at| at <= schedule.now);
         let check = names.clone().find(|it| !is_urgent && is_due(&it.name));
-        let check = check.cloned().map(Work::Check);
+        let check = check.cloned().map(Work::CheckRenewalInfo);
         if let Some(work) = check.or_else(|| order.cloned().map(Work::Order)) {
             return Ok(work);
         }
         let due_at = |wanted: &CertificateSpec| {
-            let order = self.state.instant_of(schedule.order_at(wanted));
+            let order = self.state.instant_of(schedule.order_due_at(wanted));
             let order = order.max(self.backoffs.name_retry_at(&wanted.name));
-            schedule.check_at(&wanted.name).map_or(order, |at| order.min(self.state.instant_of(at)))
+            schedule
+                .renewal_check_at(&wanted.name)
+                .map_or(order, |at| order.min(self.state.instant_of(at)))
         };
         Err(names.map(due_at).min())
     }
@@ -285,9 +292,9 @@ impl Machine for Manager {
                     return;
                 }
             }
-            Input::Wanted(wanted) => {
+            Input::WantedCertificates(wanted) => {
                 self.specs = wanted.into_iter().map(|it| (it.name.clone(), it)).collect();
-                self.last_orders.retain(|_, at| *at + TURN_MEMORY > now);
+                self.last_order_by_tenant.retain(|_, at| *at + LAST_ORDER_RETENTION > now);
                 self.backoffs.retain(|name| self.specs.contains_key(name));
                 self.state.certificates_changed();
             }
@@ -308,10 +315,10 @@ impl Machine for Manager {
             Input::Renew(name) => self.request_renewal(&name),
             Input::Record { key, value } => {
                 self.has_records = true;
-                self.state.receive(key, value);
+                self.state.receive_record(key, value);
             }
             Input::Response { id, result } => {
-                self.with_task(|task, local| task.response(local, id, result));
+                self.with_task(|task, local| task.on_response(local, id, result));
             }
             Input::Flushed { id, success } => {
                 self.with_task(|task, local| task.on_flushed(local, id, success));

@@ -12,7 +12,7 @@ pub enum Input {
     /// The wall-clock time. The manager extrapolates between readings.
     UnixTime(UnixTime),
     /// All names that need a certificate.
-    Wanted(Vec<CertificateSpec>),
+    WantedCertificates(Vec<CertificateSpec>),
     /// The IDs of the live nodes. Nothing is ordered before the first list, so the host sends it
     /// only after it has loaded its stored records and caught up with the cluster.
     Members(Vec<String>),
@@ -41,7 +41,7 @@ pub enum Input {
         /// Whether the writes are on disk.
         success: bool,
     },
-    /// The result of an [`Action::Command`].
+    /// The result of an [`Action::RunDnsCommand`].
     CommandDone {
         /// The command's ID.
         id: u64,
@@ -72,7 +72,7 @@ pub enum Action {
     /// Reports [`Input::Flushed`] with this ID once all earlier writes are on disk or have failed.
     Flush(u64),
     /// Runs the command that creates or removes a TXT record.
-    Command {
+    RunDnsCommand {
         /// The ID for [`Input::CommandDone`].
         id: u64,
         /// Whether to create the record.
@@ -84,7 +84,7 @@ pub enum Action {
     },
     /// Replaces the set of challenges that this node answers. It must be in effect before the host
     /// performs the next action.
-    Challenges(Vec<Challenge>),
+    SetChallenges(Vec<Challenge>),
     /// [`Manager::certificates`](super::Manager::certificates) has changed.
     CertificatesChanged,
     /// Logs an event.

@@ -32,6 +32,6 @@ pub use crypto::{Crypto, Leaf};
 pub use http::{Request, Response};
 pub use manager::Manager;
 pub use message::{Action, Challenge, Counters, Event, Input, RenewalState, Status};
-pub use name::{certificate_name, is_private};
+pub use name::{is_private, parse_certificate_name};
 pub use options::{CertificateSpec, ChallengeType, ExternalAccount, Options};
 pub use store::Certificate;

@@ -3,7 +3,7 @@
 use crate::basics::prelude::*;
 
 /// Parses a DNS name or a wildcard. Returns it in lowercase and without a trailing dot.
-pub fn certificate_name(text: &str) -> Result<String, String> {
+pub fn parse_certificate_name(text: &str) -> Result<String, String> {
     let name = text.strip_suffix('.').unwrap_or(text).to_ascii_lowercase();
     let base = name.strip_prefix("*.").unwrap_or(&name);
     let is_label = |label: &str| {
@@ -51,8 +51,8 @@ mod tests {
 
     #[test]
     fn names_are_normalized_or_rejected_with_their_cause() {
-        assert_eq!(certificate_name("*.Example.COM.").as_deref(), Ok("*.example.com"));
-        assert!(certificate_name("xn--bcher-kva.example").is_ok());
+        assert_eq!(parse_certificate_name("*.Example.COM.").as_deref(), Ok("*.example.com"));
+        assert!(parse_certificate_name("xn--bcher-kva.example").is_ok());
         for (text, cause) in [
             ("192.0.2.1", "IP address"),
             ("[2001:db8::1]", "IP address"),
@@ -68,7 +68,7 @@ mod tests {
             ("", "labels"),
             (&"a.".repeat(120), "too long"),
         ] {
-            assert!(certificate_name(text).unwrap_err().contains(cause), "{text}");
+            assert!(parse_certificate_name(text).unwrap_err().contains(cause), "{text}");
         }
     }
 }

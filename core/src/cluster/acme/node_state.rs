@@ -13,7 +13,7 @@ use crate::basics::time::{Instant, Monotonic};
 use crate::basics::unix_time::UnixTime;
 
 /// The number of this node's writes that are remembered until the host reports them back.
-const UNCONFIRMED_MAX: usize = 256;
+const UNCONFIRMED_WRITES_MAX: usize = 256;
 
 pub(super) struct NodeState {
     pub(super) options: Options,
@@ -29,7 +29,7 @@ pub(super) struct NodeState {
     /// The latest reading of the wall clock, and when it was received.
     clock_reading: Option<(UnixTime, Instant)>,
     started: Instant,
-    unconfirmed: VecDeque<(Bytes, Option<Bytes>)>,
+    unconfirmed_writes: VecDeque<(Bytes, Option<Bytes>)>,
     last_id: u64,
 }
 
@@ -46,7 +46,7 @@ impl NodeState {
             actions: VecDeque::new(),
             clock_reading: None,
             started: Instant::ZERO,
-            unconfirmed: VecDeque::new(),
+            unconfirmed_writes: VecDeque::new(),
             last_id: 0,
         }
     }
@@ -63,12 +63,12 @@ impl NodeState {
     }
 
     /// Applies a record from the host.
-    pub(super) fn receive(&mut self, key: Bytes, value: Option<Bytes>) {
+    pub(super) fn receive_record(&mut self, key: Bytes, value: Option<Bytes>) {
         let record = (key, value);
-        if let Some(position) = self.unconfirmed.iter().position(|own| *own == record) {
-            self.unconfirmed.remove(position);
+        if let Some(position) = self.unconfirmed_writes.iter().position(|own| *own == record) {
+            self.unconfirmed_writes.remove(position);
             // The echo of a write must not undo a later write to the same key.
-            if self.unconfirmed.iter().skip(position).any(|(key, _)| *key == record.0) {
+            if self.unconfirmed_writes.iter().skip(position).any(|(key, _)| *key == record.0) {
                 return;
             }
         }
@@ -78,10 +78,10 @@ impl NodeState {
     /// Applies a change of this node, and asks the host to replicate it.
     pub(super) fn write(&mut self, change: &Change<'_>) {
         let (key, value, expires) = self.store.encode(change, self.unix_time());
-        if self.unconfirmed.len() == UNCONFIRMED_MAX {
-            self.unconfirmed.pop_front();
+        if self.unconfirmed_writes.len() == UNCONFIRMED_WRITES_MAX {
+            self.unconfirmed_writes.pop_front();
         }
-        self.unconfirmed.push_back((key.clone(), value.clone()));
+        self.unconfirmed_writes.push_back((key.clone(), value.clone()));
         self.actions.push_back(Action::Write { key: key.clone(), value: value.clone(), expires });
         self.apply(&key, value.as_deref());
     }

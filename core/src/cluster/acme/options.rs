@@ -70,11 +70,11 @@ pub struct CertificateSpec {
     /// A lowercase name, such as `example.com` or `*.example.com`.
     pub name: String,
     /// The challenge type.
-    pub method: ChallengeType,
-    /// The challenge type to try if `method` fails.
+    pub challenge_type: ChallengeType,
+    /// The challenge type to try if `challenge_type` fails.
     pub fallback: Option<ChallengeType>,
     /// Whether this is one of the server's own names, which are ordered before custom domains.
-    pub is_own: bool,
+    pub is_server_name: bool,
     /// The tenant whose custom domain this is. Tenants take turns.
     pub tenant: Option<Arc<str>>,
 }

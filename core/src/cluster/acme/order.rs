@@ -16,9 +16,9 @@ use serde_json::{Map, Value, json};
 
 /// The total wait for a validation or for issuance, after which the order is suspended so that
 /// other names get their turn.
-const POLLING_MAX: Duration = Duration::from_secs(10);
+const POLLING_TIME_MAX: Duration = Duration::from_secs(10);
 /// The suspensions after which an order is reported as failing: about 4 minutes.
-const SUSPENSIONS_UNREPORTED: u32 = 5;
+const SUSPENSIONS_BEFORE_REPORT: u32 = 5;
 /// The suspensions after which an unfinished validation has failed: about an hour.
 const SUSPENSIONS_MAX: u32 = 10;
 /// The number of failed polls that one attempt repeats.
@@ -42,16 +42,16 @@ pub(super) struct Order {
     /// The ARI identifier of the certificate that this order renews.
     replaces: Option<String>,
     /// The number of authorizations that are known to be valid.
-    authorized: usize,
+    valid_authorizations: usize,
     polls: u32,
     waited: Duration,
     retries: u32,
     /// How often earlier attempts have suspended the order.
     suspensions: u32,
     /// The challenge that is being published.
-    publishing: Option<Challenge>,
+    publishing_challenge: Option<Challenge>,
     /// The last error of a validation that the CA is retrying.
-    problem: Option<Problem>,
+    validation_error: Option<Problem>,
 }
 
 /// The request that is in flight, or that follows the current wait.
@@ -63,14 +63,14 @@ enum Stage {
     /// Fetching the order.
     Poll(Url),
     /// Fetching an authorization whose challenge is not published yet.
-    Authorize(Url),
+    FetchAuthorization(Url),
     /// Asking the CA to validate a published challenge.
-    Accept {
+    RequestValidation {
         authorization: Url,
         challenge: Url,
     },
     /// Fetching an authorization that the CA is validating.
-    Validate(Url),
+    PollValidation(Url),
     Finalize,
     Download,
 }
@@ -92,29 +92,29 @@ impl Order {
             stage,
             open,
             replaces,
-            authorized: 0,
+            valid_authorizations: 0,
             polls: 0,
             waited: Duration::ZERO,
             retries: 0,
             suspensions,
-            publishing: None,
-            problem: None,
+            publishing_challenge: None,
+            validation_error: None,
         }
     }
 
     /// Sends the request of the current stage.
     pub(super) fn advance(&mut self, cx: &mut Context<'_>) -> Result<NextStep, Failure> {
-        if let (Some(challenge), Some(open)) = (self.publishing.take(), &mut self.open) {
-            open.accepted = matches!(self.stage, Stage::Validate(_));
+        if let (Some(challenge), Some(open)) = (self.publishing_challenge.take(), &mut self.open) {
+            open.accepted = matches!(self.stage, Stage::PollValidation(_));
             open.challenge = Some(challenge);
         }
         let (url, payload) = match &self.stage {
             Stage::Create => (self.session.directory().new_order.clone(), Some(self.payload(cx))),
-            Stage::Accept { challenge, .. } => (challenge.clone(), Some(json!({}))),
+            Stage::RequestValidation { challenge, .. } => (challenge.clone(), Some(json!({}))),
             Stage::Resume(url)
             | Stage::Poll(url)
-            | Stage::Authorize(url)
-            | Stage::Validate(url) => (url.clone(), None),
+            | Stage::FetchAuthorization(url)
+            | Stage::PollValidation(url) => (url.clone(), None),
             Stage::Finalize | Stage::Download => (self.open_order()?.url.clone(), None),
         };
         let request = self.session.post(cx, &url, payload.as_ref())?;
@@ -144,16 +144,16 @@ impl Order {
                 self.handle_order(cx, response)
             }
             Stage::Resume(_) | Stage::Poll(_) | Stage::Finalize => self.handle_order(cx, response),
-            Stage::Authorize(url) | Stage::Validate(url) => {
+            Stage::FetchAuthorization(url) | Stage::PollValidation(url) => {
                 self.handle_authorization(cx, url, response)
             }
-            Stage::Accept { authorization, .. } => {
+            Stage::RequestValidation { authorization, .. } => {
                 let challenge = objects::parse(response, "challenge").ok();
                 if let Some(failed) = challenge.filter(objects::Challenge::has_failed) {
                     return Err(Failure::validation(failed.error));
                 }
-                self.update_open(|open| open.accepted = true);
-                self.poll_later(cx, Stage::Validate(authorization), response)
+                self.update_open_order(|open| open.accepted = true);
+                self.poll_later(cx, Stage::PollValidation(authorization), response)
             }
             Stage::Download => {
                 let chain =
@@ -171,11 +171,13 @@ impl Order {
         self.stage = match self.stage.clone() {
             Stage::Create | Stage::Finalize => return Err(failure),
             Stage::Download => Stage::Poll(self.open_order()?.url.clone()),
-            Stage::Accept { authorization, .. } => Stage::Authorize(authorization),
+            Stage::RequestValidation { authorization, .. } => {
+                Stage::FetchAuthorization(authorization)
+            }
             same @ (Stage::Resume(_)
             | Stage::Poll(_)
-            | Stage::Authorize(_)
-            | Stage::Validate(_)) => same,
+            | Stage::FetchAuthorization(_)
+            | Stage::PollValidation(_)) => same,
         };
         // A limit on polls is no reason for a long backoff, and a failed download is no reason to
         // order another certificate.
@@ -193,7 +195,7 @@ impl Order {
     }
 
     /// Returns what another attempt needs to resume this order.
-    pub(super) const fn open(&self) -> Option<&OpenOrder> {
+    pub(super) const fn resumable_state(&self) -> Option<&OpenOrder> {
         self.open.as_ref()
     }
 
@@ -218,7 +220,7 @@ impl Order {
         let next = match &self.stage {
             // An order that was suspended a moment ago has not expired yet.
             Stage::Resume(_)
-                if is_missing && (1..SUSPENSIONS_UNREPORTED).contains(&self.suspensions) =>
+                if is_missing && (1..SUSPENSIONS_BEFORE_REPORT).contains(&self.suspensions) =>
             {
                 return self.poll_later(cx, self.stage.clone(), response);
             }
@@ -227,7 +229,10 @@ impl Order {
             // CAs refuse `replaces` with many different errors.
             Stage::Create if is_rejected && self.replaces.take().is_some() => Stage::Create,
             // Let's Encrypt reads from replicas, which may not have a new object yet.
-            Stage::Poll(_) | Stage::Authorize(_) | Stage::Validate(_) | Stage::Accept { .. }
+            Stage::Poll(_)
+            | Stage::FetchAuthorization(_)
+            | Stage::PollValidation(_)
+            | Stage::RequestValidation { .. }
                 if is_missing =>
             {
                 return self.poll_later(cx, self.stage.clone(), response);
@@ -236,8 +241,8 @@ impl Order {
                 return self.poll_later(cx, Stage::Poll(self.open_order()?.url.clone()), response);
             }
             // In these two cases, another node that shares the order may have been faster.
-            Stage::Accept { authorization, .. } if is_rejected => {
-                return self.poll_later(cx, Stage::Validate(authorization.clone()), response);
+            Stage::RequestValidation { authorization, .. } if is_rejected => {
+                return self.poll_later(cx, Stage::PollValidation(authorization.clone()), response);
             }
             Stage::Finalize if Problem::from_response(response).kind() == "orderNotReady" => {
                 return self.poll_later(cx, Stage::Poll(self.open_order()?.url.clone()), response);
@@ -245,9 +250,9 @@ impl Order {
             Stage::Resume(_)
             | Stage::Create
             | Stage::Poll(_)
-            | Stage::Authorize(_)
-            | Stage::Accept { .. }
-            | Stage::Validate(_)
+            | Stage::FetchAuthorization(_)
+            | Stage::RequestValidation { .. }
+            | Stage::PollValidation(_)
             | Stage::Finalize
             | Stage::Download => return self.retry(failure),
         };
@@ -261,15 +266,15 @@ impl Order {
     ) -> Result<NextStep, Failure> {
         let order: objects::Order = objects::parse(response, "order")?;
         if matches!(order.status, State::Ready | State::Processing | State::Valid) {
-            self.update_open(|open| open.challenge = None);
+            self.update_open_order(|open| open.challenge = None);
         }
         let open = self.open_order()?.clone();
         let authorization =
-            order.authorizations.unwrap_or_default().into_iter().nth(self.authorized);
+            order.authorizations.unwrap_or_default().into_iter().nth(self.valid_authorizations);
         match (order.status, authorization, order.finalize, order.certificate) {
             // A validation that failed between attempts counts like any other.
             (State::Invalid, Some(url), ..) if open.challenge.is_some() => {
-                self.enter_stage(cx, Stage::Validate(url))
+                self.enter_stage(cx, Stage::PollValidation(url))
             }
             (State::Invalid, ..)
                 if matches!(self.stage, Stage::Resume(_)) && self.suspensions == 0 =>
@@ -280,7 +285,7 @@ impl Order {
                 let problem = order.error.unwrap_or_default();
                 Err(Failure::rejected(format!("the order is invalid: {problem}")))
             }
-            (State::Pending, Some(url), ..) => self.enter_stage(cx, Stage::Authorize(url)),
+            (State::Pending, Some(url), ..) => self.enter_stage(cx, Stage::FetchAuthorization(url)),
             (State::Ready, _, Some(url), _) if !matches!(self.stage, Stage::Finalize) => {
                 let csr = cx.crypto.csr(&open.key.0, core::slice::from_ref(&self.spec.name))?;
                 self.stage = Stage::Finalize;
@@ -304,19 +309,19 @@ impl Order {
     ) -> Result<NextStep, Failure> {
         let authorization: objects::Authorization = objects::parse(response, "authorization")?;
         let mut challenges = authorization.challenges.unwrap_or_default().into_iter();
-        let kind = self.spec.method.as_str();
+        let kind = self.spec.challenge_type.as_str();
         match authorization.status {
-            State::Valid if self.authorized == AUTHORIZATIONS_MAX => {
+            State::Valid if self.valid_authorizations == AUTHORIZATIONS_MAX => {
                 Err(Failure::rejected("the CA requires too many authorizations"))
             }
             State::Valid => {
-                self.authorized += 1;
-                (self.polls, self.waited, self.problem) = (0, Duration::ZERO, None);
-                self.update_open(|open| open.challenge = None);
+                self.valid_authorizations += 1;
+                (self.polls, self.waited, self.validation_error) = (0, Duration::ZERO, None);
+                self.update_open_order(|open| open.challenge = None);
                 self.enter_stage(cx, Stage::Poll(self.open_order()?.url.clone()))
             }
             State::Invalid => Err(Failure::validation(challenges.find_map(|it| it.error))),
-            State::Pending if matches!(self.stage, Stage::Authorize(_)) => {
+            State::Pending if matches!(self.stage, Stage::FetchAuthorization(_)) => {
                 let Some(offer) = challenges.find(|challenge| challenge.kind == kind) else {
                     let text = format!("the CA offers no {kind} challenge");
                     return Err(Failure::new(Cause::Validation, text));
@@ -332,11 +337,11 @@ impl Order {
                 // Boulder can report `pending` while it validates, and would then validate again.
                 let is_accepted = is_published && open.accepted;
                 self.stage = if is_accepted || offer.status == Some(State::Processing) {
-                    Stage::Validate(url)
+                    Stage::PollValidation(url)
                 } else {
-                    Stage::Accept { authorization: url, challenge: offer.url }
+                    Stage::RequestValidation { authorization: url, challenge: offer.url }
                 };
-                self.publishing = Some(challenge.clone());
+                self.publishing_challenge = Some(challenge.clone());
                 Ok(NextStep::PublishChallenge(challenge))
             }
             State::Pending | State::Ready | State::Processing => {
@@ -344,9 +349,9 @@ impl Order {
                     if own.has_failed() {
                         return Err(Failure::validation(own.error));
                     }
-                    self.problem = own.error;
+                    self.validation_error = own.error;
                 }
-                self.poll_later(cx, Stage::Validate(url), response)
+                self.poll_later(cx, Stage::PollValidation(url), response)
             }
         }
     }
@@ -360,7 +365,7 @@ impl Order {
         }
         let response = jws::key_authorization(cx.crypto, &self.account().key.0, token)?;
         let name = &self.spec.name;
-        Ok(match self.spec.method {
+        Ok(match self.spec.challenge_type {
             ChallengeType::Http01 => {
                 Challenge::Http { host: name.clone(), token: token.into(), response }
             }
@@ -388,14 +393,15 @@ impl Order {
         if let Some(delay) = self.next_delay(retry_after) {
             return Ok(NextStep::Sleep(delay));
         }
-        let text = match &self.problem {
+        let text = match &self.validation_error {
             Some(problem) => format!("the CA has not validated the name yet: {problem}"),
             None => "the CA is still processing the order".into(),
         };
         if self.suspensions >= SUSPENSIONS_MAX && self.open_order()?.challenge.is_some() {
             return Err(Failure::new(Cause::Validation, text));
         }
-        let is_reported = self.problem.is_some() || self.suspensions >= SUSPENSIONS_UNREPORTED;
+        let is_reported =
+            self.validation_error.is_some() || self.suspensions >= SUSPENSIONS_BEFORE_REPORT;
         Ok(NextStep::Suspend {
             retry_after,
             failure: is_reported.then(|| Failure::temporary(text)),
@@ -407,10 +413,10 @@ impl Order {
         let delay = POLL_BACKOFF.delay(self.polls).max(Duration::from_secs(retry_after));
         self.polls += 1;
         self.waited += delay;
-        (self.waited <= POLLING_MAX).then_some(delay)
+        (self.waited <= POLLING_TIME_MAX).then_some(delay)
     }
 
-    fn update_open(&mut self, update: impl FnOnce(&mut OpenOrder)) {
+    fn update_open_order(&mut self, update: impl FnOnce(&mut OpenOrder)) {
         if let Some(open) = &mut self.open {
             update(open);
         }

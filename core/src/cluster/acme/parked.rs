@@ -25,7 +25,8 @@ impl ParkedTask {
     /// Returns whether an order must wait. Commands run one at a time, because a script that edits
     /// a zone may lose a concurrent change.
     pub(super) fn blocks(&self, local: &NodeState, wanted: &CertificateSpec) -> bool {
-        wanted.name == self.task.name() || local.store.method(wanted) == ChallengeType::Dns01Command
+        wanted.name == self.task.name()
+            || local.store.challenge_type(wanted) == ChallengeType::Dns01Command
     }
 
     pub(super) fn on_command_done(&mut self, id: u64, result: &Result<(), String>) {

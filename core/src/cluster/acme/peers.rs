@@ -25,7 +25,7 @@ impl<'a> Peers<'a> {
     /// node that has received a request to renew the name ranks first.
     pub(super) fn rank_delay(&self, name: &str) -> Duration {
         let rank = self.live_nodes.iter().take_while(|other| other.as_str() < self.node).count();
-        let rank = match self.store.requester(name) {
+        let rank = match self.store.requesting_node(name) {
             Some(node) if node == self.node => 0,
             Some(_) => rank + 1,
             None => rank,
@@ -47,7 +47,7 @@ impl<'a> Peers<'a> {
     }
 
     /// Returns the claims to acknowledge, or `None` if all of them have been acknowledged.
-    pub(super) fn to_acknowledge(&self) -> Option<Vec<u32>> {
+    pub(super) fn claims_to_acknowledge(&self) -> Option<Vec<u32>> {
         let foreign = self.claims().filter(|(node, _)| *node != self.node);
         let ids: Vec<u32> = foreign.map(|(_, claim)| claim.id).collect();
         ids.iter().any(|id| !self.store.has_acknowledged(self.node, *id)).then_some(ids)

@@ -44,7 +44,7 @@ pub(super) struct Schedule<'a> {
 
 impl Schedule<'_> {
     /// Returns when a name is due for an order.
-    pub(super) fn order_at(&self, wanted: &CertificateSpec) -> u64 {
+    pub(super) fn order_due_at(&self, wanted: &CertificateSpec) -> u64 {
         let (name, budget) = (&wanted.name, self.budget());
         let attempts = self.store.attempts(name).filter(|it| self.is_plausible(it.rejected_at));
         let token_at = |burst: u64| budget.full_at.saturating_sub((burst - 1) * ORDER_INTERVAL);
@@ -55,7 +55,7 @@ impl Schedule<'_> {
                 token_at(ORDER_BURST).max(budget.limited_until)
             };
         let certificate = self.store.certificate(name);
-        let renew_at = match self.store.request(name) {
+        let renew_at = match self.store.renewal_request(name) {
             Some(request) if request.state == RenewalState::Requested => return allowed_at,
             Some(_) => 0,
             None => certificate.map_or(0, |certificate| self.renew_at(certificate)),
@@ -67,9 +67,9 @@ impl Schedule<'_> {
     }
 
     /// Returns when the renewal information for `name` is due for a check, if it can have any.
-    pub(super) fn check_at(&self, name: &str) -> Option<u64> {
+    pub(super) fn renewal_check_at(&self, name: &str) -> Option<u64> {
         let certificate = self.store.certificate(name).filter(|it| it.ari_id.is_some())?;
-        let check_at = self.store.renewal(name).map(|renewal| renewal.check_at);
+        let check_at = self.store.renewal_info(name).map(|renewal| renewal.check_at);
         let check_at =
             check_at.filter(|at| self.is_plausible(at.saturating_sub(CHECK_INTERVAL_MAX)));
         let check_at = check_at.unwrap_or(0).max(self.budget().retry_after);
@@ -90,8 +90,8 @@ impl Schedule<'_> {
             .served_certificate(name, self.now)
             .map_or(u64::MAX, |it| it.not_after.as_unix());
         (
-            self.store.requester(name).is_none(),
-            !wanted.is_own,
+            self.store.requesting_node(name).is_none(),
+            !wanted.is_server_name,
             last_order,
             self.setbacks(name),
             expiry,
@@ -127,12 +127,12 @@ impl Schedule<'_> {
 
     /// Returns the time before which a certificate obtained now is not renewed. This prevents a
     /// loop of orders if the CA's certificates or windows are due immediately.
-    pub(super) fn keep_until(&self, not_after: u64) -> u64 {
+    pub(super) fn earliest_renewal(&self, not_after: u64) -> u64 {
         self.now + (not_after.saturating_sub(self.now) / 3).min(6 * HOUR)
     }
 
     fn is_preferred(&self, wanted: &CertificateSpec) -> bool {
-        wanted.is_own || self.store.requester(&wanted.name).is_some()
+        wanted.is_server_name || self.store.requesting_node(&wanted.name).is_some()
     }
 
     fn setbacks(&self, name: &str) -> u32 {
@@ -141,7 +141,7 @@ impl Schedule<'_> {
 
     fn renew_at(&self, certificate: &Certificate) -> u64 {
         let (end, lifetime) = (certificate.not_after.as_unix(), lifetime(certificate));
-        let window = self.store.renewal(&certificate.name).and_then(|renewal| renewal.window);
+        let window = self.store.renewal_info(&certificate.name).and_then(|renewal| renewal.window);
         let at = match window {
             // A random point in the window, on which all nodes agree.
             Some((from, to)) => {

@@ -27,7 +27,7 @@ pub(super) struct Session {
     account: Account,
     nonce: Option<String>,
     /// The URL and payload of the current request.
-    call: (Url, String),
+    current_request: (Url, String),
     pending_response: PendingResponse,
     nonce_retries: u8,
     account_status: AccountStatus,
@@ -62,7 +62,7 @@ pub(super) enum Progress {
 impl Session {
     pub(super) fn new(directory: Directory, account: Account) -> Self {
         Self {
-            call: (directory.new_order.clone(), String::new()),
+            current_request: (directory.new_order.clone(), String::new()),
             directory,
             account,
             nonce: None,
@@ -79,7 +79,7 @@ impl Session {
         url: &Url,
         payload: Option<&Value>,
     ) -> Result<Request, Failure> {
-        self.call = (url.clone(), payload.map(Value::to_string).unwrap_or_default());
+        self.current_request = (url.clone(), payload.map(Value::to_string).unwrap_or_default());
         self.nonce_retries = 0;
         self.next_request(cx)
     }
@@ -162,7 +162,7 @@ impl Session {
         let account = self.account.url.as_ref().filter(|_| !is_suspect);
         let (url, header, payload) = if let Some(account) = account {
             self.pending_response = PendingResponse::Call;
-            let (url, payload) = &self.call;
+            let (url, payload) = &self.current_request;
             let header = json!({ "alg": "ES256", "kid": account, "nonce": nonce, "url": url });
             (url, header, payload.clone())
         } else {
@@ -171,7 +171,7 @@ impl Session {
             let payload = if is_suspect {
                 json!({ "onlyReturnExisting": true })
             } else {
-                self.registration(cx)?
+                self.registration_payload(cx)?
             };
             let (url, jwk) = (&self.directory.new_account, jws::jwk(cx.crypto, key)?);
             let header = json!({ "alg": "ES256", "jwk": jwk, "nonce": nonce, "url": url });
@@ -181,7 +181,7 @@ impl Session {
         Ok(Request::post(url.as_str(), body.to_string()))
     }
 
-    fn registration(&self, cx: &Context<'_>) -> Result<Value, String> {
+    fn registration_payload(&self, cx: &Context<'_>) -> Result<Value, String> {
         let mut payload = Map::new();
         payload.insert("termsOfServiceAgreed".into(), true.into());
         if let Some(email) = &cx.options.email {

@@ -123,7 +123,7 @@ pub(super) struct OrderClaim {
 }
 
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct Issued {
+pub(super) struct IssuedCertificate {
     pub(super) chain: String,
     pub(super) key: Key,
     /// The certificate is not renewed before this time, whatever the CA suggests.
@@ -151,7 +151,11 @@ pub struct Certificate {
 
 impl Certificate {
     /// Checks that a chain matches its key and `name`.
-    pub(super) fn new(crypto: &dyn Crypto, name: &str, issued: Issued) -> Result<Self, String> {
+    pub(super) fn new(
+        crypto: &dyn Crypto,
+        name: &str,
+        issued: IssuedCertificate,
+    ) -> Result<Self, String> {
         let Leaf { names, not_before, not_after, authority_key_id, serial } =
             crypto.parse_leaf(&issued.chain, &issued.key.0)?;
         if !names.iter().any(|other| other.eq_ignore_ascii_case(name)) {
@@ -159,7 +163,7 @@ impl Certificate {
         }
         let serial = jws::base64(serial);
         let ari_id = authority_key_id.map(|id| format!("{}.{serial}", jws::base64(id)));
-        let Issued { chain, key: Key(key), keep_until } = issued;
+        let IssuedCertificate { chain, key: Key(key), keep_until } = issued;
         Ok(Self {
             name: name.into(),
             chain,
@@ -185,7 +189,7 @@ impl fmt::Debug for Certificate {
 pub(super) enum Change<'a> {
     Account(&'a Account),
     OrderBudget(OrderBudget),
-    Certificate { name: &'a str, issued: &'a Issued, not_after: UnixTime },
+    Certificate { name: &'a str, issued: &'a IssuedCertificate, not_after: UnixTime },
     Attempts(&'a str, &'a Attempts),
     Renewal(&'a str, &'a Renewal),
     Request(&'a str, &'a RenewalRequest),
@@ -207,7 +211,7 @@ pub(super) struct Store {
     certificates: BTreeMap<String, BTreeMap<String, Certificate>>,
     attempts: BTreeMap<String, Attempts>,
     renewals: BTreeMap<String, Renewal>,
-    requests: BTreeMap<String, RenewalRequest>,
+    renewal_requests: BTreeMap<String, RenewalRequest>,
     /// An index of the challenges in `attempts`.
     challenges: BTreeMap<String, Challenge>,
     /// Claims by node, with the time at which they were received.
@@ -256,7 +260,7 @@ impl Store {
                 self.challenges
                     .insert_or_remove(name.into(), order.and_then(|it| it.challenge.clone()));
             }
-            "request" => _ = self.requests.insert_or_remove(name.into(), decode(value)),
+            "request" => _ = self.renewal_requests.insert_or_remove(name.into(), decode(value)),
             "renewal" => _ = self.renewals.insert_or_remove(name.into(), decode(value)),
             _ => {}
         }
@@ -316,7 +320,7 @@ impl Store {
     }
 
     /// Returns a copy of [`Self::attempts`] to change and write.
-    pub(super) fn edit_attempts(&self, name: &str) -> Attempts {
+    pub(super) fn clone_attempts(&self, name: &str) -> Attempts {
         let first = || Attempts {
             serial: self.serial(name).to_string(),
             fallback: self.uses_fallback(name),
@@ -326,8 +330,11 @@ impl Store {
     }
 
     /// Returns the challenge type for the next order.
-    pub(super) fn method(&self, wanted: &CertificateSpec) -> ChallengeType {
-        wanted.fallback.filter(|_| self.uses_fallback(&wanted.name)).unwrap_or(wanted.method)
+    pub(super) fn challenge_type(&self, wanted: &CertificateSpec) -> ChallengeType {
+        wanted
+            .fallback
+            .filter(|_| self.uses_fallback(&wanted.name))
+            .unwrap_or(wanted.challenge_type)
     }
 
     /// Returns the challenge of a name's open order.
@@ -341,22 +348,23 @@ impl Store {
     }
 
     /// Returns the request to replace the current certificate.
-    pub(super) fn request(&self, name: &str) -> Option<&RenewalRequest> {
-        self.requests.get(name).filter(|request| request.serial == self.serial(name))
+    pub(super) fn renewal_request(&self, name: &str) -> Option<&RenewalRequest> {
+        self.renewal_requests.get(name).filter(|request| request.serial == self.serial(name))
     }
 
     /// Returns the node at which the operator is waiting for the result of a renewal.
-    pub(super) fn requester(&self, name: &str) -> Option<&str> {
-        self.request(name).filter(|it| it.state != RenewalState::Failed).map(|it| &*it.node)
+    pub(super) fn requesting_node(&self, name: &str) -> Option<&str> {
+        self.renewal_request(name).filter(|it| it.state != RenewalState::Failed).map(|it| &*it.node)
     }
 
     pub(super) fn renewal_state(&self, name: &str) -> Option<RenewalState> {
-        let state = || self.request(name).map_or(RenewalState::Issued, |request| request.state);
-        self.requests.contains_key(name).then(state)
+        let state =
+            || self.renewal_request(name).map_or(RenewalState::Issued, |request| request.state);
+        self.renewal_requests.contains_key(name).then(state)
     }
 
     /// Returns the renewal information for the current certificate.
-    pub(super) fn renewal(&self, name: &str) -> Option<&Renewal> {
+    pub(super) fn renewal_info(&self, name: &str) -> Option<&Renewal> {
         self.renewals.get(name).filter(|renewal| renewal.serial == self.serial(name))
     }
 

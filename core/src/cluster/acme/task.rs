@@ -12,7 +12,7 @@ use super::node_state::NodeState;
 use super::options::{CertificateSpec, ChallengeType};
 use super::peers::CLAIM_LIFETIME;
 use super::schedule::CHECK_INTERVAL_MAX;
-use super::store::{Certificate, Change, Issued, Key, OrderClaim, Renewal};
+use super::store::{Certificate, Change, IssuedCertificate, Key, OrderClaim, Renewal};
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 
@@ -83,7 +83,7 @@ impl Task {
         Some(Self { job, ..Self::new(local, wanted) })
     }
 
-    pub(super) fn response(
+    pub(super) fn on_response(
         &mut self,
         local: &mut NodeState,
         id: u64,
@@ -94,7 +94,7 @@ impl Task {
             Ok(response) => job.receive(&mut local.context(), &response),
             Err(error) => job.retry(Failure::temporary(format!("cannot reach the CA: {error}"))),
         };
-        self.perform(local, next)
+        self.perform_step(local, next)
     }
 
     pub(super) fn on_command_done(
@@ -132,7 +132,7 @@ impl Task {
         let is_last_resort =
             local.uptime() >= STABLE_UPTIME && local.schedule().is_expiring(self.name());
         if success || is_last_resort {
-            return self.perform(local, Ok(NextStep::Send(request)));
+            return self.perform_step(local, Ok(NextStep::Send(request)));
         }
         let text = format!(
             "node {} cannot store its state, so a restart could lose the certificate; check that \
@@ -146,7 +146,7 @@ impl Task {
     pub(super) fn end_wait(&mut self, local: &mut NodeState) -> Option<Outcome> {
         match self.wait {
             Wait::Acknowledgments(_) | Wait::Timer => self.advance(local),
-            Wait::Response(id) => self.response(local, id, Err("timed out".into())),
+            Wait::Response(id) => self.on_response(local, id, Err("timed out".into())),
             Wait::Flush(id, _) => self.on_flushed(local, id, false),
             Wait::Command(id, _) => self.on_command_done(local, id, Err("timed out".into())),
         }
@@ -218,11 +218,11 @@ impl Task {
             return self.finish(local, Outcome::Yielded);
         } else {
             local.log(Event::Ordering { name: self.name().into() });
-            attempt::start(local, self.name());
-            self.txt_record = self.open_txt_record(local);
+            attempt::start_requested_renewal(local, self.name());
+            self.txt_record = self.existing_txt_record(local);
             self.start_order(local)
         };
-        self.perform(local, next)
+        self.perform_step(local, next)
     }
 
     /// Returns whether a node of better rank has claimed at the same time, or the acknowledgments
@@ -230,13 +230,16 @@ impl Task {
     fn must_yield(&self, local: &NodeState) -> bool {
         let first = local.peers().ordering_nodes().next().map(|(node, _)| node);
         first.is_some_and(|node| node != local.options.node)
-            || local.schedule().order_at(&self.spec) > local.unix_time()
+            || local.schedule().order_due_at(&self.spec) > local.unix_time()
     }
 
     fn start_order(&mut self, local: &mut NodeState) -> Result<NextStep, Failure> {
-        let attempts = local.store.edit_attempts(self.name());
-        let job = Job::Prepare {
-            spec: CertificateSpec { method: local.store.method(&self.spec), ..self.spec.clone() },
+        let attempts = local.store.clone_attempts(self.name());
+        let job = Job::PrepareOrder {
+            spec: CertificateSpec {
+                challenge_type: local.store.challenge_type(&self.spec),
+                ..self.spec.clone()
+            },
             account: self.accounts.choose(local)?.into(),
             open: attempts.order.filter(|_| !self.accounts.is_replacing()),
             replaces: local.store.certificate(self.name()).and_then(|it| it.ari_id.clone()),
@@ -245,7 +248,7 @@ impl Task {
         self.job.insert(job).advance(&mut local.context())
     }
 
-    fn perform(
+    fn perform_step(
         &mut self,
         local: &mut NodeState,
         next: Result<NextStep, Failure>,
@@ -264,13 +267,13 @@ impl Task {
                 };
             }
             Ok(NextStep::Issued { chain, key }) => {
-                return match self.install(local, chain, key) {
+                return match self.install_certificate(local, chain, key) {
                     Ok(()) => self.finish(local, Outcome::Issued),
                     Err(error) => self.fail(local, Failure::rejected(error)),
                 };
             }
             Ok(NextStep::Checked { window, interval }) => {
-                self.save_renewal(local, window, interval);
+                self.save_renewal_info(local, window, interval);
                 return Some(Outcome::Checked);
             }
             Ok(_) if local.clock.now() - self.started >= CLAIM_LIFETIME => {
@@ -307,9 +310,11 @@ impl Task {
     /// this node.
     fn save_progress(&mut self, local: &mut NodeState) {
         let Some(Job::Order(order)) = &self.job else { return };
-        self.accounts.save(local, order.account(), order.open().is_some());
-        let mut attempts = local.store.edit_attempts(self.name());
-        if let Some(open) = order.open().filter(|open| attempts.order.as_ref() != Some(open)) {
+        self.accounts.save(local, order.account(), order.resumable_state().is_some());
+        let mut attempts = local.store.clone_attempts(self.name());
+        if let Some(open) =
+            order.resumable_state().filter(|open| attempts.order.as_ref() != Some(open))
+        {
             let is_new = attempts.order.replace(open.clone()).is_none_or(|old| old.key != open.key);
             local.write(&Change::Attempts(self.name(), &attempts));
             if is_new {
@@ -318,8 +323,13 @@ impl Task {
         }
     }
 
-    fn install(&self, local: &mut NodeState, chain: String, key: Key) -> Result<(), String> {
-        let mut issued = Issued { chain, key, keep_until: 0 };
+    fn install_certificate(
+        &self,
+        local: &mut NodeState,
+        chain: String,
+        key: Key,
+    ) -> Result<(), String> {
+        let mut issued = IssuedCertificate { chain, key, keep_until: 0 };
         let Certificate { not_after, serial, .. } =
             Certificate::new(&*local.crypto, self.name(), issued.clone())
                 .map_err(|error| format!("the CA issued an unusable certificate: {error}"))?;
@@ -329,34 +339,34 @@ impl Task {
         if not_after.as_unix() <= local.unix_time() {
             return Err(format!("the CA issued a certificate that expired on {not_after}"));
         }
-        issued.keep_until = local.schedule().keep_until(not_after.as_unix());
+        issued.keep_until = local.schedule().earliest_renewal(not_after.as_unix());
         local.write(&Change::Certificate { name: self.name(), issued: &issued, not_after });
         local.log(Event::Issued { name: self.name().into(), not_after });
         Ok(())
     }
 
     /// Stores the result of a check. Without a new window, the previous one remains in effect.
-    fn save_renewal(&self, local: &mut NodeState, window: Option<(u64, u64)>, interval: u64) {
+    fn save_renewal_info(&self, local: &mut NodeState, window: Option<(u64, u64)>, interval: u64) {
         let serial = self.serial.clone();
-        let window = window.or_else(|| local.store.renewal(self.name())?.window);
+        let window = window.or_else(|| local.store.renewal_info(self.name())?.window);
         let renewal = Renewal { serial, window, check_at: local.unix_time() + interval };
         local.write(&Change::Renewal(self.name(), &renewal));
     }
 
     fn fail(&mut self, local: &mut NodeState, mut failure: Failure) -> Option<Outcome> {
-        attempt::pause_others(local, &failure);
+        attempt::pause_other_names(local, &failure);
         match &self.job {
             Some(Job::PrepareCheck(_)) => return Some(Outcome::CheckFailed(failure)),
             Some(Job::CheckRenewalInfo) => {
                 let interval = failure.retry_after.unwrap_or(0).clamp(HOUR, CHECK_INTERVAL_MAX);
-                self.save_renewal(local, None, interval);
+                self.save_renewal_info(local, None, interval);
                 return Some(Outcome::CheckFailed(failure));
             }
             Some(Job::Order(order)) if failure.cause == Cause::Deactivated => {
                 self.accounts.mark_refused(order.account());
                 self.job = None;
                 let next = self.start_order(local);
-                return self.perform(local, next);
+                return self.perform_step(local, next);
             }
             Some(Job::Order(order))
                 if self.accounts.is_replacing() && order.account().url.is_none() =>
@@ -367,16 +377,16 @@ impl Task {
                     failure.text
                 );
             }
-            Some(Job::Order(_) | Job::Prepare { .. }) | None => {}
+            Some(Job::Order(_) | Job::PrepareOrder { .. }) | None => {}
         }
-        attempt::fail(local, &self.spec, &failure);
+        attempt::record_failure(local, &self.spec, &failure);
         self.finish(local, Outcome::OrderFailed(failure))
     }
 
     /// Releases the claim. A TXT record that the CA no longer needs is removed first, because the
     /// next order may use the same name.
     fn finish(&mut self, local: &mut NodeState, outcome: Outcome) -> Option<Outcome> {
-        let needed = self.open_txt_record(local);
+        let needed = self.existing_txt_record(local);
         if let Some(record) = self.txt_record.take().filter(|it| Some(it) != needed.as_ref()) {
             self.outcome = Some(outcome);
             self.run_command(local, false, record);
@@ -388,7 +398,7 @@ impl Task {
     }
 
     /// Returns the TXT record that the command has created for the open order, on any node.
-    fn open_txt_record(&self, local: &NodeState) -> Option<(String, String)> {
+    fn existing_txt_record(&self, local: &NodeState) -> Option<(String, String)> {
         let Challenge::Dns { name, value } = local.store.challenge(self.name())? else {
             return None;
         };
@@ -396,7 +406,8 @@ impl Task {
     }
 
     fn has_command(&self) -> bool {
-        [Some(self.spec.method), self.spec.fallback].contains(&Some(ChallengeType::Dns01Command))
+        [Some(self.spec.challenge_type), self.spec.fallback]
+            .contains(&Some(ChallengeType::Dns01Command))
     }
 
     fn run_command(
@@ -406,7 +417,7 @@ impl Task {
         (name, value): (String, String),
     ) {
         let id = local.next_id();
-        local.actions.push_back(Action::Command { id, present, name, value });
+        local.actions.push_back(Action::RunDnsCommand { id, present, name, value });
         self.wait_for(
             local,
             Wait::Command(id, local.clock.now() + SLOW_COMMAND_THRESHOLD),

@@ -11,7 +11,7 @@ pub struct Zones {
     /// The target of the NS records. The default is the parent of each zone.
     name_server: Option<Vec<u8>>,
     /// The TXT values by name.
-    pending: BTreeMap<Vec<u8>, BTreeSet<String>>,
+    txt_values: BTreeMap<Vec<u8>, BTreeSet<String>>,
 }
 
 /// A response in its complete form, and in the form that sends the client to TCP.
@@ -43,33 +43,35 @@ struct Records {
 impl Zones {
     /// Creates the zone `_acme-challenge.NAME` for each name or wildcard.
     pub fn new<'a>(names: impl IntoIterator<Item = &'a str>, name_server: Option<&str>) -> Self {
-        let apex = |name: &str| [LABEL, &encode(name.strip_prefix("*.").unwrap_or(name))].concat();
+        let apex = |name: &str| {
+            [CHALLENGE_LABEL, &encode_name(name.strip_prefix("*.").unwrap_or(name))].concat()
+        };
         let (apexes, name_server) =
-            (names.into_iter().map(apex).collect(), name_server.map(encode));
-        Self { apexes, name_server, pending: BTreeMap::new() }
+            (names.into_iter().map(apex).collect(), name_server.map(encode_name));
+        Self { apexes, name_server, txt_values: BTreeMap::new() }
     }
 
     /// Adds a TXT record. `name` starts with `_acme-challenge.`.
     pub fn add(&mut self, name: &str, value: &str) {
-        self.pending.entry(encode(name)).or_default().insert(value.into());
+        self.txt_values.entry(encode_name(name)).or_default().insert(value.into());
     }
 
     /// Builds the response to a message, or returns `None` if the message is not a query.
     pub(super) fn respond(&self, message: &[u8]) -> Option<Response> {
         let (header, body) = message.split_first_chunk::<HEADER_BYTES>()?;
         let [id_high, id_low, flags, .., _] = *header;
-        if flags & RESPONSE != 0 {
+        if flags & RESPONSE_FLAG != 0 {
             return None;
         }
         let query = Query::parse(header, body);
         let records = match &query {
-            _ if flags & OPCODE != 0 => Records::error(NOTIMP),
+            _ if flags & OPCODE_MASK != 0 => Records::error(NOTIMP),
             None => Records::error(FORMERR),
             Some(Query { edns: Some((1.., _)), .. }) => Records::error(BADVERS),
             Some(query) => self.look_up(query),
         };
         let authoritative = if records.code == NOERROR { AUTHORITATIVE } else { 0 };
-        let flags = RESPONSE | flags & (OPCODE | RECURSION_DESIRED) | authoritative;
+        let flags = RESPONSE_FLAG | flags & (OPCODE_MASK | RECURSION_DESIRED) | authoritative;
         let write = |flags: u8, answers: &[Vec<u8>], authority: &[Vec<u8>]| {
             let edns = query.as_ref().and_then(|query| query.edns);
             let mut out = Vec::from([id_high, id_low, flags, records.code & 0xf]);
@@ -95,7 +97,7 @@ impl Zones {
 
     fn look_up(&self, query: &Query<'_>) -> Records {
         let name = query.name.as_slice();
-        let apex = core::iter::successors(Some(name), |name| parent(name))
+        let apex = core::iter::successors(Some(name), |name| parent_name(name))
             .find(|name| self.apexes.contains(*name));
         let Some(apex) =
             apex.filter(|_| query.class == CLASS_IN && !ZONE_TRANSFER_TYPES.contains(&query.kind))
@@ -104,7 +106,7 @@ impl Zones {
         };
         // Names in records point into the question, which keeps responses small.
         let start = name.len() - apex.len();
-        let domain = compression_pointer(start + LABEL.len());
+        let domain = compression_pointer(start + CHALLENGE_LABEL.len());
         let server = self.name_server.as_deref().unwrap_or(&domain);
         let timers = SOA_FIELDS.map(u32::to_be_bytes);
         let soa =
@@ -112,9 +114,10 @@ impl Zones {
         let answers = match (query.kind, start) {
             (TXT, _) => {
                 // `DOMAIN.ZONE` has the values of `_acme-challenge.DOMAIN`, as a target for CNAMEs.
-                let alias = name.get(..start).map(|domain| [LABEL, domain, &[0]].concat());
+                let alias =
+                    name.get(..start).map(|domain| [CHALLENGE_LABEL, domain, &[0]].concat());
                 let key = alias.as_deref().filter(|_| start > 0).unwrap_or(name);
-                let values = self.pending.get(key).into_iter().flatten().take(VALUES_MAX);
+                let values = self.txt_values.get(key).into_iter().flatten().take(TXT_VALUES_MAX);
                 values.filter_map(|value| text_record(value)).collect()
             }
             // A subset of the records is a valid response to ANY (RFC 8482).
@@ -133,7 +136,7 @@ impl<'a> Query<'a> {
         let [_, _, _, _, 0, 1, 0, 0, 0, 0, 0, additional @ (0 | 1)] = *header else { return None };
         let mut rest = body;
         while *rest.first()? != 0 {
-            rest = parent(rest)?;
+            rest = parent_name(rest)?;
         }
         let name =
             body.get(..=body.len() - rest.len()).filter(|name| name.len() <= NAME_BYTES_MAX)?;
@@ -166,13 +169,13 @@ impl Records {
 }
 
 /// Removes the first label of a name. Returns `None` for the root and for a compressed name.
-fn parent(name: &[u8]) -> Option<&[u8]> {
+fn parent_name(name: &[u8]) -> Option<&[u8]> {
     let (length, rest) = name.split_first().filter(|(length, _)| (1..64).contains(*length))?;
     rest.get(usize::from(*length)..)
 }
 
 /// Converts a valid host name to wire format.
-fn encode(name: &str) -> Vec<u8> {
+fn encode_name(name: &str) -> Vec<u8> {
     let mut out = Vec::new();
     for label in name.split('.') {
         out.push(u8::try_from(label.len()).unwrap_or(u8::MAX));
@@ -207,11 +210,11 @@ pub(super) fn encode_length(count: usize) -> [u8; 2] {
     u16::try_from(count).expect("the sizes of names and records are bounded").to_be_bytes()
 }
 
-const LABEL: &[u8] = b"\x0f_acme-challenge";
+const CHALLENGE_LABEL: &[u8] = b"\x0f_acme-challenge";
 const HEADER_BYTES: usize = 12;
 const NAME_BYTES_MAX: usize = 255;
 /// The maximum number of TXT values in a response. A name and its wildcard need one each.
-const VALUES_MAX: usize = 16;
+const TXT_VALUES_MAX: usize = 16;
 /// The size of UDP messages that the responder advertises.
 const EDNS_PAYLOAD_BYTES: u16 = 1_200;
 /// The TTL of challenges and of empty responses, in seconds. A retry must not see cached values.
@@ -221,8 +224,8 @@ const NS_TTL: u32 = 60;
 const SOA_FIELDS: [u32; 5] = [1, 3_600, 600, 86_400, TTL];
 
 // Flags in the header's third byte, and in OPT.
-const RESPONSE: u8 = 0x80;
-const OPCODE: u8 = 0x78;
+const RESPONSE_FLAG: u8 = 0x80;
+const OPCODE_MASK: u8 = 0x78;
 const AUTHORITATIVE: u8 = 0x04;
 const TRUNCATED: u8 = 0x02;
 const RECURSION_DESIRED: u8 = 0x01;

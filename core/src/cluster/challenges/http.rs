@@ -8,11 +8,11 @@ use http::Method;
 /// The names for which the node obtains certificates, and their pending HTTP challenges.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct HttpChallenges {
-    exact: BTreeSet<String>,
+    exact_names: BTreeSet<String>,
     /// The domains of the wildcards, without `*.`.
     wildcards: BTreeSet<String>,
     /// The key authorizations, by host and token.
-    pending: BTreeMap<(String, Vec<u8>), String>,
+    key_authorizations: BTreeMap<(String, Vec<u8>), String>,
 }
 
 /// What the node does with a request for the challenge path of a managed name.
@@ -31,7 +31,7 @@ impl HttpChallenges {
         for name in names {
             match name.strip_prefix("*.") {
                 Some(domain) => set.wildcards.insert(domain.into()),
-                None => set.exact.insert(name.into()),
+                None => set.exact_names.insert(name.into()),
             };
         }
         set
@@ -39,7 +39,7 @@ impl HttpChallenges {
 
     /// Adds a pending challenge.
     pub fn add(&mut self, host: &str, token: &str, key_authorization: &str) {
-        self.pending.insert((host.into(), token.into()), key_authorization.into());
+        self.key_authorizations.insert((host.into(), token.into()), key_authorization.into());
     }
 
     /// Decides on a request, or returns `None` if it is an ordinary one. A name for which
@@ -60,11 +60,13 @@ impl HttpChallenges {
         let hosts: Vec<String> = hosts.chain(head.fields.all("host")).map(normalize_host).collect();
         let reads = head.method == Method::GET || head.method == Method::HEAD;
         let key = hosts.first().cloned().zip(path.strip_prefix(PREFIX).map(Vec::from));
-        if let Some(answer) = key.filter(|_| reads).and_then(|key| self.pending.get(&key)) {
+        if let Some(answer) =
+            key.filter(|_| reads).and_then(|key| self.key_authorizations.get(&key))
+        {
             return Some(Verdict::Answer(answer));
         }
         let is_managed = |host: &String| {
-            self.exact.contains(host) || self.is_in_wildcard_domain(host) && !is_exempt(host)
+            self.exact_names.contains(host) || self.is_in_wildcard_domain(host) && !is_exempt(host)
         };
         hosts.iter().any(is_managed).then_some(Verdict::Refuse)
     }

@@ -19,7 +19,7 @@ impl Machine {
         let Some(known) = self.members.get(instance) else { return };
         let addr = known.member.addr;
         if known.is_tcp_only() {
-            self.sync_heads(instance, SyncPurpose::AntiEntropy);
+            self.start_full_sync(instance, SyncPurpose::AntiEntropy);
             return;
         }
         let hash = self.digest();
@@ -79,7 +79,7 @@ impl Machine {
     }
 
     /// Starts a full sync: sends a peer this node's position in every endpoint log, over TCP.
-    pub(super) fn sync_heads(
+    pub(super) fn start_full_sync(
         &mut self,
         instance: InstanceId,
         purpose: SyncPurpose,
@@ -108,7 +108,7 @@ impl Machine {
             // difference must be older, so only a full sync can find it.
             Scope::Latest if !differs && self.now() >= self.last_full_sync + FULL_SYNC_INTERVAL => {
                 self.last_full_sync = self.now();
-                self.sync_heads(from.instance, SyncPurpose::AntiEntropy);
+                self.start_full_sync(from.instance, SyncPurpose::AntiEntropy);
             }
             Scope::Latest | Scope::Some => {}
         }
@@ -122,10 +122,10 @@ impl Machine {
     /// the response costs this node.
     fn allow_full_scan(&mut self, reply: &mut PacketBuilder) -> bool {
         let few = !reply.is_datagram() || self.full_scans < FULL_SCANS_MAX;
-        if !few || reply.scans_left == 0 {
+        if !few || reply.full_scans_remaining == 0 {
             return false;
         }
-        reply.scans_left -= 1;
+        reply.full_scans_remaining -= 1;
         self.full_scans += u32::from(reply.is_datagram());
         true
     }
@@ -196,7 +196,7 @@ impl Machine {
     /// Returns `true` if the positions differ.
     fn compare_heads(&mut self, theirs: &Head, mine: u64, reply: &mut PacketBuilder) -> bool {
         if theirs.head > mine {
-            self.request_up_to(theirs.boot, theirs.head, reply);
+            self.request_ops_up_to(theirs.boot, theirs.head, reply);
         } else if theirs.head < mine {
             let heads = self.log_head_of(theirs.boot).into_iter().collect();
             self.append(reply, &Message::Heads { scope: Scope::Some, heads });

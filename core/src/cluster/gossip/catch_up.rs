@@ -35,7 +35,7 @@ pub(super) struct Searching {
     /// clears this set.
     tried: BTreeSet<InstanceId>,
     /// The nodes that responded to a join request but have not finished their own initial sync.
-    joining: BTreeSet<InstanceId>,
+    unready_nodes: BTreeSet<InstanceId>,
     /// The highest sequence number of each endpoint log that nodes in their own initial sync have
     /// reported. These become the sync targets if no ready node is found.
     target_sequences: BTreeMap<InstanceId, u64>,
@@ -61,7 +61,7 @@ impl Machine {
         if self.members.get(instance).is_none() {
             return;
         }
-        let asked = self.sync_heads(instance, SyncPurpose::Join).is_some();
+        let asked = self.start_full_sync(instance, SyncPurpose::Join).is_some();
         let Stage::Searching(search) = &mut self.join.stage else { return };
         search.since.get_or_insert(self.clock.now());
         search.tried.insert(instance);
@@ -72,7 +72,7 @@ impl Machine {
     /// there is no such node or the limit of attempts is reached.
     fn try_next_member(&mut self) -> bool {
         let Stage::Searching(search) = &self.join.stage else { return false };
-        if search.tried.len() >= TRIED_MAX {
+        if search.tried.len() >= TRIED_NODES_MAX {
             return false;
         }
         let fit = |known: &super::members::MemberEntry| !search.tried.contains(&known.member.boot);
@@ -86,7 +86,7 @@ impl Machine {
     pub(super) fn retry_join(&mut self) {
         let Stage::Searching(search) = &self.join.stage else { return };
         // Allow a few concurrent join requests, so that one slow member does not delay startup.
-        if search.joins_in_flight >= JOINS_MAX {
+        if search.joins_in_flight >= JOINS_IN_FLIGHT_MAX {
             return;
         }
         if !self.check_cold_start()
@@ -94,7 +94,7 @@ impl Machine {
         {
             if search.joins_in_flight == 0 {
                 search.tried.clear();
-                search.joining.clear();
+                search.unready_nodes.clear();
             }
             self.try_next_member();
         }
@@ -124,7 +124,7 @@ impl Machine {
             self.join.stage = Stage::CatchingUp(goals);
             return self.check_ready();
         }
-        search.joining.insert(from);
+        search.unready_nodes.insert(from);
         for (instance, goal) in goals {
             let held = search.target_sequences.entry(instance).or_default();
             *held = goal.max(*held);
@@ -171,8 +171,8 @@ impl Machine {
         let now = self.now();
         let Stage::Searching(search) = &mut self.join.stage else { return false };
         let live = &self.members.live;
-        let asked = live.iter().filter(|instance| search.joining.contains(instance)).count();
-        let enough = asked > 0 && asked >= live.len().min(TRIED_MAX);
+        let asked = live.iter().filter(|instance| search.unready_nodes.contains(instance)).count();
+        let enough = asked > 0 && asked >= live.len().min(TRIED_NODES_MAX);
         let long = search.since.is_some_and(|since| since + COLD_START_WAIT <= now);
         if !enough || !long {
             return false;
@@ -211,9 +211,9 @@ impl Machine {
 
 /// The maximum number of nodes that are sent a join request before the search starts over. If this
 /// many nodes respond that they are also joining, the whole cluster is assumed to be starting.
-const TRIED_MAX: usize = 8;
+const TRIED_NODES_MAX: usize = 8;
 /// The maximum number of concurrent join requests.
-const JOINS_MAX: usize = 3;
+const JOINS_IN_FLIGHT_MAX: usize = 3;
 /// How long a node searches for a ready peer to sync from before it assumes that the whole cluster
 /// is starting at once.
 const COLD_START_WAIT: Duration = Duration::from_secs(2);

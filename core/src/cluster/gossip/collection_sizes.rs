@@ -52,23 +52,23 @@ held! { node:
     /// Snapshot fetches that are queued because of the limit on concurrent fetches.
     waiting <= members::MEMBERS_MAX, node.replicas.queued_fetches.len();
     /// Sync requests in flight.
-    consults <= sync::SYNCS_MAX, node.syncs.len();
+    consults <= sync::SYNCS_MAX, node.pending_syncs.len();
     /// Probes in progress.
     probes <= probe::PROBES_MAX, node.probes.active.len();
     /// Entries in the round-robin probe order.
-    order <= probe::ORDER_MAX, node.probes.order.len();
+    order <= probe::PROBE_ORDER_LEN_MAX, node.probes.order.len();
     /// Direct and indirect pings that may still be acknowledged.
-    questions <= probe::PENDING_MAX, node.probes.pending.len();
+    questions <= probe::PENDING_PINGS_MAX, node.probes.pending_pings.len();
     /// Unacknowledged pings sent on behalf of other nodes. These are also counted in the
     /// `questions` field.
-    relays <= probe::RELAYS_MAX, node.probes.relays.len();
+    relays <= probe::RELAYS_MAX, node.probes.relayed_pings.len();
     /// Entries in the list of members that most recently sent this node a datagram.
     heard <= probe::RECENT_SENDERS_MAX, node.probes.recent_senders.len();
     /// Dead members queued for a ping because another node reports them alive.
-    doubtful <= join::DISPUTED_MAX, node.join.disputed_deaths.len();
+    doubtful <= join::DISPUTED_DEATHS_MAX, node.join.disputed_deaths.len();
     /// Endpoint logs whose new entries or new sequence numbers are queued for dissemination.
     news <= 2 * (members::MEMBERS_MAX + 1),
-        node.dissemination.unpushed.len() + node.dissemination.heads.len();
+        node.dissemination.unpushed_logs.len() + node.dissemination.announcements.len();
     /// Senders that have an anti-replay window.
     senders <= SENDERS_MAX, node.cipher.as_ref().map_or(0, |seal| seal.replay_windows.all.len());
     /// Timers: nine for the whole node, plus one for each probe, relayed ping, sync request and

@@ -27,28 +27,28 @@ pub(super) struct PacketBuilder {
     pub(super) to: InstanceId,
     /// The instance ID for which datagrams are encrypted. This is the same as `to`, or
     /// `InstanceId(0)` if any node at the address may decrypt them.
-    pub(super) recipient: InstanceId,
+    pub(super) encrypted_for: InstanceId,
     addr: Option<SocketAddr>,
     bytes: BytesMut,
     /// The maximum size of one packet, in bytes.
     max_bytes: usize,
     /// The size of the packet header, in bytes.
-    start: usize,
+    header_len: usize,
     /// The number of additional datagrams that this builder may send.
     pub(super) datagrams_remaining: usize,
     /// The number of further responses in this packet that may scan the whole membership table.
     /// This limits the CPU time that one incoming packet can cost.
-    pub(super) scans_left: u8,
+    pub(super) full_scans_remaining: u8,
 }
 
 impl PacketBuilder {
     /// Returns the number of free bytes in the current packet.
-    pub(super) fn capacity(&self) -> usize {
+    pub(super) fn free_bytes(&self) -> usize {
         self.max_bytes.saturating_sub(self.bytes.len())
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.bytes.len() == self.start
+        self.bytes.len() == self.header_len
     }
 
     pub(super) const fn is_datagram(&self) -> bool {
@@ -62,7 +62,7 @@ impl PacketBuilder {
         } else {
             0
         };
-        self.capacity().saturating_add(more)
+        self.free_bytes().saturating_add(more)
     }
 
     pub(super) fn into_bytes(self) -> Bytes {
@@ -203,7 +203,9 @@ impl Machine {
             Message::Want { boot: instance, after } => {
                 self.handle_ops_request(instance, after, reply);
             }
-            Message::Behind { boot: instance, head } => self.fetch(from.instance, instance, head),
+            Message::Behind { boot: instance, head } => {
+                self.fetch_snapshot(from.instance, instance, head);
+            }
             Message::PageWant { boot: instance, after } => {
                 self.handle_page_request(instance, after.as_ref(), reply);
             }
@@ -232,7 +234,7 @@ impl Machine {
         target: InstanceId,
         reply: &mut PacketBuilder,
     ) {
-        self.start_with_clock(reply, seq);
+        self.prepend_clock(reply, seq);
         let ours = target == self.local_member.boot;
         let known = self.members.get(from.instance).is_some();
         if !ours || !known {
@@ -280,18 +282,18 @@ impl Machine {
             (to, bytes.len(), REPLY_DATAGRAMS, FULL_SCANS_PER_PACKET);
         PacketBuilder {
             to,
-            recipient,
+            encrypted_for: recipient,
             addr,
             bytes,
             max_bytes,
-            start,
+            header_len: start,
             datagrams_remaining,
-            scans_left,
+            full_scans_remaining: scans_left,
         }
     }
 
     /// Adds this node's wall-clock time to a reply that has no messages yet.
-    pub(super) fn start_with_clock(&self, reply: &mut PacketBuilder, seq: u64) {
+    pub(super) fn prepend_clock(&self, reply: &mut PacketBuilder, seq: u64) {
         if let Some(unix_time) = self.unix_time.filter(|_| reply.is_empty()) {
             wire::put_clock(seq, unix_time, &mut reply.bytes);
         }
@@ -316,16 +318,16 @@ impl Machine {
         }
         let Some(addr) = packet.addr else { return packet.bytes.truncate(before) };
         let tail = packet.bytes.split_off(before);
-        if before == packet.start || packet.datagrams_remaining == 0 {
+        if before == packet.header_len || packet.datagrams_remaining == 0 {
             return;
         }
         packet.datagrams_remaining -= 1;
-        let mut next = BytesMut::from(packet.bytes.get(..packet.start).unwrap_or_default());
+        let mut next = BytesMut::from(packet.bytes.get(..packet.header_len).unwrap_or_default());
         next.extend_from_slice(&tail);
         let full = core::mem::replace(&mut packet.bytes, next);
-        self.send_datagram(addr, packet.recipient, full);
+        self.send_datagram(addr, packet.encrypted_for, full);
         if packet.bytes.len() > packet.max_bytes {
-            packet.bytes.truncate(packet.start);
+            packet.bytes.truncate(packet.header_len);
         }
     }
 
@@ -341,7 +343,7 @@ impl Machine {
         let Some(addr) = packet.addr else { return };
         self.piggyback_updates(&mut packet);
         if !packet.is_empty() {
-            self.send_datagram(addr, packet.recipient, packet.bytes);
+            self.send_datagram(addr, packet.encrypted_for, packet.bytes);
         }
     }
 
@@ -365,7 +367,8 @@ impl Machine {
             }
         }
         if self.members.is_live(packet.to) && !self.rumors.is_empty() {
-            let (times, capacity) = (self.retransmit_limit(), packet.capacity().min(RUMORS_BYTES));
+            let (times, capacity) =
+                (self.retransmit_limit(), packet.free_bytes().min(RUMORS_BYTES));
             self.rumors.piggyback(self.clock.now(), &mut packet.bytes, capacity, times);
         }
     }

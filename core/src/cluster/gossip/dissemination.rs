@@ -13,12 +13,12 @@ use crate::basics::time::Instant;
 pub(super) struct Dissemination {
     /// The logs that have entries not yet pushed to peers, each with the sequence number that
     /// precedes those entries.
-    pub(super) unpushed: BTreeMap<InstanceId, u64>,
+    pub(super) unpushed_logs: BTreeMap<InstanceId, u64>,
     /// The recently changed logs, whose latest sequence numbers (heads) are announced in gossip
     /// rounds.
-    pub(super) heads: BTreeMap<InstanceId, Announcement>,
+    pub(super) announcements: BTreeMap<InstanceId, Announcement>,
     /// The logs that are being announced, ordered from the oldest announcement to the newest.
-    order: BTreeMap<u64, InstanceId>,
+    announcement_order: BTreeMap<u64, InstanceId>,
     serial: u64,
     last_push_at: Instant,
     /// When local endpoint changes were last committed to this node's log.
@@ -44,31 +44,31 @@ impl Dissemination {
     }
 
     pub(super) fn forget(&mut self, instance: InstanceId) {
-        self.unpushed.remove(&instance);
+        self.unpushed_logs.remove(&instance);
         self.forget_head(instance);
     }
 
     fn forget_head(&mut self, instance: InstanceId) {
-        if let Some(news) = self.heads.remove(&instance) {
-            self.order.remove(&news.serial);
+        if let Some(news) = self.announcements.remove(&instance) {
+            self.announcement_order.remove(&news.serial);
         }
     }
 
     fn announce(&mut self, instance: InstanceId, rounds_remaining: u64, previous_head: u64) {
         self.forget_head(instance);
         self.serial += 1;
-        self.heads.insert(
+        self.announcements.insert(
             instance,
             Announcement { serial: self.serial, rounds_remaining, previous_head },
         );
-        self.order.insert(self.serial, instance);
+        self.announcement_order.insert(self.serial, instance);
     }
 
     /// Returns the logs whose latest sequence numbers the next gossip round announces, most
     /// recently changed first.
-    fn newest(&self) -> Vec<InstanceId> {
+    fn logs_to_announce(&self) -> Vec<InstanceId> {
         let most = HEADS_PER_MESSAGE * HEADS_MESSAGES_MAX;
-        self.order.values().rev().take(most).copied().collect()
+        self.announcement_order.values().rev().take(most).copied().collect()
     }
 }
 
@@ -79,9 +79,9 @@ impl Machine {
         self.dissemination.announce(instance, self.retransmit_limit(), before);
         self.schedule_round();
         if self.directory(instance).is_some_and(|replica| replica.head() > before) {
-            self.dissemination.unpushed.entry(instance).or_insert(before);
+            self.dissemination.unpushed_logs.entry(instance).or_insert(before);
             self.set_timer_at(
-                TimerKey::Push,
+                TimerKey::PushOps,
                 self.dissemination.last_push_at + self.settings.pace.push,
             );
         }
@@ -91,7 +91,7 @@ impl Machine {
     pub(super) fn schedule_round(&mut self) {
         if self.dissemination.next_round.is_none() {
             let at = self.now() + self.jitter(self.settings.pace.round);
-            self.set_round(at);
+            self.set_round_timer(at);
         }
     }
 
@@ -101,13 +101,13 @@ impl Machine {
         let due = self.dissemination.last_round + self.settings.pace.round;
         let at = due.max(self.now() + self.jitter(self.settings.pace.push));
         if self.dissemination.next_round.is_none_or(|round| at < round) {
-            self.set_round(at);
+            self.set_round_timer(at);
         }
     }
 
-    fn set_round(&mut self, at: Instant) {
+    fn set_round_timer(&mut self, at: Instant) {
         self.dissemination.next_round = Some(at);
-        self.set_timer_at(TimerKey::Round, at);
+        self.set_timer_at(TimerKey::GossipRound, at);
     }
 
     /// Runs a gossip round: sends pending updates to a few random members.
@@ -121,8 +121,8 @@ impl Machine {
             self.append_log_updates(&mut packet);
             self.send_with_updates(packet);
         }
-        for instance in self.dissemination.newest() {
-            let Some(news) = self.dissemination.heads.get_mut(&instance) else { continue };
+        for instance in self.dissemination.logs_to_announce() {
+            let Some(news) = self.dissemination.announcements.get_mut(&instance) else { continue };
             news.rounds_remaining = news.rounds_remaining.saturating_sub(1);
             if news.rounds_remaining == 0 {
                 self.dissemination.forget_head(instance);
@@ -131,15 +131,15 @@ impl Machine {
         let more = self.ping_disputed() | self.retry_op_requests();
         // Queued membership updates justify another round only if some node can receive them.
         let news = !targets.is_empty() && !self.rumors.is_empty();
-        if more || news || !self.dissemination.heads.is_empty() {
-            self.set_round(self.now() + self.settings.pace.round);
+        if more || news || !self.dissemination.announcements.is_empty() {
+            self.set_round_timer(self.now() + self.settings.pace.round);
         }
     }
 
     /// Appends the latest sequence numbers of the recently changed logs to a packet, newest first.
     /// Also appends the new entries of those logs if they are small.
     fn append_log_updates(&mut self, packet: &mut PacketBuilder) {
-        let newest = self.dissemination.newest();
+        let newest = self.dissemination.logs_to_announce();
         let news: Vec<Head> =
             newest.into_iter().filter_map(|instance| self.log_head_of(instance)).collect();
         for heads in news.chunks(HEADS_PER_MESSAGE) {
@@ -147,13 +147,13 @@ impl Machine {
         }
         // Including the log entries saves the receiver a request and a response, either of which
         // may be lost.
-        let mut left = ROUND_OPS_BYTES.min(packet.capacity());
+        let mut left = ROUND_OPS_BYTES.min(packet.free_bytes());
         for head in news {
-            let Some(news) = self.dissemination.heads.get(&head.boot) else { continue };
+            let Some(news) = self.dissemination.announcements.get(&head.boot) else { continue };
             for message in self.ops_after(head.boot, news.previous_head, left) {
                 let Message::Ops { ops, .. } = &message else { continue };
                 let bytes: usize = ops.iter().map(Op::wire_bytes).sum();
-                let Some(rest) = left.checked_sub(bytes + OPS_HEADER) else { return };
+                let Some(rest) = left.checked_sub(bytes + OPS_HEADER_BYTES) else { return };
                 left = rest;
                 self.append(packet, &message);
             }
@@ -162,11 +162,11 @@ impl Machine {
 
     /// Pushes new log entries to a few random nodes, within the rate limit. The other nodes receive
     /// the new sequence number in gossip rounds and then request the entries.
-    pub(super) fn push(&mut self) {
+    pub(super) fn push_new_ops(&mut self) {
         let now = self.now();
         let since = now.since(self.dissemination.last_push_at).min(PUSH_BURST);
         self.dissemination.last_push_at = now;
-        let unpushed = core::mem::take(&mut self.dissemination.unpushed);
+        let unpushed = core::mem::take(&mut self.dissemination.unpushed_logs);
         let targets = self.members.sample(&mut self.rng, FANOUT, |known| !known.is_tcp_only());
         if targets.is_empty() {
             return;
@@ -179,11 +179,11 @@ impl Machine {
             for message in self.ops_after(instance, after, left) {
                 if let Message::Ops { ops, .. } = &message {
                     let bytes: usize = ops.iter().map(Op::wire_bytes).sum();
-                    left = left.saturating_sub(bytes + OPS_HEADER);
+                    left = left.saturating_sub(bytes + OPS_HEADER_BYTES);
                     messages.push(message);
                 }
             }
-            if left <= OPS_HEADER {
+            if left <= OPS_HEADER_BYTES {
                 break;
             }
         }
@@ -212,7 +212,7 @@ const HEADS_MESSAGES_MAX: usize = 6;
 /// most this long.
 const PUSH_BURST: core::time::Duration = core::time::Duration::from_millis(100);
 /// The overhead of an `Ops` message in bytes: type, length, instance ID and sequence number.
-const OPS_HEADER: usize = 20;
+const OPS_HEADER_BYTES: usize = 20;
 /// The maximum bytes of log entries per recipient in one gossip round. The entries are piggybacked
 /// on a datagram that is sent anyway.
 const ROUND_OPS_BYTES: usize = 400;

@@ -27,12 +27,12 @@ pub(super) trait PutFields: BufMut + Sized {
         self
     }
 
-    fn text(&mut self, text: &str) -> &mut Self {
+    fn put_text(&mut self, text: &str) -> &mut Self {
         varint::put_length_prefixed(self, text.as_bytes());
         self
     }
 
-    fn address(&mut self, addr: &SocketAddr) -> &mut Self {
+    fn put_address(&mut self, addr: &SocketAddr) -> &mut Self {
         match addr.ip() {
             IpAddr::V4(ip) => self.put_byte(4).put_slice(&ip.octets()),
             IpAddr::V6(ip) => self.put_byte(6).put_slice(&ip.octets()),
@@ -45,13 +45,13 @@ pub(super) trait PutFields: BufMut + Sized {
         self.put_fixed_u64(member.boot.0)
             .put_varint(member.generation)
             .put_varint(member.incarnation);
-        self.put_byte(member.state.byte()).address(&member.addr);
-        self.put_byte(member.versions.0).put_byte(member.versions.1).text(member.id.as_str());
-        member.notes.iter().fold(self, |out, (key, value)| out.put_byte(*key).text(value))
+        self.put_byte(member.state.byte()).put_address(&member.addr);
+        self.put_byte(member.versions.0).put_byte(member.versions.1).put_text(member.id.as_str());
+        member.notes.iter().fold(self, |out, (key, value)| out.put_byte(*key).put_text(value))
     }
 
     fn put_ops(&mut self, ops: &[Op]) -> &mut Self {
-        ops.iter().fold(self, |out, op| out.put_byte(op.weight).text(op.endpoint.as_str()))
+        ops.iter().fold(self, |out, op| out.put_byte(op.weight).put_text(op.endpoint.as_str()))
     }
 }
 
@@ -61,12 +61,12 @@ pub(super) fn read_fixed_u64(from: &mut Cursor<'_>) -> Result<u64, Malformed> {
     Ok(u64::from_be_bytes(from.read_array()?))
 }
 
-pub(super) fn instance_id_or_any(from: &mut Cursor<'_>) -> Result<InstanceId, Malformed> {
+pub(super) fn read_instance_id_or_any(from: &mut Cursor<'_>) -> Result<InstanceId, Malformed> {
     read_fixed_u64(from).map(InstanceId)
 }
 
-pub(super) fn instance_id(from: &mut Cursor<'_>) -> Result<InstanceId, Malformed> {
-    let instance = instance_id_or_any(from)?;
+pub(super) fn read_instance_id(from: &mut Cursor<'_>) -> Result<InstanceId, Malformed> {
+    let instance = read_instance_id_or_any(from)?;
     if instance == InstanceId(0) { Err(Malformed) } else { Ok(instance) }
 }
 
@@ -76,12 +76,12 @@ pub(super) fn read_counter(from: &mut Cursor<'_>) -> Result<u64, Malformed> {
     if number < COUNTER_MAX { Ok(number) } else { Err(Malformed) }
 }
 
-pub(super) fn state(from: &mut Cursor<'_>) -> Result<State, Malformed> {
+pub(super) fn read_state(from: &mut Cursor<'_>) -> Result<State, Malformed> {
     let byte = from.read_u8()?;
     State::ALL.into_iter().find(|state| state.byte() == byte).ok_or(Malformed)
 }
 
-pub(super) fn address(from: &mut Cursor<'_>) -> Result<SocketAddr, Malformed> {
+pub(super) fn read_address(from: &mut Cursor<'_>) -> Result<SocketAddr, Malformed> {
     let ip = match from.read_u8()? {
         4 => IpAddr::V4(Ipv4Addr::from(from.read_array::<4>()?)),
         6 => IpAddr::V6(Ipv6Addr::from(from.read_array::<16>()?)),
@@ -96,11 +96,11 @@ pub(super) fn address(from: &mut Cursor<'_>) -> Result<SocketAddr, Malformed> {
 
 pub(super) fn read_member(from: &mut Cursor<'_>) -> Result<Member, Malformed> {
     let mut member = Member {
-        boot: instance_id(from)?,
+        boot: read_instance_id(from)?,
         generation: read_counter(from)?,
         incarnation: read_counter(from)?,
-        state: state(from)?,
-        addr: address(from)?,
+        state: read_state(from)?,
+        addr: read_address(from)?,
         versions: (from.read_u8()?, from.read_u8()?),
         id: NodeId::parse(from.read_length_prefixed()?)?,
         notes: Vec::new(),
@@ -120,13 +120,13 @@ pub(super) fn read_ops(from: &mut Cursor<'_>) -> Result<Vec<Op>, Malformed> {
     let mut ops = Vec::new();
     while !from.is_empty() {
         let weight = from.read_u8()?;
-        ops.push(Op { weight, endpoint: endpoint(from.read_length_prefixed()?)? });
+        ops.push(Op { weight, endpoint: parse_endpoint(from.read_length_prefixed()?)? });
     }
     Ok(ops)
 }
 
 /// Parses an endpoint name, which must already be lowercase on the wire.
-pub(super) fn endpoint(name: &[u8]) -> Result<EndpointId, Malformed> {
+pub(super) fn parse_endpoint(name: &[u8]) -> Result<EndpointId, Malformed> {
     if name.iter().any(u8::is_ascii_uppercase) {
         return Err(Malformed);
     }

@@ -83,7 +83,7 @@ impl Machine {
         let soon = !self.is_ready() || alone && !self.join.seeds.is_empty();
         let span = self.settings.pace.contact;
         // Add jitter, so that nodes that start together do not retry in lockstep.
-        let next = if soon { span.min(JOIN_RETRY) } else { span / 2 + self.jitter(span) };
+        let next = if soon { span.min(JOIN_RETRY_INTERVAL) } else { span / 2 + self.jitter(span) };
         self.set_timer_after(TimerKey::Discovery, next);
         let seeds = self.unjoined_seeds();
         // While no peer is known, ping several seeds at once, as any of them may be the only one
@@ -117,7 +117,7 @@ impl Machine {
     /// node is alive, the ping makes it refute its death.
     pub(super) fn dispute_death(&mut self, instance: InstanceId, addr: SocketAddr) {
         let known = self.join.disputed_deaths.iter().any(|(disputed, _)| *disputed == instance);
-        if !known && self.join.disputed_deaths.len() < DISPUTED_MAX {
+        if !known && self.join.disputed_deaths.len() < DISPUTED_DEATHS_MAX {
             self.join.disputed_deaths.push_back((instance, addr));
             self.schedule_round();
         }
@@ -163,7 +163,7 @@ impl Machine {
                     instance,
                     generation,
                     addr,
-                    attempts_remaining: DUPLICATE_ATTEMPTS,
+                    attempts_remaining: DUPLICATE_CHECK_ATTEMPTS,
                 });
                 self.ping_duplicate();
             }
@@ -180,7 +180,7 @@ impl Machine {
         let (addr, instance) = (duplicate.addr, duplicate.instance);
         self.ping(instance, addr, PingPurpose::Discovery);
         self.identify_over_tcp(addr);
-        self.set_timer_after(TimerKey::DuplicateCheck, DUPLICATE_INTERVAL);
+        self.set_timer_after(TimerKey::DuplicateCheck, DUPLICATE_CHECK_INTERVAL);
     }
 
     /// Pings the process that has this node's ID again, because it has not responded. After the
@@ -204,7 +204,7 @@ impl Machine {
     }
 
     /// Announces to the cluster that this node is draining.
-    pub(super) fn drain(&mut self) {
+    pub(super) fn announce_draining(&mut self) {
         if self.local_member.state == State::Alive {
             self.local_member.state = State::Leaving;
             self.raise_incarnation(self.local_member.incarnation);
@@ -263,21 +263,21 @@ impl Machine {
 }
 
 /// The interval between pings to seed addresses while a node is not ready or has found no peer.
-pub(super) const JOIN_RETRY: Duration = Duration::from_secs(1);
+pub(super) const JOIN_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum number of seed addresses.
 const SEEDS_MAX: usize = 256;
 /// The number of seed addresses that are pinged at once while no peer is known.
 const SEEDS_AT_ONCE: usize = 16;
 /// The maximum number of nodes that are queued for a ping because they are recorded as dead here
 /// but a peer reports them alive.
-pub(super) const DISPUTED_MAX: usize = 1_024;
+pub(super) const DISPUTED_DEATHS_MAX: usize = 1_024;
 /// The maximum number of dead nodes that are pinged per gossip round because a peer reports them
 /// alive.
 const DISPUTED_PER_ROUND: usize = 16;
 /// The interval between attempts to contact another process that has this node's ID.
-const DUPLICATE_INTERVAL: Duration = Duration::from_secs(1);
+const DUPLICATE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The number of attempts to contact another process that has this node's ID.
-const DUPLICATE_ATTEMPTS: u8 = 3;
+const DUPLICATE_CHECK_ATTEMPTS: u8 = 3;
 /// The number of nodes that must acknowledge this node's leave announcement.
 const LEAVE_ACKS: usize = 3;
 /// The interval between retransmissions of the leave announcement.

@@ -3,7 +3,7 @@
 use super::directory::{LogWriter, Op, Replica, RingLimits};
 use super::dispatch::GENERATION_MAX;
 use super::dissemination::Dissemination;
-use super::join::{JOIN_RETRY, Join};
+use super::join::{JOIN_RETRY_INTERVAL, Join};
 use super::member::{METADATA_BYTES_MAX, METADATA_MAX, Member, State};
 use super::members::Members;
 use super::probe::Probes;
@@ -202,15 +202,15 @@ pub(super) enum TimerKey {
     /// Advances the probe of a member: another ping, indirect probing, or failure.
     Probe(InstanceId),
     /// Times out a ping that was sent on behalf of another member.
-    Relay(u64),
+    RelayTimeout(u64),
     /// Declares a suspected node dead when its suspicion timeout expires.
     Suspicion(InstanceId),
     /// Runs a gossip round, which sends pending updates to a few random nodes.
-    Round,
+    GossipRound,
     /// Pushes the batched new endpoint log entries to other nodes.
-    Push,
+    PushOps,
     /// Commits debounced endpoint changes to this node's log.
-    Commit,
+    CommitLog,
     /// Starts an anti-entropy comparison.
     AntiEntropy,
     /// Pings a seed address and a node that is recorded as dead, to join the cluster or heal a
@@ -254,7 +254,7 @@ pub struct Machine {
     pub(super) local_log: LogWriter,
     pub(super) replicas: Replicas,
     pub(super) dissemination: Dissemination,
-    pub(super) syncs: BTreeMap<QueryId, super::sync::PendingSync>,
+    pub(super) pending_syncs: BTreeMap<QueryId, super::sync::PendingSync>,
     pub(super) last_sync_id: u64,
     pub(super) join: Join,
     /// The cached anti-entropy digest, or `None` if the state changed since it was computed.
@@ -319,7 +319,7 @@ impl Machine {
             local_log: LogWriter::new(RingLimits::default()),
             replicas: Replicas::default(),
             dissemination: Dissemination::new(now),
-            syncs: BTreeMap::new(),
+            pending_syncs: BTreeMap::new(),
             last_sync_id: 0,
             join: Join::default(),
             digest: None,
@@ -330,7 +330,7 @@ impl Machine {
         };
         let Timing { contact, catch_up, .. } = machine.settings.pace;
         // Add jitter, so that nodes that start together do not contact seeds in lockstep.
-        let part = machine.jitter(contact.min(JOIN_RETRY));
+        let part = machine.jitter(contact.min(JOIN_RETRY_INTERVAL));
         machine.set_timer_after(TimerKey::Discovery, part);
         machine.set_timer_after(TimerKey::InitialSyncTimeout, catch_up);
         machine
@@ -417,13 +417,13 @@ impl Machine {
 
     fn on_timer(&mut self, key: TimerKey) {
         match key {
-            TimerKey::ProtocolPeriod => self.next_probe(),
+            TimerKey::ProtocolPeriod => self.probe_next_member(),
             TimerKey::Probe(instance) => self.step_probe(instance),
-            TimerKey::Relay(seq) => self.expire_ping_req(seq),
+            TimerKey::RelayTimeout(seq) => self.expire_ping_req(seq),
             TimerKey::Suspicion(instance) => self.expire_suspicion(instance),
-            TimerKey::Round => self.run_round(),
-            TimerKey::Push => self.push(),
-            TimerKey::Commit => self.commit(),
+            TimerKey::GossipRound => self.run_round(),
+            TimerKey::PushOps => self.push_new_ops(),
+            TimerKey::CommitLog => self.commit_local_log(),
             TimerKey::AntiEntropy => self.start_anti_entropy(),
             TimerKey::Discovery => self.ping_seeds_and_dead(),
             TimerKey::InitialSyncTimeout => self.expire_initial_sync(),
@@ -464,9 +464,9 @@ impl crate::Machine for Machine {
             Input::Asked { ask, bytes } => self.handle_sync_request(ask, &bytes),
             Input::Answered { ask, answer } => self.handle_sync_response(ask, answer.as_ref()),
             Input::Seeds(seeds) => self.set_seeds(seeds),
-            Input::Serve { endpoint, upstreams } => self.serve(&endpoint, upstreams),
+            Input::Serve { endpoint, upstreams } => self.set_local_upstreams(&endpoint, upstreams),
             Input::LinkLost(instance) => self.start_probe(instance),
-            Input::Drain => self.drain(),
+            Input::Drain => self.announce_draining(),
             Input::Leave => self.leave(),
         }
     }

@@ -29,9 +29,9 @@ pub(super) struct Members {
     /// The node IDs that have a tombstone, oldest first, for eviction.
     tombstone_order: VecDeque<NodeId>,
     /// The number of live members in the `Suspect` state.
-    suspects: usize,
+    suspect_count: usize,
     /// A change counter, used to list the most recently changed members first.
-    serial: u64,
+    change_serial: u64,
 }
 
 /// An entry in the membership table: a member's record and this node's local data about it.
@@ -57,7 +57,7 @@ pub(super) struct MemberEntry {
 impl MemberEntry {
     /// Returns `true` if the member appears to be reachable only over TCP, not over UDP.
     pub(super) const fn is_tcp_only(&self) -> bool {
-        self.udp_misses >= TCP_ONLY_AFTER
+        self.udp_misses >= TCP_ONLY_AFTER_MISSES
     }
 }
 
@@ -78,7 +78,7 @@ impl Members {
         let old = self.instance_by_name.get(&member.id).filter(|old| **old != instance);
         let old = old.and_then(|old| self.entries.get(*old)).map(|known| known.member.clone());
         if let Some(old) = &old {
-            self.drop_record(old.boot);
+            self.replace_with_tombstone(old.boot);
         }
         let replaced = old.filter(|old| old.state.is_live());
         if !self.entries.contains(instance) {
@@ -89,7 +89,7 @@ impl Members {
             }
             if self.entries.len() >= MEMBERS_MAX {
                 let Some(oldest) = self.departed.front().copied() else { return (false, replaced) };
-                self.drop_record(oldest);
+                self.replace_with_tombstone(oldest);
             }
             self.instance_by_name.insert(member.id.clone(), instance);
             let known = MemberEntry {
@@ -110,7 +110,7 @@ impl Members {
 
     /// Sets a member's incarnation number and state, if the new pair takes precedence over the
     /// current one. Returns the previous state, or `None` if nothing changed.
-    pub(super) fn set(
+    pub(super) fn update_state(
         &mut self,
         now: Instant,
         instance: InstanceId,
@@ -131,16 +131,16 @@ impl Members {
         let (instance, state) = (member.boot, member.state);
         let Some(known) = self.entries.get_mut(instance) else { return };
         let before = core::mem::replace(&mut known.member, member).state;
-        self.serial += 1;
-        known.change_serial = self.serial;
+        self.change_serial += 1;
+        known.change_serial = self.change_serial;
         if state != State::Suspect {
             known.suspicion = None;
         }
         if state != before {
             known.state_changed_at = now;
         }
-        self.suspects += usize::from(state == State::Suspect);
-        self.suspects -= usize::from(before == State::Suspect);
+        self.suspect_count += usize::from(state == State::Suspect);
+        self.suspect_count -= usize::from(before == State::Suspect);
         if state.is_live() && known.live_index.is_none() {
             known.live_index = Some(self.live.len());
             self.live.push(instance);
@@ -152,7 +152,7 @@ impl Members {
         if self.departed.len() > DEPARTED_MAX
             && let Some(oldest) = self.departed.front().copied()
         {
-            self.drop_record(oldest);
+            self.replace_with_tombstone(oldest);
         }
     }
 
@@ -171,11 +171,11 @@ impl Members {
     }
 
     /// Removes a member from the table and leaves a tombstone.
-    fn drop_record(&mut self, instance: InstanceId) {
+    fn replace_with_tombstone(&mut self, instance: InstanceId) {
         self.remove_from_live(instance);
         self.departed.retain(|gone| *gone != instance);
         let Some(known) = self.entries.remove(instance) else { return };
-        self.suspects -= usize::from(known.member.state == State::Suspect);
+        self.suspect_count -= usize::from(known.member.state == State::Suspect);
         self.instance_by_name.remove(&known.member.id);
         self.add_tombstone(known.member);
     }
@@ -224,7 +224,7 @@ impl Members {
         while let Some(oldest) = self.departed.front().copied()
             && self.entries.get(oldest).is_none_or(|known| known.state_changed_at + kept <= now)
         {
-            self.drop_record(oldest);
+            self.replace_with_tombstone(oldest);
         }
     }
 
@@ -253,7 +253,7 @@ impl Members {
 
     /// Returns the number of live members that are not suspected.
     pub(super) fn unsuspected_count(&self) -> usize {
-        self.live.len().saturating_sub(self.suspects)
+        self.live.len().saturating_sub(self.suspect_count)
     }
 
     /// Returns a random member in the `Dead` state. Members that left gracefully are excluded.
@@ -318,4 +318,4 @@ pub(super) const DEPARTED_MAX: usize = 1_024;
 pub(super) const TOMBSTONES_MAX: usize = 8_192;
 /// The number of consecutive probes that succeed only over TCP before a member is treated as
 /// unreachable over UDP.
-const TCP_ONLY_AFTER: u32 = 2;
+const TCP_ONLY_AFTER_MISSES: u32 = 2;

@@ -66,7 +66,7 @@ pub(super) fn read(from: &mut Cursor<'_>) -> Result<Vec<Op>, Malformed> {
         }
         name.truncate(shared);
         name.extend_from_slice(&rest);
-        entries.push(Op { weight, endpoint: fields::endpoint(&name)? });
+        entries.push(Op { weight, endpoint: fields::parse_endpoint(&name)? });
     }
     Ok(entries)
 }

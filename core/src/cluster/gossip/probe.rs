@@ -17,12 +17,12 @@ pub(super) struct Probes {
     next: usize,
     pub(super) active: BTreeMap<InstanceId, Probe>,
     /// The unacknowledged direct pings and indirect ping requests, by sequence number.
-    pub(super) pending: BTreeMap<u64, PendingPing>,
+    pub(super) pending_pings: BTreeMap<u64, PendingPing>,
     /// The sequence numbers of the pings sent on behalf of other members.
-    pub(super) relays: BTreeSet<u64>,
+    pub(super) relayed_pings: BTreeSet<u64>,
     /// The members that most recently sent this node a datagram, newest first.
     pub(super) recent_senders: VecDeque<InstanceId>,
-    serial: u64,
+    ping_sequence: u64,
 }
 
 /// A probe in progress.
@@ -82,7 +82,7 @@ impl Probes {
 
     /// Returns when the ping `seq` was sent, if it still awaits a reply from `responder`.
     pub(super) fn sent_at(&self, seq: u64, responder: InstanceId) -> Option<Instant> {
-        let ping = self.pending.get(&seq)?;
+        let ping = self.pending_pings.get(&seq)?;
         [responder, InstanceId(0)].contains(&ping.responder).then_some(ping.sent_at)
     }
 
@@ -92,23 +92,29 @@ impl Probes {
     }
 
     /// Records an outgoing ping or ping-req and returns its sequence number.
-    fn register(&mut self, sent_at: Instant, responder: InstanceId, purpose: PingPurpose) -> u64 {
+    fn register_ping(
+        &mut self,
+        sent_at: Instant,
+        responder: InstanceId,
+        purpose: PingPurpose,
+    ) -> u64 {
         // Evict expired and excess entries. Sequence numbers increase, so the oldest entry is
         // first.
-        while let Some((_, oldest)) = self.pending.first_key_value()
-            && (oldest.sent_at + PENDING_TTL <= sent_at || self.pending.len() >= PENDING_MAX)
+        while let Some((_, oldest)) = self.pending_pings.first_key_value()
+            && (oldest.sent_at + PENDING_PING_TTL <= sent_at
+                || self.pending_pings.len() >= PENDING_PINGS_MAX)
         {
-            self.pending.pop_first();
+            self.pending_pings.pop_first();
         }
-        self.serial += 1;
-        self.pending.insert(self.serial, PendingPing { responder, sent_at, purpose });
-        self.serial
+        self.ping_sequence += 1;
+        self.pending_pings.insert(self.ping_sequence, PendingPing { responder, sent_at, purpose });
+        self.ping_sequence
     }
 }
 
 impl Machine {
     /// Probes the next live member and schedules the following probe. Stops if no member is live.
-    pub(super) fn next_probe(&mut self) {
+    pub(super) fn probe_next_member(&mut self) {
         if self.members.live.is_empty() {
             return;
         }
@@ -124,13 +130,13 @@ impl Machine {
                     return self.start_probe(instance);
                 }
             }
-            self.shuffle();
+            self.shuffle_probe_order();
         }
     }
 
     /// Inserts a new live member at a random position in the remaining round-robin probe order. If
     /// it is the only live member, also starts the probe and anti-entropy timers.
-    pub(super) fn add_to_round(&mut self, instance: InstanceId) {
+    pub(super) fn add_to_probe_order(&mut self, instance: InstanceId) {
         if self.members.live.len() == 1 {
             let Timing { period, compare, .. } = self.settings.pace;
             self.set_timer_after(TimerKey::ProtocolPeriod, period);
@@ -138,8 +144,8 @@ impl Machine {
         }
         let Probes { order, next, .. } = &mut self.probes;
         // Membership churn has filled the probe order with stale entries, so rebuild it.
-        if order.len() >= ORDER_MAX {
-            return self.shuffle();
+        if order.len() >= PROBE_ORDER_LEN_MAX {
+            return self.shuffle_probe_order();
         }
         let left = order.get(*next..).unwrap_or_default();
         if !left.contains(&instance) {
@@ -155,7 +161,7 @@ impl Machine {
         }
     }
 
-    fn shuffle(&mut self) {
+    fn shuffle_probe_order(&mut self) {
         let mut order = self.members.live.clone();
         for at in (1..order.len()).rev() {
             order.swap(at, random_index(&mut self.rng, at + 1));
@@ -170,7 +176,10 @@ impl Machine {
         if !known.member.state.is_live() || self.probes.active.contains_key(&instance) || full {
             return;
         }
-        let wait = known.rtt.map_or(WAIT_MAX, |rtt| rtt * 4).clamp(WAIT_MIN, WAIT_MAX);
+        let wait = known
+            .rtt
+            .map_or(PING_TIMEOUT_MAX, |rtt| rtt * 4)
+            .clamp(PING_TIMEOUT_MIN, PING_TIMEOUT_MAX);
         let scale = self.local_health + 1;
         let span = self.settings.pace.probe.max(wait * 2 + RELAY_WAIT);
         let now = self.now();
@@ -220,11 +229,11 @@ impl Machine {
         addr: SocketAddr,
         purpose: PingPurpose,
     ) -> u64 {
-        let seq = self.probes.register(self.clock.now(), target, purpose);
+        let seq = self.probes.register_ping(self.clock.now(), target, purpose);
         let mut packet = self.start_packet(target, Some(addr));
         let contact = matches!(purpose, PingPurpose::Discovery);
         if contact {
-            packet.recipient = InstanceId(0);
+            packet.encrypted_for = InstanceId(0);
         }
         // With encryption, a discovery ping omits this node's record. The ping is encrypted for any
         // node, and receivers ignore records in such datagrams because they may be replays.
@@ -246,7 +255,7 @@ impl Machine {
             let Some(known) = self.members.get(*helper) else { continue };
             let to = known.member.addr;
             let seq =
-                self.probes.register(self.clock.now(), *helper, PingPurpose::Indirect(target));
+                self.probes.register_ping(self.clock.now(), *helper, PingPurpose::Indirect(target));
             self.send_messages(*helper, to, &[Message::Relay { seq, target, addr }]);
         }
         let tcp_ping = self.ping_over_tcp(target, addr);
@@ -288,7 +297,7 @@ impl Machine {
         let Some(back) = from.addr else { return };
         // Accept ping-reqs only from members, and only a limited number at a time, so that this
         // node cannot be used to flood an arbitrary address.
-        let full = self.probes.relays.len() >= RELAYS_MAX;
+        let full = self.probes.relayed_pings.len() >= RELAYS_MAX;
         if full || self.members.get(from.instance).is_none() {
             return;
         }
@@ -297,20 +306,20 @@ impl Machine {
             addr,
             PingPurpose::OnBehalf { requester: from.instance, addr: back, seq },
         );
-        self.probes.relays.insert(own);
-        self.set_timer_after(TimerKey::Relay(own), RELAY_WAIT);
+        self.probes.relayed_pings.insert(own);
+        self.set_timer_after(TimerKey::RelayTimeout(own), RELAY_WAIT);
     }
 
     pub(super) fn expire_ping_req(&mut self, own: u64) {
-        self.probes.relays.remove(&own);
-        let ping = self.probes.pending.get(&own).map(|ping| ping.purpose);
+        self.probes.relayed_pings.remove(&own);
+        let ping = self.probes.pending_pings.get(&own).map(|ping| ping.purpose);
         if let Some(PingPurpose::OnBehalf { requester, addr, seq }) = ping {
             self.send_messages(requester, addr, &[Message::Nack { seq }]);
         }
     }
 
     pub(super) fn handle_nack(&mut self, from: Source, seq: u64) {
-        let Some(ping) = self.probes.pending.get_mut(&seq) else { return };
+        let Some(ping) = self.probes.pending_pings.get_mut(&seq) else { return };
         let PendingPing { responder, purpose: PingPurpose::Indirect(target), .. } = *ping else {
             return;
         };
@@ -324,11 +333,11 @@ impl Machine {
     }
 
     pub(super) fn handle_ack(&mut self, from: Source, seq: u64) {
-        let Some(ping) = self.probes.pending.get(&seq).copied() else { return };
+        let Some(ping) = self.probes.pending_pings.get(&seq).copied() else { return };
         if ping.responder != from.instance && ping.responder != InstanceId(0) {
             return;
         }
-        self.probes.pending.remove(&seq);
+        self.probes.pending_pings.remove(&seq);
         // Sample the RTT only from this node's own direct pings. An indirect probe includes a
         // second round trip, and a ping on behalf of another node may target a node that is unknown
         // here.
@@ -350,8 +359,8 @@ impl Machine {
                 self.probe_succeeded(target);
             }
             PingPurpose::OnBehalf { requester, addr, seq: theirs } => {
-                self.probes.relays.remove(&seq);
-                self.timers.forget(TimerKey::Relay(seq));
+                self.probes.relayed_pings.remove(&seq);
+                self.timers.forget(TimerKey::RelayTimeout(seq));
                 self.send_messages(requester, addr, &[Message::Ack { seq: theirs }]);
             }
             PingPurpose::Discovery => self.handle_discovery_ack(from),
@@ -405,9 +414,9 @@ const DIRECT_PINGS_MAX: u32 = 4;
 /// The interval between the direct pings of one probe.
 const PING_INTERVAL: Duration = Duration::from_millis(100);
 /// The lower bound of the direct ping timeout, after which indirect probing starts.
-const WAIT_MIN: Duration = Duration::from_millis(100);
+const PING_TIMEOUT_MIN: Duration = Duration::from_millis(100);
 /// The upper bound of the direct ping timeout, after which indirect probing starts.
-const WAIT_MAX: Duration = Duration::from_millis(300);
+const PING_TIMEOUT_MAX: Duration = Duration::from_millis(300);
 /// The number of nodes that are asked to ping the target in an indirect probe (SWIM's k).
 const INDIRECT_PROBES: usize = 3;
 /// The number of recent datagram senders that are kept as candidates to relay indirect probes.
@@ -418,10 +427,10 @@ const RELAY_WAIT: Duration = Duration::from_millis(100);
 /// The maximum number of concurrent probes.
 pub(super) const PROBES_MAX: usize = 32;
 /// The maximum length of the probe order, including stale entries of members that are gone.
-pub(super) const ORDER_MAX: usize = 2 * super::members::MEMBERS_MAX;
+pub(super) const PROBE_ORDER_LEN_MAX: usize = 2 * super::members::MEMBERS_MAX;
 /// The maximum number of concurrent pings on behalf of other members.
 pub(super) const RELAYS_MAX: usize = 64;
 /// The maximum number of unacknowledged direct and indirect pings that are tracked.
-pub(super) const PENDING_MAX: usize = 4_096;
+pub(super) const PENDING_PINGS_MAX: usize = 4_096;
 /// How long an unacknowledged direct or indirect ping is tracked.
-const PENDING_TTL: Duration = Duration::from_secs(10);
+const PENDING_PING_TTL: Duration = Duration::from_secs(10);

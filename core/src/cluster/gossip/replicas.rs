@@ -182,7 +182,7 @@ impl Machine {
         let before = entry.replica.head();
         let mut changes = Vec::new();
         if entry.replica.apply(first, ops, &mut changes).is_err() {
-            return self.request_up_to(instance, first, reply);
+            return self.request_ops_up_to(instance, first, reply);
         }
         if entry.replica.head() > before {
             // The replica advanced, so the next request for log entries may be sent immediately.
@@ -193,7 +193,7 @@ impl Machine {
             let from_source =
                 self.replicas.fetches.get(&instance).is_some_and(|f| f.from == from.instance);
             if !from_source && self.replicas.fetches.remove(&instance).is_some() {
-                self.fetch_next();
+                self.start_queued_fetches();
             }
         }
     }
@@ -217,7 +217,7 @@ impl Machine {
 
     /// Records that a peer has an endpoint log up to sequence number `goal`, and requests the
     /// missing entries unless a request is already outstanding.
-    pub(super) fn request_up_to(
+    pub(super) fn request_ops_up_to(
         &mut self,
         instance: InstanceId,
         goal: u64,
@@ -319,11 +319,11 @@ impl Machine {
         messages
     }
 
-    pub(super) fn serve(&mut self, endpoint: &EndpointId, upstreams: u32) {
+    pub(super) fn set_local_upstreams(&mut self, endpoint: &EndpointId, upstreams: u32) {
         self.local_log.set(endpoint, upstreams);
         if self.local_log.pending() > 0 {
             self.set_timer_at(
-                TimerKey::Commit,
+                TimerKey::CommitLog,
                 self.dissemination.last_commit_at + self.settings.pace.debounce,
             );
         }
@@ -331,7 +331,7 @@ impl Machine {
 
     /// Commits pending local endpoint changes to this node's log and disseminates the new log
     /// entries.
-    pub(super) fn commit(&mut self) {
+    pub(super) fn commit_local_log(&mut self) {
         self.dissemination.last_commit_at = self.now();
         let ops = self.local_log.commit();
         if !ops.is_empty() {

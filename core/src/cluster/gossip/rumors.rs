@@ -98,7 +98,7 @@ impl Rumors {
                 sent_keys.push(*key);
             } else {
                 misses += 1;
-                if end - out.len() < RUMOR_BYTES_MIN || misses == MISSES_MAX {
+                if end - out.len() < RUMOR_BYTES_MIN || misses == SKIPPED_RUMORS_MAX {
                     break;
                 }
             }
@@ -126,7 +126,7 @@ const DEATH_RUMOR_TTL: Duration = Duration::from_secs(5);
 pub(super) const RUMORS_MAX: usize = 16_384;
 /// While filling a datagram, stop after this many queued updates did not fit into the remaining
 /// space. This avoids scanning the whole queue for each datagram.
-const MISSES_MAX: u32 = 8;
+const SKIPPED_RUMORS_MAX: u32 = 8;
 /// The size in bytes of the smallest membership update: a `StateUpdate` message with a small
 /// incarnation number.
 const RUMOR_BYTES_MIN: usize = 20;

@@ -134,7 +134,7 @@ impl Seal {
 
     fn associated_data(&self, target: u8, to: InstanceId) -> Vec<u8> {
         let mut aad = BytesMut::with_capacity(self.cluster.len() + 12);
-        aad.put_byte(SEALED).put_byte(target).text(&self.cluster).put_fixed_u64(to.0);
+        aad.put_byte(SEALED).put_byte(target).put_text(&self.cluster).put_fixed_u64(to.0);
         aad.into()
     }
 }
@@ -173,7 +173,7 @@ pub(super) struct ReplayWindow {
     highest_counter: u64,
     /// A bitmap of the counters received within the window, indexed by counter modulo
     /// `REPLAY_WINDOW`.
-    seen: [u64; WORDS],
+    seen: [u64; REPLAY_WINDOW_WORDS],
     /// The logical time of the sender's last datagram, for LRU eviction.
     last_used: u64,
 }
@@ -241,7 +241,7 @@ const TAG_BYTES: usize = 16;
 /// of its recipients, so each recipient sees only some of the values.
 const REPLAY_WINDOW: u64 = 1_024;
 /// The number of 64-bit words in the bitmap of an anti-replay window.
-const WORDS: usize = 16;
+const REPLAY_WINDOW_WORDS: usize = 16;
 /// The maximum number of senders that have an anti-replay window.
 pub(super) const SENDERS_MAX: usize = super::members::MEMBERS_MAX;
 

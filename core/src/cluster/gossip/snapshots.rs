@@ -31,7 +31,7 @@ impl Machine {
             return;
         }
         let Some(replica) = self.directory(instance) else { return };
-        let page = replica.page(after, PAGE_BYTES.min(reply.capacity().saturating_sub(64)));
+        let page = replica.page(after, PAGE_BYTES.min(reply.free_bytes().saturating_sub(64)));
         let (head, last) = (page.head, page.last);
         self.append(reply, &Message::Page { boot: instance, head, last, entries: page.entries });
     }
@@ -39,7 +39,7 @@ impl Machine {
     /// Starts or queues a snapshot fetch for the endpoint log of the node `instance`. The snapshot
     /// is requested from the peer `from`, which no longer retains the log entries that this node
     /// requested.
-    pub(super) fn fetch(&mut self, from: InstanceId, instance: InstanceId, head: u64) {
+    pub(super) fn fetch_snapshot(&mut self, from: InstanceId, instance: InstanceId, head: u64) {
         let known = self.replicas.head(instance).is_some_and(|held| held < head);
         if !known || self.replicas.fetches.contains_key(&instance) {
             return;
@@ -54,12 +54,12 @@ impl Machine {
     }
 
     /// Starts queued snapshot fetches, up to the limit on concurrent fetches.
-    pub(super) fn fetch_next(&mut self) {
+    pub(super) fn start_queued_fetches(&mut self) {
         while self.replicas.fetches.len() < FETCHES_MAX {
             let Some((instance, (from, head))) = self.replicas.queued_fetches.pop_first() else {
                 return;
             };
-            self.fetch(from, instance, head);
+            self.fetch_snapshot(from, instance, head);
         }
     }
 
@@ -126,7 +126,7 @@ impl Machine {
         } else {
             self.replicas.fetches.remove(&instance);
         }
-        self.fetch_next();
+        self.start_queued_fetches();
     }
 
     fn install_snapshot(&mut self, instance: InstanceId) {

@@ -24,7 +24,7 @@ impl Machine {
         }
         self.handle_stale_alive(from, member, reply);
         if member.state == State::Suspect {
-            self.confirm_gone(member.boot, member.incarnation, reply);
+            self.reply_with_departure(member.boot, member.incarnation, reply);
             let alive = Member { state: State::Alive, ..member.clone() };
             self.merge_member(&alive);
             // A `Member` message does not name the node that raised the suspicion. Attribute it to
@@ -77,7 +77,7 @@ impl Machine {
             return self.refute(from, claim.incarnation, claim.state, reply);
         }
         if claim.state == State::Suspect {
-            self.confirm_gone(claim.boot, claim.incarnation, reply);
+            self.reply_with_departure(claim.boot, claim.incarnation, reply);
         }
         if self.members.get(claim.boot).is_none() {
             if claim.state.is_live() && claim.boot != from.instance {
@@ -94,7 +94,7 @@ impl Machine {
             }
             // Only the member itself may announce `Alive`, `Leaving` or `Left`.
             State::Alive | State::Leaving | State::Left if claim.by == claim.boot => {
-                self.put(claim.boot, claim.incarnation, claim.state);
+                self.set_member_state(claim.boot, claim.incarnation, claim.state);
             }
             State::Alive | State::Leaving | State::Dead | State::Left => {}
         }
@@ -103,7 +103,12 @@ impl Machine {
     /// Handles a suspicion of a node that is already recorded as `Dead` or `Left`, by replying with
     /// that state. The sender missed the update, and can now skip the rest of its suspicion
     /// timeout.
-    fn confirm_gone(&mut self, instance: InstanceId, incarnation: u64, reply: &mut PacketBuilder) {
+    fn reply_with_departure(
+        &mut self,
+        instance: InstanceId,
+        incarnation: u64,
+        reply: &mut PacketBuilder,
+    ) {
         let Some(stored) = self.members.record_of_instance(instance) else { return };
         let (stored, state) = (stored.incarnation, stored.state);
         if !state.is_live() && stored >= incarnation {
@@ -115,8 +120,10 @@ impl Machine {
         }
     }
 
-    fn put(&mut self, instance: InstanceId, incarnation: u64, state: State) {
-        if let Some(before) = self.members.set(self.clock.now(), instance, incarnation, state) {
+    fn set_member_state(&mut self, instance: InstanceId, incarnation: u64, state: State) {
+        if let Some(before) =
+            self.members.update_state(self.clock.now(), instance, incarnation, state)
+        {
             self.announce_change(instance, Some(before));
         }
     }
@@ -128,7 +135,7 @@ impl Machine {
         if member.state.is_live() {
             self.replicas.add(instance);
             if before.is_none_or(|state| !state.is_live()) {
-                self.add_to_round(instance);
+                self.add_to_probe_order(instance);
             }
         } else {
             self.drop_member_state(instance);
@@ -149,7 +156,7 @@ impl Machine {
         self.timers.forget(TimerKey::Suspicion(instance));
         self.dissemination.forget(instance);
         let changes = self.replicas.remove(instance);
-        self.fetch_next();
+        self.start_queued_fetches();
         if !changes.is_empty() {
             self.push_action(Action::Serves { boot: instance, changes });
         }
@@ -222,7 +229,7 @@ impl Machine {
             // The member is recorded as dead or departed. Only the member itself raises its
             // incarnation number, so a suspicion with a higher number proves that it was alive more
             // recently.
-            self.put(instance, incarnation, State::Alive);
+            self.set_member_state(instance, incarnation, State::Alive);
         }
         let Some(known) = self.members.get_mut(instance) else { return };
         if !known.member.state.is_live() || incarnation < known.member.incarnation {
@@ -238,7 +245,7 @@ impl Machine {
         }
         let begin = || Box::new(Suspicion::new(now, by, size, unit));
         let until = known.suspicion.get_or_insert_with(begin).expires_at();
-        let before = self.members.set(now, instance, incarnation, State::Suspect);
+        let before = self.members.update_state(now, instance, incarnation, State::Suspect);
         self.set_timer_at(TimerKey::Suspicion(instance), until);
         let claim = StateUpdate { boot: instance, incarnation, state: State::Suspect, by };
         self.broadcast(instance, &Message::Standing(claim));
@@ -269,7 +276,7 @@ impl Machine {
             return self.set_timer_at(TimerKey::Suspicion(instance), until);
         }
         self.counters.deaths += 1;
-        self.put(instance, known.member.incarnation, State::Dead);
+        self.set_member_state(instance, known.member.incarnation, State::Dead);
     }
 
     /// Compensates for a stall of this node, during which it could not receive acks or refutations.

@@ -23,7 +23,7 @@ impl Suspicion {
     /// the duration of one probe.
     pub(super) fn new(now: Instant, by: InstanceId, members: usize, unit: Duration) -> Self {
         let milli = log10_milli(members).max(1_000);
-        let min_timeout = unit.saturating_mul(MIN_PROBES).saturating_mul(milli) / 1_000;
+        let min_timeout = unit.saturating_mul(MIN_TIMEOUT_IN_PROBES).saturating_mul(milli) / 1_000;
         // Two nodes cannot confirm the suspicion: the suspect, and the node that raised it.
         let confirmations_needed = CONFIRMATIONS.min(members.saturating_sub(2));
         let suspecting_nodes = alloc::vec![by];
@@ -62,7 +62,7 @@ impl Suspicion {
 /// The number of independent confirmations that gives the shortest timeout (Lifeguard's K).
 pub(super) const CONFIRMATIONS: usize = 3;
 /// The minimum suspicion timeout for up to ten members, in probe durations (Lifeguard's alpha).
-const MIN_PROBES: u32 = 4;
+const MIN_TIMEOUT_IN_PROBES: u32 = 4;
 /// The ratio of the maximum to the minimum suspicion timeout (Lifeguard's beta).
 const MAX_MULTIPLIER: u32 = 12;
 

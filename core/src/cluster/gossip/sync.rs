@@ -55,12 +55,13 @@ impl Machine {
         addr: SocketAddr,
         purpose: SyncPurpose,
     ) -> Option<QueryId> {
-        if self.syncs.len() >= SYNCS_MAX {
+        if self.pending_syncs.len() >= SYNCS_MAX {
             return None;
         }
         self.last_sync_id += 1;
         let (ask, to) = (QueryId(self.last_sync_id), packet.to);
-        self.syncs.insert(ask, PendingSync { peer: to, addr, purpose, sent_at: self.now() });
+        self.pending_syncs
+            .insert(ask, PendingSync { peer: to, addr, purpose, sent_at: self.now() });
         self.set_timer_after(TimerKey::SyncTimeout(ask), self.settings.pace.consult);
         let bytes = packet.into_bytes();
         self.push_action(Action::Consult { ask, to, addr, bytes });
@@ -96,7 +97,7 @@ impl Machine {
         let mut reply = self.start_packet(InstanceId(0), None);
         if let Some((instance, messages)) = self.parse_packet(bytes) {
             reply = self.start_packet(instance, None);
-            self.start_with_clock(&mut reply, 0);
+            self.prepend_clock(&mut reply, 0);
             self.handle_messages(
                 Source { instance, addr: None, is_for_this_instance: true },
                 messages,
@@ -109,7 +110,8 @@ impl Machine {
 
     /// Handles the response to a sync request, or its failure if `answer` is `None`.
     pub(super) fn handle_sync_response(&mut self, ask: QueryId, answer: Option<&Bytes>) {
-        let Some(PendingSync { peer, addr, purpose, sent_at }) = self.syncs.remove(&ask) else {
+        let Some(PendingSync { peer, addr, purpose, sent_at }) = self.pending_syncs.remove(&ask)
+        else {
             return;
         };
         self.timers.forget(TimerKey::SyncTimeout(ask));

@@ -2,8 +2,8 @@
 
 use super::directory::Op;
 use super::fields::{
-    PutFields as _, address, endpoint, instance_id, instance_id_or_any, read_counter,
-    read_fixed_u64, read_member, read_ops, state,
+    PutFields as _, parse_endpoint, read_address, read_counter, read_fixed_u64, read_instance_id,
+    read_instance_id_or_any, read_member, read_ops, read_state,
 };
 use super::member::{Member, State};
 use super::page;
@@ -182,7 +182,7 @@ pub struct Envelope<'a> {
 impl Envelope<'_> {
     /// Appends the header of an unencrypted datagram, a sync request or a sync response.
     pub fn put(&self, out: &mut BytesMut) {
-        out.put_byte(VERSION).text(self.cluster).put_fixed_u64(self.from.0);
+        out.put_byte(VERSION).put_text(self.cluster).put_fixed_u64(self.from.0);
     }
 }
 
@@ -196,7 +196,7 @@ pub fn open(bytes: &[u8]) -> Result<(Envelope<'_>, Messages<'_>), Malformed> {
     if cluster.is_empty() || cluster.len() > CLUSTER_MAX {
         return Err(Malformed);
     }
-    let from = instance_id(&mut cursor)?;
+    let from = read_instance_id(&mut cursor)?;
     Ok((Envelope { cluster, from }, Messages(cursor)))
 }
 
@@ -209,7 +209,7 @@ pub fn put_inside(from: InstanceId, out: &mut BytesMut) {
 /// Parses a decrypted datagram into the sender's instance ID and an iterator over the messages.
 pub fn inside(bytes: &[u8]) -> Result<(InstanceId, Messages<'_>), Malformed> {
     let mut cursor = Cursor::new(bytes);
-    let from = instance_id(&mut cursor)?;
+    let from = read_instance_id(&mut cursor)?;
     Ok((from, Messages(cursor)))
 }
 
@@ -290,7 +290,7 @@ impl Message {
             Self::Ping { seq, target } => (1, out.put_varint(*seq).put_fixed_u64(target.0)),
             Self::Ack { seq } => (2, out.put_varint(*seq)),
             Self::Relay { seq, target, addr } => {
-                (3, out.put_varint(*seq).put_fixed_u64(target.0).address(addr))
+                (3, out.put_varint(*seq).put_fixed_u64(target.0).put_address(addr))
             }
             Self::Nack { seq } => (4, out.put_varint(*seq)),
             Self::Member(member) => (5, out.put_member(member)),
@@ -322,7 +322,8 @@ impl Message {
             }
             Self::PageWant { boot: instance, after } => (
                 13,
-                out.put_fixed_u64(instance.0).text(after.as_ref().map_or("", EndpointId::as_str)),
+                out.put_fixed_u64(instance.0)
+                    .put_text(after.as_ref().map_or("", EndpointId::as_str)),
             ),
             Self::Page { boot: instance, head, last, entries } => {
                 page::encode(
@@ -339,22 +340,22 @@ impl Message {
     /// Parses the payload of a message of type `kind`. Returns `None` for an unknown type.
     fn read(kind: u8, from: &mut Cursor<'_>) -> Result<Option<Self>, Malformed> {
         Ok(Some(match kind {
-            1 => Self::Ping { seq: from.read_varint()?, target: instance_id_or_any(from)? },
+            1 => Self::Ping { seq: from.read_varint()?, target: read_instance_id_or_any(from)? },
             2 => Self::Ack { seq: from.read_varint()? },
             3 => Self::Relay {
                 seq: from.read_varint()?,
-                target: instance_id(from)?,
-                addr: address(from)?,
+                target: read_instance_id(from)?,
+                addr: read_address(from)?,
             },
             4 => Self::Nack { seq: from.read_varint()? },
             5 => Self::Member(read_member(from)?),
             6 => Self::Standing(StateUpdate {
-                boot: instance_id(from)?,
+                boot: read_instance_id(from)?,
                 incarnation: read_counter(from)?,
-                state: state(from)?,
-                by: instance_id(from)?,
+                state: read_state(from)?,
+                by: read_instance_id(from)?,
             }),
-            7 => Self::Who(instance_id(from)?),
+            7 => Self::Who(read_instance_id(from)?),
             8 => Self::Root(read_fixed_u64(from)?),
             9 => {
                 let byte = from.read_u8()?;
@@ -362,13 +363,13 @@ impl Message {
                 let scope = known.ok_or(Malformed)?;
                 let mut heads = Vec::new();
                 while !from.is_empty() {
-                    let (instance, incarnation) = (instance_id(from)?, read_counter(from)?);
+                    let (instance, incarnation) = (read_instance_id(from)?, read_counter(from)?);
                     heads.push(Head { boot: instance, incarnation, head: read_counter(from)? });
                 }
                 Self::Heads { scope, heads }
             }
             10 => {
-                let (instance, first) = (instance_id(from)?, read_counter(from)?);
+                let (instance, first) = (read_instance_id(from)?, read_counter(from)?);
                 let ops = read_ops(from)?;
                 let end = first.saturating_add(varint::to_u64(ops.len()));
                 if first == 0 || end > COUNTER_MAX {
@@ -376,16 +377,16 @@ impl Message {
                 }
                 Self::Ops { boot: instance, first, ops }
             }
-            11 => Self::Want { boot: instance_id(from)?, after: read_counter(from)? },
-            12 => Self::Behind { boot: instance_id(from)?, head: read_counter(from)? },
+            11 => Self::Want { boot: read_instance_id(from)?, after: read_counter(from)? },
+            12 => Self::Behind { boot: read_instance_id(from)?, head: read_counter(from)? },
             13 => {
-                let instance = instance_id(from)?;
+                let instance = read_instance_id(from)?;
                 let name = from.read_length_prefixed()?;
-                let after = (!name.is_empty()).then(|| endpoint(name)).transpose()?;
+                let after = (!name.is_empty()).then(|| parse_endpoint(name)).transpose()?;
                 Self::PageWant { boot: instance, after }
             }
             14 => Self::Page {
-                boot: instance_id(from)?,
+                boot: read_instance_id(from)?,
                 head: read_counter(from)?,
                 last: from.read_bool()?,
                 entries: page::read(from)?,

@@ -18,7 +18,7 @@ pub(super) struct Usage<'a> {
 }
 
 impl Usage<'_> {
-    fn cost_at(&self, capacity: usize) -> usize {
+    fn cost_at_capacity(&self, capacity: usize) -> usize {
         self.cost.min(self.fixed_cost + capacity)
     }
 }
@@ -29,8 +29,8 @@ pub(super) struct EvictionPlan {
     /// The capacity for each owner that exceeds its share.
     pub(super) capacities: BTreeMap<u64, usize>,
     /// The endpoints whose history exceeds the capacity for its owner.
-    pub(super) shortened: Vec<EndpointId>,
-    pub(super) evicted: Vec<EndpointId>,
+    pub(super) to_shorten: Vec<EndpointId>,
+    pub(super) to_evict: Vec<EndpointId>,
 }
 
 impl EvictionPlan {
@@ -39,7 +39,9 @@ impl EvictionPlan {
     pub(super) fn new(mut usages: Vec<Usage<'_>>, budget: usize) -> Self {
         usages.sort_unstable_by_key(|usage| (usage.owner, usage.expires, usage.endpoint));
         let owners: Vec<_> = usages.chunk_by(|a, b| a.owner == b.owner).collect();
-        let cost = |all: &[Usage<'_>], limit| all.iter().map(|it| it.cost_at(limit)).sum::<usize>();
+        let cost = |all: &[Usage<'_>], limit| {
+            all.iter().map(|it| it.cost_at_capacity(limit)).sum::<usize>()
+        };
         let share = fair_share(owners.iter().map(|all| cost(all, CAPACITY_MAX)).collect(), budget);
         let (mut plan, mut total, mut largest) = (Self::default(), 0, BinaryHeap::new());
         let mut candidates = Vec::new();
@@ -48,9 +50,9 @@ impl EvictionPlan {
             while capacity > CAPACITY_MIN && cost(all, capacity) > share {
                 capacity /= 2;
             }
-            for usage in all.iter().filter(|usage| usage.cost_at(capacity) < usage.cost) {
+            for usage in all.iter().filter(|usage| usage.cost_at_capacity(capacity) < usage.cost) {
                 plan.capacities.insert(usage.owner, capacity);
-                plan.shortened.push(usage.endpoint.clone());
+                plan.to_shorten.push(usage.endpoint.clone());
             }
             let held = cost(all, capacity);
             total += held;
@@ -63,10 +65,10 @@ impl EvictionPlan {
             && let Some((held, owner)) = largest.pop().filter(|(held, _)| *held > share)
         {
             if let Some(oldest) = candidates.get_mut(owner).and_then(Iterator::next) {
-                let freed = oldest.cost_at(CAPACITY_MIN);
+                let freed = oldest.cost_at_capacity(CAPACITY_MIN);
                 total -= freed;
                 largest.push((held - freed, owner));
-                plan.evicted.push(oldest.endpoint.clone());
+                plan.to_evict.push(oldest.endpoint.clone());
             }
         }
         plan

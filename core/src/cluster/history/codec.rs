@@ -38,11 +38,11 @@ impl Writer {
         self.0.extend(id.to_be_bytes());
     }
 
-    pub(super) fn text(&mut self, text: &str) {
+    pub(super) fn write_text(&mut self, text: &str) {
         varint::put_length_prefixed(&mut self.0, text.as_bytes());
     }
 
-    pub(super) fn address(&mut self, address: IpAddr) {
+    pub(super) fn write_address(&mut self, address: IpAddr) {
         match address {
             IpAddr::V4(address) => varint::put_length_prefixed(&mut self.0, &address.octets()),
             IpAddr::V6(address) => varint::put_length_prefixed(&mut self.0, &address.octets()),
@@ -75,12 +75,12 @@ impl<'a> Reader<'a> {
         self.0.read_array().ok().map(u64::from_be_bytes)
     }
 
-    pub(super) fn text(&mut self) -> Option<String> {
+    pub(super) fn read_text(&mut self) -> Option<String> {
         let bytes = self.0.read_length_prefixed().ok().filter(|bytes| bytes.len() <= TEXT_MAX)?;
         core::str::from_utf8(bytes).ok().map(String::from)
     }
 
-    pub(super) fn address(&mut self) -> Option<IpAddr> {
+    pub(super) fn read_address(&mut self) -> Option<IpAddr> {
         let bytes = self.0.read_length_prefixed().ok()?;
         let v6 = || <[u8; 16]>::try_from(bytes).map(IpAddr::from);
         <[u8; 4]>::try_from(bytes).map(IpAddr::from).or_else(|_| v6()).ok()
@@ -110,7 +110,7 @@ impl Log {
         let agents: BTreeSet<_> = self.entries.iter().map(|entry| &*entry.agent).collect();
         let (nodes, agents) = (Vec::from_iter(nodes), Vec::from_iter(agents));
         let mut out = Writer::new();
-        out.write_varint(self.horizon);
+        out.write_varint(self.trimmed_until);
         out.write_count(self.notification.iter().len());
         self.notification.inspect(|notice| notice.encode(&mut out));
         out.write_count(nodes.len());
@@ -145,7 +145,12 @@ impl Log {
                 (*from.read_indexed(&nodes)?, Arc::clone(from.read_indexed(&agents)?));
             Entry::decode(from, node, agent)
         })?;
-        Some(Self { entries, horizon, notification, epoch: from.read_varint().unwrap_or(0) })
+        Some(Self {
+            entries,
+            trimmed_until: horizon,
+            notification,
+            epoch: from.read_varint().unwrap_or(0),
+        })
     }
 }
 
@@ -158,15 +163,15 @@ impl Agent {
 
     fn encode(&self, out: &mut Writer) {
         out.id(self.instance);
-        out.address(self.address);
+        out.write_address(self.address);
         for text in [&self.name, &self.version, &self.subject] {
-            out.text(text);
+            out.write_text(text);
         }
     }
 
     fn decode(from: &mut Reader<'_>) -> Option<Self> {
-        let (instance, address) = (from.id()?, from.address()?);
-        let (name, version, subject) = (from.text()?, from.text()?, from.text()?);
+        let (instance, address) = (from.id()?, from.read_address()?);
+        let (name, version, subject) = (from.read_text()?, from.read_text()?, from.read_text()?);
         Some(Self { instance, address, name, version, subject })
     }
 }
@@ -269,7 +274,7 @@ impl Notification {
         out.write_u8(self.delivery_state.code());
         out.id(self.author.0);
         out.write_varint(self.created);
-        out.write_varint(self.outages);
+        out.write_varint(self.outage_count);
         out.id(self.id);
         out.write_varint(self.offline_since);
         out.write_cause(Some(self.cause));
@@ -282,7 +287,7 @@ impl Notification {
             delivery_state: *DeliveryState::ALL.get(usize::from(from.read_u8()?))?,
             author: InstanceId(from.id()?),
             created: from.read_varint()?,
-            outages: from.read_varint()?,
+            outage_count: from.read_varint()?,
             id: from.id()?,
             offline_since: from.read_varint()?,
             cause: Cause::from_code(from.read_u8()?),

@@ -1,6 +1,6 @@
 //! The deleted tenants, whose history must not return (`spec/history.md`).
 
-use super::unattributed::Series;
+use super::unattributed::FailureSeries;
 use super::{Agent, Millis};
 use crate::basics::prelude::*;
 use crate::routing::EndpointId;
@@ -27,7 +27,7 @@ impl Deletions {
     }
 
     /// Returns the lowest epoch in which a history of this endpoint is valid.
-    pub(super) fn epoch(&self, endpoint: &EndpointId) -> u64 {
+    pub(super) fn min_valid_epoch(&self, endpoint: &EndpointId) -> u64 {
         self.0.get(endpoint.tenant_name()).map_or(0, |deletion| deletion.epoch.into())
     }
 
@@ -44,7 +44,7 @@ impl Deletions {
     }
 
     /// Returns whether these failures concern a tenant that has since been deleted.
-    pub(super) fn covers(&self, series: &Series) -> bool {
+    pub(super) fn concerns_deleted_tenant(&self, series: &FailureSeries) -> bool {
         let mut deletions = series.failure.tenants().filter_map(|name| self.0.get(name));
         deletions.any(|deletion| series.first_seen / 1_000 <= deletion.deleted_at)
     }

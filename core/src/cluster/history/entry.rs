@@ -35,13 +35,13 @@ impl Agent {
     }
 
     /// Returns the instance ID that this agent gets if another agent already uses its own.
-    pub(super) fn substitute_instance(&self) -> u64 {
+    pub(super) fn fallback_instance_id(&self) -> u64 {
         let text = format!("{} {} {}", self.instance, self.owner_hash(), self.name);
         (fnv1a(text.as_bytes()) & !1) | (self.instance & 1)
     }
 
     /// Returns whether a restart of the agent changes its instance ID.
-    pub(super) const fn has_own_instance(&self) -> bool {
+    pub(super) const fn has_reported_instance_id(&self) -> bool {
         self.instance & 1 == 1
     }
 
@@ -57,7 +57,7 @@ impl Agent {
     }
 
     /// Returns what stays the same when an agent restarts.
-    pub(super) fn source_key(&self) -> (&str, &str) {
+    pub(super) fn restart_stable_key(&self) -> (&str, &str) {
         (&self.subject, &self.name)
     }
 }

@@ -13,7 +13,7 @@ pub(super) struct Log {
     pub(super) entries: Vec<Entry>,
     /// The latest end of a tunnel that was dropped for lack of space. An earlier gap between
     /// tunnels need not be an outage.
-    pub(super) horizon: Millis,
+    pub(super) trimmed_until: Millis,
     /// The latest webhook event for the endpoint.
     pub(super) notification: Option<Notification>,
     /// How often the endpoint's tenant had been deleted when this history began.
@@ -30,7 +30,7 @@ pub(super) struct Author {
 }
 
 impl Author {
-    fn entry(self, kind: Kind, agent: Arc<Agent>) -> Entry {
+    fn new_entry(self, kind: Kind, agent: Arc<Agent>) -> Entry {
         Entry {
             node: self.node,
             // One change adds at most one entry of each kind.
@@ -55,7 +55,9 @@ impl Log {
     pub(super) fn ordered_timestamp(&self, now: Millis) -> Millis {
         let tunnels = self.entries.iter().filter(|entry| entry.kind == Kind::Tunnel);
         let ends = tunnels.filter_map(|entry| entry.end);
-        ends.filter(|end| SKEW.contains(&end.saturating_sub(now))).max().map_or(now, |end| end + 1)
+        ends.filter(|end| CLOCK_SKEW_MAX.contains(&end.saturating_sub(now)))
+            .max()
+            .map_or(now, |end| end + 1)
     }
 
     /// Starts a period, unless the agent already has an open one of this kind on this node. A
@@ -66,8 +68,8 @@ impl Log {
             return;
         }
         let is_similar = |entry: &&mut Entry| {
-            (entry.node, entry.kind, entry.agent.source_key())
-                == (by.node, kind, agent.source_key())
+            (entry.node, entry.kind, entry.agent.restart_stable_key())
+                == (by.node, kind, agent.restart_stable_key())
         };
         let mut closed: Vec<_> = self.entries.iter_mut().filter(is_similar).collect();
         closed.retain(|entry| entry.end.is_some());
@@ -84,13 +86,19 @@ impl Log {
                 }))
         {
             (latest.agent, latest.end) = (Arc::clone(agent), None);
-            return latest.repeat(by.now);
+            return latest.record_repetition(by.now);
         }
-        self.entries.push(by.entry(kind, Arc::clone(agent)));
+        self.entries.push(by.new_entry(kind, Arc::clone(agent)));
     }
 
     /// Ends the agent's open period of this kind on this node, if there is one.
-    pub(super) fn close(&mut self, by: Author, kind: Kind, instance: u64, cause: Option<Cause>) {
+    pub(super) fn close_period(
+        &mut self,
+        by: Author,
+        kind: Kind,
+        instance: u64,
+        cause: Option<Cause>,
+    ) {
         let Some(entry) = self.find_open(by, kind, instance) else { return };
         let end = Some(by.now.max(entry.last_started_at));
         (entry.revision, entry.token) = (entry.revision + 1, None);
@@ -100,7 +108,7 @@ impl Log {
             // The earlier repetitions keep their own cause.
             entry.end = Some(entry.last_started_at);
             let (first_started_at, new) =
-                (entry.last_started_at, by.entry(kind, Arc::clone(&entry.agent)));
+                (entry.last_started_at, by.new_entry(kind, Arc::clone(&entry.agent)));
             self.entries.push(Entry {
                 first_started_at,
                 last_started_at: first_started_at,
@@ -112,7 +120,12 @@ impl Log {
     }
 
     /// Updates the description and the token of an agent that has a tunnel to this node.
-    pub(super) fn update(&mut self, by: Author, agent: &Arc<Agent>, token: Option<TokenTimes>) {
+    pub(super) fn update_agent(
+        &mut self,
+        by: Author,
+        agent: &Arc<Agent>,
+        token: Option<TokenTimes>,
+    ) {
         if let Some(entry) = self.find_open(by, Kind::Tunnel, agent.instance) {
             (entry.agent, entry.token) = (Arc::clone(agent), token);
             entry.revision += 1;
@@ -143,11 +156,11 @@ impl Log {
                 && entry.last_started_at >= connected
         };
         if let Some(entry) = self.entries.iter_mut().find(is_same) {
-            entry.repeat(by.now);
+            entry.record_repetition(by.now);
             (entry.agent, entry.end) = (Arc::new(agent), Some(entry.last_started_at));
             return true;
         }
-        let entry = by.entry(Kind::Refused, Arc::new(agent));
+        let entry = by.new_entry(Kind::Refused, Arc::new(agent));
         self.entries.push(Entry { end: Some(by.now), cause: Some(cause), ..entry });
         false
     }
@@ -160,7 +173,7 @@ impl Log {
         let start = by.now.saturating_sub(millis(outage.duration));
         let is_recent = |entry: &&mut Entry| {
             (entry.node, entry.kind) == (by.node, Kind::Outage)
-                && entry.agent.source_key() == agent.source_key()
+                && entry.agent.restart_stable_key() == agent.restart_stable_key()
                 && entry.end.is_some_and(|end| by.now < end + 2 * FLAP_THRESHOLD)
         };
         let recent = self.entries.iter_mut().filter(is_recent).max_by_key(|entry| entry.end);
@@ -169,10 +182,10 @@ impl Log {
             for (cause, count) in errors {
                 outage.add(cause, count);
             }
-            entry.repeat(start);
+            entry.record_repetition(start);
             (entry.end, entry.errors) = (Some(by.now.max(entry.last_started_at)), outage.errors);
         } else {
-            let entry = by.entry(Kind::Outage, Arc::clone(agent));
+            let entry = by.new_entry(Kind::Outage, Arc::clone(agent));
             let (end, errors) = (Some(by.now), outage.errors);
             self.entries.push(Entry {
                 first_started_at: start,
@@ -202,7 +215,7 @@ impl Log {
         });
         let is_stale = |entry: &Entry| entry.node == nodes.local_id() && entry.end.is_none();
         self.entries.extend(theirs.into_values().filter(|entry| !is_stale(entry)).cloned());
-        self.horizon = self.horizon.max(other.horizon);
+        self.trimmed_until = self.trimmed_until.max(other.trimmed_until);
         self.notification = self.notification.max(other.notification);
     }
 
@@ -244,7 +257,7 @@ pub(super) enum MissingChanges {
 }
 
 impl Entry {
-    fn repeat(&mut self, at: Millis) {
+    fn record_repetition(&mut self, at: Millis) {
         self.last_started_at = self.last_started_at.max(at);
         (self.count, self.revision) = (self.count + 1, self.revision + 1);
     }
@@ -254,4 +267,4 @@ impl Entry {
 const FLAP_THRESHOLD: Millis = 60_000;
 /// The clock skew that [`Log::ordered_timestamp`] covers. Closer clocks agree (`spec/clocks.md`),
 /// and the upper limit keeps a clock that is far ahead from affecting the entries of other nodes.
-const SKEW: core::ops::Range<Millis> = 5_000..3_600_000;
+const CLOCK_SKEW_MAX: core::ops::Range<Millis> = 5_000..3_600_000;

@@ -3,7 +3,7 @@
 use super::entry::{Agent, Kind as EntryKind, TokenTimes, truncated};
 use super::log::{Author, Log};
 use super::nodes::{Instance, Nodes, PeerState};
-use super::store::{Now, REPEAT_DELAY, Store, Urgency, kind_of};
+use super::store::{LOW_URGENCY_WRITE_DELAY, Now, Store, Urgency, record_kind};
 use super::unattributed::{self, UnattributedFailure, UnattributedFailures};
 use super::webhook::{Context, Delivery, Outcome, Webhook, WebhookOptions};
 use super::{Cause, Deletion, Millis, Observation, TokenValidity, TunnelChange, millis};
@@ -96,13 +96,13 @@ pub struct History {
     tunnels: BTreeMap<EndpointId, Vec<Tunnel>>,
     webhook: Option<Webhook>,
     /// The number of changes that this node has made.
-    changes: u64,
+    change_count: u64,
     timers: Timers<Timer>,
     last_sweep: Instant,
     full_warning_throttle: Throttle,
     retention: Duration,
     /// The wall-clock time at [`Instant::ZERO`].
-    epoch: Millis,
+    clock_origin: Millis,
     clock: Monotonic,
     actions: VecDeque<Action>,
 }
@@ -141,12 +141,12 @@ impl History {
             online: BTreeSet::new(),
             tunnels: BTreeMap::new(),
             webhook: options.webhook.map(Webhook::new),
-            changes: 0,
+            change_count: 0,
             timers: Timers::new(),
             last_sweep: now,
             full_warning_throttle: Throttle::default(),
             retention: options.retention,
-            epoch: unix_ms.saturating_sub(millis(now.since(Instant::ZERO))),
+            clock_origin: unix_ms.saturating_sub(millis(now.since(Instant::ZERO))),
             clock: Monotonic::starting_at(now),
             actions: VecDeque::new(),
         }
@@ -158,14 +158,14 @@ impl History {
 
     /// Converts a monotonic time to wall-clock time.
     pub(super) fn to_unix_millis(&self, instant: Instant) -> Now {
-        Now { instant, unix: self.epoch + millis(instant.since(Instant::ZERO)) }
+        Now { instant, unix: self.clock_origin + millis(instant.since(Instant::ZERO)) }
     }
 
     /// Moves the estimate of the wall-clock time into the second that the driver reports.
     fn set_unix_time(&mut self, unix_time: UnixTime) {
         let (now, second) = (self.now(), unix_time.as_unix() * 1_000);
-        let elapsed = now.unix - self.epoch;
-        self.epoch = now.unix.clamp(second, second + 999).saturating_sub(elapsed);
+        let elapsed = now.unix - self.clock_origin;
+        self.clock_origin = now.unix.clamp(second, second + 999).saturating_sub(elapsed);
         if second > now.unix + millis(self.sweep_interval()) {
             // The clock has jumped past a sweep. Other nodes already ignore what has expired.
             self.nodes.expire(self.now().unix);
@@ -173,8 +173,9 @@ impl History {
     }
 
     fn observe(&mut self, observation: Observation) {
-        self.changes += 1;
-        let by = Author { node: self.nodes.local_id(), now: self.now().unix, serial: self.changes };
+        self.change_count += 1;
+        let by =
+            Author { node: self.nodes.local_id(), now: self.now().unix, serial: self.change_count };
         match observation {
             Observation::Tunnel(endpoint, _, TunnelChange::Opened(agent, ..))
                 if self.store.deletions.was_admitted_before_deletion(by.now, &endpoint, &agent) => {
@@ -183,18 +184,18 @@ impl History {
                 let is_renewal = matches!(change, TunnelChange::TokenRenewed(..));
                 let mut log = self.store.get(&endpoint).unwrap_or_default();
                 let by = Author { now: log.ordered_timestamp(by.now), ..by };
-                if self.apply(by, &mut log, (&endpoint, target), change).is_some() {
-                    self.put(&endpoint, log, is_renewal);
+                if self.apply_tunnel_change(by, &mut log, (&endpoint, target), change).is_some() {
+                    self.store_log(&endpoint, log, is_renewal);
                 }
             }
             Observation::Refused { endpoint, agent, cause, is_named } => {
                 let log = self.store.get(&endpoint).or_else(|| is_named.then(Log::default));
                 if let Some(mut log) = log {
                     let is_repeat = log.record_refusal(by, agent, cause);
-                    self.put(&endpoint, log, is_repeat);
+                    self.store_log(&endpoint, log, is_repeat);
                 } else {
                     let stranger = UnattributedFailure::new(agent.address, cause, false);
-                    self.add_unattributed(stranger.with_claim(endpoint, &agent.subject));
+                    self.add_unattributed(stranger.with_registration(endpoint, &agent.subject));
                 }
             }
             Observation::Unattributed(stranger) => self.add_unattributed(stranger),
@@ -203,14 +204,14 @@ impl History {
 
     /// Applies the change of a tunnel to its endpoint's log. All tunnels of one agent to this node
     /// share one entry. Returns `None` if the log has no entry for the tunnel.
-    fn apply(
+    fn apply_tunnel_change(
         &mut self,
         by: Author,
         log: &mut Log,
         (endpoint, target): (&EndpointId, Target),
         mut change: TunnelChange,
     ) -> Option<()> {
-        let epoch = self.epoch;
+        let epoch = self.clock_origin;
         let times = |token: TokenValidity| TokenTimes {
             expires: epoch + millis(token.expires.since(Instant::ZERO)),
             warning_period: millis(token.warning_period),
@@ -219,9 +220,9 @@ impl History {
             // An agent must not take over another agent's entry by claiming its instance ID.
             if log
                 .connected_agent(by, agent.instance)
-                .is_some_and(|it| it.source_key() != agent.source_key())
+                .is_some_and(|it| it.restart_stable_key() != agent.restart_stable_key())
             {
-                agent.instance = agent.substitute_instance();
+                agent.instance = agent.fallback_instance_id();
             }
             let instance = agent.instance;
             let tunnels = self.tunnels.entry(endpoint.clone()).or_default();
@@ -235,7 +236,7 @@ impl History {
             TunnelChange::Opened(agent, token, outage) => {
                 let agent = Arc::new(agent);
                 log.open_period(by, EntryKind::Tunnel, &agent);
-                log.update(by, &agent, token.filter(TokenValidity::is_limited).map(times));
+                log.update_agent(by, &agent, token.filter(TokenValidity::is_limited).map(times));
                 if let Some(mut outage) = outage {
                     outage.duration = outage.duration.min(OUTAGE_MAX);
                     log.record_outage(by, &agent, outage);
@@ -244,7 +245,7 @@ impl History {
             TunnelChange::TokenRenewed(subject, token) => {
                 let agent = Arc::unwrap_or_clone(log.connected_agent(by, instance)?);
                 let agent = Arc::new(Agent { subject: truncated(&subject), ..agent });
-                log.update(by, &agent, token.is_limited().then(|| times(token)));
+                log.update_agent(by, &agent, token.is_limited().then(|| times(token)));
             }
             TunnelChange::State(state) => tunnel.state = state,
             TunnelChange::Closed(why) => {
@@ -267,13 +268,13 @@ impl History {
             if is_open {
                 log.open_period(by, kind, &agent);
             } else {
-                log.close(by, kind, instance, cause);
+                log.close_period(by, kind, instance, cause);
             }
         }
         Some(())
     }
 
-    fn put(&mut self, endpoint: &EndpointId, log: Log, is_repeat: bool) {
+    fn store_log(&mut self, endpoint: &EndpointId, log: Log, is_repeat: bool) {
         let (now, urgency) = (self.now(), if is_repeat { Urgency::Low } else { Urgency::High });
         self.store.put(now, &self.nodes, endpoint, log, urgency);
         if !self.tunnels.is_empty() {
@@ -288,7 +289,8 @@ impl History {
             webhook.on_history_change(now, endpoint);
         }
         if self.store.is_over_budget() {
-            let pause = if self.store.is_overflowing() { SWEEP_PAUSE } else { SWEEP_INTERVAL_MIN };
+            let pause =
+                if self.store.needs_urgent_sweep() { SWEEP_PAUSE } else { SWEEP_INTERVAL_MIN };
             self.set_timer(Timer::Sweep, (self.last_sweep + pause).since(now));
         }
     }
@@ -299,16 +301,16 @@ impl History {
             self.unattributed.entry(self.nodes.local_id()).or_default().add(stranger, now);
         self.set_timer(
             Timer::WriteUnattributed,
-            if is_repeat { REPEAT_DELAY } else { UNATTRIBUTED_DELAY },
+            if is_repeat { LOW_URGENCY_WRITE_DELAY } else { UNATTRIBUTED_DELAY },
         );
     }
 
     /// Removes the history of a deleted tenant. Its closing tunnels then find no entry to change.
-    fn erase(&mut self, name: &str, deletion: Deletion) {
+    fn erase_tenant(&mut self, name: &str, deletion: Deletion) {
         if !self.store.deletions.insert(name, deletion) {
             return;
         }
-        self.store.erase(self.clock.now(), name);
+        self.store.erase_tenant(self.clock.now(), name);
         if let Some(own) = self.unattributed.get_mut(&self.nodes.local_id())
             && own.0.extract_if(.., |it| it.failure.tenants().any(|one| one == name)).count() > 0
         {
@@ -316,13 +318,13 @@ impl History {
         }
     }
 
-    fn receive(&mut self, record: Record) -> Option<()> {
+    fn receive_record(&mut self, record: Record) -> Option<()> {
         let (now, expires) = (self.now(), record.expires.as_unix() * 1_000);
         // An empty value is an eviction.
         let value = record.value.filter(|value| value.is_empty() || expires > now.unix)?;
         if record.kind != Kind::NODE_HISTORY {
             let endpoint = EndpointId::parse(&record.key).ok();
-            let endpoint = endpoint.filter(|endpoint| kind_of(endpoint) == record.kind)?;
+            let endpoint = endpoint.filter(|endpoint| record_kind(endpoint) == record.kind)?;
             if value.is_empty() {
                 self.store.receive_eviction(now, &self.nodes, &endpoint);
             } else {
@@ -364,18 +366,22 @@ impl History {
             Timer::WriteInstance => {
                 self.nodes.local.last_seen = now.unix;
                 self.timers.set(Timer::WriteInstance, now.instant + self.heartbeat_interval());
-                let record = self.nodes.local.renew(now.unix + millis(self.retention));
-                self.write(INSTANCE_PREFIX, me, record);
+                let record = self.nodes.local.renew_record(now.unix + millis(self.retention));
+                self.write_node_record(INSTANCE_PREFIX, me, record);
             }
             Timer::WriteUnattributed => {
                 let lasts = unattributed::RETENTION.min(millis(self.retention));
                 if let Some(own) = self.unattributed.get(&me) {
-                    self.write(UNATTRIBUTED_PREFIX, me, (own.encode(), now.unix + lasts));
+                    self.write_node_record(
+                        UNATTRIBUTED_PREFIX,
+                        me,
+                        (own.encode(), now.unix + lasts),
+                    );
                 }
             }
             Timer::Sweep => {
                 for endpoint in self.tunnels.keys() {
-                    self.store.refresh(now, endpoint);
+                    self.store.extend_expiry(now, endpoint);
                 }
                 // A node that is not ready does not know which endpoints are online.
                 let is_ready = self.nodes.local.started > 0;
@@ -398,7 +404,12 @@ impl History {
         }
     }
 
-    fn write(&mut self, prefix: &str, node: InstanceId, (value, expires): (Vec<u8>, Millis)) {
+    fn write_node_record(
+        &mut self,
+        prefix: &str,
+        node: InstanceId,
+        (value, expires): (Vec<u8>, Millis),
+    ) {
         self.actions.push_back(Action::Write {
             kind: Kind::NODE_HISTORY,
             key: format!("{prefix}/{:016x}", node.0),
@@ -443,12 +454,12 @@ impl Machine for History {
         match input {
             Input::UnixTime(unix_time) => self.set_unix_time(unix_time),
             Input::Observed(observation) => self.observe(observation),
-            Input::Record(record) => _ = self.receive(record),
+            Input::Record(record) => _ = self.receive_record(record),
             Input::Peer(node, state) => {
                 let unix = self.now().unix;
                 if let Some(instance) = self.nodes.update(node, state, unix) {
-                    let record = instance.renew(unix + millis(self.retention));
-                    self.write(INSTANCE_PREFIX, node, record);
+                    let record = instance.renew_record(unix + millis(self.retention));
+                    self.write_node_record(INSTANCE_PREFIX, node, record);
                 }
                 self.elect_webhook_sender();
             }
@@ -466,7 +477,7 @@ impl Machine for History {
             Input::Delivered(endpoint, outcome) => {
                 self.with_webhook(|webhook, cx| webhook.finish_delivery(cx, &endpoint, outcome));
             }
-            Input::TenantDeleted(name, deletion) => self.erase(&name, deletion),
+            Input::TenantDeleted(name, deletion) => self.erase_tenant(&name, deletion),
             Input::Ready => {
                 self.nodes.local.started = self.now().unix.max(1);
                 self.on_timer(Timer::WriteInstance);

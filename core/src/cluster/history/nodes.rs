@@ -48,10 +48,10 @@ impl Instance {
 
     /// Returns the value and the expiry of the record's next version. The expiry never moves
     /// backwards, or a clock that was set back would replace the record with an expired one.
-    pub(super) fn renew(&mut self, expires: Millis) -> (Vec<u8>, Millis) {
+    pub(super) fn renew_record(&mut self, expires: Millis) -> (Vec<u8>, Millis) {
         self.expires = self.expires.max(expires);
         let mut out = Writer::new();
-        out.text(&self.name);
+        out.write_text(&self.name);
         out.write_varint(self.started);
         out.write_varint(self.last_seen);
         out.write_cause(self.stop_cause);
@@ -62,7 +62,7 @@ impl Instance {
     pub(super) fn decode(value: &[u8], expires: Millis) -> Option<Self> {
         let mut from = Reader::new(value)?;
         Some(Self {
-            name: from.text()?,
+            name: from.read_text()?,
             started: from.read_varint()?,
             last_seen: from.read_varint()?,
             stop_cause: optional_cause(from.read_u8()?),

@@ -15,7 +15,7 @@ pub(super) struct Notification {
     pub(super) author: InstanceId,
     pub(super) created: Millis,
     /// The number of outages that have had a notice, including this one.
-    pub(super) outages: u64,
+    pub(super) outage_count: u64,
     /// Identifies the outage. All nodes derive the same ID from the same history.
     pub(super) id: u64,
     pub(super) offline_since: Millis,

@@ -33,11 +33,11 @@ pub(super) struct Store {
     /// The total cost of the slots as records.
     cost: usize,
     /// The total cost after the latest sweep.
-    swept_cost: usize,
+    cost_after_sweep: usize,
     /// The total cost above which histories are shortened or evicted.
     budget: usize,
     /// The space for the closed entries of one endpoint, for the owners that get less than usual.
-    capacities: BTreeMap<u64, usize>,
+    reduced_capacities: BTreeMap<u64, usize>,
     retention: Millis,
     rng: Rng,
 }
@@ -72,9 +72,9 @@ impl Store {
             dirty: Schedule::default(),
             next_batch: Instant::ZERO,
             cost: 0,
-            swept_cost: 0,
+            cost_after_sweep: 0,
             budget,
-            capacities: BTreeMap::new(),
+            reduced_capacities: BTreeMap::new(),
             retention: millis(retention),
             rng,
         }
@@ -89,14 +89,14 @@ impl Store {
         mut log: Log,
         urgency: Urgency,
     ) {
-        log.epoch = log.epoch.max(self.deletions.epoch(endpoint));
+        log.epoch = log.epoch.max(self.deletions.min_valid_epoch(endpoint));
         log.trim(nodes, self.retention_cutoff(now), self.capacity(endpoint));
         self.set(endpoint, log.encode().into(), &log, now.unix + self.retention);
         let delay = match urgency {
             Urgency::High => Duration::ZERO,
-            Urgency::Low => REPEAT_DELAY,
+            Urgency::Low => LOW_URGENCY_WRITE_DELAY,
         };
-        self.schedule(endpoint, now.instant + delay);
+        self.schedule_write(endpoint, now.instant + delay);
     }
 
     /// Merges a new version of an endpoint's record, and schedules a write if the version lacks
@@ -111,12 +111,13 @@ impl Store {
     ) {
         let known = self.slots.get(endpoint).filter(|slot| slot.value != value);
         let theirs = Log::decode(&value);
-        let epoch = known.map_or_else(|| self.deletions.epoch(endpoint), |it| it.summary.epoch);
+        let epoch =
+            known.map_or_else(|| self.deletions.min_valid_epoch(endpoint), |it| it.summary.epoch);
         if theirs.as_ref().is_some_and(|log| log.epoch < epoch) {
             // Replace the history of a deleted tenant with the current one, or with an eviction.
             let at = now.instant + REPAIR_DELAY + self.jitter(REPAIR_DELAY);
             self.dirty.add(endpoint, at);
-            return self.schedule(endpoint, at);
+            return self.schedule_write(endpoint, at);
         }
         let known = known.filter(|_| theirs.as_ref().is_none_or(|log| log.epoch == epoch));
         if let Some(mut log) = known.and_then(|slot| Log::decode(&slot.value)) {
@@ -134,7 +135,7 @@ impl Store {
             if let Some(delay) = delay {
                 self.set(endpoint, log.encode().into(), &log, now.unix + self.retention);
                 let at = now.instant + delay + self.jitter(BATCH_INTERVAL);
-                return self.schedule(endpoint, at);
+                return self.schedule_write(endpoint, at);
             }
         }
         self.dirty.remove(endpoint);
@@ -143,10 +144,11 @@ impl Store {
 
     /// Handles the eviction of an endpoint by any node. A history that is in use is written again.
     pub(super) fn receive_eviction(&mut self, now: Now, nodes: &Nodes, endpoint: &EndpointId) {
-        let is_used = |slot: &Slot| slot.is_changed || slot.summary.open(nodes).next().is_some();
+        let is_used =
+            |slot: &Slot| slot.is_changed || slot.summary.live_entries(nodes).next().is_some();
         if self.slots.get(endpoint).is_some_and(is_used) {
             let at = now.instant + self.jitter(REPAIR_DELAY);
-            self.schedule(endpoint, at);
+            self.schedule_write(endpoint, at);
         } else {
             self.remove(endpoint);
             self.dirty.remove(endpoint);
@@ -154,9 +156,9 @@ impl Store {
     }
 
     /// Evicts the histories that began before the latest deletion of the tenant `name`.
-    pub(super) fn erase(&mut self, now: Instant, name: &str) {
+    pub(super) fn erase_tenant(&mut self, now: Instant, name: &str) {
         let owned = self.iter(TenantFilter::for_tenant(name));
-        let void = owned.filter(|(id, summary)| summary.epoch < self.deletions.epoch(id));
+        let void = owned.filter(|(id, summary)| summary.epoch < self.deletions.min_valid_epoch(id));
         for endpoint in void.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
             self.remove(&endpoint);
             self.dirty.add(&endpoint, now);
@@ -184,7 +186,7 @@ impl Store {
             written += cost(&endpoint, value.len());
             if is_changed {
                 actions.push_back(Action::Write {
-                    kind: kind_of(&endpoint),
+                    kind: record_kind(&endpoint),
                     key: endpoint.as_str().into(),
                     value,
                     expires: UnixTime::from_unix(expires.div_ceil(1_000)),
@@ -220,12 +222,12 @@ impl Store {
     }
 
     /// Keeps the record of an endpoint from expiring while the endpoint has a tunnel.
-    pub(super) fn refresh(&mut self, now: Now, endpoint: &EndpointId) {
+    pub(super) fn extend_expiry(&mut self, now: Now, endpoint: &EndpointId) {
         if let Some(slot) = self.slots.get_mut(endpoint)
             && slot.expires < now.unix + self.retention / 2
         {
             slot.expires = now.unix + self.retention;
-            self.schedule(endpoint, now.instant);
+            self.schedule_write(endpoint, now.instant);
         }
     }
 
@@ -245,24 +247,24 @@ impl Store {
                 owner: slot.summary.owner,
                 expires: slot.expires,
                 cost: cost(endpoint, slot.value.len()),
-                fixed_cost: cost(endpoint, slot.excess_bytes.max(OPEN_SIZE)),
+                fixed_cost: cost(endpoint, slot.excess_bytes.max(TYPICAL_OPEN_ENTRIES_BYTES)),
                 is_evictable: is_evictable(endpoint),
             });
             plan = EvictionPlan::new(usages.collect(), self.budget);
         }
-        for endpoint in &plan.evicted {
+        for endpoint in &plan.to_evict {
             self.remove(endpoint);
         }
-        for endpoint in plan.evicted.iter().chain(&plan.shortened) {
+        for endpoint in plan.to_evict.iter().chain(&plan.to_shorten) {
             self.dirty.add(endpoint, now.instant);
         }
-        (self.capacities, self.swept_cost) = (plan.capacities, self.cost);
-        plan.evicted
+        (self.reduced_capacities, self.cost_after_sweep) = (plan.capacities, self.cost);
+        plan.to_evict
     }
 
     /// Returns whether the history grows so fast that the budget must be enforced without delay.
-    pub(super) fn is_overflowing(&self) -> bool {
-        self.cost > self.swept_cost.max(self.budget) + self.budget / 8
+    pub(super) fn needs_urgent_sweep(&self) -> bool {
+        self.cost > self.cost_after_sweep.max(self.budget) + self.budget / 8
     }
 
     pub(super) const fn is_over_budget(&self) -> bool {
@@ -304,7 +306,7 @@ impl Store {
 
     fn capacity(&self, endpoint: &EndpointId) -> usize {
         let owner = self.slots.get(endpoint).map(|slot| slot.summary.owner);
-        owner.and_then(|owner| self.capacities.get(&owner)).copied().unwrap_or(CAPACITY_MAX)
+        owner.and_then(|owner| self.reduced_capacities.get(&owner)).copied().unwrap_or(CAPACITY_MAX)
     }
 
     /// Stores `value`, which is the encoding of `log`.
@@ -329,7 +331,7 @@ impl Store {
         self.cost -= self.slots.remove(endpoint).map_or(0, |slot| cost(endpoint, slot.value.len()));
     }
 
-    fn schedule(&mut self, endpoint: &EndpointId, at: Instant) {
+    fn schedule_write(&mut self, endpoint: &EndpointId, at: Instant) {
         if let Some(slot) = self.slots.get_mut(endpoint) {
             slot.is_changed = true;
             self.dirty.add(endpoint, slot.next_write.map_or(at, |earliest| at.max(earliest)));
@@ -342,7 +344,7 @@ impl Store {
 }
 
 /// Returns the kind of an endpoint's record. One kind's size limit is too low for large clusters.
-pub(super) fn kind_of(endpoint: &EndpointId) -> Kind {
+pub(super) fn record_kind(endpoint: &EndpointId) -> Kind {
     let [even, odd] = Kind::ENDPOINT_HISTORY;
     if splitmix64(fnv1a(endpoint.as_str().as_bytes())) & 1 == 0 { even } else { odd }
 }
@@ -353,7 +355,7 @@ fn cost(endpoint: &EndpointId, length: usize) -> usize {
 }
 
 /// The typical size of an endpoint's open entries, in bytes.
-const OPEN_SIZE: usize = 256;
+const TYPICAL_OPEN_ENTRIES_BYTES: usize = 256;
 /// The minimum time between two batches, each of which causes a disk sync on all nodes.
 const BATCH_INTERVAL: Duration = Duration::from_millis(250);
 /// The total cost at which a batch ends: about 1,000 typical records.
@@ -361,6 +363,6 @@ const BATCH_COST_MAX: usize = 512 << 10;
 /// The minimum time between two writes of one record by this node.
 const WRITE_INTERVAL: Duration = Duration::from_secs(1);
 /// The delay before a change of low urgency is written.
-pub(super) const REPEAT_DELAY: Duration = Duration::from_secs(30);
+pub(super) const LOW_URGENCY_WRITE_DELAY: Duration = Duration::from_secs(30);
 /// The minimum delay before this node restores the entries of another node.
 const REPAIR_DELAY: Duration = Duration::from_secs(10);

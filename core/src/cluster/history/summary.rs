@@ -19,12 +19,12 @@ pub(super) struct Summary {
     /// The times of the first and the latest refusal.
     pub(super) refusal_times: Option<(Millis, Millis)>,
     /// The reason of the latest refusal.
-    pub(super) refusal: Option<Cause>,
+    pub(super) last_refusal_cause: Option<Cause>,
     /// The start of the oldest entry.
     pub(super) oldest_start: Millis,
     pub(super) epoch: u64,
     /// The entries that their nodes have not closed.
-    open: Box<[OpenEntry]>,
+    open_entries: Box<[OpenEntry]>,
     /// The latest end of a tunnel that its node has closed, and the reason.
     last_close: Option<(Millis, Option<Cause>)>,
 }
@@ -35,7 +35,7 @@ pub(super) struct OpenEntry {
     pub(super) node: InstanceId,
     pub(super) kind: Kind,
     pub(super) agent: Arc<Agent>,
-    pub(super) last: Millis,
+    pub(super) last_started_at: Millis,
     pub(super) token: Option<TokenTimes>,
 }
 
@@ -49,43 +49,53 @@ impl Summary {
             of_kind(Kind::Refused).map(|entry| (entry.first_started_at, entry.last_started_at));
         let open = |entry: &Entry| {
             let Entry { node, kind, last_started_at: last, token, .. } = *entry;
-            OpenEntry { node, kind, agent: Arc::clone(&entry.agent), last, token }
+            OpenEntry { node, kind, agent: Arc::clone(&entry.agent), last_started_at: last, token }
         };
         Self {
             owner: newest.map_or(0, |entry| entry.agent.owner_hash()),
             addresses: addresses.into_iter().collect(),
             refusal_times: refusals.reduce(|a, b| (a.0.min(b.0), a.1.max(b.1))),
-            refusal: of_kind(Kind::Refused)
+            last_refusal_cause: of_kind(Kind::Refused)
                 .max_by_key(|it| it.last_started_at)
                 .and_then(|it| it.cause),
             oldest_start: log.entries.iter().map(|entry| entry.first_started_at).min().unwrap_or(0),
             epoch: log.epoch,
-            open: log.entries.iter().filter(|entry| entry.end.is_none()).map(open).collect(),
+            open_entries: log
+                .entries
+                .iter()
+                .filter(|entry| entry.end.is_none())
+                .map(open)
+                .collect(),
             last_close: of_kind(Kind::Tunnel).filter_map(|it| Some((it.end?, it.cause))).max(),
         }
     }
 
     /// Iterates over the open entries of live nodes.
-    pub(super) fn open<'a>(&'a self, nodes: &'a Nodes) -> impl Iterator<Item = &'a OpenEntry> {
-        self.open.iter().filter(|entry| nodes.is_live(entry.node))
+    pub(super) fn live_entries<'a>(
+        &'a self,
+        nodes: &'a Nodes,
+    ) -> impl Iterator<Item = &'a OpenEntry> {
+        self.open_entries.iter().filter(|entry| nodes.is_live(entry.node))
     }
 
     /// Returns when and why the last tunnel closed or, without one, an agent was refused. Returns
     /// `None` while a tunnel is recorded as open.
-    pub(super) fn end(&self, nodes: &Nodes) -> Option<(Millis, Cause)> {
+    pub(super) fn last_close_or_refusal(&self, nodes: &Nodes) -> Option<(Millis, Cause)> {
         let mut last = self.last_close;
-        for tunnel in self.open.iter().filter(|entry| entry.kind == Kind::Tunnel) {
-            last = last.max(Some(nodes.end_of_open(tunnel.node, tunnel.last)?));
+        for tunnel in self.open_entries.iter().filter(|entry| entry.kind == Kind::Tunnel) {
+            last = last.max(Some(nodes.end_of_open(tunnel.node, tunnel.last_started_at)?));
         }
-        let (at, cause) = last.or_else(|| Some((self.refusal_times?.0, self.refusal)))?;
+        let (at, cause) =
+            last.or_else(|| Some((self.refusal_times?.0, self.last_refusal_cause)))?;
         Some((at, cause.unwrap_or(Cause::Unknown)))
     }
 
     /// Returns when the last tunnel closed or, without one, when the first agent was refused. A
     /// tunnel that is still recorded as open counts as closed at `now`.
     pub(super) fn offline_since(&self, nodes: &Nodes, now: Millis) -> Option<Millis> {
-        let tunnels = self.open.iter().filter(|entry| entry.kind == Kind::Tunnel);
-        let ends = tunnels.map(|it| nodes.end_of_open(it.node, it.last).map_or(now, |end| end.0));
+        let tunnels = self.open_entries.iter().filter(|entry| entry.kind == Kind::Tunnel);
+        let ends = tunnels
+            .map(|it| nodes.end_of_open(it.node, it.last_started_at).map_or(now, |end| end.0));
         ends.chain(self.last_close.map(|end| end.0))
             .max()
             .or_else(|| self.refusal_times.map(|(first, _)| first))

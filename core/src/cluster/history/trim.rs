@@ -33,15 +33,15 @@ impl Log {
         let mut used = 0;
         self.entries.extend(open.into_iter().take_while(|entry| {
             used += size(entry);
-            used <= OPEN_MAX
+            used <= OPEN_ENTRIES_MAX_BYTES
         }));
         used = 0;
-        for (rank, (end, entry)) in by_priority(closed).into_iter().enumerate() {
+        for (rank, (end, entry)) in sort_by_priority(closed).into_iter().enumerate() {
             used += size(&entry);
-            if used <= capacity || rank < KEPT_MIN {
+            if used <= capacity || rank < CLOSED_ENTRIES_MIN {
                 self.entries.push(entry);
             } else if entry.kind == Kind::Tunnel {
-                self.horizon = self.horizon.max(end);
+                self.trimmed_until = self.trimmed_until.max(end);
             }
         }
         self.entries.sort_unstable_by_key(Entry::key);
@@ -52,7 +52,7 @@ impl Log {
 /// owners, and the next in a round-robin of each owner's agents. A flapping agent thus cannot
 /// displace another owner's entries, even if its name changes, and many former agents cannot
 /// displace the current one.
-fn by_priority(mut entries: Vec<(Millis, Entry)>) -> Vec<(Millis, Entry)> {
+fn sort_by_priority(mut entries: Vec<(Millis, Entry)>) -> Vec<(Millis, Entry)> {
     entries.sort_unstable_by_key(|(end, entry)| Reverse((*end, entry.key())));
     let owners = round_robin(&entries, Agent::owner_hash);
     let agents = round_robin(&entries, |agent| (agent.owner_hash(), agent.name.as_str()));
@@ -80,6 +80,6 @@ fn round_robin<'a, K: Ord>(
 }
 
 /// The maximum size of an endpoint's open entries, in bytes.
-const OPEN_MAX: usize = 52 << 10;
+const OPEN_ENTRIES_MAX_BYTES: usize = 52 << 10;
 /// The number of closed entries that are kept whatever their size.
-const KEPT_MIN: usize = 4;
+const CLOSED_ENTRIES_MIN: usize = 4;

@@ -16,7 +16,7 @@ pub struct UnattributedFailure {
     pub(super) cause: Cause,
     pub(super) on_proxy_port: bool,
     /// The TLS alert that the peer sent, or 0.
-    pub(super) alert: u8,
+    pub(super) tls_alert: u8,
     pub(super) server_name: String,
     /// The endpoint that the peer asked for.
     pub(super) endpoint: Option<EndpointId>,
@@ -29,18 +29,18 @@ impl UnattributedFailure {
     pub fn new(address: IpAddr, cause: Cause, on_proxy_port: bool) -> Self {
         let (address, server_name, subject) =
             (address.to_canonical(), String::new(), String::new());
-        Self { address, cause, on_proxy_port, alert: 0, server_name, endpoint: None, subject }
+        Self { address, cause, on_proxy_port, tls_alert: 0, server_name, endpoint: None, subject }
     }
 
     /// Adds the details of a TLS handshake.
     #[must_use]
     pub fn with_tls(self, alert: Option<u8>, server_name: &str) -> Self {
-        Self { alert: alert.unwrap_or(0), server_name: truncated(server_name), ..self }
+        Self { tls_alert: alert.unwrap_or(0), server_name: truncated(server_name), ..self }
     }
 
     /// Adds the details of a registration.
     #[must_use]
-    pub fn with_claim(self, endpoint: EndpointId, subject: &str) -> Self {
+    pub fn with_registration(self, endpoint: EndpointId, subject: &str) -> Self {
         Self { endpoint: Some(endpoint), subject: truncated(subject), ..self }
     }
 
@@ -51,13 +51,13 @@ impl UnattributedFailure {
 
     fn size(&self) -> usize {
         let endpoint = self.endpoint.as_ref().map_or(0, |endpoint| endpoint.as_str().len());
-        FIXED_SIZE_MAX + self.server_name.len() + endpoint + self.subject.len()
+        SERIES_OVERHEAD_MAX + self.server_name.len() + endpoint + self.subject.len()
     }
 }
 
 /// The repetitions of one failure.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Series {
+pub(super) struct FailureSeries {
     pub(super) failure: UnattributedFailure,
     pub(super) first_seen: Millis,
     pub(super) last_seen: Millis,
@@ -66,7 +66,7 @@ pub(super) struct Series {
 
 /// The failures on one node, from the least to the most recent.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
-pub(super) struct UnattributedFailures(pub(super) Vec<Series>);
+pub(super) struct UnattributedFailures(pub(super) Vec<FailureSeries>);
 
 impl UnattributedFailures {
     /// Records a failure. Returns whether it only repeats an earlier one.
@@ -76,13 +76,13 @@ impl UnattributedFailures {
         let (first, count) =
             known.map(|at| self.0.remove(at)).map_or((now, 0), |it| (it.first_seen, it.count));
         let owner = Owner::from_address(failure.address);
-        let is_same = |series: &Series| Owner::from_address(series.failure.address) == owner;
+        let is_same = |series: &FailureSeries| Owner::from_address(series.failure.address) == owner;
         if self.0.iter().filter(|series| is_same(series)).count() >= PER_ADDRESS_MAX
             && let Some(oldest) = self.0.iter().position(is_same)
         {
             self.0.remove(oldest);
         }
-        self.0.push(Series {
+        self.0.push(FailureSeries {
             failure,
             first_seen: first.min(now),
             last_seen: now,
@@ -97,14 +97,14 @@ impl UnattributedFailures {
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut out = Writer::new();
         out.write_count(self.0.len());
-        for Series { failure, first_seen, last_seen, count } in &self.0 {
-            out.address(failure.address);
+        for FailureSeries { failure, first_seen, last_seen, count } in &self.0 {
+            out.write_address(failure.address);
             out.write_cause(Some(failure.cause));
             out.write_u8(u8::from(failure.on_proxy_port));
-            out.write_u8(failure.alert);
-            out.text(&failure.server_name);
-            out.text(failure.endpoint.as_ref().map_or("", EndpointId::as_str));
-            out.text(&failure.subject);
+            out.write_u8(failure.tls_alert);
+            out.write_text(&failure.server_name);
+            out.write_text(failure.endpoint.as_ref().map_or("", EndpointId::as_str));
+            out.write_text(&failure.subject);
             for number in [*first_seen, last_seen - first_seen, *count] {
                 out.write_varint(number);
             }
@@ -115,16 +115,16 @@ impl UnattributedFailures {
     pub(super) fn decode(value: &[u8]) -> Option<Self> {
         let series = |from: &mut Reader<'_>| {
             let failure = UnattributedFailure {
-                address: from.address()?,
+                address: from.read_address()?,
                 cause: Cause::from_code(from.read_u8()?),
                 on_proxy_port: from.read_u8()? != 0,
-                alert: from.read_u8()?,
-                server_name: from.text()?,
-                endpoint: from.text()?.parse().ok(),
-                subject: from.text()?,
+                tls_alert: from.read_u8()?,
+                server_name: from.read_text()?,
+                endpoint: from.read_text()?.parse().ok(),
+                subject: from.read_text()?,
             };
             let first_seen = from.read_varint()?;
-            Some(Series {
+            Some(FailureSeries {
                 failure,
                 first_seen,
                 last_seen: first_seen + from.read_varint()?,
@@ -142,4 +142,4 @@ const PER_ADDRESS_MAX: usize = 16;
 /// The maximum size of a node's failures, in bytes.
 const SIZE_MAX: usize = 32 << 10;
 /// The maximum encoded size of a series, apart from its texts.
-const FIXED_SIZE_MAX: usize = 50;
+const SERIES_OVERHEAD_MAX: usize = 50;

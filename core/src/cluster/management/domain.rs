@@ -60,7 +60,7 @@ impl Object for Domain {
 
 impl Entry<Domain> {
     /// Prepares a deletion. The deletion of a claim must win over a concurrent proof.
-    pub(crate) fn retired(self) -> Self {
+    pub(crate) fn prepare_deletion(self) -> Self {
         let is_claim = self.object.as_ref().is_some_and(|it| it.claim.is_some());
         Self { generation: self.generation.saturating_add(is_claim.into()), ..self }
     }
@@ -78,13 +78,13 @@ impl DnsStatus {
     /// Returns whether DNS has led to the cluster, and for a wildcard has delegated its challenges.
     pub(crate) fn allows_certificate(records: &records::Machine, host: &str) -> bool {
         let has_reached = |subject: &str| Self::read(records, subject) != Self::NeverVerified;
-        has_reached(host) && (!host.starts_with('*') || has_reached(&challenge_subject(host)))
+        has_reached(host) && (!host.starts_with('*') || has_reached(&challenge_status_name(host)))
     }
 
     /// Deletes the results for a name that has lost its holder.
     pub(crate) fn forget(records: &mut records::Machine, host: &str) {
         Self::NeverVerified.write(records, host);
-        Self::NeverVerified.write(records, &challenge_subject(host));
+        Self::NeverVerified.write(records, &challenge_status_name(host));
     }
 
     /// Stores this state if it is new. The next check repeats a write that fails.
@@ -107,7 +107,7 @@ pub(crate) fn claim_key(host: &str, tenant: &str) -> String {
 }
 
 /// Returns the name under which the [`DnsStatus`] of a wildcard's challenge record is stored.
-pub(crate) fn challenge_subject(host: &str) -> String {
+pub(crate) fn challenge_status_name(host: &str) -> String {
     format!("~{host}")
 }
 

@@ -1,7 +1,7 @@
 //! Decides which domain or claim holds each host name.
 
 use super::domain::{Claim, DnsStatus, split_key};
-use super::{Domain, Entry, Registry, epoch, owner};
+use super::{Domain, Entry, Registry, owner_epoch, owning_tenant};
 use crate::basics::prelude::*;
 use crate::cluster::records::{self, NEVER_EXPIRES, Record};
 use crate::routing::EndpointId;
@@ -12,9 +12,9 @@ use core::ops::Bound;
 pub(crate) struct DomainIndex {
     live: BTreeMap<String, (EndpointId, Option<Claim>)>,
     /// The owner and key of each live entry, and of each deleted claim that cannot be evicted.
-    owned: BTreeSet<(String, String)>,
+    keys_by_owner: BTreeSet<(String, String)>,
     /// The keys whose need for DNS checks may have changed.
-    changed: BTreeSet<String>,
+    changed_keys: BTreeSet<String>,
 }
 
 impl DomainIndex {
@@ -26,9 +26,9 @@ impl DomainIndex {
         registry: &mut Registry,
     ) {
         let (host, _) = split_key(record.key_text());
-        self.changed.extend(self.routing_entry_key(host).map(String::from));
+        self.changed_keys.extend(self.routing_entry_key(host).map(String::from));
         self.decode(record, registry);
-        self.changed.extend(self.routing_entry_key(host).map(String::from));
+        self.changed_keys.extend(self.routing_entry_key(host).map(String::from));
         let new = self.routing_entry_key(host).and_then(|key| self.endpoint(key)).cloned();
         let has_reached = DnsStatus::allows_certificate(records, host);
         registry.verified_domains.set(host, new.clone().filter(|_| has_reached));
@@ -50,7 +50,7 @@ impl DomainIndex {
 
     /// Removes and returns a key whose need for DNS checks may have changed.
     pub(crate) fn take_changed(&mut self) -> Option<String> {
-        self.changed.pop_first()
+        self.changed_keys.pop_first()
     }
 
     /// Returns the endpoint of a domain or claim, unless it was deleted.
@@ -75,7 +75,7 @@ impl DomainIndex {
 
     /// Iterates over the sorted keys of a tenant's domains and claims, including deleted claims.
     pub(crate) fn keys_for_tenant<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a str> {
-        let all = self.owned.range((String::from(name), String::new())..);
+        let all = self.keys_by_owner.range((String::from(name), String::new())..);
         all.take_while(move |(owner, _)| owner == name).map(|(_, key)| key.as_str())
     }
 
@@ -89,27 +89,28 @@ impl DomainIndex {
         let key = record.key_text();
         let (_, claimant) = split_key(key);
         let old = self.live.remove(key);
-        if let Some(name) = old.as_ref().map(|(id, _)| owner(id.as_str())).or(claimant) {
-            self.owned.remove(&(name.into(), key.into()));
+        if let Some(name) = old.as_ref().map(|(id, _)| owning_tenant(id.as_str())).or(claimant) {
+            self.keys_by_owner.remove(&(name.into(), key.into()));
         }
         let new = Entry::<Domain>::decode(record).and_then(|entry| entry.object);
-        let new = new.filter(|it| it.epoch >= epoch(registry, &it.endpoint));
-        let name = new.as_ref().map(|it| owner(&it.endpoint));
+        let new = new.filter(|it| it.epoch >= owner_epoch(registry, &it.endpoint));
+        let name = new.as_ref().map(|it| owning_tenant(&it.endpoint));
         if let Some(name) = name.or(claimant.filter(|_| record.expires == NEVER_EXPIRES)) {
-            self.owned.insert((name.into(), key.into()));
+            self.keys_by_owner.insert((name.into(), key.into()));
         }
         if let Some(Domain { endpoint, claim, .. }) = new
             && let Ok(endpoint) = endpoint.parse()
         {
             self.live.insert(key.into(), (endpoint, claim));
         }
-        self.changed.insert(key.into());
+        self.changed_keys.insert(key.into());
     }
 }
 
 fn edit_hosts(registry: &mut Registry, endpoint: &EndpointId, edit: impl FnOnce(&mut Vec<String>)) {
-    let mut hosts = registry.hosts.get(endpoint.as_str()).cloned().unwrap_or_default();
+    let mut hosts =
+        registry.domains_by_endpoint.get(endpoint.as_str()).cloned().unwrap_or_default();
     edit(&mut hosts);
     hosts.sort();
-    registry.hosts.set(endpoint.as_str(), (!hosts.is_empty()).then_some(hosts));
+    registry.domains_by_endpoint.set(endpoint.as_str(), (!hosts.is_empty()).then_some(hosts));
 }

@@ -2,7 +2,7 @@
 //! (`spec/credentials.md`).
 
 use super::token::{self, Claims, ISSUER};
-use super::{ActiveCredential, Registry, Scope, credential_prefix, owner};
+use super::{ActiveCredential, Registry, Scope, credential_prefix, owning_tenant};
 use crate::access::auth::index::{Index, earliest_issue_time};
 use crate::access::auth::principal::{Principal, Role, TokenError};
 use crate::access::auth::{EndpointPattern, Grant, Revocation, Revoked, TokenName};
@@ -35,7 +35,7 @@ pub enum CredentialError {
     Unknown,
     /// The credential may exist on other nodes.
     #[error("this node has not received the credential yet; retry later")]
-    NotReceived,
+    NotYetReplicated,
     /// The credential or its tenant was deleted.
     #[error("the credential was deleted")]
     Deleted,
@@ -60,14 +60,14 @@ impl CredentialCheck<'_> {
     /// Verifies the token of a credential, and returns what it allows.
     pub fn verify(&self, token: &[u8]) -> Result<Principal, CredentialError> {
         let Claims { tenant, id, issued } = Claims::read(token).ok_or(CredentialError::Unknown)?;
-        let registry = self.registry.ok_or(CredentialError::NotReceived)?;
+        let registry = self.registry.ok_or(CredentialError::NotYetReplicated)?;
         let key = credential_prefix(&tenant) + &id;
         // The errors do not depend on the tenant, so a made-up token reveals no tenant's name.
         let Some(credential) = registry.credentials.get(&key) else {
             return Err(if registry.deleted_credentials.get(&key).is_some() {
                 CredentialError::Deleted
-            } else if self.now.saturating_sub(issued) < REPLICATION_SECONDS {
-                CredentialError::NotReceived
+            } else if self.now.saturating_sub(issued) < REPLICATION_GRACE_SECONDS {
+                CredentialError::NotYetReplicated
             } else {
                 CredentialError::Unknown
             });
@@ -103,7 +103,7 @@ impl CredentialCheck<'_> {
             endpoints: credential.endpoints.clone(),
             id: Some(TokenName::new(id)),
             issued: credential.issued,
-            subject: Some(with_issuer(&tenant)),
+            subject: Some(revocation_name(&tenant)),
             lasts: left_at(self.now),
             notice: (left_at(credential.created) / 10).min(WARNING_PERIOD_MAX),
             name: tenant,
@@ -116,7 +116,7 @@ impl From<CredentialError> for TokenError {
     fn from(error: CredentialError) -> Self {
         match error {
             CredentialError::Suspended => Self::TenantSuspended,
-            CredentialError::NotReceived => Self::Other(Reason::VerifierUnavailable),
+            CredentialError::NotYetReplicated => Self::Other(Reason::VerifierUnavailable),
             CredentialError::Unknown
             | CredentialError::Deleted
             | CredentialError::Expired
@@ -131,21 +131,21 @@ impl From<CredentialError> for TokenError {
 pub(crate) fn is_revoked(index: &Index, tenant: &str, id: &str, issued: u64, now: u64) -> bool {
     [(Revoked::Token, id), (Revoked::Subject, tenant)].into_iter().any(|(of, name)| {
         let plain = TokenName::new(name);
-        let names = [with_issuer(name), plain.with_issuer(&TokenName::no_issuer()), plain];
+        let names = [revocation_name(name), plain.with_issuer(&TokenName::no_issuer()), plain];
         names.iter().any(|name| index.revokes(of, name, issued, now))
     })
 }
 
 /// Returns whether the revocation of a subject or an endpoint applies to the credential with this
 /// key, apart from their times.
-pub(crate) fn is_named_by(
+pub(crate) fn matches_revocation(
     revocation: &Revocation,
     key: &str,
     credential: &ActiveCredential,
 ) -> bool {
     let tenant = key.split('/').next().unwrap_or_default();
     let grant =
-        Grant { subject: Some(with_issuer(tenant)), name: tenant.into(), ..Grant::default() };
+        Grant { subject: Some(revocation_name(tenant)), name: tenant.into(), ..Grant::default() };
     let is_covered = |id| credential.endpoints.iter().any(|it| it.fits(&id));
     revocation.revokes_token(&grant)
         || revocation.of == Revoked::Endpoint
@@ -153,7 +153,7 @@ pub(crate) fn is_named_by(
 }
 
 /// Returns what remains of a verified token's grant with the current objects.
-pub(crate) fn restrict(
+pub(crate) fn restrict_principal(
     registry: &Registry,
     port: Port,
     mut holder: Arc<Principal>,
@@ -167,7 +167,7 @@ pub(crate) fn restrict(
     }
     let issued = earliest_issue_time(grant.issued, now);
     let is_void = |pattern: &EndpointPattern| {
-        let tenant = registry.tenants.get(owner(pattern.as_str()));
+        let tenant = registry.tenants.get(owning_tenant(pattern.as_str()));
         tenant.is_some_and(|tenant| tenant.epoch > 0 && issued <= tenant.deleted_at)
     };
     if grant.endpoints.iter().any(is_void) {
@@ -178,17 +178,17 @@ pub(crate) fn restrict(
 
 /// Iterates over the owner of each of a token's patterns. A pattern that spans several owners
 /// yields a name with `*`, which no tenant has.
-pub(crate) fn owners(grant: &Grant) -> impl Iterator<Item = &str> {
-    grant.endpoints.iter().map(|pattern| owner(pattern.as_str()))
+pub(crate) fn pattern_owners(grant: &Grant) -> impl Iterator<Item = &str> {
+    grant.endpoints.iter().map(|pattern| owning_tenant(pattern.as_str()))
 }
 
 /// Returns the name under which the ID or the subject of a credential is revoked.
-pub(crate) fn with_issuer(name: &str) -> TokenName {
+pub(crate) fn revocation_name(name: &str) -> TokenName {
     TokenName::new(name).with_issuer(&TokenName::new(ISSUER))
 }
 
 /// The age up to which an unknown credential may still arrive from another node. It covers a short
 /// partition and the skew between clocks.
-const REPLICATION_SECONDS: u64 = 300;
+const REPLICATION_GRACE_SECONDS: u64 = 300;
 /// The longest time for which a credential counts as expiring, as for signed tokens.
 const WARNING_PERIOD_MAX: Duration = Duration::from_hours(7 * 24);

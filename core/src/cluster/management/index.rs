@@ -2,7 +2,7 @@
 
 use super::{
     ActiveCredential, Credential, DomainIndex, Entry, PortIndex, Registry, Tenant, TenantState,
-    owner,
+    owning_tenant,
 };
 use crate::access::auth::EndpointPattern;
 use crate::access::endpoints::keys::RuleKeys;
@@ -69,8 +69,8 @@ impl Index {
         let keys = self.domains.keys_for_tenant(name);
         let mut owned: Vec<_> =
             keys.filter_map(|key| records.record(Kind::DOMAIN, key.as_bytes())).collect();
-        owned.extend(records.with_prefix(Kind::CREDENTIAL, credential_prefix(name), ""));
-        owned.extend(owned_rules(records, name, ""));
+        owned.extend(records.iter_prefix(Kind::CREDENTIAL, credential_prefix(name), ""));
+        owned.extend(tenant_rule_records(records, name, ""));
         for record in owned {
             self.apply(record, records);
         }
@@ -79,7 +79,7 @@ impl Index {
     fn apply_credential(&mut self, key: &str, record: &Record) {
         let tenant = key.split_once('/').and_then(|(name, _)| self.registry.tenant(name));
         let entry = Entry::<Credential>::decode(record);
-        let current = epoch(&self.registry, key.split('/').next().unwrap_or_default());
+        let current = owner_epoch(&self.registry, key.split('/').next().unwrap_or_default());
         let deleted = entry.as_ref().filter(|it| it.object.is_none() || it.generation < current);
         let deleted = deleted.map(|_| ());
         let entry = entry.filter(|entry| tenant.is_some_and(|it| it.epoch == entry.generation));
@@ -99,20 +99,22 @@ impl Index {
     fn apply_rule(&mut self, key: &str, record: &Record) {
         let Ok(pattern) = EndpointPattern::parse(key) else { return };
         let rule = match Entry::<RuleKeys>::decode(record) {
-            Some(entry) => entry.object.filter(|_| entry.generation >= epoch(&self.registry, key)),
+            Some(entry) => {
+                entry.object.filter(|_| entry.generation >= owner_epoch(&self.registry, key))
+            }
             None => Some(RuleKeys::deny_all()),
         };
         let compile = |rule: RuleKeys| rule.compile(pattern.clone(), self.requires_tokens).ok();
         let active = rule.and_then(|rule| compile(rule).or_else(|| compile(RuleKeys::deny_all())));
         let passes_through = active.as_ref().is_some_and(|rule| rule.passthrough);
-        self.registry.passthrough.set(key, passes_through.then_some(()));
+        self.registry.passthrough_rules.set(key, passes_through.then_some(()));
         self.registry.rules.set(key, active);
     }
 }
 
 /// Returns how often the owner of an endpoint has been deleted. Objects of earlier epochs are void.
-pub(crate) fn epoch(registry: &Registry, endpoint: &str) -> u32 {
-    registry.tenants.get(owner(endpoint)).map_or(0, |tenant| tenant.epoch)
+pub(crate) fn owner_epoch(registry: &Registry, endpoint: &str) -> u32 {
+    registry.tenants.get(owning_tenant(endpoint)).map_or(0, |tenant| tenant.epoch)
 }
 
 /// Returns the start of the keys of a tenant's credentials.
@@ -121,11 +123,11 @@ pub(crate) fn credential_prefix(name: &str) -> String {
 }
 
 /// Iterates over the records of a tenant's rules whose key follows `after`, including deleted ones.
-pub(crate) fn owned_rules<'a>(
+pub(crate) fn tenant_rule_records<'a>(
     records: &'a records::Machine,
     name: &str,
     after: &str,
 ) -> impl Iterator<Item = &'a Record> + use<'a> {
     let own = records.record(Kind::RULE, name.as_bytes()).filter(|_| name > after);
-    own.into_iter().chain(records.with_prefix(Kind::RULE, format!("{name}-"), after))
+    own.into_iter().chain(records.iter_prefix(Kind::RULE, format!("{name}-"), after))
 }

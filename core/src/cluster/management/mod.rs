@@ -22,7 +22,9 @@ pub(crate) use domain_index::DomainIndex;
 pub use entry::reconcile;
 pub(crate) use entry::{Entry, Object};
 pub use index::Index;
-pub(crate) use index::{credential_prefix, epoch, owned_rules};
-pub use objects::{Creator, Credential, Scope, Tenant, TenantLimits, owner, tenant_name};
+pub(crate) use index::{credential_prefix, owner_epoch, tenant_rule_records};
+pub use objects::{
+    Creator, Credential, Scope, Tenant, TenantLimits, owning_tenant, parse_tenant_name,
+};
 pub(crate) use port_index::PortIndex;
 pub use registry::{ActiveCredential, OpenPort, Registry, TenantState};

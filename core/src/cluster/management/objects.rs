@@ -103,12 +103,12 @@ impl Credential {
 }
 
 /// Returns the name of the tenant that owns an endpoint ID or pattern, if such a tenant exists.
-pub fn owner(endpoint: &str) -> &str {
+pub fn owning_tenant(endpoint: &str) -> &str {
     endpoint.split_once('-').map_or(endpoint, |(name, _)| name)
 }
 
 /// Parses the name of a tenant. Without `-`, no pattern `NAME-*` matches another tenant's endpoint.
-pub fn tenant_name(text: &str) -> Result<String, String> {
+pub fn parse_tenant_name(text: &str) -> Result<String, String> {
     let name: String = text.chars().filter(char::is_ascii_alphanumeric).collect();
     let name = name.to_ascii_lowercase();
     match name.len() {

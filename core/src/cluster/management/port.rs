@@ -1,6 +1,6 @@
 //! Public ports, as they are stored (`spec/ports.md`).
 
-use super::{Object, Registry, epoch, owner};
+use super::{Object, Registry, owner_epoch, owning_tenant};
 use crate::basics::prelude::*;
 use crate::cluster::records::Kind;
 use crate::routing::Protocol;
@@ -59,7 +59,7 @@ impl Object for PublicPort {
 
 impl PublicPort {
     /// Returns whether clients may know the port's number.
-    pub(crate) const fn is_used(&self) -> bool {
+    pub(crate) const fn was_ever_used(&self) -> bool {
         !matches!(self, Self::Free | Self::Reserved(Reservation { used: false, .. }))
     }
 }
@@ -75,10 +75,10 @@ impl Reservation {
     }
 
     /// Returns whether another tenant has taken the endpoint's name, even if only for a while.
-    pub(crate) fn is_displaced(&self, registry: &Registry) -> bool {
-        let name = self.target.as_ref().map(|it| owner(&it.endpoint));
+    pub(crate) fn is_endpoint_taken_over(&self, registry: &Registry) -> bool {
+        let name = self.target.as_ref().map(|it| owning_tenant(&it.endpoint));
         let is_taken =
-            |name| registry.tenant(name).is_some() || epoch(registry, name) > self.name_epoch;
+            |name| registry.tenant(name).is_some() || owner_epoch(registry, name) > self.name_epoch;
         name != self.tenant.as_deref() && name.is_some_and(is_taken)
     }
 
@@ -112,7 +112,7 @@ pub(crate) fn key(number: u16) -> String {
 }
 
 /// Returns the key of the record with a node's [`BindFailures`].
-pub(crate) fn failures_key(node: &str) -> String {
+pub(crate) fn bind_failures_key(node: &str) -> String {
     format!("~{node}")
 }
 

@@ -1,7 +1,7 @@
 //! Decides which public ports are open, reserved, resting or free.
 
 use super::port::{BindFailures, PublicPort, Reservation, key};
-use super::{Entry, OpenPort, Registry, owner};
+use super::{Entry, OpenPort, Registry, owning_tenant};
 use crate::basics::prelude::*;
 use crate::cluster::records::Record;
 
@@ -11,9 +11,9 @@ pub(crate) struct PortIndex {
     /// Each port's state, and the time of its last change in Unix seconds.
     all: BTreeMap<u16, (Option<PublicPort>, u64)>,
     /// The ports that depend on each tenant's name: as their holder, or as their endpoint's owner.
-    by_name: BTreeSet<(String, u16)>,
+    by_tenant_name: BTreeSet<(String, u16)>,
     /// What each node has reported, including nodes that have since stopped.
-    pub(crate) failures: BTreeMap<String, BindFailures>,
+    pub(crate) bind_failures: BTreeMap<String, BindFailures>,
 }
 
 impl PortIndex {
@@ -21,33 +21,34 @@ impl PortIndex {
     pub(super) fn apply(&mut self, record: &Record, registry: &mut Registry) {
         if let Some(node) = record.key_text().strip_prefix('~') {
             let failures = record.value.as_ref().and_then(|it| serde_json::from_slice(it).ok());
-            self.failures.insert_or_remove(node.into(), failures);
+            self.bind_failures.insert_or_remove(node.into(), failures);
             return;
         }
         let number = record.key_text().parse().ok().filter(|it| key(*it) == record.key_text());
         let Some(number) = number else { return };
-        for name in self.names(number) {
-            self.by_name.remove(&(name, number));
+        for name in self.related_tenant_names(number) {
+            self.by_tenant_name.remove(&(name, number));
         }
         // A port whose record cannot be decoded stays closed, and is never free.
         let entry = Entry::<PublicPort>::decode(record);
         let state = entry.map_or((None, u64::MAX), |it| (it.object, it.updated.max(it.deleted)));
         self.all.insert(number, state);
-        for name in self.names(number) {
-            self.by_name.insert((name, number));
+        for name in self.related_tenant_names(number) {
+            self.by_tenant_name.insert((name, number));
         }
-        self.publish(number, registry);
+        self.update_registry(number, registry);
     }
 
     /// Opens and closes ports after a tenant with this name was created or deleted.
     pub(super) fn on_tenant_changed(&self, name: &str, registry: &mut Registry) {
-        self.depending_on(name).for_each(|number| self.publish(number, registry));
+        self.ports_depending_on(name).for_each(|number| self.update_registry(number, registry));
     }
 
     /// Returns a port's reservation, unless its tenant has been deleted.
     pub(crate) fn reservation(&self, number: u16, registry: &Registry) -> Option<&Reservation> {
         let epoch = |name: &String| registry.tenants.get(name).map_or(0, |it| it.epoch);
-        self.stored(number).filter(|it| it.tenant.as_ref().is_none_or(|t| it.epoch >= epoch(t)))
+        self.stored_reservation(number)
+            .filter(|it| it.tenant.as_ref().is_none_or(|t| it.epoch >= epoch(t)))
     }
 
     /// Iterates over the ports that are reserved for a tenant.
@@ -56,14 +57,17 @@ impl PortIndex {
         name: &'a str,
         registry: &'a Registry,
     ) -> impl Iterator<Item = (u16, &'a Reservation)> {
-        let all = self.depending_on(name).filter_map(|n| Some((n, self.reservation(n, registry)?)));
+        let all =
+            self.ports_depending_on(name).filter_map(|n| Some((n, self.reservation(n, registry)?)));
         all.filter(move |(_, it)| it.tenant.as_deref() == Some(name))
     }
 
     /// Returns whether any tenant may get the port at this Unix time.
     pub(crate) fn is_free(&self, number: u16, registry: &Registry, unix: u64) -> bool {
         let Some((state, changed)) = self.all.get(&number) else { return true };
-        let tenant = self.stored(number).and_then(|it| registry.tenants.get(it.tenant.as_ref()?));
+        let tenant = self
+            .stored_reservation(number)
+            .and_then(|it| registry.tenants.get(it.tenant.as_ref()?));
         let since = tenant.map_or(*changed, |it| it.deleted_at.max(*changed));
         *state == Some(PublicPort::Free)
             || self.reservation(number, registry).is_none() && has_cooled_down(since, unix)
@@ -82,35 +86,45 @@ impl PortIndex {
         self.all.keys().copied()
     }
 
-    fn stored(&self, number: u16) -> Option<&Reservation> {
+    fn stored_reservation(&self, number: u16) -> Option<&Reservation> {
         let (Some(PublicPort::Reserved(it)), _) = self.all.get(&number)? else { return None };
         Some(it)
     }
 
-    fn names(&self, number: u16) -> Vec<String> {
-        let Some(Reservation { tenant, target, .. }) = self.stored(number) else { return vec![] };
-        tenant.iter().cloned().chain(target.iter().map(|it| owner(&it.endpoint).into())).collect()
+    fn related_tenant_names(&self, number: u16) -> Vec<String> {
+        let Some(Reservation { tenant, target, .. }) = self.stored_reservation(number) else {
+            return vec![];
+        };
+        tenant
+            .iter()
+            .cloned()
+            .chain(target.iter().map(|it| owning_tenant(&it.endpoint).into()))
+            .collect()
     }
 
-    fn depending_on(&self, name: &str) -> impl Iterator<Item = u16> + use<'_> {
-        self.by_name.range((name.into(), 0)..=(name.into(), u16::MAX)).map(|(_, number)| *number)
+    fn ports_depending_on(&self, name: &str) -> impl Iterator<Item = u16> + use<'_> {
+        self.by_tenant_name
+            .range((name.into(), 0)..=(name.into(), u16::MAX))
+            .map(|(_, number)| *number)
     }
 
-    fn publish(&self, number: u16, registry: &mut Registry) {
+    fn update_registry(&self, number: u16, registry: &mut Registry) {
         let (key, new) = (key(number), self.open_port(number, registry));
         let old = registry.ports.get(&key).cloned();
         for (port, is_open) in [(&old, false), (&new, true)] {
             let Some(OpenPort { endpoint, .. }) = port else { continue };
-            let mut all = registry.port_numbers.get(endpoint.as_str()).cloned().unwrap_or_default();
+            let mut all =
+                registry.ports_by_endpoint.get(endpoint.as_str()).cloned().unwrap_or_default();
             _ = if is_open { all.insert(number) } else { all.remove(&number) };
-            registry.port_numbers.set(endpoint.as_str(), (!all.is_empty()).then_some(all));
+            registry.ports_by_endpoint.set(endpoint.as_str(), (!all.is_empty()).then_some(all));
         }
         registry.ports.set(&key, new);
     }
 
     /// A port is open only while its tenant exists, and until another tenant takes its endpoint.
     fn open_port(&self, number: u16, registry: &Registry) -> Option<OpenPort> {
-        let port = self.stored(number).filter(|it| !it.is_displaced(registry))?;
+        let port =
+            self.stored_reservation(number).filter(|it| !it.is_endpoint_taken_over(registry))?;
         let exists = |name: &String| registry.tenant(name).is_some_and(|it| it.epoch == port.epoch);
         let target = port.target.as_ref().filter(|_| port.tenant.as_ref().is_none_or(exists))?;
         let endpoint = target.endpoint.parse().ok()?;

@@ -1,6 +1,6 @@
 //! The managed objects that are in effect.
 
-use super::{Scope, TenantLimits, owner};
+use super::{Scope, TenantLimits, owning_tenant};
 use crate::access::auth::EndpointPattern;
 use crate::access::auth::principal::Principal;
 use crate::access::endpoints::Rule;
@@ -27,7 +27,7 @@ pub struct Registry {
     /// The rules, by endpoint ID or by the pattern `NAME-*`.
     pub rules: SharedMap<Rule>,
     /// The keys of the rules that enable TLS passthrough.
-    pub passthrough: SharedMap<()>,
+    pub passthrough_rules: SharedMap<()>,
     /// The endpoint of each custom domain.
     pub domains: SharedMap<EndpointId>,
     /// The wildcards among the custom domains, without `*.`.
@@ -35,11 +35,11 @@ pub struct Registry {
     /// The custom domains that DNS has led to the cluster, which may get certificates.
     pub verified_domains: SharedMap<EndpointId>,
     /// The custom domains of each endpoint, sorted.
-    pub hosts: SharedMap<Vec<String>>,
+    pub domains_by_endpoint: SharedMap<Vec<String>>,
     /// The public ports that are open, by the keys of their records.
     pub ports: SharedMap<OpenPort>,
     /// The open ports of each endpoint.
-    pub port_numbers: SharedMap<BTreeSet<u16>>,
+    pub ports_by_endpoint: SharedMap<BTreeSet<u16>>,
 }
 
 /// A public port on which every node listens.
@@ -95,7 +95,7 @@ impl Registry {
 
     /// Returns the name of the tenant that owns an endpoint ID or pattern, if that tenant exists.
     pub(crate) fn tenant_of(&self, endpoint: &str) -> Option<Arc<str>> {
-        self.tenant(owner(endpoint)).map(|_| owner(endpoint).into())
+        self.tenant(owning_tenant(endpoint)).map(|_| owning_tenant(endpoint).into())
     }
 
     /// Returns whether a credential with plain names, whose grant matches every name, must not use
@@ -128,7 +128,7 @@ impl Registry {
     /// Iterates over the public ports that lead to a TCP or UDP endpoint.
     pub(crate) fn ports_of<'a>(&'a self, key: &'a RouteKey) -> impl Iterator<Item = u16> {
         let has_protocol = |it: &OpenPort| it.protocols.contains(&key.protocol);
-        let all = self.port_numbers.get(key.id.as_str()).into_iter().flatten().copied();
+        let all = self.ports_by_endpoint.get(key.id.as_str()).into_iter().flatten().copied();
         all.filter(move |number| {
             self.ports.get(&super::port::key(*number)).is_some_and(has_protocol)
         })
@@ -136,14 +136,14 @@ impl Registry {
 
     /// Returns whether an endpoint belongs to a suspended tenant.
     pub(crate) fn is_endpoint_suspended(&self, endpoint: &EndpointId) -> bool {
-        !self.suspended.is_empty() && self.suspended.get(owner(endpoint.as_str())).is_some()
+        !self.suspended.is_empty() && self.suspended.get(owning_tenant(endpoint.as_str())).is_some()
     }
 }
 
 impl PlainNames for Registry {
     fn is_plain(&self, endpoint: &str) -> bool {
         // A name with a dot can be a subdomain of a tenant's name.
-        let name = owner(endpoint);
+        let name = owning_tenant(endpoint);
         !endpoint.contains('.') && !name.contains(['*', '~']) && self.tenant(name).is_none()
     }
 }

@@ -52,7 +52,7 @@ impl Budget {
             return None;
         }
         self.insert(new);
-        let largest = self.costs.largest_above(limit / SHARES);
+        let largest = self.costs.largest_above(limit / TENANT_SHARE_DIVISOR);
         let start = largest.map(|name| (String::from(name), Arc::<[u8]>::default()));
         let oldest = start.and_then(|start| self.by_tenant.range(start..).next());
         let victim = oldest.map(|(_, key)| key).or_else(|| self.by_age.first()).cloned();
@@ -67,4 +67,4 @@ fn tenant(entry: &Record) -> &str {
 
 /// A tenant with more than this fraction of a full budget displaces only its own entries. Equal
 /// shares would instead keep the oldest entries of idle tenants at the expense of recent changes.
-const SHARES: usize = 16;
+const TENANT_SHARE_DIVISOR: usize = 16;

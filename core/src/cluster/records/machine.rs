@@ -90,7 +90,7 @@ pub enum Action {
 pub enum WriteError {
     /// The key is empty, or the key or value is too large.
     #[error("a record needs a key of 1 to 1,024 bytes and a value of at most 64 KiB")]
-    Size,
+    InvalidSize,
     /// The kind has reached its limit, and none of its records has expired.
     #[error("the size limit for this kind of record has been reached")]
     Full,
@@ -108,7 +108,7 @@ pub struct Machine {
     storage: Option<Storage>,
     advertised: Option<Summary>,
     /// Whether this node has written a record since it last advertised a summary.
-    has_written: bool,
+    has_unadvertised_writes: bool,
     unix_time: UnixTime,
     clock: Monotonic,
     actions: VecDeque<Action>,
@@ -123,7 +123,7 @@ impl Machine {
             pulls: Pulls::default(),
             storage: None,
             advertised: None,
-            has_written: false,
+            has_unadvertised_writes: false,
             unix_time: UnixTime::from_unix(0),
             clock: Monotonic::default(),
             actions: VecDeque::new(),
@@ -147,7 +147,7 @@ impl Machine {
     }
 
     /// Returns whether the last write to storage failed.
-    pub fn is_failing(&self) -> bool {
+    pub fn is_storage_failing(&self) -> bool {
         self.storage.as_ref().is_some_and(Storage::is_failing)
     }
 
@@ -177,7 +177,7 @@ impl Machine {
     }
 
     /// Like [`Self::iter`], but only over the keys that start with `prefix` and follow `after`.
-    pub(crate) fn with_prefix<'a>(
+    pub(crate) fn iter_prefix<'a>(
         &'a self,
         kind: Kind,
         prefix: String,
@@ -230,7 +230,7 @@ impl Machine {
     }
 
     /// Returns the sequence number of `peer` up to which this node has pulled all changes.
-    pub(crate) fn cursor(&self, peer: InstanceId) -> u64 {
+    pub(crate) fn peer_cursor(&self, peer: InstanceId) -> u64 {
         self.pulls.cursor(peer)
     }
 
@@ -280,9 +280,9 @@ impl Machine {
             return Err(WriteError::VersionExhausted);
         }
         let record = Record { kind, key: key.into(), version, expires, value };
-        self.has_written = true;
+        self.has_unadvertised_writes = true;
         // A full kind must not prevent a change that removes access.
-        let is_change = kind.is_object() && next > 0;
+        let is_change = kind.is_managed_object() && next > 0;
         self.merge_local(
             record,
             if is_change { self.replica_limit() } else { self.options.max_bytes_per_kind },
@@ -290,8 +290,8 @@ impl Machine {
     }
 
     /// Merges a record from a backup, as if another node had sent it.
-    pub fn adopt(&mut self, record: Record) -> Result<u64, WriteError> {
-        self.has_written = true;
+    pub fn merge_from_backup(&mut self, record: Record) -> Result<u64, WriteError> {
+        self.has_unadvertised_writes = true;
         self.merge_local(self.reconciled(record), self.replica_limit())
     }
 
@@ -310,7 +310,7 @@ impl Machine {
 
     /// Adds a record that exists outside of replication, as version 0. Every write or deletion of
     /// the key supersedes it, so importing it again has no effect.
-    pub fn import(
+    pub fn import_unversioned(
         &mut self,
         kind: Kind,
         key: &[u8],
@@ -324,7 +324,7 @@ impl Machine {
 
     fn merge_local(&mut self, record: Record, limit: usize) -> Result<u64, WriteError> {
         if !record.has_valid_size() {
-            return Err(WriteError::Size);
+            return Err(WriteError::InvalidSize);
         }
         match self.merge(record, limit) {
             MergeResult::Changed | MergeResult::Unchanged => Ok(self.summary().sequence),
@@ -366,7 +366,7 @@ impl Machine {
         let mut page =
             Page { from, up_to_sequence: self.summary().sequence, last: true, records: Vec::new() };
         let mut cost = 0;
-        let is_wanted = |kind: Kind| self.set.is_shared(kind) && wants(kind);
+        let is_wanted = |kind: Kind| self.set.is_replicated(kind) && wants(kind);
         for (sequence, record) in self.set.changed_after(after).filter(|(_, it)| is_wanted(it.kind))
         {
             cost += record.cost();
@@ -393,10 +393,10 @@ impl Machine {
 
     fn receive(&mut self, now: Instant, records: Vec<Record>) {
         for record in records {
-            if self.set.is_shared(record.kind)
+            if self.set.is_replicated(record.kind)
                 && self.merge(self.reconciled(record), self.replica_limit()) == MergeResult::Full
             {
-                self.pulls.restart_later(now);
+                self.pulls.schedule_full_pull(now);
             }
         }
     }
@@ -428,8 +428,8 @@ impl Machine {
         self.pulls.record_digest(new.digest);
         let changed = new.digest != self.advertised.unwrap_or_default().digest;
         // Peers would pull a partial copy back, because they do not recognize its digest.
-        let is_due = changed && (self.has_written || !self.pulls.is_transferring());
-        self.has_written = false;
+        let is_due = changed && (self.has_unadvertised_writes || !self.pulls.is_transferring());
+        self.has_unadvertised_writes = false;
         is_due.then(|| Action::Advertise { old: self.advertised.replace(new), new })
     }
 }

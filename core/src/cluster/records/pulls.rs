@@ -14,9 +14,9 @@ pub(super) struct Pulls {
     peers_ahead: BTreeSet<InstanceId>,
     in_flight: BTreeMap<InstanceId, Pull>,
     /// This node's latest digests. A peer with one of them has nothing that this node lacks.
-    digests: VecDeque<u64>,
+    recent_local_digests: VecDeque<u64>,
     /// When to pull all records again, because some did not fit.
-    restart_at: Option<Instant>,
+    full_pull_at: Option<Instant>,
     /// When the next delayed pull can start.
     next_start: Option<Instant>,
 }
@@ -98,9 +98,9 @@ impl Pulls {
 
     /// Remembers this node's current digest.
     pub(super) fn record_digest(&mut self, digest: u64) {
-        if self.digests.front() != Some(&digest) {
-            self.digests.truncate(DIGESTS_MAX - 1);
-            self.digests.push_front(digest);
+        if self.recent_local_digests.front() != Some(&digest) {
+            self.recent_local_digests.truncate(DIGESTS_MAX - 1);
+            self.recent_local_digests.push_front(digest);
         }
     }
 
@@ -168,20 +168,22 @@ impl Pulls {
 
     /// Arranges to pull all records again later, when there may be space for those that were
     /// dropped.
-    pub(super) fn restart_later(&mut self, now: Instant) {
-        self.restart_at.get_or_insert(now + RESTART_DELAY);
+    pub(super) fn schedule_full_pull(&mut self, now: Instant) {
+        self.full_pull_at.get_or_insert(now + FULL_PULL_DELAY);
     }
 
     /// Returns the requests to send now. `me` is this node's instance ID.
     pub(super) fn start(&mut self, now: Instant, me: InstanceId) -> Vec<Request> {
-        if self.restart_at.take_if(|at| *at <= now).is_some() {
+        if self.full_pull_at.take_if(|at| *at <= now).is_some() {
             self.peers.values_mut().for_each(|peer| peer.cursor = 0);
             self.peers_ahead.extend(self.peers.keys().copied());
         }
         let mut candidates = Vec::new();
         self.peers_ahead.retain(|instance| {
             let Some(peer) = self.peers.get_mut(instance) else { return false };
-            if peer.summary.sequence <= peer.cursor || self.digests.contains(&peer.summary.digest) {
+            if peer.summary.sequence <= peer.cursor
+                || self.recent_local_digests.contains(&peer.summary.digest)
+            {
                 peer.cursor = peer.cursor.max(peer.summary.sequence);
                 (peer.synced, peer.has_more, peer.priority_pass) =
                     (true, false, PriorityPass::NotStarted);
@@ -216,7 +218,7 @@ impl Pulls {
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
-        self.next_start.into_iter().chain(self.restart_at).min()
+        self.next_start.into_iter().chain(self.full_pull_at).min()
     }
 }
 
@@ -229,4 +231,4 @@ const HEDGE_DELAY: Duration = Duration::from_millis(500);
 /// The delay after a failed request.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
 /// The delay before all records are pulled again. It is long because the transfer can be large.
-const RESTART_DELAY: Duration = Duration::from_mins(10);
+const FULL_PULL_DELAY: Duration = Duration::from_mins(10);

@@ -45,12 +45,12 @@ impl Kind {
     }
 
     /// Returns whether records of this kind are managed objects.
-    pub const fn is_object(self) -> bool {
+    pub const fn is_managed_object(self) -> bool {
         matches!(self.0, 9..=12 | 15)
     }
 
     /// Returns the size limit of this kind, given the usual limit.
-    pub(super) const fn limit(self, usual: usize) -> usize {
+    pub(super) const fn size_limit(self, usual: usize) -> usize {
         match self {
             Self::AUDIT => usual / 4,
             Self(9..=12) | Self::USAGE => usual.saturating_mul(8),
@@ -129,10 +129,10 @@ impl Record {
 
     /// Returns whether this record replaces `other`, which has the same kind and key.
     pub fn supersedes(&self, other: &Self) -> bool {
-        self.rank() > other.rank()
+        self.precedence() > other.precedence()
     }
 
-    fn rank(&self) -> (u64, bool, UnixTime, Option<&[u8]>) {
+    fn precedence(&self) -> (u64, bool, UnixTime, Option<&[u8]>) {
         (self.version, self.value.is_none(), self.expires, self.value.as_deref())
     }
 

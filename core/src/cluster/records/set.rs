@@ -11,9 +11,9 @@ use core::ops::Bound;
 #[derive(Debug)]
 pub(super) struct Set {
     /// The records, by the sequence number of their latest change.
-    log: BTreeMap<u64, Record>,
+    by_sequence: BTreeMap<u64, Record>,
     kinds: BTreeMap<Kind, Index>,
-    audit: AuditBudgets,
+    audit_budgets: AuditBudgets,
     summary: Summary,
     share_secrets: bool,
     /// The total cost of one kind above which its expired records are evicted.
@@ -42,7 +42,14 @@ impl Set {
     pub(super) fn new(share_secrets: bool, max_bytes_per_kind: usize) -> Self {
         let (log, kinds) = (BTreeMap::new(), BTreeMap::new());
         let (audit, summary) = Default::default();
-        Self { log, kinds, audit, summary, share_secrets, max_bytes_per_kind }
+        Self {
+            by_sequence: log,
+            kinds,
+            audit_budgets: audit,
+            summary,
+            share_secrets,
+            max_bytes_per_kind,
+        }
     }
 
     pub(super) const fn summary(&self) -> Summary {
@@ -50,12 +57,12 @@ impl Set {
     }
 
     /// Returns whether records of this kind are exchanged with other nodes.
-    pub(super) const fn is_shared(&self, kind: Kind) -> bool {
+    pub(super) const fn is_replicated(&self, kind: Kind) -> bool {
         self.share_secrets || !kind.is_secret()
     }
 
     pub(super) fn get(&self, kind: Kind, key: &[u8]) -> Option<&Record> {
-        self.log.get(self.kinds.get(&kind)?.by_key.get(key)?)
+        self.by_sequence.get(self.kinds.get(&kind)?.by_key.get(key)?)
     }
 
     /// Iterates over the records of one kind from the key `start` on, sorted by key.
@@ -66,7 +73,7 @@ impl Set {
     ) -> impl DoubleEndedIterator<Item = &'a Record> + use<'a> {
         let index = self.kinds.get(&kind);
         let range = index.map(|index| index.by_key.range::<[u8], _>((start, Bound::Unbounded)));
-        range.into_iter().flatten().filter_map(|(_, sequence)| self.log.get(sequence))
+        range.into_iter().flatten().filter_map(|(_, sequence)| self.by_sequence.get(sequence))
     }
 
     /// Iterates over the records that changed after `sequence`, with their sequence numbers.
@@ -74,7 +81,7 @@ impl Set {
         &self,
         sequence: u64,
     ) -> impl DoubleEndedIterator<Item = (u64, &Record)> {
-        let range = self.log.range((Bound::Excluded(sequence), Bound::Unbounded));
+        let range = self.by_sequence.range((Bound::Excluded(sequence), Bound::Unbounded));
         range.map(|(sequence, record)| (*sequence, record))
     }
 
@@ -87,7 +94,7 @@ impl Set {
     }
 
     /// Stores `record` if it supersedes the current version, unless the cost of its kind would grow
-    /// beyond its [multiple](Kind::limit) of `limit`.
+    /// beyond its [multiple](Kind::size_limit) of `limit`.
     pub(super) fn merge(
         &mut self,
         record: &Record,
@@ -99,9 +106,9 @@ impl Set {
             return MergeResult::Unchanged;
         }
         while self.get(kind, key).is_none()
-            && let Some(budget) = self.audit.budget_for(record)
+            && let Some(budget) = self.audit_budgets.budget_for(record)
             && let Some(victim) =
-                budget.eviction_candidate(record, kind.limit(self.max_bytes_per_kind) / 2)
+                budget.eviction_candidate(record, kind.size_limit(self.max_bytes_per_kind) / 2)
         {
             if victim == *key {
                 return MergeResult::Unchanged;
@@ -112,7 +119,7 @@ impl Set {
             |set: &Self| record.cost().saturating_sub(set.get(kind, key).map_or(0, Record::cost));
         // Evict only when space is needed, so that a wrong clock normally loses nothing. All nodes
         // evict in the same order, so their digests still match.
-        while self.cost(kind) + growth(self) > kind.limit(self.max_bytes_per_kind) {
+        while self.cost(kind) + growth(self) > kind.size_limit(self.max_bytes_per_kind) {
             let first = self.kinds.get(&kind).and_then(|index| index.by_expiry.first());
             let expired = first.filter(|(expires, _)| *expires <= unix_time).cloned();
             let is_next =
@@ -123,7 +130,7 @@ impl Set {
             let Some((_, expired)) = expired else { break };
             self.remove(kind, &expired);
         }
-        if growth(self) > kind.limit(limit).saturating_sub(self.cost(kind)) {
+        if growth(self) > kind.size_limit(limit).saturating_sub(self.cost(kind)) {
             return MergeResult::Full;
         }
         self.remove(kind, key);
@@ -133,29 +140,30 @@ impl Set {
 
     fn insert(&mut self, record: Record) {
         self.summary.sequence += 1;
-        if self.is_shared(record.kind) {
+        if self.is_replicated(record.kind) {
             self.summary.digest = self.summary.digest.wrapping_add(record.hash());
         }
         let index = self.kinds.entry(record.kind).or_default();
         index.by_key.insert(Arc::clone(&record.key), self.summary.sequence);
         index.by_expiry.insert((record.expires, Arc::clone(&record.key)));
         index.cost += record.cost();
-        if let Some(budget) = self.audit.budget_for(&record) {
+        if let Some(budget) = self.audit_budgets.budget_for(&record) {
             budget.insert(&record);
         }
-        self.log.insert(self.summary.sequence, record);
+        self.by_sequence.insert(self.summary.sequence, record);
     }
 
     fn remove(&mut self, kind: Kind, key: &[u8]) {
         let Some(index) = self.kinds.get_mut(&kind) else { return };
         let Some(sequence) = index.by_key.remove(key) else { return };
-        let record = self.log.remove(&sequence).expect("the index refers to records in the log");
+        let record =
+            self.by_sequence.remove(&sequence).expect("the index refers to records in the log");
         index.by_expiry.remove(&(record.expires, Arc::clone(&record.key)));
         index.cost -= record.cost();
-        if let Some(budget) = self.audit.budget_for(&record) {
+        if let Some(budget) = self.audit_budgets.budget_for(&record) {
             budget.remove(&record);
         }
-        if self.is_shared(kind) {
+        if self.is_replicated(kind) {
             self.summary.digest = self.summary.digest.wrapping_sub(record.hash());
         }
     }

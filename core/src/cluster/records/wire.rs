@@ -29,19 +29,19 @@ pub struct Request {
 impl Request {
     /// Returns whether the body of a sync request is meant for records rather than for gossip.
     pub fn matches(body: &[u8]) -> bool {
-        body.first() == Some(&TAG)
+        body.first() == Some(&PULL_TAG)
     }
 
     /// Encodes the request as the body of a sync request.
     pub fn encode(self) -> Bytes {
-        let mut out = encode_header(TAG, self.to, self.after_sequence);
+        let mut out = encode_header(PULL_TAG, self.to, self.after_sequence);
         out.extend(self.skips_history.then_some(SKIPS_HISTORY));
         out.into()
     }
 
     /// Decodes the body of a sync request.
     pub fn decode(body: &[u8]) -> Result<Self, Malformed> {
-        let (to, after_sequence, mut rest) = decode_header(TAG, body)?;
+        let (to, after_sequence, mut rest) = decode_header(PULL_TAG, body)?;
         let skips_history = match rest.read_u8() {
             Ok(SKIPS_HISTORY) => true,
             Ok(_) => return Err(Malformed),
@@ -68,7 +68,7 @@ pub struct Page {
 impl Page {
     /// Encodes the page as the body of a sync response.
     pub fn encode(&self) -> Bytes {
-        let mut out = encode_header(TAG, self.from, self.up_to_sequence);
+        let mut out = encode_header(PULL_TAG, self.from, self.up_to_sequence);
         out.push(u8::from(self.last));
         self.records.iter().for_each(|record| record.encode(&mut out));
         out.into()
@@ -76,7 +76,7 @@ impl Page {
 
     /// Decodes the body of a sync response.
     pub fn decode(body: &[u8]) -> Result<Self, Malformed> {
-        let (from, up_to_sequence, mut rest) = decode_header(TAG, body)?;
+        let (from, up_to_sequence, mut rest) = decode_header(PULL_TAG, body)?;
         let last = rest.read_bool()?;
         Ok(Self { from, up_to_sequence, last, records: Record::decode_rest(rest)? })
     }
@@ -150,7 +150,7 @@ fn decode_header(tag: u8, body: &[u8]) -> Result<(InstanceId, u64, Cursor<'_>), 
 }
 
 /// The first byte of a request or page. Gossip packets start with 1, and sealed datagrams with 2.
-const TAG: u8 = 3;
+const PULL_TAG: u8 = 3;
 /// The first byte of a push.
 const PUSH_TAG: u8 = 4;
 /// The first byte of a request for the write lock.

@@ -189,13 +189,13 @@ impl AcmeClient {
             .extend(unfit.difference(&self.skipped_hosts).cloned().map(Action::HostSkipped));
         (self.specs, self.skipped_hosts) = (wanted, unfit);
         self.serve_challenges();
-        self.handle(now, Input::Wanted(self.specs.clone()));
+        self.handle(now, Input::WantedCertificates(self.specs.clone()));
     }
 
     fn handle_manager_action(&mut self, action: acme::Action) {
         self.actions.push_back(match action {
             acme::Action::Request { id, request } => Action::Request(id, request),
-            acme::Action::Command { id, present, name, value } => {
+            acme::Action::RunDnsCommand { id, present, name, value } => {
                 Action::Command { id, present, name, value }
             }
             acme::Action::Write { key, value, expires } => {
@@ -204,7 +204,7 @@ impl AcmeClient {
             acme::Action::Flush(id) => Action::ToControlPlane(CertificateUpdate::Flush(id)),
             acme::Action::CertificatesChanged => Action::Install,
             acme::Action::Event(event) => Action::Event(event),
-            acme::Action::Challenges(challenges) => {
+            acme::Action::SetChallenges(challenges) => {
                 self.challenges = challenges;
                 return self.serve_challenges();
             }
@@ -213,7 +213,8 @@ impl AcmeClient {
 
     fn serve_challenges(&mut self) {
         let mut http = HttpChallenges::new(self.specs.iter().map(|wanted| &*wanted.name));
-        let by_dns = self.specs.iter().filter(|wanted| wanted.method == ChallengeType::Dns01);
+        let by_dns =
+            self.specs.iter().filter(|wanted| wanted.challenge_type == ChallengeType::Dns01);
         let names = by_dns.map(|wanted| &wanted.name).chain(&self.names.domains);
         let mut zones = Zones::new(names.map(String::as_str), self.names.name_server.as_deref());
         for challenge in &self.challenges {

@@ -1,7 +1,7 @@
 //! Determines the names that need automatic certificates, and their challenges.
 
 use crate::basics::prelude::*;
-use crate::cluster::acme::{CertificateSpec, ChallengeType, certificate_name, is_private};
+use crate::cluster::acme::{CertificateSpec, ChallengeType, is_private, parse_certificate_name};
 use crate::cluster::management::Registry;
 use crate::server::snapshot::Snapshot;
 
@@ -42,7 +42,7 @@ impl Names {
         });
         let hosts = hosts.filter(|host| !is_covered(host));
         let (fit, unfit): (BTreeSet<_>, _) = hosts.map(String::from).partition(|host| {
-            certificate_name(host).is_ok() && !(self.has_public_ca && is_private(host))
+            parse_certificate_name(host).is_ok() && !(self.has_public_ca && is_private(host))
         });
         let names = self.domains.iter().cloned().chain(fit);
         (names.map(|name| self.spec_for(name, &snapshot.registry)).collect(), unfit)
@@ -59,6 +59,6 @@ impl Names {
             (self.dns.unwrap_or(ChallengeType::Dns01), None)
         };
         let tenant = registry.domains.get(&name).and_then(|id| registry.tenant_of(id.as_str()));
-        CertificateSpec { name, method, fallback, is_own, tenant }
+        CertificateSpec { name, challenge_type: method, fallback, is_server_name: is_own, tenant }
     }
 }

@@ -8,7 +8,7 @@ use crate::access::auth::{Revocation, Revoked, TokenName};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::unix_time::UnixTime;
-use crate::cluster::acme::certificate_name;
+use crate::cluster::acme::parse_certificate_name;
 use crate::cluster::gossip::NodeId;
 use crate::protocols::head::{Fields, RequestHead};
 use crate::proxy::exposition::negotiate_format;
@@ -300,7 +300,7 @@ fn is_revocation(text: &str) -> bool {
 
 fn parse_renewal(target: &RouteMatch<'_>) -> Result<Route, Reason> {
     let mut parameters = Parameters::read(target.query)?;
-    let name = parameters.take_with("name", |name| certificate_name(name).ok())?;
+    let name = parameters.take_with("name", |name| parse_certificate_name(name).ok())?;
     parameters.finish()?;
     Ok(Route::Run(Operation::Renew(name.ok_or(Reason::InvalidQuery)?)))
 }

@@ -5,7 +5,7 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::varint::{to_u64, to_usize};
 use crate::cluster::gossip::NodeId;
-use crate::cluster::management::tenant_name;
+use crate::cluster::management::parse_tenant_name;
 use crate::server::status::Paging;
 use core::ops::RangeInclusive;
 use core::str::FromStr;
@@ -98,7 +98,7 @@ impl Parameters {
     ) -> Result<Option<String>, QueryError> {
         let parse = |value: &str| {
             let name = value.strip_suffix(crate::routing::PLAIN_SUFFIX).unwrap_or(value);
-            tenant_name(name).ok().map(|_| value.into())
+            parse_tenant_name(name).ok().map(|_| value.into())
         };
         if is_known { self.take_with("tenant", parse) } else { Ok(None) }
     }

@@ -34,7 +34,7 @@ impl ControlPlane {
             match action {
                 write_lock::Action::SendRequest(addr, mut request, due) => {
                     request.after_sequence =
-                        request.after_sequence.max(self.records.cursor(request.to));
+                        request.after_sequence.max(self.records.peer_cursor(request.to));
                     if let Some(cluster) = &mut self.cluster {
                         cluster.dial(Purpose::WriteLock(request, request.encode()), addr, due);
                         self.actions.append(&mut cluster.actions);
@@ -44,7 +44,7 @@ impl ControlPlane {
                     let bytes = self.records.encode_page(
                         request.to,
                         request.after_sequence,
-                        &Kind::is_object,
+                        &Kind::is_managed_object,
                     );
                     self.send_to_worker(worker, ToWorker::SyncResponse { to, bytes });
                 }

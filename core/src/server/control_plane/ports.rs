@@ -5,7 +5,7 @@ use crate::basics::id::WorkerId;
 use crate::basics::prelude::*;
 use crate::basics::unix_time::UnixTime;
 use crate::cluster::management::PortIndex;
-use crate::cluster::management::port::{BindFailures, failures_key};
+use crate::cluster::management::port::{BindFailures, bind_failures_key};
 use crate::cluster::records::{Kind, NEVER_EXPIRES, Record};
 use crate::interface::event::Event;
 use crate::server::management::ports::live_failures;
@@ -23,9 +23,9 @@ impl ControlPlane {
         *known = failures;
         // Node IDs can be random. A node that is only unreachable writes its record again.
         let live: BTreeSet<_> = self.unavailable_ports().map(|(node, ..)| node).collect();
-        let all = self.ports().into_iter().flat_map(|it| it.failures.keys());
+        let all = self.ports().into_iter().flat_map(|it| it.bind_failures.keys());
         let stale: Vec<_> =
-            all.filter(|it| !live.contains(it.as_str())).map(|it| failures_key(it)).collect();
+            all.filter(|it| !live.contains(it.as_str())).map(|it| bind_failures_key(it)).collect();
         for key in stale {
             _ = self.records.delete_until(Kind::PORT, key.as_bytes(), UnixTime::from_unix(0));
         }
@@ -42,7 +42,7 @@ impl ControlPlane {
         for (cause, number) in each.take(FAILURES_MAX) {
             all.entry(cause.clone()).or_default().insert(number);
         }
-        let key = failures_key(&self.config.node_id).into_bytes();
+        let key = bind_failures_key(&self.config.node_id).into_bytes();
         let value = serde_json::to_vec(&all).ok().filter(|_| !all.is_empty());
         if self.records.get(Kind::PORT, &key) != value.as_deref() {
             _ = match value {
@@ -53,7 +53,7 @@ impl ControlPlane {
     }
 
     pub(super) fn port_failure_record(&self) -> Option<&Record> {
-        self.records.record(Kind::PORT, failures_key(&self.config.node_id).as_bytes())
+        self.records.record(Kind::PORT, bind_failures_key(&self.config.node_id).as_bytes())
     }
 
     pub(in crate::server) fn ports(&self) -> Option<&PortIndex> {

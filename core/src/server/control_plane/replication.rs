@@ -47,7 +47,7 @@ impl ControlPlane {
                 Action::Changed(record) if record.kind == Kind::ACME => {
                     self.report_acme_record(&record.key);
                 }
-                Action::Changed(record) if record.kind.is_object() => {
+                Action::Changed(record) if record.kind.is_managed_object() => {
                     self.management.iter_mut().for_each(|it| it.on_record(&record, &self.records));
                     self.erase_deleted_tenant_usage(&record);
                     if self.port_failure_record() == Some(&record) {

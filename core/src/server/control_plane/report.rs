@@ -57,7 +57,7 @@ impl ControlPlane {
     fn metrics(&self) -> ControlPlaneMetrics {
         ControlPlaneMetrics {
             revocations: self.revocations.list.len(),
-            storage_failing: self.records.is_failing(),
+            storage_failing: self.records.is_storage_failing(),
             clock_skew: self.clocks().own_skew(),
             isolated: !self.join_failures().is_empty(),
             renew_by: self.renewal_deadlines.clone(),
@@ -120,7 +120,7 @@ impl ControlPlane {
         health.started = self.config.build_info.started_ms / 1_000;
         health.workers = self.workers;
         health.join_failures = self.join_failures();
-        health.storage_failing = self.records.is_failing();
+        health.storage_failing = self.records.is_storage_failing();
         for certificate in &mut health.certificates {
             certificate.renew_by = self.renewal_deadlines.get(certificate.port.as_str()).copied();
         }

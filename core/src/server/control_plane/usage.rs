@@ -82,7 +82,7 @@ impl ControlPlane {
         let is_needed = self.records.shares_secrets()
             && kinds.iter().any(|it| self.records.iter(*it).next().is_some());
         let me = self.gossip().filter(|_| is_needed)?.me();
-        let day = self.usage_ledger.open_day(self.records.unix_time());
+        let day = self.usage_ledger.first_open_day(self.records.unix_time());
         Some(Watermark { node: me.id.as_str().into(), address: me.addr.to_string(), day })
     }
 
@@ -114,7 +114,8 @@ impl ControlPlane {
         }
         let latest = self.records.newest_first(Kind::USAGE).take(count).cloned();
         // A watermark must not arrive before the usage that it covers.
-        let (watermarks, pages): (Vec<_>, Vec<_>) = latest.partition(Watermark::is_in);
+        let (watermarks, pages): (Vec<_>, Vec<_>) =
+            latest.partition(Watermark::is_watermark_record);
         self.usage_handover = Handover {
             records: [pages, watermarks].concat(),
             sent: recipients.iter().map(|to| (*to, 0)).collect(),

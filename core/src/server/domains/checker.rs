@@ -7,8 +7,8 @@ use super::{DomainLookup, DomainRecords};
 use crate::basics::prelude::*;
 use crate::basics::seed::{Rng, Seed};
 use crate::basics::time::Instant;
-use crate::cluster::management::domain::{Claim, DnsStatus, challenge_subject, split_key};
-use crate::cluster::management::{Domain, DomainIndex, Entry, Index, owner};
+use crate::cluster::management::domain::{Claim, DnsStatus, challenge_status_name, split_key};
+use crate::cluster::management::{Domain, DomainIndex, Entry, Index, owning_tenant};
 use crate::cluster::records::{self, Kind, NEVER_EXPIRES};
 use crate::routing::EndpointId;
 use crate::server::certificates::AcmeReport;
@@ -36,7 +36,7 @@ impl Checker {
     /// Checks a domain or claim as soon as possible, and restarts its backoff.
     pub(in crate::server) fn check_now(&mut self, now: Instant, key: &str, endpoint: &EndpointId) {
         if self.can_check(key, endpoint) {
-            self.schedule.set(key, owner(endpoint.as_str()), now, INITIAL_INTERVAL);
+            self.schedule.set(key, owning_tenant(endpoint.as_str()), now, INITIAL_INTERVAL);
         }
     }
 
@@ -115,7 +115,7 @@ impl Checker {
             let is_found =
                 answer.challenge.as_ref().is_some_and(|it| it.eq_ignore_ascii_case(&target));
             let is_known = is_found || !answer.has_failed;
-            store(records, &challenge_subject(host), is_known.then_some(is_found));
+            store(records, &challenge_status_name(host), is_known.then_some(is_found));
         }
         if is_reached == Some(true) && self.has_all_records(records, host) {
             self.schedule_routine_check(now, &key, endpoint);
@@ -141,12 +141,18 @@ impl Checker {
             // The domains that a starting node receives are not new.
             let interval =
                 if index.registry().is_pending { RECENT_INTERVAL_LIMIT } else { INITIAL_INTERVAL };
-            self.schedule.set(key, owner(endpoint.as_str()), now + INITIAL_INTERVAL, interval);
+            self.schedule.set(
+                key,
+                owning_tenant(endpoint.as_str()),
+                now + INITIAL_INTERVAL,
+                interval,
+            );
         }
     }
 
     fn has_all_records(&self, records: &records::Machine, host: &str) -> bool {
-        let challenge = self.cluster_names.challenge_record(host).map(|_| challenge_subject(host));
+        let challenge =
+            self.cluster_names.challenge_record(host).map(|_| challenge_status_name(host));
         [host]
             .into_iter()
             .chain(challenge.as_deref())
@@ -160,7 +166,7 @@ impl Checker {
     fn schedule_routine_check(&mut self, now: Instant, key: &str, endpoint: &EndpointId) {
         let delay = VERIFIED_INTERVAL / 2
             + Duration::from_secs(self.rng.below(VERIFIED_INTERVAL.as_secs()));
-        self.schedule.set(key, owner(endpoint.as_str()), now + delay, VERIFIED_INTERVAL);
+        self.schedule.set(key, owning_tenant(endpoint.as_str()), now + delay, VERIFIED_INTERVAL);
     }
 
     /// Updates a claim that does not hold its name, and returns whether it now does.

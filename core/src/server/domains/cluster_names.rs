@@ -2,7 +2,7 @@
 
 use super::DomainRecords;
 use crate::basics::prelude::*;
-use crate::cluster::management::owner;
+use crate::cluster::management::owning_tenant;
 use crate::routing::{EndpointId, PublicUrl};
 use crate::server::config::NodeConfig;
 
@@ -86,7 +86,7 @@ impl ClusterNames {
             answer.txt_records.iter().filter_map(|text| text.trim().parse::<EndpointId>().ok());
         texts
             .chain(self.cname_endpoint(answer))
-            .any(|it| owner(it.as_str()) == tenant || it.as_str() == claimed)
+            .any(|it| owning_tenant(it.as_str()) == tenant || it.as_str() == claimed)
     }
 
     /// Returns the endpoint to whose host name the domain's CNAME record points.

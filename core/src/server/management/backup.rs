@@ -27,7 +27,7 @@ pub(in crate::server) fn export(tx: &mut Transaction<'_>) -> Result<Output, Erro
     let (first, key) = cursor.split_first().unwrap_or((&0, &[]));
     let all = (0..).zip(KINDS).skip(usize::from(*first)).flat_map(|(at, kind): (u8, _)| {
         let records = tx.records.iter_after(kind, if at == *first { key } else { &[] });
-        records.filter(|it| !Watermark::is_in(it)).map(move |record| (at, record))
+        records.filter(|it| !Watermark::is_watermark_record(it)).map(move |record| (at, record))
     });
     let (mut bytes, mut count, mut next) = (Vec::new(), 0, None);
     for (at, record) in all {

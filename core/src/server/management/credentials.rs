@@ -22,7 +22,7 @@ pub(in crate::server) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error>
     // The cursors omit the tenant that the path names.
     let (base, listing) = (prefix(named.as_deref()), &filter.listing);
     let only = prefix(named.as_deref().or(listing.tenant.as_deref()));
-    let all = tx.records.with_prefix(Kind::CREDENTIAL, only, &format!("{base}{}", listing.after));
+    let all = tx.records.iter_prefix(Kind::CREDENTIAL, only, &format!("{base}{}", listing.after));
     let all = all.filter(|it| tx.registry().credentials.get(it.key_text()).is_some());
     let cursors = all.filter_map(|it| it.key_text().strip_prefix(base.as_str()));
     Ok(filter.page("credentials", cursors, |cursor| {
@@ -113,7 +113,7 @@ pub(in crate::server) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Erro
 /// Iterates over the IDs of the unexpired credentials that the credential `id` has created.
 fn children<'a>(tx: &'a Transaction<'_>, name: &str, id: &'a str) -> impl Iterator<Item = &'a str> {
     let (registry, unix) = (tx.registry(), tx.request.received_at);
-    tx.records.with_prefix(Kind::CREDENTIAL, credential_prefix(name), "").filter_map(
+    tx.records.iter_prefix(Kind::CREDENTIAL, credential_prefix(name), "").filter_map(
         move |record| {
             let key = record.key_text();
             registry.credentials.get(key).filter(|it| comparable_expiry(it.expires) > unix)?;
@@ -126,7 +126,7 @@ fn children<'a>(tx: &'a Transaction<'_>, name: &str, id: &'a str) -> impl Iterat
 /// Fails if the caller may not have another valid credential. Returns the key of an expired
 /// credential that must give up its record.
 fn require_capacity(tx: &Transaction<'_>, name: &str) -> Result<Option<String>, Error> {
-    let all = tx.records.with_prefix(Kind::CREDENTIAL, credential_prefix(name), "");
+    let all = tx.records.iter_prefix(Kind::CREDENTIAL, credential_prefix(name), "");
     let keys = all.take_while(|_| tx.tenant().is_some()).filter(|it| it.expires == NEVER_EXPIRES);
     let end_of =
         |key: &str| tx.registry().credentials.get(key).map(|it| comparable_expiry(it.expires));
@@ -191,7 +191,7 @@ fn new_id(tx: &mut Transaction<'_>, name: &str) -> Result<String, Error> {
     let salt = format!("{prefix}{}/", tx.epoch(name));
     let id = key.map_or(random, |key| splitmix64(fnv1a(&[salt.as_bytes(), key].concat())));
     let mut same =
-        tx.records.with_prefix(Kind::CREDENTIAL, format!("{prefix}{:012x}", id >> 16), "");
+        tx.records.iter_prefix(Kind::CREDENTIAL, format!("{prefix}{:012x}", id >> 16), "");
     if let Some(id) = same.next().and_then(|it| it.key_text().strip_prefix(&prefix)) {
         let why = format!(
             "this Idempotency-Key has already created the credential {id}, whose token cannot be \

@@ -8,12 +8,12 @@ use super::transaction::common_fields;
 use super::{Error, Output, Transaction};
 use crate::basics::prelude::*;
 use crate::basics::unix_time::UnixTime;
-use crate::cluster::acme::certificate_name;
+use crate::cluster::acme::parse_certificate_name;
 use crate::cluster::api::management as api;
 use crate::cluster::management::domain::{
-    Claim, DnsStatus, challenge_subject, claim_key, split_key,
+    Claim, DnsStatus, challenge_status_name, claim_key, split_key,
 };
-use crate::cluster::management::{Domain, Entry, owner};
+use crate::cluster::management::{Domain, Entry, owning_tenant};
 use crate::cluster::records::{Kind, NEVER_EXPIRES};
 use crate::routing::EndpointId;
 use crate::server::domains::DomainState;
@@ -60,7 +60,7 @@ pub(in crate::server) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> 
         current.map_or_else(|| tx.require_upgrade("wildcard domains"), |_| Ok(()))?;
     }
     let has_same_owner =
-        |key: &str| split_key(key).1.is_none_or(|it| it == owner(endpoint.as_str()));
+        |key: &str| split_key(key).1.is_none_or(|it| it == owning_tenant(endpoint.as_str()));
     let kept = if tx.tenant().is_some() { current } else { holder.filter(|it| has_same_owner(it)) };
     let key = kept.unwrap_or(&new_key);
     assign(tx, key, &endpoint)?;
@@ -69,7 +69,7 @@ pub(in crate::server) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> 
         let entry = read(tx, other);
         let proven = entry.object.as_ref().and_then(|it| it.claim?.proven);
         if proven.is_some() || has_same_owner(other) {
-            tx.write(other, &mut entry.retired(), None, NEVER_EXPIRES)?;
+            tx.write(other, &mut entry.prepare_deletion(), None, NEVER_EXPIRES)?;
         }
     }
     if holder.is_none() && key == host {
@@ -87,9 +87,9 @@ pub(in crate::server) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> 
 fn warn_about_owner(tx: &Transaction<'_>, output: &mut Output, host: &str, endpoint: &str) {
     // Without a domain, a name under the public URL leads to the endpoint of that name.
     let implied = tx.node.config.endpoint_at(host);
-    let implied = implied.filter(|it| tx.registry().tenant(owner(it.as_str())).is_some());
+    let implied = implied.filter(|it| tx.registry().tenant(owning_tenant(it.as_str())).is_some());
     match tx.registry().domains.get(host).or(implied.as_ref()).map(EndpointId::as_str) {
-        Some(before) if owner(before) == owner(endpoint) => return,
+        Some(before) if owning_tenant(before) == owning_tenant(endpoint) => return,
         Some(before) => {
             let text = format!("{host} has moved from {before}, which has another owner");
             output.warn("domain_moved", &text);
@@ -106,7 +106,7 @@ pub(in crate::server) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Erro
         .records
         .record(Kind::DOMAIN, own.as_bytes())
         .is_some_and(|it| it.expires == NEVER_EXPIRES);
-    let mut claims = tx.records.with_prefix(Kind::DOMAIN, claim_key(&host, ""), "");
+    let mut claims = tx.records.iter_prefix(Kind::DOMAIN, claim_key(&host, ""), "");
     let was_claimed = tx.tenant().is_none() && claims.next().is_some();
     drop(claims);
     if keys.is_empty() && !is_known && !was_claimed {
@@ -116,7 +116,7 @@ pub(in crate::server) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Erro
     // The last change is the one in the audit log.
     for key in keys.iter().rev() {
         let endpoint = tx.index.domains.endpoint(key).map_or("", EndpointId::as_str);
-        save(tx, (key, endpoint), read(tx, key).retired(), None)?;
+        save(tx, (key, endpoint), read(tx, key).prepare_deletion(), None)?;
     }
     if tx.index.domains.routing_entry_key(&host).is_some_and(|holder| keys.contains(&holder)) {
         DnsStatus::forget(tx.records, &host);
@@ -136,7 +136,7 @@ pub(super) fn erase(tx: &mut Transaction<'_>, tenant: &str) {
     for key in domains.keys_for_tenant(tenant).chain(claims).collect::<BTreeSet<_>>() {
         let (host, claimant) = split_key(key);
         let expires = claimant.map_or(NEVER_EXPIRES, |_| UnixTime::from_unix(0));
-        _ = tx.write(key, &mut read(tx, key).retired(), None, expires);
+        _ = tx.write(key, &mut read(tx, key).prepare_deletion(), None, expires);
         if domains.routing_entry_key(host) == Some(key) {
             DnsStatus::forget(tx.records, host);
         }
@@ -145,7 +145,7 @@ pub(super) fn erase(tx: &mut Transaction<'_>, tenant: &str) {
 
 /// Returns the host name in the path, in lowercase and without a trailing dot.
 fn host_from_path(tx: &Transaction<'_>) -> Result<String, Error> {
-    certificate_name(tx.name(0)).map_err(|why| Error::invalid("name", why))
+    parse_certificate_name(tx.name(0)).map_err(|why| Error::invalid("name", why))
 }
 
 /// Returns the key under which the caller creates a domain.
@@ -164,7 +164,8 @@ fn visible_keys<'a>(tx: &Transaction<'a>, host: &str) -> Vec<&'a str> {
 
 fn is_visible(tx: &Transaction<'_>, key: &str) -> bool {
     let endpoint = tx.index.domains.endpoint(key).map(EndpointId::as_str);
-    endpoint.is_some_and(|it| tx.tenant() == Some(owner(it)) || tx.require_owner(it).is_ok())
+    endpoint
+        .is_some_and(|it| tx.tenant() == Some(owning_tenant(it)) || tx.require_owner(it).is_ok())
 }
 
 /// Returns an entry, without its object if that belonged to a deleted tenant.
@@ -216,7 +217,7 @@ fn check_wildcard(tx: &Transaction<'_>, parent: &str, endpoint: &EndpointId) -> 
     }
     let implied = tx.node.config.endpoint_at(parent);
     let tenant = implied.and_then(|it| tx.registry().tenant_of(it.as_str().rsplit('.').next()?));
-    match tenant.filter(|it| **it != *owner(endpoint.as_str())) {
+    match tenant.filter(|it| **it != *owning_tenant(endpoint.as_str())) {
         Some(name) => Err(Error::conflict(format!("{parent} belongs to the tenant {name}"))),
         None => Ok(()),
     }
@@ -262,7 +263,7 @@ fn to_api(tx: &Transaction<'_>, key: &str) -> Result<api::Domain, Error> {
     let standing = match claim.filter(|_| holder != Some(key)) {
         None => DomainState::Assigned {
             name: DnsStatus::read(tx.records, host),
-            challenge: DnsStatus::read(tx.records, &challenge_subject(host)),
+            challenge: DnsStatus::read(tx.records, &challenge_status_name(host)),
         },
         Some(it) if holder.is_some() && (it.blocked || it.proven.is_some()) => DomainState::Blocked,
         Some(_) => DomainState::Unproven,

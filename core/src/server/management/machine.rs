@@ -11,7 +11,7 @@ use crate::cluster::api::management::AuditEntry;
 use crate::cluster::gossip;
 use crate::cluster::management::token::InviteWriter;
 use crate::cluster::management::{
-    Credential, Entry, Index, Registry, credential_prefix, grants, owner,
+    Credential, Entry, Index, Registry, credential_prefix, grants, owning_tenant,
 };
 use crate::cluster::records::{self, Kind, Record};
 use crate::interface::event::Event;
@@ -146,7 +146,7 @@ impl Management {
                 written.extend(
                     audit_entry.and_then(|it| self.audit(request, node.config, it, records)),
                 );
-                if written.iter().any(|it| it.kind.is_object())
+                if written.iter().any(|it| it.kind.is_managed_object())
                     && node.oldest_version.is_some_and(|it| it < WRITE_LOCK_SINCE)
                 {
                     output.warn("unsupported_node", UNORDERED_MESSAGE);
@@ -196,10 +196,11 @@ impl Management {
         records: &mut records::Machine,
     ) -> Vec<Record> {
         let (name, at) = (revocation.name.without_issuer().text(), u64::from(revocation.at));
-        let all = records.with_prefix(Kind::CREDENTIAL, credential_prefix(owner(&name)), "");
+        let all =
+            records.iter_prefix(Kind::CREDENTIAL, credential_prefix(owning_tenant(&name)), "");
         let is_missed = |key: &&str| {
             let credential = self.registry().credentials.get(key).filter(|it| it.issued > at);
-            credential.is_some_and(|it| grants::is_named_by(revocation, key, it))
+            credential.is_some_and(|it| grants::matches_revocation(revocation, key, it))
         };
         let keys: Vec<String> =
             all.map(Record::key_text).filter(is_missed).map(Into::into).collect();

@@ -118,7 +118,7 @@ pub(in crate::server) fn live_failures<'a>(
 ) -> impl Iterator<Item = (&'a str, &'a str, &'a BTreeSet<u16>)> {
     let is_live =
         move |id: &str| id == me || peers.is_some_and(|it| it.values().any(|it| it.id == id));
-    let nodes = ports.failures.iter().filter(move |(node, _)| is_live(node));
+    let nodes = ports.bind_failures.iter().filter(move |(node, _)| is_live(node));
     nodes
         .flat_map(|(node, all)| all.iter().map(|(why, ports)| (node.as_str(), why.as_str(), ports)))
 }
@@ -148,7 +148,7 @@ impl Assignment {
 /// Returns the port that the endpoint has, or else an idle port of its tenant. Only the operator
 /// can go on to a free port.
 fn choose(tx: &mut Transaction<'_>, target: &Target) -> Result<u16, Error> {
-    let open = tx.registry().port_numbers.get(&target.endpoint).into_iter().flatten();
+    let open = tx.registry().ports_by_endpoint.get(&target.endpoint).into_iter().flatten();
     let open = open.filter_map(|number| Some((*number, current_target(tx, *number)?)));
     let lacks = |it: &Target| target.tcp && !it.tcp || target.udp && !it.udp;
     if let Some((number, _)) = open.min_by_key(|(_, it)| lacks(it)) {
@@ -348,7 +348,7 @@ fn unreachable_reason(
     id: &EndpointId,
 ) -> Option<String> {
     let nodes = (&*tx.node.config.node_id, Some(tx.node.peers));
-    if port.is_displaced(tx.registry()) {
+    if port.is_endpoint_taken_over(tx.registry()) {
         Some(format!(
             "the port is closed, because a new tenant has taken the name {id}; to reopen it, the \
              operator runs pico port add {id} {number} --force"

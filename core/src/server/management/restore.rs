@@ -11,7 +11,8 @@ use crate::cluster::api::management::RestoreCounts;
 use crate::cluster::management::domain::split_key;
 use crate::cluster::management::port::{self, PublicPort};
 use crate::cluster::management::{
-    Credential, Domain, Entry, Object, Tenant, credential_prefix, owned_rules, owner, usage,
+    Credential, Domain, Entry, Object, Tenant, credential_prefix, owning_tenant,
+    tenant_rule_records, usage,
 };
 use crate::cluster::records::{Kind, Record, WriteError};
 
@@ -38,7 +39,7 @@ pub(in crate::server) fn merge(tx: &mut Transaction<'_>) -> Result<Output, Error
     let is_wildcard = |it: &Record| it.kind == Kind::DOMAIN && it.key.starts_with(b"*");
     if records.iter().any(|it| it.kind == Kind::PORT || is_wildcard(it)) {
         tx.require_upgrade("public ports and wildcard domains")?;
-    } else if records.iter().any(|record| record.kind.is_object()) {
+    } else if records.iter().any(|record| record.kind.is_managed_object()) {
         tx.require_support()?;
     }
     let (counts, kept, merged_tenants, changed) = Default::default();
@@ -89,14 +90,14 @@ impl Restore<'_, '_> {
         saved: &Entry<Tenant>,
     ) -> Result<(), WriteError> {
         let (records, to) = (&*self.tx.records, saved.generation);
-        let pages = usage::copy_pages(records, name, from, to);
+        let pages = usage::copy_pages_to_epoch(records, name, from, to);
         let domains = self.tx.index.domains.keys_for_tenant(name);
         let mut owned: Vec<Record> = domains
             .filter_map(|key| records.record(Kind::DOMAIN, key.as_bytes()))
             .cloned()
             .collect();
-        owned.extend(owned_rules(records, name, "").cloned());
-        owned.extend(records.with_prefix(Kind::CREDENTIAL, credential_prefix(name), "").cloned());
+        owned.extend(tenant_rule_records(records, name, "").cloned());
+        owned.extend(records.iter_prefix(Kind::CREDENTIAL, credential_prefix(name), "").cloned());
         let ports = self.tx.index.ports.reserved_for(name, self.tx.registry());
         let ports = ports.filter_map(|it| records.record(Kind::PORT, port::key(it.0).as_bytes()));
         owned.extend(ports.cloned());
@@ -169,7 +170,8 @@ impl Restore<'_, '_> {
         let saved = Entry::<PublicPort>::decode(record).filter(|it| own.is_unrelated_to(it));
         self.merge_record(record)?;
         let Some(saved) = saved.filter(|_| own.object.is_some()) else { return Ok(()) };
-        let is_used = |it: &Entry<PublicPort>| it.object.as_ref().is_none_or(PublicPort::is_used);
+        let is_used =
+            |it: &Entry<PublicPort>| it.object.as_ref().is_none_or(PublicPort::was_ever_used);
         let merged = Entry::<PublicPort>::read(self.tx.records, record.key_text());
         let object = match (is_used(&own), is_used(&saved)) {
             (true, true) => merged.object.clone(),
@@ -188,7 +190,7 @@ impl Restore<'_, '_> {
         // A rule cannot outlive its tenant, which the backup is about to replace.
         let is_void = |saved: &Entry<T>| {
             saved.generation > own.generation && {
-                let tenant = Entry::<Tenant>::read(self.tx.records, owner(key));
+                let tenant = Entry::<Tenant>::read(self.tx.records, owning_tenant(key));
                 T::KIND == Kind::RULE && tenant.object.is_some() && tenant.created <= saved.updated
             }
         };
@@ -208,7 +210,7 @@ impl Restore<'_, '_> {
         let own = self.tx.records.record(record.kind, &record.key);
         let is_present = own.is_some_and(|own| own.value == record.value);
         // The nodes that wrote the watermarks in a backup of version 0.1.3 may no longer exist.
-        if !usage::Watermark::is_in(record) && self.import_record(record)? {
+        if !usage::Watermark::is_watermark_record(record) && self.import_record(record)? {
             self.counts.restored += 1;
         } else if is_present || is_bookkeeping(record) {
             self.counts.unchanged += 1;
@@ -222,7 +224,7 @@ impl Restore<'_, '_> {
     fn import_record(&mut self, record: &Record) -> Result<bool, WriteError> {
         let Transaction { records, written, .. } = &mut *self.tx;
         let before = records.record(record.kind, &record.key).map(|it| it.value.clone());
-        records.adopt(record.clone())?;
+        records.merge_from_backup(record.clone())?;
         let after = records.record(record.kind, &record.key);
         let changed = after.filter(|it| before.as_ref() != Some(&it.value));
         written.extend(changed.cloned());

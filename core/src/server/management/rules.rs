@@ -6,7 +6,7 @@ use super::{Body, Error, Output, Transaction, users};
 use crate::access::auth::EndpointPattern;
 use crate::access::endpoints::keys::{AccessMode, KEYS, Key, RuleKeys};
 use crate::basics::prelude::*;
-use crate::cluster::management::{Entry, owned_rules, owner};
+use crate::cluster::management::{Entry, owning_tenant, tenant_rule_records};
 use crate::cluster::records::{Kind, NEVER_EXPIRES, Record};
 use crate::interface::host::Port;
 use serde_json::{Map, Value, json};
@@ -15,8 +15,10 @@ pub(in crate::server) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error>
     let filter = Filter::parse(tx, tx.parameters()?, &["active", "overridden", "conflict"])?;
     let listing = &filter.listing;
     let all: &mut dyn Iterator<Item = &Record> = match &listing.tenant {
-        Some(name) if !tx.has_plain_names() => &mut owned_rules(tx.records, name, &listing.after),
-        Some(_) | None => &mut tx.records.with_prefix(Kind::RULE, String::new(), &listing.after),
+        Some(name) if !tx.has_plain_names() => {
+            &mut tenant_rule_records(tx.records, name, &listing.after)
+        }
+        Some(_) | None => &mut tx.records.iter_prefix(Kind::RULE, String::new(), &listing.after),
     };
     let keys = all.map(Record::key_text).filter(|key| tx.registry().rules.get(key).is_some());
     let keys = keys.filter(|key| !tx.has_plain_names() || tx.require_owner(key).is_ok());
@@ -68,7 +70,8 @@ pub(in crate::server) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> 
     }
     let is_new = entry.object.is_none();
     if is_new {
-        let all = owned_rules(tx.records, owner(key), "").filter(|it| it.expires == NEVER_EXPIRES);
+        let all = tenant_rule_records(tx.records, owning_tenant(key), "")
+            .filter(|it| it.expires == NEVER_EXPIRES);
         tx.require_capacity(
             "rules",
             all.map(|it| tx.registry().rules.get(it.key_text()).is_some()),
@@ -107,7 +110,8 @@ pub(in crate::server) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Erro
 fn endpoint_from_path(tx: &Transaction<'_>) -> Result<EndpointPattern, Error> {
     let pattern = EndpointPattern::parse(tx.name(0)).ok().filter(|it| {
         let text = it.as_str();
-        !text.starts_with('~') && (it.is_single() || text.strip_suffix("-*") == Some(owner(text)))
+        !text.starts_with('~')
+            && (it.is_single() || text.strip_suffix("-*") == Some(owning_tenant(text)))
     });
     let why = "expected an endpoint ID such as acme-api, or a pattern of the form acme-*";
     let pattern = pattern.ok_or_else(|| Error::invalid("endpoint", why))?;

@@ -10,8 +10,8 @@ use crate::basics::unix_time::UnixTime;
 use crate::cluster::api::management as api;
 use crate::cluster::management::port::format_ranges;
 use crate::cluster::management::{
-    Credential, Entry, Object, Tenant, TenantLimits, credential_prefix, owned_rules, owner,
-    tenant_name, usage,
+    Credential, Entry, Object, Tenant, TenantLimits, credential_prefix, owning_tenant,
+    parse_tenant_name, tenant_rule_records, usage,
 };
 use crate::cluster::records::{Kind, NEVER_EXPIRES, Record};
 use serde_json::{Map, Value, json};
@@ -23,7 +23,7 @@ pub(in crate::server) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error>
     let filter = Filter::parse(tx, parameters, &["active", "suspended"])?;
     let listing = &filter.listing;
     let only = listing.tenant.as_deref();
-    let all = tx.records.with_prefix(Kind::TENANT, only.unwrap_or("").into(), &listing.after);
+    let all = tx.records.iter_prefix(Kind::TENANT, only.unwrap_or("").into(), &listing.after);
     let all = all.take_while(|record| only.is_none_or(|name| name == record.key_text()));
     let keys = all.map(Record::key_text).filter(|name| tx.registry().tenant(name).is_some());
     Ok(filter.page("tenants", keys, |name| {
@@ -102,8 +102,8 @@ pub(in crate::server) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> 
         );
         output.warn("plain_name_taken", &text);
     }
-    let all = is_new.then(|| tx.registry().port_numbers.iter()).into_iter().flatten();
-    let own = all.filter(|(id, _)| owner(id) == name);
+    let all = is_new.then(|| tx.registry().ports_by_endpoint.iter()).into_iter().flatten();
+    let own = all.filter(|(id, _)| owning_tenant(id) == name);
     let closed = format_ranges(
         own.flat_map(|(_, numbers)| numbers.iter().copied()).collect::<BTreeSet<_>>(),
     );
@@ -127,8 +127,8 @@ fn has_plain_users(tx: &Transaction<'_>, name: &str) -> bool {
     let registry = tx.registry();
     registry.credentials.iter().any(|(_, credential)| credential.plain_names)
         && (tx.node.routes.entries().any(|(key, _)| key.id.tenant_name() == name)
-            || registry.rules.iter().any(|(key, _)| owner(key) == name)
-            || registry.hosts.iter().any(|(key, _)| owner(key) == name))
+            || registry.rules.iter().any(|(key, _)| owning_tenant(key) == name)
+            || registry.domains_by_endpoint.iter().any(|(key, _)| owning_tenant(key) == name))
 }
 
 fn is_too_deep(metadata: &Map<String, Value>) -> bool {
@@ -158,8 +158,9 @@ pub(in crate::server) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Erro
         entry.deleted = entry.deleted.max(tx.request.received_at + u64::from(tx.node.clock_lead));
         tx.save((&name, &name), &mut entry, None)?;
         // The new epoch has voided the tenant's objects. The following writes only erase their data.
-        let credentials = tx.records.with_prefix(Kind::CREDENTIAL, credential_prefix(&name), "");
-        let (credentials, rules) = (keys(credentials), keys(owned_rules(tx.records, &name, "")));
+        let credentials = tx.records.iter_prefix(Kind::CREDENTIAL, credential_prefix(&name), "");
+        let (credentials, rules) =
+            (keys(credentials), keys(tenant_rule_records(tx.records, &name, "")));
         for key in &credentials {
             last_use::erase(tx.records, key);
         }
@@ -180,7 +181,7 @@ pub(in crate::server) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Erro
 
 /// Returns the tenant's name from the path, if the caller may see that tenant.
 pub(super) fn name_from_path(tx: &Transaction<'_>) -> Result<String, Error> {
-    let name = tenant_name(tx.name(0)).map_err(|why| Error::invalid("name", why))?;
+    let name = parse_tenant_name(tx.name(0)).map_err(|why| Error::invalid("name", why))?;
     tx.require_owner(&name).map(|()| name)
 }
 

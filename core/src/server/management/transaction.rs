@@ -8,7 +8,9 @@ use crate::basics::reason::Reason;
 use crate::basics::seed::{Rng, fnv1a};
 use crate::basics::unix_time::UnixTime;
 use crate::cluster::api::management::{AuditEntry, CommonFields};
-use crate::cluster::management::{Entry, Index, Object, Registry, epoch, grants, owner};
+use crate::cluster::management::{
+    Entry, Index, Object, Registry, grants, owner_epoch, owning_tenant,
+};
 use crate::cluster::records::{self, Kind, NEVER_EXPIRES, Record};
 use crate::interface::host::Port;
 use crate::routing::PlainNames as _;
@@ -68,7 +70,7 @@ impl<'a> Transaction<'a> {
 
     /// Returns the epoch of the owner of `endpoint`.
     pub(super) fn epoch(&self, endpoint: &str) -> u32 {
-        epoch(self.registry(), endpoint)
+        owner_epoch(self.registry(), endpoint)
     }
 
     pub(super) fn is_patch(&self) -> bool {
@@ -82,7 +84,7 @@ impl<'a> Transaction<'a> {
 
     /// Warns if the cluster has tenants, but none of them owns `endpoint`.
     pub(super) fn warn_if_unowned(&self, output: &mut Output, endpoint: &str) {
-        let (name, all) = (owner(endpoint), self.registry());
+        let (name, all) = (owning_tenant(endpoint), self.registry());
         let is_mistake = all.tenant(name).is_none() && !self.has_plain_names();
         if is_mistake && all.tenants.iter().any(|(_, it)| it.exists) {
             let text = format!("no tenant owns {endpoint}; check the spelling of {name}");
@@ -94,9 +96,14 @@ impl<'a> Transaction<'a> {
     /// was queued or deferred.
     pub(super) fn require_access(&self) -> Result<(), Error> {
         let Some(holder) = self.request.caller.principal() else { return Ok(()) };
-        grants::restrict(self.registry(), Port::Admin, Arc::clone(holder), self.request.received_at)
-            .map(drop)
-            .map_err(|reason| Error::from_reason(reason, "the credential is no longer valid"))
+        grants::restrict_principal(
+            self.registry(),
+            Port::Admin,
+            Arc::clone(holder),
+            self.request.received_at,
+        )
+        .map(drop)
+        .map_err(|reason| Error::from_reason(reason, "the credential is no longer valid"))
     }
 
     /// Fails if the caller is a tenant who does not own `endpoint`. Without plain names, the error
@@ -236,7 +243,7 @@ impl<'a> Transaction<'a> {
         let (after, limit) =
             (parameters.take("after").unwrap_or_default(), parameters.take_limit()?);
         let tenant = parameters
-            .take_with("tenant", |it| crate::cluster::management::tenant_name(it).ok())?;
+            .take_with("tenant", |it| crate::cluster::management::parse_tenant_name(it).ok())?;
         parameters.finish()?;
         if let Some((own, name)) = self.tenant().zip(tenant.as_ref()) {
             self.parse_tenant_pattern(own, name)
@@ -276,7 +283,7 @@ impl<'a> Transaction<'a> {
         object: String,
         endpoint: &str,
     ) -> AuditEntry {
-        let (tenant, epoch) = (Some(owner(endpoint).into()), self.epoch(endpoint));
+        let (tenant, epoch) = (Some(owning_tenant(endpoint).into()), self.epoch(endpoint));
         AuditEntry { action: action.into(), object, tenant, epoch, ..AuditEntry::default() }
     }
 

@@ -7,7 +7,7 @@ use crate::basics::reason::Reason;
 use crate::basics::unix_time::UnixTime;
 use crate::basics::varint::{to_u64, to_usize};
 use crate::cluster::api::management::Usage;
-use crate::cluster::management::{tenant_name, usage};
+use crate::cluster::management::{parse_tenant_name, usage};
 use crate::cluster::records::{Kind, Record};
 use crate::protocols::head::accept_quality;
 use crate::proxy::local_response::{self, Reply};
@@ -87,7 +87,7 @@ impl Query {
             accept_quality(&tx.command.head, "text/csv")
                 > accept_quality(&tx.command.head, "application/json")
         });
-        let tenant = parameters.take_with("tenant", |it| tenant_name(it).ok())?;
+        let tenant = parameters.take_with("tenant", |it| parse_tenant_name(it).ok())?;
         let from = parameters.take_with("from", |it| parse_date(it, "01"))?.unwrap_or_default();
         let to = parameters.take_with("to", |it| parse_date(it, "31"))?;
         if requires_final && to.is_none() {
@@ -106,7 +106,8 @@ impl Query {
         }
         tenant.iter().try_for_each(|name| tx.require_owner(name))?;
         let tenant = tx.tenant().map(String::from).or(tenant);
-        let from = from.max(usage::oldest_month(UnixTime::from_unix(tx.request.received_at)));
+        let from =
+            from.max(usage::oldest_retained_month(UnixTime::from_unix(tx.request.received_at)));
         Ok(Self { tenant, is_monthly, from, to, after, limit, is_csv, requires_final })
     }
 

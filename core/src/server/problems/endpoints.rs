@@ -27,7 +27,7 @@ pub(super) fn find(
     traffic.diagnose(node.routes(), cx, |key, state, activity, diagnosis| {
         let mut kind = state.name();
         if state == State::Offline {
-            let is_stopped = history.as_ref().is_some_and(|it| it.is_stopped(&key.id));
+            let is_stopped = history.as_ref().is_some_and(|it| it.has_stopped_cleanly(&key.id));
             if lost.contains(key.id.as_str()) || is_stopped && !activity.lacks_upstream() {
                 return;
             } else if is_stopped {
@@ -74,7 +74,12 @@ fn add_lost_endpoints(list: &mut List, losses: &mut [LostEndpoint<'_>]) {
     }
     // A CI system may kill thousands of short-lived agents. Name the other endpoints first.
     losses.sort_by_cached_key(|it| {
-        (it.cause, it.refusal, by_owner.get(&it.owner).copied(), core::cmp::Reverse(it.lifetime))
+        (
+            it.cause,
+            it.refusal,
+            by_owner.get(&it.owner).copied(),
+            core::cmp::Reverse(it.history_duration),
+        )
     });
     for group in losses.chunk_by(|a, b| (a.cause, a.refusal) == (b.cause, b.refusal)) {
         let Some(&LostEndpoint { cause, refusal, .. }) = group.first() else { continue };

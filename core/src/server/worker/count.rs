@@ -5,7 +5,7 @@ use super::connections::{Entry, Kind};
 use crate::basics::id::ConnId;
 use crate::basics::reason::Reason;
 use crate::basics::varint::to_u64;
-use crate::cluster::management::owner;
+use crate::cluster::management::owning_tenant;
 use crate::interface::event;
 use crate::interface::host::{Action, Event, Port};
 use crate::interface::log_event::LogEvent;
@@ -166,7 +166,7 @@ impl Worker {
         if let LogEvent::AgentRefused { endpoint, subject, peer, reason: Reason::Forbidden, .. } =
             &event
             && let suspended = &self.snapshot.registry.suspended
-            && suspended.get(owner(endpoint)).or(suspended.get(subject)).is_some()
+            && suspended.get(owning_tenant(endpoint)).or(suspended.get(subject)).is_some()
         {
             if let Some(suppressed) = self.refusal_throttles.throttle_suspension(self.clock.now()) {
                 let (endpoint, peer) = (endpoint.clone(), *peer);

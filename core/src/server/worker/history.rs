@@ -210,7 +210,8 @@ impl Worker {
             patterns.filter(|it| it.fits(&endpoint)).map(EndpointPattern::is_single).max();
         if is_named.is_none() && self.config.token_ports.contains(&Port::Upstream) {
             let stranger = UnattributedFailure::new(address, cause, on_proxy_port);
-            return self.report_unattributed(address, stranger.with_claim(endpoint, subject));
+            return self
+                .report_unattributed(address, stranger.with_registration(endpoint, subject));
         }
         let owner = grant.and_then(|grant| grant.subject.clone());
         let owner = match owner.filter(|_| is_named == Some(false)) {

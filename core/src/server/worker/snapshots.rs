@@ -45,8 +45,11 @@ impl Worker {
     fn apply_managed_rules(&mut self, before: &Registry) {
         self.registry_sweep.get_or_insert(self.clock.now() + SWEEP_DELAY);
         let public = self.config.public_url.as_ref();
-        let Registry { domains, hosts, ports, .. } = &*self.snapshot.registry;
-        let assigned = hosts.changes_since(&before.hosts).into_iter().map(str::parse::<EndpointId>);
+        let Registry { domains, domains_by_endpoint: hosts, ports, .. } = &*self.snapshot.registry;
+        let assigned = hosts
+            .changes_since(&before.domains_by_endpoint)
+            .into_iter()
+            .map(str::parse::<EndpointId>);
         // A custom domain can be the usual host name of another endpoint.
         let changed = domains.changes_since(&before.domains).into_iter();
         let displaced = changed.filter_map(|host| public?.endpoint(host.as_bytes()));

@@ -9,7 +9,7 @@ use crate::parse::secret::read_secret_line;
 use crate::transport::tls::{ClientTls, ManagedCertificates};
 use data_encoding::BASE64URL_NOPAD;
 use pico_core::host::Port;
-use pico_core::internal::acme::{certificate_name, is_private};
+use pico_core::internal::acme::{is_private, parse_certificate_name};
 use pico_core::routing::PublicUrl;
 use std::fmt;
 use std::net::SocketAddr;
@@ -77,7 +77,7 @@ pub(super) const KEYS: &[Key<Server>] = &[
                 domains.clear();
                 return Ok(());
             }
-            for name in items(text).map(certificate_name) {
+            for name in items(text).map(parse_certificate_name) {
                 let name = name?;
                 if !domains.contains(&name) {
                     domains.push(name);
@@ -369,7 +369,7 @@ fn parse_email(text: &str) -> Result<String, String> {
 }
 
 fn name_server(text: &str) -> Result<String, String> {
-    let name = certificate_name(text).ok().filter(|name| !name.starts_with('*'));
+    let name = parse_certificate_name(text).ok().filter(|name| !name.starts_with('*'));
     name.ok_or_else(|| format!("expected a host name like ns.example.com, not {text:?}"))
 }
 

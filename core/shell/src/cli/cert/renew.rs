@@ -4,7 +4,7 @@ use crate::cli::admin::{self, Session};
 use crate::cli::option;
 use clap::{Arg, ArgMatches, Command};
 use pico_core::Instant;
-use pico_core::internal::acme::{RenewalState, certificate_name};
+use pico_core::internal::acme::{RenewalState, parse_certificate_name};
 use pico_core::internal::certificates::{Page, RenewalReceipt, Row};
 use pico_core::internal::revocations::contains_jwt;
 use pico_io::config::{Refusal, long_duration};
@@ -32,7 +32,7 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     if contains_jwt(name) {
         return Err(Refusal("expected the name of a certificate, not a token".into()).into());
     }
-    let name = certificate_name(name).map_err(Refusal)?;
+    let name = parse_certificate_name(name).map_err(Refusal)?;
     let timeout = matches.get_one::<Duration>(TIMEOUT_ARG).copied().unwrap_or_default();
     let mut session = Session::open::<P>(matches)?;
     let receipt = request(&mut session, &name)?;

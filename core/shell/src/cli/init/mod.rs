@@ -12,7 +12,7 @@ use super::{flag, option, public_address};
 use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint, value_parser};
 use files::NewFile;
 use pico_core::gossip::Key;
-use pico_core::internal::acme::{certificate_name, is_private};
+use pico_core::internal::acme::{is_private, parse_certificate_name};
 use pico_io::config::{Refusal, SERVER_KEYS, validate};
 use pico_io::driver::process;
 use pico_io::http_client::Url;
@@ -312,10 +312,10 @@ fn prompt_email_and_terms(plan: &mut Plan) -> Result<(), Failure> {
 }
 
 fn domain(text: &str) -> Result<String, String> {
-    let name = certificate_name(text)?;
+    let name = parse_certificate_name(text)?;
     match name.strip_prefix("*.") {
         Some(domain) => Err(format!("expected the domain without a wildcard: {domain}")),
-        None => certificate_name(&format!("*.{name}")).map(|_| name),
+        None => parse_certificate_name(&format!("*.{name}")).map(|_| name),
     }
 }
 

@@ -10,7 +10,7 @@ use clap::{ArgAction, ArgGroup, ArgMatches, Command};
 use http::Method;
 use pico_core::auth::EndpointPattern;
 use pico_core::internal::api::management::Credential;
-use pico_core::internal::management::{Scope, tenant_name};
+use pico_core::internal::management::{Scope, parse_tenant_name};
 use pico_io::log::{self, escape};
 use pico_io::run::Failure;
 use serde_json::{Value, json};
@@ -18,7 +18,7 @@ use std::io::{self, IsTerminal as _};
 use std::time::Duration;
 
 pub(super) fn command() -> Command {
-    let tenant = || positional_arg("tenant", "Name of the tenant").value_parser(tenant_name);
+    let tenant = || positional_arg("tenant", "Name of the tenant").value_parser(parse_tenant_name);
     let id = || positional_arg("id", "ID of the credential").value_parser(credential_id);
     let description = || option("description", "TEXT", "What the credential is used for");
     let create = [

@@ -8,7 +8,7 @@ use crate::cli::flag;
 use crate::cli::table::Table;
 use clap::{ArgMatches, Command};
 use pico_core::internal::api::management::Domain;
-use pico_core::internal::management::{owner, tenant_name};
+use pico_core::internal::management::{owning_tenant, parse_tenant_name};
 use pico_io::folder::target::encode;
 use pico_io::log::escape;
 use pico_io::run::Failure;
@@ -67,8 +67,8 @@ fn add(target: &str, matches: &ArgMatches, session: &mut Session) -> io::Result<
     let before = find(session, target)?;
     let current: Option<Domain> = before.as_ref().map(parse).transpose()?;
     if let Some(held) = current.as_ref().filter(|it| it.verified && !matches.get_flag("move"))
-        && let Ok(name) = tenant_name(owner(&held.endpoint))
-        && !name.eq_ignore_ascii_case(owner(endpoint))
+        && let Ok(name) = parse_tenant_name(owning_tenant(&held.endpoint))
+        && !name.eq_ignore_ascii_case(owning_tenant(endpoint))
         && find(session, &format!("/tenants/{name}"))?.is_some()
     {
         return Err(io::Error::other(format!(

@@ -16,7 +16,7 @@ use super::admin::{self, Session};
 use super::{flag, option};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Arg, ArgMatches, Command};
-use pico_core::internal::management::tenant_name;
+use pico_core::internal::management::parse_tenant_name;
 use pico_io::config::count;
 use pico_io::run::Failure;
 use pico_io::sys::platform::Platform;
@@ -79,7 +79,7 @@ fn positional_arg(id: &'static str, help: &'static str) -> Arg {
 }
 
 fn tenant_filter() -> Arg {
-    option("tenant", "NAME", "Show only this tenant").value_parser(tenant_name)
+    option("tenant", "NAME", "Show only this tenant").value_parser(parse_tenant_name)
 }
 
 /// Defines the command that lists objects, each of which has one of `states`.

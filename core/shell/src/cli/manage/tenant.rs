@@ -8,7 +8,7 @@ use crate::cli::{flag, option};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use http::Method;
 use pico_core::internal::api::management::Tenant;
-use pico_core::internal::management::tenant_name;
+use pico_core::internal::management::parse_tenant_name;
 use pico_io::config::{Refusal, bandwidth, count};
 use pico_io::log::{self, units};
 use pico_io::run::Failure;
@@ -16,8 +16,10 @@ use serde_json::{Map, Value, json};
 use std::io::{self, IsTerminal as _};
 
 pub(super) fn command() -> Command {
-    let name =
-        || positional_arg("name", "The tenant, who owns NAME and NAME-*").value_parser(tenant_name);
+    let name = || {
+        positional_arg("name", "The tenant, who owns NAME and NAME-*")
+            .value_parser(parse_tenant_name)
+    };
     let editing = |verb, about| api_command(verb, about, [name()].into_iter().chain(settings()));
     let unset =
         option(UNSET_ARG, "KEY", "Remove this key from the metadata").action(ArgAction::Append);

@@ -159,7 +159,7 @@ impl Fetch {
     /// Returns the next request to send to the peer, or the error that failed the fetch.
     pub fn next(&self) -> Result<Step<'_>, FetchError> {
         Ok(match self.stage? {
-            Stage::Pages => Step::Page { after: self.entries.last() },
+            Stage::Pages => Step::Page { after: self.entries.last_endpoint() },
             Stage::Ops => Step::Ops { after: self.entries.head() },
             Stage::Done => Step::Done,
         })
@@ -167,7 +167,7 @@ impl Fetch {
 
     /// Handles a page received from the peer.
     pub fn page(&mut self, page: Page) -> Result<(), FetchError> {
-        let result = self.add(page);
+        let result = self.add_page(page);
         self.apply_result(result)
     }
 
@@ -207,7 +207,7 @@ impl Fetch {
         self.entries.is_empty()
     }
 
-    fn add(&mut self, page: Page) -> Result<Stage, FetchError> {
+    fn add_page(&mut self, page: Page) -> Result<Stage, FetchError> {
         self.expect_stage(Stage::Pages)?;
         let Page { entries, head, last } = page;
         if head < self.target_sequence {
@@ -221,7 +221,7 @@ impl Fetch {
             self.entries = Replica::with_head(head, self.limits.ring);
         }
         for entry in &entries {
-            if self.entries.last().is_some_and(|before| *before >= entry.endpoint) {
+            if self.entries.last_endpoint().is_some_and(|before| *before >= entry.endpoint) {
                 return Err(FetchError::OutOfOrder);
             }
             if entry.weight == 0 {
@@ -230,7 +230,7 @@ impl Fetch {
             self.entries.set_weight(entry);
             self.check_size()?;
         }
-        Ok(if last { self.replayed() } else { Stage::Pages })
+        Ok(if last { self.stage_after_replay() } else { Stage::Pages })
     }
 
     fn replay(
@@ -247,7 +247,7 @@ impl Fetch {
         if self.entries.head() == before {
             return Err(FetchError::Empty);
         }
-        Ok(self.replayed())
+        Ok(self.stage_after_replay())
     }
 
     fn restart(&mut self) -> Result<Stage, FetchError> {
@@ -269,7 +269,7 @@ impl Fetch {
         if self.entries.len() > limit { Err(FetchError::TooMany { limit }) } else { Ok(()) }
     }
 
-    fn replayed(&self) -> Stage {
+    fn stage_after_replay(&self) -> Stage {
         if self.entries.head() < self.target_sequence { Stage::Ops } else { Stage::Done }
     }
 

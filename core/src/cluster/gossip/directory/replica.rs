@@ -15,8 +15,8 @@ use thiserror::Error;
 /// those bytes and is shared with other users of the name. `benches/directory.rs` measures this.
 #[derive(Clone, Debug)]
 pub struct Replica {
-    state: BTreeMap<EndpointId, u8>,
-    /// The most recent log entries. The last one is also the last entry applied to `state`.
+    weights: BTreeMap<EndpointId, u8>,
+    /// The most recent log entries. The last one is also the last entry applied to `weights`.
     recent_ops: Ring,
 }
 
@@ -62,7 +62,7 @@ impl Replica {
     /// Creates an empty replica whose last sequence number is `head`, to be filled from a snapshot
     /// with [`set_weight`](Self::set_weight).
     pub(super) fn with_head(head: u64, limits: RingLimits) -> Self {
-        Self { state: BTreeMap::new(), recent_ops: Ring::new(head, limits) }
+        Self { weights: BTreeMap::new(), recent_ops: Ring::new(head, limits) }
     }
 
     /// Applies the log entries `ops`, whose sequence numbers start at `first`. Appends those that
@@ -105,9 +105,9 @@ impl Replica {
     /// Sets an endpoint's weight without advancing the log. Returns `true` if the weight changed.
     pub(super) fn set_weight(&mut self, op: &Op) -> bool {
         if op.weight == 0 {
-            return self.state.remove(&op.endpoint).is_some();
+            return self.weights.remove(&op.endpoint).is_some();
         }
-        match self.state.entry(op.endpoint.clone()) {
+        match self.weights.entry(op.endpoint.clone()) {
             Entry::Vacant(entry) => {
                 entry.insert(op.weight);
                 true
@@ -124,9 +124,9 @@ impl Replica {
         debug_assert!(newer.head() >= self.head(), "a replica must never move backward");
         let limits = self.recent_ops.limits();
         let start = changed.len();
-        differences(&self.state, &newer.state, changed);
-        if self.state.is_empty() {
-            self.state = newer.state;
+        differences(&self.weights, &newer.weights, changed);
+        if self.weights.is_empty() {
+            self.weights = newer.weights;
         } else {
             for op in changed.iter().skip(start) {
                 self.set_weight(op);
@@ -141,7 +141,7 @@ impl Replica {
     pub fn after(&self, seq: u64) -> Result<impl Iterator<Item = (u64, &Op)>, Behind> {
         self.recent_ops
             .ops_after(seq)
-            .ok_or_else(|| Behind { after: seq, floor: self.recent_ops.floor() })
+            .ok_or_else(|| Behind { after: seq, floor: self.recent_ops.last_evicted_sequence() })
     }
 
     /// Returns a snapshot page with the endpoints that sort after the name `after`. The page's
@@ -149,7 +149,7 @@ impl Replica {
     /// included even if it is larger.
     pub fn page(&self, after: Option<&EndpointId>, bytes: usize) -> Page {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
-        let behind = self.state.range::<EndpointId, _>((from, Bound::Unbounded));
+        let behind = self.weights.range::<EndpointId, _>((from, Bound::Unbounded));
         let mut rest = behind.peekable();
         let mut entries = Vec::new();
         let mut cost = 0_usize;
@@ -164,33 +164,33 @@ impl Replica {
 
     /// Returns an endpoint's weight, or 0 if the endpoint is not served.
     pub fn get(&self, endpoint: &EndpointId) -> u8 {
-        self.state.get(endpoint).copied().unwrap_or(0)
+        self.weights.get(endpoint).copied().unwrap_or(0)
     }
 
     /// Returns an iterator over the served endpoints and their weights, sorted by key.
     pub fn iter(&self) -> impl Iterator<Item = (&EndpointId, u8)> {
-        self.state.iter().map(|(endpoint, weight)| (endpoint, *weight))
+        self.weights.iter().map(|(endpoint, weight)| (endpoint, *weight))
     }
 
     /// Iterates over the reserved names, which start with `~`.
     pub(crate) fn reserved_names(&self) -> impl Iterator<Item = &EndpointId> {
-        self.state.range::<str, _>((Bound::Included("~"), Bound::Unbounded)).map(|(name, _)| name)
+        self.weights.range::<str, _>((Bound::Included("~"), Bound::Unbounded)).map(|(name, _)| name)
     }
 
     /// Returns the number of endpoint names in the replica, including reserved names.
     pub fn len(&self) -> usize {
-        self.state.len()
+        self.weights.len()
     }
 
     /// Returns the number of endpoints that agents serve, excluding reserved names starting with
     /// `~`.
     pub fn endpoints(&self) -> usize {
-        self.state.len() - self.reserved_names().filter(|name| !name.is_route()).count()
+        self.weights.len() - self.reserved_names().filter(|name| !name.is_route()).count()
     }
 
     /// Returns `true` if the replica has no entries.
     pub fn is_empty(&self) -> bool {
-        self.state.is_empty()
+        self.weights.is_empty()
     }
 
     /// Returns the head: the sequence number of the last log entry applied, or 0 if there is none.
@@ -200,12 +200,12 @@ impl Replica {
 
     /// Converts the replica into a map from endpoint to weight.
     pub fn into_state(self) -> BTreeMap<EndpointId, u8> {
-        self.state
+        self.weights
     }
 
     /// Returns the endpoint name that sorts last.
-    pub(super) fn last(&self) -> Option<&EndpointId> {
-        self.state.last_key_value().map(|(endpoint, _)| endpoint)
+    pub(super) fn last_endpoint(&self) -> Option<&EndpointId> {
+        self.weights.last_key_value().map(|(endpoint, _)| endpoint)
     }
 }
 

@@ -77,7 +77,7 @@ impl Ring {
     }
 
     /// Returns the sequence number just before the oldest retained log entry.
-    pub(super) fn floor(&self) -> u64 {
+    pub(super) fn last_evicted_sequence(&self) -> u64 {
         let held = u64::try_from(self.ops.len()).expect("the ring's length fits in a u64");
         self.head.checked_sub(held).expect("the head is at least the number of retained ops")
     }
@@ -86,7 +86,7 @@ impl Ring {
     /// evicted.
     pub(super) fn ops_after(&self, seq: u64) -> Option<SequencedOps<'_>> {
         let seq = seq.min(self.head);
-        let skipped = usize::try_from(seq.checked_sub(self.floor())?);
+        let skipped = usize::try_from(seq.checked_sub(self.last_evicted_sequence())?);
         let skipped = skipped.expect("the offset is within the ring");
         Some((seq.saturating_add(1)..=u64::MAX).zip(self.ops.range(skipped..)))
     }

@@ -1,6 +1,6 @@
 //! The connected agents of the whole cluster.
 
-use super::{Page, View, api, contains, non_empty};
+use super::{Page, View, api, contains_ignore_case, non_empty};
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::cluster::history::entry::{Agent, Kind, TokenTimes};
@@ -53,7 +53,7 @@ impl AgentFilter {
             |within| process.token.is_some_and(|it| it.expires <= now + millis(within));
         let is_found = |part: &String| {
             let endpoints = process.endpoints().map(EndpointId::as_str);
-            endpoints.chain([name.as_str(), subject]).any(|text| contains(text, part))
+            endpoints.chain([name.as_str(), subject]).any(|text| contains_ignore_case(text, part))
         };
         self.subject.as_ref().is_none_or(|wanted| wanted == subject)
             && self.version.as_ref().is_none_or(is_version)
@@ -83,7 +83,7 @@ struct AgentProcess<'a> {
 }
 
 impl<'a> AgentProcess<'a> {
-    fn of(links: &'a [AgentEntry<'a>]) -> Option<Self> {
+    fn from_entries(links: &'a [AgentEntry<'a>]) -> Option<Self> {
         let (.., newest) = links.iter().rev().max_by_key(|(.., entry)| entry.token)?;
         let has = |kind| links.iter().any(|(.., entry)| entry.kind == kind);
         let state = match (has(Kind::Unhealthy), has(Kind::Paused)) {
@@ -97,18 +97,19 @@ impl<'a> AgentProcess<'a> {
 
     /// Groups sorted entries by agent, and gives the agents distinct IDs.
     fn group_entries(links: &'a [AgentEntry<'a>]) -> Vec<Self> {
-        let mut all: Vec<_> = links.chunk_by(|a, b| a.0 == b.0).filter_map(Self::of).collect();
+        let mut all: Vec<_> =
+            links.chunk_by(|a, b| a.0 == b.0).filter_map(Self::from_entries).collect();
         for claimants in all.chunk_by_mut(|a, b| a.id == b.id) {
             claimants.sort_by_key(Self::connected_at);
             for later in claimants.iter_mut().skip(1) {
-                later.id = later.agent.substitute_instance();
+                later.id = later.agent.fallback_instance_id();
             }
         }
         all
     }
 
     fn connected_at(&self) -> Option<Millis> {
-        self.agent_entries.iter().map(|(.., entry)| entry.last).min()
+        self.agent_entries.iter().map(|(.., entry)| entry.last_started_at).min()
     }
 
     fn endpoints(&self) -> impl Iterator<Item = &'a EndpointId> + use<'a> {
@@ -164,7 +165,7 @@ impl View<'_> {
         let all = only.is_none().then(|| self.summaries()).into_iter().flatten();
         let mut links = Vec::new();
         for (id, summary, _) in all.chain(one).filter(|(.., is_online)| *is_online) {
-            links.extend(summary.open(&self.nodes).map(|entry| {
+            links.extend(summary.live_entries(&self.nodes).map(|entry| {
                 let agent = &entry.agent;
                 ((agent.instance, agent.owner_hash(), agent.name.as_str()), id, entry)
             }));

@@ -20,16 +20,16 @@ impl View<'_> {
         id: &EndpointId,
         window: Window,
     ) -> api::Endpoint<Cause> {
-        let (from, now) = self.period(now, window);
+        let (from, now) = self.query_period(now, window);
         let log = self.store.get(id).unwrap_or_default();
         let lifetime = Lifetime::from_log(&log, &self.nodes);
         let mut items = Vec::new();
         for period in &lifetime.periods {
             add_period(&mut items, period, &self.nodes);
         }
-        items.extend(repetitions(&log, &lifetime, &self.nodes));
-        items.extend(refusals(&log, &self.nodes));
-        items.extend(outages(&log, &self.nodes));
+        items.extend(repetition_items(&log, &lifetime, &self.nodes));
+        items.extend(refusal_items(&log, &self.nodes));
+        items.extend(outage_items(&log, &self.nodes));
         items.extend(self.failure_index().related_to(id, &lifetime));
         items.retain(|item| item.last_ms >= from);
         // Of items with the same time, the one that was added last comes first.
@@ -51,7 +51,7 @@ impl View<'_> {
 }
 
 /// Returns the events and messages for the start and the end of a period.
-const fn names(kind: Kind) -> [(&'static str, &'static str); 2] {
+const fn event_labels(kind: Kind) -> [(&'static str, &'static str); 2] {
     match kind {
         Kind::Paused => [("paused", "the agent was paused"), ("resumed", "the agent was resumed")],
         Kind::Unhealthy => [
@@ -64,8 +64,12 @@ const fn names(kind: Kind) -> [(&'static str, &'static str); 2] {
     }
 }
 
-fn add_period(items: &mut Vec<Item>, Period { first, last, inner }: &Period<'_>, nodes: &Nodes) {
-    let [start, stop] = names(first.entry.kind);
+fn add_period(
+    items: &mut Vec<Item>,
+    Period { first, last, inner_spans: inner }: &Period<'_>,
+    nodes: &Nodes,
+) {
+    let [start, stop] = event_labels(first.entry.kind);
     items.push(Item::new(
         first.start(),
         start.0,
@@ -84,19 +88,19 @@ fn add_period(items: &mut Vec<Item>, Period { first, last, inner }: &Period<'_>,
         // An agent closes the tunnels that it has replaced or no longer needs. A span of no length
         // only ends a series of repetitions.
         if cause != Cause::Shutdown && !is_same && (span.entry.count == 1 || at > span.start()) {
-            items.push(tunnel_closed(at, cause, Participants::from_entry(span.entry, nodes)));
+            items.push(tunnel_closed_item(at, cause, Participants::from_entry(span.entry, nodes)));
         }
     }
     items.extend(last.end.map(|(at, cause)| Item::with_cause(at, stop.0, cause, who)));
 }
 
-fn tunnel_closed(at: Millis, cause: Cause, who: Participants) -> Item {
+fn tunnel_closed_item(at: Millis, cause: Cause, who: Participants) -> Item {
     let message = format!("{}; another tunnel kept serving", cause.message());
     Item { message, hint: None, ..Item::with_cause(at, "tunnel_closed", cause, who) }
 }
 
 /// Returns one item for each series of short periods. Two nodes usually record the same series.
-fn repetitions(log: &Log, lifetime: &Lifetime<'_>, nodes: &Nodes) -> Vec<Item> {
+fn repetition_items(log: &Log, lifetime: &Lifetime<'_>, nodes: &Nodes) -> Vec<Item> {
     let series = log.entries.iter().filter(|it| it.kind <= Kind::Unhealthy && it.count > 1);
     let item = |entry: &Entry| {
         let (at, who) = (entry.first_started_at, Participants::from_entry(entry, nodes));
@@ -105,12 +109,12 @@ fn repetitions(log: &Log, lifetime: &Lifetime<'_>, nodes: &Nodes) -> Vec<Item> {
                 && period.first.start() <= entry.first_started_at
                 && period.last.end_or_max() >= entry.last_started_at
         };
-        let [start, stop] = names(entry.kind);
+        let [start, stop] = event_labels(entry.kind);
         let item = match entry.cause.filter(|_| entry.kind == Kind::Tunnel) {
             Some(Cause::AgentKilled) if lifetime.tunnels().any(is_steady) => {
-                tunnel_closed(at, Cause::ConnectionReset, who)
+                tunnel_closed_item(at, Cause::ConnectionReset, who)
             }
-            Some(cause) if lifetime.tunnels().any(is_steady) => tunnel_closed(at, cause, who),
+            Some(cause) if lifetime.tunnels().any(is_steady) => tunnel_closed_item(at, cause, who),
             Some(cause) => Item::with_cause(at, stop.0, cause, who),
             None => Item::new(at, start.0, start.1, who),
         };
@@ -120,7 +124,7 @@ fn repetitions(log: &Log, lifetime: &Lifetime<'_>, nodes: &Nodes) -> Vec<Item> {
 }
 
 /// Returns the refusals. Those of one subject and cause are one item until the subject connects.
-pub(super) fn refusals(log: &Log, nodes: &Nodes) -> Vec<Item> {
+pub(super) fn refusal_items(log: &Log, nodes: &Nodes) -> Vec<Item> {
     let mut entries: Vec<_> = log.entries.iter().filter(|it| it.kind == Kind::Refused).collect();
     entries.sort_by_key(|entry| (&entry.agent.subject, entry.cause, entry.first_started_at));
     let mut items: Vec<Item> = Vec::new();
@@ -146,15 +150,18 @@ pub(super) fn refusals(log: &Log, nodes: &Nodes) -> Vec<Item> {
 }
 
 /// Returns the agents' own accounts of their outages.
-fn outages(log: &Log, nodes: &Nodes) -> Vec<Item> {
+fn outage_items(log: &Log, nodes: &Nodes) -> Vec<Item> {
     let item = |entry: &Entry| {
         let end = entry.end.unwrap_or(entry.last_started_at);
         let mut message = match entry.count {
-            1 => format!("the agent reports {} offline", duration(end - entry.first_started_at)),
+            1 => format!(
+                "the agent reports {} offline",
+                format_duration(end - entry.first_started_at)
+            ),
             count => {
                 format!(
                     "the agent reports {count} outages in {}",
-                    duration(end - entry.first_started_at)
+                    format_duration(end - entry.first_started_at)
                 )
             }
         };
@@ -188,7 +195,7 @@ fn without_duplicates(mut items: Vec<Item>) -> Vec<Item> {
     items
 }
 
-fn duration(length: Millis) -> String {
+fn format_duration(length: Millis) -> String {
     let seconds = length / 1_000;
     match seconds {
         0 => format!("{length}ms"),

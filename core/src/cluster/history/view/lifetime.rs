@@ -33,7 +33,7 @@ pub(super) struct Period<'a> {
     /// The span that ends last.
     pub(super) last: Span<'a>,
     /// The other spans, which ended while the period went on.
-    pub(super) inner: Vec<Span<'a>>,
+    pub(super) inner_spans: Vec<Span<'a>>,
 }
 
 /// The periods in which an endpoint's agents were connected, paused or unhealthy.
@@ -64,18 +64,18 @@ impl<'a> Lifetime<'a> {
                 if span.end_or_max() >= period.last.end_or_max() {
                     core::mem::swap(&mut span, &mut period.last);
                 }
-                period.inner.push(span);
+                period.inner_spans.push(span);
             } else {
-                periods.push(Period { first: span, last: span, inner: Vec::new() });
+                periods.push(Period { first: span, last: span, inner_spans: Vec::new() });
             }
         }
         // An agent with a health check is unhealthy until its first check has passed.
         let starts: Vec<_> = of_kind(&periods, Kind::Tunnel).map(|it| it.first).collect();
         periods.retain(|Period { first, last, .. }| {
-            let is_short = last.end_or_max() < first.start() + FIRST_CHECK;
+            let is_short = last.end_or_max() < first.start() + FIRST_HEALTH_CHECK_WINDOW;
             let is_start = |tunnel: &Span<'_>| {
                 tunnel.entry.agent.process_key() == first.entry.agent.process_key()
-                    && tunnel.start().abs_diff(first.start()) < FIRST_CHECK
+                    && tunnel.start().abs_diff(first.start()) < FIRST_HEALTH_CHECK_WINDOW
             };
             !(first.entry.kind == Kind::Unhealthy && is_short && starts.iter().any(is_start))
         });
@@ -102,7 +102,10 @@ impl<'a> Lifetime<'a> {
     }
 
     /// Returns when the first agent connected after `time`.
-    pub(in crate::cluster::history) fn connected_after(&self, time: Millis) -> Option<Millis> {
+    pub(in crate::cluster::history) fn first_connection_after(
+        &self,
+        time: Millis,
+    ) -> Option<Millis> {
         self.tunnels().map(|period| period.first.start()).filter(|start| *start >= time).min()
     }
 }
@@ -124,7 +127,7 @@ fn correct_abrupt_close_causes(spans: &mut [Span<'_>]) {
             && let Some((start, until)) = latest.get(&entry.agent.process_key())
         {
             // Without an instance ID, a later tunnel may belong to a restarted agent.
-            let survived = if entry.agent.has_own_instance() {
+            let survived = if entry.agent.has_reported_instance_id() {
                 *start > (*at).max(entry.last_started_at)
                     || *until > *at + SIMULTANEOUS_CLOSE_WINDOW
             } else {
@@ -140,4 +143,4 @@ fn correct_abrupt_close_causes(spans: &mut [Span<'_>]) {
 /// Tunnels that close within this time close for the same reason. Their heartbeats are not aligned.
 pub(super) const SIMULTANEOUS_CLOSE_WINDOW: Millis = 30_000;
 /// The time after connecting within which a first health check normally passes.
-const FIRST_CHECK: Millis = 3_000;
+const FIRST_HEALTH_CHECK_WINDOW: Millis = 3_000;

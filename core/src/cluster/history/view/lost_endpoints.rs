@@ -16,23 +16,31 @@ pub(crate) struct LostEndpoint<'a> {
     /// Identifies the token's subject or, without one, the agent's address.
     pub(crate) owner: u64,
     /// How far the history reaches back before the loss.
-    pub(crate) lifetime: Millis,
+    pub(crate) history_duration: Millis,
 }
 
 impl View<'_> {
     /// Returns the offline endpoints that were lost or refused `within` this time, sorted by name.
     pub(crate) fn lost_endpoints(&self, now: Instant, within: Duration) -> Vec<LostEndpoint<'_>> {
-        let (from, _) = self.period(now, Window { since: Some(within), ..Window::default() });
+        let (from, _) = self.query_period(now, Window { since: Some(within), ..Window::default() });
         let offline = self.summaries().filter(|(.., is_online)| !is_online);
         let losses = offline.filter_map(|(endpoint, summary, _)| {
-            let (offline_since, cause) = summary.end(&self.nodes)?;
+            let (offline_since, cause) = summary.last_close_or_refusal(&self.nodes)?;
             let refused =
                 summary.refusal_times.map(|(_, latest)| latest).filter(|at| *at >= offline_since);
-            let refusal = refused.and(summary.refusal).filter(|refusal| *refusal != cause);
+            let refusal =
+                refused.and(summary.last_refusal_cause).filter(|refusal| *refusal != cause);
             let is_lost = cause != Cause::Shutdown || refusal.is_some();
             let (owner, lifetime) =
                 (summary.owner, offline_since.saturating_sub(summary.oldest_start));
-            let loss = LostEndpoint { endpoint, offline_since, cause, refusal, owner, lifetime };
+            let loss = LostEndpoint {
+                endpoint,
+                offline_since,
+                cause,
+                refusal,
+                owner,
+                history_duration: lifetime,
+            };
             (is_lost && refused.unwrap_or(offline_since) >= from).then_some(loss)
         });
         losses.collect()
@@ -40,8 +48,10 @@ impl View<'_> {
 
     /// Returns whether the last agent of an offline endpoint has shut down cleanly, or may be doing
     /// so: its tunnel stays open after its route is removed.
-    pub(crate) fn is_stopped(&self, endpoint: &EndpointId) -> bool {
+    pub(crate) fn has_stopped_cleanly(&self, endpoint: &EndpointId) -> bool {
         let found = self.store.summary(endpoint).filter(|_| !self.online.contains(endpoint));
-        found.is_some_and(|(_, it)| it.end(&self.nodes).is_none_or(|end| end.1 == Cause::Shutdown))
+        found.is_some_and(|(_, it)| {
+            it.last_close_or_refusal(&self.nodes).is_none_or(|end| end.1 == Cause::Shutdown)
+        })
     }
 }

@@ -191,7 +191,7 @@ impl View<'_> {
     }
 
     /// Returns the start and the end of the period that a query at `now` covers.
-    fn period(&self, now: Instant, window: Window) -> (Millis, Millis) {
+    fn query_period(&self, now: Instant, window: Window) -> (Millis, Millis) {
         let now = self.to_unix_millis(now);
         let start = window.since.map_or(0, |since| now.unix.saturating_sub(millis(since)));
         (start.max(self.store.retention_cutoff(now)), now.unix)
@@ -203,7 +203,7 @@ fn non_empty(text: &str) -> Option<String> {
 }
 
 /// Returns whether `text` contains `part`, ignoring the case of ASCII letters.
-fn contains(text: &str, part: &str) -> bool {
+fn contains_ignore_case(text: &str, part: &str) -> bool {
     let (text, part) = (text.as_bytes(), part.as_bytes());
     part.is_empty() || text.windows(part.len()).any(|window| window.eq_ignore_ascii_case(part))
 }

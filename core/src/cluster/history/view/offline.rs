@@ -1,9 +1,9 @@
 //! The endpoints that have a history and no tunnel.
 
-use super::endpoint::refusals;
+use super::endpoint::refusal_items;
 use super::lifetime::Lifetime;
 use super::unattributed::FailureIndex;
-use super::{Page, Participants, View, Window, api, contains};
+use super::{Page, Participants, View, Window, api, contains_ignore_case};
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::cluster::history::{Cause, Millis};
@@ -28,7 +28,7 @@ impl View<'_> {
         filter: &OfflineFilter,
         window: Window,
     ) -> Page<Option<Row>> {
-        let ((from, now), suspects) = (self.period(now, window), self.failure_index());
+        let ((from, now), suspects) = (self.query_period(now, window), self.failure_index());
         let is_wanted = |row: &Row| {
             let refusal = row.last_refusal.as_ref();
             let has_reason = |it| row.reason == it || refusal.is_some_and(|r| r.reason == Some(it));
@@ -36,7 +36,9 @@ impl View<'_> {
                 && refusal.map_or(row.since_ms, |refusal| refusal.last_ms) >= from
         };
         let found = self.summaries().filter_map(|(id, summary, is_online)| {
-            if is_online || !filter.search.as_ref().is_none_or(|it| contains(id.as_str(), it)) {
+            if is_online
+                || !filter.search.as_ref().is_none_or(|it| contains_ignore_case(id.as_str(), it))
+            {
                 return None;
             }
             // Decode the history only if the summary is not enough to decide.
@@ -59,7 +61,7 @@ impl View<'_> {
     fn offline_row(&self, now: Millis, id: &EndpointId, suspects: &FailureIndex) -> Option<Row> {
         let log = self.store.get(id)?;
         let (lifetime, refusals) =
-            (Lifetime::from_log(&log, &self.nodes), refusals(&log, &self.nodes));
+            (Lifetime::from_log(&log, &self.nodes), refusal_items(&log, &self.nodes));
         let (since_ms, reason, who) = if let Some(last) = lifetime.last_tunnel() {
             // The routes change before the record does.
             let (since, cause) = last.end.unwrap_or((now, Cause::Unknown));

@@ -51,7 +51,7 @@ pub(in crate::cluster::history) fn webhook_body(
         id,
         r#type: if notice.recovered_at.is_some() { "endpoint.online" } else { "endpoint.offline" },
         timestamp: format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}Z"),
-        text: text(endpoint, notice),
+        text: describe_event(endpoint, notice),
         data: Data {
             endpoint: endpoint.as_str(),
             offline_since_ms: notice.offline_since,
@@ -69,12 +69,12 @@ pub(in crate::cluster::history) fn webhook_text_body(
     endpoint: &EndpointId,
     notice: &Notification,
 ) -> String {
-    format!("{{\"text\":{}}}", serde_json::Value::String(text(endpoint, notice)))
+    format!("{{\"text\":{}}}", serde_json::Value::String(describe_event(endpoint, notice)))
 }
 
 /// Describes an event in one sentence. Chats interpret markup and mentions, so the sentence has no
 /// text from the agent except the endpoint ID, whose characters are inert between backticks.
-fn text(endpoint: &EndpointId, notice: &Notification) -> String {
+fn describe_event(endpoint: &EndpointId, notice: &Notification) -> String {
     if notice.recovered_at.is_some() {
         format!("Endpoint `{endpoint}` is online again.")
     } else {

@@ -57,7 +57,7 @@ pub(super) fn segments(
             1.. => (State::Paused, None),
             _ if flapping > 0 => (State::Flapping, reason),
             // Entries were dropped, or the endpoint's current node records nothing.
-            _ if time < log.horizon || next.is_none() && is_online => (State::Unknown, None),
+            _ if time < log.trimmed_until || next.is_none() && is_online => (State::Unknown, None),
             _ => (State::Offline, reason),
         };
         match segments.last_mut() {

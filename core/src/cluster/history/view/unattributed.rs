@@ -7,7 +7,7 @@ use crate::basics::time::Instant;
 use crate::cluster::history::Cause;
 use crate::cluster::history::cause::alert_name;
 use crate::cluster::history::summary::Summary;
-use crate::cluster::history::unattributed::{RETENTION, Series, UnattributedFailure};
+use crate::cluster::history::unattributed::{FailureSeries, RETENTION, UnattributedFailure};
 use crate::routing::EndpointId;
 use alloc::collections::{BTreeMap, BTreeSet, btree_map};
 
@@ -15,7 +15,7 @@ type Row = api::UnattributedEvent<Cause>;
 
 impl Row {
     fn new(item: Item, stranger: Option<&UnattributedFailure>) -> Self {
-        let alert = stranger.map(|it| it.alert).filter(|alert| *alert != 0);
+        let alert = stranger.map(|it| it.tls_alert).filter(|alert| *alert != 0);
         let claimed = stranger.and_then(|it| it.endpoint.as_ref()).map(|id| id.as_str().into());
         Self {
             item,
@@ -74,7 +74,7 @@ impl FailureIndex {
 impl View<'_> {
     /// Returns the failed connections that belong to no endpoint, and the nodes that have stopped.
     pub(crate) fn unattributed(&self, now: Instant, window: Window) -> Page<Row> {
-        let (from, now) = self.period(now, window);
+        let (from, now) = self.query_period(now, window);
         let failures = self.failures().into_iter().map(|(it, item)| Row::new(item, Some(it)));
         let stops =
             self.nodes.stopped().filter(|_| self.tenant.is_all()).map(|(instance, cause)| {
@@ -85,7 +85,7 @@ impl View<'_> {
         let rows = failures.chain(stops).filter(|row| row.item.last_ms >= from).collect();
         let mut page = Page::select(now, rows, window, |row| row.item.last_ms);
         let unnamed = |row: &Row| row.item.who.address.filter(|_| row.endpoints.is_empty());
-        let seen = self.endpoints_at(page.items.iter().filter_map(unnamed));
+        let seen = self.endpoints_by_address(page.items.iter().filter_map(unnamed));
         for row in &mut page.items {
             // A client at the same address may have asked for another tenant's host name.
             row.server_name.take_if(|_| !self.tenant.is_all());
@@ -115,9 +115,9 @@ impl View<'_> {
         let (now, mut items) = (self.now().unix, BTreeMap::<_, Item>::new());
         let own = self.tenant.name.into_iter().flat_map(|_| self.summaries());
         let addresses: BTreeSet<_> = own.flat_map(|(_, it, _)| &it.addresses).copied().collect();
-        let is_listed = |series: &&Series| {
+        let is_listed = |series: &&FailureSeries| {
             now < series.last_seen + RETENTION
-                && !self.store.deletions.covers(series)
+                && !self.store.deletions.concerns_deleted_tenant(series)
                 && self.includes(&series.failure, &addresses)
         };
         for (node, strangers) in &self.unattributed {
@@ -151,7 +151,7 @@ impl View<'_> {
 
     /// Returns the endpoints that had a tunnel from each address, and whether each is online. The
     /// offline ones come first.
-    fn endpoints_at(
+    fn endpoints_by_address(
         &self,
         addresses: impl Iterator<Item = IpAddr>,
     ) -> BTreeMap<IpAddr, Vec<(bool, &EndpointId)>> {

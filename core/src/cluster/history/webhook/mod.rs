@@ -73,7 +73,7 @@ pub(super) struct Webhook {
     is_sender: bool,
     /// The endpoints whose state may differ from their latest event.
     watched: BTreeMap<EndpointId, Watch>,
-    evaluations: Schedule,
+    evaluation_schedule: Schedule,
     queue: Queue,
     /// The event of each attempt in flight, or `None` for a probe.
     in_flight: BTreeMap<EndpointId, Option<Notification>>,
@@ -95,7 +95,7 @@ struct Watch {
     retry_at: Instant,
     failures: u32,
     /// When this node created the latest event.
-    created: Option<Instant>,
+    event_created_at: Option<Instant>,
 }
 
 impl Webhook {
@@ -111,7 +111,7 @@ impl Webhook {
         let in_flight = core::mem::take(&mut self.in_flight);
         *self = Self { is_sender, in_flight, ..Self::new(self.options.clone()) };
         for (count, (endpoint, _)) in (0..).zip(store.iter(TenantFilter::ALL)) {
-            self.on_history_change(now + TAKEOVER_STEP * (count / 1_000), endpoint);
+            self.on_history_change(now + TAKEOVER_BATCH_INTERVAL * (count / 1_000), endpoint);
         }
     }
 
@@ -121,7 +121,7 @@ impl Webhook {
             let stable_at = now + self.options.delay;
             let watch = Watch { changed_at: now, stable_at, retry_at: now, ..Watch::default() };
             self.watched.insert(endpoint.clone(), watch);
-            self.evaluations.add(endpoint, stable_at);
+            self.evaluation_schedule.add(endpoint, stable_at);
         }
     }
 
@@ -141,7 +141,7 @@ impl Webhook {
             watch.stable_at = now + self.options.delay.saturating_sub(earlier);
         }
         watch.changed_at = now;
-        self.evaluations.add(endpoint, watch.stable_at);
+        self.evaluation_schedule.add(endpoint, watch.stable_at);
     }
 
     /// Handles the result of an attempt.
@@ -153,11 +153,11 @@ impl Webhook {
     ) {
         let Some(sent) = self.in_flight.remove(endpoint) else { return };
         let now = cx.now.instant;
-        self.evaluations.add(endpoint, now);
+        self.evaluation_schedule.add(endpoint, now);
         if sent.is_none() && outcome != Outcome::NotSent {
             // The receiver becomes reachable before the other nodes' routes and records arrive.
             self.is_isolated = false;
-            return self.queue.pause(now + HEALING_TIME);
+            return self.queue.pause(now + PARTITION_HEALING_TIME);
         }
         // Any other failure may concern only this event.
         if matches!(outcome, Outcome::Throttled | Outcome::NotSent) {
@@ -196,7 +196,7 @@ impl Webhook {
     /// Reviews the endpoints that are due, and starts attempts.
     pub(super) fn tick(&mut self, cx: &mut Context<'_>) {
         let now = cx.now.instant;
-        while let Some(endpoint) = self.evaluations.pop(now) {
+        while let Some(endpoint) = self.evaluation_schedule.pop(now) {
             if self.evaluate(cx, &endpoint).is_some() {
                 let failures = self.watched.get(&endpoint).map_or(0, |watch| watch.failures);
                 self.queue.push(now, endpoint, failures);
@@ -220,7 +220,7 @@ impl Webhook {
         self.queue
             .deadline(self.in_flight.len())
             .into_iter()
-            .chain(self.evaluations.deadline())
+            .chain(self.evaluation_schedule.deadline())
             .min()
     }
 
@@ -234,7 +234,7 @@ impl Webhook {
         let watch = self.watched.get_mut(endpoint).filter(|_| !is_busy)?;
         let (now, mut log) = (cx.now.instant, cx.store.get(endpoint).unwrap_or_default());
         let Some(notice) = log.notification.filter(Notification::is_pending) else {
-            self.compare(cx, endpoint, log);
+            self.detect_state_change(cx, endpoint, log);
             return None;
         };
         let is_back = notice.recovered_at.is_none() && cx.online.contains(endpoint);
@@ -254,19 +254,19 @@ impl Webhook {
             });
             watch.failures = 0;
             cx.store.put(cx.now, cx.nodes, endpoint, log.clone(), Urgency::High);
-            self.compare(cx, endpoint, log);
+            self.detect_state_change(cx, endpoint, log);
             return None;
         }
         // The version from the other side of a partition lacks this side's tunnels at first.
         if is_back && notice.author != cx.nodes.local_id() {
-            watch.retry_at = watch.retry_at.max(watch.changed_at + MERGE_TIME);
+            watch.retry_at = watch.retry_at.max(watch.changed_at + PARTITION_MERGE_TIME);
         }
         // A successor must know of an event that the receiver has, so let it replicate first.
-        if watch.created.is_some_and(|created| !cx.store.is_written(endpoint, created)) {
+        if watch.event_created_at.is_some_and(|created| !cx.store.is_written(endpoint, created)) {
             watch.retry_at = now + REPLICATION_DELAY;
         }
         if watch.retry_at > now {
-            self.evaluations.add(endpoint, watch.retry_at);
+            self.evaluation_schedule.add(endpoint, watch.retry_at);
             return None;
         }
         Some((notice, log))
@@ -274,12 +274,12 @@ impl Webhook {
 
     /// Compares an endpoint's state with its latest event, which is not pending. Creates the next
     /// event, waits, or stops watching.
-    fn compare(&mut self, cx: &mut Context<'_>, endpoint: &EndpointId, mut log: Log) {
+    fn detect_state_change(&mut self, cx: &mut Context<'_>, endpoint: &EndpointId, mut log: Log) {
         let Some(watch) = self.watched.get_mut(endpoint) else { return };
         let (now, open) = (cx.now.instant, log.notification.filter(Notification::is_outage));
         // Even if there is nothing to report, the downtime is kept until then.
         if watch.stable_at > now {
-            return self.evaluations.add(endpoint, watch.stable_at);
+            return self.evaluation_schedule.add(endpoint, watch.stable_at);
         }
         if cx.online.contains(endpoint) == open.is_none() {
             self.watched.remove(endpoint);
@@ -287,8 +287,11 @@ impl Webhook {
         }
         // The node that held the tunnel may not have written the reason yet.
         let lifetime = Lifetime::from_log(&log, cx.nodes);
-        if open.is_none() && lifetime.is_connected() && now < watch.stable_at + REASON_TIMEOUT {
-            return self.evaluations.add(endpoint, now + REPLICATION_DELAY);
+        if open.is_none()
+            && lifetime.is_connected()
+            && now < watch.stable_at + OUTAGE_REASON_TIMEOUT
+        {
+            return self.evaluation_schedule.add(endpoint, now + REPLICATION_DELAY);
         }
         let version = log.notification.map_or(0, |notice| notice.version + 1);
         let (delivery_state, author, created) =
@@ -296,7 +299,7 @@ impl Webhook {
         let changed = created.saturating_sub(millis(now.since(watch.changed_at)));
         let notice = if let Some(open) = open {
             let recovered_at =
-                Some(lifetime.connected_after(open.offline_since).unwrap_or(changed));
+                Some(lifetime.first_connection_after(open.offline_since).unwrap_or(changed));
             Some(Notification {
                 version: version.max(created),
                 delivery_state,
@@ -306,17 +309,17 @@ impl Webhook {
                 ..open
             })
         } else {
-            let outages = log.notification.map_or(0, |notice| notice.outages) + 1;
+            let outages = log.notification.map_or(0, |notice| notice.outage_count) + 1;
             let notice = lifetime.last_tunnel().map(|last| {
                 let (offline_since, cause) = last.end.unwrap_or((changed, Cause::Unknown));
-                let cause = self.options.reason(&log, offline_since, cause);
+                let cause = self.options.reason_to_report(&log, offline_since, cause);
                 let id = outage_id(endpoint, [last.entry.node.0, last.entry.serial, outages]);
                 Notification {
                     version,
                     delivery_state,
                     author,
                     created,
-                    outages,
+                    outage_count: outages,
                     id,
                     offline_since,
                     cause,
@@ -334,8 +337,8 @@ impl Webhook {
         }
         log.notification = notice;
         cx.store.put(cx.now, cx.nodes, endpoint, log, Urgency::High);
-        (watch.created, watch.retry_at) = (Some(now), now + REPLICATION_DELAY);
-        self.evaluations.add(endpoint, watch.retry_at);
+        (watch.event_created_at, watch.retry_at) = (Some(now), now + REPLICATION_DELAY);
+        self.evaluation_schedule.add(endpoint, watch.retry_at);
     }
 }
 
@@ -350,13 +353,13 @@ fn outage_id(endpoint: &EndpointId, numbers: [u64; 3]) -> u64 {
 /// The time that a record is given to reach the other nodes.
 const REPLICATION_DELAY: Duration = Duration::from_secs(1);
 /// The time that the nodes are given to restore their entries in a record after a partition.
-const MERGE_TIME: Duration = Duration::from_secs(10);
+const PARTITION_MERGE_TIME: Duration = Duration::from_secs(10);
 /// The time that a partition is given to heal. Gossip contacts a dead node at least every 15 s.
-const HEALING_TIME: Duration = Duration::from_secs(30);
+const PARTITION_HEALING_TIME: Duration = Duration::from_secs(30);
 /// How long an event waits for the reason of an outage.
-const REASON_TIMEOUT: Duration = Duration::from_mins(1);
+const OUTAGE_REASON_TIMEOUT: Duration = Duration::from_mins(1);
 /// The time between the reviews of 1,000 endpoints by a new sender.
-const TAKEOVER_STEP: Duration = Duration::from_millis(50);
+const TAKEOVER_BATCH_INTERVAL: Duration = Duration::from_millis(50);
 /// The pause after a failure, which limits the load on the receiver and the lines in the log.
 const FAILURE_PAUSE: Duration = Duration::from_secs(1);
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_mins(5));

@@ -25,7 +25,7 @@ pub struct WebhookOptions {
 impl WebhookOptions {
     /// Returns the reason to report for an outage. A later refusal replaces an ignored reason, so
     /// that ignoring shutdowns does not hide an agent that cannot reconnect after a restart.
-    pub(super) fn reason(&self, log: &Log, since: Millis, cause: Cause) -> Cause {
+    pub(super) fn reason_to_report(&self, log: &Log, since: Millis, cause: Cause) -> Cause {
         let refusals =
             log.entries.iter().filter(|it| it.kind == Kind::Refused && it.last_started_at >= since);
         let latest = refusals.max_by_key(|it| it.last_started_at).and_then(|it| it.cause);

@@ -16,7 +16,7 @@ use core::cmp::Reverse;
 pub(super) struct Queue {
     order: BTreeSet<(u32, IsBacklog, Reverse<Instant>, EndpointId)>,
     tenants: Occupancy,
-    members: BTreeSet<EndpointId>,
+    endpoints: BTreeSet<EndpointId>,
     /// No attempt starts before this time.
     paused_until: Instant,
     /// No retry starts before this time.
@@ -28,7 +28,7 @@ type IsBacklog = bool;
 impl Queue {
     /// Adds an endpoint, unless it is already waiting.
     pub(super) fn push(&mut self, now: Instant, endpoint: EndpointId, failures: u32) {
-        if self.members.insert(endpoint.clone()) {
+        if self.endpoints.insert(endpoint.clone()) {
             let is_backlog =
                 self.tenants.amount_of(endpoint.tenant_name()) >= Delivery::CONCURRENCY;
             self.tenants.add(endpoint.tenant_name(), 1);
@@ -41,7 +41,7 @@ impl Queue {
         self.deadline(in_flight).filter(|due| *due <= now)?;
         let (.., endpoint) = self.order.pop_first()?;
         self.tenants.subtract(endpoint.tenant_name(), 1);
-        self.members.take(&endpoint)
+        self.endpoints.take(&endpoint)
     }
 
     pub(super) fn pause(&mut self, until: Instant) {

@@ -1,11 +1,11 @@
 //! Collects a node's usage, and writes it to the records at a bounded rate.
 
-use super::{DAY_SECONDS, Page, RETENTION_MONTHS, Watermark, prefix};
+use super::{DAY_SECONDS, Page, RETENTION_MONTHS, Watermark, page_key_prefix};
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::basics::unix_time::UnixTime;
 use crate::basics::varint::to_u64;
-use crate::cluster::management::{Registry, epoch};
+use crate::cluster::management::{Registry, owner_epoch};
 use crate::cluster::records::{self, Kind, WriteError};
 use crate::proxy::traffic::{Batch, Totals};
 
@@ -15,20 +15,20 @@ use crate::proxy::traffic::{Batch, Totals};
 #[derive(Default, Debug)]
 pub(crate) struct Ledger {
     /// Identifies this run of the node in the pages.
-    writer: u32,
-    next_round: BTreeMap<Account, Totals>,
-    round: BTreeMap<Account, Totals>,
+    writer_id: u32,
+    next_round: BTreeMap<TenantDay, Totals>,
+    current_round: BTreeMap<TenantDay, Totals>,
     /// The number of writes in each step of the current round.
-    step_size: usize,
+    writes_per_step: usize,
     next_step: Instant,
     /// The number of writes that have failed in the current round.
-    failures: usize,
+    failed_writes: usize,
     is_full: bool,
     next_prune: Option<Instant>,
 }
 
 #[derive(PartialEq, Eq, PartialOrd, Ord, Debug)]
-struct Account {
+struct TenantDay {
     /// The number of days since 1970.
     day: u64,
     tenant: String,
@@ -37,7 +37,7 @@ struct Account {
 
 impl Ledger {
     pub(crate) fn new(writer: u32) -> Self {
-        Self { writer, ..Self::default() }
+        Self { writer_id: writer, ..Self::default() }
     }
 
     /// Adds the traffic of tenants that a worker has reported.
@@ -53,7 +53,7 @@ impl Ledger {
             let name = key.id.tenant_name();
             if let Some(tenant) = registry.tenant(name) {
                 let day = unix_time.as_unix() / DAY_SECONDS;
-                let account = Account { day, tenant: name.into(), epoch: tenant.epoch };
+                let account = TenantDay { day, tenant: name.into(), epoch: tenant.epoch };
                 self.next_round.entry(account).or_default().add(totals);
             }
         }
@@ -74,30 +74,30 @@ impl Ledger {
         if self.deadline().is_none_or(|due| due > now) {
             return;
         }
-        if self.round.is_empty() {
+        if self.current_round.is_empty() {
             self.start_round();
         }
-        self.write(self.step_size, registry, records);
+        self.write(self.writes_per_step, registry, records);
         // Every node receives every write, so a large cluster pauses between rounds.
-        let seconds = if self.round.is_empty() { (peers / 2).clamp(1, 10) } else { 1 };
+        let seconds = if self.current_round.is_empty() { (peers / 2).clamp(1, 10) } else { 1 };
         self.next_step = now + Duration::from_secs(to_u64(seconds));
     }
 
     /// Writes all usage now. Returns the number of writes.
     pub(crate) fn flush(&mut self, registry: &Registry, records: &mut records::Machine) -> usize {
         self.start_round();
-        let count = self.round.len();
+        let count = self.current_round.len();
         self.write(count, registry, records);
         count
     }
 
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        (!self.round.is_empty() || !self.next_round.is_empty()).then_some(self.next_step)
+        (!self.current_round.is_empty() || !self.next_round.is_empty()).then_some(self.next_step)
     }
 
     /// Returns the first day to which this node can still add usage.
-    pub(crate) fn open_day(&self, unix_time: UnixTime) -> u64 {
-        let oldest = self.round.keys().take(1).chain(self.next_round.keys().take(1));
+    pub(crate) fn first_open_day(&self, unix_time: UnixTime) -> u64 {
+        let oldest = self.current_round.keys().take(1).chain(self.next_round.keys().take(1));
         oldest.fold(unix_time.as_unix() / DAY_SECONDS, |day, account| day.min(account.day))
     }
 
@@ -108,27 +108,28 @@ impl Ledger {
 
     fn start_round(&mut self) {
         for (account, totals) in core::mem::take(&mut self.next_round) {
-            self.round.entry(account).or_default().add(totals);
+            self.current_round.entry(account).or_default().add(totals);
         }
-        self.step_size = self.round.len().div_ceil(ROUND_STEPS).max(STEP_SIZE_MIN);
-        self.failures = 0;
+        self.writes_per_step = self.current_round.len().div_ceil(ROUND_STEPS).max(STEP_SIZE_MIN);
+        self.failed_writes = 0;
     }
 
     fn write(&mut self, count: usize, registry: &Registry, records: &mut records::Machine) {
-        for (account, totals) in core::iter::from_fn(|| self.round.pop_first()).take(count) {
-            let is_current = account.epoch == epoch(registry, &account.tenant);
-            if is_current && account.write(self.writer, totals, records).is_err() {
-                self.failures += 1;
-                if self.failures <= RETRIES_MAX {
+        for (account, totals) in core::iter::from_fn(|| self.current_round.pop_first()).take(count)
+        {
+            let is_current = account.epoch == owner_epoch(registry, &account.tenant);
+            if is_current && account.write(self.writer_id, totals, records).is_err() {
+                self.failed_writes += 1;
+                if self.failed_writes <= RETRIES_MAX {
                     self.next_round.entry(account).or_default().add(totals);
                 }
             }
         }
-        self.is_full = self.failures > 0 || self.is_full && !self.round.is_empty();
+        self.is_full = self.failed_writes > 0 || self.is_full && !self.current_round.is_empty();
     }
 }
 
-impl Account {
+impl TenantDay {
     /// Adds `totals` to the writer's cell, in the first page that accepts the cell.
     fn write(
         &self,
@@ -139,12 +140,12 @@ impl Account {
         let (year, month, day) = UnixTime::from_unix(self.day * DAY_SECONDS).date();
         let first_day = self.day + 1 - day;
         let expires = UnixTime::from_unix((first_day + (RETENTION_MONTHS + 1) * 31) * DAY_SECONDS);
-        let prefix = prefix(&self.tenant, self.epoch);
+        let prefix = page_key_prefix(&self.tenant, self.epoch);
         let found = (0..=u16::MAX).find_map(|number| {
             let key = format!("{prefix}{year:04}-{month:02}/{number}");
             let record = records.record(Kind::USAGE, key.as_bytes());
             let page = record.map_or_else(|| Some(Page::default()), Page::decode)?;
-            page.accepts((day, writer)).then_some((key, page))
+            page.has_room_for((day, writer)).then_some((key, page))
         });
         let (key, mut page) = found.ok_or(WriteError::Full)?;
         page.add((day, writer), totals);
@@ -170,7 +171,7 @@ mod tests {
     fn ledger(tenants: usize) -> Ledger {
         let mut ledger = Ledger::new(1);
         for number in 0..tenants {
-            let account = Account { day: 20_000, tenant: format!("t{number}"), epoch: 0 };
+            let account = TenantDay { day: 20_000, tenant: format!("t{number}"), epoch: 0 };
             ledger.next_round.insert(account, Totals { requests: 1, ..Totals::default() });
         }
         ledger

@@ -8,7 +8,7 @@ pub(crate) use ledger::Ledger;
 pub(super) use page::reconcile;
 pub(crate) use watermark::Watermark;
 
-use super::{Registry, epoch};
+use super::{Registry, owner_epoch};
 use crate::basics::prelude::*;
 use crate::basics::unix_time::UnixTime;
 use crate::cluster::records::{self, Kind, Record};
@@ -24,9 +24,9 @@ pub(crate) fn by_day(
 ) -> BTreeMap<String, Totals> {
     let mut days = BTreeMap::<String, Totals>::new();
     let Some(state) = registry.tenant(tenant) else { return days };
-    let prefix = prefix(tenant, state.epoch);
+    let prefix = page_key_prefix(tenant, state.epoch);
     let start = format!("{prefix}{from:.7}");
-    for record in records.with_prefix(Kind::USAGE, prefix, &start) {
+    for record in records.iter_prefix(Kind::USAGE, prefix, &start) {
         let Some(month) = record.key_text().split('/').nth(2).filter(|it| *it <= to) else { break };
         for (day, totals) in Page::decode(record).unwrap_or_default().by_day() {
             days.entry(format!("{month}-{day:02}")).or_default().add(totals);
@@ -37,7 +37,7 @@ pub(crate) fn by_day(
 }
 
 /// Returns the first month (`YYYY-MM`) that is still retained at the time `unix_time`.
-pub(crate) fn oldest_month(unix_time: UnixTime) -> String {
+pub(crate) fn oldest_retained_month(unix_time: UnixTime) -> String {
     let (year, month, _) = unix_time.date();
     let months = year * 12 + month - 1 - RETENTION_MONTHS;
     format!("{:04}-{:02}", months / 12, months % 12 + 1)
@@ -51,13 +51,13 @@ pub(crate) fn erase_deleted_tenant(
 ) {
     let is_void = |record: &&Record| {
         let mut parts = record.key_text().split('/');
-        let current = epoch(registry, parts.next().unwrap_or_default());
+        let current = owner_epoch(registry, parts.next().unwrap_or_default());
         parts.next().and_then(|it| it.parse::<u32>().ok()).is_some_and(|own| own < current)
     };
     let void: Vec<Record> = if changed.kind == Kind::USAGE {
         Some(changed).filter(is_void).into_iter().cloned().collect()
-    } else if changed.kind == Kind::TENANT && epoch(registry, changed.key_text()) > 0 {
-        let all = records.with_prefix(Kind::USAGE, format!("{}/", changed.key_text()), "");
+    } else if changed.kind == Kind::TENANT && owner_epoch(registry, changed.key_text()) > 0 {
+        let all = records.iter_prefix(Kind::USAGE, format!("{}/", changed.key_text()), "");
         all.filter(is_void).cloned().collect()
     } else {
         return;
@@ -69,20 +69,20 @@ pub(crate) fn erase_deleted_tenant(
 }
 
 /// Returns copies of a tenant's pages for another epoch.
-pub(crate) fn copy_pages(
+pub(crate) fn copy_pages_to_epoch(
     records: &records::Machine,
     tenant: &str,
     from: u32,
     to: u32,
 ) -> Vec<Record> {
-    let (old, new) = (prefix(tenant, from), prefix(tenant, to));
-    let pages = records.with_prefix(Kind::USAGE, old.clone(), "").filter(|it| it.value.is_some());
+    let (old, new) = (page_key_prefix(tenant, from), page_key_prefix(tenant, to));
+    let pages = records.iter_prefix(Kind::USAGE, old.clone(), "").filter(|it| it.value.is_some());
     let key = |page: &Record| page.key_text().replacen(&old, &new, 1).into_bytes();
     pages.map(|page| Record { key: key(page).into(), ..page.clone() }).collect()
 }
 
 /// Returns the start of the keys of a tenant's pages.
-fn prefix(tenant: &str, epoch: u32) -> String {
+fn page_key_prefix(tenant: &str, epoch: u32) -> String {
     format!("{tenant}/{epoch}/")
 }
 

@@ -46,7 +46,7 @@ impl Page {
     }
 
     /// Returns whether the page has this cell, or room for it.
-    pub(super) fn accepts(&self, cell: Cell) -> bool {
+    pub(super) fn has_room_for(&self, cell: Cell) -> bool {
         self.0.len() < CELLS_MAX || self.0.contains_key(&cell)
     }
 

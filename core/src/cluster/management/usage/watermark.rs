@@ -21,20 +21,20 @@ pub(crate) struct Watermark {
 impl Watermark {
     /// Iterates over the watermarks, including expired ones that have not been pruned.
     pub(crate) fn all(records: &records::Machine) -> impl Iterator<Item = Self> {
-        let all = records.with_prefix(Kind::USAGE, PREFIX.into(), "");
+        let all = records.iter_prefix(Kind::USAGE, PREFIX.into(), "");
         all.filter_map(|it| serde_json::from_slice(it.value.as_ref()?).ok())
     }
 
     /// Deletes the expired watermarks, whose nodes count as lost.
     pub(super) fn prune(records: &mut records::Machine) {
-        let all = records.with_prefix(Kind::USAGE, PREFIX.into(), "");
+        let all = records.iter_prefix(Kind::USAGE, PREFIX.into(), "");
         let expired: Vec<_> = all.filter(|it| it.expires <= records.unix_time()).cloned().collect();
         for record in expired {
             _ = records.delete(Kind::USAGE, &record.key);
         }
     }
 
-    pub(crate) fn is_in(record: &Record) -> bool {
+    pub(crate) fn is_watermark_record(record: &Record) -> bool {
         record.kind == Kind::USAGE && record.key.starts_with(PREFIX.as_bytes())
     }
 

@@ -92,7 +92,7 @@ impl Revocations {
                 let (key, expires) =
                     (revocation.key(), UnixTime::from_unix(revocation.until.into()));
                 // Ignore a full list here: the node that received the request reports it.
-                _ = records.import(Kind::REVOCATION, key.as_bytes(), &[], expires);
+                _ = records.import_unversioned(Kind::REVOCATION, key.as_bytes(), &[], expires);
             }
             Input::Issuers(issuers) => self.trusted_issuers = issuers,
         }

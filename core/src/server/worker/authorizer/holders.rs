@@ -5,7 +5,7 @@ use crate::access::auth::{Grant, Revocation, Revoked, TokenName};
 use crate::basics::id::ConnId;
 use crate::basics::prelude::*;
 use crate::basics::seed::fnv1a;
-use crate::cluster::management::{grants, owner};
+use crate::cluster::management::{grants, owning_tenant};
 use crate::routing::EndpointId;
 
 /// The connections that hold verified tokens, by the names under which the tokens can be revoked.
@@ -42,7 +42,7 @@ impl Key {
     }
 
     fn owner(endpoint: &str) -> Self {
-        Self::Owner(fnv1a(owner(endpoint).as_bytes()))
+        Self::Owner(fnv1a(owning_tenant(endpoint).as_bytes()))
     }
 
     fn of_token(grant: &Grant) -> impl Iterator<Item = Self> {
@@ -70,7 +70,7 @@ impl TokenHolders {
         if self.by_conn.get(&conn).is_some_and(|keys| keys.len() >= KEYS_MAX) {
             return self.insert(conn, Key::Any);
         }
-        let mut owners = grants::owners(grant).filter(|name| !name.contains('*'));
+        let mut owners = grants::pattern_owners(grant).filter(|name| !name.contains('*'));
         if let Some(first) = owners.next() {
             let is_only = owners.all(|name| name == first);
             self.insert(conn, if is_only { Key::owner(first) } else { Key::AnyOwner });

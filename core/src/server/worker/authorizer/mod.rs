@@ -182,7 +182,7 @@ impl Authorizer {
     ) {
         // The objects may have changed during the verification.
         let found = found.and_then(|holder| {
-            grants::restrict(&cx.snapshot.registry, presented.0, holder, cx.unix_time())
+            grants::restrict_principal(&cx.snapshot.registry, presented.0, holder, cx.unix_time())
                 .map_err(TokenError::Other)
         });
         let subdomains = cx.config.public_url.is_some();

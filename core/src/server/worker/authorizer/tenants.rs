@@ -7,7 +7,7 @@ use crate::access::auth::principal::Principal;
 use crate::access::auth::{Revocation, Revoked, TokenName};
 use crate::basics::id::ConnId;
 use crate::basics::prelude::*;
-use crate::cluster::management::{Registry, grants, owner};
+use crate::cluster::management::{Registry, grants, owning_tenant};
 use crate::interface::host::Port;
 use crate::routing::EndpointId;
 use crate::server::access::Withdrawal;
@@ -74,14 +74,16 @@ impl Authorizer {
         }
         // A read-only credential has no endpoints.
         self.tokens.evict_if(|grant| {
-            grants::owners(grant).chain([grant.name.as_str()]).any(|name| names.contains(name))
+            grants::pattern_owners(grant)
+                .chain([grant.name.as_str()])
+                .any(|name| names.contains(name))
         });
         for (name, withdrawal) in tenants {
             self.close_tenant(cx, name, withdrawal);
         }
         for (_, id, is_kept) in credentials {
             let revocation =
-                Revocation::with_duration(Revoked::Token, grants::with_issuer(id), 0, 0);
+                Revocation::with_duration(Revoked::Token, grants::revocation_name(id), 0, 0);
             for conn in self.holders.find(&revocation) {
                 if is_kept {
                     self.verify_connection_again(cx, conn);
@@ -104,8 +106,9 @@ impl Authorizer {
         let registry = &cx.snapshot.registry;
         let token = cx.conns.agent(conn).and_then(AgentConnection::credentials);
         let holder = token.map(|(.., access)| Arc::clone(access.principal()));
-        let holder =
-            holder.map(|holder| grants::restrict(registry, Port::Upstream, holder, cx.unix_time()));
+        let holder = holder.map(|holder| {
+            grants::restrict_principal(registry, Port::Upstream, holder, cx.unix_time())
+        });
         let withdrawal = match holder {
             Some(Err(_)) => Withdrawal::CredentialDeleted,
             Some(Ok(holder)) if !holder.grant.covers(endpoint) => Withdrawal::TokenOutdated,
@@ -124,7 +127,7 @@ impl Authorizer {
     fn close_tenant(&mut self, cx: &mut Context<'_>, name: &str, withdrawal: Withdrawal) {
         for conn in self.holders.find_by_tenant(name) {
             match cx.conns.agent(conn).map(AgentConnection::token_endpoints) {
-                Some(own) if own.iter().any(|id| owner(id.as_str()) == name) => {
+                Some(own) if own.iter().any(|id| owning_tenant(id.as_str()) == name) => {
                     cx.with_agent(conn, |agent, now| agent.withdraw_access(now, withdrawal));
                 }
                 None if withdrawal == Withdrawal::TenantDeleted => {
@@ -146,7 +149,7 @@ impl Authorizer {
         let signed = self.future_dated.future_dated_at(deleted).filter(|it| it.tenant().is_none());
         for Principal { grant, .. } in signed {
             if let Some(id) = &grant.id
-                && grants::owners(grant).any(|it| it == name)
+                && grants::pattern_owners(grant).any(|it| it == name)
             {
                 let id = grant
                     .subject
