@@ -157,7 +157,7 @@
   killed-by: { tests: [server::outages] }
 - name: every-stall-causes-a-dial
   file: core/src/agent/tunnels/replacement.rs
-  find: "io.now() + FALSE_ALARM_PAUSE"
+  find: io.now() + STALL_IGNORE_PERIOD
   replace: "io.now()"
   killed-by: { tests: [agent::outages] }
 - name: refused-move-is-retried-forever
@@ -669,7 +669,7 @@
 - name: a-back-off-is-never-reset
   file: core/src/agent/tunnels/attempts.rs
   find: |-
-    registration.failures = 0;
+    registration.consecutive_failures = 0;
             }
             if served != ListenerAvailability::Online {
   replace: |-
@@ -683,12 +683,12 @@
   killed-by: { tests: [agent::flapping] }
 - name: a-back-off-does-not-grow
   file: core/src/agent/tunnels/backoff.rs
-  find: self.failures = self.failures.saturating_add(1);
+  find: self.consecutive_failures = self.consecutive_failures.saturating_add(1);
   replace: ""
   killed-by: { tests: [agent::register] }
 - name: earlier-failures-delay-moving-off-a-draining-node
   file: core/src/agent/tunnels/backoff.rs
-  find: ListenerAvailability::Draining => (limits.backoff_min, MOVING_BACKOFF_MAX),
+  find: ListenerAvailability::Draining => (limits.backoff_min, DRAINING_BACKOFF_MAX),
   replace: ListenerAvailability::Draining => (limits.backoff_min, limits.backoff_max),
   killed-by: { tests: [agent::flapping] }
 - name: retry-after-is-lost-at-the-next-address
@@ -699,13 +699,13 @@
 - name: closed-tunnel-is-not-reconnected
   file: core/src/agent/tunnels/mod.rs
   find: if registration.conn() == Some(conn) {
-  replace: if registration.conn() == Some(conn) && registration.failures > 0 {
+  replace: if registration.conn() == Some(conn) && registration.consecutive_failures > 0 {
   killed-by: { tests: [agent::register] }
 - name: a-drain-of-an-agent-closes-before-its-calls-end
   file: core/src/agent/tunnels/mod.rs
   find: |-
     draining_tunnels.clone() {
-                        self.uplinks.send(io, conn, rpc::Input::Drain);
+                        self.uplinks.handle_rpc_input(io, conn, rpc::Input::Drain);
   replace: draining_tunnels.clone() { self.uplinks.close(io, conn, Reason::Draining);
   killed-by: { tests: [agent::drain] }
 - name: an-abandoned-call-loses-its-body
@@ -735,7 +735,12 @@
   killed-by: { tests: [agent::retry] }
 - name: connection-of-an-aborted-call-is-kept
   file: core/src/agent/services/mod.rs
-  find: "self.send(cx.io, route, StreamEvent::Reset(Reset { reason, started: true }));"
+  find: |-
+    self.send_to_service(
+                        cx.io,
+                        route,
+                        StreamEvent::Reset(Reset { reason, started: true }),
+                    );
   replace: "let _ = Reset { reason, started: true };"
   killed-by: { tests: [agent::forward] }
 - name: a-route-matches-part-of-a-segment
@@ -750,13 +755,13 @@
   killed-by: { tests: [agent::routes] }
 - name: a-header-rule-keeps-spellings-with-underscores
   file: core/src/agent/header_rules.rs
-  find: "normalizes_to(name, rule.normalized.as_bytes())"
-  replace: "is(name, rule.normalized.as_bytes())"
+  find: normalizes_to(name, rule.normalized_name.as_bytes())
+  replace: is(name, rule.normalized_name.as_bytes())
   killed-by: { tests: [agent::header_rules] }
 - name: a-header-rule-can-change-framing
   file: core/src/agent/header_rules.rs
-  find: "if is_managed(&normalized) {"
-  replace: "if false && is_managed(&normalized) {"
+  find: if is_reserved_header(&normalized) {
+  replace: if false && is_reserved_header(&normalized) {
   killed-by: { tests: [agent::header_rules] }
 - name: a-header-rule-can-contain-a-line-break
   file: core/src/agent/header_rules.rs
@@ -770,18 +775,20 @@
   killed-by: { tests: [agent::header_rules] }
 - name: a-trailer-imitates-a-header-rule
   file: core/src/agent/services/mod.rs
-  find: "rules.strip_request(fields);"
+  find: rules.strip_conflicting_headers(fields);
   replace: "let _ = rules;"
   killed-by: { tests: [agent::header_rules] }
 - name: a-silent-address-stays-first
   file: core/src/agent/dns_cache.rs
-  find: name.first_address_index = (index + 1) %
+  find: |-
+    name.first_address_index =
+                (index + 1) %
   replace: name.first_address_index = index %
   killed-by: { tests: [agent::dns] }
 - name: a-dead-route-makes-its-listener-unhealthy
   file: core/src/agent/calls/retry.rs
-  find: "&& !self.listeners.is_route(backend)"
-  replace: "&& (true || !self.listeners.is_route(backend))"
+  find: "&& !self.listeners.is_route_backend(backend)"
+  replace: "&& (true || !self.listeners.is_route_backend(backend))"
   killed-by: { tests: [agent::routes] }
 - name: one-public-path-opens-all-paths-of-an-agent
   file: core/src/agent/calls/access.rs
@@ -802,8 +809,8 @@
   killed-by: { tests: [agent::register] }
 - name: agent-stays-on-a-draining-node
   file: core/src/agent/tunnels/mod.rs
-  find: "UplinkEvent::Replace => self.replace(io, at, conn),"
-  replace: UplinkEvent::Replace => {}
+  find: UplinkEvent::ReplacementNeeded => self.replace(io, at, conn),
+  replace: UplinkEvent::ReplacementNeeded => {}
   killed-by: { tests: [agent::register] }
 - name: 100-continue-is-dropped-on-a-full-link
   file: core/src/proxy/call/mod.rs
@@ -812,8 +819,8 @@
   killed-by: { tests: [server::calls::slow_client_misses_early_hints] }
 - name: interim-response-is-treated-as-final
   file: core/src/agent/calls/retry.rs
-  find: call.response < ResponseProgress::HeadersSent {
-  replace: call.response == ResponseProgress::None {
+  find: call.response_progress < ResponseProgress::HeadersSent {
+  replace: call.response_progress == ResponseProgress::None {
   killed-by: { tests: [agent::retry::call_is_retried_only_if_unsent_or_idempotent_and_unanswered] }
 - name: rate-limit-allows-twice-its-burst
   file: core/src/access/quotas/rates.rs
@@ -1239,8 +1246,8 @@
   killed-by: { tests: [agent::forward] }
 - name: a-second-tunnel-goes-to-the-same-node
   file: core/src/agent/tunnels/mod.rs
-  find: taken && !self.get(at).extra
-  replace: taken && self.get(at).extra
+  find: taken && !self.registration(at).is_extra_tunnel
+  replace: taken && self.registration(at).is_extra_tunnel
   killed-by: { tests: [agent::redundancy] }
 - name: surplus-tunnel-is-dialed-forever
   file: core/src/agent/tunnels/redundancy.rs
@@ -1638,13 +1645,13 @@
   killed-by: { tests: [server::tcp] }
 - name: stale-attempt-replaces-the-call
   file: core/src/agent/services/resumable.rs
-  find: "attempt > self.attempt"
-  replace: "attempt != self.attempt"
+  find: attempt > self.last_resume_attempt
+  replace: attempt != self.last_resume_attempt
   killed-by: { tests: [agent::tcp] }
 - name: resuming-skips-the-agents-rule
   file: core/src/agent/calls/admission.rs
-  find: "listener.rule.as_deref().is_none_or(allows)"
-  replace: "(listener.rule.as_deref().is_none_or(allows) || true)"
+  find: listener.access_rule.as_deref().is_none_or(allows)
+  replace: (listener.access_rule.as_deref().is_none_or(allows) || true)
   killed-by: { tests: [agent::tcp] }
 - name: unacknowledged-data-is-not-replayed
   file: core/src/protocols/resume/sender.rs

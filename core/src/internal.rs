@@ -28,7 +28,7 @@ pub mod agent {
     pub use crate::agent::header_rules::{HeaderRule, HeaderRules};
     pub use crate::agent::in_process::InProcess;
     pub use crate::agent::options::{ForwardedHost, ProxyProtocol};
-    pub use crate::agent::settings::{UNIX_SCHEME, socket_fault, socket_of};
+    pub use crate::agent::settings::{UNIX_SCHEME, describe_unix_socket_fault, unix_socket_path};
     pub use crate::agent::status::{Outcomes, Status};
     pub use crate::protocols::protection::{AccessReport, LOGIN_UNSUPPORTED};
 }
@@ -120,7 +120,7 @@ pub mod management {
 
 /// The secrets of private links in HTTP messages.
 pub mod link {
-    pub use crate::agent::calls::link::{PresentedSecret, strip_response, take_secrets};
+    pub use crate::agent::calls::link::{PresentedSecret, strip_link_cookie_updates, take_secrets};
 }
 
 /// Access rules, as they are written and as they are enforced.

@@ -22,25 +22,25 @@ use http::Method;
 pub struct AdminPort {
     io: Io<Self>,
     options: AdminOptions,
-    workers: Vec<Worker>,
+    workers: Vec<WorkerState>,
 }
 
 /// The configuration of an [`AdminPort`].
 #[derive(Clone, Debug)]
 pub struct AdminOptions {
     /// The number of workers.
-    pub workers: u16,
+    pub worker_count: u16,
     /// If set, `/metrics` accepts only IP addresses, `localhost` and these names in `Host`.
-    pub hosts: Option<Vec<String>>,
+    pub allowed_hosts: Option<Vec<String>>,
     /// Facts about the process, for the metrics.
     pub build_info: BuildInfo,
     /// Formats the metrics.
-    pub render: fn(&BuildInfo, &Status, Format) -> RenderedPage,
+    pub render_metrics: fn(&BuildInfo, &Status, Format) -> RenderedPage,
 }
 
 /// What the admin port knows about a worker.
 #[derive(Clone, Default, Debug)]
-struct Worker {
+struct WorkerState {
     status: Status,
     /// Whether a status request is unanswered.
     is_status_pending: bool,
@@ -52,7 +52,7 @@ pub struct Client {
     /// The time of the accept or of the last request.
     last_active: Instant,
     /// The request that waits for the workers.
-    waiting: Option<Route>,
+    pending_request: Option<Route>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -65,7 +65,7 @@ enum Route {
 impl AdminPort {
     /// Creates the state machine.
     pub fn new(options: AdminOptions) -> Self {
-        let workers = alloc::vec![Worker::default(); options.workers.into()];
+        let workers = alloc::vec![WorkerState::default(); options.worker_count.into()];
         Self { io: Io::default(), options, workers }
     }
 
@@ -76,7 +76,7 @@ impl AdminPort {
         };
         let now = self.io.clock.now();
         if let Some(client) = self.io.conns.get_mut(conn) {
-            client.own = Client { last_active: now, waiting: Some(route) };
+            client.own = Client { last_active: now, pending_request: Some(route) };
         }
         for (id, worker) in (0..).map(WorkerId).zip(&mut self.workers) {
             if !worker.status.finished && !core::mem::replace(&mut worker.is_status_pending, true) {
@@ -98,25 +98,33 @@ impl AdminPort {
             head.fields.set(b"allow", b"GET, HEAD");
             return Err((head, body));
         }
-        let allowed =
-            self.options.hosts.as_ref().is_none_or(|names| rebinding::is_host_allowed(head, names));
+        let allowed = self
+            .options
+            .allowed_hosts
+            .as_ref()
+            .is_none_or(|names| rebinding::is_host_allowed(head, names));
         if !allowed && matches!(route, Route::Metrics(_)) {
-            return Err(local_response::error_with_message(Reason::Forbidden, &UNKNOWN_HOST, ""));
+            return Err(local_response::error_with_message(
+                Reason::Forbidden,
+                &UNKNOWN_HOST_MESSAGE,
+                "",
+            ));
         }
         Ok(route)
     }
 
     /// Returns a request that can be answered, because all workers have responded or it has waited
     /// long enough.
-    fn next_answerable(&self) -> Option<(ConnId, Route)> {
+    fn next_answerable_request(&self) -> Option<(ConnId, Route)> {
         let complete = self.workers.iter().all(|worker| !worker.is_status_pending);
         self.io.conns.iter().find_map(|(conn, client)| {
-            let is_due = complete || client.last_active + WORKER_TIMEOUT <= self.io.clock.now();
-            Some((conn, client.waiting.filter(|_| is_due)?))
+            let is_due =
+                complete || client.last_active + WORKER_STATUS_TIMEOUT <= self.io.clock.now();
+            Some((conn, client.pending_request.filter(|_| is_due)?))
         })
     }
 
-    fn reply(&self, route: Route) -> Reply {
+    fn build_reply(&self, route: Route) -> Reply {
         let mut status = Status::default();
         for worker in &self.workers {
             status.add(&worker.status);
@@ -131,11 +139,13 @@ impl AdminPort {
             (Route::Ready, Some(why)) => {
                 local_response::plain_text(503, &format!("not ready: {why}\n"))
             }
-            (Route::Metrics(format), _) => local_response::admin_page(&(self.options.render)(
-                &self.options.build_info,
-                &status,
-                format,
-            )),
+            (Route::Metrics(format), _) => {
+                local_response::admin_page(&(self.options.render_metrics)(
+                    &self.options.build_info,
+                    &status,
+                    format,
+                ))
+            }
         }
     }
 
@@ -147,7 +157,7 @@ impl AdminPort {
 
     fn stop_waiting(&mut self, conn: ConnId) {
         if let Some(client) = self.io.conns.get_mut(conn) {
-            client.waiting = None;
+            client.pending_request = None;
         }
     }
 }
@@ -168,14 +178,14 @@ impl App for AdminPort {
 
     fn react(&mut self, input: Input<Message>) {
         if let Input::Accepted { conn, .. } = input {
-            let client = Client { last_active: self.io.clock.now(), waiting: None };
+            let client = Client { last_active: self.io.clock.now(), pending_request: None };
             accept_http(self, conn, client, |client| client.last_active);
         } else if let Input::Letter(Message::Drain) = input {
             self.io.actions.push_back(Action::Done);
         } else if let Input::Letter(Message::Status(id, status)) = input
             && let Some(worker) = self.workers.get_mut(usize::from(id.0))
         {
-            *worker = Worker { status: *status, is_status_pending: false };
+            *worker = WorkerState { status: *status, is_status_pending: false };
         }
     }
 
@@ -198,13 +208,13 @@ impl App for AdminPort {
     }
 
     fn settle(&mut self) {
-        while let Some((conn, route)) = self.next_answerable() {
-            self.respond(conn, self.reply(route));
+        while let Some((conn, route)) = self.next_answerable_request() {
+            self.respond(conn, self.build_reply(route));
             self.run(conn);
         }
-        let waiting = self.io.conns.iter().filter(|(_, client)| client.waiting.is_some());
+        let waiting = self.io.conns.iter().filter(|(_, client)| client.pending_request.is_some());
         if let Some(since) = waiting.map(|(_, client)| client.last_active).min() {
-            self.io.timers.set((), since + WORKER_TIMEOUT);
+            self.io.timers.set((), since + WORKER_STATUS_TIMEOUT);
         }
     }
 }
@@ -229,8 +239,8 @@ pub fn accept_http<A: App<Machine = http1::Machine>>(
 /// The maximum number of connections to the admin port, and to the inspector.
 const CONNECTIONS_MAX: usize = 64;
 /// How long a request waits for the status of the workers.
-const WORKER_TIMEOUT: Duration = Duration::from_secs(2);
+const WORKER_STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The error message for a request to a host name that the admin port does not accept.
-const UNKNOWN_HOST: &str =
+const UNKNOWN_HOST_MESSAGE: &str =
     "the admin port does not accept this host name: use an IP address or localhost";

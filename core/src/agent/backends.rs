@@ -78,11 +78,11 @@ pub(super) struct Backend {
     /// The transport for HTTP/1 connections to the service.
     pub(super) transport: Transport,
     /// The transport for all connections to the service, if it runs in this process.
-    pub(super) in_process: Option<Transport>,
+    pub(super) in_process_transport: Option<Transport>,
     /// The HTTP version to use with the service.
     protocol: Protocol,
     /// The value that replaces the `Host` header, or `None` to keep the client's.
-    pub(super) host: Option<String>,
+    pub(super) host_override: Option<String>,
     /// The service's host and port, used for requests without a `Host` header.
     pub(super) authority: String,
     /// The service's display name.
@@ -91,7 +91,7 @@ pub(super) struct Backend {
     /// How long after its arrival a call keeps trying to connect to the service.
     pub(super) retry_for: Duration,
     /// The header rules, if there are any.
-    pub(super) headers: Option<Box<HeaderRules>>,
+    pub(super) header_rules: Option<Box<HeaderRules>>,
     /// Whether the last attempt to connect to the service failed.
     pub(super) unreachable: bool,
     pub(super) diagnostics: Diagnostics,
@@ -135,14 +135,14 @@ impl Backend {
             endpoint: endpoint.clone(),
             service,
             transport,
-            in_process: options.in_process.as_ref().map(InProcess::transport),
+            in_process_transport: options.in_process.as_ref().map(InProcess::transport),
             protocol: options.protocol.unwrap_or(usual),
-            host,
+            host_override: host,
             authority,
             name,
             forwarded_host,
             retry_for,
-            headers: (!options.headers.is_empty()).then(|| Box::new(options.headers.clone())),
+            header_rules: (!options.headers.is_empty()).then(|| Box::new(options.headers.clone())),
             unreachable: false,
             diagnostics: Diagnostics::default(),
         }
@@ -151,7 +151,7 @@ impl Backend {
     /// Returns this backend with new options, unless its connections are invalid for them.
     pub(super) fn with_options(&self, options: &BackendOptions, name: String) -> Option<Self> {
         let new = Self::new(self.key, &self.endpoint, self.service, options, name);
-        let transport = |it: &Self| (it.transport, it.in_process, it.protocol);
+        let transport = |it: &Self| (it.transport, it.in_process_transport, it.protocol);
         let is_compatible = self.name == new.name && transport(self) == transport(&new);
         is_compatible.then_some(Self { unreachable: self.unreachable, ..new })
     }
@@ -171,14 +171,14 @@ impl Backend {
 
     /// Returns `true` if the service listens on a Unix socket.
     pub(super) fn is_unix(&self) -> bool {
-        self.in_process.is_none() && settings::socket_of(&self.name).is_some()
+        self.in_process_transport.is_none() && settings::unix_socket_path(&self.name).is_some()
     }
 
     /// Returns the scheme and authority at which another program can reach the service, unless the
     /// service runs in this process.
     pub(super) fn origin(&self) -> Option<String> {
         let scheme = if self.transport == Transport::Plain { "http" } else { "https" };
-        self.in_process.is_none().then(|| alloc::format!("{scheme}://{}", self.authority))
+        self.in_process_transport.is_none().then(|| alloc::format!("{scheme}://{}", self.authority))
     }
 }
 

@@ -6,7 +6,7 @@
 use super::calls::CallId;
 use super::listeners::ListenerKey;
 use super::message::Message;
-use super::settings::socket_of;
+use super::settings::unix_socket_path;
 use super::tunnels::RegistrationId;
 use crate::basics::id::QueryId;
 use crate::basics::prelude::*;
@@ -17,7 +17,7 @@ use core::net::Ipv4Addr;
 /// The DNS cache for the names of an agent's server and services.
 #[derive(Debug, Default)]
 pub(super) struct DnsCache {
-    all: BTreeMap<NameId, CacheEntry>,
+    entries: BTreeMap<NameId, CacheEntry>,
     ids: BTreeMap<(String, u16), NameId>,
     /// The number of calls to [`DnsCache::add`] so far, which is the ID of the next new entry.
     next_id: u64,
@@ -25,10 +25,10 @@ pub(super) struct DnsCache {
     lookups: BTreeMap<QueryId, NameId>,
     lookup_count: u64,
     /// The timeout of a lookup for a name that has no addresses yet.
-    timeout: Duration,
+    lookup_timeout: Duration,
     /// A random number that selects the first address to try, so that agents do not all connect to
     /// the same address.
-    rotation: u64,
+    address_rotation: u64,
 }
 
 /// Identifies an entry in the DNS cache.
@@ -50,7 +50,7 @@ pub(super) enum Waiter {
 
 /// On success, whether the resolved addresses differ from the cached ones. An error means that no
 /// addresses are available.
-pub(super) type Resolved = Result<bool, Fault>;
+pub(super) type ResolveResult = Result<bool, Fault>;
 
 /// The outcome of a DNS lookup, or of waiting for one.
 #[derive(Debug)]
@@ -58,11 +58,11 @@ pub(super) struct LookupOutcome {
     pub(super) name: NameId,
     /// The operations that waited for the lookup, in arrival order.
     pub(super) waiters: Vec<Waiter>,
-    pub(super) result: Resolved,
+    pub(super) result: ResolveResult,
     /// The addresses that the name no longer has.
-    pub(super) removed: Vec<SocketAddr>,
+    pub(super) removed_addresses: Vec<SocketAddr>,
     /// The host and the error, if lookups have just begun to fail and old addresses stay in use.
-    pub(super) outage: Option<(String, Fault)>,
+    pub(super) new_outage: Option<(String, Fault)>,
 }
 
 #[derive(Default, Debug)]
@@ -78,9 +78,9 @@ struct CacheEntry {
     /// failed, or are no longer being refreshed.
     stale: bool,
     /// Whether the last lookup failed.
-    failing: bool,
+    last_lookup_failed: bool,
     last_used: Instant,
-    lookup: Lookup,
+    lookup: LookupState,
     waiters: Vec<Waiter>,
     /// When the waiters continue with the stale addresses, if there are any.
     use_stale_at: Option<Instant>,
@@ -88,7 +88,7 @@ struct CacheEntry {
 
 /// The state of a name's lookups.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-enum Lookup {
+enum LookupState {
     /// The host is an IP address or a Unix socket.
     Never,
     /// The next use of the name starts a lookup.
@@ -103,24 +103,24 @@ enum Lookup {
 impl DnsCache {
     /// Creates an empty cache. `rotation` is a random number that selects the first address to try.
     pub(super) fn new(rotation: u64, timeout: Duration) -> Self {
-        Self { timeout, rotation, ..Self::default() }
+        Self { lookup_timeout: timeout, address_rotation: rotation, ..Self::default() }
     }
 
     /// Returns the ID of the entry for `host` and `port`, creating the entry if needed.
     pub(super) fn add(&mut self, host: &str, port: u16) -> NameId {
         let id = *self.ids.entry((host.into(), port)).or_insert(NameId(self.next_id));
         self.next_id += 1;
-        let literal = match socket_of(host) {
+        let literal = match unix_socket_path(host) {
             // Nothing can listen at this placeholder, in case that a driver ignores the path.
             Some(_) => Some(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))),
             None => host.parse::<IpAddr>().ok().map(|ip| SocketAddr::new(ip, port)),
         };
-        let name = self.all.entry(id).or_insert_with(|| CacheEntry {
+        let name = self.entries.entry(id).or_insert_with(|| CacheEntry {
             host: host.into(),
             port,
             addresses: literal.into_iter().collect(),
             stale: literal.is_none(),
-            lookup: if literal.is_some() { Lookup::Never } else { Lookup::OnDemand },
+            lookup: if literal.is_some() { LookupState::Never } else { LookupState::OnDemand },
             ..CacheEntry::default()
         });
         name.ref_count += 1;
@@ -129,26 +129,26 @@ impl DnsCache {
 
     /// Undoes one [`add`](Self::add). Returns `true` if that removed the entry.
     pub(super) fn release(&mut self, id: NameId) -> bool {
-        let name = self.name_mut(id);
+        let name = self.entry_mut(id);
         name.ref_count -= 1;
         if name.ref_count > 0 {
             return false;
         }
         let key = (core::mem::take(&mut name.host), name.port);
-        if let Lookup::Running(ask, _) = name.lookup {
+        if let LookupState::Running(ask, _) = name.lookup {
             self.lookups.remove(&ask);
         }
         self.ids.remove(&key);
-        self.all.remove(&id);
+        self.entries.remove(&id);
         true
     }
 
     /// Records a use of `id`, which keeps it refreshed. Returns the action that starts a lookup, if
     /// the name was not being refreshed.
     pub(super) fn touch(&mut self, now: Instant, id: NameId) -> Option<Action<Message>> {
-        let name = self.name_mut(id);
+        let name = self.entry_mut(id);
         name.last_used = now;
-        (name.lookup == Lookup::OnDemand).then(|| self.start(now, id))
+        (name.lookup == LookupState::OnDemand).then(|| self.start_lookup(now, id))
     }
 
     /// Records `waiter` to be resumed when the lookup of `id` completes. If none is in progress,
@@ -159,29 +159,29 @@ impl DnsCache {
         id: NameId,
         waiter: Waiter,
     ) -> Option<Action<Message>> {
-        let name = self.name_mut(id);
+        let name = self.entry_mut(id);
         name.waiters.push(waiter);
         if !name.addresses.is_empty() {
-            name.use_stale_at.get_or_insert(now + STALE_WAIT);
+            name.use_stale_at.get_or_insert(now + USE_STALE_AFTER);
         }
-        (!matches!(name.lookup, Lookup::Running(..))).then(|| self.start(now, id))
+        (!matches!(name.lookup, LookupState::Running(..))).then(|| self.start_lookup(now, id))
     }
 
     /// Removes `waiter` from the operations that are waiting for the DNS lookup of the name `id`.
     pub(super) fn remove_waiter(&mut self, id: NameId, waiter: Waiter) {
-        self.name_mut(id).waiters.retain(|w| *w != waiter);
+        self.entry_mut(id).waiters.retain(|w| *w != waiter);
     }
 
     /// Invalidates the cached addresses of `id`. They are kept as a fallback and for comparison
     /// with the next lookup.
     pub(super) fn invalidate(&mut self, id: NameId) {
-        let name = self.name_mut(id);
-        name.stale = name.lookup != Lookup::Never;
+        let name = self.entry_mut(id);
+        name.stale = name.lookup != LookupState::Never;
     }
 
     /// Handles a failed dial to the address at `index`. A refusal is immediate and changes nothing,
     /// but an address that does not answer would delay every connection.
-    pub(super) fn record_failure(&mut self, id: NameId, index: usize, fault: Fault) {
+    pub(super) fn record_dial_failure(&mut self, id: NameId, index: usize, fault: Fault) {
         if matches!(fault, Fault::TimedOut | Fault::Unreachable) {
             self.skip_address(id, index);
         }
@@ -189,8 +189,9 @@ impl DnsCache {
 
     /// Makes new connections to a service start with the address after the one at `index`.
     pub(super) fn skip_address(&mut self, id: NameId, index: usize) {
-        let name = self.name_mut(id);
-        name.first_address_index = (index + 1) % name.addresses.len().clamp(1, TRIED_MAX);
+        let name = self.entry_mut(id);
+        name.first_address_index =
+            (index + 1) % name.addresses.len().clamp(1, ADDRESSES_PER_ATTEMPT_MAX);
     }
 
     /// Stores the driver's result for a lookup. Returns `None` if that lookup is no longer in
@@ -202,17 +203,24 @@ impl DnsCache {
         result: Result<Vec<SocketAddr>, Fault>,
     ) -> Option<LookupOutcome> {
         let id = self.lookups.remove(&ask)?;
-        Some(self.name_mut(id).finish_lookup(now, id, result))
+        Some(self.entry_mut(id).finish_lookup(now, id, result))
     }
 
     /// Fails the lookup of `id` if it has timed out, or stops waiting for a slow lookup.
-    pub(super) fn expire(&mut self, now: Instant, id: NameId) -> Option<LookupOutcome> {
-        let name = self.name_mut(id);
+    pub(super) fn handle_lookup_timeout(
+        &mut self,
+        now: Instant,
+        id: NameId,
+    ) -> Option<LookupOutcome> {
+        let name = self.entry_mut(id);
         match name.lookup {
-            Lookup::Running(ask, give_up) if give_up <= now => {
+            LookupState::Running(ask, give_up) if give_up <= now => {
                 self.on_resolved(now, ask, Err(Fault::TimedOut))
             }
-            Lookup::Never | Lookup::OnDemand | Lookup::Scheduled(_) | Lookup::Running(..) => name
+            LookupState::Never
+            | LookupState::OnDemand
+            | LookupState::Scheduled(_)
+            | LookupState::Running(..) => name
                 .use_stale_at
                 .is_some_and(|at| at <= now)
                 .then(|| name.resume_waiters(id, Ok(false))),
@@ -221,40 +229,46 @@ impl DnsCache {
 
     /// Returns the action that refreshes `id`, if that is due and the name is still in use.
     pub(super) fn refresh(&mut self, now: Instant, id: NameId) -> Option<Action<Message>> {
-        let name = self.name_mut(id);
-        if !matches!(name.lookup, Lookup::Scheduled(at) if at <= now) {
+        let name = self.entry_mut(id);
+        if !matches!(name.lookup, LookupState::Scheduled(at) if at <= now) {
             return None;
         }
         if now.since(name.last_used) >= UNUSED_AFTER {
-            (name.lookup, name.stale) = (Lookup::OnDemand, true);
+            (name.lookup, name.stale) = (LookupState::OnDemand, true);
             return None;
         }
-        Some(self.start(now, id))
+        Some(self.start_lookup(now, id))
     }
 
     /// Returns `true` if a new connection can use the addresses of `id` without a lookup.
     pub(super) fn is_cached(&self, id: NameId) -> bool {
-        !self.name(id).stale
+        !self.entry(id).stale
     }
 
     /// Returns `true` if `address` is one of the addresses of `id`.
     pub(super) fn has_address(&self, id: NameId, address: SocketAddr) -> bool {
-        self.name(id).addresses.contains(&address)
+        self.entry(id).addresses.contains(&address)
     }
 
     /// Returns the index of the address that a new connection to a service tries first.
     pub(super) fn first_address_index(&self, id: NameId) -> usize {
-        self.name(id).first_address_index
+        self.entry(id).first_address_index
     }
 
     /// Returns the index at which UDP starts. It cannot race addresses, and most services use IPv4.
-    pub(super) fn first_ipv4(&self, id: NameId) -> usize {
-        self.name(id).addresses.iter().take(TRIED_MAX).position(SocketAddr::is_ipv4).unwrap_or(0)
+    pub(super) fn first_ipv4_index(&self, id: NameId) -> usize {
+        self.entry(id)
+            .addresses
+            .iter()
+            .take(ADDRESSES_PER_ATTEMPT_MAX)
+            .position(SocketAddr::is_ipv4)
+            .unwrap_or(0)
     }
 
     /// Makes new UDP flows use the next address, if they use the address that has refused one.
-    pub(super) fn on_refused(&mut self, id: NameId, address: SocketAddr) {
-        if self.address(id, self.first_address_index(id) + self.first_ipv4(id), 0) == Some(address)
+    pub(super) fn on_udp_refused(&mut self, id: NameId, address: SocketAddr) {
+        if self.nth_address(id, self.first_address_index(id) + self.first_ipv4_index(id), 0)
+            == Some(address)
         {
             self.skip_address(id, self.first_address_index(id));
         }
@@ -262,14 +276,14 @@ impl DnsCache {
 
     /// Returns the path of `id`, if it is a Unix socket and has not been released.
     pub(super) fn socket_path(&self, id: NameId) -> Option<&str> {
-        socket_of(&self.all.get(&id)?.host)
+        unix_socket_path(&self.entries.get(&id)?.host)
     }
 
     /// Returns the `nth` address to try for `id`, in round-robin order from index `first`. Returns
     /// `None` when all addresses have been tried.
-    pub(super) fn address(&self, id: NameId, first: usize, nth: usize) -> Option<SocketAddr> {
-        let addresses = &self.name(id).addresses;
-        let addresses = addresses.get(..TRIED_MAX).unwrap_or(addresses);
+    pub(super) fn nth_address(&self, id: NameId, first: usize, nth: usize) -> Option<SocketAddr> {
+        let addresses = &self.entry(id).addresses;
+        let addresses = addresses.get(..ADDRESSES_PER_ATTEMPT_MAX).unwrap_or(addresses);
         if nth >= addresses.len() {
             return None;
         }
@@ -278,40 +292,41 @@ impl DnsCache {
         // family.
         let is_ipv4 = addresses.first()?.is_ipv4();
         let alike = addresses.iter().take_while(|other| other.is_ipv4() == is_ipv4).count();
-        let rotation = usize::try_from(self.rotation >> 32).unwrap_or_default();
+        let rotation = usize::try_from(self.address_rotation >> 32).unwrap_or_default();
         let at = if at < alike { at.wrapping_add(rotation) % alike } else { at };
         addresses.get(at).copied()
     }
 
-    /// Returns when [`expire`](Self::expire) or [`refresh`](Self::refresh) is due for `id`.
+    /// Returns when [`handle_lookup_timeout`](Self::handle_lookup_timeout) or
+    /// [`refresh`](Self::refresh) is due for `id`.
     pub(super) fn deadline(&self, id: NameId) -> Option<Instant> {
-        let name = self.name(id);
+        let name = self.entry(id);
         match name.lookup {
-            Lookup::Never | Lookup::OnDemand => None,
-            Lookup::Scheduled(at) | Lookup::Running(_, at) => {
+            LookupState::Never | LookupState::OnDemand => None,
+            LookupState::Scheduled(at) | LookupState::Running(_, at) => {
                 Some(name.use_stale_at.map_or(at, |fall_back| fall_back.min(at)))
             }
         }
     }
 
-    fn start(&mut self, now: Instant, id: NameId) -> Action<Message> {
-        let (ask, timeout) = (QueryId(self.lookup_count), self.timeout);
+    fn start_lookup(&mut self, now: Instant, id: NameId) -> Action<Message> {
+        let (ask, timeout) = (QueryId(self.lookup_count), self.lookup_timeout);
         self.lookup_count += 1;
         self.lookups.insert(ask, id);
-        let name = self.name_mut(id);
+        let name = self.entry_mut(id);
         // Nothing waits long for a refresh, so give the resolver time to try its other servers.
         let timeout =
             if name.addresses.is_empty() { timeout } else { timeout.max(REFRESH_INTERVAL) };
-        name.lookup = Lookup::Running(ask, now + timeout);
+        name.lookup = LookupState::Running(ask, now + timeout);
         Action::Resolve { ask, host: name.host.clone(), port: name.port }
     }
 
-    fn name(&self, id: NameId) -> &CacheEntry {
-        self.all.get(&id).expect("a name is released after its last use")
+    fn entry(&self, id: NameId) -> &CacheEntry {
+        self.entries.get(&id).expect("a name is released after its last use")
     }
 
-    fn name_mut(&mut self, id: NameId) -> &mut CacheEntry {
-        self.all.get_mut(&id).expect("a name is released after its last use")
+    fn entry_mut(&mut self, id: NameId) -> &mut CacheEntry {
+        self.entries.get_mut(&id).expect("a name is released after its last use")
     }
 }
 
@@ -323,48 +338,51 @@ impl CacheEntry {
         result: Result<Vec<SocketAddr>, Fault>,
     ) -> LookupOutcome {
         let fault = match result {
-            Ok(addresses) if !addresses.is_empty() => return self.update(now, id, addresses),
+            Ok(addresses) if !addresses.is_empty() => {
+                return self.update_addresses(now, id, addresses);
+            }
             Ok(_) => Fault::NoSuchHost,
             Err(fault) => fault,
         };
         if self.addresses.is_empty() {
-            self.lookup = Lookup::OnDemand;
+            self.lookup = LookupState::OnDemand;
             return self.resume_waiters(id, Err(fault));
         }
         // The system resolver reports an outage like an unknown name, so keep the addresses after
         // any error.
-        self.lookup = Lookup::Scheduled(now + REFRESH_RETRY);
-        let is_new = !core::mem::replace(&mut self.failing, true);
+        self.lookup = LookupState::Scheduled(now + REFRESH_RETRY_DELAY);
+        let is_new = !core::mem::replace(&mut self.last_lookup_failed, true);
         LookupOutcome {
-            outage: is_new.then(|| (self.host.clone(), fault)),
+            new_outage: is_new.then(|| (self.host.clone(), fault)),
             ..self.resume_waiters(id, Ok(false))
         }
     }
 
-    fn update(
+    fn update_addresses(
         &mut self,
         now: Instant,
         id: NameId,
         mut addresses: Vec<SocketAddr>,
     ) -> LookupOutcome {
         addresses.truncate(ADDRESSES_MAX);
-        (self.lookup, self.failing) = (Lookup::Scheduled(now + REFRESH_INTERVAL), false);
+        (self.lookup, self.last_lookup_failed) =
+            (LookupState::Scheduled(now + REFRESH_INTERVAL), false);
         let removed: Vec<_> =
             self.addresses.iter().copied().filter(|old| !addresses.contains(old)).collect();
         // Ignore a new order, which would make an attempt in progress skip addresses. A long list
         // is exempt, so that all of its addresses get a turn.
         let changed = !removed.is_empty() || addresses.len() != self.addresses.len();
-        if changed || addresses.len() > TRIED_MAX {
+        if changed || addresses.len() > ADDRESSES_PER_ATTEMPT_MAX {
             self.addresses = addresses;
         }
-        LookupOutcome { removed, ..self.resume_waiters(id, Ok(changed)) }
+        LookupOutcome { removed_addresses: removed, ..self.resume_waiters(id, Ok(changed)) }
     }
 
     /// Ends the wait for a lookup.
-    fn resume_waiters(&mut self, id: NameId, result: Resolved) -> LookupOutcome {
+    fn resume_waiters(&mut self, id: NameId, result: ResolveResult) -> LookupOutcome {
         (self.stale, self.use_stale_at) = (result.is_err(), None);
         let waiters = core::mem::take(&mut self.waiters);
-        LookupOutcome { name: id, waiters, result, removed: Vec::new(), outage: None }
+        LookupOutcome { name: id, waiters, result, removed_addresses: Vec::new(), new_outage: None }
     }
 }
 
@@ -372,13 +390,13 @@ impl CacheEntry {
 /// about as long as a typical resolver caches addresses.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
 /// The delay before a failed refresh is retried.
-const REFRESH_RETRY: Duration = Duration::from_secs(5);
+const REFRESH_RETRY_DELAY: Duration = Duration::from_secs(5);
 /// How long a name is refreshed after its last use. Idle connections close sooner.
 const UNUSED_AFTER: Duration = Duration::from_mins(15);
 /// How long an operation waits for a lookup before it continues with stale addresses: the client
 /// response timer of RFC 8767.
-const STALE_WAIT: Duration = Duration::from_secs(1);
+const USE_STALE_AFTER: Duration = Duration::from_secs(1);
 /// The maximum number of addresses kept per name.
 const ADDRESSES_MAX: usize = 256;
 /// The maximum number of addresses in one attempt. Trying more would take too long to be useful.
-const TRIED_MAX: usize = 16;
+const ADDRESSES_PER_ATTEMPT_MAX: usize = 16;

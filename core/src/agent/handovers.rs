@@ -24,7 +24,7 @@ impl Handovers {
         self.0
             .entry(successor)
             .or_default()
-            .push(Handover { predecessor, drain_deadline: io.now() + WAIT_MAX });
+            .push(Handover { predecessor, drain_deadline: io.now() + SUCCESSOR_WAIT_MAX });
         io.timers.schedule(Timer::Handovers, Some(io.now() + CHECK_INTERVAL));
     }
 
@@ -34,7 +34,7 @@ impl Handovers {
     }
 
     /// Removes and returns the listeners that must start draining now.
-    pub(super) fn take_due(
+    pub(super) fn take_due_to_drain(
         &mut self,
         io: &mut Io,
         listeners: &Listeners,
@@ -58,7 +58,7 @@ impl Handovers {
 
     /// Returns one listener of each handover, so that the status can count the pair as one listener
     /// that is online if either is.
-    pub(super) fn redundant(
+    pub(super) fn duplicate_listeners(
         &self,
         listeners: &Listeners,
         tunnels: &Tunnels,
@@ -73,5 +73,5 @@ impl Handovers {
 /// How long both listeners are online, so that gossip can spread the successor's route.
 const OVERLAP: Duration = Duration::from_secs(1);
 /// How long a listener waits for its successor, which may need the tunnel quota that it holds.
-const WAIT_MAX: Duration = Duration::from_secs(10);
+const SUCCESSOR_WAIT_MAX: Duration = Duration::from_secs(10);
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);

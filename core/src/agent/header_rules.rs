@@ -20,7 +20,7 @@ pub struct HeaderRules {
 pub struct HeaderRule {
     name: String,
     /// The name in the form that [`normalizes_to`] expects.
-    normalized: String,
+    normalized_name: String,
     /// The new value, which is empty if the rule only removes headers.
     value: String,
 }
@@ -30,7 +30,7 @@ impl HeaderRules {
     #[must_use]
     pub fn merged_with_parent(&self, parent: &Self) -> Self {
         let merge = |own: &[HeaderRule], parent: &[HeaderRule]| {
-            let is_kept = |rule: &&HeaderRule| !own.iter().any(|it| it.is_for(&rule.name));
+            let is_kept = |rule: &&HeaderRule| !own.iter().any(|it| it.matches_name(&rule.name));
             parent.iter().filter(is_kept).chain(own).cloned().collect()
         };
         Self {
@@ -46,34 +46,34 @@ impl HeaderRules {
 
     /// Returns `true` if a rule sends the service a value for the header `name`.
     pub fn sets_request_header(&self, name: &str) -> bool {
-        self.request.iter().any(|rule| rule.is_for(name) && !rule.value.is_empty())
+        self.request.iter().any(|rule| rule.matches_name(name) && !rule.value.is_empty())
     }
 
     pub(super) fn apply_to_request(&self, method: &Method, fields: &mut Fields) {
-        self.strip_request(fields);
+        self.strip_conflicting_headers(fields);
         // The response to TRACE repeats the request's headers (RFC 9110, section 9.3.8).
         if *method != Method::TRACE {
-            append(&self.request, fields, None);
+            append_rule_headers(&self.request, fields, None);
         }
     }
 
     /// Like [`Self::apply_to_request`], but with a placeholder for each value.
     pub(super) fn apply_masked(&self, fields: &mut Fields) {
-        self.strip_request(fields);
-        append(&self.request, fields, Some(MASKED));
+        self.strip_conflicting_headers(fields);
+        append_rule_headers(&self.request, fields, Some(MASKED_VALUE));
     }
 
     /// Removes the client's headers or trailers that a service could mistake for those of a rule.
     /// CGI and WSGI servers merge `X_Api_Key` with `X-Api-Key`.
-    pub(super) fn strip_request(&self, fields: &mut Fields) {
+    pub(super) fn strip_conflicting_headers(&self, fields: &mut Fields) {
         fields.retain(|name, _| {
-            !self.request.iter().any(|rule| normalizes_to(name, rule.normalized.as_bytes()))
+            !self.request.iter().any(|rule| normalizes_to(name, rule.normalized_name.as_bytes()))
         });
     }
 
     pub(super) fn apply_to_response(&self, fields: &mut Fields) {
         fields.retain(|name, _| !self.response.iter().any(|rule| is(name, rule.name.as_bytes())));
-        append(&self.response, fields, None);
+        append_rule_headers(&self.response, fields, None);
     }
 }
 
@@ -90,7 +90,7 @@ impl HeaderRule {
         if normalized == "host" {
             return Err(format!("{name}: use host-header (--service.host-header) instead"));
         }
-        if is_managed(&normalized) {
+        if is_reserved_header(&normalized) {
             return Err(format!("{name}: Pico manages this header, so a rule cannot change it"));
         }
         if !valid_value(value.as_bytes()) || value.contains(char::is_control) {
@@ -99,10 +99,10 @@ impl HeaderRule {
         if text.len() > RULE_MAX_BYTES {
             return Err(format!("expected a header of at most {RULE_MAX_BYTES} bytes"));
         }
-        Ok(Self { name: name.into(), normalized, value: value.into() })
+        Ok(Self { name: name.into(), normalized_name: normalized, value: value.into() })
     }
 
-    fn is_for(&self, name: &str) -> bool {
+    fn matches_name(&self, name: &str) -> bool {
         self.name.eq_ignore_ascii_case(name)
     }
 }
@@ -113,14 +113,14 @@ impl fmt::Debug for HeaderRule {
     }
 }
 
-fn append(rules: &[HeaderRule], fields: &mut Fields, placeholder: Option<&str>) {
+fn append_rule_headers(rules: &[HeaderRule], fields: &mut Fields, placeholder: Option<&str>) {
     for rule in rules.iter().filter(|rule| !rule.value.is_empty()) {
         fields.push(rule.name.as_bytes(), placeholder.unwrap_or(&rule.value).as_bytes());
     }
 }
 
 /// Returns `true` if a header controls framing, a connection, a WebSocket handshake or Pico itself.
-fn is_managed(name: &str) -> bool {
+fn is_reserved_header(name: &str) -> bool {
     matches!(name, "content-length" | "upgrade" | "trailer")
         || name.starts_with("sec-websocket-")
         || is_hop_by_hop(name.as_bytes())
@@ -128,6 +128,6 @@ fn is_managed(name: &str) -> bool {
 }
 
 /// What the inspector captures instead of a rule's value.
-const MASKED: &str = "[masked-by-header-rule]";
+const MASKED_VALUE: &str = "[masked-by-header-rule]";
 /// The maximum length of a rule, which is the default limit of nginx and Apache for one header.
 const RULE_MAX_BYTES: usize = 8 * 1024;

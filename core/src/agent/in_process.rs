@@ -25,11 +25,11 @@ impl InProcess {
     /// A driver must never open a socket for such a transport.
     pub fn index_of(transport: Transport) -> Option<usize> {
         let Transport::Profile(number) = transport else { return None };
-        usize::try_from(number.checked_sub(FIRST_PROFILE)?).ok()
+        usize::try_from(number.checked_sub(FIRST_TRANSPORT_PROFILE)?).ok()
     }
 
     pub(super) fn transport(&self) -> Transport {
-        Transport::Profile(FIRST_PROFILE + u32::from(self.index))
+        Transport::Profile(FIRST_TRANSPORT_PROFILE + u32::from(self.index))
     }
 }
 
@@ -47,4 +47,4 @@ pub(super) fn client_address(head: &RequestHead) -> SocketAddr {
 }
 
 /// The first transport profile that stands for an in-process service.
-const FIRST_PROFILE: u32 = 1 << 31;
+const FIRST_TRANSPORT_PROFILE: u32 = 1 << 31;

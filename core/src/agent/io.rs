@@ -30,13 +30,13 @@ pub(super) struct Io {
     pub(super) timers: TimerQueue<Timer>,
     pub(super) events: Events,
     /// The inspector's loopback port, if there is an inspector.
-    pub(super) inspector: Option<u16>,
+    pub(super) inspector_port: Option<u16>,
     /// The latest wall-clock time from the driver, and when it arrived.
     unix_time: Option<(UnixTime, Instant)>,
     ids: ConnIds,
     sockets: ConnMap<Socket>,
     /// Connections whose state machines may have pending actions.
-    dirty: VecDeque<ConnId>,
+    dirty_conns: VecDeque<ConnId>,
     actions: VecDeque<Action<Message>>,
 }
 
@@ -49,16 +49,16 @@ pub(super) enum Timer {
     /// The next attempt to connect for the calls that wait for a backend's service.
     ServiceRetry(BackendKey),
     /// Queued registrations can dial again after a proxy authentication backoff.
-    Dials,
+    ProxyAuthBackoff,
     Shortcuts,
     /// The next check whether replaced listeners can drain.
     Handovers,
     /// The timeout of the oldest password check.
-    Passwords,
+    PasswordCheck,
     /// The next check whether private links have expired.
     LinkExpiry,
     /// The end of the wait for the public URL of a listener's private link.
-    LinkUrl(ListenerKey),
+    LinkUrlWait(ListenerKey),
     /// The longest wait of an early response for the rest of its request.
     DeferredEnd(CallId),
     /// The timeout of a replay.
@@ -89,25 +89,25 @@ struct Socket {
     /// Tracks whether the driver was last asked to read from and write to the socket.
     interest: Interest,
     /// Whether the connection is in the agent's queue of connections to poll.
-    queued: bool,
+    is_dirty: bool,
     /// The earliest deadline scheduled for the connection in the agent's timer queue.
     scheduled_deadline: Option<Instant>,
     /// The I/O error, if the connection failed. The driver has then already closed the socket.
     error: Option<Fault>,
     /// Whether the connection is plain TCP, and so is ready without a TLS or proxy handshake.
-    plain: bool,
+    is_plain_tcp: bool,
     /// The address that was dialed.
     peer: SocketAddr,
     /// For a connection to a service, the service's name and the time of the dial.
-    service: Option<(NameId, Instant)>,
+    service_dial: Option<(NameId, Instant)>,
     /// Whether a name has lost that address since the dial.
-    outdated: bool,
+    has_outdated_address: bool,
 }
 
 /// The protocol state of a connection, as far as scheduling and I/O need it.
 pub(super) trait Connection {
     /// Passes a socket event to the state machine.
-    fn feed(&mut self, now: Instant, event: Event);
+    fn on_socket_event(&mut self, now: Instant, event: Event);
 
     /// Fires the state machine's expired timers. Returns `true` if the deadline that the agent has
     /// set for the connection, such as its connect or idle timeout, has also expired.
@@ -147,11 +147,11 @@ impl Io {
             rng,
             timers: TimerQueue::new(),
             events: Events::default(),
-            inspector: None,
+            inspector_port: None,
             unix_time: None,
             ids: ConnIds::new(Side::Dialed),
             sockets: ConnMap::new(),
-            dirty: VecDeque::new(),
+            dirty_conns: VecDeque::new(),
             actions: VecDeque::new(),
         }
     }
@@ -176,7 +176,7 @@ impl Io {
         self.actions.push_back(Action::Note(event));
     }
 
-    pub(super) fn push(&mut self, action: Action<Message>) {
+    pub(super) fn push_action(&mut self, action: Action<Message>) {
         self.actions.push_back(action);
     }
 
@@ -194,36 +194,36 @@ impl Io {
     /// Returns `true` if the addresses of `name` are cached. Otherwise `waiter` is resumed when a
     /// DNS lookup completes.
     pub(super) fn resolve(&mut self, name: NameId, waiter: Waiter) -> bool {
-        self.touch_name(name);
+        self.touch_dns_entry(name);
         if self.dns_cache.is_cached(name) {
             return true;
         }
         let lookup = self.dns_cache.add_waiter(self.now(), name, waiter);
         self.actions.extend(lookup);
-        self.schedule_name_timer(name);
+        self.schedule_dns_timer(name);
         false
     }
 
     /// Records a use of `name`, so that its addresses are kept up to date.
     #[inline]
-    pub(super) fn touch_name(&mut self, name: NameId) {
+    pub(super) fn touch_dns_entry(&mut self, name: NameId) {
         if let Some(lookup) = self.dns_cache.touch(self.now(), name) {
             self.actions.push_back(lookup);
-            self.schedule_name_timer(name);
+            self.schedule_dns_timer(name);
         }
     }
 
     /// Handles the timer of `name`.
-    pub(super) fn tick_name(&mut self, name: NameId) -> Option<LookupOutcome> {
+    pub(super) fn on_dns_timer(&mut self, name: NameId) -> Option<LookupOutcome> {
         let lookup = self.dns_cache.refresh(self.now(), name);
         self.actions.extend(lookup);
-        let answer = self.dns_cache.expire(self.now(), name);
-        self.schedule_name_timer(name);
+        let answer = self.dns_cache.handle_lookup_timeout(self.now(), name);
+        self.schedule_dns_timer(name);
         answer
     }
 
     /// Sets the timer of `name`.
-    pub(super) fn schedule_name_timer(&mut self, name: NameId) {
+    pub(super) fn schedule_dns_timer(&mut self, name: NameId) {
         self.timers.forget(Timer::Dns(name));
         self.timers.schedule(Timer::Dns(name), self.dns_cache.deadline(name));
     }
@@ -233,19 +233,19 @@ impl Io {
         let mut conns = if addresses.is_empty() { Vec::new() } else { self.conns() };
         conns.retain(|conn| {
             let socket = self.sockets.get_mut(*conn).filter(|one| addresses.contains(&one.peer));
-            socket.map(|socket| socket.outdated = true).is_some()
+            socket.map(|socket| socket.has_outdated_address = true).is_some()
         });
         conns
     }
 
     pub(super) fn is_outdated(&self, conn: ConnId) -> bool {
-        self.sockets.get(conn).is_some_and(|socket| socket.outdated)
+        self.sockets.get(conn).is_some_and(|socket| socket.has_outdated_address)
     }
 
     /// Returns `true` if a connection to `to` could reach the inspector, which no call may do.
-    pub(super) fn is_inspector(&self, to: SocketAddr) -> bool {
+    pub(super) fn may_reach_inspector(&self, to: SocketAddr) -> bool {
         let ip = to.ip().to_canonical();
-        self.inspector == Some(to.port()) && (ip.is_loopback() || ip.is_unspecified())
+        self.inspector_port == Some(to.port()) && (ip.is_loopback() || ip.is_unspecified())
     }
 
     /// Returns the address that was dialed for `conn`.
@@ -264,13 +264,13 @@ impl Io {
         let plain = transport == Transport::Plain || InProcess::index_of(transport).is_some();
         let socket = Socket {
             interest,
-            queued: false,
+            is_dirty: false,
             scheduled_deadline: None,
             error: None,
-            plain,
+            is_plain_tcp: plain,
             peer: to,
-            service: None,
-            outdated: false,
+            service_dial: None,
+            has_outdated_address: false,
         };
         self.sockets.insert(conn, socket);
         self.actions.push_back(Action::Dial { conn, to, wire: transport });
@@ -288,20 +288,21 @@ impl Io {
     ) -> Instant {
         let due = self.dial(conn, to, transport);
         if let Some(socket) = self.sockets.get_mut(conn) {
-            socket.service = Some((name, self.clock.now()));
+            socket.service_dial = Some((name, self.clock.now()));
         }
         due
     }
 
-    /// Returns `true` if the dial of a connection to a service began at least [`SLOW_DIAL`] ago.
+    /// Returns `true` if the dial of a connection to a service began at least
+    /// [`SLOW_DIAL_THRESHOLD`] ago.
     pub(super) fn is_dial_slow(&self, conn: ConnId) -> bool {
-        let service = self.sockets.get(conn).and_then(|socket| socket.service);
-        service.is_some_and(|(_, dialed)| self.now().since(dialed) >= SLOW_DIAL)
+        let service = self.sockets.get(conn).and_then(|socket| socket.service_dial);
+        service.is_some_and(|(_, dialed)| self.now().since(dialed) >= SLOW_DIAL_THRESHOLD)
     }
 
     /// Returns the path of the Unix socket to which `conn` leads, if any.
-    pub(super) fn socket_path(&self, conn: ConnId) -> Option<&str> {
-        self.dns_cache.socket_path(self.sockets.get(conn)?.service?.0)
+    pub(super) fn unix_socket_path(&self, conn: ConnId) -> Option<&str> {
+        self.dns_cache.socket_path(self.sockets.get(conn)?.service_dial?.0)
     }
 
     /// Forgets a connection, and asks the driver to close its socket unless the socket has already
@@ -340,30 +341,30 @@ impl Io {
     }
 
     /// Returns `true` if the connection is plain TCP, without a TLS or proxy handshake.
-    pub(super) fn is_plain(&self, conn: ConnId) -> bool {
-        self.sockets.get(conn).is_some_and(|socket| socket.plain)
+    pub(super) fn is_plain_tcp(&self, conn: ConnId) -> bool {
+        self.sockets.get(conn).is_some_and(|socket| socket.is_plain_tcp)
     }
 
     /// Queues `conn` so that its state machine is polled before the end of the current step.
     pub(super) fn mark_dirty(&mut self, conn: ConnId) {
         if let Some(socket) = self.sockets.get_mut(conn)
-            && !core::mem::replace(&mut socket.queued, true)
+            && !core::mem::replace(&mut socket.is_dirty, true)
         {
-            self.dirty.push_back(conn);
+            self.dirty_conns.push_back(conn);
         }
     }
 
     /// Returns `true` if enough connections are queued to poll them without waiting for the driver.
-    pub(super) fn has_full_batch(&self) -> bool {
-        host::should_process_early(self.dirty.len(), self.actions.len())
+    pub(super) fn has_full_poll_batch(&self) -> bool {
+        host::should_process_early(self.dirty_conns.len(), self.actions.len())
     }
 
     /// Dequeues the next open connection that may have pending actions.
     pub(super) fn next_dirty(&mut self) -> Option<ConnId> {
         loop {
-            let conn = self.dirty.pop_front()?;
+            let conn = self.dirty_conns.pop_front()?;
             if let Some(socket) = self.sockets.get_mut(conn) {
-                socket.queued = false;
+                socket.is_dirty = false;
                 return Some(conn);
             }
         }
@@ -371,8 +372,13 @@ impl Io {
 
     /// Passes a socket event to a connection. The driver's interest is updated immediately, because
     /// the driver may check the read capacity before it polls for actions.
-    pub(super) fn feed(&mut self, conn: ConnId, state: &mut dyn Connection, event: Event) {
-        state.feed(self.now(), event);
+    pub(super) fn on_socket_event(
+        &mut self,
+        conn: ConnId,
+        state: &mut dyn Connection,
+        event: Event,
+    ) {
+        state.on_socket_event(self.now(), event);
         if let Some(socket) = self.sockets.get_mut(conn) {
             socket.interest.update(conn, state.outbox(), state.read_capacity(), &mut self.actions);
         }
@@ -402,4 +408,4 @@ impl Io {
 }
 
 /// The time after which an address counts as silent: the connection attempt delay of RFC 8305.
-const SLOW_DIAL: Duration = Duration::from_millis(250);
+const SLOW_DIAL_THRESHOLD: Duration = Duration::from_millis(250);

@@ -22,7 +22,7 @@ struct Entry {
 impl LinkExpiry {
     /// Tracks the link of a listener that is new or has changed.
     pub(super) fn track(&mut self, io: &mut Io, key: ListenerKey, listener: &Listener) {
-        let Some(link) = listener.link() else { return self.remove(key) };
+        let Some(link) = listener.private_link() else { return self.remove(key) };
         let expires = link.expires();
         self.0.entry(key).or_insert(Entry { expires, has_expired: false }).expires = expires;
         io.timers.schedule(Timer::LinkExpiry, Some(io.now()));
@@ -33,14 +33,14 @@ impl LinkExpiry {
     }
 
     /// Returns the listeners whose links have expired since the last call.
-    pub(super) fn check(&mut self, io: &mut Io) -> Vec<ListenerKey> {
+    pub(super) fn poll_expired(&mut self, io: &mut Io) -> Vec<ListenerKey> {
         let mut expired = Vec::new();
         let Some(now) = io.unix_time() else { return expired };
         for (key, entry) in &mut self.0 {
             let left = entry.expires.as_unix().saturating_sub(now.as_unix());
             let had_expired = mem::replace(&mut entry.has_expired, left == 0);
             if left > 0 {
-                let wait = Duration::from_secs(left).min(WAIT_MAX);
+                let wait = Duration::from_secs(left).min(TIMER_DELAY_MAX);
                 io.timers.schedule(Timer::LinkExpiry, Some(io.now() + wait));
             } else if !had_expired {
                 expired.push(*key);
@@ -51,4 +51,4 @@ impl LinkExpiry {
 }
 
 /// The longest timer, which keeps a distant expiry within the range of monotonic time.
-const WAIT_MAX: Duration = Duration::from_hours(1);
+const TIMER_DELAY_MAX: Duration = Duration::from_hours(1);

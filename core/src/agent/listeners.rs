@@ -76,7 +76,7 @@ pub(super) struct Listeners {
     keys: ConnIds,
     backend_keys: BackendKeys,
     /// The listeners that have not been asked to stop.
-    ids: BTreeMap<ListenerId, ListenerKey>,
+    keys_by_id: BTreeMap<ListenerId, ListenerKey>,
     all: PerListener<Listener>,
 }
 
@@ -91,7 +91,7 @@ pub(super) struct Listener {
     /// The endpoint's first public URL, if one of its services runs in this process.
     pub(super) public_url: Option<String>,
     /// The access rule that the agent enforces for the service, if any.
-    pub(super) rule: Option<Box<Rule>>,
+    pub(super) access_rule: Option<Box<Rule>>,
     /// The options of a TCP endpoint, or `None` for an HTTP endpoint.
     pub(super) tcp: Option<TcpOptions>,
     /// Whether this public TCP listener has a private successor, and so accepts no connections.
@@ -103,7 +103,7 @@ impl Listeners {
         Self {
             keys: ConnIds::new(Side::Dialed),
             backend_keys: BackendKeys::new(),
-            ids: BTreeMap::new(),
+            keys_by_id: BTreeMap::new(),
             all: PerListener::new(),
         }
     }
@@ -115,7 +115,7 @@ impl Listeners {
         id: ListenerId,
         options: ListenerOptions,
     ) -> Option<ListenerKey> {
-        if self.ids.contains_key(&id) {
+        if self.keys_by_id.contains_key(&id) {
             return None;
         }
         let key = ListenerKey(self.keys.issue());
@@ -128,7 +128,7 @@ impl Listeners {
             options.service_name(),
         );
         self.all.insert(key, Listener::new(backend, options));
-        self.ids.insert(id, key);
+        self.keys_by_id.insert(id, key);
         Some(key)
     }
 
@@ -163,28 +163,32 @@ impl Listeners {
     }
 
     /// Removes and returns the backends of a listener's former routes that are no longer in use.
-    pub(super) fn take_retired(
+    pub(super) fn take_retired_backends(
         &mut self,
         key: ListenerKey,
         is_used: impl Fn(BackendKey) -> bool,
     ) -> Vec<Backend> {
-        let retired = self.all.at_mut(key).routes.take_retired(is_used);
+        let retired = self.all.at_mut(key).routes.take_retired_backends(is_used);
         self.release_keys(retired)
     }
 
     /// Makes `id` available again, and returns the key of the listener that had it.
     pub(super) fn release_id(&mut self, id: ListenerId) -> Option<ListenerKey> {
-        self.ids.remove(&id)
+        self.keys_by_id.remove(&id)
     }
 
     /// Gives a listener the access rule of its successor, so that a new restriction applies at once.
     /// The rule of another service could be weaker than this service needs, and is not adopted.
     /// If this returns `true`, the listener must also get the routes that the rule is meant for.
-    pub(super) fn adopt_rule(&mut self, key: ListenerKey, successor: &ListenerOptions) -> bool {
+    pub(super) fn adopt_successor_rule(
+        &mut self,
+        key: ListenerKey,
+        successor: &ListenerOptions,
+    ) -> bool {
         let listener = self.all.at_mut(key);
         let is_same_service = listener.backend.name == successor.service_name();
         if is_same_service {
-            listener.rule = successor.rule.clone().map(Box::new);
+            listener.access_rule = successor.rule.clone().map(Box::new);
             let is_private = |tcp: Option<TcpOptions>| tcp.is_some_and(|tcp| tcp.private);
             listener.withdrawn = is_private(successor.tcp) && !is_private(listener.tcp);
         }
@@ -192,7 +196,7 @@ impl Listeners {
     }
 
     pub(super) fn key_of(&self, id: ListenerId) -> Option<ListenerKey> {
-        self.ids.get(&id).copied()
+        self.keys_by_id.get(&id).copied()
     }
 
     /// Removes a listener, and returns all of its backends.
@@ -211,23 +215,23 @@ impl Listeners {
         if listener.backend.key == key {
             return &listener.backend;
         }
-        listener.routes.find(key).expect(KEY_INVARIANT)
+        listener.routes.find_backend(key).expect(KEY_INVARIANT)
     }
 
     /// Returns `true` if a backend belongs to a path route.
-    pub(super) fn is_route(&self, key: BackendKey) -> bool {
+    pub(super) fn is_route_backend(&self, key: BackendKey) -> bool {
         self.get(key.listener).backend.key != key
     }
 
     /// Returns the backend named `service` of an HTTP listener for `endpoint`, unless it is being
     /// removed. If several routes lead to the service, prefers the route that `head` has taken.
-    pub(super) fn find_http(
+    pub(super) fn find_http_backend(
         &self,
         endpoint: &EndpointId,
         service: &str,
         head: &RequestHead,
     ) -> Option<&Backend> {
-        let listeners = self.ids.values().map(|key| self.get(*key));
+        let listeners = self.keys_by_id.values().map(|key| self.get(*key));
         listeners.filter(|it| it.endpoint == *endpoint && it.tcp.is_none()).find_map(|listener| {
             let taken = listener.routes.backend_that_served(head).into_iter();
             taken.chain(listener.backends()).find(|backend| backend.name == service)
@@ -237,7 +241,8 @@ impl Listeners {
     /// Adds the state of the listeners' services to `status`, except for `uncounted`.
     pub(super) fn add_to_status(&self, status: &mut Status, uncounted: &BTreeSet<ListenerKey>) {
         for key in self.all.keys().into_iter().filter(|key| !uncounted.contains(key)) {
-            status.unreachable += self.get(key).backends().filter(|it| it.unreachable).count();
+            status.unreachable_services +=
+                self.get(key).backends().filter(|it| it.unreachable).count();
         }
     }
 
@@ -245,7 +250,7 @@ impl Listeners {
     /// access rule that uses it.
     pub(super) fn replace_users(&mut self, old: &Users, new: &Users) {
         for key in self.all.keys() {
-            if let Some(rule) = &mut self.all.at_mut(key).rule
+            if let Some(rule) = &mut self.all.at_mut(key).access_rule
                 && let Authentication::Basic(users) = &mut rule.authentication
                 && users.ptr_eq(old)
             {
@@ -257,7 +262,7 @@ impl Listeners {
     /// Records the public URLs that a node has sent for a listener.
     pub(super) fn set_public_urls(&mut self, key: ListenerKey, urls: &[String]) {
         let listener = self.all.at_mut(key);
-        if listener.backends().any(|backend| backend.in_process.is_some()) {
+        if listener.backends().any(|backend| backend.in_process_transport.is_some()) {
             let is_http = |url: &&String| url.starts_with("https://") || url.starts_with("http://");
             listener.public_url =
                 urls.iter().filter(is_http).find(|url| !url.contains('*')).cloned();
@@ -279,9 +284,9 @@ impl Listeners {
     }
 
     /// Reports that a backend's service sent an invalid response.
-    pub(super) fn report_defect(&self, io: &mut Io, key: BackendKey, defect: Defect) {
+    pub(super) fn report_invalid_response(&self, io: &mut Io, key: BackendKey, defect: Defect) {
         let backend = self.backend(key);
-        let has_address = backend.in_process.is_none() && !backend.is_unix();
+        let has_address = backend.in_process_transport.is_none() && !backend.is_unix();
         let service = if has_address { &backend.authority } else { &backend.name };
         let (endpoint, service) = (backend.endpoint.to_string(), service.clone());
         io.log(LogEvent::BadResponse { endpoint, service, defect });
@@ -292,7 +297,7 @@ impl Listeners {
         if listener.backend.key == key {
             return &mut listener.backend;
         }
-        listener.routes.find_mut(key).expect(KEY_INVARIANT)
+        listener.routes.find_backend_mut(key).expect(KEY_INVARIANT)
     }
 
     fn release_keys(&mut self, backends: Vec<Backend>) -> Vec<Backend> {
@@ -313,7 +318,7 @@ impl Listener {
             public_url: None,
             tcp,
             withdrawn: false,
-            rule: rule.map(Box::new),
+            access_rule: rule.map(Box::new),
         }
     }
 
@@ -325,7 +330,7 @@ impl Listener {
     /// Returns whether this listener's tunnels and calls are valid for `new`.
     fn can_update_to(&self, new: &Self) -> bool {
         let open = Rule::new((&self.endpoint).into(), Authentication::Public);
-        let [before, after] = [self, new].map(|it| it.rule.as_deref().unwrap_or(&open));
+        let [before, after] = [self, new].map(|it| it.access_rule.as_deref().unwrap_or(&open));
         // Any other difference is in a key that cannot be checked again for a call in flight.
         let mut updated = Rule { cors_preflight: after.cors_preflight, ..before.clone() };
         // The kind of credentials decides which nodes are usable, and the listener's precedence.
@@ -350,7 +355,7 @@ impl Listener {
         self.endpoint == new.endpoint && kind(self) == kind(new) && updated == *after
     }
 
-    pub(super) fn link(&self) -> Option<&PrivateLink> {
-        self.rule.as_ref()?.private_link()
+    pub(super) fn private_link(&self) -> Option<&PrivateLink> {
+        self.access_rule.as_ref()?.private_link()
     }
 }

@@ -13,11 +13,11 @@ type Tunnel = tunnel::Machine<CallId>;
 pub(super) struct Liveness {
     timer: Option<(Instant, TimeoutAction)>,
     /// The number of calls that the tunnel had accepted when data last arrived.
-    calls: u64,
+    calls_at_last_receive: u64,
     /// The number of extra pings that may still follow the last call.
     extra_pings_remaining: u8,
     is_stalled: bool,
-    change: Option<Change>,
+    pending_change: Option<Change>,
 }
 
 /// What happens if no data arrives before the timer fires.
@@ -42,8 +42,8 @@ impl Liveness {
     /// Records that the tunnel has received data.
     pub(super) fn on_received(&mut self, now: Instant, tunnel: &Tunnel) {
         let calls = tunnel.rpc().calls_accepted();
-        if calls != self.calls && tunnel.rpc().has_default_heartbeat() {
-            (self.calls, self.extra_pings_remaining) = (calls, EXTRA_PINGS);
+        if calls != self.calls_at_last_receive && tunnel.rpc().has_default_heartbeat() {
+            (self.calls_at_last_receive, self.extra_pings_remaining) = (calls, EXTRA_PINGS);
         }
         if matches!(self.timer, Some((_, TimeoutAction::Report(Change::StalledOnNewNetwork))))
             && tunnel.rpc().awaits_pong()
@@ -55,7 +55,7 @@ impl Liveness {
                 (self.extra_pings_remaining > 0).then(|| (now + PROBE_DELAY, TimeoutAction::Probe));
         }
         if core::mem::take(&mut self.is_stalled) {
-            self.change = Some(Change::Recovered);
+            self.pending_change = Some(Change::Recovered);
         }
     }
 
@@ -86,7 +86,7 @@ impl Liveness {
                 self.timer = Some((now + SUSPEND_THRESHOLD, step));
             }
             Some((_, TimeoutAction::Report(change))) => {
-                (self.is_stalled, self.change) = (true, Some(change));
+                (self.is_stalled, self.pending_change) = (true, Some(change));
             }
             None => {}
         }
@@ -98,7 +98,7 @@ impl Liveness {
     }
 
     pub(super) const fn poll(&mut self) -> Option<Change> {
-        self.change.take()
+        self.pending_change.take()
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {

@@ -91,7 +91,7 @@ impl AgentMachine {
     ) -> Result<Self, SettingsError> {
         options.validate()?;
         let mut io = Io::new(now, seed.fork("agent").into_rng(), limits);
-        io.inspector = options.capture.map(|capture| capture.port);
+        io.inspector_port = options.capture.map(|capture| capture.inspector_port);
         let mut agent = Self {
             listeners: Listeners::new(),
             tunnels: Tunnels::new(&mut io, &options, Uplinks::new(now, &options, seed)),
@@ -129,7 +129,7 @@ impl AgentMachine {
         let io = &mut self.io;
         match message {
             Message::Drain => self.drain(),
-            Message::Pause(paused) => self.tunnels.uplinks.pause(io, paused),
+            Message::Pause(paused) => self.tunnels.uplinks.set_paused(io, paused),
             Message::NetworkChanged => self.tunnels.on_network_changed(io),
             Message::Token(token) => self.tunnels.replace_token(io, token),
             Message::Users(old, new) => self.listeners.replace_users(&old, &new),
@@ -140,11 +140,11 @@ impl AgentMachine {
                 self.remove_listeners(key.as_slice());
             }
             Message::PasswordChecked(result) => {
-                let calls = self.calls.passwords.complete(result);
-                self.resume_calls(calls, result.decision());
+                let calls = self.calls.password_checker.complete(result);
+                self.resume_after_password_check(calls, result.decision());
             }
             Message::StatusRequest => self.report_status(false),
-            Message::CaptureAck => self.calls.recorder.iter_mut().for_each(|it| it.acknowledge()),
+            Message::CaptureAck => self.calls.recorder.iter_mut().for_each(|it| it.on_batch_ack()),
             Message::Replay(request) => {
                 self.with_call_context(|services, cx| replay::start(services, cx, *request));
             }
@@ -164,22 +164,25 @@ impl AgentMachine {
             finished,
             draining: matches!(self.phase, Phase::Draining(_)),
             paused: self.tunnels.uplinks.is_paused(),
-            unhealthy: self.tunnels.uplinks.unhealthy_count(),
+            unhealthy_services: self.tunnels.uplinks.unhealthy_count(),
             ..Status::default()
         });
-        let redundant = self.handovers.redundant(&self.listeners, &self.tunnels);
+        let redundant = self.handovers.duplicate_listeners(&self.listeners, &self.tunnels);
         let uncounted: BTreeSet<_> =
             redundant.chain(self.removed_listeners.iter().copied()).collect();
         self.tunnels.add_to_status(&mut status, &uncounted);
         self.listeners.add_to_status(&mut status, &uncounted);
         self.calls.add_to_status(&mut status);
-        self.io.push(Action::Letter { to: Address::Node, letter: Message::Status(worker, status) });
+        self.io.push_action(Action::Letter {
+            to: Address::Node,
+            letter: Message::Status(worker, status),
+        });
     }
 
     /// Continues the calls that waited for a password check.
-    fn resume_calls(&mut self, calls: Vec<CallId>, decision: Result<(), Reason>) {
-        self.io.timers.forget(Timer::Passwords);
-        self.io.timers.schedule(Timer::Passwords, self.calls.passwords.deadline());
+    fn resume_after_password_check(&mut self, calls: Vec<CallId>, decision: Result<(), Reason>) {
+        self.io.timers.forget(Timer::PasswordCheck);
+        self.io.timers.schedule(Timer::PasswordCheck, self.calls.password_checker.deadline());
         self.with_call_context(|services, cx| {
             for call in calls {
                 if let Some(call) = cx.on_password_checked(call, decision) {
@@ -198,7 +201,7 @@ impl AgentMachine {
                 .schedule(Timer::GracePeriod(None), Some(self.io.now() + self.grace_period));
             self.io.log(LogEvent::Draining { calls: self.calls.len() });
             self.with_call_context(|services, cx| services.drain(cx, None));
-            self.tunnels.stop(&mut self.io, &self.tunnels.listeners());
+            self.tunnels.stop_listeners(&mut self.io, &self.tunnels.listeners());
         }
     }
 
@@ -213,16 +216,16 @@ impl AgentMachine {
             self.io.log(LogEvent::Drained { cut });
         }
         self.report_status(true);
-        self.io.push(Action::Done);
+        self.io.push_action(Action::Done);
         self.phase = Phase::Done;
     }
 
     /// Polls the queued connections until none has pending actions.
-    fn run(&mut self) {
+    fn poll_dirty_connections(&mut self) {
         if self.phase == Phase::NotStarted {
             self.phase = Phase::Running;
             for key in self.tunnels.listeners() {
-                self.tunnels.start(&mut self.io, key);
+                self.tunnels.start_listener(&mut self.io, key);
             }
         }
         loop {
@@ -238,7 +241,7 @@ impl AgentMachine {
                     }
                     None => self.with_call_context(|services, cx| services.poll(cx, conn)),
                 },
-                None if !self.removed_listeners.is_empty() && self.free_removed() => {}
+                None if !self.removed_listeners.is_empty() && self.free_removed_listener() => {}
                 None => break,
             }
         }
@@ -251,7 +254,7 @@ impl AgentMachine {
             self.with_call_context(|services, cx| services.reset_resumable(cx, None));
         }
         // A client has seen its TCP connection end cleanly, so the service must get the last bytes.
-        let is_flushing = self.services.has_tcp() && !self.grace_expired;
+        let is_flushing = self.services.has_tcp_connections() && !self.grace_expired;
         if is_finished && !is_flushing {
             self.finish_shutdown();
         }
@@ -294,20 +297,20 @@ impl AgentMachine {
                 UplinkEvent::Rpc(rpc::Action::Said { stream, tag, word: stream_event }) => {
                     if let Some(call) = tag.or_else(|| self.calls.find_untagged(stream)) {
                         self.with_call_context(|services, cx| {
-                            services.forward(cx, call, stream_event);
+                            services.on_stream_event(cx, call, stream_event);
                         });
                     }
                 }
-                event => self.dispatch(conn, at, event),
+                event => self.dispatch_uplink_event(conn, at, event),
             }
         }
         self.calls.clear_untagged();
     }
 
     /// Passes a change of a connection to the server to the part that dialed the connection.
-    fn dispatch(&mut self, conn: ConnId, at: RegistrationId, event: UplinkEvent) {
+    fn dispatch_uplink_event(&mut self, conn: ConnId, at: RegistrationId, event: UplinkEvent) {
         let Self { io, tunnels, shortcuts, listeners, .. } = self;
-        if !shortcuts.handle(io, tunnels, conn, &event) {
+        if !shortcuts.handle_uplink_event(io, tunnels, conn, &event) {
             if let UplinkEvent::Rpc(rpc::Action::Urls(urls)) = &event {
                 listeners.set_public_urls(at.listener, urls);
             }
@@ -317,7 +320,7 @@ impl AgentMachine {
             ) {
                 tunnels.set_has_suspended_connections(at, self.services.has_resumable(at.listener));
             }
-            tunnels.handle(io, conn, at, event);
+            tunnels.handle_uplink_event(io, conn, at, event);
         }
     }
 
@@ -336,29 +339,32 @@ impl AgentMachine {
         Some((&mut self.io, service.or_else(|| self.health.connection_mut(conn))?))
     }
 
-    fn feed(&mut self, conn: ConnId, event: Event) {
+    fn on_socket_event(&mut self, conn: ConnId, event: Event) {
         if let Some((io, state)) = self.connection_mut(conn) {
-            io.feed(conn, state, event);
+            io.on_socket_event(conn, state, event);
         }
     }
 
-    fn on_change(&mut self, conn: ConnId, change: ConnectionEvent) {
+    fn on_connection_event(&mut self, conn: ConnId, change: ConnectionEvent) {
         if self.health.connection(conn).is_some() {
-            return self.with_health_context(|health, cx| health.on_change(cx, conn, change));
+            return self
+                .with_health_context(|health, cx| health.on_connection_event(cx, conn, change));
         }
         let is_dialing = self.connection(conn).is_some_and(Connection::is_dialing);
         let Some(at) = self.tunnels.uplinks.registration(conn) else {
             if is_dialing || change != ConnectionEvent::Connected {
-                self.with_call_context(|services, cx| services.on_change(cx, conn, change));
+                self.with_call_context(|services, cx| {
+                    services.on_connection_event(cx, conn, change);
+                });
             }
             if change == ConnectionEvent::Connected && self.io.is_outdated(conn) {
-                self.on_change(conn, ConnectionEvent::Expiring);
+                self.on_connection_event(conn, ConnectionEvent::Expiring);
             }
             return;
         };
         let event = match change {
             ConnectionEvent::Connected if is_dialing => {
-                let headers = self.shortcuts.headers(conn);
+                let headers = self.shortcuts.handshake_headers(conn);
                 return self.tunnels.on_connected(&mut self.io, conn, at, headers);
             }
             ConnectionEvent::Connected => None,
@@ -366,12 +372,16 @@ impl AgentMachine {
                 self.poll_uplink(conn, at);
                 self.tunnels.uplinks.on_lost(&mut self.io, conn, fault)
             }
-            ConnectionEvent::Expiring => Some(UplinkEvent::Replace),
-            ConnectionEvent::Timeout if self.tunnels.extend_attempt(&mut self.io, at, conn) => None,
+            ConnectionEvent::Expiring => Some(UplinkEvent::ReplacementNeeded),
+            ConnectionEvent::Timeout
+                if self.tunnels.extend_attempt_timeout(&mut self.io, at, conn) =>
+            {
+                None
+            }
             ConnectionEvent::Timeout => self.tunnels.uplinks.on_timeout(&mut self.io, conn),
         };
         if let Some(event) = event {
-            self.dispatch(conn, at, event);
+            self.dispatch_uplink_event(conn, at, event);
         }
     }
 
@@ -379,18 +389,18 @@ impl AgentMachine {
     /// waited for its lookup.
     fn on_resolved(
         &mut self,
-        LookupOutcome { name, waiters, result, removed, outage }: LookupOutcome,
+        LookupOutcome { name, waiters, result, removed_addresses, new_outage }: LookupOutcome,
     ) {
-        if let Some((host, fault)) = outage {
+        if let Some((host, fault)) = new_outage {
             self.io.events.push(crate::interface::event::Event::LookupFailed { host, fault });
         }
-        for conn in self.io.mark_outdated(&removed) {
+        for conn in self.io.mark_outdated(&removed_addresses) {
             if self.services.connection(conn).is_some_and(|state| !state.is_dialing()) {
-                self.on_change(conn, ConnectionEvent::Expiring);
+                self.on_connection_event(conn, ConnectionEvent::Expiring);
             }
         }
-        if name == self.tunnels.server() && result.is_ok() {
-            self.tunnels.on_server_resolved(&mut self.io, !removed.is_empty());
+        if name == self.tunnels.server_name_id() && result.is_ok() {
+            self.tunnels.on_server_resolved(&mut self.io, !removed_addresses.is_empty());
         }
         for waiter in waiters {
             match waiter {
@@ -411,28 +421,28 @@ impl AgentMachine {
         match timer {
             Timer::Registration(at) => self.tunnels.on_timer(io, at),
             Timer::Dns(name) => {
-                if let Some(answer) = io.tick_name(name) {
+                if let Some(answer) = io.on_dns_timer(name) {
                     self.on_resolved(answer);
                 }
             }
             Timer::ServiceRetry(backend) => self.with_call_context(|services, cx| {
-                for call in cx.retry_held(backend) {
+                for call in cx.held_calls_to_retry(backend) {
                     services.connect(cx, call);
                 }
             }),
-            Timer::Dials => self.tunnels.start_queued_dials(io),
+            Timer::ProxyAuthBackoff => self.tunnels.start_queued_dials(io),
             Timer::Shortcuts => self.shortcuts.on_timer(),
             Timer::Handovers => {
-                let due = self.handovers.take_due(io, &self.listeners, &self.tunnels);
+                let due = self.handovers.take_due_to_drain(io, &self.listeners, &self.tunnels);
                 self.remove_listeners(&due);
             }
             Timer::Health(key) => self.with_health_context(|health, cx| health.on_timer(cx, key)),
-            Timer::Passwords => {
-                let calls = self.calls.passwords.expire(io.now());
-                self.resume_calls(calls, Err(Reason::Overloaded));
+            Timer::PasswordCheck => {
+                let calls = self.calls.password_checker.expire(io.now());
+                self.resume_after_password_check(calls, Err(Reason::Overloaded));
             }
-            Timer::LinkUrl(key) => self.tunnels.on_link_timer(io, key),
-            Timer::LinkExpiry => self.expire_links(),
+            Timer::LinkUrlWait(key) => self.tunnels.on_link_url_timeout(io, key),
+            Timer::LinkExpiry => self.expire_private_links(),
             Timer::DeferredEnd(call) => self.with_call_context(|_, cx| cx.tick_deferred_end(call)),
             Timer::Replay(call) => {
                 self.with_call_context(|services, cx| {
@@ -449,7 +459,7 @@ impl AgentMachine {
             }
             Timer::Conn(conn) => {
                 if self.connection_mut(conn).is_some_and(|(io, state)| io.tick(conn, state)) {
-                    self.on_change(conn, ConnectionEvent::Timeout);
+                    self.on_connection_event(conn, ConnectionEvent::Timeout);
                 }
             }
         }
@@ -470,31 +480,31 @@ impl Machine for AgentMachine {
             Input::Accepted { .. } | Input::Unlistened(_) | Input::Datagram { .. } => {}
             Input::Wall(unix_time) => {
                 self.io.set_unix_time(unix_time);
-                self.expire_links();
+                self.expire_private_links();
             }
             // A connection that uses TLS or a proxy is not ready until `Input::Negotiated`.
-            Input::Connected { conn, .. } if !self.io.is_plain(conn) => {}
+            Input::Connected { conn, .. } if !self.io.is_plain_tcp(conn) => {}
             Input::Connected { conn, .. } | Input::Negotiated { conn, .. } => {
-                self.on_change(conn, ConnectionEvent::Connected);
+                self.on_connection_event(conn, ConnectionEvent::Connected);
             }
             Input::Unreachable { conn, fault } | Input::Lost { conn, fault } => {
-                self.on_change(conn, ConnectionEvent::Lost(fault));
+                self.on_connection_event(conn, ConnectionEvent::Lost(fault));
             }
-            Input::Received { conn, bytes } => self.feed(conn, Event::Received(bytes)),
-            Input::Eof { conn } => self.feed(conn, Event::Eof),
-            Input::Truncated { conn } => self.feed(conn, Event::Truncated),
-            Input::Sent { conn, count } => self.feed(conn, Event::Sent(count)),
-            Input::Expiring { conn } => self.on_change(conn, ConnectionEvent::Expiring),
+            Input::Received { conn, bytes } => self.on_socket_event(conn, Event::Received(bytes)),
+            Input::Eof { conn } => self.on_socket_event(conn, Event::Eof),
+            Input::Truncated { conn } => self.on_socket_event(conn, Event::Truncated),
+            Input::Sent { conn, count } => self.on_socket_event(conn, Event::Sent(count)),
+            Input::Expiring { conn } => self.on_connection_event(conn, ConnectionEvent::Expiring),
             Input::Resolved { ask, result } => {
                 if let Some(answer) = self.io.dns_cache.on_resolved(now, ask, result) {
-                    self.io.schedule_name_timer(answer.name);
+                    self.io.schedule_dns_timer(answer.name);
                     self.on_resolved(answer);
                 }
             }
             Input::Letter(message) => self.on_message(message),
         }
-        if self.io.has_full_batch() {
-            self.run();
+        if self.io.has_full_poll_batch() {
+            self.poll_dirty_connections();
         }
     }
 
@@ -512,7 +522,7 @@ impl Machine for AgentMachine {
         let was_truncated =
             |conn| self.services.connection(conn).is_some_and(Connection::was_truncated);
         if !self.io.has_actions(was_truncated) && self.phase != Phase::Done {
-            self.run();
+            self.poll_dirty_connections();
         }
         self.io.next_action()
     }
@@ -557,7 +567,7 @@ impl Host for AgentMachine {
 
     fn socket_options(&self, conn: ConnId) -> SocketOptions<'_> {
         SocketOptions {
-            unix_path: self.io.socket_path(conn),
+            unix_path: self.io.unix_socket_path(conn),
             udp: self.services.is_udp(conn),
             half_open: self.health.is_half_open(conn),
             watch_route: self.tunnels.uplinks.get(conn).is_some(),
@@ -565,7 +575,7 @@ impl Host for AgentMachine {
     }
 
     fn begins_request(&self, conn: ConnId) -> bool {
-        self.services.begins_request(conn)
+        self.services.is_request_unsent(conn)
     }
 
     fn retired_tunnels(&self) -> Vec<(ConnId, Option<Instant>)> {

@@ -7,7 +7,7 @@ use super::in_process::InProcess;
 use super::message::BearerToken;
 use super::settings::{
     HostHeader, Protocol, Proxy, Server, Service, SettingsError, TUNNELS_MAX, check_address,
-    service_name, socket_of,
+    service_name, unix_socket_path,
 };
 use crate::access::endpoints::Rule;
 use crate::access::endpoints::prefix::PathPrefix;
@@ -252,7 +252,7 @@ impl ListenerOptions {
         }
         let Service { host, port } = &self.service;
         match self.tcp.map(|tcp| if tcp.udp { "udp" } else { "tcp" }) {
-            Some(scheme) if socket_of(host).is_some() => format!("{scheme}://{host}"),
+            Some(scheme) if unix_socket_path(host).is_some() => format!("{scheme}://{host}"),
             Some(scheme) if host.contains(':') => format!("{scheme}://[{host}]:{port}"),
             Some(scheme) => format!("{scheme}://{host}:{port}"),
             None => service_name(&self.service, self.transport),
@@ -310,7 +310,7 @@ impl BackendOptions {
     /// Rejects options that cannot work for a service of `endpoint`.
     #[doc(hidden)]
     pub fn validate(&self, endpoint: &EndpointId) -> Result<(), SettingsError> {
-        if socket_of(&self.service.host).is_none() {
+        if unix_socket_path(&self.service.host).is_none() {
             check_address(&self.service.host, self.service.port)?;
         }
         if let HostHeader::Value(value) = &self.host_header

@@ -21,7 +21,7 @@ pub(super) struct PathRoutes {
     /// The current routes, with the longest prefix first.
     routes: Vec<PathRoute>,
     /// The backends of removed routes, which may still have calls.
-    retired: Vec<Backend>,
+    retired_backends: Vec<Backend>,
 }
 
 /// A path prefix and the backend that serves it.
@@ -48,7 +48,7 @@ impl PathRoutes {
             let same = same.map(|at| old.swap_remove(at).backend);
             let kept = same.as_ref().and_then(|it| it.with_options(options, options.name()));
             let mut backend = kept.unwrap_or_else(|| {
-                self.retired.extend(same);
+                self.retired_backends.extend(same);
                 let key = keys.allocate(listener);
                 added.push(key);
                 Backend::open(io, key, endpoint, options, options.name())
@@ -58,18 +58,21 @@ impl PathRoutes {
             self.routes.push(PathRoute { prefix, strip_prefix, backend });
         }
         self.routes.sort_by_key(|route| Reverse(route.prefix.segments()));
-        self.retired.extend(old.into_iter().map(|route| route.backend));
+        self.retired_backends.extend(old.into_iter().map(|route| route.backend));
         added
     }
 
     /// Removes and returns the backends of removed routes, except those that are still in use.
-    pub(super) fn take_retired(&mut self, is_used: impl Fn(BackendKey) -> bool) -> Vec<Backend> {
-        self.retired.extract_if(.., |backend| !is_used(backend.key)).collect()
+    pub(super) fn take_retired_backends(
+        &mut self,
+        is_used: impl Fn(BackendKey) -> bool,
+    ) -> Vec<Backend> {
+        self.retired_backends.extract_if(.., |backend| !is_used(backend.key)).collect()
     }
 
     /// Returns all backends, including those of removed routes.
     pub(super) fn into_backends(self) -> impl Iterator<Item = Backend> {
-        self.routes.into_iter().map(|route| route.backend).chain(self.retired)
+        self.routes.into_iter().map(|route| route.backend).chain(self.retired_backends)
     }
 
     /// Returns the route of a request, or `None` if the default backend serves the request.
@@ -81,13 +84,13 @@ impl PathRoutes {
             return Ok(None);
         }
         let Some(path) = path_of(head) else { return Ok(None) };
-        let Some(path) = normalize_path(path) else { return self.select_irregular(path) };
+        let Some(path) = normalize_path(path) else { return self.select_unnormalized(path) };
         Ok(self.routes.iter().find(|route| route.prefix.covers(&path)))
     }
 
     /// Selects the route of a path that cannot be normalized as a whole, such as `/sale/50%`.
     #[cold]
-    fn select_irregular(&self, path: &[u8]) -> Result<Option<&PathRoute>, Reason> {
+    fn select_unnormalized(&self, path: &[u8]) -> Result<Option<&PathRoute>, Reason> {
         let found = self.routes.iter().find(|PathRoute { prefix, .. }| {
             normalize_path(prefix.split(path).0).is_some_and(|start| prefix.covers(&start))
         });
@@ -115,12 +118,12 @@ impl PathRoutes {
         self.routes.iter().map(|route| &route.backend)
     }
 
-    pub(super) fn find(&self, key: BackendKey) -> Option<&Backend> {
-        self.backends().chain(&self.retired).find(|backend| backend.key == key)
+    pub(super) fn find_backend(&self, key: BackendKey) -> Option<&Backend> {
+        self.backends().chain(&self.retired_backends).find(|backend| backend.key == key)
     }
 
-    pub(super) fn find_mut(&mut self, key: BackendKey) -> Option<&mut Backend> {
+    pub(super) fn find_backend_mut(&mut self, key: BackendKey) -> Option<&mut Backend> {
         let current = self.routes.iter_mut().map(|route| &mut route.backend);
-        current.chain(&mut self.retired).find(|backend| backend.key == key)
+        current.chain(&mut self.retired_backends).find(|backend| backend.key == key)
     }
 }

@@ -11,7 +11,7 @@ pub const TUNNELS_MAX: usize = crate::protocols::tunnel::PER_LISTENER_MAX;
 /// Returns the display name of a service: `host:port` on a plain transport, and otherwise an
 /// `https://` URL.
 pub fn service_name(service: &Service, transport: Transport) -> String {
-    if socket_of(&service.host).is_some() {
+    if unix_socket_path(&service.host).is_some() {
         return service.host.clone();
     }
     let authority = authority(&service.host, service.port, transport);
@@ -22,15 +22,15 @@ pub fn service_name(service: &Service, transport: Transport) -> String {
 pub const UNIX_SCHEME: &str = "unix:";
 
 /// Returns the path of the Unix socket in a service's host or display name, if it has one.
-pub fn socket_of(service: &str) -> Option<&str> {
+pub fn unix_socket_path(service: &str) -> Option<&str> {
     let path = service.strip_prefix("tcp://").unwrap_or(service).strip_prefix(UNIX_SCHEME)?;
     path.contains('/').then_some(path)
 }
 
 /// Describes a failure to connect to the service with this display name, if it is a Unix socket.
 /// `Fault` cannot gain variants, so drivers report the nearest equivalent for a network.
-pub fn socket_fault(service: &str, fault: Fault) -> Option<&'static str> {
-    socket_of(service)?;
+pub fn describe_unix_socket_fault(service: &str, fault: Fault) -> Option<&'static str> {
+    unix_socket_path(service)?;
     let known = [
         (Fault::NoSuchHost, "the socket does not exist; start the service, or check the path"),
         (Fault::Unreachable, "permission denied; let the agent's user write to the socket"),
@@ -130,7 +130,7 @@ pub enum SettingsError {
 /// Formats `host:port` for a `Host` header. Puts an IPv6 address in brackets and omits the
 /// transport's default port.
 pub(crate) fn authority(host: &str, port: u16, transport: Transport) -> String {
-    if socket_of(host).is_some() {
+    if unix_socket_path(host).is_some() {
         return "localhost".into();
     }
     let literal = host.parse::<Ipv6Addr>().is_ok();

@@ -24,7 +24,7 @@ use crate::protocols::tunnel::shortcut::ShortcutHeader;
 pub(super) struct Shortcuts {
     all: Vec<Shortcut>,
     /// Whether a state change may require opening or closing a shortcut.
-    changed: bool,
+    needs_reconcile: bool,
 }
 
 /// The state of a shortcut that the owning node has offered.
@@ -32,13 +32,13 @@ pub(super) struct Shortcuts {
 struct Shortcut {
     /// The regular tunnel on which the shortcut was offered. The shortcut carries calls that would
     /// otherwise use this tunnel.
-    tunnel: ConnId,
+    offering_tunnel: ConnId,
     header: ShortcutHeader,
     /// The number of connection attempts made for this shortcut to an entry node.
-    dials: usize,
+    dial_attempts: usize,
     stage: Stage,
     /// How the shortcut was reported as open, until it is reported as closed.
-    reported: Option<event::Shortcut>,
+    reported_open: Option<event::Shortcut>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -50,8 +50,8 @@ enum Stage {
     /// Connecting, from the dial to the handshake response.
     Connecting(ConnId),
     /// The shortcut is open. At the time `until`, it is closed if it is idle and has carried fewer
-    /// than `CALLS_MIN` calls in the current period. `calls` is its total call count at the start
-    /// of that period.
+    /// than `KEEP_OPEN_CALLS_MIN` calls in the current period. `calls` is its total call count at
+    /// the start of that period.
     Open { conn: ConnId, until: Instant, calls: u64 },
     /// Draining: calls in flight can still finish.
     Draining(ConnId),
@@ -61,7 +61,7 @@ enum Stage {
 
 impl Shortcuts {
     /// Returns the additional handshake headers for `conn`, which are empty for a regular tunnel.
-    pub(super) fn headers(&self, conn: ConnId) -> Fields {
+    pub(super) fn handshake_headers(&self, conn: ConnId) -> Fields {
         let mut fields = Fields::new();
         if let Some(one) = self.all.iter().find(|one| one.conn() == Some(conn)) {
             one.header.write_header(&mut fields);
@@ -71,7 +71,7 @@ impl Shortcuts {
 
     /// Handles an event of a connection to the server if it concerns a shortcut. Returns `false` if
     /// `tunnels` must handle the event instead.
-    pub(super) fn handle(
+    pub(super) fn handle_uplink_event(
         &mut self,
         io: &mut Io,
         tunnels: &mut Tunnels,
@@ -89,7 +89,7 @@ impl Shortcuts {
             UplinkEvent::Accepted(answer)
                 if ShortcutHeader::from_headers(answer) == Some(one.header) =>
             {
-                tunnels.uplinks.open(io, conn);
+                tunnels.uplinks.open_tunnel(io, conn);
                 Stage::Open { conn, until: now + MIN_LIFETIME, calls: 0 }
             }
             // The node did not grant the shortcut. The next attempt may reach another node.
@@ -99,9 +99,9 @@ impl Shortcuts {
             }
             UplinkEvent::Refused(refusal, _) => failed(refusal.retry_after),
             UplinkEvent::Unreachable(fault) => {
-                one.after_close(io, tunnels, DisconnectReason::Fault(*fault))
+                one.stage_after_close(io, tunnels, DisconnectReason::Fault(*fault))
             }
-            UplinkEvent::Closed(why) => one.after_close(io, tunnels, *why),
+            UplinkEvent::Closed(why) => one.stage_after_close(io, tunnels, *why),
             // A pong, cluster size or URL list only confirms that the connection works. The agent
             // takes those values from its regular tunnel.
             UplinkEvent::Rpc(
@@ -111,14 +111,14 @@ impl Shortcuts {
                 one.report_open(io, tunnels, conn);
                 return true;
             }
-            UplinkEvent::Access(_) | UplinkEvent::Liveness(_) => return true,
-            UplinkEvent::Replace => {
+            UplinkEvent::AccessReported(_) | UplinkEvent::Liveness(_) => return true,
+            UplinkEvent::ReplacementNeeded => {
                 self.drain(io, tunnels, conn, Reason::Draining);
                 return true;
             }
             UplinkEvent::Rpc(_) | UplinkEvent::Timeout => return false,
         };
-        self.changed = true;
+        self.needs_reconcile = true;
         true
     }
 
@@ -128,17 +128,17 @@ impl Shortcuts {
         for one in self.all.iter_mut().filter(|one| one.stage == Stage::Resolving) {
             one.stage = Stage::Queued;
         }
-        self.changed = true;
+        self.needs_reconcile = true;
     }
 
     pub(super) fn on_timer(&mut self) {
-        self.changed = true;
+        self.needs_reconcile = true;
     }
 
     /// Opens and closes shortcuts as needed, if they or the regular tunnels have changed.
     #[inline]
     pub(super) fn update(&mut self, io: &mut Io, tunnels: &mut Tunnels) {
-        while core::mem::take(&mut self.changed) | tunnels.take_changed() {
+        while core::mem::take(&mut self.needs_reconcile) | tunnels.take_stage_changed() {
             self.reconcile(io, tunnels);
         }
     }
@@ -154,11 +154,11 @@ impl Shortcuts {
         entry_node: InstanceId,
         wanted: bool,
     ) {
-        let instance = |conn| tunnels.uplinks.get(conn).and_then(|uplink| uplink.instance);
+        let instance = |conn| tunnels.uplinks.get(conn).and_then(|uplink| uplink.node_instance);
         let Some(owning_node) = instance(tunnel) else { return };
         let may_add = wanted && tunnels.allows_multiple_tunnels() && self.all.len() < SHORTCUTS_MAX;
         let known = self.all.iter_mut().find(|one| {
-            (one.tunnel, one.header.entry_node) == (tunnel, entry_node)
+            (one.offering_tunnel, one.header.entry_node) == (tunnel, entry_node)
                 && !matches!(one.stage, Stage::Draining(_))
         });
         if let Some(Shortcut { stage: Stage::Open { conn, until, .. }, .. }) = known {
@@ -174,9 +174,15 @@ impl Shortcuts {
                 ShortcutHeader { entry_node, owning_node, allows_splice: false },
                 Stage::Resolving,
             );
-            self.all.push(Shortcut { tunnel, header, dials: 0, stage, reported: None });
-            io.dns_cache.remove_waiter(tunnels.server(), Waiter::Shortcuts);
-            if io.resolve(tunnels.server(), Waiter::Shortcuts) {
+            self.all.push(Shortcut {
+                offering_tunnel: tunnel,
+                header,
+                dial_attempts: 0,
+                stage,
+                reported_open: None,
+            });
+            io.dns_cache.remove_waiter(tunnels.server_name_id(), Waiter::Shortcuts);
+            if io.resolve(tunnels.server_name_id(), Waiter::Shortcuts) {
                 self.on_resolved();
             }
         }
@@ -184,12 +190,12 @@ impl Shortcuts {
 
     /// Drains an open shortcut, or closes one that is still connecting.
     fn drain(&mut self, io: &mut Io, tunnels: &mut Tunnels, conn: ConnId, reason: Reason) {
-        self.changed = true;
+        self.needs_reconcile = true;
         let Some(one) = self.find(conn) else { return debug_assert!(false, "not a shortcut") };
         one.report_closed(io, reason);
         if tunnels.uplinks.tunnel(conn).is_some() {
             one.stage = Stage::Draining(conn);
-            tunnels.uplinks.send(io, conn, rpc::Input::Drain);
+            tunnels.uplinks.handle_rpc_input(io, conn, rpc::Input::Drain);
         } else {
             one.stage = Stage::Failed(io.now());
             tunnels.uplinks.remove(io, conn);
@@ -201,7 +207,7 @@ impl Shortcuts {
         let (now, mut useless) = (io.now(), Vec::new());
         let mut dialing = self.all.iter().any(|one| matches!(one.stage, Stage::Connecting(_)));
         self.all.retain_mut(|one| {
-            let needed = tunnels.current(one.tunnel).is_some();
+            let needed = tunnels.current_registration(one.offering_tunnel).is_some();
             match one.stage {
                 Stage::Queued | Stage::Failed(_) if !needed => return false,
                 Stage::Failed(until) if until <= now => return false,
@@ -218,7 +224,7 @@ impl Shortcuts {
                     let calls = tunnel.map_or(0, |one| one.rpc().calls_accepted());
                     one.stage = Stage::Open { conn, until: now + MIN_LIFETIME, calls };
                     let idle = tunnel.is_none_or(|one| one.calls() == 0);
-                    let unused = idle && calls < before + CALLS_MIN;
+                    let unused = idle && calls < before + KEEP_OPEN_CALLS_MIN;
                     useless.extend(unused.then_some((conn, Reason::IdleTimeout)));
                 }
                 Stage::Resolving
@@ -258,41 +264,47 @@ impl Shortcut {
     /// several attempts. After that, it also lets the owning node relay the connection to the entry
     /// node (a splice).
     fn dial(&mut self, io: &mut Io, tunnels: &mut Tunnels) -> Option<ConnId> {
-        let (registration, nodes) = tunnels.current(self.tunnel)?;
+        let (registration, nodes) = tunnels.current_registration(self.offering_tunnel)?;
         let direct = 2 * nodes.clamp(2, TUNNELS_MAX);
-        if self.dials >= 2 * direct || tunnels.is_suspended(io) {
+        if self.dial_attempts >= 2 * direct || tunnels.is_dialing_suspended(io) {
             return None;
         }
-        let to = io.dns_cache.address(tunnels.server(), self.dials, 0)?;
-        self.header.allows_splice = self.dials >= direct;
-        self.dials += 1;
+        let to = io.dns_cache.nth_address(tunnels.server_name_id(), self.dial_attempts, 0)?;
+        self.header.allows_splice = self.dial_attempts >= direct;
+        self.dial_attempts += 1;
         Some(tunnels.uplinks.dial(io, registration, to))
     }
 
     /// Reports that the shortcut is open, once its node has identified itself.
     fn report_open(&mut self, io: &mut Io, tunnels: &Tunnels, conn: ConnId) {
-        if let (Stage::Open { .. }, None) = (self.stage, &self.reported)
+        if let (Stage::Open { .. }, None) = (self.stage, &self.reported_open)
             && let Some(at) = tunnels.uplinks.registration(conn)
         {
             let direct = tunnels
                 .uplinks
                 .get(conn)
-                .is_some_and(|one| one.instance == Some(self.header.entry_node));
+                .is_some_and(|one| one.node_instance == Some(self.header.entry_node));
             let kind = if direct { ShortcutKind::Direct } else { ShortcutKind::Spliced };
-            let (endpoint, node) = (tunnels.endpoint(at), tunnels.uplinks.node(conn));
-            let shortcut = self.reported.insert(event::Shortcut { endpoint, node, kind }).clone();
+            let (endpoint, node) = (tunnels.endpoint(at), tunnels.uplinks.node_name(conn));
+            let shortcut =
+                self.reported_open.insert(event::Shortcut { endpoint, node, kind }).clone();
             io.events.push(Event::ShortcutOpened { shortcut });
         }
     }
 
     fn report_closed(&mut self, io: &mut Io, reason: Reason) {
-        if let Some(shortcut) = self.reported.take() {
+        if let Some(shortcut) = self.reported_open.take() {
             io.events.push(Event::ShortcutClosed { shortcut, reason });
         }
     }
 
     /// Returns the next stage after the shortcut's connection has failed or closed.
-    fn after_close(&mut self, io: &mut Io, tunnels: &mut Tunnels, why: DisconnectReason) -> Stage {
+    fn stage_after_close(
+        &mut self,
+        io: &mut Io,
+        tunnels: &mut Tunnels,
+        why: DisconnectReason,
+    ) -> Stage {
         self.report_closed(
             io,
             if let DisconnectReason::Reason(reason) = why {
@@ -301,7 +313,7 @@ impl Shortcut {
                 Reason::ConnectionLost
             },
         );
-        tunnels.check_proxy_auth(io, why);
+        tunnels.suspend_if_proxy_auth_failed(io, why);
         // Retry if the attempt could not connect, because the next one uses another address.
         let unreached = matches!(why, DisconnectReason::Fault(_)) && !tunnels.uses_proxy();
         let delay =
@@ -314,6 +326,6 @@ impl Shortcut {
 /// How long a shortcut stays open at least, and the delay before a failed one can be tried again.
 const MIN_LIFETIME: Duration = Duration::from_mins(1);
 /// The number of calls that a shortcut must carry per `MIN_LIFETIME` period to stay open.
-const CALLS_MIN: u64 = 100;
+const KEEP_OPEN_CALLS_MIN: u64 = 100;
 /// The maximum number of shortcuts that an agent tracks, including connecting and failed ones.
 const SHORTCUTS_MAX: usize = 32;

@@ -15,21 +15,21 @@ pub struct Status {
     /// Workers that did not respond in time. Their previous values are used.
     pub unresponsive_workers: usize,
     /// Listeners with at least one tunnel.
-    pub online: usize,
+    pub online_listeners: usize,
     /// Listeners without a tunnel.
-    pub offline: usize,
+    pub offline_listeners: usize,
     /// Listeners that the server has permanently rejected.
-    pub rejected: usize,
+    pub rejected_listeners: usize,
     /// Listeners whose last attempt to connect to their service failed.
-    pub unreachable: usize,
+    pub unreachable_services: usize,
     /// Listeners whose service has a health check and is not healthy.
-    pub unhealthy: usize,
+    pub unhealthy_services: usize,
     /// Tunnels that are online or draining, without shortcuts.
     pub tunnels: usize,
     /// Calls in flight.
-    pub in_flight: usize,
+    pub calls_in_flight: usize,
     /// Calls in flight that wait for their service to accept connections.
-    pub held: usize,
+    pub calls_held_for_retry: usize,
     /// The outcomes of calls since the agent started.
     pub outcomes: Outcomes,
 }
@@ -52,10 +52,10 @@ impl Status {
         let obstacles = [
             (self.draining, "the agent is shutting down"),
             (self.unresponsive_workers > 0, "a worker is not responding"),
-            (self.rejected > 0, "the server has rejected an endpoint"),
-            (self.offline > 0, "an endpoint is offline"),
+            (self.rejected_listeners > 0, "the server has rejected an endpoint"),
+            (self.offline_listeners > 0, "an endpoint is offline"),
             (self.paused, "the agent is paused"),
-            (self.unhealthy > 0, "a service is unhealthy"),
+            (self.unhealthy_services > 0, "a service is unhealthy"),
         ];
         obstacles.into_iter().find_map(|(applies, why)| applies.then_some(why))
     }
@@ -63,14 +63,14 @@ impl Status {
     pub(super) fn add(&mut self, other: &Self) {
         self.draining |= other.draining;
         self.paused |= other.paused && !other.finished;
-        self.online += other.online;
-        self.offline += other.offline;
-        self.rejected += other.rejected;
-        self.unreachable += other.unreachable;
-        self.unhealthy += other.unhealthy;
+        self.online_listeners += other.online_listeners;
+        self.offline_listeners += other.offline_listeners;
+        self.rejected_listeners += other.rejected_listeners;
+        self.unreachable_services += other.unreachable_services;
+        self.unhealthy_services += other.unhealthy_services;
         self.tunnels += other.tunnels;
-        self.in_flight += other.in_flight;
-        self.held += other.held;
+        self.calls_in_flight += other.calls_in_flight;
+        self.calls_held_for_retry += other.calls_held_for_retry;
         self.outcomes.add(&other.outcomes);
     }
 }

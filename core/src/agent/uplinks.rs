@@ -34,7 +34,7 @@ use crate::protocols::{rpc, tunnel};
 pub(super) struct Uplinks {
     conns: ConnMap<Uplink>,
     /// The number of connections of each listener that has any.
-    counts: BTreeMap<ListenerKey, usize>,
+    conns_per_listener: BTreeMap<ListenerKey, usize>,
     /// The tunnels that have outlived a heartbeat timeout.
     retired_tunnels: BTreeSet<ConnId>,
     /// The transport for connections to the server.
@@ -48,7 +48,7 @@ pub(super) struct Uplinks {
     /// Whether the user has paused the agent, so that it refuses new calls.
     paused: bool,
     /// The listeners whose service has a health check and is not healthy.
-    unhealthy: BTreeSet<ListenerKey>,
+    unhealthy_listeners: BTreeSet<ListenerKey>,
     seed: Seed,
     started: Instant,
     /// The number of tunnels opened so far, used to derive a separate random seed for each tunnel.
@@ -65,15 +65,15 @@ pub(super) struct Uplink {
     deadline: Option<Instant>,
     stage: Stage<DialProgress, CallId>,
     /// The instance ID of the connected node, if the node sent one.
-    pub(super) instance: Option<InstanceId>,
+    pub(super) node_instance: Option<InstanceId>,
     /// The time until which the tunnel counts as busy with large bodies, or `None` if it never was.
     pub(super) busy_until: Option<Instant>,
     /// The generation of the token that was presented in the handshake.
-    token: usize,
+    token_generation: usize,
     /// Whether the connection registers a TCP endpoint.
     tcp: bool,
     /// The name of the connected node.
-    node: String,
+    node_name: String,
     /// Whether the tunnel has finished draining at the agent's request. It is then closed once its
     /// last frames are queued.
     drained: bool,
@@ -86,21 +86,21 @@ pub(super) struct Uplink {
     pub(super) cluster_size: usize,
     /// If the tunnel must be replaced although it works, the number of calls that it had accepted
     /// by then.
-    must_move: Option<u64>,
+    calls_at_replacement_request: Option<u64>,
 }
 
 /// A change of a connection to the server.
 pub(super) enum UplinkEvent {
     /// The server accepted the handshake with these headers. The receiver must call
-    /// [`Uplinks::open`] or [`Uplinks::remove`].
+    /// [`Uplinks::open_tunnel`] or [`Uplinks::remove`].
     Accepted(Fields),
     /// The node has reported who can reach the endpoint.
-    Access(Box<AccessReport>),
+    AccessReported(Box<AccessReport>),
     /// An action of the tunnel's RPC state machine.
     Rpc(rpc::Action<CallId>),
     /// The tunnel must be replaced, because its node requested that or its encryption keys are near
     /// their usage limit.
-    Replace,
+    ReplacementNeeded,
     /// The node has stopped responding, or responds again.
     Liveness(Change),
     /// The deadline of an open tunnel has expired.
@@ -119,7 +119,7 @@ impl Uplinks {
     pub(super) fn new(now: Instant, options: &Options, seed: Seed) -> Self {
         Self {
             conns: ConnMap::new(),
-            counts: BTreeMap::new(),
+            conns_per_listener: BTreeMap::new(),
             retired_tunnels: BTreeSet::new(),
             transport: options.proxy.as_ref().map_or(options.transport, |proxy| proxy.wire),
             prefix: options.server.prefix.trim_end_matches('/').into(),
@@ -130,7 +130,7 @@ impl Uplinks {
             token: options.token.clone(),
             token_generation: 0,
             paused: false,
-            unhealthy: BTreeSet::new(),
+            unhealthy_listeners: BTreeSet::new(),
             seed,
             started: now,
             opened_count: 0,
@@ -143,7 +143,7 @@ impl Uplinks {
 
     /// Returns `true` if a listener has any connection to the server.
     pub(super) fn has_connection(&self, listener: ListenerKey) -> bool {
-        self.counts.contains_key(&listener)
+        self.conns_per_listener.contains_key(&listener)
     }
 
     /// Returns the server's host and port.
@@ -161,12 +161,12 @@ impl Uplinks {
 
     /// Returns `false` if a listener's service has a health check and is not healthy.
     pub(super) fn is_healthy(&self, listener: ListenerKey) -> bool {
-        !self.unhealthy.contains(&listener)
+        !self.unhealthy_listeners.contains(&listener)
     }
 
     /// Returns the number of listeners whose service is not healthy.
     pub(super) fn unhealthy_count(&self) -> usize {
-        self.unhealthy.len()
+        self.unhealthy_listeners.len()
     }
 
     pub(super) fn get(&self, conn: ConnId) -> Option<&Uplink> {
@@ -188,8 +188,8 @@ impl Uplinks {
     }
 
     /// Returns the name of the node that `conn` leads to, or an empty string if it is not known.
-    pub(super) fn node(&self, conn: ConnId) -> String {
-        self.get(conn).map(|uplink| uplink.node.clone()).unwrap_or_default()
+    pub(super) fn node_name(&self, conn: ConnId) -> String {
+        self.get(conn).map(|uplink| uplink.node_name.clone()).unwrap_or_default()
     }
 
     /// Returns the key by which nodes recognize the tunnels of a TCP listener.
@@ -210,21 +210,21 @@ impl Uplinks {
             registration: at,
             deadline: Some(io.dial(conn, to, self.transport)),
             stage: Stage::Opening(DialProgress::Connecting(io.now())),
-            instance: None,
+            node_instance: None,
             busy_until: None,
-            token: 0,
+            token_generation: 0,
             tcp: false,
-            node: String::new(),
+            node_name: String::new(),
             drained: false,
             liveness: Liveness::default(),
             outage_grace: OutageGrace::default(),
             stopping: false,
             drain_timeout: DrainTimeout::default(),
             cluster_size: 1,
-            must_move: None,
+            calls_at_replacement_request: None,
         };
         self.conns.insert(conn, uplink);
-        *self.counts.entry(at.listener).or_default() += 1;
+        *self.conns_per_listener.entry(at.listener).or_default() += 1;
         conn
     }
 
@@ -258,13 +258,13 @@ impl Uplinks {
         let handshake =
             ClientHandshake::new(now, &mut io.rng, &self.authority, &target, &more, limits);
         uplink.deadline = Some(now + io.limits.handshake_timeout);
-        uplink.token = self.token_generation;
+        uplink.token_generation = self.token_generation;
         uplink.stage = Stage::Opening(DialProgress::Upgrading(Box::new(handshake)));
         io.mark_dirty(conn);
     }
 
     /// Turns a connection whose handshake was accepted into a tunnel.
-    pub(super) fn open(&mut self, io: &Io, conn: ConnId) {
+    pub(super) fn open_tunnel(&mut self, io: &Io, conn: ConnId) {
         let Some(uplink) = self.conns.get_mut(conn) else { return };
         let Some(DialProgress::Upgrading(handshake)) = uplink.stage.take_handshake() else {
             return debug_assert!(false, "{conn:?} has no handshake to complete");
@@ -275,7 +275,7 @@ impl Uplinks {
             if uplink.tcp { Arc::new(tunnel_limits(&io.limits)) } else { Arc::clone(&io.limits) };
         let mut tunnel = handshake.into_tunnel(io.now(), &self.identity, &seed, limits);
         // Send the state together with HELLO, after which the node starts using the tunnel.
-        if self.unhealthy.contains(&uplink.registration.listener) {
+        if self.unhealthy_listeners.contains(&uplink.registration.listener) {
             tunnel.send_health(false);
         }
         uplink.stage = Stage::Open(Box::new(tunnel));
@@ -285,9 +285,9 @@ impl Uplinks {
     pub(super) fn remove(&mut self, io: &mut Io, conn: ConnId) -> Option<Fault> {
         let listener = self.conns.remove(conn)?.registration.listener;
         self.retired_tunnels.remove(&conn);
-        match self.counts.get_mut(&listener) {
+        match self.conns_per_listener.get_mut(&listener) {
             Some(count) if *count > 1 => *count -= 1,
-            _ => _ = self.counts.remove(&listener),
+            _ => _ = self.conns_per_listener.remove(&listener),
         }
         io.close(conn, false, false)
     }
@@ -312,7 +312,7 @@ impl Uplinks {
                     return self.retired_tunnels.insert(conn).then_some(UplinkEvent::Closed(why));
                 }
                 None => {
-                    let access = tunnel.take_access().map(UplinkEvent::Access);
+                    let access = tunnel.take_access().map(UplinkEvent::AccessReported);
                     return access.or_else(|| uplink.liveness.poll().map(UplinkEvent::Liveness));
                 }
                 Some(tunnel::Action::Rpc(rpc::Action::RoundTrip(rtt))) => {
@@ -327,17 +327,17 @@ impl Uplinks {
                     }
                 }
                 Some(tunnel::Action::Rpc(rpc::Action::Ready(peer))) => {
-                    uplink.node = peer.id;
+                    uplink.node_name = peer.id;
                     if self.paused {
-                        self.send(io, conn, rpc::Input::Paused(true));
+                        self.handle_rpc_input(io, conn, rpc::Input::Paused(true));
                     }
                 }
                 Some(tunnel::Action::Rpc(rpc::Action::Drained)) => uplink.drained = true,
                 Some(tunnel::Action::Rpc(rpc::Action::PeerDrains)) => {
-                    return Some(UplinkEvent::Replace);
+                    return Some(UplinkEvent::ReplacementNeeded);
                 }
                 Some(tunnel::Action::Rpc(action)) => return Some(UplinkEvent::Rpc(action)),
-                Some(tunnel::Action::Finish) => io.push(Action::Finish(conn)),
+                Some(tunnel::Action::Finish) => io.push_action(Action::Finish(conn)),
                 Some(tunnel::Action::Closed(reason)) => {
                     let why = self
                         .remove(io, conn)
@@ -356,29 +356,34 @@ impl Uplinks {
         loop {
             let reason = match handshake.poll(io.now())? {
                 HandshakeEvent::Agreed(head) => {
-                    uplink.instance = node::read_instance_id(&head.fields);
+                    uplink.node_instance = node::read_instance_id(&head.fields);
                     return Some(UplinkEvent::Accepted(head.fields));
                 }
                 HandshakeEvent::Refused(refusal) => {
-                    let event = UplinkEvent::Refused(Box::new(refusal), uplink.token);
+                    let event = UplinkEvent::Refused(Box::new(refusal), uplink.token_generation);
                     self.remove(io, conn);
                     return Some(event);
                 }
                 HandshakeEvent::Finish => {
-                    io.push(Action::Finish(conn));
+                    io.push_action(Action::Finish(conn));
                     continue;
                 }
                 // The connection closed during the handshake, before a tunnel existed.
                 HandshakeEvent::Failed(Reason::ConnectionLost) => Reason::UpstreamLost,
                 HandshakeEvent::Failed(reason) => reason,
             };
-            return self.abort(io, conn, DisconnectReason::Reason(reason));
+            return self.abort_attempt(io, conn, DisconnectReason::Reason(reason));
         }
     }
 
     /// Removes a connection that has not become a tunnel. If part of an HTTP error response has
     /// arrived, that response is reported instead of `why`, because it is more informative.
-    fn abort(&mut self, io: &mut Io, conn: ConnId, why: DisconnectReason) -> Option<UplinkEvent> {
+    fn abort_attempt(
+        &mut self,
+        io: &mut Io,
+        conn: ConnId,
+        why: DisconnectReason,
+    ) -> Option<UplinkEvent> {
         let uplink = self.conns.get_mut(conn)?;
         let event = match (&mut uplink.stage, why) {
             (Stage::Opening(DialProgress::Connecting(_)), DisconnectReason::Fault(fault)) => {
@@ -386,7 +391,7 @@ impl Uplinks {
             }
             (Stage::Opening(DialProgress::Upgrading(handshake)), _) => {
                 if let HandshakeEvent::Refused(refusal) = handshake.abort(Reason::Closed) {
-                    UplinkEvent::Refused(Box::new(refusal), uplink.token)
+                    UplinkEvent::Refused(Box::new(refusal), uplink.token_generation)
                 } else {
                     UplinkEvent::Closed(why)
                 }
@@ -408,7 +413,7 @@ impl Uplinks {
         let stalled = self.tunnel(conn).is_some_and(|it| it.rpc().is_ping_overdue(io.now()));
         io.set_lost(conn, if stalled && fault == Fault::Reset { Fault::TimedOut } else { fault });
         if self.tunnel(conn).is_none() {
-            return self.abort(io, conn, DisconnectReason::Fault(fault));
+            return self.abort_attempt(io, conn, DisconnectReason::Fault(fault));
         }
         self.handle_input(io, conn, tunnel::Input::Lost);
         None
@@ -418,7 +423,7 @@ impl Uplinks {
     pub(super) fn on_timeout(&mut self, io: &mut Io, conn: ConnId) -> Option<UplinkEvent> {
         self.set_deadline(conn, None);
         if self.tunnel(conn).is_none() {
-            return self.abort(io, conn, DisconnectReason::Fault(Fault::TimedOut));
+            return self.abort_attempt(io, conn, DisconnectReason::Fault(Fault::TimedOut));
         }
         Some(UplinkEvent::Timeout)
     }
@@ -433,7 +438,12 @@ impl Uplinks {
     }
 
     /// Passes an input to a tunnel's RPC state machine.
-    pub(super) fn send(&mut self, io: &mut Io, conn: ConnId, input: rpc::Input<CallId>) {
+    pub(super) fn handle_rpc_input(
+        &mut self,
+        io: &mut Io,
+        conn: ConnId,
+        input: rpc::Input<CallId>,
+    ) {
         self.handle_input(io, conn, tunnel::Input::Rpc(input));
     }
 
@@ -444,13 +454,13 @@ impl Uplinks {
 
     /// Closes the tunnels of one listener, or of all listeners.
     pub(super) fn close_all(&mut self, io: &mut Io, listener: Option<ListenerKey>, reason: Reason) {
-        for conn in self.select(listener) {
+        for conn in self.conns_for_listener(listener) {
             self.close(io, conn, reason);
         }
     }
 
     /// Returns the connections of one listener, or of all listeners.
-    fn select(&self, listener: Option<ListenerKey>) -> Vec<ConnId> {
+    fn conns_for_listener(&self, listener: Option<ListenerKey>) -> Vec<ConnId> {
         let is_own =
             |uplink: &Uplink| listener.is_none_or(|key| uplink.registration.listener == key);
         self.conns.iter().filter_map(|(conn, uplink)| is_own(uplink).then_some(conn)).collect()
@@ -458,7 +468,7 @@ impl Uplinks {
 
     /// Pings the node of every tunnel after sleep or a route change.
     pub(super) fn probe_all(&mut self, io: &mut Io) {
-        for conn in self.select(None) {
+        for conn in self.conns_for_listener(None) {
             if let Some(Uplink { stage: Stage::Open(tunnel), liveness, .. }) = self.get_mut(conn) {
                 liveness.on_network_changed(io.now(), tunnel);
                 io.mark_dirty(conn);
@@ -469,7 +479,7 @@ impl Uplinks {
     /// Lets the silent tunnels of these listeners close, so that they do not delay a shutdown.
     pub(super) fn mark_stopping(&mut self, io: &mut Io, listeners: &[ListenerKey]) {
         let listeners: BTreeSet<_> = listeners.iter().collect();
-        for conn in self.select(None) {
+        for conn in self.conns_for_listener(None) {
             if let Some(uplink) = self.get_mut(conn)
                 && listeners.contains(&uplink.registration.listener)
             {
@@ -489,10 +499,10 @@ impl Uplinks {
     }
 
     /// Pauses or resumes the agent, and notifies the connected nodes of the change.
-    pub(super) fn pause(&mut self, io: &mut Io, paused: bool) {
+    pub(super) fn set_paused(&mut self, io: &mut Io, paused: bool) {
         if core::mem::replace(&mut self.paused, paused) != paused {
-            for conn in self.select(None) {
-                self.send(io, conn, rpc::Input::Paused(paused));
+            for conn in self.conns_for_listener(None) {
+                self.handle_rpc_input(io, conn, rpc::Input::Paused(paused));
             }
         }
     }
@@ -500,14 +510,14 @@ impl Uplinks {
     /// Sets the health of a listener's service, and notifies the connected nodes of a change.
     pub(super) fn set_healthy(&mut self, io: &mut Io, listener: ListenerKey, healthy: bool) {
         let changed = if healthy {
-            self.unhealthy.remove(&listener)
+            self.unhealthy_listeners.remove(&listener)
         } else {
-            self.unhealthy.insert(listener)
+            self.unhealthy_listeners.insert(listener)
         };
         if !changed || !self.has_connection(listener) {
             return;
         }
-        for conn in self.select(Some(listener)) {
+        for conn in self.conns_for_listener(Some(listener)) {
             if let Some(Uplink { stage: Stage::Open(tunnel), .. }) = self.conns.get_mut(conn) {
                 tunnel.send_health(healthy);
                 io.mark_dirty(conn);
@@ -522,8 +532,12 @@ impl Uplinks {
         if !is_valid || self.token.as_ref() == Some(&token) {
             return false;
         }
-        for conn in self.select(None) {
-            self.send(io, conn, rpc::Input::Token(auth::Token::new(token.0.as_bytes())));
+        for conn in self.conns_for_listener(None) {
+            self.handle_rpc_input(
+                io,
+                conn,
+                rpc::Input::Token(auth::Token::new(token.0.as_bytes())),
+            );
         }
         self.token = Some(token);
         self.token_generation += 1;
@@ -533,14 +547,14 @@ impl Uplinks {
 
 impl Uplink {
     /// Records that the tunnel must be replaced although it works.
-    pub(super) fn require_move(&mut self) {
+    pub(super) fn require_replacement(&mut self) {
         if let Stage::Open(tunnel) = &self.stage {
-            self.must_move.get_or_insert(tunnel.rpc().calls_accepted());
+            self.calls_at_replacement_request.get_or_insert(tunnel.rpc().calls_accepted());
         }
     }
 
-    pub(super) const fn must_move(&self) -> bool {
-        self.must_move.is_some()
+    pub(super) const fn needs_replacement(&self) -> bool {
+        self.calls_at_replacement_request.is_some()
     }
 
     /// Returns `true` if the node is known to send new calls on this tunnel.
@@ -548,14 +562,14 @@ impl Uplink {
         let Stage::Open(tunnel) = &self.stage else { return false };
         let rpc = tunnel.rpc();
         // A node also sends DRAIN when it retires a tunnel. Only a later call rules that out.
-        let may_be_retired =
-            rpc.has_tcp_or_upgraded_calls() && self.must_move == Some(rpc.calls_accepted());
+        let may_be_retired = rpc.has_tcp_or_upgraded_calls()
+            && self.calls_at_replacement_request == Some(rpc.calls_accepted());
         tunnel.is_open() && !rpc.is_draining() && !self.liveness.is_stalled() && !may_be_retired
     }
 }
 
 impl Connection for Uplink {
-    fn feed(&mut self, now: Instant, event: Event) {
+    fn on_socket_event(&mut self, now: Instant, event: Event) {
         let is_data = matches!(&event, Event::Received(bytes) if !bytes.is_empty());
         if let Event::Sent(count) = event {
             self.drain_timeout.on_sent(count);

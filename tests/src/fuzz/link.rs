@@ -5,7 +5,7 @@ use http::Method;
 use pico_core::UnixTime;
 use pico_core::head::{Fields, RequestHead, valid_target, valid_value};
 use pico_core::internal::agent::PrivateLink;
-use pico_core::internal::link::{PresentedSecret, strip_response, take_secrets};
+use pico_core::internal::link::{PresentedSecret, strip_link_cookie_updates, take_secrets};
 
 /// Checks that only the real secrets are accepted, and that they are removed once accepted.
 pub(super) fn request(data: &[u8]) {
@@ -37,7 +37,7 @@ pub(super) fn request(data: &[u8]) {
     assert!(head.fields.all("cookie").all(valid_value));
     let again = take_secrets(&link, &mut head);
     assert!(matches!(again, PresentedSecret::Key(false) | PresentedSecret::Cookie(false)));
-    strip_response(&mut fields);
+    strip_link_cookie_updates(&mut fields);
     assert!(!fields.all("set-cookie").any(|it| it.starts_with(b"__Host-pico-link=")));
 }
 

@@ -179,7 +179,12 @@ impl Subject for Agent {
         }
         if limits.streams == 2 {
             let (worker, port, body_bytes, batch_bytes) = (WorkerId(0), 4040, 8, 1 << 24);
-            settings.capture = Some(CaptureOptions { worker, port, body_bytes, batch_bytes });
+            settings.capture = Some(CaptureOptions {
+                worker,
+                inspector_port: port,
+                body_bytes_max: body_bytes,
+                batch_bytes_max: batch_bytes,
+            });
         }
         settings.log_requests = true;
         settings.can_refresh_token = true;

@@ -18,12 +18,12 @@ struct Rig {
 impl Rig {
     fn new() -> Self {
         let port = AdminPort::new(AdminOptions {
-            workers: 2,
-            hosts: Some(Vec::new()),
+            worker_count: 2,
+            allowed_hosts: Some(Vec::new()),
             build_info: BuildInfo::default(),
-            render: |_, status, _| RenderedPage {
+            render_metrics: |_, status, _| RenderedPage {
                 kind: "text/plain",
-                bytes: status.online.to_string().into(),
+                bytes: status.online_listeners.to_string().into(),
             },
         });
         Self { port, ids: ConnIds::new(Side::Accepted), now: Instant::ZERO }
@@ -56,7 +56,7 @@ impl Rig {
 
 fn online(change: fn(&mut Status)) -> Status {
     let mut status = Status::default();
-    status.online = 1;
+    status.online_listeners = 1;
     change(&mut status);
     status
 }
@@ -66,10 +66,10 @@ fn readiness_requires_every_worker_to_be_ready_but_liveness_does_not() {
     let mut rig = Rig::new();
     assert_eq!(rig.ask("GET /ready", "a", &[online(|_| ()), online(|_| ())]), "200 ready");
     let changes: [fn(&mut Status); 5] = [
-        |status| status.offline = 1,
-        |status| status.rejected = 1,
+        |status| status.offline_listeners = 1,
+        |status| status.rejected_listeners = 1,
         |status| status.paused = true,
-        |status| status.unhealthy = 1,
+        |status| status.unhealthy_services = 1,
         |status| status.draining = true,
     ];
     for change in changes {

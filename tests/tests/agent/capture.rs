@@ -26,7 +26,12 @@ const WORKER: WorkerId = WorkerId(3);
 fn start(change: impl FnOnce(&mut Options)) -> (Rig, Node, Inspector) {
     let mut options = settings(&["a"]);
     let (port, body_bytes, batch_bytes) = (Inspector::PORT, BODY_BYTES, BATCH_BYTES);
-    options.capture = Some(CaptureOptions { worker: WORKER, port, body_bytes, batch_bytes });
+    options.capture = Some(CaptureOptions {
+        worker: WORKER,
+        inspector_port: port,
+        body_bytes_max: body_bytes,
+        batch_bytes_max: batch_bytes,
+    });
     change(&mut options);
     let mut rig = Rig::new(options);
     let node = rig.online();
@@ -141,7 +146,7 @@ fn a_stalled_inspector_delays_no_call_and_bounds_the_memory_of_a_worker() {
 
 #[test]
 fn captured_body_is_truncated_without_gaps_when_a_batch_fills_up() {
-    let (mut rig, mut node, _) = start(|it| it.capture.as_mut().unwrap().body_bytes = 1 << 20);
+    let (mut rig, mut node, _) = start(|it| it.capture.as_mut().unwrap().body_bytes_max = 1 << 20);
     let mut inspector = Inspector::new(1 << 20, 1 << 22);
     let call = node.call(&mut rig, "PUT", &[], false);
     node.say(&mut rig, call, data(&[b'a'; BATCH_BYTES], false));
@@ -154,7 +159,7 @@ fn captured_body_is_truncated_without_gaps_when_a_batch_fills_up() {
 
 #[test]
 fn a_replayed_body_that_is_larger_than_a_batch_is_captured_whole() {
-    let (mut rig, mut node, _) = start(|it| it.capture.as_mut().unwrap().body_bytes = 1 << 20);
+    let (mut rig, mut node, _) = start(|it| it.capture.as_mut().unwrap().body_bytes_max = 1 << 20);
     let mut inspector = Inspector::new(1 << 20, 1 << 22);
     failed_post(&mut rig, &mut node, "hello");
     replay(&mut rig, &mut inspector, &json!({ "body": "a".repeat(BATCH_BYTES) }).to_string());

@@ -50,7 +50,12 @@ fn options(authentication: Option<Authentication>) -> Options {
     let mut options = settings(&["a"]);
     (options.log_requests, options.log_queries, options.report_access) = (true, true, true);
     let (worker, port) = (WorkerId(0), Inspector::PORT);
-    options.capture = Some(CaptureOptions { worker, port, body_bytes: 64, batch_bytes: 1 << 20 });
+    options.capture = Some(CaptureOptions {
+        worker,
+        inspector_port: port,
+        body_bytes_max: 64,
+        batch_bytes_max: 1 << 20,
+    });
     let endpoint = (&options.listeners[0].endpoint).into();
     options.listeners[0].rule = authentication.map(|it| Rule::new(endpoint, it));
     options

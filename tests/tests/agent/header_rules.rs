@@ -126,8 +126,12 @@ fn response_that_outgrows_the_limit_of_the_node_fails_alone() {
 #[test]
 fn inspector_gets_no_values_and_a_replay_applies_the_rules_once() {
     let mut options = options(&[KEY], &["X-Token: s3cret"]);
-    options.capture =
-        Some(CaptureOptions { worker: WorkerId(0), port: 1, body_bytes: 8, batch_bytes: 1 << 16 });
+    options.capture = Some(CaptureOptions {
+        worker: WorkerId(0),
+        inspector_port: 1,
+        body_bytes_max: 8,
+        batch_bytes_max: 1 << 16,
+    });
     assert!(!format!("{options:?}").contains("s3cret"));
     let (mut rig, mut node) = online(options);
     let call = node.call(&mut rig, "GET", &[], true);

@@ -217,7 +217,7 @@ fn bodies_are_decompressed_up_to_a_size_limit() {
     else {
         panic!()
     };
-    batch.updates.values_mut().for_each(|update| update.progress.head = None);
+    batch.updates.values_mut().for_each(|update| update.progress.response_head = None);
     bomb.deliver(Message::Captured(worker, batch));
     assert_eq!(bomb.get("/1")["request"]["body"]["decompressed"], 4 << 20);
     // These ask for a window of 1 GiB.
@@ -253,7 +253,7 @@ fn text_that_grows_as_json_is_shown_only_in_part() {
     let bytes = [b"\x28\xb5\x2f\xfd\0\x38", &blocks[..], b"\x03\0\x10\x1b"].concat();
     let mut message = captured(1, b"/", &[("Content-Encoding", b"zstd")], &bytes);
     let Message::Captured(_, batch) = &mut message else { panic!() };
-    batch.updates.values_mut().for_each(|update| update.progress.head = None);
+    batch.updates.values_mut().for_each(|update| update.progress.response_head = None);
     let mut inspector = Inspector::new(1 << 20, 1 << 22);
     inspector.deliver(message);
     let body = inspector.get("/1?reveal=true")["request"]["body"].take();

@@ -312,8 +312,12 @@ fn removed_route_is_never_served_under_the_weaker_rule_of_a_successor() {
 fn route_is_replayed_to_its_own_service_and_cannot_reach_the_inspector() {
     let mut options = options(&[route("/api", API, true), route("/spy", OTHER, true)]);
     let worker = WorkerId(0);
-    options.capture =
-        Some(CaptureOptions { worker, port: OTHER, body_bytes: 8, batch_bytes: 8192 });
+    options.capture = Some(CaptureOptions {
+        worker,
+        inspector_port: OTHER,
+        body_bytes_max: 8,
+        batch_bytes_max: 8192,
+    });
     let (mut rig, mut node) = online(options);
     let call = get(&mut rig, &mut node, "/spy", &[]);
     assert_eq!((node.heard(call), rig.dials.len()), (vec!["RouteUnreachable false".into()], 0));

@@ -125,10 +125,15 @@ pub fn captured(number: u64, target: &[u8], headers: &[(&str, &[u8])], body: &[u
         replay: None,
     };
     let size = body.len() as u64;
-    let body = Body { bytes: body.to_vec(), size, ended_at: Some(time), ..Body::default() };
+    let body = Body {
+        bytes: body.to_vec(),
+        forwarded_bytes: size,
+        ended_at: Some(time),
+        ..Body::default()
+    };
     let end = Some(End { time, reason: None, detail: None });
     let progress =
-        Progress { request: body.clone(), head: Some((time, head)), response: body, end };
+        Progress { request: body.clone(), response_head: Some((time, head)), response: body, end };
     let updates = [(number, Update { start: Some(Box::new(start)), progress })].into();
     Message::Captured(WorkerId(0), Box::new(Batch { updates, missed_calls: 0 }))
 }

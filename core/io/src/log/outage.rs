@@ -4,7 +4,7 @@ use super::escape;
 use pico_core::Reason;
 use pico_core::host::Fault;
 use pico_core::internal::agent::LOGIN_UNSUPPORTED;
-use pico_core::internal::agent::socket_fault;
+use pico_core::internal::agent::describe_unix_socket_fault;
 use pico_core::internal::tcp;
 use pico_core::log_event::{DisconnectReason, ProxyError, TlsError};
 use std::sync::OnceLock;
@@ -92,7 +92,7 @@ pub fn describe_fault(fault: Fault, prefix: &str) -> String {
 
 /// Describes a failure to connect to the service with this display name.
 pub fn describe_service_error(service: &str, fault: Fault) -> String {
-    socket_fault(service, fault).map_or_else(|| fault.to_string(), String::from)
+    describe_unix_socket_fault(service, fault).map_or_else(|| fault.to_string(), String::from)
 }
 
 /// Returns whether a proxy, gateway or captive portal has denied access to the server.

@@ -52,7 +52,12 @@ impl BoundPort {
         let started_ms = Clock::milliseconds_since_1970();
         let build_info = BuildInfo { runtime: P::NAME, started_ms, ..BuildInfo::default() };
         let render = metrics::agent::write;
-        let options = AdminOptions { workers, hosts: self.hosts, build_info, render };
+        let options = AdminOptions {
+            worker_count: workers,
+            allowed_hosts: self.hosts,
+            build_info,
+            render_metrics: render,
+        };
         let ports = vec![(Port::Admin, self.listener)];
         let driver_config =
             DriverConfig { ports, ..DriverConfig::plain(clock, mailboxes, Address::Node) };

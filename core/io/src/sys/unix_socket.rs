@@ -10,7 +10,8 @@ use std::future::poll_fn;
 use std::io::{self, ErrorKind};
 use std::time::Duration;
 
-/// Connects to the socket at `path`. The kinds of errors are those that `socket_fault` describes.
+/// Connects to the socket at `path`. The kinds of errors are those that
+/// `describe_unix_socket_fault` describes.
 pub(crate) async fn connect<P: Platform>(path: String) -> io::Result<P::Stream> {
     let address = SockAddr::unix(path)?;
     let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;

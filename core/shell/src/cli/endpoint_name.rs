@@ -2,7 +2,7 @@
 
 use aws_lc_rs::digest::{SHA256, digest};
 use pico_core::auth::EndpointPattern;
-use pico_core::internal::agent::socket_of;
+use pico_core::internal::agent::unix_socket_path;
 use pico_core::routing::EndpointId;
 use pico_io::auth::token;
 use pico_io::config::Folder;
@@ -63,7 +63,8 @@ pub(super) fn service_key(protocol: &str, addr: &str) -> String {
         return format!("{protocol} {}", path.display());
     }
     let Ok((service, _)) = service(addr) else { return format!("{protocol} {addr}") };
-    if let Some(path) = socket_of(&service.host).and_then(|it| std::path::absolute(it).ok()) {
+    if let Some(path) = unix_socket_path(&service.host).and_then(|it| std::path::absolute(it).ok())
+    {
         return format!("{protocol} {}", path.display());
     }
     let host = service.host.to_ascii_lowercase();

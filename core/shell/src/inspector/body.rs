@@ -60,7 +60,7 @@ impl<'a> Content<'a> {
         let is_text = matches!(self.format, Format::Json | Format::Form | Format::Text);
         let is_exact = self.error.is_none() && str::from_utf8(&self.bytes).is_ok();
         let mut value = json!({
-            "size": self.body.size,
+            "size": self.body.forwarded_bytes,
             "captured": self.body.bytes.len(),
             "truncated": self.body.truncated,
             "complete": self.is_complete,

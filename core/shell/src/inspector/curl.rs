@@ -5,7 +5,7 @@ use super::mask::Mask;
 use super::powershell::{CurlOption, powershell_command};
 use super::store::Entry;
 use data_encoding::BASE64;
-use pico_core::internal::agent::socket_of;
+use pico_core::internal::agent::unix_socket_path;
 use pico_io::sys::shell::Shell;
 use std::fmt::Write as _;
 
@@ -116,7 +116,7 @@ fn request_line(entry: &Entry, target: &[u8], body: &[u8]) -> (Vec<CurlOption>, 
         ("--http2-prior-knowledge", entry.start.http2),
         ("--compressed", head.fields.get("accept-encoding").is_some()),
     ];
-    let socket = socket_of(&entry.start.service).filter(|_| entry.start.origin.is_some());
+    let socket = unix_socket_path(&entry.start.service).filter(|_| entry.start.origin.is_some());
     options.extend(socket.map(|path| ("--unix-socket", Some(path.into()))));
     options.extend(flags.iter().filter(|(_, is_needed)| *is_needed).map(|(flag, _)| (*flag, None)));
     (options, if origin.is_some() { Url::Complete(url) } else { Url::Path(url) })

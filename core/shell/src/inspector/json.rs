@@ -8,7 +8,7 @@ use super::reply::serialized_len;
 use super::store::{Entry, Store};
 use pico_core::Instant;
 use pico_core::head::Fields;
-use pico_core::internal::agent::socket_of;
+use pico_core::internal::agent::unix_socket_path;
 use pico_io::sys::shell::Shell;
 use serde_json::{Value, json};
 
@@ -85,7 +85,7 @@ fn summary(entry: &Entry, mask: &mut Mask) -> Value {
         "version": entry.version,
         "time_ms": entry.unix_ms,
         "endpoint": start.endpoint.as_str(),
-        "service": start.origin.as_ref().filter(|_| socket_of(&start.service).is_none()).unwrap_or(&start.service),
+        "service": start.origin.as_ref().filter(|_| unix_socket_path(&start.service).is_none()).unwrap_or(&start.service),
         "client": start.client.map(|ip| ip.to_string()),
         "user": start.user,
         "request_id": start.head.fields.get("x-request-id").map(text),
@@ -96,10 +96,10 @@ fn summary(entry: &Entry, mask: &mut Mask) -> Value {
         "status": entry.response().map(|head| head.status.as_u16()),
         "grpc_status": grpc_status.and_then(|status| text(status).parse::<u8>().ok()),
         "error": error,
-        "bytes_in": progress.request.size,
-        "bytes_out": progress.response.size,
+        "bytes_in": progress.request.forwarded_bytes,
+        "bytes_out": progress.response.forwarded_bytes,
         "request_us": progress.request.ended_at.map(micros),
-        "response_us": progress.head.as_ref().map(|(at, _)| micros(*at)),
+        "response_us": progress.response_head.as_ref().map(|(at, _)| micros(*at)),
         "took_us": progress.end.as_ref().map(|end| micros(end.time)),
     })
 }

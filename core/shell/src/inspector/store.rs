@@ -133,7 +133,7 @@ impl Store {
 
 impl Entry {
     pub(super) fn response(&self) -> Option<&ResponseHead> {
-        self.progress.head.as_ref().map(|(_, head)| head)
+        self.progress.response_head.as_ref().map(|(_, head)| head)
     }
 
     pub(super) fn is_upgraded(&self) -> bool {
@@ -150,7 +150,7 @@ impl Entry {
     pub(super) fn is_request_complete(&self) -> bool {
         let (fields, body) = (&self.start.head.fields, &self.progress.request);
         let declared = content_length(fields).or_else(|| fields.get("upgrade").map(|_| 0));
-        body.ended_at.is_some() || !self.is_upgraded() && declared == Some(body.size)
+        body.ended_at.is_some() || !self.is_upgraded() && declared == Some(body.forwarded_bytes)
     }
 
     /// Returns why the request cannot be sent again, if it cannot.

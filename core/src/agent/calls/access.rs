@@ -23,7 +23,7 @@ use http::Method;
 #[derive(Default)]
 pub(super) struct Admitted {
     /// The password check on which the request still depends, if any.
-    pub(super) password: Option<Box<PasswordCheck>>,
+    pub(super) pending_password_check: Option<Box<PasswordCheck>>,
     pub(super) client_access: Option<Box<ClientAccess>>,
 }
 
@@ -36,7 +36,7 @@ pub(super) enum ClientAccess {
     /// The request is a CORS preflight, which needs no credentials.
     Preflight,
     /// The request has one of these public paths.
-    Public(Vec<PathPattern>),
+    PublicPath(Vec<PathPattern>),
 }
 
 /// Why a request does not reach the service.
@@ -68,13 +68,13 @@ pub(super) fn admit(
     let is_public = rule.has_public_path(head) && !is_tcp();
     // The link's own path is exempt from `methods` and `paths`.
     if let Some((link, PresentedSecret::Key(has_key))) = presented {
-        return Err(link::exchange_key(link, has_key, &head.fields, now));
+        return Err(link::exchange_key_for_cookie(link, has_key, &head.fields, now));
     } else if rule.needs_http() && is_tcp() {
         return Err((Reason::Forbidden, None).into());
     } else if end && rule.admits_preflight(head) {
         admit_preflight(rule, head)?;
         return Ok(Admitted {
-            password: None,
+            pending_password_check: None,
             client_access: Some(Box::new(ClientAccess::Preflight)),
         });
     }
@@ -88,22 +88,22 @@ pub(super) fn admit(
             rule.strip_password(&mut head.fields);
             cookie::strip_request(&mut head.fields);
             wire::set_forwarded_identity(&mut head.fields, None);
-            (None, Some(ClientAccess::Public(rule.public_paths.clone())))
+            (None, Some(ClientAccess::PublicPath(rule.public_paths.clone())))
         }
         Authentication::Basic(users) => (check_password(rule, users, head)?, None),
         Authentication::Login(allow) => (None, Some(ClientAccess::User(admit_user(allow, head)?))),
         Authentication::Link(link) => {
             let has_cookie = matches!(presented, Some((_, PresentedSecret::Cookie(true))));
-            link::check(link, has_cookie, head, now, rule.cors_preflight)?;
+            link::check_link_access(link, has_cookie, head, now, rule.cors_preflight)?;
             (None, Some(ClientAccess::PrivateLink))
         }
     };
-    Ok(Admitted { password, client_access: visitor.map(Box::new) })
+    Ok(Admitted { pending_password_check: password, client_access: visitor.map(Box::new) })
 }
 
 /// Returns whether a call in flight may continue under `rule`. `now` is `None` until the time is
 /// known.
-pub(super) fn may_continue(
+pub(super) fn is_still_authorized(
     rule: &Rule,
     visitor: Option<&ClientAccess>,
     now: Option<UnixTime>,
@@ -113,9 +113,10 @@ pub(super) fn may_continue(
             link.seconds_left(now).is_some()
         }
         (Authentication::Login(allow), Some(ClientAccess::User(user))) => allow.allows(user),
-        (Authentication::Link(_) | Authentication::Login(_), Some(ClientAccess::Public(paths))) => {
-            paths.iter().all(|path| rule.public_paths.contains(path))
-        }
+        (
+            Authentication::Link(_) | Authentication::Login(_),
+            Some(ClientAccess::PublicPath(paths)),
+        ) => paths.iter().all(|path| rule.public_paths.contains(path)),
         (Authentication::Link(_) | Authentication::Login(_), _) => {
             matches!(visitor, Some(ClientAccess::Preflight))
         }

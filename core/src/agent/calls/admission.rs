@@ -51,7 +51,7 @@ impl CallContext<'_> {
         let selected = listener.routes.select(&head);
         let path_route = selected.ok().flatten();
         let backend = path_route.map_or(&listener.backend, |route| &route.backend);
-        let peer = backend.in_process.map(|_| client_address(&head));
+        let peer = backend.in_process_transport.map(|_| client_address(&head));
         let is_tcp = listener.tcp.is_some();
         let is_withdrawn = is_tcp && listener.withdrawn;
         let is_match = TransportProtocol::from_request(&head)
@@ -59,7 +59,7 @@ impl CallContext<'_> {
             && (!is_tcp || upgrade == Some(0));
         let resumes = is_tcp && crate::protocols::resume::is_resume_attempt(&head);
         let defers_end = !end && head.fields.get(rules::DUPLEX_HEADER).is_none();
-        let allowed = match &listener.rule {
+        let allowed = match &listener.access_rule {
             Some(rule) => access::admit(rule, &mut head, end, self.io.unix_time()),
             None => Ok(Admitted::default()),
         };
@@ -81,21 +81,24 @@ impl CallContext<'_> {
         } else {
             heads::prepare_request(&mut head, upgrade.is_some(), backend)
         };
-        let mut log_record =
-            self.calls.log_requests.then(|| Box::new(self.new_log_record(&head, route.http2)));
+        let mut log_record = self
+            .calls
+            .log_requests
+            .then(|| Box::new(self.new_access_log_record(&head, route.http2)));
         if let Some(stripped) = &stripped {
-            stripped.request(&mut head);
+            stripped.rewrite_request(&mut head);
         }
         let capture = self.calls.recorder.as_mut().filter(|_| is_captured).and_then(|recorder| {
             let to = (listener, backend);
             let mut start = capture_start(self.io.now(), to, &head, route.http2, address);
             start.user.clone_from(&user);
-            recorder.begin(start, end)
+            recorder.begin_capture(start, end)
         });
-        if let Some(rules) = &backend.headers {
+        if let Some(rules) = &backend.header_rules {
             rules.apply_to_request(&head.method, &mut head.fields);
         }
-        let is_examined = self.calls.diagnose_services && !is_tcp && backend.in_process.is_none();
+        let is_examined =
+            self.calls.diagnose_services && !is_tcp && backend.in_process_transport.is_none();
         let mismatch_detector =
             if is_examined { MismatchDetector::new(&head) } else { MismatchDetector::Off };
         if let Some(log_record) = &mut log_record {
@@ -111,7 +114,7 @@ impl CallContext<'_> {
             is_resumable: false,
             retry_until: self.io.now() + backend.retry_for,
             bytes_transferred: 0,
-            response: ResponseProgress::None,
+            response_progress: ResponseProgress::None,
             is_open_ended: false,
             mismatch_detector,
             has_forwarded_continue: false,
@@ -122,8 +125,8 @@ impl CallContext<'_> {
             log_record,
             capture,
         }));
-        self.uplinks.send(self.io, tunnel, rpc::Input::Tag { stream, tag: id });
-        match allowed.map(|admitted| admitted.password) {
+        self.uplinks.handle_rpc_input(self.io, tunnel, rpc::Input::Tag { stream, tag: id });
+        match allowed.map(|admitted| admitted.pending_password_check) {
             _ if !is_match => self.reset(id, Reason::NotImplemented, false),
             // A refusal must also end the suspended connection, so its holder checks the rule.
             _ if resumes => return Some(id),
@@ -145,9 +148,9 @@ impl CallContext<'_> {
         let allows = |rule| {
             let admitted =
                 call.request.head().map(|it| access::admit(rule, &mut it.clone(), false, None));
-            matches!(admitted, Some(Ok(Admitted { password: None, .. })))
+            matches!(admitted, Some(Ok(Admitted { pending_password_check: None, .. })))
         };
-        let is_admitted = !listener.withdrawn && listener.rule.as_deref().is_none_or(allows);
+        let is_admitted = !listener.withdrawn && listener.access_rule.as_deref().is_none_or(allows);
         if !is_admitted {
             self.deny_tcp(id);
         }
@@ -156,13 +159,15 @@ impl CallContext<'_> {
 
     /// Decides a call from the cache of passwords, or makes it wait for a hash.
     fn check_password(&mut self, id: CallId, check: Box<PasswordCheck>) -> Option<CallId> {
-        match self.calls.passwords.check(self.io.now(), check, id) {
+        match self.calls.password_checker.check(self.io.now(), check, id) {
             CheckStatus::Decided(decision) => return self.on_password_checked(id, decision),
             CheckStatus::Waiting(Some(check)) => {
-                self.io.timers.schedule(Timer::Passwords, Some(check.deadline));
+                self.io.timers.schedule(Timer::PasswordCheck, Some(check.deadline));
                 let message = Message::CheckPassword(check);
-                self.io
-                    .push(Action::Letter { to: Recipient::Passwords.address(), letter: message });
+                self.io.push_action(Action::Letter {
+                    to: Recipient::Passwords.address(),
+                    letter: message,
+                });
             }
             CheckStatus::Waiting(None) => {}
         }
@@ -186,7 +191,7 @@ impl CallContext<'_> {
     }
 
     /// Creates the access log record for a request.
-    fn new_log_record(&self, head: &RequestHead, http2: bool) -> Record {
+    fn new_access_log_record(&self, head: &RequestHead, http2: bool) -> Record {
         let id = head.fields.get("x-request-id").map(to_string_lossy).unwrap_or_default();
         let mut record = Record::new(self.io.now(), id, Some(head.method.clone()));
         record.http2 = http2;
@@ -220,20 +225,20 @@ impl CallContext<'_> {
             record.refused_by = reason.map(|_| "access".into());
         }
         let request_complete = call.request.is_complete();
-        self.calls.capture(id, |recorder, tap| {
+        self.calls.with_capture(id, |recorder, tap| {
             let mut head = head.clone();
-            link::strip_response(&mut head.fields);
-            recorder.response(tap, self.io.now(), &head, end);
+            link::strip_link_cookie_updates(&mut head.fields);
+            recorder.record_response_head(tap, self.io.now(), &head, end);
             if !end {
                 recorder.record_data(tap, self.io.now(), Direction::Response, (&bytes, true));
             }
         });
-        self.send(id, StreamEvent::Response { head, end });
+        self.send_to_server(id, StreamEvent::Response { head, end });
         if !end {
-            self.send(id, StreamEvent::Data { bytes, end: true });
+            self.send_to_server(id, StreamEvent::Data { bytes, end: true });
         }
         if !request_complete {
-            self.send(id, STOP_SENDING);
+            self.send_to_server(id, STOP_SENDING);
         }
         self.finish(id, reason);
     }

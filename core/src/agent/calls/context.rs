@@ -35,7 +35,7 @@ impl<'a> CallContext<'a> {
     }
 
     /// Generates the ticket of a new resumable connection.
-    pub(crate) fn issue_ticket(&mut self, listener: ListenerKey) -> Ticket {
+    pub(crate) fn issue_resume_ticket(&mut self, listener: ListenerKey) -> Ticket {
         let listener = self.uplinks.resumption_key(listener).digest();
         Ticket { listener_digest: listener, secret: Secret::generate(&mut self.io.rng) }
     }
@@ -50,22 +50,26 @@ impl<'a> CallContext<'a> {
     pub(crate) fn return_credit(&mut self, id: CallId, count: usize) {
         let credit = self.calls.get_mut(id).map_or(0, |call| call.request.count_written(count));
         if credit > 0 {
-            self.send(id, StreamEvent::Credit(credit));
+            self.send_to_server(id, StreamEvent::Credit(credit));
         }
     }
 
     /// Finishes a call whose response is complete, without waiting for the rest of the request.
-    pub(crate) fn stop_request(&mut self, id: CallId) {
-        if self.calls.get_mut(id).is_some_and(|call| call.response == ResponseProgress::Ended) {
+    pub(crate) fn stop_request_body(&mut self, id: CallId) {
+        if self
+            .calls
+            .get_mut(id)
+            .is_some_and(|call| call.response_progress == ResponseProgress::Ended)
+        {
             self.send_deferred_end(id);
-            self.send(id, STOP_SENDING);
+            self.send_to_server(id, STOP_SENDING);
             self.finish(id, None);
         }
     }
 
     /// Handles the server's reset of a call. `detach` must stop the call's use of the service. It
     /// runs after the call has been removed, and before the call is logged.
-    pub(crate) fn cancel(
+    pub(crate) fn on_server_reset(
         &mut self,
         id: CallId,
         reason: Reason,
@@ -77,7 +81,8 @@ impl<'a> CallContext<'a> {
         }
         let tunnel = call.tunnel.and_then(|conn| self.uplinks.tunnel(conn));
         let is_open = tunnel.is_some_and(tunnel::Machine::is_open);
-        let is_waiting = call.request.is_complete() && call.response < ResponseProgress::Ended;
+        let is_waiting =
+            call.request.is_complete() && call.response_progress < ResponseProgress::Ended;
         let abandoned = reason == Reason::Closed && is_open && is_waiting;
         let reason = if abandoned { Reason::Canceled } else { reason };
         detach(self, call.route, reason);
@@ -86,7 +91,7 @@ impl<'a> CallContext<'a> {
         let has_left = reason == Reason::Canceled || reason == Reason::Closed && is_open;
         let failure = Some(reason).filter(|_| !(call.is_open_ended && has_left));
         self.calls.record_outcome(self.io, id, &mut call, failure);
-        self.log(call.log_record, call.route.listener, failure);
+        self.emit_access_log(call.log_record, call.route.listener, failure);
     }
 
     /// Removes a finished call and emits its access log event.
@@ -94,11 +99,11 @@ impl<'a> CallContext<'a> {
         self.send_deferred_end(id);
         if let Some(mut call) = self.calls.remove(id) {
             self.calls.record_outcome(self.io, id, &mut call, reason);
-            self.log(call.log_record, call.route.listener, reason);
+            self.emit_access_log(call.log_record, call.route.listener, reason);
         }
     }
 
-    pub(super) fn log(
+    pub(super) fn emit_access_log(
         &mut self,
         record: Option<Box<Record>>,
         listener: ListenerKey,
@@ -112,21 +117,24 @@ impl<'a> CallContext<'a> {
 
     /// Aborts a call and sends a reset to the server.
     pub(crate) fn reset(&mut self, id: CallId, reason: Reason, started: bool) {
-        self.send(id, StreamEvent::Reset(Reset { reason, started }));
+        self.send_to_server(id, StreamEvent::Reset(Reset { reason, started }));
         self.finish(id, Some(reason));
     }
 
     /// Ends a TCP call whose service has reset its connection. The node gets the reason that all
     /// versions know, and translates it.
     pub(crate) fn on_service_reset(&mut self, id: CallId) {
-        self.send(id, StreamEvent::Reset(Reset { reason: Reason::ConnectionLost, started: true }));
+        self.send_to_server(
+            id,
+            StreamEvent::Reset(Reset { reason: Reason::ConnectionLost, started: true }),
+        );
         self.finish(id, Some(Reason::ServiceReset));
     }
 
     /// Sends a stream event for a call to the server.
-    pub(crate) fn send(&mut self, id: CallId, event: StreamEvent) {
+    pub(crate) fn send_to_server(&mut self, id: CallId, event: StreamEvent) {
         if let Some(&mut Call { tunnel: Some(conn), stream, .. }) = self.calls.get_mut(id) {
-            self.uplinks.send(self.io, conn, rpc::Input::Say { stream, word: event });
+            self.uplinks.handle_rpc_input(self.io, conn, rpc::Input::Say { stream, word: event });
         }
     }
 }

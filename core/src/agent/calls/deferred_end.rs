@@ -17,25 +17,25 @@ pub(super) struct DeferredEnd {
     pub(super) deadline: Instant,
     since: Instant,
     /// The number of request body bytes that have arrived since the response ended.
-    received: usize,
+    request_bytes_received: usize,
 }
 
 impl DeferredEnd {
     pub(super) fn new(now: Instant, event: StreamEvent, limits: &Limits) -> Self {
-        Self { event, deadline: now + limits.linger_timeout, since: now, received: 0 }
+        Self { event, deadline: now + limits.linger_timeout, since: now, request_bytes_received: 0 }
     }
 
     /// Extends the deadline because `count` more bytes of the request body have arrived.
     pub(super) fn on_received(&mut self, now: Instant, count: usize, limits: &Limits) {
-        self.received = self.received.saturating_add(count);
+        self.request_bytes_received = self.request_bytes_received.saturating_add(count);
         // Data that cannot have been in flight when the response ended shows that the client is not
         // waiting, so allow longer pauses.
         let is_late = now >= self.since + limits.linger_timeout / 2;
-        let is_uploading = is_late || self.received > BUFFERED_MAX;
+        let is_uploading = is_late || self.request_bytes_received > SOCKET_BUFFERED_BYTES_MAX;
         self.deadline =
             now + if is_uploading { limits.discard_timeout } else { limits.linger_timeout };
     }
 }
 
 /// An estimated upper bound on the bytes that socket buffers hold on the path of a request.
-const BUFFERED_MAX: usize = 4 * 1024 * 1024;
+const SOCKET_BUFFERED_BYTES_MAX: usize = 4 * 1024 * 1024;

@@ -20,21 +20,21 @@ pub(super) enum MismatchDetector {
     /// The call is not examined, or no longer.
     Off,
     /// The response has not started.
-    Waiting {
+    AwaitingResponse {
         /// Whether the request is for a development endpoint of Next.js.
         is_nextjs: bool,
     },
     /// The response's status is that of a known rejection.
-    Reading(Box<SignatureSearch>),
+    SearchingBody(Box<SignatureSearch>),
 }
 
-/// A search for the [`SIGNATURES`] in a response body.
+/// A search for the [`REJECTION_SIGNATURES`] in a response body.
 #[derive(Debug)]
 pub(super) struct SignatureSearch {
     status: u16,
     is_nextjs: bool,
     /// The signatures that are searched in addition to the usual ones.
-    weak_signatures: &'static [Signature],
+    weak_signatures: &'static [RejectionSignature],
     /// The end of the previous chunks, in case that a signature spans two chunks.
     tail: Vec<u8>,
     /// The number of bytes that may still be searched.
@@ -49,13 +49,13 @@ pub(in crate::agent) struct Diagnostics {
     /// Whether the service has ever sent a success response.
     has_succeeded: bool,
     pub(in crate::agent) role: ServiceRole,
-    reported: Vec<Mismatch>,
+    reported_mismatches: Vec<Mismatch>,
 }
 
 impl MismatchDetector {
     pub(super) fn new(head: &RequestHead) -> Self {
         let target = head.target();
-        Self::Waiting {
+        Self::AwaitingResponse {
             is_nextjs: target.starts_with(b"/_next/") || target.starts_with(b"/__nextjs"),
         }
     }
@@ -65,15 +65,17 @@ impl MismatchDetector {
     }
 
     /// Handles the headers of the final response.
-    pub(super) fn response(&mut self, backend: &mut Backend, head: &ResponseHead) {
-        let Self::Waiting { is_nextjs } = core::mem::replace(self, Self::Off) else { return };
+    pub(super) fn on_response(&mut self, backend: &mut Backend, head: &ResponseHead) {
+        let Self::AwaitingResponse { is_nextjs } = core::mem::replace(self, Self::Off) else {
+            return;
+        };
         backend.diagnostics.has_responded = true;
         backend.diagnostics.has_succeeded |= head.status.is_success();
         let status = head.status.as_u16();
         let is_suspect = match status {
             // Version 4 of webpack-dev-server sends only its message, with this status.
             200 => head.fields.get("content-length") == Some(b"19"),
-            _ => SIGNATURES.iter().any(|(own, ..)| *own == status),
+            _ => REJECTION_SIGNATURES.iter().any(|(own, ..)| *own == status),
         };
         if is_suspect {
             let weak_signatures =
@@ -83,51 +85,51 @@ impl MismatchDetector {
                 is_nextjs,
                 weak_signatures,
                 tail: Vec::new(),
-                remaining: SEARCHED_BYTES,
+                remaining: SEARCHED_BODY_BYTES_MAX,
             };
-            *self = Self::Reading(Box::new(search));
+            *self = Self::SearchingBody(Box::new(search));
         }
     }
 
     /// Handles a chunk of the response body.
     pub(super) fn on_data(&mut self, io: &mut Io, backend: &mut Backend, bytes: &[u8]) {
-        let Self::Reading(search) = self else { return };
-        let found = search.feed(bytes);
+        let Self::SearchingBody(search) = self else { return };
+        let found = search.search_chunk(bytes);
         if found.is_some() || search.remaining == 0 {
             *self = Self::Off;
         }
         if let Some(mismatch) = found {
-            report(io, backend, mismatch);
+            report_mismatch(io, backend, mismatch);
         }
     }
 
     /// Handles an invalid response.
     pub(super) fn on_invalid_response(&self, io: &mut Io, backend: &mut Backend, defect: &Defect) {
-        let Self::Waiting { is_nextjs } = *self else { return };
+        let Self::AwaitingResponse { is_nextjs } = *self else { return };
         backend.diagnostics.has_responded |= defect.cause != Cause::Silence;
         if defect.cause != Cause::StatusLine {
             return;
         }
         // An alert record starts with its type, 21, and the major version 3 (RFC 8446, section 5.1).
         if defect.word.starts_with("\\x15\\x03") {
-            report(io, backend, Mismatch::ExpectsTls);
+            report_mismatch(io, backend, Mismatch::ExpectsTls);
         } else if is_nextjs && defect.word == NEXTJS_REJECTION {
             // Next.js rejects a WebSocket with the body alone.
-            report(io, backend, Mismatch::Origin);
+            report_mismatch(io, backend, Mismatch::Origin);
         }
     }
 
     /// Handles a connection that was closed or reset before the response. Node.js and Python react
     /// in this way to a request on a TLS port.
     pub(super) fn on_closed(&self, io: &mut Io, backend: &mut Backend) {
-        if matches!(self, Self::Waiting { .. }) && !backend.diagnostics.has_responded {
-            report(io, backend, Mismatch::ClosesSilently);
+        if matches!(self, Self::AwaitingResponse { .. }) && !backend.diagnostics.has_responded {
+            report_mismatch(io, backend, Mismatch::ClosesSilently);
         }
     }
 
     /// Handles a failure to connect.
     pub(super) fn on_unreachable(&self, io: &mut Io, backend: &mut Backend, fault: Fault) {
-        let (Self::Waiting { .. }, Fault::Tls(error)) = (self, fault) else { return };
+        let (Self::AwaitingResponse { .. }, Fault::Tls(error)) = (self, fault) else { return };
         let mismatch = match error {
             TlsError::Clear | TlsError::Broken => Mismatch::NoTls,
             TlsError::UnknownIssuer | TlsError::BadCertificate | TlsError::Expired => {
@@ -139,12 +141,12 @@ impl MismatchDetector {
             | TlsError::Incompatible
             | TlsError::Refused(_) => return,
         };
-        report(io, backend, mismatch);
+        report_mismatch(io, backend, mismatch);
     }
 }
 
 impl SignatureSearch {
-    fn feed(&mut self, bytes: &[u8]) -> Option<Mismatch> {
+    fn search_chunk(&mut self, bytes: &[u8]) -> Option<Mismatch> {
         let bytes = bytes.get(..self.remaining).unwrap_or(bytes);
         self.remaining -= bytes.len();
         self.tail.extend_from_slice(bytes);
@@ -157,9 +159,10 @@ impl SignatureSearch {
         {
             return Some(Mismatch::UntrustedProxy);
         }
-        let found = SIGNATURES.iter().chain(self.weak_signatures).find(|(status, text, _)| {
-            *status == self.status && memmem::find(&self.tail, text.as_bytes()).is_some()
-        });
+        let found =
+            REJECTION_SIGNATURES.iter().chain(self.weak_signatures).find(|(status, text, _)| {
+                *status == self.status && memmem::find(&self.tail, text.as_bytes()).is_some()
+            });
         self.tail = self.tail.split_off(self.tail.len().saturating_sub(SIGNATURE_MAX_BYTES));
         found.map(|(.., mismatch)| *mismatch)
     }
@@ -167,18 +170,18 @@ impl SignatureSearch {
 
 /// Emits an event, unless the backend already has the setting that would correct the mismatch, or
 /// an event for the same setting has been emitted.
-fn report(io: &mut Io, backend: &mut Backend, mismatch: Mismatch) {
+fn report_mismatch(io: &mut Io, backend: &mut Backend, mismatch: Mismatch) {
     let is_plain = backend.transport == Transport::Plain;
     let applies = match mismatch {
-        Mismatch::Host => backend.host.as_ref() != Some(&backend.authority),
+        Mismatch::Host => backend.host_override.as_ref() != Some(&backend.authority),
         Mismatch::Origin => backend.forwarded_host == ForwardedHost::Public,
         Mismatch::UntrustedProxy => true,
         Mismatch::ExpectsTls | Mismatch::ClosesSilently => is_plain && !backend.is_unix(),
         Mismatch::NoTls | Mismatch::UntrustedCertificate | Mismatch::CertificateName => !is_plain,
     };
     let kind = if mismatch == Mismatch::ClosesSilently { Mismatch::ExpectsTls } else { mismatch };
-    if applies && !backend.diagnostics.reported.contains(&kind) {
-        backend.diagnostics.reported.push(kind);
+    if applies && !backend.diagnostics.reported_mismatches.contains(&kind) {
+        backend.diagnostics.reported_mismatches.push(kind);
         let (endpoint, service) = (backend.endpoint.clone(), backend.name.clone());
         let role = backend.diagnostics.role;
         io.events.push(Event::ServiceMismatch { endpoint, service, mismatch, role });
@@ -186,10 +189,10 @@ fn report(io: &mut Io, backend: &mut Backend, mismatch: Mismatch) {
 }
 
 /// The status and a part of the body of a rejection, and its cause.
-type Signature = (u16, &'static str, Mismatch);
+type RejectionSignature = (u16, &'static str, Mismatch);
 
 /// The known rejections.
-const SIGNATURES: &[Signature] = &[
+const REJECTION_SIGNATURES: &[RejectionSignature] = &[
     // Vite, and so Angular, Astro, Nuxt and SvelteKit.
     (403, "Blocked request. This host (", Mismatch::Host),
     // webpack-dev-server, and the MCP SDKs for TypeScript and Python.
@@ -215,7 +218,7 @@ const SIGNATURES: &[Signature] = &[
 ];
 
 /// Generic error pages, which count only while the service has never sent a success response.
-const WEAK_SIGNATURES: &[Signature] = &[
+const WEAK_SIGNATURES: &[RejectionSignature] = &[
     // Jupyter.
     (403, "<h1>403 : Forbidden</h1>", Mismatch::Host),
 ];
@@ -227,4 +230,4 @@ const NEXTJS_REJECTION: &str = "Unauthorized";
 /// An upper bound on the length of a signature.
 const SIGNATURE_MAX_BYTES: usize = 64;
 /// How much of a body is searched. The error page of Rails starts with several KiB of styles.
-const SEARCHED_BYTES: usize = 32 * 1024;
+const SEARCHED_BODY_BYTES_MAX: usize = 32 * 1024;

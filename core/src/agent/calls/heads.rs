@@ -17,11 +17,11 @@ pub(super) fn prepare_request(
     backend: &Backend,
 ) -> Option<Box<HostRewrite>> {
     strip_internal_headers(&mut head.fields, upgrade);
-    if let Some(host) = &backend.host {
+    if let Some(host) = &backend.host_override {
         let tls = backend.transport != Transport::Plain;
-        let rewrite = HostRewrite::request(head, host, &backend.authority, tls);
+        let rewrite = HostRewrite::rewrite_request(head, host, &backend.authority, tls);
         if backend.forwarded_host == ForwardedHost::Local {
-            forward_as_local(&mut head.fields, host, tls);
+            set_local_forwarded_headers(&mut head.fields, host, tls);
         }
         return rewrite;
     }
@@ -52,7 +52,7 @@ fn strip_internal_headers(fields: &mut Fields, upgrade: bool) {
 
 /// Makes the `X-Forwarded-*` headers name the service's own origin. Frameworks build an origin from
 /// all of them and compare it with `Origin`, so the scheme and the port must match too.
-fn forward_as_local(fields: &mut Fields, host: &str, tls: bool) {
+fn set_local_forwarded_headers(fields: &mut Fields, host: &str, tls: bool) {
     let others = [&b"x-forwarded-port"[..], b"x-forwarded-scheme", b"x-forwarded-ssl"];
     fields.retain(|name, _| !others.iter().any(|other| rules::is(name, other)));
     fields.set(b"X-Forwarded-Host", host.as_bytes());

@@ -9,22 +9,22 @@ use crate::protocols::http1::rules::is;
 #[derive(Debug)]
 pub(super) struct HostRewrite {
     /// The scheme of the URL that the client requested.
-    scheme: Vec<u8>,
+    client_scheme: Vec<u8>,
     /// The host and port of the URL that the client requested.
     client_host: Vec<u8>,
     /// The `Host` value that is sent to the service.
     service_host: String,
     /// The service's port, such as `:8080`. The service may add it to the URLs in its response even
     /// if the `Host` header has no port.
-    port: Vec<u8>,
+    service_port: Vec<u8>,
     /// Whether the request's `Origin` was absent or was rewritten to the service's origin.
-    is_origin: bool,
+    is_same_origin: bool,
 }
 
 impl HostRewrite {
     /// Sets `Host` to `host`, and rewrites URLs with the client's own origin in `Origin`,
     /// `Referer`, `Destination` and `If`. URLs with other origins are unchanged.
-    pub(super) fn request(
+    pub(super) fn rewrite_request(
         head: &mut RequestHead,
         host: &str,
         address: &str,
@@ -41,14 +41,19 @@ impl HostRewrite {
         fields.retain(|name, _| !is(name, b"host"));
         fields.push_front(b"Host", host.as_bytes());
         let client = client.filter(|client| scheme.len() + client.len() <= ORIGIN_MAX)?;
-        let port = split_host(address.as_bytes()).1.to_vec();
-        let mut rewrite =
-            Self { scheme, client_host: client, service_host: host.into(), port, is_origin: false };
+        let port = split_host_port(address.as_bytes()).1.to_vec();
+        let mut rewrite = Self {
+            client_scheme: scheme,
+            client_host: client,
+            service_host: host.into(),
+            service_port: port,
+            is_same_origin: false,
+        };
         let own = |url: &[u8]| {
             let (scheme, host, rest) = split_url(url)?;
             // Use the scheme on which the service is reached, because the service would treat a URL
             // with another scheme as cross-origin.
-            let own = is(scheme, &rewrite.scheme)
+            let own = is(scheme, &rewrite.client_scheme)
                 && is(strip_default_port(host), strip_default_port(&rewrite.client_host));
             let service = if tls { &b"https://"[..] } else { b"http://" };
             own.then(|| [service, rewrite.service_host.as_bytes(), rest].concat())
@@ -62,54 +67,54 @@ impl HostRewrite {
                 holds_url.then(|| own(value))?
             }
         });
-        rewrite.is_origin = is_origin;
+        rewrite.is_same_origin = is_origin;
         Some(Box::new(rewrite))
     }
 
     /// Translates response headers that refer to the service's own origin back to the origin that
     /// the client requested.
-    pub(super) fn response(&self, head: &mut ResponseHead) {
+    pub(super) fn rewrite_response(&self, head: &mut ResponseHead) {
         head.fields.rewrite_values(|name, value| {
             if is(name, b"set-cookie") {
                 self.rewrite_cookie_domain(value)
             } else if is(name, b"link") {
-                Some(rewrite_bracketed_urls(value, |url| self.url(url)))
+                Some(rewrite_bracketed_urls(value, |url| self.rewrite_url(url)))
             } else if is(name, b"refresh") {
                 // A `Refresh` value looks like `5; url=...`. Skip the delay and any `url=` prefix
                 // to find the start of the URL.
                 let before = value.iter().take_while(|b| !b"hH/?".contains(b)).count();
                 let (time, url) = value.split_at_checked(before)?;
-                Some([time, &self.url(url)?].concat())
+                Some([time, &self.rewrite_url(url)?].concat())
             } else {
-                let allows = self.is_origin && is(name, b"access-control-allow-origin");
+                let allows = self.is_same_origin && is(name, b"access-control-allow-origin");
                 let names = allows || is(name, b"location") || is(name, b"content-location");
-                names.then(|| self.url(value))?
+                names.then(|| self.rewrite_url(value))?
             }
         });
     }
 
     /// Translates a URL with the service's origin to the client's origin. Returns `None` for other
     /// URLs.
-    fn url(&self, url: &[u8]) -> Option<Vec<u8>> {
+    fn rewrite_url(&self, url: &[u8]) -> Option<Vec<u8>> {
         let (_, host, rest) = split_url(url)?;
-        let (name, port) = split_host(strip_default_port(host));
-        let sent_port = split_host(strip_default_port(self.service_host.as_bytes())).1;
-        let own = self.is_own(name) && (port == sent_port || port == self.port);
-        own.then(|| [&self.scheme, &b"://"[..], &self.client_host, rest].concat())
+        let (name, port) = split_host_port(strip_default_port(host));
+        let sent_port = split_host_port(strip_default_port(self.service_host.as_bytes())).1;
+        let own = self.is_service_host(name) && (port == sent_port || port == self.service_port);
+        own.then(|| [&self.client_scheme, &b"://"[..], &self.client_host, rest].concat())
     }
 
     /// Returns `true` if `name` is the service's host name. All loopback names are treated as
     /// equivalent.
-    fn is_own(&self, name: &[u8]) -> bool {
-        let own = split_host(self.service_host.as_bytes()).0;
-        let is_loopback = |name| LOOPBACK.iter().any(|known| is(name, known));
+    fn is_service_host(&self, name: &[u8]) -> bool {
+        let own = split_host_port(self.service_host.as_bytes()).0;
+        let is_loopback = |name| LOOPBACK_HOSTS.iter().any(|known| is(name, known));
         is(name, own) || is_loopback(name) && is_loopback(own)
     }
 
     /// Rewrites a cookie's `Domain` attribute to the host that the client requested. Applies only
     /// if the domain matches the service's host but not the requested host.
     fn rewrite_cookie_domain(&self, value: &[u8]) -> Option<Vec<u8>> {
-        let own = split_host(self.service_host.as_bytes()).0;
+        let own = split_host_port(self.service_host.as_bytes()).0;
         let is_above = |domain: &[u8]| {
             let dots = memchr::memchr_iter(b'.', own);
             dots.filter_map(|at| own.get(at + 1..)).any(|above| is(above, domain))
@@ -118,13 +123,13 @@ impl HostRewrite {
             let mut parts = attribute.splitn(2, |b| *b == b'=').map(<[u8]>::trim_ascii);
             let (Some(name), Some(domain)) = (parts.next(), parts.next()) else { return false };
             let domain = domain.strip_prefix(b".").unwrap_or(domain);
-            let client = split_host(&self.client_host).0.to_ascii_lowercase();
+            let client = split_host_port(&self.client_host).0.to_ascii_lowercase();
             let covers = client.ends_with(&[b".", &domain.to_ascii_lowercase()[..]].concat());
-            is(name, b"domain") && (self.is_own(domain) || is_above(domain) && !covers)
+            is(name, b"domain") && (self.is_service_host(domain) || is_above(domain) && !covers)
         };
         let mut parts: Vec<&[u8]> = value.split(|b| *b == b';').collect();
         let at = parts.iter().skip(1).rposition(|attribute| is_ours(attribute))? + 1;
-        let rewrite = [b" domain=", split_host(&self.client_host).0].concat();
+        let rewrite = [b" domain=", split_host_port(&self.client_host).0].concat();
         *parts.get_mut(at)? = &rewrite;
         Some(parts.join(&b';'))
     }
@@ -153,12 +158,12 @@ pub(super) fn strip_default_port(authority: &[u8]) -> &[u8] {
 }
 
 /// Splits an authority into the host and the port, which keeps its colon.
-fn split_host(authority: &[u8]) -> (&[u8], &[u8]) {
+fn split_host_port(authority: &[u8]) -> (&[u8], &[u8]) {
     let colon = authority.iter().rposition(|b| *b == b':').filter(|_| !authority.ends_with(b"]"));
     authority.split_at(colon.unwrap_or(authority.len()))
 }
 
-const LOOPBACK: [&[u8]; 5] = [b"localhost", b"127.0.0.1", b"[::1]", b"0.0.0.0", b"[::]"];
+const LOOPBACK_HOSTS: [&[u8]; 5] = [b"localhost", b"127.0.0.1", b"[::1]", b"0.0.0.0", b"[::]"];
 /// The maximum length of the client's scheme, host and port. It is limited because a rewritten
 /// response can repeat them many times.
 const ORIGIN_MAX: usize = 5 + 255 + 6;
@@ -178,7 +183,8 @@ mod tests {
             all.push(name.as_bytes(), value.as_bytes());
         }
         let mut head = RequestHead::new(Method::POST, b"/", all);
-        let rewrite = HostRewrite::request(&mut head, "localhost:3000", "127.0.0.1:8080", false);
+        let rewrite =
+            HostRewrite::rewrite_request(&mut head, "localhost:3000", "127.0.0.1:8080", false);
         (head, rewrite)
     }
 
@@ -186,7 +192,7 @@ mod tests {
         let mut fields = Fields::new();
         fields.push(name.as_bytes(), value.as_bytes());
         let mut head = ResponseHead::new(StatusCode::FOUND, b"", fields);
-        rewrite.response(&mut head);
+        rewrite.rewrite_response(&mut head);
         String::from_utf8(head.fields.iter().next().unwrap().1.to_vec()).unwrap()
     }
 

@@ -23,14 +23,15 @@ pub enum PresentedSecret {
 /// Compares a request's secrets with the link, and removes them from the request. This must precede
 /// everything that logs, captures or forwards the request.
 pub fn take_secrets(link: &PrivateLink, head: &mut RequestHead) -> PresentedSecret {
-    let name = if is_https(&head.fields) { SECURE_COOKIE } else { COOKIE };
+    let name = if is_https(&head.fields) { SECURE_COOKIE_NAME } else { COOKIE_NAME };
     let pairs = head.fields.all("cookie").flat_map(|list| list.split(|byte| *byte == b';'));
     // A sibling host can add a cookie with the plain name, which must not lock the client out.
     let has_cookie = pairs
-        .map(split_pair)
+        .map(split_cookie_pair)
         .any(|(key, value)| key == name.as_bytes() && link.matches_cookie(value));
-    head.fields
-        .rewrite_values(|name, list| rules::is(name, b"cookie").then(|| other_cookies(list))?);
+    head.fields.rewrite_values(|name, list| {
+        rules::is(name, b"cookie").then(|| without_link_cookies(list))?
+    });
     // An error page at the link's address can load resources, or have links.
     let is_link = |url: &[u8]| memchr::memmem::find(url, PrivateLink::PATH.as_bytes()).is_some();
     head.fields.retain(|name, value| {
@@ -52,21 +53,21 @@ pub fn take_secrets(link: &PrivateLink, head: &mut RequestHead) -> PresentedSecr
 }
 
 /// Answers a request for the link's path.
-pub(super) fn exchange_key(
+pub(super) fn exchange_key_for_cookie(
     link: &PrivateLink,
     has_key: bool,
     fields: &Fields,
     now: Option<UnixTime>,
 ) -> Denial {
     match link.seconds_left(now) {
-        _ if !has_key => forbidden_response(fields, INVALID),
-        Some(left) => redirect(link, fields, left),
-        None => forbidden_response(fields, EXPIRED),
+        _ if !has_key => forbidden_response(fields, INVALID_DENIAL),
+        Some(left) => redirect_with_cookie(link, fields, left),
+        None => forbidden_response(fields, EXPIRED_DENIAL),
     }
 }
 
 /// Checks a request for the service.
-pub(super) fn check(
+pub(super) fn check_link_access(
     link: &PrivateLink,
     has_cookie: bool,
     head: &RequestHead,
@@ -74,40 +75,40 @@ pub(super) fn check(
     cors_preflight: bool,
 ) -> Result<(), Denial> {
     let problem = match link.seconds_left(now) {
-        _ if !has_cookie && is_cross_site_frame(&head.fields) => FRAMED,
-        _ if !has_cookie => PRIVATE,
-        None => EXPIRED,
-        Some(_) if is_forged(head, cors_preflight) => CROSS_ORIGIN,
+        _ if !has_cookie && is_cross_site_frame(&head.fields) => FRAMED_DENIAL,
+        _ if !has_cookie => PRIVATE_DENIAL,
+        None => EXPIRED_DENIAL,
+        Some(_) if is_cross_origin_forgery(head, cors_preflight) => CROSS_ORIGIN_DENIAL,
         Some(_) => return Ok(()),
     };
     Err(forbidden_response(&head.fields, problem))
 }
 
 /// Removes the headers with which a service would replace or delete the link's cookie.
-pub fn strip_response(fields: &mut Fields) {
+pub fn strip_link_cookie_updates(fields: &mut Fields) {
     fields.retain(|name, value| {
         let pair = value.split(|byte| *byte == b';').next().unwrap_or_default();
         // Browsers send a cookie without a name as its bare value, such as `pico-link=1`.
         let pair = pair.trim_ascii().strip_prefix(b"=").unwrap_or(pair);
-        !(rules::is(name, b"set-cookie") && is_own(pair))
+        !(rules::is(name, b"set-cookie") && is_link_cookie(pair))
     });
 }
 
 /// Returns a `Cookie` value without the link's cookies, or `None` if it has none.
-fn other_cookies(list: &[u8]) -> Option<Vec<u8>> {
+fn without_link_cookies(list: &[u8]) -> Option<Vec<u8>> {
     let pairs = list.split(|byte| *byte == b';');
-    pairs.clone().any(is_own).then(|| {
-        let others: Vec<_> = pairs.filter(|pair| !is_own(pair)).collect();
+    pairs.clone().any(is_link_cookie).then(|| {
+        let others: Vec<_> = pairs.filter(|pair| !is_link_cookie(pair)).collect();
         others.join(&b';').trim_ascii().to_vec()
     })
 }
 
-fn is_own(pair: &[u8]) -> bool {
-    let (name, _) = split_pair(pair);
-    [COOKIE, SECURE_COOKIE].iter().any(|own| name.eq_ignore_ascii_case(own.as_bytes()))
+fn is_link_cookie(pair: &[u8]) -> bool {
+    let (name, _) = split_cookie_pair(pair);
+    [COOKIE_NAME, SECURE_COOKIE_NAME].iter().any(|own| name.eq_ignore_ascii_case(own.as_bytes()))
 }
 
-fn split_pair(pair: &[u8]) -> (&[u8], &[u8]) {
+fn split_cookie_pair(pair: &[u8]) -> (&[u8], &[u8]) {
     let mut parts = pair.splitn(2, |byte| *byte == b'=').map(<[u8]>::trim_ascii);
     (parts.next().unwrap_or_default(), parts.next().unwrap_or_default())
 }
@@ -118,7 +119,7 @@ fn is_https(fields: &Fields) -> bool {
 
 /// Returns whether a page of another origin has opened a WebSocket or sent an unsafe request.
 /// `SameSite` does not prevent that, because all endpoints under one domain are the same site.
-fn is_forged(head: &RequestHead, cors_preflight: bool) -> bool {
+fn is_cross_origin_forgery(head: &RequestHead, cors_preflight: bool) -> bool {
     let fields = &head.fields;
     let is_json = |kind: &[u8]| kind.starts_with(b"application/json");
     // Browsers send these requests only after the service has approved a preflight.
@@ -142,20 +143,24 @@ fn is_same_origin(fields: &Fields) -> bool {
 }
 
 /// Sets the cookie, and removes the key from the browser's address bar.
-fn redirect(link: &PrivateLink, request: &Fields, seconds: u64) -> Denial {
-    let (name, secure) = if is_https(request) { (SECURE_COOKIE, "; Secure") } else { (COOKIE, "") };
+fn redirect_with_cookie(link: &PrivateLink, request: &Fields, seconds: u64) -> Denial {
+    let (name, secure) =
+        if is_https(request) { (SECURE_COOKIE_NAME, "; Secure") } else { (COOKIE_NAME, "") };
     let value = link.cookie();
     let cookie =
         format!("{name}={value}; Max-Age={seconds}; Path=/; HttpOnly; SameSite=Lax{secure}");
     let mut reply = local_response::plain_text(303, "");
     reply.0.fields.push(b"location", b"/");
     reply.0.fields.push(b"set-cookie", cookie.as_bytes());
-    finish(reply, None)
+    finish_with_privacy_headers(reply, None)
 }
 
 /// Creates a 403 response. The agent renders the page itself and omits `x-pico-error`, because a
 /// node would replace the response with a page about tokens.
-fn forbidden_response(request: &Fields, DenialText { title, page, error }: DenialText) -> Denial {
+fn forbidden_response(
+    request: &Fields,
+    DenialText { title, page_text: page, error_message: error }: DenialText,
+) -> Denial {
     let id = request.get("x-request-id").map(to_string_lossy).unwrap_or_default();
     let reply = if is_navigation(request) {
         let codes = Reason::Forbidden.codes();
@@ -166,10 +171,10 @@ fn forbidden_response(request: &Fields, DenialText { title, page, error }: Denia
     } else {
         local_response::error_with_message(Reason::Forbidden, &error, &id)
     };
-    finish(reply, Some(Reason::Forbidden))
+    finish_with_privacy_headers(reply, Some(Reason::Forbidden))
 }
 
-fn finish(mut reply: local_response::Reply, reason: Option<Reason>) -> Denial {
+fn finish_with_privacy_headers(mut reply: local_response::Reply, reason: Option<Reason>) -> Denial {
     reply.0.fields.push(b"cache-control", b"no-store");
     reply.0.fields.push(b"referrer-policy", b"no-referrer");
     Denial::Reply(Box::new(reply), reason)
@@ -179,36 +184,38 @@ fn finish(mut reply: local_response::Reply, reason: Option<Reason>) -> Denial {
 #[derive(Clone, Copy)]
 struct DenialText {
     title: &'static str,
-    page: &'static str,
-    error: &'static str,
+    page_text: &'static str,
+    error_message: &'static str,
 }
 
-const PRIVATE: DenialText = DenialText {
+const PRIVATE_DENIAL: DenialText = DenialText {
     title: "This site is private",
-    page: "Open the link that its owner sent you, or ask for a new link. Your browser must accept \
-           cookies from this site.",
-    error: "this endpoint is private; open its link, and send the cookie that the link sets",
+    page_text: "Open the link that its owner sent you, or ask for a new link. Your browser must \
+        accept cookies from this site.",
+    error_message: "this endpoint is private; open its link, and send the cookie that the link \
+        sets",
 };
-const FRAMED: DenialText = DenialText {
-    page: "A private site does not work in a frame on another site. Open its link in a new tab.",
-    ..PRIVATE
+const FRAMED_DENIAL: DenialText = DenialText {
+    page_text: "A private site does not work in a frame on another site. Open its link in a new \
+        tab.",
+    ..PRIVATE_DENIAL
 };
-const INVALID: DenialText = DenialText {
+const INVALID_DENIAL: DenialText = DenialText {
     title: "This link is not valid",
-    page: "The link is incomplete or has been replaced. Ask the site's owner for a new link.",
-    error: "the link is incomplete or has been replaced; ask for a new link",
+    page_text: "The link is incomplete or has been replaced. Ask the site's owner for a new link.",
+    error_message: "the link is incomplete or has been replaced; ask for a new link",
 };
-const EXPIRED: DenialText = DenialText {
+const EXPIRED_DENIAL: DenialText = DenialText {
     title: "This link has expired",
-    page: "Ask the site's owner for a new link.",
-    error: "the link has expired; ask for a new link",
+    page_text: "Ask the site's owner for a new link.",
+    error_message: "the link has expired; ask for a new link",
 };
-const CROSS_ORIGIN: DenialText = DenialText {
+const CROSS_ORIGIN_DENIAL: DenialText = DenialText {
     title: "Access denied",
-    page: "This site is private, and does not accept forms from other sites.",
-    error: "this endpoint is private, and does not accept this request from another origin",
+    page_text: "This site is private, and does not accept forms from other sites.",
+    error_message: "this endpoint is private, and does not accept this request from another origin",
 };
 
 /// The prefix keeps other hosts and plain HTTP responses from setting the cookie.
-const SECURE_COOKIE: &str = "__Host-pico-link";
-const COOKIE: &str = "pico-link";
+const SECURE_COOKIE_NAME: &str = "__Host-pico-link";
+const COOKIE_NAME: &str = "pico-link";

@@ -59,19 +59,19 @@ pub(super) struct Calls {
     all: ConnMap<Box<Call>>,
     /// The calls that were just opened on the tunnel being polled. Stream events that the tunnel
     /// had already queued for them lack the call ID, so they are matched by stream ID here.
-    untagged: Vec<(StreamId, CallId)>,
+    untagged_streams: Vec<(StreamId, CallId)>,
     /// Tunnels on which a call has just transferred another `BUSY_THRESHOLD_BYTES`.
     busy_tunnels: VecDeque<ConnId>,
     /// Listeners whose service has just left a connection attempt unanswered.
     pub(super) unresponsive_listeners: Vec<(ListenerKey, Fault)>,
     /// The calls that wait for a password hash.
-    pub(super) passwords: PasswordChecker<CallId>,
+    pub(super) password_checker: PasswordChecker<CallId>,
     /// The calls that wait for their service to accept connections again (`service.retry-for`),
     /// oldest first. A call that the server resets stays in its queue until the next attempt.
     ///
     /// A held call gets no flow-control credit, so it buffers at most its initial window, and the
     /// stream limit of the tunnels bounds the number of such calls.
-    pub(super) held: BTreeMap<BackendKey, VecDeque<CallId>>,
+    pub(super) held_for_retry: BTreeMap<BackendKey, VecDeque<CallId>>,
     /// Captures the calls for the inspector, if there is one.
     pub(super) recorder: Option<Box<Recorder>>,
     /// The calls without a tunnel, such as those that the inspector has started, oldest first.
@@ -106,7 +106,7 @@ pub(super) struct Call {
     /// body.
     bytes_transferred: u64,
     /// How much of the response has been forwarded.
-    response: ResponseProgress,
+    response_progress: ResponseProgress,
     /// Whether the response is open-ended, so that the client normally ends the call by leaving.
     is_open_ended: bool,
     mismatch_detector: MismatchDetector,
@@ -131,11 +131,11 @@ impl Calls {
         Self {
             ids: ConnIds::new(Side::Dialed),
             all: ConnMap::new(),
-            untagged: Vec::new(),
+            untagged_streams: Vec::new(),
             busy_tunnels: VecDeque::new(),
             unresponsive_listeners: Vec::new(),
-            passwords: PasswordChecker::new(),
-            held: BTreeMap::new(),
+            password_checker: PasswordChecker::new(),
+            held_for_retry: BTreeMap::new(),
             recorder: options.capture.map(|options| Box::new(Recorder::new(options))),
             replays: VecDeque::new(),
             outcomes: Outcomes::default(),
@@ -152,8 +152,9 @@ impl Calls {
 
     /// Adds the calls in flight and the outcomes of finished calls to `status`.
     pub(super) fn add_to_status(&self, status: &mut Status) {
-        status.in_flight += self.len();
-        status.held += self.held.values().map(VecDeque::len).sum::<usize>();
+        status.calls_in_flight += self.len();
+        status.calls_held_for_retry +=
+            self.held_for_retry.values().map(VecDeque::len).sum::<usize>();
         status.outcomes.add(&self.outcomes);
     }
 
@@ -168,8 +169,10 @@ impl Calls {
     }
 
     /// Returns the calls of a TCP listener whose clients its access rule does not allow.
-    pub(super) fn denied_by(&self, key: ListenerKey, listener: &Listener) -> Vec<CallId> {
-        let (Some(rule), Some(_)) = (&listener.rule, listener.tcp) else { return Vec::new() };
+    pub(super) fn denied_tcp_calls(&self, key: ListenerKey, listener: &Listener) -> Vec<CallId> {
+        let (Some(rule), Some(_)) = (&listener.access_rule, listener.tcp) else {
+            return Vec::new();
+        };
         let own = self.all.iter().filter(|(_, call)| call.route.listener == key);
         own.filter(|(_, call)| rule.check_client_address(call.tcp_client).is_err())
             .map(|(id, _)| CallId(id))
@@ -177,13 +180,13 @@ impl Calls {
     }
 
     /// Returns the UDP flows of one listener, or of all listeners.
-    pub(super) fn flows(&self, key: Option<ListenerKey>) -> Vec<CallId> {
+    pub(super) fn udp_flows(&self, key: Option<ListenerKey>) -> Vec<CallId> {
         let is_own = |route: Route| route.udp && key.is_none_or(|key| route.listener == key);
         self.all.iter().filter(|(_, call)| is_own(call.route)).map(|(id, _)| CallId(id)).collect()
     }
 
     /// Returns the calls of a listener's clients whose credentials `rule` does not accept.
-    pub(super) fn unauthorized_by(
+    pub(super) fn unauthorized_calls(
         &self,
         key: ListenerKey,
         rule: &Rule,
@@ -191,7 +194,8 @@ impl Calls {
     ) -> Vec<CallId> {
         let own = self.all.iter().filter(|(_, call)| call.route.listener == key);
         own.filter(|(_, call)| {
-            call.tunnel.is_some() && !access::may_continue(rule, call.client_access.as_deref(), now)
+            call.tunnel.is_some()
+                && !access::is_still_authorized(rule, call.client_access.as_deref(), now)
         })
         .map(|(id, _)| CallId(id))
         .collect()
@@ -204,12 +208,12 @@ impl Calls {
 
     /// Returns the call that was just opened as `stream` on the tunnel being polled.
     pub(super) fn find_untagged(&self, stream: StreamId) -> Option<CallId> {
-        self.untagged.iter().rfind(|(other, _)| *other == stream).map(|(_, call)| *call)
+        self.untagged_streams.iter().rfind(|(other, _)| *other == stream).map(|(_, call)| *call)
     }
 
     /// Ends the polling of a tunnel, whose later stream events all have call IDs.
     pub(super) fn clear_untagged(&mut self) {
-        self.untagged.clear();
+        self.untagged_streams.clear();
     }
 
     /// Returns the next tunnel that has been found to be busy with a large body.
@@ -218,7 +222,7 @@ impl Calls {
     }
 
     /// Counts request body bytes, and returns the call if it expects any.
-    pub(super) fn receive(
+    pub(super) fn record_request_data(
         &mut self,
         io: &Io,
         id: CallId,
@@ -230,7 +234,7 @@ impl Calls {
             recorder.record_data(tap, io.now(), Direction::Request, (bytes, end));
         }
         let count = bytes.len();
-        self.busy_tunnels.extend(call.count_body(count));
+        self.busy_tunnels.extend(call.count_body_bytes(count));
         if let Some(end) = &mut call.deferred_end {
             end.on_received(io.now(), count, &io.limits);
         }
@@ -241,7 +245,12 @@ impl Calls {
     }
 
     /// Adds the bytes of a resumable connection to the access log record of its current call.
-    pub(super) fn count_payload(&mut self, id: Option<CallId>, received: usize, sent: usize) {
+    pub(super) fn count_resumable_payload(
+        &mut self,
+        id: Option<CallId>,
+        received: usize,
+        sent: usize,
+    ) {
         if let Some(record) = id.and_then(|id| self.get_mut(id)?.log_record.as_mut()) {
             record.bytes_in = record.bytes_in.saturating_add(to_u64(received));
             record.bytes_out = record.bytes_out.saturating_add(to_u64(sent));
@@ -256,13 +265,13 @@ impl Calls {
         direction: Direction,
         fields: &Fields,
     ) {
-        self.capture(id, |recorder, tap| {
+        self.with_capture(id, |recorder, tap| {
             recorder.record_trailers(tap, io.now(), direction, fields);
         });
     }
 
     /// Runs `record` if the call is captured.
-    fn capture(&mut self, id: CallId, record: impl FnOnce(&mut Recorder, &mut CallCapture)) {
+    fn with_capture(&mut self, id: CallId, record: impl FnOnce(&mut Recorder, &mut CallCapture)) {
         if let Some(recorder) = &mut self.recorder
             && let Some(tap) = self.all.get_mut(id.0).and_then(|call| call.capture.as_mut())
         {
@@ -273,7 +282,7 @@ impl Calls {
     fn insert(&mut self, call: Box<Call>) -> CallId {
         let id = CallId(self.ids.issue());
         if call.tunnel.is_some() {
-            self.untagged.push((call.stream, id));
+            self.untagged_streams.push((call.stream, id));
         }
         self.all.insert(id.0, call);
         id
@@ -290,13 +299,13 @@ impl Calls {
         if let Some(recorder) = &mut self.recorder
             && let Some(tap) = call.capture.take()
         {
-            recorder.finish(*tap, io.now(), reason);
+            recorder.finish_capture(*tap, io.now(), reason);
         }
         if call.tunnel.is_none() {
             self.replays.retain(|other| *other != id);
             return io.timers.forget(Timer::Replay(id));
         }
-        match reason.filter(|_| call.response < ResponseProgress::Ended) {
+        match reason.filter(|_| call.response_progress < ResponseProgress::Ended) {
             Some(reason) if call.is_resumable && ResumeReason::MovedToNewCall.matches(reason) => {
                 self.outcomes.completed += 1;
             }
@@ -308,25 +317,25 @@ impl Calls {
 
 impl Call {
     /// Returns how much of the response has been forwarded.
-    pub(super) const fn response(&self) -> ResponseProgress {
-        self.response
+    pub(super) const fn response_progress(&self) -> ResponseProgress {
+        self.response_progress
     }
 
     /// Returns `true` if the request and the response are both complete.
     pub(super) fn is_finished(&self) -> bool {
-        self.response == ResponseProgress::Ended && self.request.is_complete()
+        self.response_progress == ResponseProgress::Ended && self.request.is_complete()
     }
 
     /// Returns `true` if the end of the response cannot be sent yet.
     fn must_defer_end(&self) -> bool {
         self.defers_end
-            && self.response == ResponseProgress::HeadersSent
+            && self.response_progress == ResponseProgress::HeadersSent
             && !self.request.is_complete()
     }
 
     /// Counts transferred body bytes, and returns the call's tunnel after every
     /// `BUSY_THRESHOLD_BYTES`.
-    fn count_body(&mut self, count: usize) -> Option<ConnId> {
+    fn count_body_bytes(&mut self, count: usize) -> Option<ConnId> {
         self.bytes_transferred = self.bytes_transferred.saturating_add(to_u64(count));
         if self.bytes_transferred < BUSY_THRESHOLD_BYTES {
             return None;
@@ -345,7 +354,7 @@ fn capture_start(
     client: Option<IpAddr>,
 ) -> Start {
     let mut masked = head.clone();
-    if let Some(rules) = &backend.headers {
+    if let Some(rules) = &backend.header_rules {
         rules.apply_masked(&mut masked.fields);
     }
     Start {
@@ -353,7 +362,7 @@ fn capture_start(
         endpoint: listener.endpoint.clone(),
         service: backend.name.clone(),
         origin: backend.origin(),
-        public_url: backend.in_process.and_then(|_| listener.public_url.clone()),
+        public_url: backend.in_process_transport.and_then(|_| listener.public_url.clone()),
         client,
         user: None,
         http2,

@@ -13,7 +13,7 @@ pub(super) struct PrefixRewrite {
     /// The value of `X-Forwarded-Prefix`: the prefix, after that of a trusted proxy.
     forwarded_prefix: Vec<u8>,
     /// The host and port that the client requested.
-    host: Vec<u8>,
+    client_host: Vec<u8>,
     /// The path of the request without the prefix, which is empty for the prefix itself.
     stripped_path: Vec<u8>,
 }
@@ -30,13 +30,13 @@ impl PrefixRewrite {
         Self {
             prefix: prefix.clone(),
             forwarded_prefix: [outer, prefix.as_str().as_bytes()].concat(),
-            host: host.unwrap_or_default().to_vec(),
-            stripped_path: path(prefix.split(origin_form(head)).1).to_vec(),
+            client_host: host.unwrap_or_default().to_vec(),
+            stripped_path: strip_query_and_fragment(prefix.split(origin_form(head)).1).to_vec(),
         }
     }
 
     /// Removes the prefix from the target, and sets `X-Forwarded-Prefix`.
-    pub(super) fn request(&self, head: &mut RequestHead) {
+    pub(super) fn rewrite_request(&self, head: &mut RequestHead) {
         let rest = self.prefix.split(origin_form(head)).1;
         let slash: &[u8] = if rest.starts_with(b"/") { b"" } else { b"/" };
         let target = [slash, rest].concat();
@@ -45,36 +45,40 @@ impl PrefixRewrite {
     }
 
     /// Adds the prefix to redirects and to the paths of cookies.
-    pub(super) fn response(&self, head: &mut ResponseHead) {
+    pub(super) fn rewrite_response(&self, head: &mut ResponseHead) {
         head.fields.rewrite_values(|name, value| {
             if is(name, b"set-cookie") {
                 self.rewrite_cookie_path(value)
             } else {
-                (is(name, b"location") || is(name, b"content-location")).then(|| self.url(value))?
+                (is(name, b"location") || is(name, b"content-location"))
+                    .then(|| self.rewrite_url(value))?
             }
         });
     }
 
     /// Returns a URL of the service with the prefix, or `None` if the URL needs no change.
-    fn url(&self, url: &[u8]) -> Option<Vec<u8>> {
+    fn rewrite_url(&self, url: &[u8]) -> Option<Vec<u8>> {
         let prefix = self.prefix.as_str().as_bytes();
         let target = match split_url(url) {
             Some((_, host, target)) => {
-                is(strip_default_port(host), strip_default_port(&self.host)).then_some(target)?
+                is(strip_default_port(host), strip_default_port(&self.client_host))
+                    .then_some(target)?
             }
             None if url.starts_with(b"/") => url,
             None => {
                 // A client at `/api` would resolve a relative path against `/` instead of `/api/`.
-                let first = path(url).split(|byte| *byte == b'/').next()?;
+                let first = strip_query_and_fragment(url).split(|byte| *byte == b'/').next()?;
                 let escapes =
                     self.stripped_path.is_empty() && !first.is_empty() && !first.contains(&b':');
                 return escapes.then(|| [prefix, b"/", url].concat());
             }
         };
         // This is the redirect from `/api/api` to `/api/api/`, which only seems to have the prefix.
-        let adds_slash = path(target).strip_suffix(b"/") == Some(self.stripped_path.as_slice());
+        let adds_slash = strip_query_and_fragment(target).strip_suffix(b"/")
+            == Some(self.stripped_path.as_slice());
         let origin = url.strip_suffix(target)?;
-        (adds_slash || !self.has_prefix(path(target))).then(|| [origin, prefix, target].concat())
+        (adds_slash || !self.has_prefix(strip_query_and_fragment(target)))
+            .then(|| [origin, prefix, target].concat())
     }
 
     /// Adds the prefix to a cookie's `Path` attribute. A cookie for `/` stays visible to all
@@ -109,6 +113,6 @@ fn origin_form(head: &RequestHead) -> &[u8] {
 }
 
 /// Removes the query and the fragment.
-fn path(target: &[u8]) -> &[u8] {
+fn strip_query_and_fragment(target: &[u8]) -> &[u8] {
     target.split(|byte| b"?#".contains(byte)).next().unwrap_or_default()
 }

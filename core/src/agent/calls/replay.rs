@@ -20,16 +20,16 @@ use crate::proxy::call::ResponseProgress;
 pub(in crate::agent) fn start(services: &mut Services, cx: &mut CallContext<'_>, replay: Replay) {
     let Replay { ids, endpoint, service, mut head, body, trailers } = replay;
     let end = body.is_empty() && trailers.is_none();
-    let call = cx.listeners.find_http(&endpoint, &service, &head).and_then(|backend| {
+    let call = cx.listeners.find_http_backend(&endpoint, &service, &head).and_then(|backend| {
         let listener = cx.listeners.get(backend.key.listener);
         super::heads::prepare_replay(&mut head, backend);
         let route = Route::new(listener, backend, backend.http2_transport(&head.fields, false));
         let mut start =
             super::capture_start(cx.io.now(), (listener, backend), &head, route.http2, None);
         start.replay = Some(ids);
-        let tap = cx.calls.recorder.as_mut()?.begin(start, end)?;
-        let peer = backend.in_process.map(|_| client_address(&head));
-        if let Some(rules) = &backend.headers {
+        let tap = cx.calls.recorder.as_mut()?.begin_capture(start, end)?;
+        let peer = backend.in_process_transport.map(|_| client_address(&head));
+        if let Some(rules) = &backend.header_rules {
             rules.apply_to_request(&head.method, &mut head.fields);
         }
         Some(Call {
@@ -42,7 +42,7 @@ pub(in crate::agent) fn start(services: &mut Services, cx: &mut CallContext<'_>,
             is_resumable: false,
             retry_until: cx.io.now() + backend.retry_for,
             bytes_transferred: 0,
-            response: ResponseProgress::None,
+            response_progress: ResponseProgress::None,
             is_open_ended: false,
             mismatch_detector: super::MismatchDetector::Off,
             has_forwarded_continue: false,
@@ -55,7 +55,7 @@ pub(in crate::agent) fn start(services: &mut Services, cx: &mut CallContext<'_>,
         })
     });
     let Some(call) = call else {
-        return cx.io.push(Action::Letter {
+        return cx.io.push_action(Action::Letter {
             to: Recipient::Inspector.address(),
             letter: Message::ReplayRefused(ids.id),
         });
@@ -69,13 +69,13 @@ pub(in crate::agent) fn start(services: &mut Services, cx: &mut CallContext<'_>,
     cx.calls.replays.push_back(id);
     cx.io.timers.schedule(Timer::Replay(id), Some(cx.io.now() + REPLAY_TIMEOUT));
     // The response is discarded as it arrives, so it needs no flow control.
-    services.forward(cx, id, StreamEvent::Credit(usize::MAX / 2));
+    services.on_stream_event(cx, id, StreamEvent::Credit(usize::MAX / 2));
     if !body.is_empty() {
         let (bytes, end) = (BytesMut::from(&*body), trailers.is_none());
-        services.forward(cx, id, StreamEvent::Data { bytes, end });
+        services.on_stream_event(cx, id, StreamEvent::Data { bytes, end });
     }
     if let Some(trailers) = trailers {
-        services.forward(cx, id, StreamEvent::Trailers(trailers));
+        services.on_stream_event(cx, id, StreamEvent::Trailers(trailers));
     }
     services.connect(cx, id);
 }
@@ -87,7 +87,7 @@ pub(in crate::agent) fn abort(
     id: CallId,
     reason: Reason,
 ) {
-    services.forward(cx, id, StreamEvent::Reset(Reset { reason, started: true }));
+    services.on_stream_event(cx, id, StreamEvent::Reset(Reset { reason, started: true }));
 }
 
 /// Aborts the replays of one listener, or of all listeners.

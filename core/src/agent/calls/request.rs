@@ -17,12 +17,12 @@ pub(crate) struct Request {
     /// The number of times that the request has been retried.
     retries: u8,
     /// The request received so far, kept until it is sent and for as long as a retry is possible.
-    replay: Option<ReplayBuffer>,
+    replay_buffer: Option<ReplayBuffer>,
     /// The response credit that the caller has granted, in bytes. Each new attempt starts with this
     /// credit.
-    credit: usize,
+    response_credit: usize,
     /// Whether an earlier attempt may have reached the service.
-    started: bool,
+    may_have_reached_service: bool,
     /// The number of request body bytes for which the agent has returned flow-control credit to the
     /// server.
     credited_bytes: usize,
@@ -32,7 +32,7 @@ pub(crate) struct Request {
     /// Whether the whole request has been received.
     complete: bool,
     /// The length of an upgrade request's body. Data after the body is held until the 101 response.
-    upgrade_body: usize,
+    upgrade_body_len: usize,
     /// The number of those bytes that have not been sent to the service yet.
     upgrade_body_left: usize,
 }
@@ -57,7 +57,7 @@ enum Kind {
 struct ReplayBuffer {
     head: RequestHead,
     /// Whether the request has no body.
-    end: bool,
+    is_bodiless: bool,
     body: BytesMut,
     body_end: BodyEnd,
 }
@@ -92,25 +92,25 @@ impl Request {
             client_connection_id,
             peer,
             retries: 0,
-            replay: Some(ReplayBuffer {
+            replay_buffer: Some(ReplayBuffer {
                 head,
-                end,
+                is_bodiless: end,
                 body: BytesMut::new(),
                 body_end: BodyEnd::Open,
             }),
-            credit: 0,
-            started: false,
+            response_credit: 0,
+            may_have_reached_service: false,
             credited_bytes: 0,
             already_credited_bytes: 0,
             complete: end,
-            upgrade_body: upgrade.unwrap_or_default(),
+            upgrade_body_len: upgrade.unwrap_or_default(),
             upgrade_body_left: upgrade.unwrap_or_default(),
         }
     }
 
     /// Returns the request's head, until it has been sent and a retry is no longer possible.
     pub(crate) fn head(&self) -> Option<&RequestHead> {
-        self.replay.as_ref().map(|replay| &replay.head)
+        self.replay_buffer.as_ref().map(|replay| &replay.head)
     }
 
     pub(crate) const fn client_connection_id(&self) -> Option<u64> {
@@ -141,42 +141,43 @@ impl Request {
 
     /// Returns `true` if a request that has not been sent yet has a body.
     pub(crate) fn has_body(&self) -> bool {
-        let follows = self.replay.as_ref().is_some_and(|replay| !replay.end);
-        if self.is_upgrade() { self.upgrade_body > 0 } else { follows }
+        let follows = self.replay_buffer.as_ref().is_some_and(|replay| !replay.is_bodiless);
+        if self.is_upgrade() { self.upgrade_body_len > 0 } else { follows }
     }
 
     /// Returns `true` if no attempt may have reached the service and at most `limit` body bytes are
     /// buffered.
-    pub(crate) fn is_unseen_within(&self, limit: usize) -> bool {
-        !self.started && self.replay.as_ref().is_some_and(|replay| replay.body.len() <= limit)
+    pub(crate) fn is_unsent_within_limit(&self, limit: usize) -> bool {
+        !self.may_have_reached_service
+            && self.replay_buffer.as_ref().is_some_and(|replay| replay.body.len() <= limit)
     }
 
     pub(super) const fn is_complete(&self) -> bool {
         self.complete
     }
 
-    pub(super) const fn is_started(&self) -> bool {
-        self.started
+    pub(super) const fn may_have_reached_service(&self) -> bool {
+        self.may_have_reached_service
     }
 
     /// Starts an attempt, by passing the request so far to `send`. If `keep` is set, keeps a copy
     /// for a retry.
-    pub(crate) fn start(&mut self, keep: bool, mut send: impl FnMut(StreamEvent)) {
-        let Some(mut replay) = self.replay.take() else {
+    pub(crate) fn start_attempt(&mut self, keep: bool, mut send: impl FnMut(StreamEvent)) {
+        let Some(mut replay) = self.replay_buffer.take() else {
             return debug_assert!(false, "a request without a copy cannot be sent again");
         };
         if keep || self.is_upgrade() {
-            self.replay = Some(replay.clone());
+            self.replay_buffer = Some(replay.clone());
         }
-        send(StreamEvent::Request { head: replay.head, end: replay.end });
-        if self.credit > 0 {
-            send(StreamEvent::Credit(self.credit));
+        send(StreamEvent::Request { head: replay.head, end: replay.is_bodiless });
+        if self.response_credit > 0 {
+            send(StreamEvent::Credit(self.response_credit));
         }
         if !self.is_upgrade() {
             send_body(replay.body, replay.body_end, send);
-        } else if self.upgrade_body > 0 {
-            replay.body.truncate(self.upgrade_body);
-            self.upgrade_body_left = self.upgrade_body - replay.body.len();
+        } else if self.upgrade_body_len > 0 {
+            replay.body.truncate(self.upgrade_body_len);
+            self.upgrade_body_left = self.upgrade_body_len - replay.body.len();
             send(StreamEvent::Data { bytes: replay.body, end: self.upgrade_body_left == 0 });
         }
     }
@@ -207,7 +208,7 @@ impl Request {
         let passes = sent.is_some() && !self.is_upgrade();
         let is_final = sent == Some(true) && !self.is_idempotent();
         let is_long = |replay: &ReplayBuffer| replay.body.len().saturating_add(bytes.len()) > limit;
-        self.replay.take_if(|replay| passes && (is_final || is_long(replay)));
+        self.replay_buffer.take_if(|replay| passes && (is_final || is_long(replay)));
         self.buffer(bytes, end);
         passes
     }
@@ -218,28 +219,28 @@ impl Request {
             return false;
         }
         rules::strip_trailers(fields);
-        if let Some(replay) = &mut self.replay {
+        if let Some(replay) = &mut self.replay_buffer {
             replay.body_end = BodyEnd::Trailers(fields.clone());
         }
         true
     }
 
     /// Returns the response credit that the caller has granted so far.
-    pub(crate) const fn credit(&self) -> usize {
-        self.credit
+    pub(crate) const fn response_credit(&self) -> usize {
+        self.response_credit
     }
 
-    pub(crate) const fn add_credit(&mut self, count: usize) {
-        self.credit = self.credit.saturating_add(count);
+    pub(crate) const fn add_response_credit(&mut self, count: usize) {
+        self.response_credit = self.response_credit.saturating_add(count);
     }
 
     /// Handles a 101 response, by passing the data that was held until then to `send`.
     pub(crate) fn accept_upgrade(&mut self, send: impl FnMut(StreamEvent)) {
         self.kind = Kind::Upgraded;
-        if let Some(mut replay) = self.replay.take() {
+        if let Some(mut replay) = self.replay_buffer.take() {
             // Skip the request body, which was already sent and is not part of the upgraded
             // protocol.
-            replay.body.advance(self.upgrade_body.min(replay.body.len()));
+            replay.body.advance(self.upgrade_body_len.min(replay.body.len()));
             send_body(replay.body, replay.body_end, send);
         }
     }
@@ -256,15 +257,15 @@ impl Request {
     /// Drops the copy for a retry. An upgrade request keeps it, because it holds the early data.
     pub(super) fn forbid_retry(&mut self) {
         if !self.is_upgrade() {
-            self.replay = None;
+            self.replay_buffer = None;
         }
     }
 
     /// Handles a failed attempt, which may have reached the service if `sent` is set. Returns
     /// `true` if a retry is `wanted` and safe.
-    pub(super) fn retry(&mut self, wanted: bool, sent: bool) -> bool {
-        self.started |= sent;
-        let again = wanted && self.replay.is_some() && (!sent || self.is_idempotent());
+    pub(super) fn try_prepare_retry(&mut self, wanted: bool, sent: bool) -> bool {
+        self.may_have_reached_service |= sent;
+        let again = wanted && self.replay_buffer.is_some() && (!sent || self.is_idempotent());
         if again {
             self.already_credited_bytes = self.credited_bytes;
             self.retries += 1;
@@ -286,7 +287,7 @@ impl Request {
     /// The buffer is bounded by the initial flow-control window while no credit has been returned,
     /// and by `replay_bytes` after that.
     fn buffer(&mut self, bytes: &[u8], end: bool) {
-        if let Some(replay) = &mut self.replay {
+        if let Some(replay) = &mut self.replay_buffer {
             replay.body.extend_from_slice(bytes);
             if end {
                 replay.body_end = BodyEnd::End;

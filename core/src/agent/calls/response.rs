@@ -21,11 +21,16 @@ use http::StatusCode;
 impl CallContext<'_> {
     /// Forwards the headers of an interim or final response. Returns `true` if that finishes the
     /// call.
-    pub(crate) fn response(&mut self, id: CallId, mut head: ResponseHead, end: bool) -> bool {
+    pub(crate) fn forward_response_head(
+        &mut self,
+        id: CallId,
+        mut head: ResponseHead,
+        end: bool,
+    ) -> bool {
         let interim =
             head.status.is_informational() && head.status != StatusCode::SWITCHING_PROTOCOLS;
         let Some(call) = self.calls.all.get_mut(id.0) else { return true };
-        call.response =
+        call.response_progress =
             if interim { ResponseProgress::Interim } else { ResponseProgress::HeadersSent };
         call.request.forbid_retry();
         let is_full = |conn| self.uplinks.tunnel(conn).is_some_and(tunnel::Machine::is_full);
@@ -38,18 +43,19 @@ impl CallContext<'_> {
         if let (Some(tap), Some(recorder), false) =
             (&mut call.capture, &mut self.calls.recorder, interim)
         {
-            recorder.response(tap, self.io.now(), &head, end);
+            recorder.record_response_head(tap, self.io.now(), &head, end);
         }
         if !interim {
             let listener = self.listeners.get(call.route.listener);
             call.is_open_ended = listener.tcp.is_none() && call::is_open_ended(&head);
-            call.mismatch_detector.response(self.listeners.backend_mut(call.route.backend), &head);
+            call.mismatch_detector
+                .on_response(self.listeners.backend_mut(call.route.backend), &head);
         }
         if let Some(rewrite) = &call.host_rewrite {
-            rewrite.response(&mut head);
+            rewrite.rewrite_response(&mut head);
         }
         if let Some(stripped) = &call.prefix_rewrite {
-            stripped.response(&mut head);
+            stripped.rewrite_response(&mut head);
         }
         if !interim && call.tunnel.is_some() {
             self.calls.outcomes.statuses.add(head.status.as_u16());
@@ -63,13 +69,14 @@ impl CallContext<'_> {
             );
         }
         // The restrictions below take precedence, so that a rule cannot publish a private page.
-        if let (Some(rules), false) = (&self.listeners.backend(call.route.backend).headers, interim)
+        if let (Some(rules), false) =
+            (&self.listeners.backend(call.route.backend).header_rules, interim)
         {
             rules.apply_to_response(&mut head.fields);
         }
         match call.client_access.as_deref() {
             Some(ClientAccess::PrivateLink) => {
-                link::strip_response(&mut head.fields);
+                link::strip_link_cookie_updates(&mut head.fields);
                 if !head.status.is_informational() {
                     cookie::disable_shared_caching(&mut head.fields);
                 }
@@ -82,7 +89,7 @@ impl CallContext<'_> {
                     return false;
                 }
             }
-            Some(ClientAccess::Public(_)) => link::strip_response(&mut head.fields),
+            Some(ClientAccess::PublicPath(_)) => link::strip_link_cookie_updates(&mut head.fields),
             Some(ClientAccess::User(_)) | None => {}
         }
         call.defers_end = call.defers_end && (interim || rules::accepts_request_body(&head));
@@ -101,9 +108,9 @@ impl CallContext<'_> {
             (call.log_record.take(), call.capture.take(), call.route.listener);
         call.tunnel = None;
         if let Some((recorder, tap)) = self.calls.recorder.as_mut().zip(tap) {
-            recorder.finish(*tap, self.io.now(), None);
+            recorder.finish_capture(*tap, self.io.now(), None);
         }
-        self.log(record, listener, None);
+        self.emit_access_log(record, listener, None);
         self.calls.outcomes.completed += 1;
         self.calls.replays.push_back(id);
         self.io.timers.schedule(Timer::Replay(id), Some(self.io.now()));
@@ -125,12 +132,12 @@ impl CallContext<'_> {
                 &bytes,
             );
         }
-        self.calls.busy_tunnels.extend(call.count_body(bytes.len()));
+        self.calls.busy_tunnels.extend(call.count_body_bytes(bytes.len()));
         if end && call.must_defer_end() {
-            self.send(id, StreamEvent::Data { bytes, end: false });
+            self.send_to_server(id, StreamEvent::Data { bytes, end: false });
             return self.defer_end(id, StreamEvent::Data { bytes: BytesMut::new(), end });
         }
-        self.send(id, StreamEvent::Data { bytes, end });
+        self.send_to_server(id, StreamEvent::Data { bytes, end });
         end && self.end_response(id)
     }
 
@@ -175,7 +182,7 @@ impl CallContext<'_> {
 
     fn end_response(&mut self, id: CallId) -> bool {
         let Some(call) = self.calls.get_mut(id) else { return true };
-        call.response = ResponseProgress::Ended;
+        call.response_progress = ResponseProgress::Ended;
         let over = call.is_finished();
         if over {
             self.finish(id, None);
@@ -196,28 +203,28 @@ impl CallContext<'_> {
         }
         let status =
             if let StreamEvent::Response { head, .. } = &event { Some(head.status) } else { None };
-        self.uplinks.send(self.io, conn, rpc::Input::Say { stream, word: event });
+        self.uplinks.handle_rpc_input(self.io, conn, rpc::Input::Say { stream, word: event });
         if aborted(self.uplinks) == Some(true) {
             if let Some(record) = &mut call.log_record {
                 record.reason = Some(Reason::BadResponse);
             }
-            self.calls.capture(id, |_, tap| tap.reason = Some(Reason::BadResponse));
-            self.report_defect(id, Defect::for_response(Cause::TooLargeForNode));
+            self.calls.with_capture(id, |_, tap| tap.failure_reason = Some(Reason::BadResponse));
+            self.report_invalid_response(id, Defect::for_response(Cause::TooLargeForNode));
         } else if let Some((record, status)) = call.log_record.as_mut().zip(status) {
             record.status = status.as_u16();
         }
     }
 
     /// Reports that the service sent an invalid response.
-    pub(crate) fn report_defect(&mut self, id: CallId, defect: Defect) {
-        self.calls.capture(id, |_, tap| tap.detail = Some(defect.to_string()));
+    pub(crate) fn report_invalid_response(&mut self, id: CallId, defect: Defect) {
+        self.calls.with_capture(id, |_, tap| tap.failure_detail = Some(defect.to_string()));
         if let Some(call) = self.calls.get_mut(id) {
             call.mismatch_detector.on_invalid_response(
                 self.io,
                 self.listeners.backend_mut(call.route.backend),
                 &defect,
             );
-            self.listeners.report_defect(self.io, call.route.backend, defect);
+            self.listeners.report_invalid_response(self.io, call.route.backend, defect);
         }
     }
 }

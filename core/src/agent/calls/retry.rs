@@ -4,7 +4,7 @@ use super::CallContext;
 use super::CallId;
 use crate::agent::backends::BackendKey;
 use crate::agent::io::Timer;
-use crate::agent::settings::socket_fault;
+use crate::agent::settings::describe_unix_socket_fault;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::interface::host::Fault;
@@ -19,33 +19,33 @@ impl CallContext<'_> {
         let backend = call.route.backend;
         self.listeners.set_unreachable(self.io, backend, fault);
         call.mismatch_detector.on_unreachable(self.io, self.listeners.backend_mut(backend), fault);
-        call.route.disconnect();
+        call.route.mark_disconnected();
         // With HTTP/2, a timeout can also concern a service that accepts connections.
         if matches!(fault, Fault::TimedOut | Fault::Unreachable)
             && !call.route.http2
-            && self.listeners.backend(backend).in_process.is_none()
-            && !self.listeners.is_route(backend)
+            && self.listeners.backend(backend).in_process_transport.is_none()
+            && !self.listeners.is_route_backend(backend)
         {
             self.calls.unresponsive_listeners.push((backend.listener, fault));
         }
-        let cause = socket_fault(&self.listeners.backend(backend).name, fault);
-        self.calls.capture(id, |_, tap| {
-            tap.detail = Some(cause.map_or_else(|| fault.to_string(), String::from));
+        let cause = describe_unix_socket_fault(&self.listeners.backend(backend).name, fault);
+        self.calls.with_capture(id, |_, tap| {
+            tap.failure_detail = Some(cause.map_or_else(|| fault.to_string(), String::from));
         });
-        if self.may_retry(id) {
+        if self.check_retry_deadline(id) {
             self.hold_for_retry(backend, id);
         }
     }
 
     /// Returns the held calls of a backend that must try to connect now: all of them if the service
     /// is reachable again, and otherwise one. Fails the calls that have no time left.
-    pub(crate) fn retry_held(&mut self, backend: BackendKey) -> Vec<CallId> {
+    pub(crate) fn held_calls_to_retry(&mut self, backend: BackendKey) -> Vec<CallId> {
         let is_back = !self.listeners.backend(backend).unreachable;
         let mut released = Vec::new();
-        for id in self.calls.held.remove(&backend).unwrap_or_default() {
+        for id in self.calls.held_for_retry.remove(&backend).unwrap_or_default() {
             if is_back && self.calls.get_mut(id).is_some() {
                 released.push(id);
-            } else if self.may_retry(id) {
+            } else if self.check_retry_deadline(id) {
                 if released.is_empty() {
                     released.push(id);
                 } else {
@@ -57,9 +57,10 @@ impl CallContext<'_> {
     }
 
     /// Returns `true` if a call without a connection has time left to retry, and fails it otherwise.
-    fn may_retry(&mut self, id: CallId) -> bool {
+    fn check_retry_deadline(&mut self, id: CallId) -> bool {
         let Some(call) = self.calls.get_mut(id) else { return false };
-        let (has_time, started) = (self.io.now() < call.retry_until, call.request.is_started());
+        let (has_time, started) =
+            (self.io.now() < call.retry_until, call.request.may_have_reached_service());
         if !has_time {
             self.reset_unreachable(id, started);
         }
@@ -67,7 +68,7 @@ impl CallContext<'_> {
     }
 
     fn hold_for_retry(&mut self, backend: BackendKey, id: CallId) {
-        self.calls.held.entry(backend).or_default().push_back(id);
+        self.calls.held_for_retry.entry(backend).or_default().push_back(id);
         self.io.timers.schedule(Timer::ServiceRetry(backend), Some(self.io.now() + RETRY_INTERVAL));
     }
 
@@ -81,38 +82,53 @@ impl CallContext<'_> {
     /// Fails a call whose service is unreachable. For a path route, the node gets another reason, so
     /// that it retries the call but keeps using the tunnel for the other paths.
     fn reset_unreachable(&mut self, id: CallId, started: bool) {
-        let is_route =
-            self.calls.get_mut(id).is_some_and(|call| self.listeners.is_route(call.route.backend));
+        let is_route = self
+            .calls
+            .get_mut(id)
+            .is_some_and(|call| self.listeners.is_route_backend(call.route.backend));
         let reason = if is_route { Reason::RouteUnreachable } else { Reason::ServiceUnreachable };
-        self.send(id, StreamEvent::Reset(Reset { reason, started }));
+        self.send_to_server(id, StreamEvent::Reset(Reset { reason, started }));
         self.finish(id, Some(Reason::ServiceUnreachable));
     }
 
     /// Handles a connection failure during a call. Returns `true` if the call must be retried on
     /// another connection, and otherwise finishes it.
-    pub(crate) fn fail(&mut self, id: CallId, reason: Reason, may_retry: bool, sent: bool) -> bool {
+    pub(crate) fn retry_or_fail(
+        &mut self,
+        id: CallId,
+        reason: Reason,
+        may_retry: bool,
+        sent: bool,
+    ) -> bool {
         let Some(call) = self.calls.get_mut(id) else { return false };
-        call.route.disconnect();
-        if call.request.retry(may_retry && call.response == ResponseProgress::None, sent) {
+        call.route.mark_disconnected();
+        if call
+            .request
+            .try_prepare_retry(may_retry && call.response_progress == ResponseProgress::None, sent)
+        {
             return true;
         }
-        let started = call.request.is_started();
-        if reason == Reason::ConnectionLost && call.response == ResponseProgress::None {
+        let started = call.request.may_have_reached_service();
+        if reason == Reason::ConnectionLost && call.response_progress == ResponseProgress::None {
             call.mismatch_detector
                 .on_closed(self.io, self.listeners.backend_mut(call.route.backend));
         }
-        if call.response < ResponseProgress::HeadersSent && reason == Reason::WriteTimeout {
+        if call.response_progress < ResponseProgress::HeadersSent && reason == Reason::WriteTimeout
+        {
             // Report `UpstreamTimeout` instead of `WriteTimeout`, which the node would take for a
             // failure of the tunnel rather than of the service.
-            self.send(id, StreamEvent::Reset(Reset { reason: Reason::UpstreamTimeout, started }));
+            self.send_to_server(
+                id,
+                StreamEvent::Reset(Reset { reason: Reason::UpstreamTimeout, started }),
+            );
             self.finish(id, Some(reason));
-        } else if call.response < ResponseProgress::HeadersSent {
+        } else if call.response_progress < ResponseProgress::HeadersSent {
             // Report `BadResponse`, unless the request's own framing caused the failure.
             let is_request_error = reason == Reason::BadFraming;
             self.reset(id, if is_request_error { reason } else { Reason::BadResponse }, started);
-        } else if call.response == ResponseProgress::Ended {
+        } else if call.response_progress == ResponseProgress::Ended {
             // The service responded in full and closed without reading the rest of the request.
-            self.stop_request(id);
+            self.stop_request_body(id);
         } else {
             self.reset(id, reason, true);
         }

@@ -37,7 +37,7 @@ pub struct Progress {
     /// The request body. After an upgrade, it includes the bytes of the new protocol.
     pub request: Body,
     /// The head of the final response as the service sent it, and the time of its arrival.
-    pub head: Option<(Instant, ResponseHead)>,
+    pub response_head: Option<(Instant, ResponseHead)>,
     /// The response body.
     pub response: Body,
     /// The end of the call.
@@ -50,7 +50,7 @@ pub struct Body {
     /// A prefix of the body, which is all of it unless `truncated` is set.
     pub bytes: Vec<u8>,
     /// The number of bytes that were forwarded.
-    pub size: u64,
+    pub forwarded_bytes: u64,
     /// Whether some bytes, the trailers or the response headers were omitted.
     pub truncated: bool,
     /// The trailers, if any.
@@ -103,7 +103,10 @@ impl Start {
         let url = self.origin.as_deref().or(self.public_url.as_deref());
         let names = names.into_iter().chain(url).chain(self.user.as_deref());
         let names = names.map(str::len).sum::<usize>();
-        size_of::<Self>() + names + self.head.target().len() + memory_of(&self.head.fields)
+        size_of::<Self>()
+            + names
+            + self.head.target().len()
+            + fields_memory_usage(&self.head.fields)
     }
 }
 
@@ -112,7 +115,7 @@ impl Progress {
     pub fn merge(&mut self, later: Self, body_bytes: usize) {
         self.request.merge(later.request, body_bytes);
         self.response.merge(later.response, body_bytes);
-        self.head = later.head.or(self.head.take());
+        self.response_head = later.response_head.or(self.response_head.take());
         self.end = later.end.or(self.end.take());
         if self.end.is_some() {
             self.request.bytes.shrink_to_fit();
@@ -122,8 +125,10 @@ impl Progress {
 
     /// Returns the heap memory that this value uses, in bytes.
     pub fn memory_usage(&self) -> usize {
-        let head =
-            self.head.as_ref().map(|(_, head)| memory_of(&head.fields) + head.phrase().len());
+        let head = self
+            .response_head
+            .as_ref()
+            .map(|(_, head)| fields_memory_usage(&head.fields) + head.phrase().len());
         let detail = self.end.as_ref().and_then(|end| end.detail.as_ref()).map(String::capacity);
         self.request.memory_usage()
             + self.response.memory_usage()
@@ -140,14 +145,14 @@ impl Body {
             self.bytes.reserve_exact(capacity - self.bytes.len());
         }
         self.bytes.extend_from_slice(&later.bytes);
-        self.size = self.size.saturating_add(later.size);
+        self.forwarded_bytes = self.forwarded_bytes.saturating_add(later.forwarded_bytes);
         self.truncated |= later.truncated;
         self.trailers = later.trailers.or(self.trailers.take());
         self.ended_at = self.ended_at.or(later.ended_at);
     }
 
     fn memory_usage(&self) -> usize {
-        self.bytes.capacity() + self.trailers.as_ref().map_or(0, memory_of)
+        self.bytes.capacity() + self.trailers.as_ref().map_or(0, fields_memory_usage)
     }
 }
 
@@ -165,7 +170,7 @@ pub(super) fn copy_fields(fields: &Fields, extra: usize) -> Fields {
 }
 
 /// Returns the heap memory of a copy of `fields`, in bytes.
-pub(super) fn memory_of(fields: &Fields) -> usize {
+pub(super) fn fields_memory_usage(fields: &Fields) -> usize {
     FIELDS_OVERHEAD_BYTES + fields.size() + fields.len() * size_of::<Line>()
 }
 

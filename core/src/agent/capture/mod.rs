@@ -17,7 +17,7 @@ use crate::interface::host::Action;
 use crate::interface::host::recipient::Recipient;
 use crate::protocols::head::{Fields, ResponseHead};
 use core::mem;
-use exchange::{Body, End, Progress, Start, copy_fields, memory_of};
+use exchange::{Body, End, Progress, Start, copy_fields, fields_memory_usage};
 
 /// How a worker captures its calls.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -25,11 +25,11 @@ pub struct CaptureOptions {
     /// The worker's ID, to which the inspector sends acknowledgments and replays.
     pub worker: WorkerId,
     /// The inspector's loopback port, which the agent never dials as a service.
-    pub port: u16,
+    pub inspector_port: u16,
     /// The maximum number of bytes captured of each body.
-    pub body_bytes: usize,
+    pub body_bytes_max: usize,
     /// The maximum number of bytes captured in one batch.
-    pub batch_bytes: usize,
+    pub batch_bytes_max: usize,
 }
 
 /// What has happened to a worker's calls since its previous batch.
@@ -60,15 +60,15 @@ pub(crate) enum Direction {
 /// The capture state of one call.
 #[derive(Default, Debug)]
 pub(super) struct CallCapture {
-    number: u64,
+    sequence_number: u64,
     /// How many more bytes of each body may be captured. After an omission, this is zero.
     request_bytes_remaining: usize,
     response_bytes_remaining: usize,
     is_replay: bool,
     /// The cause of a failure, in more detail than its reason.
-    pub(super) detail: Option<String>,
+    pub(super) failure_detail: Option<String>,
     /// The reason for a failure that the call itself does not end with.
-    pub(super) reason: Option<Reason>,
+    pub(super) failure_reason: Option<Reason>,
 }
 
 /// Collects the batches of one worker.
@@ -77,13 +77,13 @@ pub(super) struct Recorder {
     options: CaptureOptions,
     batch: Batch,
     /// How many more bytes the batch can take.
-    capacity: usize,
+    batch_bytes_remaining: usize,
     /// Whether the batch has more news than the sizes of truncated bodies.
     has_updates: bool,
     /// When the previous batch was sent.
     last_sent_at: Instant,
     awaits_ack: bool,
-    calls: u64,
+    captured_call_count: u64,
 }
 
 impl Recorder {
@@ -91,28 +91,30 @@ impl Recorder {
         Self {
             options,
             batch: Batch::default(),
-            capacity: options.batch_bytes,
+            batch_bytes_remaining: options.batch_bytes_max,
             has_updates: false,
             last_sent_at: Instant::ZERO,
             awaits_ack: false,
-            calls: 0,
+            captured_call_count: 0,
         }
     }
 
     /// Starts capturing a call, unless the batch is full. `end` is set if the request has no body.
-    pub(super) fn begin(&mut self, start: Start, end: bool) -> Option<Box<CallCapture>> {
+    pub(super) fn begin_capture(&mut self, start: Start, end: bool) -> Option<Box<CallCapture>> {
         self.has_updates = true;
         if !self.reserve(start.memory_usage() + size_of::<Update>()) {
             self.batch.missed_calls += 1;
             return None;
         }
-        self.calls += 1;
+        self.captured_call_count += 1;
         let (is_replay, mut progress) = (start.replay.is_some(), Progress::default());
         progress.request.ended_at = end.then_some(start.time);
-        self.batch.updates.insert(self.calls, Update { start: Some(Box::new(start)), progress });
-        let (number, left) = (self.calls, self.options.body_bytes);
+        self.batch
+            .updates
+            .insert(self.captured_call_count, Update { start: Some(Box::new(start)), progress });
+        let (number, left) = (self.captured_call_count, self.options.body_bytes_max);
         let tap = CallCapture {
-            number,
+            sequence_number: number,
             request_bytes_remaining: left,
             response_bytes_remaining: left,
             is_replay,
@@ -122,7 +124,7 @@ impl Recorder {
     }
 
     /// Records the head of a final response.
-    pub(super) fn response(
+    pub(super) fn record_response_head(
         &mut self,
         tap: &mut CallCapture,
         now: Instant,
@@ -131,8 +133,8 @@ impl Recorder {
     ) {
         self.has_updates = true;
         // A failed attempt to connect does not explain a later failure.
-        tap.detail = None;
-        let fits = self.reserve(memory_of(&head.fields) + head.phrase().len());
+        tap.failure_detail = None;
+        let fits = self.reserve(fields_memory_usage(&head.fields) + head.phrase().len());
         let copy = if fits {
             let fields = copy_fields(&head.fields, head.phrase().len());
             ResponseHead::new(head.status, head.phrase(), fields)
@@ -141,7 +143,7 @@ impl Recorder {
             ResponseHead::new(head.status, b"", Fields::new())
         };
         let progress = self.progress(tap);
-        progress.head = Some((now, copy));
+        progress.response_head = Some((now, copy));
         progress.response.truncated |= !fits;
         progress.response.ended_at = end.then_some(now);
     }
@@ -164,16 +166,17 @@ impl Recorder {
         };
         // Leave room for the heads of other calls. A growing vector can have twice the capacity
         // that it needs.
-        let capacity = self.capacity.saturating_sub(self.options.batch_bytes / 8) / 2;
+        let capacity =
+            self.batch_bytes_remaining.saturating_sub(self.options.batch_bytes_max / 8) / 2;
         let most = if is_exempt { *left } else { capacity.min(*left) };
         let kept = bytes.get(..most).unwrap_or(bytes);
         let truncated = kept.len() < bytes.len();
         self.has_updates |= end || *left > 0;
         *left = if truncated { 0 } else { *left - kept.len() };
-        self.capacity -= if is_exempt { 0 } else { 2 * kept.len() };
+        self.batch_bytes_remaining -= if is_exempt { 0 } else { 2 * kept.len() };
         let body = self.body(tap, direction);
         body.bytes.extend_from_slice(kept);
-        body.size = body.size.saturating_add(to_u64(bytes.len()));
+        body.forwarded_bytes = body.forwarded_bytes.saturating_add(to_u64(bytes.len()));
         body.truncated |= truncated;
         body.ended_at = end.then_some(now);
     }
@@ -187,7 +190,7 @@ impl Recorder {
         fields: &Fields,
     ) {
         self.has_updates = true;
-        let fits = self.reserve(memory_of(fields));
+        let fits = self.reserve(fields_memory_usage(fields));
         let body = self.body(tap, direction);
         body.trailers = fits.then(|| copy_fields(fields, 0));
         body.truncated |= !fits;
@@ -195,36 +198,44 @@ impl Recorder {
     }
 
     /// Records the end of a call, with the reason if it failed.
-    pub(super) fn finish(&mut self, mut tap: CallCapture, now: Instant, reason: Option<Reason>) {
+    pub(super) fn finish_capture(
+        &mut self,
+        mut tap: CallCapture,
+        now: Instant,
+        reason: Option<Reason>,
+    ) {
         self.has_updates = true;
-        let reason = tap.reason.or(reason);
-        let detail = tap.detail.take().filter(|_| reason.is_some());
+        let reason = tap.failure_reason.or(reason);
+        let detail = tap.failure_detail.take().filter(|_| reason.is_some());
         self.progress(&tap).end = Some(End { time: now, reason, detail });
     }
 
-    pub(super) const fn acknowledge(&mut self) {
+    pub(super) const fn on_batch_ack(&mut self) {
         self.awaits_ack = false;
     }
 
     /// Sends the batch if it is due and the inspector can take it.
     pub(super) fn flush(&mut self, io: &mut Io) {
         let has_sizes =
-            !self.batch.updates.is_empty() && io.now() >= self.last_sent_at + SIZE_INTERVAL;
+            !self.batch.updates.is_empty() && io.now() >= self.last_sent_at + SIZE_UPDATE_INTERVAL;
         if self.awaits_ack || !(self.has_updates || has_sizes) {
             return;
         }
         (self.awaits_ack, self.has_updates) = (true, false);
-        (self.last_sent_at, self.capacity) = (io.now(), self.options.batch_bytes);
+        (self.last_sent_at, self.batch_bytes_remaining) = (io.now(), self.options.batch_bytes_max);
         let message = Message::Captured(self.options.worker, Box::new(mem::take(&mut self.batch)));
-        io.push(Action::Letter { to: Recipient::Inspector.address(), letter: message });
+        io.push_action(Action::Letter { to: Recipient::Inspector.address(), letter: message });
     }
 
     fn reserve(&mut self, bytes: usize) -> bool {
-        self.capacity.checked_sub(bytes).map(|capacity| self.capacity = capacity).is_some()
+        self.batch_bytes_remaining
+            .checked_sub(bytes)
+            .map(|capacity| self.batch_bytes_remaining = capacity)
+            .is_some()
     }
 
     fn progress(&mut self, tap: &CallCapture) -> &mut Progress {
-        &mut self.batch.updates.entry(tap.number).or_default().progress
+        &mut self.batch.updates.entry(tap.sequence_number).or_default().progress
     }
 
     fn body(&mut self, tap: &CallCapture, direction: Direction) -> &mut Body {
@@ -238,4 +249,4 @@ impl Recorder {
 
 /// The minimum interval between batches that only update sizes, so that a long download does not
 /// wake the inspector for every read.
-const SIZE_INTERVAL: Duration = Duration::from_millis(250);
+const SIZE_UPDATE_INTERVAL: Duration = Duration::from_millis(250);

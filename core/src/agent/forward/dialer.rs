@@ -28,7 +28,7 @@ pub(super) struct Dialer {
     stage: Stage,
     /// The deadline of the current stage. Parallel attempts share the deadline of the latest one.
     deadline: Instant,
-    race: AddressRace,
+    address_race: AddressRace,
     /// The handshakes in progress, oldest first.
     handshakes: Vec<Handshake>,
     /// The latest failure of an opening handshake, which is more informative than a failed dial.
@@ -58,7 +58,7 @@ impl Dialer {
             last_received_at: Instant::ZERO,
             stage: Stage::Idle,
             deadline: Instant::ZERO,
-            race: AddressRace::new(&[]),
+            address_race: AddressRace::new(&[]),
             handshakes: Vec::new(),
             failure: None,
         }
@@ -83,14 +83,14 @@ impl Dialer {
             return;
         }
         match result {
-            Ok(addresses) if addresses.is_empty() => self.end(Fault::NoSuchHost),
+            Ok(addresses) if addresses.is_empty() => self.fail_unreachable(Fault::NoSuchHost),
             Ok(mut addresses) => {
                 addresses.sort_by_key(|address| Some(*address) != io.preferred_address);
-                self.race = AddressRace::new(&addresses);
-                self.race.truncate(ADDRESSES_MAX);
-                self.try_next(io);
+                self.address_race = AddressRace::new(&addresses);
+                self.address_race.truncate(ADDRESSES_MAX);
+                self.dial_next_address(io);
             }
-            Err(fault) => self.end(fault),
+            Err(fault) => self.fail_unreachable(fault),
         }
     }
 
@@ -112,11 +112,12 @@ impl Dialer {
     /// Sends the opening handshake on the first socket that can carry data.
     pub(super) fn on_established(&mut self, io: &mut Io, conn: ConnId) {
         self.cancel_others(io, conn);
-        let (Stage::Connecting { .. }, &[(_, to)]) = (&self.stage, self.race.running()) else {
+        let (Stage::Connecting { .. }, &[(_, to)]) = (&self.stage, self.address_race.running())
+        else {
             return;
         };
         // The race covers only dials. This fault never hides another one.
-        self.race.on_failure(conn, Fault::Unreachable);
+        self.address_race.on_failure(conn, Fault::Unreachable);
         // The oldest handshake measures a slow path, and the agent keeps the newest.
         if self.handshakes.len() >= HANDSHAKES_MAX {
             io.close(self.handshakes.remove(1).conn, false);
@@ -136,8 +137,8 @@ impl Dialer {
         if let Some(handshake) = self.handshakes.iter_mut().find(|it| it.conn == conn) {
             handshake.on_socket_event(io.now(), event);
         } else if let (Stage::Connecting { .. }, Event::Lost(fault)) = (self.stage, event) {
-            self.race.on_failure(conn, fault);
-            self.try_next(io);
+            self.address_race.on_failure(conn, fault);
+            self.dial_next_address(io);
         }
     }
 
@@ -146,20 +147,20 @@ impl Dialer {
         self.handshakes.iter_mut().for_each(|it| it.tick(now));
         match self.stage {
             _ if self.stage_deadline().is_none_or(|at| now < at) => {}
-            Stage::Connecting { .. } if now < self.deadline => self.try_next(io),
+            Stage::Connecting { .. } if now < self.deadline => self.dial_next_address(io),
             Stage::Connecting { .. } => {
                 self.cancel_dials(io, Fault::TimedOut);
-                self.try_next(io);
+                self.dial_next_address(io);
             }
             // `poll` handles a handshake that has timed out.
             Stage::Upgrading(_) if self.handshakes.last().is_some_and(|it| it.deadline <= now) => {}
             Stage::Upgrading(_) => {
                 self.failure.get_or_insert(Failure::NoResponse);
-                self.try_next(io);
+                self.dial_next_address(io);
             }
             Stage::Resolving | Stage::Idle => {
                 io.lookups.remove(&self.lookup_id);
-                self.end(Fault::TimedOut);
+                self.fail_unreachable(Fault::TimedOut);
             }
         }
     }
@@ -173,16 +174,16 @@ impl Dialer {
             let handshake = self.handshakes.remove(index);
             match result {
                 Ok(grant) => {
-                    self.stop(io);
+                    self.stop_dialing(io);
                     // The agent moves on to a later attempt if that reaches it too.
                     let obsolete = self.ticket.map_or(self.handshakes.len(), |_| index);
                     self.handshakes.drain(..obsolete).for_each(|it| io.close(it.conn, false));
-                    return Some(Ok(handshake.open(io, grant)));
+                    return Some(Ok(handshake.into_websocket(io, grant)));
                 }
                 Err(failure) => {
                     io.close(handshake.conn, false);
                     if failure.is_final_refusal() {
-                        self.stop(io);
+                        self.stop_dialing(io);
                         return Some(Err(failure));
                     }
                     self.on_failure(io, handshake.conn, failure);
@@ -194,7 +195,7 @@ impl Dialer {
     }
 
     /// Stops dialing. The handshakes continue, because the agent may have accepted one.
-    pub(super) fn stop(&mut self, io: &mut Io) {
+    pub(super) fn stop_dialing(&mut self, io: &mut Io) {
         if !self.is_idle() {
             io.lookups.remove(&self.lookup_id);
             self.cancel_dials(io, Fault::Other);
@@ -204,7 +205,7 @@ impl Dialer {
 
     /// Closes all sockets.
     pub(super) fn cancel(&mut self, io: &mut Io) {
-        self.stop(io);
+        self.stop_dialing(io);
         self.handshakes.drain(..).for_each(|it| io.close(it.conn, false));
     }
 
@@ -213,12 +214,12 @@ impl Dialer {
     }
 
     /// Returns the outbox and the read capacity of a socket.
-    pub(super) fn socket(&self, conn: ConnId) -> Option<(&Outbox, usize)> {
-        self.handshakes.iter().find(|it| it.conn == conn).map(Handshake::socket)
+    pub(super) fn outbox_and_read_capacity(&self, conn: ConnId) -> Option<(&Outbox, usize)> {
+        self.handshakes.iter().find(|it| it.conn == conn).map(Handshake::outbox_and_read_capacity)
     }
 
     /// Returns when the latest handshake in progress is overdue on a fast path.
-    pub(super) fn overdue_at(&self) -> Option<Instant> {
+    pub(super) fn handshake_overdue_at(&self) -> Option<Instant> {
         self.handshakes.last().map(|it| it.started + RESUME_OVERDUE_AFTER)
     }
 
@@ -246,10 +247,10 @@ impl Dialer {
         if matches!(failure, Failure::Refused { status, .. } if status != 503)
             && self.ticket.is_none()
         {
-            self.stop(io);
+            self.stop_dialing(io);
         }
         if let Failure::Unreachable(fault) = failure {
-            self.race.on_failure(conn, fault);
+            self.address_race.on_failure(conn, fault);
             if self.failure == Some(Failure::NoResponse) {
                 self.failure = Some(failure);
             }
@@ -257,37 +258,37 @@ impl Dialer {
             self.failure = Some(failure);
         }
         if self.stage == Stage::Upgrading(conn) {
-            self.try_next(io);
+            self.dial_next_address(io);
         }
     }
 
     fn cancel_dials(&mut self, io: &mut Io, fault: Fault) {
-        while let Some(&(conn, _)) = self.race.running().first() {
+        while let Some(&(conn, _)) = self.address_race.running().first() {
             io.close(conn, false);
-            self.race.on_failure(conn, fault);
+            self.address_race.on_failure(conn, fault);
         }
     }
 
     fn cancel_others(&mut self, io: &mut Io, conn: ConnId) {
-        for other in self.race.cancel_others(conn) {
+        for other in self.address_race.cancel_others(conn) {
             io.close(other, false);
         }
     }
 
-    fn try_next(&mut self, io: &mut Io) {
+    fn dial_next_address(&mut self, io: &mut Io) {
         let mut next_attempt = None;
-        self.race.start_next(|to| {
+        self.address_race.start_next(|to| {
             next_attempt = Some(io.now() + ATTEMPT_DELAY);
             self.deadline = io.now() + io.limits.dial_timeout + self.timeout_margin;
             io.dial(self.session, to)
         });
-        match self.race.failure() {
-            Some(fault) => self.end(fault),
+        match self.address_race.failure() {
+            Some(fault) => self.fail_unreachable(fault),
             None => self.stage = Stage::Connecting { next_attempt },
         }
     }
 
-    fn end(&mut self, fault: Fault) {
+    fn fail_unreachable(&mut self, fault: Fault) {
         self.failure.get_or_insert(Failure::Unreachable(fault));
         self.stage = Stage::Idle;
     }

@@ -25,7 +25,7 @@ pub(super) struct Handshake {
     pub(super) started: Instant,
     pub(super) deadline: Instant,
     address: SocketAddr,
-    number: u64,
+    sequence_number: u64,
     is_resumption: bool,
     machine: Box<ClientHandshake>,
     /// The failure of the socket, or the timeout.
@@ -74,7 +74,7 @@ impl Handshake {
             started: now,
             deadline,
             address,
-            number,
+            sequence_number: number,
             is_resumption,
             machine,
             failure: None,
@@ -95,14 +95,15 @@ impl Handshake {
         }
     }
 
-    /// Returns the result. After a success, the caller must call [`open`](Self::open).
+    /// Returns the result. After a success, the caller must call
+    /// [`into_websocket`](Self::into_websocket).
     pub(super) fn poll(&mut self, io: &mut Io) -> Option<Result<Option<Grant>, Failure>> {
         if let Some(failure) = self.failure.take() {
             // A partly received error response is more informative.
             let HandshakeEvent::Refused(refusal) = self.machine.abort(Reason::Closed) else {
                 return Some(Err(failure));
             };
-            return Some(Err(self.refused(&refusal)));
+            return Some(Err(self.classify_refusal(&refusal)));
         }
         while let Some(event) = self.machine.poll(io.now()) {
             match event {
@@ -112,7 +113,9 @@ impl Handshake {
                         grant => Ok(grant),
                     });
                 }
-                HandshakeEvent::Refused(refusal) => return Some(Err(self.refused(&refusal))),
+                HandshakeEvent::Refused(refusal) => {
+                    return Some(Err(self.classify_refusal(&refusal)));
+                }
                 HandshakeEvent::Failed(reason) => return Some(Err(Failure::Handshake(reason))),
                 HandshakeEvent::Finish => io.shutdown_write(self.conn),
             }
@@ -121,20 +124,24 @@ impl Handshake {
         None
     }
 
-    pub(super) fn open(self, io: &mut Io, grant: Option<Grant>) -> OpenWebSocket {
+    pub(super) fn into_websocket(self, io: &mut Io, grant: Option<Grant>) -> OpenWebSocket {
         io.preferred_address = Some(self.address);
         let (input, outbox) = self.machine.into_buffers();
         let mut stream = Stream::new(input, outbox, Arc::clone(&io.limits));
-        stream.open_websocket(io.now(), ws::Role::Client, &io.seed.fork_at("masks", self.number));
+        stream.open_websocket(
+            io.now(),
+            ws::Role::Client,
+            &io.seed.fork_at("masks", self.sequence_number),
+        );
         OpenWebSocket { conn: self.conn, stream, grant, round_trip: io.now().since(self.started) }
     }
 
     /// Returns the outbox and the read capacity of the socket.
-    pub(super) fn socket(&self) -> (&Outbox, usize) {
+    pub(super) fn outbox_and_read_capacity(&self) -> (&Outbox, usize) {
         (self.machine.outbox(), self.machine.read_capacity())
     }
 
-    fn refused(&self, refusal: &Refusal) -> Failure {
+    fn classify_refusal(&self, refusal: &Refusal) -> Failure {
         let code = refusal.error_code();
         // The endpoint ID in the path is valid, so the node has rejected
         // `tcp::ENDPOINT_HEADER_PLACEHOLDER`, or the path for resuming.

@@ -91,13 +91,13 @@ impl Io {
     /// Asks the driver to close a socket, unless the socket has failed. `cut` indicates that unsent
     /// data is discarded.
     pub(super) fn close(&mut self, conn: ConnId, cut: bool) {
-        if self.forget(conn) {
+        if self.forget_socket(conn) {
             host::close(conn, cut, &mut self.actions);
         }
     }
 
     /// Forgets a socket. Returns `false` if the socket was not open.
-    pub(super) fn forget(&mut self, conn: ConnId) -> bool {
+    pub(super) fn forget_socket(&mut self, conn: ConnId) -> bool {
         let Some(socket) = self.sockets.remove(conn) else { return false };
         if socket.dialed {
             self.ids.release(conn);

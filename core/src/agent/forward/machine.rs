@@ -108,7 +108,7 @@ impl Forwarder {
     fn on_socket_event(&mut self, conn: ConnId, event: Event) {
         let Some(id) = self.io.session(conn) else { return };
         if let Event::Lost(_) = event {
-            self.io.forget(conn);
+            self.io.forget_socket(conn);
         }
         self.with_session(id, |session, io| session.on_socket_event(io, conn, event));
     }
@@ -127,7 +127,7 @@ impl Forwarder {
     /// Checks at once whether the server is still reachable.
     fn probe_all(&mut self) {
         for id in self.sessions.keys().copied().collect::<Vec<_>>() {
-            self.with_session(id, Session::probe);
+            self.with_session(id, Session::probe_path);
         }
     }
 
@@ -135,7 +135,7 @@ impl Forwarder {
     fn with_session(&mut self, id: SessionId, act: impl FnOnce(&mut Session, &mut Io)) {
         let Some(session) = self.sessions.get_mut(&id) else { return };
         act(session, &mut self.io);
-        if let Some(outcome) = session.run(&mut self.io) {
+        if let Some(outcome) = session.process_actions(&mut self.io) {
             self.sessions.remove(&id);
             self.timers.forget(id);
             self.io.reports.push_back(Report::Closed(outcome));
@@ -230,12 +230,12 @@ impl Host for Forwarder {
     type Letter = Message;
 
     fn outbox(&self, conn: ConnId) -> Option<&Outbox> {
-        self.session(conn)?.socket(conn).map(|(outbox, _)| outbox)
+        self.session(conn)?.outbox_and_read_capacity(conn).map(|(outbox, _)| outbox)
     }
 
     fn room(&self, conn: ConnId) -> usize {
         self.session(conn)
-            .and_then(|session| session.socket(conn))
+            .and_then(|session| session.outbox_and_read_capacity(conn))
             .map_or(0, |(_, capacity)| capacity)
     }
 

@@ -33,7 +33,7 @@ enum Stage {
     /// No attempt is planned.
     Running,
     /// The next attempt starts at this time.
-    Waiting(Instant),
+    BackingOff(Instant),
     /// The connection is over, and its WebSocket has until this time to close.
     Closing(Instant),
 }
@@ -47,7 +47,7 @@ struct Suspension {
     /// Whether the call became silent before it was lost, as when the agent's machine sleeps.
     was_silent: bool,
     /// Since when all attempts have found a successor of the agent instead of the agent.
-    replaced_at: Option<Instant>,
+    agent_replaced_at: Option<Instant>,
     /// The cause of the suspension, or the failure of the latest attempt.
     failure: Failure,
 }
@@ -84,7 +84,7 @@ impl ResumableConnection {
         self.socket.iter_mut().for_each(|(_, stream)| stream.tick(io.now()));
         self.dialer.tick(io);
         match &self.stage {
-            Stage::Waiting(at) if *at <= io.now() => {
+            Stage::BackingOff(at) if *at <= io.now() => {
                 self.machine.on_resume_attempt();
                 self.dialer.start(
                     io,
@@ -94,22 +94,22 @@ impl ResumableConnection {
                 self.stage = Stage::Running;
             }
             Stage::Closing(until) if *until <= io.now() => self.drop_socket(io),
-            Stage::Running | Stage::Waiting(_) | Stage::Closing(_) => {}
+            Stage::Running | Stage::BackingOff(_) | Stage::Closing(_) => {}
         }
     }
 
     /// Handles a network change: sends a ping, skips the rest of the backoff, or repeats a dial that
     /// may use the previous network. A handshake continues, because the agent may have accepted it.
-    pub(super) fn probe(&mut self, io: &mut Io) {
+    pub(super) fn on_network_changed(&mut self, io: &mut Io) {
         self.machine.probe(io.now());
-        if self.dialer.is_dialing() || matches!(self.stage, Stage::Waiting(_)) {
-            self.dialer.stop(io);
-            self.stage = Stage::Waiting(io.now());
+        if self.dialer.is_dialing() || matches!(self.stage, Stage::BackingOff(_)) {
+            self.dialer.stop_dialing(io);
+            self.stage = Stage::BackingOff(io.now());
         }
     }
 
     /// Handles data from the client, or a write to it. Returns the number of bytes from the client.
-    pub(super) fn relay(&mut self, now: Instant, action: Action) -> u64 {
+    pub(super) fn on_client_action(&mut self, now: Instant, action: Action) -> u64 {
         if let Action::Written(count) = action {
             self.machine.on_written(now, count);
         }
@@ -166,7 +166,7 @@ impl ResumableConnection {
                     return Some(Err(Failure::Reset(reason)));
                 }
                 Some(resume::Action::Closed(CloseReason::Expired)) => {
-                    let last = self.suspension.take().map_or(SILENT, |it| it.failure);
+                    let last = self.suspension.take().map_or(SILENCE_FAILURE, |it| it.failure);
                     return Some(Err(Failure::NotResumed(Box::new(last))));
                 }
                 None if self.poll_socket(io) => {}
@@ -177,7 +177,7 @@ impl ResumableConnection {
                         return Some(Err(Failure::NotResumed(Box::new(Failure::AgentStopped))));
                     }
                     None => {
-                        self.schedule(io);
+                        self.update_suspension(io);
                         break;
                     }
                 },
@@ -197,7 +197,7 @@ impl ResumableConnection {
     pub(super) fn deadline(&self) -> Option<Instant> {
         let own = match &self.stage {
             Stage::Running => None,
-            Stage::Waiting(at) => Some(*at),
+            Stage::BackingOff(at) => Some(*at),
             Stage::Closing(until) => return Some(*until),
         };
         let socket = self.socket.as_ref().and_then(|(_, stream)| stream.deadline());
@@ -205,16 +205,17 @@ impl ResumableConnection {
     }
 
     /// Returns the outbox and the read capacity of a socket.
-    pub(super) fn socket(&self, conn: ConnId) -> Option<(&Outbox, usize)> {
+    pub(super) fn outbox_and_read_capacity(&self, conn: ConnId) -> Option<(&Outbox, usize)> {
         match &self.socket {
             Some((own, stream)) if *own == conn => Some((stream.outbox(), stream.read_capacity())),
-            _ => self.dialer.socket(conn),
+            _ => self.dialer.outbox_and_read_capacity(conn),
         }
     }
 
     /// Returns whether the client's data has all been delivered, and the server is now unreachable.
     pub(super) fn only_awaits_unreachable_server(&self) -> bool {
-        let is_outage = |it: &Suspension| it.failure == SILENT || it.attempts > OUTAGE_ATTEMPTS;
+        let is_outage =
+            |it: &Suspension| it.failure == SILENCE_FAILURE || it.attempts > OUTAGE_AFTER_ATTEMPTS;
         self.suspension.as_ref().is_some_and(is_outage) && self.machine.has_delivered_all()
     }
 
@@ -272,18 +273,20 @@ impl ResumableConnection {
         // Without a suspension, the old WebSocket has recovered.
         let Some(suspension) = &mut self.suspension else { return Ok(()) };
         let is_replaced = failure == Failure::AgentReplaced && !suspension.was_silent;
-        suspension.replaced_at = is_replaced.then(|| suspension.replaced_at.unwrap_or(now));
+        suspension.agent_replaced_at =
+            is_replaced.then(|| suspension.agent_replaced_at.unwrap_or(now));
         // Some gateways verify tokens too.
         if failure.gateway_fault().is_some() && suspension.failure.gateway_fault().is_none() {
             io.reports.push_back(Report::TokenRejected);
         }
         let is_over = if !failure.is_final_refusal() {
-            suspension.replaced_at.is_some_and(|at| now.since(at) >= REPLACED_AFTER)
+            suspension.agent_replaced_at.is_some_and(|at| now.since(at) >= AGENT_REPLACED_AFTER)
         } else if matches!(failure, Failure::Refused { status: 401 | 403, .. }) {
             io.reports.extend(suspension.denied_at.is_none().then_some(Report::TokenRejected));
             // Back off, so that the next attempt can have a new token.
-            suspension.attempts = suspension.attempts.max(OUTAGE_ATTEMPTS);
-            let renewal = io.options.token.as_ref().map_or(Duration::ZERO, |_| RENEWAL_TIME);
+            suspension.attempts = suspension.attempts.max(OUTAGE_AFTER_ATTEMPTS);
+            let renewal =
+                io.options.token.as_ref().map_or(Duration::ZERO, |_| TOKEN_RENEWAL_TIMEOUT);
             // An expired token or a new rule does not end an open call, which may yet recover.
             let patience = if may_have_call { SOCKET_SILENCE_MAX } else { renewal };
             now.since(*suspension.denied_at.get_or_insert(now)) >= patience
@@ -300,25 +303,26 @@ impl ResumableConnection {
     /// Returns whether a call is open, or the agent may have accepted a handshake.
     fn may_have_call(&self) -> bool {
         self.socket.as_ref().is_some_and(|(_, stream)| stream.is_active())
-            || self.dialer.overdue_at().is_some()
+            || self.dialer.handshake_overdue_at().is_some()
     }
 
     /// Reports the start or end of a suspension, and plans the next attempt.
-    fn schedule(&mut self, io: &mut Io) {
+    fn update_suspension(&mut self, io: &mut Io) {
         if self.machine.needs_new_call()
             && self.dialer.is_idle()
             && matches!(self.stage, Stage::Running)
         {
-            let suspension = self.suspend(io, SILENT);
+            let suspension = self.suspend(io, SILENCE_FAILURE);
             // Jitter spreads out the connections of a node that has stopped.
             let delay = BACKOFF.delay(suspension.attempts) / 128 * (64 + io.rng.next_u32() % 64);
             suspension.attempts = suspension.attempts.saturating_add(1);
             // Another attempt would reset the call whose 101 is still on its way.
-            let overdue_at = self.dialer.overdue_at().map(|at| at + self.machine.timeout_margin());
-            self.stage = Stage::Waiting((io.now() + delay).max(overdue_at.unwrap_or_default()));
+            let overdue_at =
+                self.dialer.handshake_overdue_at().map(|at| at + self.machine.timeout_margin());
+            self.stage = Stage::BackingOff((io.now() + delay).max(overdue_at.unwrap_or_default()));
         } else if let Some(ended) = self.suspension.take_if(|_| !self.machine.is_suspended()) {
             io.reports.push_back(Report::Resumed(self.peer, io.now().since(ended.since)));
-            self.dialer.stop(io);
+            self.dialer.stop_dialing(io);
             self.stage = Stage::Running;
         }
     }
@@ -326,13 +330,13 @@ impl ResumableConnection {
     fn suspend(&mut self, io: &mut Io, failure: Failure) -> &mut Suspension {
         self.suspension.get_or_insert_with(|| {
             io.reports.push_back(Report::Suspended(self.peer, failure.clone()));
-            let (since, was_silent) = (io.now(), failure == SILENT);
+            let (since, was_silent) = (io.now(), failure == SILENCE_FAILURE);
             Suspension {
                 since,
                 attempts: 0,
                 denied_at: None,
                 was_silent,
-                replaced_at: None,
+                agent_replaced_at: None,
                 failure,
             }
         })
@@ -354,11 +358,11 @@ impl ResumableConnection {
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
 /// The number of failed attempts, about 2 s in total, that a restart of one node does not explain.
-const OUTAGE_ATTEMPTS: u32 = 6;
+const OUTAGE_AFTER_ATTEMPTS: u32 = 6;
 /// A node sends a Ping on an idle WebSocket every 20 s.
 const SOCKET_SILENCE_MAX: Duration = Duration::from_secs(25);
 /// How long a rejected token may take to be replaced.
-const RENEWAL_TIME: Duration = Duration::from_secs(5);
+const TOKEN_RENEWAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long an agent may be missing after another has started. It exceeds an agent's longest backoff.
-const REPLACED_AFTER: Duration = Duration::from_secs(20);
-const SILENT: Failure = Failure::NoResponse;
+const AGENT_REPLACED_AFTER: Duration = Duration::from_secs(20);
+const SILENCE_FAILURE: Failure = Failure::NoResponse;

@@ -21,13 +21,13 @@ pub(super) struct Session {
     id: SessionId,
     /// The client's socket, until it has closed.
     client: Option<(ConnId, Stream)>,
-    server: Server,
+    server: ServerConnection,
     outcome: Outcome,
 }
 
 /// The connection to the server.
 #[derive(Debug)]
-enum Server {
+enum ServerConnection {
     Dialing(Box<Dialer>),
     Open(ConnId, Box<Stream>),
     Resumable(Box<ResumableConnection>),
@@ -43,7 +43,7 @@ impl Session {
         Self {
             id,
             client: Some((conn, stream)),
-            server: Server::Dialing(dialer),
+            server: ServerConnection::Dialing(dialer),
             outcome: Outcome { peer, bytes_sent: 0, bytes_received: 0, failure: None },
         }
     }
@@ -52,27 +52,27 @@ impl Session {
     pub(super) fn on_socket_event(&mut self, io: &mut Io, conn: ConnId, event: Event) {
         match (&mut self.client, &mut self.server) {
             (Some((own, stream)), _) if *own == conn => stream.on_socket_event(io.now(), event),
-            (_, Server::Open(_, stream)) => stream.on_socket_event(io.now(), event),
-            (_, Server::Dialing(dialer)) => dialer.on_socket_event(io, conn, event),
-            (_, Server::Resumable(server)) => server.on_socket_event(io, conn, event),
-            (_, Server::Closed) => debug_assert!(false, "{conn:?} is closed"),
+            (_, ServerConnection::Open(_, stream)) => stream.on_socket_event(io.now(), event),
+            (_, ServerConnection::Dialing(dialer)) => dialer.on_socket_event(io, conn, event),
+            (_, ServerConnection::Resumable(server)) => server.on_socket_event(io, conn, event),
+            (_, ServerConnection::Closed) => debug_assert!(false, "{conn:?} is closed"),
         }
     }
 
     pub(super) fn tick(&mut self, io: &mut Io) {
         self.client.iter_mut().for_each(|(_, stream)| stream.tick(io.now()));
         match &mut self.server {
-            Server::Dialing(dialer) => dialer.tick(io),
-            Server::Open(_, stream) => stream.tick(io.now()),
-            Server::Resumable(server) => server.tick(io),
-            Server::Closed => {}
+            ServerConnection::Dialing(dialer) => dialer.tick(io),
+            ServerConnection::Open(_, stream) => stream.tick(io.now()),
+            ServerConnection::Resumable(server) => server.tick(io),
+            ServerConnection::Closed => {}
         }
     }
 
     /// Checks at once whether the path of a resumable connection still works.
-    pub(super) fn probe(&mut self, io: &mut Io) {
-        if let Server::Resumable(server) = &mut self.server {
-            server.probe(io);
+    pub(super) fn probe_path(&mut self, io: &mut Io) {
+        if let ServerConnection::Resumable(server) = &mut self.server {
+            server.on_network_changed(io);
         }
     }
 
@@ -81,66 +81,73 @@ impl Session {
         let end = if failure == Failure::Stopped { Stream::abort } else { Stream::reset };
         self.client.iter_mut().for_each(|(_, stream)| end(stream, io.now(), Reason::Canceled));
         match &mut self.server {
-            Server::Dialing(dialer) => {
+            ServerConnection::Dialing(dialer) => {
                 dialer.cancel(io);
-                self.server = Server::Closed;
+                self.server = ServerConnection::Closed;
             }
-            Server::Open(_, stream) => end(stream, io.now(), Reason::Canceled),
-            Server::Resumable(server) => server.abort(io, &failure),
-            Server::Closed => {}
+            ServerConnection::Open(_, stream) => end(stream, io.now(), Reason::Canceled),
+            ServerConnection::Resumable(server) => server.abort(io, &failure),
+            ServerConnection::Closed => {}
         }
         self.outcome.failure.get_or_insert(failure);
     }
 
     /// Processes all pending actions. Returns the outcome once both sockets have closed.
-    pub(super) fn run(&mut self, io: &mut Io) -> Option<Outcome> {
+    pub(super) fn process_actions(&mut self, io: &mut Io) -> Option<Outcome> {
         while self.poll_server(io) || self.poll_client(io) {}
-        if let Server::Open(conn, stream) = &self.server {
+        if let ServerConnection::Open(conn, stream) = &self.server {
             io.update_interest(*conn, stream.outbox(), stream.read_capacity());
         }
         if let Some((conn, stream)) = &self.client {
             io.update_interest(*conn, stream.outbox(), stream.read_capacity());
         }
-        let is_closed = self.client.is_none() && matches!(self.server, Server::Closed);
+        let is_closed = self.client.is_none() && matches!(self.server, ServerConnection::Closed);
         is_closed.then(|| self.outcome.clone())
     }
 
     pub(super) fn unacknowledged_bytes(&self) -> usize {
-        if let Server::Resumable(server) = &self.server { server.unacknowledged_bytes() } else { 0 }
+        if let ServerConnection::Resumable(server) = &self.server {
+            server.unacknowledged_bytes()
+        } else {
+            0
+        }
     }
 
     pub(super) fn only_awaits_unreachable_server(&self) -> bool {
-        matches!(&self.server, Server::Resumable(server) if server.only_awaits_unreachable_server())
+        matches!(&self.server, ServerConnection::Resumable(server)
+            if server.only_awaits_unreachable_server())
     }
 
     pub(super) fn dialer(&mut self) -> Option<&mut Dialer> {
         match &mut self.server {
-            Server::Dialing(dialer) => Some(dialer),
-            Server::Resumable(server) => Some(server.dialer()),
-            Server::Open(..) | Server::Closed => None,
+            ServerConnection::Dialing(dialer) => Some(dialer),
+            ServerConnection::Resumable(server) => Some(server.dialer()),
+            ServerConnection::Open(..) | ServerConnection::Closed => None,
         }
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
         let server = match &self.server {
-            Server::Dialing(dialer) => dialer.deadline(),
-            Server::Open(_, stream) => stream.deadline(),
-            Server::Resumable(server) => server.deadline(),
-            Server::Closed => None,
+            ServerConnection::Dialing(dialer) => dialer.deadline(),
+            ServerConnection::Open(_, stream) => stream.deadline(),
+            ServerConnection::Resumable(server) => server.deadline(),
+            ServerConnection::Closed => None,
         };
         self.client.iter().filter_map(|(_, stream)| stream.deadline()).chain(server).min()
     }
 
     /// Returns the outbox and the read capacity of one of the two sockets.
-    pub(super) fn socket(&self, conn: ConnId) -> Option<(&Outbox, usize)> {
+    pub(super) fn outbox_and_read_capacity(&self, conn: ConnId) -> Option<(&Outbox, usize)> {
         match (&self.client, &self.server) {
             (Some((own, stream)), _) if *own == conn => {
                 Some((stream.outbox(), stream.read_capacity()))
             }
-            (_, Server::Open(_, stream)) => Some((stream.outbox(), stream.read_capacity())),
-            (_, Server::Dialing(dialer)) => dialer.socket(conn),
-            (_, Server::Resumable(server)) => server.socket(conn),
-            (_, Server::Closed) => None,
+            (_, ServerConnection::Open(_, stream)) => {
+                Some((stream.outbox(), stream.read_capacity()))
+            }
+            (_, ServerConnection::Dialing(dialer)) => dialer.outbox_and_read_capacity(conn),
+            (_, ServerConnection::Resumable(server)) => server.outbox_and_read_capacity(conn),
+            (_, ServerConnection::Closed) => None,
         }
     }
 
@@ -151,8 +158,8 @@ impl Session {
     /// Handles one action of the connection to the server. Returns `false` if there was none.
     fn poll_server(&mut self, io: &mut Io) -> bool {
         let (conn, stream) = match &mut self.server {
-            Server::Open(conn, stream) => (*conn, stream),
-            Server::Dialing(dialer) => {
+            ServerConnection::Open(conn, stream) => (*conn, stream),
+            ServerConnection::Dialing(dialer) => {
                 match dialer.poll(io) {
                     Some(Ok(opened)) => self.open(io, opened),
                     Some(Err(failure)) => self.abort(io, failure),
@@ -160,26 +167,26 @@ impl Session {
                 }
                 return true;
             }
-            Server::Resumable(server) => {
+            ServerConnection::Resumable(server) => {
                 match (server.poll(io), &mut self.client) {
                     (Some(Ok(action)), Some((conn, client))) => {
                         self.outcome.bytes_received += relay(io, *conn, action, Some(client));
                     }
                     (Some(Ok(_)), None) => {}
                     (Some(Err(failure)), _) => self.abort(io, failure),
-                    (None, _) if server.is_closed() => self.server = Server::Closed,
+                    (None, _) if server.is_closed() => self.server = ServerConnection::Closed,
                     (None, _) => return false,
                 }
                 return true;
             }
-            Server::Closed => return false,
+            ServerConnection::Closed => return false,
         };
         let Some(action) = stream.poll() else { return false };
         if let Action::Reset(reason) = action {
             self.abort(io, Failure::Reset(reason));
         } else if action == Action::Closed {
             io.close(conn, stream.was_truncated());
-            self.server = Server::Closed;
+            self.server = ServerConnection::Closed;
         } else {
             let client = self.client.as_mut().map(|(_, stream)| stream);
             self.outcome.bytes_received += relay(io, conn, action, client);
@@ -196,13 +203,16 @@ impl Session {
         } else if action == Action::Closed {
             io.close(*conn, stream.was_truncated());
             self.client = None;
-        } else if let (Server::Resumable(server), false) =
+        } else if let (ServerConnection::Resumable(server), false) =
             (&mut self.server, action == Action::Finish)
         {
-            self.outcome.bytes_sent += server.relay(io.now(), action);
+            self.outcome.bytes_sent += server.on_client_action(io.now(), action);
         } else {
-            let server =
-                if let Server::Open(_, it) = &mut self.server { Some(&mut **it) } else { None };
+            let server = if let ServerConnection::Open(_, it) = &mut self.server {
+                Some(&mut **it)
+            } else {
+                None
+            };
             self.outcome.bytes_sent += relay(io, *conn, action, server);
         }
         true
@@ -212,10 +222,10 @@ impl Session {
         let (now, window) = (io.now(), opened.grant.map_or(io.limits.window_bytes, |_| 0));
         self.server = if let Some(grant) = opened.grant {
             let server = ResumableConnection::new(io, (self.id, self.outcome.peer), grant, opened);
-            Server::Resumable(Box::new(server))
+            ServerConnection::Resumable(Box::new(server))
         } else {
             opened.stream.add_credit(now, window);
-            Server::Open(opened.conn, Box::new(opened.stream))
+            ServerConnection::Open(opened.conn, Box::new(opened.stream))
         };
         if let Some((_, client)) = &mut self.client {
             client.open_raw(now);

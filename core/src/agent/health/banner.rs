@@ -13,7 +13,7 @@ use bytes::Buf as _;
 pub(super) struct BannerReader {
     pub(super) outbox: Outbox,
     /// The number of bytes that may still be read.
-    pub(super) capacity: usize,
+    pub(super) read_capacity: usize,
 }
 
 impl BannerReader {
@@ -25,27 +25,29 @@ impl BannerReader {
             Some(ProxyProtocol::V2) => outbox.put(&encode_v2_local()),
             None => {}
         }
-        Self { outbox, capacity: GREETING_MAX_BYTES }
+        Self { outbox, read_capacity: GREETING_MAX_BYTES }
     }
 
-    pub(super) fn feed(&mut self, event: Event) {
+    pub(super) fn on_socket_event(&mut self, event: Event) {
         match event {
             Event::Sent(count) => self.outbox.advance(count.min(self.outbox.len())),
-            Event::Received(bytes) => self.capacity = self.capacity.saturating_sub(bytes.len()),
-            Event::Eof | Event::Truncated | Event::Lost(_) => self.capacity = 0,
+            Event::Received(bytes) => {
+                self.read_capacity = self.read_capacity.saturating_sub(bytes.len());
+            }
+            Event::Eof | Event::Truncated | Event::Lost(_) => self.read_capacity = 0,
         }
     }
 
     pub(super) fn is_done(&self) -> bool {
-        self.capacity == 0 && self.outbox.is_empty()
+        self.read_capacity == 0 && self.outbox.is_empty()
     }
 }
 
 /// The first [`PREFIX_BYTES`] that a service has sent.
 #[derive(Debug)]
-pub(super) struct Prefix(Vec<u8>);
+pub(super) struct BannerPrefix(Vec<u8>);
 
-impl Prefix {
+impl BannerPrefix {
     pub(super) const EMPTY: Self = Self(Vec::new());
 
     pub(super) fn extend(&mut self, bytes: &[u8]) {

@@ -15,7 +15,7 @@ pub(crate) mod options;
 mod probe;
 mod recovery;
 
-use super::dns_cache::{Resolved, Waiter};
+use super::dns_cache::{ResolveResult, Waiter};
 use super::io::{Connection, ConnectionEvent, Io, Timer};
 use super::listeners::{Listener, ListenerKey, Listeners};
 use super::uplinks::Uplinks;
@@ -34,10 +34,10 @@ use probe::{Probe, Progress};
 /// The health checks of all listeners that have one.
 #[derive(Debug)]
 pub(super) struct HealthChecker {
-    checks: BTreeMap<ListenerKey, Check>,
+    checks: BTreeMap<ListenerKey, ListenerCheck>,
     probes: ConnMap<Probe>,
     /// The number of checks in progress.
-    running: usize,
+    checks_in_progress: usize,
     limits: Arc<Limits>,
 }
 
@@ -50,7 +50,7 @@ pub(super) struct Context<'a> {
 
 /// The health check of one listener.
 #[derive(Debug)]
-struct Check {
+struct ListenerCheck {
     options: HealthCheck,
     state: State,
     phase: Phase,
@@ -59,7 +59,7 @@ struct Check {
     /// Whether the service blocks hosts that complete connections without logging in.
     blocks_probing_hosts: bool,
     /// Whether the check is not configured, and ends when the service has recovered.
-    temporary: bool,
+    ends_on_recovery: bool,
 }
 
 /// The health of a service.
@@ -84,28 +84,28 @@ enum Phase {
         tried: usize,
     },
     /// The check has its result, and is reading the rest of the response.
-    Discarding(ConnId),
+    DiscardingResponse(ConnId),
 }
 
 impl HealthChecker {
     pub(super) fn new(limits: &Limits) -> Self {
         let limits = Arc::new(Limits { response_timeout: Duration::MAX, ..limits.clone() });
-        Self { checks: BTreeMap::new(), probes: ConnMap::new(), running: 0, limits }
+        Self { checks: BTreeMap::new(), probes: ConnMap::new(), checks_in_progress: 0, limits }
     }
 
     /// Starts checking a listener's service, which counts as unhealthy until a check has passed.
     pub(super) fn add(&mut self, cx: &mut Context<'_>, key: ListenerKey, options: HealthCheck) {
-        let check = Check {
+        let check = ListenerCheck {
             options,
             state: State::Unknown,
             phase: Phase::Waiting,
             first_address_index: 0,
             blocks_probing_hosts: false,
-            temporary: false,
+            ends_on_recovery: false,
         };
         self.checks.insert(key, check);
         cx.uplinks.set_healthy(cx.io, key, false);
-        schedule(cx.io, key, Duration::ZERO);
+        schedule_timer(cx.io, key, Duration::ZERO);
     }
 
     /// Changes a listener's check. A service that stays checked keeps its state.
@@ -117,10 +117,10 @@ impl HealthChecker {
     ) {
         match options {
             Some(options) if self.checks.contains_key(&key) => {
-                self.stop(cx, key);
-                let check = self.check(key);
-                (check.options, check.temporary) = (options, false);
-                schedule(cx.io, key, Duration::ZERO);
+                self.stop_and_reschedule(cx, key);
+                let check = self.check_mut(key);
+                (check.options, check.ends_on_recovery) = (options, false);
+                schedule_timer(cx.io, key, Duration::ZERO);
             }
             Some(options) => self.add(cx, key, options),
             None => self.remove(cx, key),
@@ -130,7 +130,7 @@ impl HealthChecker {
     /// Stops checking a listener's service, if it has a check.
     pub(super) fn remove(&mut self, cx: &mut Context<'_>, key: ListenerKey) {
         if self.checks.contains_key(&key) {
-            self.stop(cx, key);
+            self.stop_and_reschedule(cx, key);
             self.checks.remove(&key);
             cx.io.timers.forget(Timer::Health(key));
             cx.uplinks.set_healthy(cx.io, key, true);
@@ -142,7 +142,10 @@ impl HealthChecker {
         while let Some((&key, _)) = self.checks.first_key_value() {
             self.remove(cx, key);
         }
-        debug_assert!(self.probes.is_empty() && self.running == 0, "a probe outlived its check");
+        debug_assert!(
+            self.probes.is_empty() && self.checks_in_progress == 0,
+            "a probe outlived its check"
+        );
     }
 
     pub(super) fn connection(&self, conn: ConnId) -> Option<&dyn Connection> {
@@ -162,10 +165,10 @@ impl HealthChecker {
         if self.remove_if_recovered(cx, key) {
             return;
         }
-        let is_full = self.running >= self.limits.dials;
-        let check = self.check(key);
+        let is_full = self.checks_in_progress >= self.limits.dials;
+        let check = self.check_mut(key);
         match check.phase {
-            Phase::Waiting if check.must_stop(cx.listeners.get(key)) => {
+            Phase::Waiting if check.risks_being_blocked(cx.listeners.get(key)) => {
                 let listener = cx.listeners.get(key);
                 let (endpoint, service) =
                     (listener.endpoint.clone(), listener.backend.name.clone());
@@ -175,12 +178,12 @@ impl HealthChecker {
             // Limit the sockets in use if an agent has very many listeners.
             Phase::Waiting if is_full => {
                 let delay = Duration::from_millis(1 + cx.io.rng.below(POSTPONE_MAX_MS));
-                schedule(cx.io, key, delay);
+                schedule_timer(cx.io, key, delay);
             }
             Phase::Waiting => {
                 check.phase = Phase::Resolving;
-                schedule(cx.io, key, check.options.timeout);
-                self.running += 1;
+                schedule_timer(cx.io, key, check.options.timeout);
+                self.checks_in_progress += 1;
                 if cx.io.resolve(cx.listeners.get(key).backend.service, Waiter::Health(key)) {
                     self.dial(cx, key, 0, Fault::NoSuchHost);
                 }
@@ -190,7 +193,7 @@ impl HealthChecker {
                 let (service, timeout) =
                     (cx.listeners.get(key).backend.service, check.options.timeout);
                 cx.io.dns_cache.remove_waiter(service, Waiter::Health(key));
-                schedule(cx.io, key, timeout);
+                schedule_timer(cx.io, key, timeout);
                 self.dial(cx, key, 0, Fault::TimedOut);
             }
             Phase::Probing { conn, tried } => {
@@ -201,28 +204,33 @@ impl HealthChecker {
                     cx.io.dns_cache.skip_address(service, first + tried);
                     // The first check decides alone, so one silent address must not fail it.
                     if state == State::Unknown
-                        && cx.io.dns_cache.address(service, first, tried + 1).is_some()
+                        && cx.io.dns_cache.nth_address(service, first, tried + 1).is_some()
                     {
-                        self.close(cx.io, conn);
-                        schedule(cx.io, key, timeout);
+                        self.close_probe(cx.io, conn);
+                        schedule_timer(cx.io, key, timeout);
                         return self.dial(cx, key, tried + 1, Fault::TimedOut);
                     }
                     cx.io.dns_cache.invalidate(service);
                 }
-                self.finish(cx, key, Err(HealthFailure::Timeout));
+                self.finish_check(cx, key, Err(HealthFailure::Timeout));
             }
-            Phase::Discarding(_) => self.stop(cx, key),
+            Phase::DiscardingResponse(_) => self.stop_and_reschedule(cx, key),
         }
     }
 
     /// Continues a check with the result of its DNS lookup.
-    pub(super) fn on_resolved(&mut self, cx: &mut Context<'_>, key: ListenerKey, found: Resolved) {
-        debug_assert_eq!(self.check(key).phase, Phase::Resolving);
+    pub(super) fn on_resolved(
+        &mut self,
+        cx: &mut Context<'_>,
+        key: ListenerKey,
+        found: ResolveResult,
+    ) {
+        debug_assert_eq!(self.check_mut(key).phase, Phase::Resolving);
         self.dial(cx, key, 0, found.err().unwrap_or(Fault::NoSuchHost));
     }
 
     /// Handles a change of a probe's connection.
-    pub(super) fn on_change(
+    pub(super) fn on_connection_event(
         &mut self,
         cx: &mut Context<'_>,
         conn: ConnId,
@@ -236,17 +244,17 @@ impl HealthChecker {
                 self.on_connected(cx, conn, key);
             }
             ConnectionEvent::Lost(fault) if probe.is_dialing() => {
-                let Phase::Probing { tried, .. } = self.check(key).phase else {
+                let Phase::Probing { tried, .. } = self.check_mut(key).phase else {
                     return debug_assert!(false, "only a check without a result dials");
                 };
                 let service = cx.listeners.get(key).backend.service;
-                cx.io.dns_cache.record_failure(
+                cx.io.dns_cache.record_dial_failure(
                     service,
-                    self.check(key).first_address_index + tried,
+                    self.check_mut(key).first_address_index + tried,
                     fault,
                 );
                 cx.io.set_lost(conn, fault);
-                self.close(cx.io, conn);
+                self.close_probe(cx.io, conn);
                 self.dial(cx, key, tried + 1, fault);
             }
             ConnectionEvent::Lost(fault) => {
@@ -254,7 +262,7 @@ impl HealthChecker {
                 // A response that arrived before the failure still counts.
                 self.poll(cx, conn);
                 if self.probes.get(conn).is_some() {
-                    self.finish(cx, key, Err(HealthFailure::Connection(fault)));
+                    self.finish_check(cx, key, Err(HealthFailure::Connection(fault)));
                 }
             }
             ConnectionEvent::Connected | ConnectionEvent::Expiring | ConnectionEvent::Timeout => {}
@@ -269,14 +277,18 @@ impl HealthChecker {
             let key = probe.listener;
             match progress {
                 Progress::Result(result @ Err(HealthFailure::Response(_))) => {
-                    self.finish(cx, key, result);
+                    self.finish_check(cx, key, result);
                 }
                 Progress::Result(result) => {
                     self.record_result(cx, key, result);
-                    self.check(key).phase = Phase::Discarding(conn);
+                    self.check_mut(key).phase = Phase::DiscardingResponse(conn);
                 }
                 Progress::Done => {
-                    self.finish(cx, key, Err(HealthFailure::Response(Reason::ConnectionLost)));
+                    self.finish_check(
+                        cx,
+                        key,
+                        Err(HealthFailure::Response(Reason::ConnectionLost)),
+                    );
                 }
             }
         }
@@ -286,48 +298,53 @@ impl HealthChecker {
     /// Dials the next address after `tried` have failed. If there is none, the check fails with
     /// `fault`.
     fn dial(&mut self, cx: &mut Context<'_>, key: ListenerKey, tried: usize, fault: Fault) {
-        let (listener, check) = (cx.listeners.get(key), self.check(key));
+        let (listener, check) = (cx.listeners.get(key), self.check_mut(key));
         if tried == 0 {
             check.first_address_index =
                 cx.io.dns_cache.first_address_index(listener.backend.service);
         }
         let Some(to) =
-            cx.io.dns_cache.address(listener.backend.service, check.first_address_index, tried)
+            cx.io.dns_cache.nth_address(listener.backend.service, check.first_address_index, tried)
         else {
             cx.io.dns_cache.invalidate(listener.backend.service);
-            return self.finish(cx, key, Err(HealthFailure::Connection(fault)));
+            return self.finish_check(cx, key, Err(HealthFailure::Connection(fault)));
         };
         let transport = match check.options.probe {
             // The kernel accepts connections for a frozen service, but cannot complete TLS.
-            HealthProbe::Tcp if check.temporary => listener.backend.transport,
+            HealthProbe::Tcp if check.ends_on_recovery => listener.backend.transport,
             HealthProbe::Tcp => Transport::Plain,
             HealthProbe::Http(_) => http2_transport(listener).unwrap_or(listener.backend.transport),
         };
         let conn = cx.io.allocate_id();
         check.phase = Phase::Probing { conn, tried };
         cx.io.dial_service(conn, listener.backend.service, to, transport);
-        let half_open = check.is_half_open(listener);
+        let half_open = check.uses_half_open_probe(listener);
         self.probes.insert(conn, Probe::new(key, half_open));
     }
 
     fn on_connected(&mut self, cx: &mut Context<'_>, conn: ConnId, key: ListenerKey) {
-        let HealthProbe::Http(path) = &self.check(key).options.probe else {
-            return self.pass_tcp(cx, conn, key);
+        let HealthProbe::Http(path) = &self.check_mut(key).options.probe else {
+            return self.pass_tcp_check(cx, conn, key);
         };
         let (listener, mut fields) = (cx.listeners.get(key), Fields::new());
         fields.push(
             b"Host",
-            listener.backend.host.as_ref().unwrap_or(&listener.backend.authority).as_bytes(),
+            listener
+                .backend
+                .host_override
+                .as_ref()
+                .unwrap_or(&listener.backend.authority)
+                .as_bytes(),
         );
         fields.push(b"User-Agent", USER_AGENT.as_bytes());
         fields.push(b"Accept", b"*/*");
-        if let Some(rules) = &listener.backend.headers {
+        if let Some(rules) = &listener.backend.header_rules {
             rules.apply_to_request(&Method::GET, &mut fields);
         }
         let head = RequestHead::new(Method::GET, path.as_bytes(), fields);
-        let scheme = if cx.io.is_plain(conn) { "http" } else { "https" };
+        let scheme = if cx.io.is_plain_tcp(conn) { "http" } else { "https" };
         let probe = self.probes.get_mut(conn).expect("the connection belongs to a probe");
-        probe.send(
+        probe.send_request(
             cx.io.now(),
             head,
             http2_transport(listener).map(|_| scheme),
@@ -337,30 +354,30 @@ impl HealthChecker {
     }
 
     /// Passes a TCP check whose dial has succeeded.
-    fn pass_tcp(&mut self, cx: &mut Context<'_>, conn: ConnId, key: ListenerKey) {
+    fn pass_tcp_check(&mut self, cx: &mut Context<'_>, conn: ConnId, key: ListenerKey) {
         let tcp = cx.listeners.get(key).tcp;
         // An HTTP listener may point at MySQL or SSH by mistake. Only repeated checks matter.
-        let greets = tcp.is_some() || !self.check(key).temporary;
+        let greets = tcp.is_some() || !self.check_mut(key).ends_on_recovery;
         let probe = self.probes.get_mut(conn).expect("the connection belongs to a probe");
         let Some(service) = cx.io.peer(conn).filter(|_| greets && !probe.half_open) else {
-            return self.finish(cx, key, Ok(()));
+            return self.finish_check(cx, key, Ok(()));
         };
         probe.start_banner_read(BannerReader::new(tcp.and_then(|tcp| tcp.proxy_protocol), service));
         cx.io.sync_interest(conn, Some(&*probe));
-        cx.io.push(Action::Finish(conn));
+        cx.io.push_action(Action::Finish(conn));
         self.record_result(cx, key, Ok(()));
-        self.check(key).phase = Phase::Discarding(conn);
+        self.check_mut(key).phase = Phase::DiscardingResponse(conn);
     }
 
     /// Ends the current check with `result`, unless it already has one.
-    fn finish(
+    fn finish_check(
         &mut self,
         cx: &mut Context<'_>,
         key: ListenerKey,
         result: Result<(), HealthFailure>,
     ) {
         self.record_result(cx, key, result);
-        self.stop(cx, key);
+        self.stop_and_reschedule(cx, key);
     }
 
     /// Applies the result of the current check, unless it already has one, and reports a change of
@@ -371,9 +388,9 @@ impl HealthChecker {
         key: ListenerKey,
         result: Result<(), HealthFailure>,
     ) {
-        let check = self.check(key);
+        let check = self.check_mut(key);
         debug_assert_ne!(check.phase, Phase::Waiting, "a result belongs to a check in progress");
-        if matches!(check.phase, Phase::Discarding(_)) {
+        if matches!(check.phase, Phase::DiscardingResponse(_)) {
             return;
         }
         let before = check.state;
@@ -393,9 +410,9 @@ impl HealthChecker {
     }
 
     /// Releases the resources of the current check, and schedules the next one.
-    fn stop(&mut self, cx: &mut Context<'_>, key: ListenerKey) {
-        let check = self.check(key);
-        schedule(cx.io, key, check.options.interval.max(HealthCheck::INTERVAL_MIN));
+    fn stop_and_reschedule(&mut self, cx: &mut Context<'_>, key: ListenerKey) {
+        let check = self.check_mut(key);
+        schedule_timer(cx.io, key, check.options.interval.max(HealthCheck::INTERVAL_MIN));
         match core::mem::replace(&mut check.phase, Phase::Waiting) {
             Phase::Waiting => return,
             Phase::Resolving => {
@@ -403,16 +420,22 @@ impl HealthChecker {
                     .dns_cache
                     .remove_waiter(cx.listeners.get(key).backend.service, Waiter::Health(key));
             }
-            Phase::Probing { conn, .. } | Phase::Discarding(conn) => self.close(cx.io, conn),
+            Phase::Probing { conn, .. } | Phase::DiscardingResponse(conn) => {
+                self.close_probe(cx.io, conn);
+            }
         }
-        self.running -= 1;
-        debug_assert!(self.probes.len() <= self.running, "a check has at most one connection");
+        self.checks_in_progress -= 1;
+        debug_assert!(
+            self.probes.len() <= self.checks_in_progress,
+            "a check has at most one connection"
+        );
     }
 
     /// Closes a probe's connection, if it is still open.
-    fn close(&mut self, io: &mut Io, conn: ConnId) {
+    fn close_probe(&mut self, io: &mut Io, conn: ConnId) {
         let Some(probe) = self.probes.remove(conn) else { return };
-        self.check(probe.listener).blocks_probing_hosts |= probe.prefix.blocks_probing_hosts();
+        self.check_mut(probe.listener).blocks_probing_hosts |=
+            probe.banner_prefix.blocks_probing_hosts();
         if let Some(greeting) = probe.banner_reader() {
             io.close(conn, false, !greeting.outbox.is_empty());
         } else {
@@ -421,27 +444,28 @@ impl HealthChecker {
         }
     }
 
-    fn check(&mut self, key: ListenerKey) -> &mut Check {
+    fn check_mut(&mut self, key: ListenerKey) -> &mut ListenerCheck {
         self.checks.get_mut(&key).expect("a check outlives its timer, lookup and connection")
     }
 }
 
-impl Check {
+impl ListenerCheck {
     /// Returns whether the next check stays hidden from the service. A service that uses the PROXY
     /// protocol receives that protocol's own form of a configured check, unless it penalizes that.
-    fn is_half_open(&self, listener: &Listener) -> bool {
+    fn uses_half_open_probe(&self, listener: &Listener) -> bool {
         let Some(tcp) = listener.tcp.filter(|_| !listener.backend.is_unix()) else { return false };
-        let is_wanted = tcp.proxy_protocol.is_none() || self.blocks_probing_hosts || self.temporary;
+        let is_wanted =
+            tcp.proxy_protocol.is_none() || self.blocks_probing_hosts || self.ends_on_recovery;
         is_wanted && tcp.half_open && self.options.probe == HealthProbe::Tcp
     }
 
     /// Returns whether further checks would get the agent blocked by a running service.
-    fn must_stop(&self, listener: &Listener) -> bool {
+    fn risks_being_blocked(&self, listener: &Listener) -> bool {
         // Such a service never passes an HTTP check.
         let is_settled = listener.tcp.is_none() || matches!(self.state, State::Healthy(_));
         // A client of a Unix socket has no address to block.
         self.blocks_probing_hosts
-            && !self.is_half_open(listener)
+            && !self.uses_half_open_probe(listener)
             && is_settled
             && !listener.backend.is_unix()
     }
@@ -464,7 +488,7 @@ impl State {
 }
 
 /// Sets a listener's timer to fire after `delay`.
-fn schedule(io: &mut Io, key: ListenerKey, delay: Duration) {
+fn schedule_timer(io: &mut Io, key: ListenerKey, delay: Duration) {
     io.timers.forget(Timer::Health(key));
     io.timers.schedule(Timer::Health(key), Some(io.now() + delay));
 }

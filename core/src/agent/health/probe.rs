@@ -1,6 +1,6 @@
 //! The connection of one health check.
 
-use super::banner::{BannerReader, Prefix};
+use super::banner::{BannerPrefix, BannerReader};
 use crate::agent::io::{Connection, next_deadline};
 use crate::agent::listeners::ListenerKey;
 use crate::basics::limits::Limits;
@@ -22,7 +22,7 @@ pub(super) struct Probe {
     pub(super) listener: ListenerKey,
     /// Whether the TCP handshake is left incomplete.
     pub(super) half_open: bool,
-    pub(super) prefix: Prefix,
+    pub(super) banner_prefix: BannerPrefix,
     stage: Stage,
 }
 
@@ -46,7 +46,7 @@ pub(super) enum Progress {
 
 impl Probe {
     pub(super) const fn new(listener: ListenerKey, half_open: bool) -> Self {
-        Self { listener, half_open, prefix: Prefix::EMPTY, stage: Stage::Dialing }
+        Self { listener, half_open, banner_prefix: BannerPrefix::EMPTY, stage: Stage::Dialing }
     }
 
     /// Records that the connection is established.
@@ -64,7 +64,7 @@ impl Probe {
     }
 
     /// Sends a request over HTTP/1, or over HTTP/2 if `scheme` is set.
-    pub(super) fn send(
+    pub(super) fn send_request(
         &mut self,
         now: Instant,
         head: RequestHead,
@@ -136,13 +136,13 @@ fn classify_status(status: StatusCode) -> Option<Progress> {
 }
 
 impl Connection for Probe {
-    fn feed(&mut self, now: Instant, event: Event) {
+    fn on_socket_event(&mut self, now: Instant, event: Event) {
         if let Event::Received(bytes) = &event {
-            self.prefix.extend(bytes);
+            self.banner_prefix.extend(bytes);
         }
         match &mut self.stage {
             Stage::Dialing | Stage::Connected => {}
-            Stage::ReadingBanner(greeting) => greeting.feed(event),
+            Stage::ReadingBanner(greeting) => greeting.on_socket_event(event),
             Stage::Http1(http) => http.handle(now, event.into()),
             Stage::Http2(http) => http.handle(now, event.into()),
         }
@@ -178,7 +178,7 @@ impl Connection for Probe {
     fn read_capacity(&self) -> usize {
         match &self.stage {
             Stage::Dialing | Stage::Connected => 0,
-            Stage::ReadingBanner(greeting) => greeting.capacity,
+            Stage::ReadingBanner(greeting) => greeting.read_capacity,
             Stage::Http1(http) => http.read_capacity(),
             Stage::Http2(http) => http.read_capacity(),
         }

@@ -28,8 +28,8 @@ impl HealthChecker {
             key,
             HealthCheck { timeout, healthy_threshold: 1, ..HealthCheck::new(HealthProbe::Tcp) },
         );
-        let check = self.check(key);
-        (check.state, check.temporary) = (State::Unhealthy(0), true);
+        let check = self.check_mut(key);
+        (check.state, check.ends_on_recovery) = (State::Unhealthy(0), true);
         let listener = cx.listeners.get(key);
         let (endpoint, service) = (listener.endpoint.clone(), listener.backend.name.clone());
         let failure = HealthFailure::Connection(fault);
@@ -39,7 +39,9 @@ impl HealthChecker {
     /// Removes a temporary check that has passed. Returns `true` if there was one.
     pub(super) fn remove_if_recovered(&mut self, cx: &mut Context<'_>, key: ListenerKey) -> bool {
         let has_recovered = self.checks.get(&key).is_some_and(|check| {
-            check.temporary && check.phase == Phase::Waiting && check.state == State::Healthy(0)
+            check.ends_on_recovery
+                && check.phase == Phase::Waiting
+                && check.state == State::Healthy(0)
         });
         if has_recovered {
             self.remove(cx, key);

@@ -18,23 +18,23 @@ impl AgentMachine {
         if !matches!(self.phase, Phase::Draining(_))
             && let Some(key) = self.listeners.add(&mut self.io, id, options)
         {
-            self.services.add(self.listeners.get(key).backend.key);
+            self.services.add_backend(self.listeners.get(key).backend.key);
             self.set_routes(key, &routes);
             self.link_expiry.track(&mut self.io, key, self.listeners.get(key));
             if let Some(check) = check {
                 self.with_health_context(|health, cx| health.add(cx, key, check));
             }
-            self.tunnels.add(self.io.now(), key, self.listeners.get(key));
+            self.tunnels.add_listener(self.io.now(), key, self.listeners.get(key));
             if self.phase == Phase::Running {
-                self.tunnels.start(&mut self.io, key);
+                self.tunnels.start_listener(&mut self.io, key);
             }
         }
     }
 
     pub(super) fn replace_listener(&mut self, id: ListenerId, options: ListenerOptions) {
         for old in self.handovers.predecessors(id).collect::<Vec<_>>() {
-            self.adopt_rule(old, &options);
-            self.apply_rule(old, options.rule.as_ref());
+            self.adopt_rule_and_routes(old, &options);
+            self.apply_reloaded_rule(old, options.rule.as_ref());
         }
         // An offline listener starts over, because the server may have rejected it for good.
         if let Some(key) = self.listeners.key_of(id)
@@ -44,27 +44,27 @@ impl AgentMachine {
             && self.listeners.update(key, &options)
         {
             self.set_routes(key, &options.routes);
-            self.tunnels.update(&mut self.io, key, self.listeners.get(key));
-            self.apply_rule(key, options.rule.as_ref());
+            self.tunnels.update_listener(&mut self.io, key, self.listeners.get(key));
+            self.apply_reloaded_rule(key, options.rule.as_ref());
             let check = options.health_check.filter(|_| options.in_process.is_none());
             self.with_health_context(|health, cx| health.update(cx, key, check));
-            for call in self.calls.denied_by(key, self.listeners.get(key)) {
+            for call in self.calls.denied_tcp_calls(key, self.listeners.get(key)) {
                 self.with_call_context(|services, cx| services.abort(cx, call, Reason::Forbidden));
             }
             return;
         }
         if let Some(old) = self.listeners.release_id(id) {
-            self.adopt_rule(old, &options);
-            self.apply_rule(old, options.rule.as_ref());
-            self.tunnels.supersede(old);
+            self.adopt_rule_and_routes(old, &options);
+            self.apply_reloaded_rule(old, options.rule.as_ref());
+            self.tunnels.mark_superseded(old);
             self.handovers.begin(&mut self.io, old, id);
         }
         self.add_listener(id, options);
     }
 
     /// Gives a replaced listener the access rule and the routes of its successor, or neither.
-    fn adopt_rule(&mut self, key: ListenerKey, successor: &ListenerOptions) {
-        if self.listeners.adopt_rule(key, successor) {
+    fn adopt_rule_and_routes(&mut self, key: ListenerKey, successor: &ListenerOptions) {
+        if self.listeners.adopt_successor_rule(key, successor) {
             self.set_routes(key, &successor.routes);
         }
     }
@@ -73,10 +73,11 @@ impl AgentMachine {
     /// freed by a later change, or with the listener.
     fn set_routes(&mut self, key: ListenerKey, routes: &[RouteOptions]) {
         for backend in self.listeners.set_routes(&mut self.io, key, routes) {
-            self.services.add(backend);
+            self.services.add_backend(backend);
         }
-        let unused =
-            self.listeners.take_retired(key, |backend| self.calls.has_calls_for_backend(backend));
+        let unused = self
+            .listeners
+            .take_retired_backends(key, |backend| self.calls.has_calls_for_backend(backend));
         self.free_backends(unused);
     }
 
@@ -85,8 +86,8 @@ impl AgentMachine {
         let io = &mut self.io;
         for Backend { key, service, .. } in backends {
             io.timers.forget(Timer::ServiceRetry(key));
-            self.calls.held.remove(&key);
-            self.services.remove(io, key);
+            self.calls.held_for_retry.remove(&key);
+            self.services.remove_backend(io, key);
             if io.dns_cache.release(service) {
                 io.timers.forget(Timer::Dns(service));
                 self.services.remove_pool(service);
@@ -95,7 +96,7 @@ impl AgentMachine {
     }
 
     /// Follows the reload of a listener, whose configuration now has `rule`.
-    fn apply_rule(&mut self, key: ListenerKey, rule: Option<&Rule>) {
+    fn apply_reloaded_rule(&mut self, key: ListenerKey, rule: Option<&Rule>) {
         self.link_expiry.track(&mut self.io, key, self.listeners.get(key));
         if let Some(rule) = rule {
             self.abort_unauthorized(key, rule);
@@ -104,14 +105,14 @@ impl AgentMachine {
 
     /// Aborts the calls of a listener that `rule` does not admit, such as open WebSockets.
     fn abort_unauthorized(&mut self, key: ListenerKey, rule: &Rule) {
-        for call in self.calls.unauthorized_by(key, rule, self.io.unix_time()) {
+        for call in self.calls.unauthorized_calls(key, rule, self.io.unix_time()) {
             self.with_call_context(|services, cx| services.abort(cx, call, Reason::Forbidden));
         }
     }
 
-    pub(super) fn expire_links(&mut self) {
-        for key in self.link_expiry.check(&mut self.io) {
-            if let Some(rule) = self.listeners.get(key).rule.clone() {
+    pub(super) fn expire_private_links(&mut self) {
+        for key in self.link_expiry.poll_expired(&mut self.io) {
+            if let Some(rule) = self.listeners.get(key).access_rule.clone() {
                 self.abort_unauthorized(key, &rule);
             }
             self.tunnels.report_link_expiry(&mut self.io, key);
@@ -120,7 +121,7 @@ impl AgentMachine {
 
     /// Starts draining listeners whose IDs have been released.
     pub(super) fn remove_listeners(&mut self, keys: &[ListenerKey]) {
-        self.tunnels.stop(&mut self.io, keys);
+        self.tunnels.stop_listeners(&mut self.io, keys);
         for key in keys {
             self.with_call_context(|services, cx| services.drain(cx, Some(*key)));
             self.io
@@ -132,7 +133,7 @@ impl AgentMachine {
 
     /// Frees the state of one removed listener whose tunnels have all closed. Returns `false` if
     /// there is none.
-    pub(super) fn free_removed(&mut self) -> bool {
+    pub(super) fn free_removed_listener(&mut self) -> bool {
         let is_closed = |key: &mut ListenerKey| !self.tunnels.uplinks.has_connection(*key);
         let Some(key) = self.removed_listeners.extract_if(.., is_closed).next() else {
             return false;
@@ -143,7 +144,7 @@ impl AgentMachine {
         self.with_health_context(|health, cx| health.remove(cx, key));
         self.link_expiry.remove(key);
         self.io.timers.forget(Timer::GracePeriod(Some(key)));
-        self.tunnels.remove(&mut self.io, key);
+        self.tunnels.remove_listener(&mut self.io, key);
         let backends = self.listeners.remove(key);
         self.free_backends(backends);
         true

@@ -1,7 +1,7 @@
 //! HTTP/1 connections to local services, each of which carries one call at a time.
 
 use super::keep_alive_stats::KeepAliveStats;
-use super::pool::{Idle, Pool, keep_alive};
+use super::pool::{IdleConn, Pool, keep_alive_timeout};
 use super::route::{DialStep, Route, ServiceConnState};
 use crate::agent::backends::{BackendKey, PerBackend};
 use crate::agent::calls::{Call, CallContext, CallId};
@@ -21,7 +21,7 @@ use crate::proxy::call::ResponseProgress;
 
 /// The HTTP/1 connections to all services, and the pools of the idle ones.
 #[derive(Debug)]
-pub(super) struct Http1 {
+pub(super) struct Http1Connections {
     conns: ConnMap<Box<Conn>>,
     /// The connection pool of each service that has been dialed.
     pools: BTreeMap<NameId, Pool>,
@@ -50,9 +50,9 @@ struct Conn {
     auth_bound: bool,
     /// The ID of the only client connection that may use this connection, after connection-bound
     /// authentication such as NTLM.
-    client: Option<u64>,
+    bound_client_id: Option<u64>,
     /// The only client address that may use this connection, if the service runs in this process.
-    peer: Option<SocketAddr>,
+    bound_peer: Option<SocketAddr>,
     /// Whether the connection has been retired, so that it must not be reused.
     is_retired: bool,
     /// When the connection last became idle.
@@ -62,7 +62,7 @@ struct Conn {
     idle_timeout: Duration,
 }
 
-impl Http1 {
+impl Http1Connections {
     pub(super) const fn new(limits: Arc<Limits>) -> Self {
         Self {
             conns: ConnMap::new(),
@@ -72,11 +72,11 @@ impl Http1 {
         }
     }
 
-    pub(super) fn add(&mut self, backend: BackendKey) {
+    pub(super) fn add_backend(&mut self, backend: BackendKey) {
         self.keep_alive_stats.insert(backend, KeepAliveStats::default());
     }
 
-    pub(super) fn remove(&mut self, io: &mut Io, backend: BackendKey) {
+    pub(super) fn remove_backend(&mut self, io: &mut Io, backend: BackendKey) {
         let own = self.conns.iter().filter(|(_, local)| local.backend == backend);
         for conn in own.map(|(conn, _)| conn).collect::<Vec<_>>() {
             self.close(io, conn);
@@ -103,7 +103,7 @@ impl Http1 {
     }
 
     /// Returns `true` if any byte of the current request on `conn` may have reached the service.
-    pub(super) fn has_sent(&self, conn: ConnId) -> bool {
+    pub(super) fn has_sent_request_bytes(&self, conn: ConnId) -> bool {
         self.conns
             .get(conn)
             .is_some_and(|local| local.is_established_and(client::Machine::has_sent_request_bytes))
@@ -122,7 +122,7 @@ impl Http1 {
     }
 
     /// Records that the call on `conn` has finished.
-    pub(super) fn detach(&mut self, conn: ConnId) {
+    pub(super) fn detach_call(&mut self, conn: ConnId) {
         if let Some(local) = self.conns.get_mut(conn) {
             local.call = None;
         }
@@ -140,14 +140,14 @@ impl Http1 {
     /// Sends a call on an idle connection, or opens a new one. A retry always gets a new one.
     pub(super) fn connect(&mut self, cx: &mut CallContext<'_>, id: CallId) {
         let Some(call) = cx.calls.get_mut(id) else { return };
-        if call.request.retries() > 0 || !self.reuse(cx.io, id, call) {
+        if call.request.retries() > 0 || !self.try_reuse_idle(cx.io, id, call) {
             let (next, route) = (call.route.resolve(cx.io, id, call.request.peer()), call.route);
             self.dial(cx, id, route, next);
         }
     }
 
     /// Sends a call on an idle connection. Returns `false` if no suitable connection exists.
-    fn reuse(&mut self, io: &mut Io, id: CallId, call: &mut Call) -> bool {
+    fn try_reuse_idle(&mut self, io: &mut Io, id: CallId, call: &mut Call) -> bool {
         let Route { service, backend, .. } = call.route;
         let Some(pool) = self.pools.get_mut(&service) else { return false };
         let seen = self.keep_alive_stats.at_mut(backend);
@@ -156,7 +156,7 @@ impl Http1 {
                 && local.is_established_and(client::Machine::is_idle)
             {
                 (local.call, local.deadline, local.reused_at) = (Some(id), None, Some(io.now()));
-                local.start(io, conn, call);
+                local.send_request(io, conn, call);
                 self.evict_idle(io, service);
                 return true;
             }
@@ -173,7 +173,7 @@ impl Http1 {
         next: DialStep,
     ) {
         match next {
-            DialStep::Wait => {}
+            DialStep::AwaitLookup => {}
             DialStep::Fail(fault) => cx.on_unreachable(id, fault),
             DialStep::Dial(conn, to) => {
                 // If the service does not respond in time, an idle connection is evicted to unblock
@@ -193,7 +193,7 @@ impl Http1 {
         local.deadline = None;
         cx.listeners.set_reachable(local.backend);
         match local.call.and_then(|id| cx.calls.get_mut(id)) {
-            Some(call) => local.start(cx.io, conn, call),
+            Some(call) => local.send_request(cx.io, conn, call),
             None => debug_assert!(false, "a dial ends with its call"),
         }
     }
@@ -215,7 +215,7 @@ impl Http1 {
         };
         // Treat a TCP reset as coming from the service only on a plaintext connection. TLS does not
         // authenticate resets, so an attacker could forge one.
-        if fault == Fault::Reset && cx.io.is_plain(conn) {
+        if fault == Fault::Reset && cx.io.is_plain_tcp(conn) {
             http.complete_rejection_on_reset();
         }
         self.handle_actions(cx, conn);
@@ -224,10 +224,10 @@ impl Http1 {
         let reused = self.conns.get(conn).is_some_and(|local| local.reused_at.is_some());
         // The driver reports `Refused` if it has withdrawn a request that an in-process service had
         // not read.
-        let in_process = self.conns.get(conn).is_some_and(|local| local.peer.is_some());
-        let sent = self.has_sent(conn) && !(in_process && fault == Fault::Refused);
+        let in_process = self.conns.get(conn).is_some_and(|local| local.bound_peer.is_some());
+        let sent = self.has_sent_request_bytes(conn) && !(in_process && fault == Fault::Refused);
         if let Some(id) = self.close(cx.io, conn)
-            && cx.fail(id, Reason::ConnectionLost, reused, sent)
+            && cx.retry_or_fail(id, Reason::ConnectionLost, reused, sent)
         {
             self.connect(cx, id);
         }
@@ -260,21 +260,21 @@ impl Http1 {
         {
             match (action, local.call) {
                 (client::Action::Idle, _) => self.finish_exchange(cx, conn),
-                (client::Action::Finish, _) => cx.io.push(Action::Finish(conn)),
+                (client::Action::Finish, _) => cx.io.push_action(Action::Finish(conn)),
                 (client::Action::Failed { reason, started }, call) => {
                     if let Some((defect, id)) = http.defect().cloned().zip(call) {
-                        cx.report_defect(id, defect);
+                        cx.report_invalid_response(id, defect);
                     }
                     if !started {
                         self.record_service_close(cx, conn);
                     }
-                    self.fail(cx, conn, reason);
+                    self.retry_or_fail(cx, conn, reason);
                 }
                 (client::Action::Closed(reason), call) => {
                     if call.is_none() {
                         self.record_service_close(cx, conn);
                     }
-                    self.fail(cx, conn, reason);
+                    self.retry_or_fail(cx, conn, reason);
                     self.close(cx.io, conn);
                 }
                 // The call has been canceled.
@@ -291,7 +291,7 @@ impl Http1 {
                     if let Some(call) = cx.calls.get_mut(id) {
                         local.on_response(cx.io, conn, call, &head);
                     }
-                    local.call = (!cx.response(id, head, end)).then_some(id);
+                    local.call = (!cx.forward_response_head(id, head, end)).then_some(id);
                 }
                 (client::Action::Data { bytes, end }, Some(id)) => {
                     local.call = (!cx.forward_data(id, bytes, end)).then_some(id);
@@ -305,10 +305,10 @@ impl Http1 {
     }
 
     /// Retries or resets the call on a connection that has failed.
-    fn fail(&mut self, cx: &mut CallContext<'_>, conn: ConnId, reason: Reason) {
+    fn retry_or_fail(&mut self, cx: &mut CallContext<'_>, conn: ConnId, reason: Reason) {
         if let Some(local) = self.conns.get_mut(conn)
             && let Some(id) = local.call.take()
-            && cx.fail(
+            && cx.retry_or_fail(
                 id,
                 reason,
                 local.reused_at.is_some(),
@@ -326,7 +326,9 @@ impl Http1 {
         let end = match local.call.and_then(|id| cx.calls.get_mut(id)) {
             // Count the idle time only up to when the request was sent, because a service may stop
             // reading long before it closes the connection.
-            Some(call) => local.reused_at.filter(|_| call.response() == ResponseProgress::None),
+            Some(call) => {
+                local.reused_at.filter(|_| call.response_progress() == ResponseProgress::None)
+            }
             // Record the close only if the connection has an idle timer. Otherwise it was never
             // pooled, because the agent chose not to reuse it or the service announced the close.
             None => local.deadline.and(Some(now)),
@@ -347,18 +349,21 @@ impl Http1 {
         let now = cx.io.now();
         local.idle_since = now;
         let lasts = !local.idle_timeout.is_zero() && !local.is_retired;
-        if local.client.is_some() {
+        if local.bound_client_id.is_some() {
             // Keep a connection with connection-bound authentication longer, because authenticating
             // again would cost the client two more requests.
             local.idle_timeout = self.limits.idle_timeout;
         }
         local.deadline = Some(now + local.idle_timeout);
-        let Conn { service, backend, client, peer, auth_bound, .. } = **local;
+        let Conn {
+            service, backend, bound_client_id: client, bound_peer: peer, auth_bound, ..
+        } = **local;
         if !lasts || auth_bound && client.is_none() {
             self.close(cx.io, conn);
             return;
         }
-        let idle = Idle { conn, backend, client, peer, since: now };
+        let idle =
+            IdleConn { conn, backend, bound_client_id: client, bound_peer: peer, since: now };
         if let Some(old) = self.pools.entry(service).or_default().put(idle, self.limits.pool_idle) {
             self.close(cx.io, old);
         }
@@ -369,7 +374,7 @@ impl Http1 {
     fn evict_idle(&mut self, io: &mut Io, service: NameId) {
         let now = io.now();
         while let Some(pool) = self.pools.get_mut(&service)
-            && let Some((Idle { conn, backend, since, .. }, due)) = pool.eviction_candidate(now)
+            && let Some((IdleConn { conn, backend, since, .. }, due)) = pool.eviction_candidate(now)
         {
             if due > now {
                 if let Some(local) = self.conns.get_mut(conn) {
@@ -407,8 +412,8 @@ impl Conn {
             deadline: Some(due),
             reused_at: None,
             auth_bound: false,
-            client: None,
-            peer: None,
+            bound_client_id: None,
+            bound_peer: None,
             is_retired: false,
             idle_since: due,
             idle_timeout: Duration::ZERO,
@@ -422,15 +427,16 @@ impl Conn {
 
     /// Sends a call's request. On a reused connection, keeps a copy for a retry, because the
     /// service can close an idle connection at any moment.
-    fn start(&mut self, io: &mut Io, conn: ConnId, Call { route, request, .. }: &mut Call) {
-        route.path = ServiceConnState::Open { conn, stream: 0 };
+    fn send_request(&mut self, io: &mut Io, conn: ConnId, Call { route, request, .. }: &mut Call) {
+        route.conn_state = ServiceConnState::Open { conn, stream: 0 };
         self.auth_bound |=
             request.head().is_some_and(|head| rules::uses_connection_auth(&head.fields));
-        (self.client, self.peer) = (request.client_connection_id(), request.peer());
+        (self.bound_client_id, self.bound_peer) = (request.client_connection_id(), request.peer());
         self.idle_timeout =
             if request.has_body() { Duration::ZERO } else { io.limits.pool_timeout };
         let upgrade = request.is_upgrade();
-        request.start(self.reused_at.is_some(), |event| self.send(io.now(), event, upgrade));
+        request
+            .start_attempt(self.reused_at.is_some(), |event| self.send(io.now(), event, upgrade));
         io.mark_dirty(conn);
     }
 
@@ -461,10 +467,11 @@ impl Conn {
             // Some services do not read the body of a request that they reject, and then parse it
             // as the next request. Reusing the connection for another client would allow request
             // smuggling.
-            let unread =
-                self.idle_timeout.is_zero() && !head.status.is_success() && self.client.is_none();
+            let unread = self.idle_timeout.is_zero()
+                && !head.status.is_success()
+                && self.bound_client_id.is_none();
             if !unread {
-                self.idle_timeout = keep_alive(&head.fields, &io.limits);
+                self.idle_timeout = keep_alive_timeout(&head.fields, &io.limits);
             }
             call.request.decline_upgrade();
         }

@@ -27,7 +27,7 @@ use crate::protocols::rpc::StreamEvent;
 
 /// The HTTP/2 connections to all services.
 #[derive(Debug)]
-pub(super) struct Http2 {
+pub(super) struct Http2Connections {
     conns: ConnMap<Box<Conn>>,
     pools: PerBackend<Http2Pool>,
     limits: Arc<Limits>,
@@ -43,7 +43,7 @@ struct Http2Pool {
     /// The waiting call for which a new HTTP/2 connection is being dialed, if any.
     dialing_call: Option<CallId>,
     /// Calls that are waiting for a connection with an available stream.
-    waiting: VecDeque<CallId>,
+    waiting_calls: VecDeque<CallId>,
     /// The number of consecutive connections that closed without carrying any of the waiting calls.
     unused_closes: u8,
     /// Whether a dial has just failed, so that the waiting calls take any available stream.
@@ -58,7 +58,7 @@ type Peer = Option<SocketAddr>;
 const UNUSED_CLOSES_MAX: u8 = 2;
 /// The maximum number of retries of a request that the service refused unprocessed. Some services
 /// accept only a few requests per connection.
-const REFUSALS_MAX: u8 = 8;
+const REFUSED_RETRIES_MAX: u8 = 8;
 
 /// An HTTP/2 connection to a local service.
 #[derive(Debug)]
@@ -71,21 +71,21 @@ struct Conn {
     /// The calls in flight, keyed by stream.
     calls: BTreeMap<StreamId, CallId>,
     /// Whether the connection has ever carried a call.
-    used: bool,
+    has_carried_call: bool,
     /// The deadline of the connect timeout or the idle timeout.
     deadline: Option<Instant>,
 }
 
-impl Http2 {
+impl Http2Connections {
     pub(super) const fn new(limits: Arc<Limits>, unresponsive_timeout: Duration) -> Self {
         Self { conns: ConnMap::new(), pools: PerBackend::new(), limits, unresponsive_timeout }
     }
 
-    pub(super) fn add(&mut self, backend: BackendKey) {
+    pub(super) fn add_backend(&mut self, backend: BackendKey) {
         self.pools.insert(backend, Http2Pool::default());
     }
 
-    pub(super) fn remove(&mut self, io: &mut Io, backend: BackendKey) {
+    pub(super) fn remove_backend(&mut self, io: &mut Io, backend: BackendKey) {
         for conn in self.pools.at(backend).conns.clone().into_values().flatten() {
             self.close(io, conn);
         }
@@ -121,22 +121,22 @@ impl Http2 {
     /// Assigns a call to a connection, or queues it until one is available.
     pub(super) fn connect(&mut self, cx: &mut CallContext<'_>, backend: BackendKey, id: CallId) {
         // Do not queue a call behind uploads that are waiting for connections of their own.
-        let overtakes = !self.pools.at(backend).waiting.is_empty()
+        let overtakes = !self.pools.at(backend).waiting_calls.is_empty()
             && cx
                 .calls
                 .get_mut(id)
-                .is_some_and(|call| self.free_stream(backend, &call.request).is_some());
-        let waiting = &mut self.pools.at_mut(backend).waiting;
+                .is_some_and(|call| self.find_available_stream(backend, &call.request).is_some());
+        let waiting = &mut self.pools.at_mut(backend).waiting_calls;
         if overtakes {
             waiting.push_front(id);
         } else {
             waiting.push_back(id);
         }
-        self.serve_waiting(cx, backend);
+        self.assign_waiting_calls(cx, backend);
     }
 
     /// Iterates over the established connections to a backend's service.
-    fn established(
+    fn established_conns(
         &self,
         backend: BackendKey,
         peer: Peer,
@@ -151,7 +151,8 @@ impl Http2 {
     /// would allow a retry. Another service may have stopped responding, while the kernel still
     /// accepts its connections.
     fn needs_preface(&self, backend: BackendKey, peer: Peer) -> bool {
-        peer.is_some() || self.established(backend, peer).any(|(_, http)| http.is_unresponsive())
+        peer.is_some()
+            || self.established_conns(backend, peer).any(|(_, http)| http.is_unresponsive())
     }
 
     /// Returns whether the waiting calls depend on the HTTP/2 preface of a new connection.
@@ -160,15 +161,19 @@ impl Http2 {
             !http.is_unresponsive() && !http.has_received_preface() && !http.is_draining()
         };
         self.needs_preface(backend, peer)
-            && self.established(backend, peer).any(|(_, http)| is_new(http))
+            && self.established_conns(backend, peer).any(|(_, http)| is_new(http))
     }
 
     /// Returns the first connection that can take a request, and the stream for it.
-    fn free_stream(&self, backend: BackendKey, request: &Request) -> Option<(ConnId, StreamId)> {
+    fn find_available_stream(
+        &self,
+        backend: BackendKey,
+        request: &Request,
+    ) -> Option<(ConnId, StreamId)> {
         let needs_preface = self.needs_preface(backend, request.peer());
         let upload = request.head().filter(|_| request.has_body());
         let upload = upload.filter(|_| !self.pools.at(backend).dial_failed);
-        self.established(backend, request.peer()).find_map(|(conn, http)| {
+        self.established_conns(backend, request.peer()).find_map(|(conn, http)| {
             let stream = http.next_stream()?;
             let responds =
                 !http.is_unresponsive() && (!needs_preface || http.has_received_preface());
@@ -179,35 +184,35 @@ impl Http2 {
 
     /// Assigns waiting calls to connections with available streams, and dials a new connection if
     /// there are none.
-    fn serve_waiting(&mut self, cx: &mut CallContext<'_>, backend: BackendKey) {
+    fn assign_waiting_calls(&mut self, cx: &mut CallContext<'_>, backend: BackendKey) {
         // A call that waits for the preface on its client's connection must not delay other clients.
         let mut skipped = Vec::new();
-        while let Some(id) = self.pools.at(backend).waiting.front().copied() {
+        while let Some(id) = self.pools.at(backend).waiting_calls.front().copied() {
             let Some(call) = cx.calls.get_mut(id) else {
-                self.pools.at_mut(backend).waiting.pop_front();
+                self.pools.at_mut(backend).waiting_calls.pop_front();
                 continue;
             };
-            let capacity = self.free_stream(backend, &call.request);
+            let capacity = self.find_available_stream(backend, &call.request);
             let greeting = capacity.is_none() && self.awaits_preface(backend, call.request.peer());
             let sharing = self.pools.at_mut(backend);
             if let Some((conn, stream)) = capacity
                 && let Some(shared) = self.conns.get_mut(conn)
             {
-                sharing.waiting.pop_front();
+                sharing.waiting_calls.pop_front();
                 sharing.unused_closes = 0;
-                call.route.path = ServiceConnState::Open { conn, stream };
+                call.route.conn_state = ServiceConnState::Open { conn, stream };
                 shared.calls.insert(stream, id);
-                (shared.used, shared.deadline) = (true, None);
+                (shared.has_carried_call, shared.deadline) = (true, None);
                 // Keep a copy for a retry, because the service can refuse the stream or shut down
                 // before processing it.
-                let keep = call.request.retries() < REFUSALS_MAX
-                    && call.request.is_unseen_within(self.limits.replay_bytes);
-                call.request.start(keep, |event| shared.send(cx.io.now(), stream, event));
+                let keep = call.request.retries() < REFUSED_RETRIES_MAX
+                    && call.request.is_unsent_within_limit(self.limits.replay_bytes);
+                call.request.start_attempt(keep, |event| shared.send(cx.io.now(), stream, event));
                 cx.io.mark_dirty(conn);
             } else if greeting && call.request.peer().is_some() {
-                skipped.extend(sharing.waiting.pop_front());
+                skipped.extend(sharing.waiting_calls.pop_front());
             } else if sharing.dialing_call.is_none() && !greeting {
-                sharing.waiting.pop_front();
+                sharing.waiting_calls.pop_front();
                 sharing.dialing_call = Some(id);
                 let next = if sharing.unused_closes < UNUSED_CLOSES_MAX {
                     call.route.resolve(cx.io, id, call.request.peer())
@@ -224,26 +229,26 @@ impl Http2 {
             }
         }
         for id in skipped.into_iter().rev() {
-            self.pools.at_mut(backend).waiting.push_front(id);
+            self.pools.at_mut(backend).waiting_calls.push_front(id);
         }
     }
 
     /// Fails the waiting calls of a client whose connection an in-process service closed before its
     /// preface. The service has seen none of them.
-    fn fail_waiting(
+    fn fail_waiting_calls(
         &mut self,
         cx: &mut CallContext<'_>,
         backend: BackendKey,
         peer: Peer,
         reason: Reason,
     ) {
-        for id in core::mem::take(&mut self.pools.at_mut(backend).waiting) {
+        for id in core::mem::take(&mut self.pools.at_mut(backend).waiting_calls) {
             if cx.calls.get_mut(id).is_none_or(|call| call.request.peer() != peer) {
-                self.pools.at_mut(backend).waiting.push_back(id);
+                self.pools.at_mut(backend).waiting_calls.push_back(id);
                 continue;
             }
             if reason == Reason::BadResponse {
-                cx.report_defect(id, Defect::for_response(Cause::NoHttp2));
+                cx.report_invalid_response(id, Defect::for_response(Cause::NoHttp2));
             }
             cx.on_unreachable(id, Fault::Reset);
         }
@@ -259,7 +264,7 @@ impl Http2 {
     ) {
         let backend = route.backend;
         match next {
-            DialStep::Wait => {}
+            DialStep::AwaitLookup => {}
             DialStep::Dial(conn, to) => {
                 let deadline = Some(cx.io.dial_service(conn, route.service, to, route.transport));
                 let peer = route.is_in_process().then_some(to);
@@ -268,7 +273,7 @@ impl Http2 {
                     peer,
                     http: None,
                     calls: BTreeMap::new(),
-                    used: false,
+                    has_carried_call: false,
                     deadline,
                 };
                 self.conns.insert(conn, Box::new(shared));
@@ -277,12 +282,12 @@ impl Http2 {
                 // Fail only the calls for which no existing connection has a free stream. This
                 // cannot start another dial, because `dialing_call` still marks one as in progress.
                 let sharing = self.pools.at_mut(backend);
-                sharing.waiting.push_front(id);
+                sharing.waiting_calls.push_front(id);
                 sharing.dial_failed = true;
-                self.serve_waiting(cx, backend);
+                self.assign_waiting_calls(cx, backend);
                 let sharing = self.pools.at_mut(backend);
                 (sharing.dialing_call, sharing.dial_failed) = (None, false);
-                for id in core::mem::take(&mut sharing.waiting) {
+                for id in core::mem::take(&mut sharing.waiting_calls) {
                     cx.on_unreachable(id, fault);
                 }
             }
@@ -298,14 +303,14 @@ impl Http2 {
         id: CallId,
     ) {
         if self.pools.at_mut(backend).dialing_call.take_if(|dialer| *dialer == id).is_some() {
-            self.serve_waiting(cx, backend);
+            self.assign_waiting_calls(cx, backend);
         }
     }
 
     /// Starts HTTP/2 on a newly established connection and assigns waiting calls to it.
     pub(super) fn on_connected(&mut self, cx: &mut CallContext<'_>, conn: ConnId) {
         let Some(shared) = self.conns.get_mut(conn) else { return };
-        let scheme = if cx.io.is_plain(conn) { "http" } else { "https" };
+        let scheme = if cx.io.is_plain_tcp(conn) { "http" } else { "https" };
         let http = Machine::new(cx.io.now(), Arc::clone(&self.limits)).with_scheme(scheme);
         shared.http = Some(http.with_unresponsive_timeout(self.unresponsive_timeout));
         shared.deadline = None;
@@ -318,11 +323,11 @@ impl Http2 {
         if let Some(id) = sharing.dialing_call.take()
             && let Some(call) = cx.calls.get_mut(id)
         {
-            sharing.waiting.push_front(id);
-            call.route.disconnect();
+            sharing.waiting_calls.push_front(id);
+            call.route.mark_disconnected();
         }
         cx.io.mark_dirty(conn);
-        self.serve_waiting(cx, backend);
+        self.assign_waiting_calls(cx, backend);
     }
 
     /// Handles a failed dial or an I/O error.
@@ -330,7 +335,7 @@ impl Http2 {
         cx.io.set_lost(conn, fault);
         match self.conns.get_mut(conn).filter(|shared| !shared.is_dialing()) {
             Some(shared) => {
-                shared.feed(cx.io.now(), Event::Lost(fault));
+                shared.on_socket_event(cx.io.now(), Event::Lost(fault));
                 self.handle_actions(cx, conn);
             }
             None => self.close_unused(cx, conn, fault),
@@ -348,7 +353,7 @@ impl Http2 {
             self.dial(cx, id, route, next);
         } else if let Some(backend) = backend {
             // Calls may have been waiting for the connection's preface.
-            self.serve_waiting(cx, backend);
+            self.assign_waiting_calls(cx, backend);
         }
     }
 
@@ -367,7 +372,7 @@ impl Http2 {
                 Some(client::Action::Response { stream, head, end }) => {
                     // A service that was frozen can recover on its old connection.
                     cx.listeners.set_reachable(backend);
-                    call(stream).map(|id| cx.response(id, head, end));
+                    call(stream).map(|id| cx.forward_response_head(id, head, end));
                 }
                 Some(client::Action::Data { stream, bytes, end }) => {
                     call(stream).map(|id| cx.forward_data(id, bytes, end));
@@ -381,7 +386,11 @@ impl Http2 {
                     }
                 }
                 Some(client::Action::Finished(stream)) => {
-                    shared.calls.remove(&stream).into_iter().for_each(|id| cx.stop_request(id));
+                    shared
+                        .calls
+                        .remove(&stream)
+                        .into_iter()
+                        .for_each(|id| cx.stop_request_body(id));
                 }
                 Some(client::Action::Failed {
                     stream, reason: Reason::HeartbeatTimeout, ..
@@ -405,13 +414,13 @@ impl Http2 {
                         } else {
                             Cause::NoHttp2
                         };
-                        cx.report_defect(id, Defect::for_response(cause));
+                        cx.report_invalid_response(id, Defect::for_response(cause));
                     }
-                    if cx.fail(id, reason, may_retry, started) {
+                    if cx.retry_or_fail(id, reason, may_retry, started) {
                         self.connect(cx, backend, id);
                     }
                 }
-                Some(client::Action::Finish) => cx.io.push(Action::Finish(conn)),
+                Some(client::Action::Finish) => cx.io.push_action(Action::Finish(conn)),
                 Some(client::Action::Closed(reason)) => {
                     // Do not count a timeout as a connection that closed unused: the service may
                     // just be slow to send its HTTP/2 preface.
@@ -419,8 +428,11 @@ impl Http2 {
                     let sharing = self.pools.at_mut(backend);
                     if shared.peer.is_some() && !is_late && !http.has_received_preface() {
                         let peer = shared.peer;
-                        self.fail_waiting(cx, backend, peer, reason);
-                    } else if !shared.used && !is_late && !sharing.waiting.is_empty() {
+                        self.fail_waiting_calls(cx, backend, peer, reason);
+                    } else if !shared.has_carried_call
+                        && !is_late
+                        && !sharing.waiting_calls.is_empty()
+                    {
                         sharing.unused_closes += 1;
                     }
                     self.close(cx.io, conn);
@@ -440,7 +452,7 @@ impl Http2 {
                 }
             }
         }
-        self.serve_waiting(cx, backend);
+        self.assign_waiting_calls(cx, backend);
     }
 
     pub(super) fn close(&mut self, io: &mut Io, conn: ConnId) {

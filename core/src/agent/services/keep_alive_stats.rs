@@ -31,19 +31,19 @@ impl KeepAliveStats {
     /// recently closed a connection after a much shorter idle time.
     pub(super) fn record_idle_close(&mut self, now: Instant, idle: Duration, lost: bool) {
         let until =
-            now + if lost && !self.reuses_connections { NO_KEEP_ALIVE_TTL } else { CLOSE_TTL };
+            now + if lost && !self.reuses_connections { NO_KEEP_ALIVE_TTL } else { IDLE_CLOSE_TTL };
         match self.last_idle_close.filter(|(until, _)| now < *until) {
-            Some((_, soonest)) if idle > soonest.saturating_add(SLOW_CLOSE) => {}
+            Some((_, soonest)) if idle > soonest.saturating_add(CLOSE_DELAY_MAX) => {}
             Some((longer, _)) => self.last_idle_close = Some((until.max(longer), idle)),
             None => self.last_idle_close = Some((until, idle)),
         }
     }
 
     /// Returns `true` if a connection that has been idle for `idle` is safe to reuse: other
-    /// connections have stayed open for at least twice that long plus [`SLOW_CLOSE`].
+    /// connections have stayed open for at least twice that long plus [`CLOSE_DELAY_MAX`].
     pub(super) fn is_safe_to_reuse(&self, now: Instant, idle: Duration) -> bool {
         let twice = idle.saturating_mul(2);
-        let lasts = |span: Duration| span >= twice.saturating_add(SLOW_CLOSE);
+        let lasts = |span: Duration| span >= twice.saturating_add(CLOSE_DELAY_MAX);
         lasts(self.longest_idle)
             && self.last_idle_close.is_none_or(|(until, idle)| now >= until || lasts(idle))
     }
@@ -51,10 +51,10 @@ impl KeepAliveStats {
 
 /// The time that a heavily loaded service without keep-alive may take to close a connection after
 /// its response.
-pub(super) const SLOW_CLOSE: Duration = Duration::from_millis(250);
+pub(super) const CLOSE_DELAY_MAX: Duration = Duration::from_millis(250);
 /// How long the agent takes into account that the service closed an idle connection, when it
 /// decides whether reuse is safe.
-const CLOSE_TTL: Duration = Duration::from_mins(1);
+const IDLE_CLOSE_TTL: Duration = Duration::from_mins(1);
 /// How long a service's close of an idle connection is taken into account if the service appears
 /// not to support keep-alive: the close lost a request, and no connection has ever had two
 /// responses.

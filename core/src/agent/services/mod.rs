@@ -5,7 +5,7 @@
 macro_rules! impl_connection {
     ($conn:ty, $field:ident: $machine:ty, $feed:ident) => {
         impl Connection for $conn {
-            fn feed(&mut self, now: Instant, event: crate::interface::host::Event) {
+            fn on_socket_event(&mut self, now: Instant, event: crate::interface::host::Event) {
                 if let Some(machine) = &mut self.$field {
                     machine.$feed(now, event.into());
                 }
@@ -53,7 +53,7 @@ pub(super) use route::Route;
 use super::backends::BackendKey;
 use super::calls::{CallContext, CallId};
 use super::capture::Direction;
-use super::dns_cache::{NameId, Resolved, Waiter};
+use super::dns_cache::{NameId, ResolveResult, Waiter};
 use super::io::{Connection, ConnectionEvent, Io};
 use super::listeners::ListenerKey;
 use super::options::Options;
@@ -63,36 +63,40 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::interface::host::Fault;
 use crate::protocols::rpc::{Reset, StreamEvent};
-use http1::Http1;
-use http2::Http2;
+use http1::Http1Connections;
+use http2::Http2Connections;
 use route::ServiceConnState;
-use tcp::Tcp;
+use tcp::TcpConnections;
 
 /// The connections to all services, by protocol. A call keeps its protocol across retries.
 #[derive(Debug)]
 pub(super) struct Services {
-    http1: Http1,
-    http2: Http2,
-    tcp: Tcp,
+    http1: Http1Connections,
+    http2: Http2Connections,
+    tcp: TcpConnections,
 }
 
 impl Services {
     pub(super) fn new(limits: &Limits, options: &Options) -> Self {
         // The server enforces the response timeout, by resetting the call.
         let limits = Arc::new(Limits { response_timeout: Duration::MAX, ..limits.clone() });
-        let http2 = Http2::new(Arc::clone(&limits), options.unresponsive_timeout);
-        Self { http1: Http1::new(limits), http2, tcp: Tcp::new(options.resume_timeout) }
+        let http2 = Http2Connections::new(Arc::clone(&limits), options.unresponsive_timeout);
+        Self {
+            http1: Http1Connections::new(limits),
+            http2,
+            tcp: TcpConnections::new(options.resume_timeout),
+        }
     }
 
-    pub(super) fn add(&mut self, backend: BackendKey) {
-        self.http1.add(backend);
-        self.http2.add(backend);
+    pub(super) fn add_backend(&mut self, backend: BackendKey) {
+        self.http1.add_backend(backend);
+        self.http2.add_backend(backend);
     }
 
     /// Closes the connections of a backend that has no calls, and forgets the backend.
-    pub(super) fn remove(&mut self, io: &mut Io, backend: BackendKey) {
-        self.http1.remove(io, backend);
-        self.http2.remove(io, backend);
+    pub(super) fn remove_backend(&mut self, io: &mut Io, backend: BackendKey) {
+        self.http1.remove_backend(io, backend);
+        self.http2.remove_backend(io, backend);
     }
 
     /// Forgets a service that no backend uses any more.
@@ -106,8 +110,8 @@ impl Services {
     }
 
     /// Returns `true` if `conn` is an HTTP/1 connection that has sent nothing of its request yet.
-    pub(super) fn begins_request(&self, conn: ConnId) -> bool {
-        self.http1.connection(conn).is_some() && !self.http1.has_sent(conn)
+    pub(super) fn is_request_unsent(&self, conn: ConnId) -> bool {
+        self.http1.connection(conn).is_some() && !self.http1.has_sent_request_bytes(conn)
     }
 
     /// Returns `true` if `conn` leads to a TCP service.
@@ -122,20 +126,20 @@ impl Services {
 
     /// Returns `true` if any connection to a TCP service is open, even if only to write the last
     /// bytes of a finished call.
-    pub(super) fn has_tcp(&self) -> bool {
+    pub(super) fn has_tcp_connections(&self) -> bool {
         !self.tcp.is_empty()
     }
 
     /// Returns `true` if a listener has resumable connections, which may have no call.
     pub(super) fn has_resumable(&self, listener: ListenerKey) -> bool {
-        self.tcp.resumable(Some(listener)).next().is_some()
+        self.tcp.resumable_conns(Some(listener)).next().is_some()
     }
 
     /// Starts the drain of one listener, or of all listeners: announces that connections cannot be
     /// resumed anymore, and ends the UDP flows, which would never finish.
     pub(super) fn drain(&mut self, cx: &mut CallContext<'_>, listener: Option<ListenerKey>) {
         self.tcp.disable_resumption(cx.io, listener);
-        for flow in cx.calls.flows(listener) {
+        for flow in cx.calls.udp_flows(listener) {
             self.abort(cx, flow, Reason::Draining);
         }
     }
@@ -149,14 +153,14 @@ impl Services {
         self.tcp.reset_resumable(cx, listener);
     }
 
-    pub(super) fn on_change(
+    pub(super) fn on_connection_event(
         &mut self,
         cx: &mut CallContext<'_>,
         conn: ConnId,
         change: ConnectionEvent,
     ) {
         if self.is_tcp(conn) {
-            return self.tcp.on_change(cx, conn, change);
+            return self.tcp.on_connection_event(cx, conn, change);
         }
         match (change, self.http2.connection(conn).is_some()) {
             (ConnectionEvent::Connected, false) => self.http1.on_connected(cx, conn),
@@ -204,7 +208,7 @@ impl Services {
             return debug_assert!(false, "a new call is in flight");
         };
         // A call on a pooled connection needs no addresses, but the agent must notice a change.
-        cx.io.touch_name(route.service);
+        cx.io.touch_dns_entry(route.service);
         if route.http2 {
             self.http2.connect(cx, route.backend, id);
         } else if route.tcp {
@@ -215,7 +219,12 @@ impl Services {
     }
 
     /// Continues a call with the result of its service's DNS lookup.
-    pub(super) fn on_resolved(&mut self, cx: &mut CallContext<'_>, id: CallId, result: Resolved) {
+    pub(super) fn on_resolved(
+        &mut self,
+        cx: &mut CallContext<'_>,
+        id: CallId,
+        result: ResolveResult,
+    ) {
         let Some(call) = cx.calls.get_mut(id) else { return };
         let (next, route) = (call.route.on_resolved(cx.io, id, result), call.route);
         if route.http2 {
@@ -228,15 +237,20 @@ impl Services {
     }
 
     /// Handles a stream event that the server sent for a call, which may have finished.
-    pub(super) fn forward(&mut self, cx: &mut CallContext<'_>, id: CallId, mut event: StreamEvent) {
+    pub(super) fn on_stream_event(
+        &mut self,
+        cx: &mut CallContext<'_>,
+        id: CallId,
+        mut event: StreamEvent,
+    ) {
         let Some(call) = cx.calls.get_mut(id) else { return };
         let route = call.route;
         let passes = match &mut event {
             StreamEvent::Request { .. } | StreamEvent::Response { .. } => false,
-            StreamEvent::Data { bytes, end } => self.receive(cx, id, bytes, *end),
+            StreamEvent::Data { bytes, end } => self.on_request_data(cx, id, bytes, *end),
             StreamEvent::Trailers(fields) if call.request.allows_trailers() => {
-                if let Some(rules) = &cx.listeners.backend(route.backend).headers {
-                    rules.strip_request(fields);
+                if let Some(rules) = &cx.listeners.backend(route.backend).header_rules {
+                    rules.strip_conflicting_headers(fields);
                 }
                 let passes = call.request.on_trailers(fields);
                 if passes {
@@ -246,26 +260,27 @@ impl Services {
             }
             // Treat trailers on an upgraded connection as the end of the stream.
             StreamEvent::Trailers(_) => {
-                return self.forward(
+                return self.on_stream_event(
                     cx,
                     id,
                     StreamEvent::Data { bytes: BytesMut::new(), end: true },
                 );
             }
             StreamEvent::Credit(count) => {
-                call.request.add_credit(*count);
-                return self.send(cx.io, route, event);
+                call.request.add_response_credit(*count);
+                return self.send_to_service(cx.io, route, event);
             }
             StreamEvent::Reset(reset) => {
-                return cx
-                    .cancel(id, reset.reason, |cx, route, why| self.detach(cx, id, route, why));
+                return cx.on_server_reset(id, reset.reason, |cx, route, why| {
+                    self.cancel_call(cx, id, route, why);
+                });
             }
         };
         if passes {
-            self.send(cx.io, route, event);
+            self.send_to_service(cx.io, route, event);
             if cx.calls.get_mut(id).is_some_and(|call| call.is_finished()) {
                 cx.finish(id, None);
-                route.conn().into_iter().for_each(|conn| self.release(conn));
+                route.conn().into_iter().for_each(|conn| self.detach_call(conn));
             }
         }
     }
@@ -273,30 +288,30 @@ impl Services {
     /// Resets a call at both the server and the service.
     pub(super) fn abort(&mut self, cx: &mut CallContext<'_>, id: CallId, reason: Reason) {
         let reset = Reset { reason, started: true };
-        cx.send(id, StreamEvent::Reset(reset));
-        self.forward(cx, id, StreamEvent::Reset(reset));
+        cx.send_to_server(id, StreamEvent::Reset(reset));
+        self.on_stream_event(cx, id, StreamEvent::Reset(reset));
     }
 
     /// Handles a request body chunk. Returns `true` if `bytes` must be passed to the service now.
-    fn receive(
+    fn on_request_data(
         &mut self,
         cx: &mut CallContext<'_>,
         id: CallId,
         bytes: &mut BytesMut,
         end: bool,
     ) -> bool {
-        let Some(call) = cx.calls.receive(cx.io, id, bytes, end) else { return false };
+        let Some(call) = cx.calls.record_request_data(cx.io, id, bytes, end) else { return false };
         let conn = call.route.conn();
         if let Some(body) = conn.and_then(|_| call.request.split_upgrade_body(bytes)) {
-            self.send(cx.io, call.route, body);
+            self.send_to_service(cx.io, call.route, body);
         }
-        let sent = conn.map(|conn| self.http1.has_sent(conn));
+        let sent = conn.map(|conn| self.http1.has_sent_request_bytes(conn));
         call.request.on_data(bytes, end, sent, cx.io.limits.replay_bytes)
     }
 
     /// Passes a stream event to the service, if the call has an open connection.
-    fn send(&mut self, io: &mut Io, route: Route, event: StreamEvent) {
-        match route.path {
+    fn send_to_service(&mut self, io: &mut Io, route: Route, event: StreamEvent) {
+        match route.conn_state {
             ServiceConnState::Open { conn, stream } if route.http2 => {
                 self.http2.send(io, conn, stream, event);
             }
@@ -307,14 +322,14 @@ impl Services {
     }
 
     /// Records that the call on `conn` has finished.
-    fn release(&mut self, conn: ConnId) {
-        self.http1.detach(conn);
-        self.tcp.detach(conn);
+    fn detach_call(&mut self, conn: ConnId) {
+        self.http1.detach_call(conn);
+        self.tcp.detach_call(conn);
     }
 
     /// Stops the lookup, dial or exchange of a call that the server has reset.
-    fn detach(&mut self, cx: &mut CallContext<'_>, id: CallId, route: Route, reason: Reason) {
-        match route.path {
+    fn cancel_call(&mut self, cx: &mut CallContext<'_>, id: CallId, route: Route, reason: Reason) {
+        match route.conn_state {
             ServiceConnState::Resolving { .. } => {
                 cx.io.dns_cache.remove_waiter(route.service, Waiter::Call(id));
             }
@@ -326,8 +341,12 @@ impl Services {
                 self.close(cx.io, conn);
             }
             ServiceConnState::Open { conn, .. } => {
-                self.send(cx.io, route, StreamEvent::Reset(Reset { reason, started: true }));
-                self.release(conn);
+                self.send_to_service(
+                    cx.io,
+                    route,
+                    StreamEvent::Reset(Reset { reason, started: true }),
+                );
+                self.detach_call(conn);
             }
         }
         if route.http2 {

@@ -23,7 +23,7 @@ pub(super) struct Session {
     /// The address from which the client opened the connection.
     pub(super) client: SocketAddr,
     /// The number of the latest accepted attempt to resume.
-    attempt: u64,
+    last_resume_attempt: u64,
     /// The number of bytes from the current call for which no credit has been returned yet.
     uncredited_bytes: usize,
     /// Whether the forwarder has ended its side of the call.
@@ -45,7 +45,7 @@ impl Session {
             grant,
             listener,
             client,
-            attempt: 0,
+            last_resume_attempt: 0,
             uncredited_bytes: 0,
             has_call_ended: false,
             is_suspended: false,
@@ -54,26 +54,26 @@ impl Session {
 
     /// Switches to the call of an attempt. Returns `false` if a later attempt has overtaken it.
     pub(super) fn resume(&mut self, now: Instant, attempt: u64) -> bool {
-        let is_latest = attempt > self.attempt;
+        let is_latest = attempt > self.last_resume_attempt;
         if is_latest {
-            (self.attempt, self.uncredited_bytes) = (attempt, 0);
+            (self.last_resume_attempt, self.uncredited_bytes) = (attempt, 0);
             self.machine.attach_call(now);
         }
         is_latest
     }
 
     /// Responds to the call that carries the connection from now on.
-    pub(super) fn accept(&mut self, cx: &mut CallContext<'_>, id: CallId) {
+    pub(super) fn accept_call(&mut self, cx: &mut CallContext<'_>, id: CallId) {
         if cx.is_stopping(id) {
             self.machine.pin_to_call();
         }
         let Some(call) = cx.calls.get_mut(id) else { return };
         call.is_resumable = true;
-        self.machine.add_credit(call.request.credit());
+        self.machine.add_credit(call.request.response_credit());
         call.request.accept_upgrade(|event| self.on_call_event(cx.io.now(), event));
         let mut head = tcp::call::build_response(tcp::call::TransportProtocol::Tcp);
         self.grant.write_header(&mut head.fields);
-        cx.response(id, head, false);
+        cx.forward_response_head(id, head, false);
     }
 
     pub(super) fn on_call_event(&mut self, now: Instant, event: StreamEvent) {
@@ -102,7 +102,7 @@ impl Session {
         let io = &*cx.io;
         match action {
             tcp::Action::Data { bytes, end } => {
-                cx.calls.count_payload(call, 0, bytes.len());
+                cx.calls.count_resumable_payload(call, 0, bytes.len());
                 self.machine.send(io.now(), bytes, end);
             }
             tcp::Action::Written(count) => self.machine.on_written(io.now(), count),
@@ -114,7 +114,7 @@ impl Session {
     }
 
     /// Performs the pending actions. Returns `true` if the connection and its call have ended.
-    pub(super) fn run(
+    pub(super) fn process_actions(
         &mut self,
         cx: &mut CallContext<'_>,
         call: Option<CallId>,
@@ -126,7 +126,7 @@ impl Session {
                 (Action::Transmit(bytes), Some(id)) => _ = cx.forward_data(id, bytes, false),
                 (Action::Transmit(_), None) => debug_assert!(false, "only a call has credit"),
                 (Action::Deliver { bytes, end }, _) => {
-                    cx.calls.count_payload(call, bytes.len(), 0);
+                    cx.calls.count_resumable_payload(call, bytes.len(), 0);
                     stream.send(now, bytes, end);
                 }
                 (Action::Read(count), _) => stream.add_credit(now, count),
@@ -141,8 +141,8 @@ impl Session {
         }
         let is_suspended = self.machine.is_suspended();
         match (core::mem::replace(&mut self.is_suspended, is_suspended), is_suspended) {
-            (false, true) => self.report(cx, ConnectionChange::Suspended),
-            (true, false) => self.report(cx, ConnectionChange::Resumed),
+            (false, true) => self.report_change(cx, ConnectionChange::Suspended),
+            (true, false) => self.report_change(cx, ConnectionChange::Resumed),
             (false, false) | (true, true) => {}
         }
         false
@@ -156,7 +156,7 @@ impl Session {
         end: CloseReason,
     ) {
         if end == CloseReason::Expired {
-            self.report(cx, ConnectionChange::Expired);
+            self.report_change(cx, ConnectionChange::Expired);
         }
         if end != CloseReason::Complete {
             stream.reset(cx.io.now(), Reason::Canceled);
@@ -176,7 +176,7 @@ impl Session {
         }
     }
 
-    fn report(&self, cx: &mut CallContext<'_>, change: ConnectionChange) {
+    fn report_change(&self, cx: &mut CallContext<'_>, change: ConnectionChange) {
         let endpoint = cx.listeners.get(self.listener).endpoint.clone();
         cx.io.events.push(Event::ConnectionChanged { endpoint, client: self.client, change });
     }

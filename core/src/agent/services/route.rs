@@ -2,7 +2,7 @@
 
 use crate::agent::backends::{Backend, BackendKey};
 use crate::agent::calls::CallId;
-use crate::agent::dns_cache::{NameId, Resolved, Waiter};
+use crate::agent::dns_cache::{NameId, ResolveResult, Waiter};
 use crate::agent::in_process::InProcess;
 use crate::agent::io::Io;
 use crate::agent::listeners::{Listener, ListenerKey};
@@ -22,7 +22,7 @@ pub(crate) struct Route {
     pub(crate) udp: bool,
     pub(super) service: NameId,
     pub(super) transport: Transport,
-    pub(super) path: ServiceConnState,
+    pub(super) conn_state: ServiceConnState,
 }
 
 /// The state of a call's connection to its service.
@@ -42,7 +42,7 @@ pub(super) enum ServiceConnState {
 #[derive(Clone, Copy)]
 pub(super) enum DialStep {
     /// Wait for a DNS lookup.
-    Wait,
+    AwaitLookup,
     /// Dial this address, with this connection ID.
     Dial(ConnId, SocketAddr),
     /// Give up, because the service is unreachable.
@@ -52,17 +52,26 @@ pub(super) enum DialStep {
 impl Route {
     /// Creates the route of a new call. `http2` is the transport if the call uses HTTP/2.
     pub(crate) fn new(listener: &Listener, backend: &Backend, http2: Option<Transport>) -> Self {
-        let transport = backend.in_process.or(http2).unwrap_or(backend.transport);
+        let transport = backend.in_process_transport.or(http2).unwrap_or(backend.transport);
         let path = ServiceConnState::Resolving { stale: None };
         let (http2, tcp) = (http2.is_some(), listener.tcp.is_some());
         let (Backend { key, service, .. }, udp) = (backend, listener.tcp.is_some_and(|it| it.udp));
         let (key, service) = (*key, *service);
-        Self { listener: key.listener, backend: key, http2, tcp, udp, service, transport, path }
+        Self {
+            listener: key.listener,
+            backend: key,
+            http2,
+            tcp,
+            udp,
+            service,
+            transport,
+            conn_state: path,
+        }
     }
 
     /// Returns the call's connection, if it is open.
     pub(super) const fn conn(&self) -> Option<ConnId> {
-        if let ServiceConnState::Open { conn, .. } = self.path { Some(conn) } else { None }
+        if let ServiceConnState::Open { conn, .. } = self.conn_state { Some(conn) } else { None }
     }
 
     pub(super) fn is_in_process(&self) -> bool {
@@ -70,8 +79,8 @@ impl Route {
     }
 
     /// Records that the call needs a connection again.
-    pub(crate) const fn disconnect(&mut self) {
-        self.path = ServiceConnState::Resolving { stale: None };
+    pub(crate) const fn mark_disconnected(&mut self) {
+        self.conn_state = ServiceConnState::Resolving { stale: None };
     }
 
     /// Resolves the service's name, and starts with its first address if the addresses are cached.
@@ -84,42 +93,47 @@ impl Route {
     ) -> DialStep {
         if let Some(peer) = peer {
             let conn = io.allocate_id();
-            self.path = ServiceConnState::Dialing { conn, index: 0, tried: 0, cached: false };
+            self.conn_state = ServiceConnState::Dialing { conn, index: 0, tried: 0, cached: false };
             return DialStep::Dial(conn, peer);
         }
         let cached = io.resolve(self.service, Waiter::Call(id));
-        if cached { self.try_first(io, id, true) } else { DialStep::Wait }
+        if cached { self.try_first_address(io, id, true) } else { DialStep::AwaitLookup }
     }
 
     /// Continues with the result of the service's DNS lookup.
-    pub(super) fn on_resolved(&mut self, io: &mut Io, id: CallId, result: Resolved) -> DialStep {
-        let ServiceConnState::Resolving { stale } = self.path else {
+    pub(super) fn on_resolved(
+        &mut self,
+        io: &mut Io,
+        id: CallId,
+        result: ResolveResult,
+    ) -> DialStep {
+        let ServiceConnState::Resolving { stale } = self.conn_state else {
             debug_assert!(false, "a call that waits for DNS has no connection");
-            return DialStep::Wait;
+            return DialStep::AwaitLookup;
         };
         match (result, stale) {
             (Err(fault), _) | (Ok(false), Some(fault)) => DialStep::Fail(fault),
-            (Ok(_), _) => self.try_first(io, id, false),
+            (Ok(_), _) => self.try_first_address(io, id, false),
         }
     }
 
     /// Continues with the next address after a failed dial.
     pub(super) fn on_dial_failed(&mut self, io: &mut Io, id: CallId, fault: Fault) -> DialStep {
-        let ServiceConnState::Dialing { index, tried, cached, .. } = self.path else {
+        let ServiceConnState::Dialing { index, tried, cached, .. } = self.conn_state else {
             debug_assert!(false, "a connection is dialed only for a call that is dialing");
-            return DialStep::Wait;
+            return DialStep::AwaitLookup;
         };
         if self.is_in_process() {
-            self.disconnect();
+            self.mark_disconnected();
             return DialStep::Fail(fault);
         }
-        io.dns_cache.record_failure(self.service, index, fault);
+        io.dns_cache.record_dial_failure(self.service, index, fault);
         self.try_address(io, id, (index + 1, tried + 1), cached, fault)
     }
 
-    fn try_first(&mut self, io: &mut Io, id: CallId, cached: bool) -> DialStep {
+    fn try_first_address(&mut self, io: &mut Io, id: CallId, cached: bool) -> DialStep {
         let first = io.dns_cache.first_address_index(self.service)
-            + if self.udp { io.dns_cache.first_ipv4(self.service) } else { 0 };
+            + if self.udp { io.dns_cache.first_ipv4_index(self.service) } else { 0 };
         self.try_address(io, id, (first, 0), cached, Fault::NoSuchHost)
     }
 
@@ -133,18 +147,18 @@ impl Route {
         cached: bool,
         fault: Fault,
     ) -> DialStep {
-        if let Some(to) = io.dns_cache.address(self.service, index - tried, tried) {
-            if io.is_inspector(to) {
+        if let Some(to) = io.dns_cache.nth_address(self.service, index - tried, tried) {
+            if io.may_reach_inspector(to) {
                 return self.try_address(io, id, (index + 1, tried + 1), cached, Fault::Refused);
             }
             let conn = io.allocate_id();
-            self.path = ServiceConnState::Dialing { conn, index, tried, cached };
+            self.conn_state = ServiceConnState::Dialing { conn, index, tried, cached };
             return DialStep::Dial(conn, to);
         }
         io.dns_cache.invalidate(self.service);
-        self.path = ServiceConnState::Resolving { stale: Some(fault) };
+        self.conn_state = ServiceConnState::Resolving { stale: Some(fault) };
         if cached && !io.resolve(self.service, Waiter::Call(id)) {
-            DialStep::Wait
+            DialStep::AwaitLookup
         } else {
             DialStep::Fail(fault)
         }

@@ -22,13 +22,13 @@ use crate::protocols::tcp::{self, Stream};
 
 /// The connections to all TCP services.
 #[derive(Default, Debug)]
-pub(super) struct Tcp {
+pub(super) struct TcpConnections {
     conns: ConnMap<Box<Conn>>,
     /// The resumable connections, by the digests of their secrets.
-    tickets: BTreeMap<Digest, ConnId>,
+    conns_by_ticket: BTreeMap<Digest, ConnId>,
     /// The connections whose forwarders have closed a working socket, with their addresses.
-    disconnected: BTreeMap<ConnId, IpAddr>,
-    budget: MemoryBudget,
+    disconnected_forwarders: BTreeMap<ConnId, IpAddr>,
+    memory_budget: MemoryBudget,
     resume_timeout: Duration,
 }
 
@@ -42,11 +42,11 @@ struct Conn {
     /// session, it is the session's deadline.
     deadline: Option<Instant>,
     /// The state of a resumable connection, which can outlive both the call and the socket.
-    session: Option<Box<Session>>,
+    resumable_session: Option<Box<Session>>,
     transport: TransportProtocol,
 }
 
-impl Tcp {
+impl TcpConnections {
     pub(super) fn new(resume_timeout: Duration) -> Self {
         Self { resume_timeout, ..Self::default() }
     }
@@ -80,7 +80,8 @@ impl Tcp {
             let listener = call.route.listener;
             return self.resume(cx, (id, listener), ticket, attempt);
         }
-        if let Some(head) = call.request.head().filter(|_| !self.disconnected.is_empty()) {
+        if let Some(head) = call.request.head().filter(|_| !self.disconnected_forwarders.is_empty())
+        {
             self.shorten_disconnected_timeouts(cx.io, tcp::call::parse_addresses(head).source.ip());
         }
         let (next, route) = (call.route.resolve(cx.io, id, call.request.peer()), call.route);
@@ -90,10 +91,12 @@ impl Tcp {
     /// Shortens the wait for forwarders at an address that evidently reaches the agent. Otherwise a
     /// forwarder that keeps crashing would use up the service's connections.
     fn shorten_disconnected_timeouts(&mut self, io: &mut Io, client: IpAddr) {
-        let own = self.disconnected.iter().filter(|(_, address)| **address == client);
+        let own = self.disconnected_forwarders.iter().filter(|(_, address)| **address == client);
         for conn in own.map(|(conn, _)| *conn).collect::<Vec<_>>() {
-            self.disconnected.remove(&conn);
-            if let Some(session) = self.conns.get_mut(conn).and_then(|it| it.session.as_mut()) {
+            self.disconnected_forwarders.remove(&conn);
+            if let Some(session) =
+                self.conns.get_mut(conn).and_then(|it| it.resumable_session.as_mut())
+            {
                 session.machine.shorten_suspension(io.now());
                 io.mark_dirty(conn);
             }
@@ -108,13 +111,13 @@ impl Tcp {
         ticket: Ticket,
         attempt: u64,
     ) {
-        let conn = self.tickets.get(&ticket.secret.digest()).copied();
+        let conn = self.conns_by_ticket.get(&ticket.secret.digest()).copied();
         // The connection may have ended earlier in this step.
         if let Some(conn) = conn {
             self.poll(cx, conn);
         }
         let found = conn.and_then(|conn| {
-            let Conn { call, session, .. } = &mut **self.conns.get_mut(conn)?;
+            let Conn { call, resumable_session: session, .. } = &mut **self.conns.get_mut(conn)?;
             Some((conn, call, session.as_mut().filter(|it| it.listener == listener)?))
         });
         let Some((conn, current, session)) = found else {
@@ -123,26 +126,29 @@ impl Tcp {
         if !session.resume(cx.io.now(), attempt) {
             return cx.reset(id, ResumeReason::MovedToNewCall.to_wire(), false);
         }
-        self.disconnected.remove(&conn);
+        self.disconnected_forwarders.remove(&conn);
         cx.io.mark_dirty(conn);
         if !cx.admit_tcp(id) {
             return session.machine.detach_call(cx.io.now(), Reason::Forbidden);
         }
         if let Some(old) = current.replace(id) {
             let reset = Reset { reason: ResumeReason::MovedToNewCall.to_wire(), started: true };
-            cx.send(old, StreamEvent::Reset(reset));
+            cx.send_to_server(old, StreamEvent::Reset(reset));
             cx.finish(old, None);
         }
         if let Some(call) = cx.calls.get_mut(id) {
-            call.route.path = ServiceConnState::Open { conn, stream: 0 };
+            call.route.conn_state = ServiceConnState::Open { conn, stream: 0 };
         }
-        session.accept(cx, id);
+        session.accept_call(cx, id);
     }
 
     /// Iterates over the resumable connections of one listener, or of all listeners.
-    pub(super) fn resumable(&self, listener: Option<ListenerKey>) -> impl Iterator<Item = ConnId> {
-        let owner = |conn| Some(self.conns.get(conn)?.session.as_ref()?.listener);
-        self.tickets
+    pub(super) fn resumable_conns(
+        &self,
+        listener: Option<ListenerKey>,
+    ) -> impl Iterator<Item = ConnId> {
+        let owner = |conn| Some(self.conns.get(conn)?.resumable_session.as_ref()?.listener);
+        self.conns_by_ticket
             .values()
             .copied()
             .filter(move |it| listener.is_none() || owner(*it) == listener)
@@ -150,8 +156,10 @@ impl Tcp {
 
     /// Announces that those connections cannot be resumed anymore.
     pub(super) fn disable_resumption(&mut self, io: &mut Io, listener: Option<ListenerKey>) {
-        for conn in self.resumable(listener).collect::<Vec<_>>() {
-            if let Some(session) = self.conns.get_mut(conn).and_then(|it| it.session.as_mut()) {
+        for conn in self.resumable_conns(listener).collect::<Vec<_>>() {
+            if let Some(session) =
+                self.conns.get_mut(conn).and_then(|it| it.resumable_session.as_mut())
+            {
                 session.machine.pin_to_call();
                 io.mark_dirty(conn);
             }
@@ -164,8 +172,10 @@ impl Tcp {
         cx: &mut CallContext<'_>,
         listener: Option<ListenerKey>,
     ) {
-        for conn in self.resumable(listener).collect::<Vec<_>>() {
-            if let Some(session) = self.conns.get_mut(conn).and_then(|it| it.session.as_mut()) {
+        for conn in self.resumable_conns(listener).collect::<Vec<_>>() {
+            if let Some(session) =
+                self.conns.get_mut(conn).and_then(|it| it.resumable_session.as_mut())
+            {
                 session.machine.detach_call(cx.io.now(), ResumeReason::ConnectionGone.to_wire());
             }
             self.poll(cx, conn);
@@ -181,20 +191,25 @@ impl Tcp {
         next: DialStep,
     ) {
         match next {
-            DialStep::Wait => {}
+            DialStep::AwaitLookup => {}
             DialStep::Fail(fault) => cx.on_unreachable(id, fault),
             DialStep::Dial(conn, to) => {
                 let deadline = Some(cx.io.dial_service(conn, route.service, to, route.transport));
                 let transport =
                     if route.udp { TransportProtocol::Udp } else { TransportProtocol::Tcp };
-                let local =
-                    Conn { call: Some(id), stream: None, deadline, session: None, transport };
+                let local = Conn {
+                    call: Some(id),
+                    stream: None,
+                    deadline,
+                    resumable_session: None,
+                    transport,
+                };
                 self.conns.insert(conn, Box::new(local));
             }
         }
     }
 
-    pub(super) fn on_change(
+    pub(super) fn on_connection_event(
         &mut self,
         cx: &mut CallContext<'_>,
         conn: ConnId,
@@ -206,12 +221,12 @@ impl Tcp {
                 // Suspended connections occupy no stream, so they need a limit of their own.
                 if local.transport == TransportProtocol::Tcp
                     && !self.resume_timeout.is_zero()
-                    && self.tickets.len() < cx.io.limits.connections
+                    && self.conns_by_ticket.len() < cx.io.limits.connections
                 {
-                    let digest = local.make_resumable(cx, self.resume_timeout, &self.budget);
-                    self.tickets.extend(digest.map(|digest| (digest, conn)));
+                    let digest = local.make_resumable(cx, self.resume_timeout, &self.memory_budget);
+                    self.conns_by_ticket.extend(digest.map(|digest| (digest, conn)));
                 }
-                local.open(cx, conn);
+                local.start_forwarding(cx, conn);
             }
             (ConnectionEvent::Lost(fault), None) => {
                 cx.io.set_lost(conn, fault);
@@ -220,7 +235,9 @@ impl Tcp {
             (ConnectionEvent::Lost(fault), Some(stream)) => {
                 // Only an ICMP error shows that a UDP service is down, or has another address.
                 if let Some(route) = udp_route(cx, local.call) {
-                    cx.io.peer(conn).inspect(|to| cx.io.dns_cache.on_refused(route.service, *to));
+                    cx.io
+                        .peer(conn)
+                        .inspect(|to| cx.io.dns_cache.on_udp_refused(route.service, *to));
                     cx.listeners.set_unreachable(cx.io, route.backend, fault);
                 }
                 cx.io.set_lost(conn, fault);
@@ -228,7 +245,7 @@ impl Tcp {
                 self.poll(cx, conn);
             }
             (ConnectionEvent::Timeout, None) => self.on_dial_failed(cx, conn, Fault::TimedOut),
-            (ConnectionEvent::Timeout, Some(_)) => match &mut local.session {
+            (ConnectionEvent::Timeout, Some(_)) => match &mut local.resumable_session {
                 Some(session) => session.machine.tick(cx.io.now()),
                 None => _ = self.close(cx.io, conn),
             },
@@ -248,12 +265,12 @@ impl Tcp {
     /// Passes a stream event from the caller to a connection.
     pub(super) fn send(&mut self, io: &mut Io, conn: ConnId, event: StreamEvent) {
         match self.conns.get_mut(conn).map(|local| &mut **local) {
-            Some(Conn { session: Some(session), .. }) => {
+            Some(Conn { resumable_session: Some(session), .. }) => {
                 if let StreamEvent::Reset(reset) = &event
                     && ResumeReason::PeerDisconnected.matches(reset.reason)
                     && !session.machine.is_suspended()
                 {
-                    self.disconnected.insert(conn, session.client.ip());
+                    self.disconnected_forwarders.insert(conn, session.client.ip());
                 }
                 session.on_call_event(io.now(), event);
             }
@@ -264,7 +281,7 @@ impl Tcp {
     }
 
     /// Records that the call on `conn` has finished.
-    pub(super) fn detach(&mut self, conn: ConnId) {
+    pub(super) fn detach_call(&mut self, conn: ConnId) {
         if let Some(local) = self.conns.get_mut(conn) {
             local.call = None;
         }
@@ -273,17 +290,22 @@ impl Tcp {
     /// Handles all pending actions of a connection, and then schedules its I/O and its timer.
     pub(super) fn poll(&mut self, cx: &mut CallContext<'_>, conn: ConnId) {
         let Some(local) = self.conns.get_mut(conn) else { return };
-        while let Conn { session: Some(session), stream: Some(stream), call, deadline, .. } =
-            &mut **local
+        while let Conn {
+            resumable_session: Some(session),
+            stream: Some(stream),
+            call,
+            deadline,
+            ..
+        } = &mut **local
         {
-            if session.run(cx, *call, stream) {
-                self.tickets.remove(&session.grant.ticket.secret.digest());
-                self.disconnected.remove(&conn);
-                (local.session, local.call, local.deadline) = (None, None, None);
+            if session.process_actions(cx, *call, stream) {
+                self.conns_by_ticket.remove(&session.grant.ticket.secret.digest());
+                self.disconnected_forwarders.remove(&conn);
+                (local.resumable_session, local.call, local.deadline) = (None, None, None);
                 break;
             }
             match stream.poll() {
-                Some(tcp::Action::Finish) => cx.io.push(Action::Finish(conn)),
+                Some(tcp::Action::Finish) => cx.io.push_action(Action::Finish(conn)),
                 Some(tcp::Action::Closed) => cx.io.close_socket(conn, stream.was_truncated()),
                 Some(action) => session.on_socket_event(cx, *call, action),
                 None => {
@@ -294,7 +316,7 @@ impl Tcp {
         }
         while let Some(action) = local.stream.as_mut().and_then(Stream::poll) {
             match (action, local.call) {
-                (tcp::Action::Finish, _) => cx.io.push(Action::Finish(conn)),
+                (tcp::Action::Finish, _) => cx.io.push_action(Action::Finish(conn)),
                 (tcp::Action::Closed, _) => {
                     let call = self.close(cx.io, conn);
                     return debug_assert!(call.is_none(), "a connection outlives its call");
@@ -328,7 +350,7 @@ impl Tcp {
     /// Closes a connection immediately. Returns the call that was using it.
     pub(super) fn close(&mut self, io: &mut Io, conn: ConnId) -> Option<CallId> {
         let local = self.conns.remove(conn)?;
-        debug_assert!(local.session.is_none(), "a connection outlives its session");
+        debug_assert!(local.resumable_session.is_none(), "a connection outlives its session");
         let unsent = local.outbox().is_some_and(|outbox| !outbox.is_empty());
         io.close(conn, false, unsent || local.was_truncated());
         local.call
@@ -347,13 +369,14 @@ impl Conn {
         let head =
             call.request.head().filter(|head| Request::from_headers(&head.fields).is_some())?;
         let (listener, client) = (call.route.listener, tcp::call::parse_addresses(head).source);
-        let grant = Grant { ticket: cx.issue_ticket(listener), suspension_timeout: timeout };
-        self.session = Some(Box::new(Session::new(cx.io.now(), grant, (listener, client), budget)));
+        let grant = Grant { ticket: cx.issue_resume_ticket(listener), suspension_timeout: timeout };
+        self.resumable_session =
+            Some(Box::new(Session::new(cx.io.now(), grant, (listener, client), budget)));
         Some(grant.ticket.secret.digest())
     }
 
     /// Reports a newly established connection to the caller, and starts forwarding.
-    fn open(&mut self, cx: &mut CallContext<'_>, conn: ConnId) {
+    fn start_forwarding(&mut self, cx: &mut CallContext<'_>, conn: ConnId) {
         let Some((id, route)) = self.call.and_then(|id| Some((id, cx.calls.get_mut(id)?.route)))
         else {
             return debug_assert!(false, "a dial ends with its call");
@@ -363,7 +386,7 @@ impl Conn {
         }
         let version = cx.listeners.get(route.listener).tcp.and_then(|tcp| tcp.proxy_protocol);
         let Some(call) = cx.calls.get_mut(id) else { return };
-        call.route.path = ServiceConnState::Open { conn, stream: 0 };
+        call.route.conn_state = ServiceConnState::Open { conn, stream: 0 };
         let mut outbox = Outbox::new();
         if let Some((version, head)) = version.zip(call.request.head()) {
             let Addresses { source, destination } = tcp::call::parse_addresses(head);
@@ -378,12 +401,12 @@ impl Conn {
         stream.open_raw(now);
         self.deadline = None;
         cx.io.mark_dirty(conn);
-        if let Some(session) = &mut self.session {
-            return session.accept(cx, id);
+        if let Some(session) = &mut self.resumable_session {
+            return session.accept_call(cx, id);
         }
-        stream.add_credit(now, call.request.credit());
+        stream.add_credit(now, call.request.response_credit());
         call.request.accept_upgrade(|event| send(stream, now, event));
-        cx.response(id, tcp::call::build_response(self.transport), false);
+        cx.forward_response_head(id, tcp::call::build_response(self.transport), false);
     }
 }
 

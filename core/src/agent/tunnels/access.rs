@@ -15,10 +15,10 @@ use crate::protocols::protection::{AccessReport, Protection, REPORTED_NODES_MAX,
 pub(super) struct AccessView {
     local_restrictions: Vec<Restriction>,
     public_paths: Vec<String>,
-    tunnels: Vec<Tunnel>,
+    tunnels: Vec<TunnelAccess>,
     /// The nodes of closed tunnels, which gossip may still list.
     former_nodes: Vec<InstanceId>,
-    reported: Option<ListenerAccess>,
+    last_reported: Option<ListenerAccess>,
     link: Option<Box<LinkReport>>,
     /// Whether a reload has replaced the listener, whose restrictions are then out of date.
     pub(super) superseded: bool,
@@ -28,28 +28,29 @@ pub(super) struct AccessView {
 #[derive(Debug)]
 struct LinkReport {
     link: PrivateLink,
-    reported: Option<String>,
+    reported_url: Option<String>,
     /// The time until which the report waits for a public URL.
-    wait_until: Option<Instant>,
+    url_deadline: Option<Instant>,
 }
 
 #[derive(Debug)]
-struct Tunnel {
+struct TunnelAccess {
     conn: ConnId,
     node: Option<InstanceId>,
     /// Whether the node sends reports.
-    is_supported: bool,
+    sends_reports: bool,
     report: Option<AccessReport>,
 }
 
 impl AccessView {
     pub(super) fn new(listener: &Listener) -> Self {
         let private = listener.tcp.filter(|tcp| tcp.private).map(|_| Restriction::Private);
-        let own = listener.rule.iter().flat_map(|rule| rule.restrictions()).chain(private);
-        let link = listener.link().map(|link| {
-            Box::new(LinkReport { link: link.clone(), reported: None, wait_until: None })
+        let own = listener.access_rule.iter().flat_map(|rule| rule.restrictions()).chain(private);
+        let link = listener.private_link().map(|link| {
+            Box::new(LinkReport { link: link.clone(), reported_url: None, url_deadline: None })
         });
-        let guarded = listener.rule.iter().filter(|rule| rule.authentication.is_required(false));
+        let guarded =
+            listener.access_rule.iter().filter(|rule| rule.authentication.is_required(false));
         let public_paths = guarded.flat_map(|rule| &rule.public_paths).map(PathPattern::to_text);
         Self {
             local_restrictions: own.collect(),
@@ -63,24 +64,29 @@ impl AccessView {
     pub(super) fn update(&mut self, listener: &Listener) {
         let Self { local_restrictions, public_paths, link, .. } = Self::new(listener);
         (self.local_restrictions, self.public_paths) = (local_restrictions, public_paths);
-        if self.link.as_ref().map(|it| &it.link) != listener.link() {
+        if self.link.as_ref().map(|it| &it.link) != listener.private_link() {
             self.link = link;
         }
     }
 
-    pub(super) fn open(&mut self, conn: ConnId, node: Option<InstanceId>, is_supported: bool) {
+    pub(super) fn add_tunnel(
+        &mut self,
+        conn: ConnId,
+        node: Option<InstanceId>,
+        is_supported: bool,
+    ) {
         self.tunnels.reserve_exact(1);
-        self.tunnels.push(Tunnel { conn, node, is_supported, report: None });
+        self.tunnels.push(TunnelAccess { conn, node, sends_reports: is_supported, report: None });
     }
 
-    pub(super) fn close(&mut self, conn: ConnId) {
+    pub(super) fn remove_tunnel(&mut self, conn: ConnId) {
         for node in self.tunnels.extract_if(.., |it| it.conn == conn).filter_map(|it| it.node) {
             self.former_nodes.insert(0, node);
         }
         self.former_nodes.truncate(REPORTED_NODES_MAX);
     }
 
-    pub(super) fn receive(&mut self, conn: ConnId, report: AccessReport) {
+    pub(super) fn on_access_report(&mut self, conn: ConnId, report: AccessReport) {
         let Some(tunnel) = self.tunnels.iter_mut().find(|it| it.conn == conn) else { return };
         tunnel.report = Some(report);
         let reports = self.tunnels.iter().filter_map(|it| it.report.as_ref());
@@ -90,11 +96,15 @@ impl AccessView {
     /// Returns the listener's access if it is known and has changed. `online` lists the current
     /// tunnels. Unless the listener `is_alone` in its agent, a tunnel on an unknown node can be the
     /// agent's own.
-    pub(super) fn poll(&mut self, online: &[ConnId], is_alone: bool) -> Option<ListenerAccess> {
+    pub(super) fn poll_access_change(
+        &mut self,
+        online: &[ConnId],
+        is_alone: bool,
+    ) -> Option<ListenerAccess> {
         let tunnels = self.tunnels.iter().filter(|it| online.contains(&it.conn));
         let reports: Vec<_> = tunnels.clone().filter_map(|it| it.report.as_ref()).collect();
         let complete = !reports.is_empty();
-        if self.superseded || !complete && tunnels.clone().all(|it| it.is_supported) {
+        if self.superseded || !complete && tunnels.clone().all(|it| it.sends_reports) {
             return None;
         }
         // A client can choose its node, so a restriction counts only if all nodes have it.
@@ -116,26 +126,26 @@ impl AccessView {
         let shared = reports.iter().any(|it| it.standby || is_shared(it));
         // An older node keeps sending calls.
         let standby =
-            tunnels.clone().all(|it| it.report.as_ref().map_or(it.is_supported, |it| it.standby));
+            tunnels.clone().all(|it| it.report.as_ref().map_or(it.sends_reports, |it| it.standby));
         let public_paths = self.public_paths.clone();
         let access = ListenerAccess { restrictions, complete, shared, standby, public_paths };
-        (self.reported.replace(access.clone()).as_ref() != Some(&access)).then_some(access)
+        (self.last_reported.replace(access.clone()).as_ref() != Some(&access)).then_some(access)
     }
 
     /// Returns the listener's private link and the URL to which it is relative, if either has
     /// changed. The URL is empty if the server has sent none.
-    pub(super) fn poll_link(
+    pub(super) fn poll_link_change(
         &mut self,
         io: &mut Io,
         key: ListenerKey,
         urls: &[String],
     ) -> Option<(String, PrivateLink)> {
-        let LinkReport { link, reported, wait_until } =
+        let LinkReport { link, reported_url: reported, url_deadline: wait_until } =
             &mut **self.link.as_mut().filter(|_| !self.superseded)?;
         let url = urls.iter().find(|url| url.starts_with("http") && !url.contains('*'));
-        let until = *wait_until.get_or_insert(io.now() + URL_WAIT);
+        let until = *wait_until.get_or_insert(io.now() + PUBLIC_URL_TIMEOUT);
         if url.is_none() && io.now() < until {
-            io.timers.schedule(Timer::LinkUrl(key), Some(until));
+            io.timers.schedule(Timer::LinkUrlWait(key), Some(until));
             return None;
         }
         let url = url.map_or("", |url| url.trim_end_matches('/'));
@@ -161,4 +171,4 @@ impl AccessView {
 
 /// How long a link waits for a public URL. A node sends its URLs just after the listener is online,
 /// and sends nothing if it has none.
-const URL_WAIT: Duration = Duration::from_secs(1);
+const PUBLIC_URL_TIMEOUT: Duration = Duration::from_secs(1);

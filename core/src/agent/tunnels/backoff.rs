@@ -27,7 +27,7 @@ impl Registration {
     /// While only a draining tunnel serves the listener, the delay stays short regardless of
     /// earlier failures, because the draining node will soon close that tunnel and abort its calls.
     /// While another registration is online, the delay is longer, to avoid a thundering herd.
-    pub(super) fn backoff(
+    pub(super) fn next_backoff(
         &mut self,
         rng: &mut Rng,
         limits: &Limits,
@@ -37,13 +37,13 @@ impl Registration {
         if served == ListenerAvailability::Draining {
             // Cap the failure count, so that attempts that fail while the old tunnel drains do not
             // cause a long backoff after it has closed.
-            self.failures = self.failures.min(4);
+            self.consecutive_failures = self.consecutive_failures.min(4);
         }
-        let times = 1_u32.checked_shl(self.failures).unwrap_or(u32::MAX);
-        self.failures = self.failures.saturating_add(1);
+        let times = 1_u32.checked_shl(self.consecutive_failures).unwrap_or(u32::MAX);
+        self.consecutive_failures = self.consecutive_failures.saturating_add(1);
         let (least, most) = match served {
             ListenerAvailability::Online => (JITTER_WINDOW, REDUNDANT_BACKOFF_MAX),
-            ListenerAvailability::Draining => (limits.backoff_min, MOVING_BACKOFF_MAX),
+            ListenerAvailability::Draining => (limits.backoff_min, DRAINING_BACKOFF_MAX),
             ListenerAvailability::Offline
                 if self.has_suspended_connections
                     && retry_after.is_zero()
@@ -57,7 +57,7 @@ impl Registration {
             return jitter(rng, least.saturating_mul(times).min(most));
         }
         if served == ListenerAvailability::Draining {
-            let least = retry_after.min(MOVING_BACKOFF_MAX);
+            let least = retry_after.min(DRAINING_BACKOFF_MAX);
             return least + jitter(rng, least / 2);
         }
         let least = retry_after.saturating_mul(times.min(RETRY_AFTER_FACTOR_MAX)).min(most);
@@ -71,7 +71,7 @@ const RETRY_AFTER_FACTOR_MAX: u32 = 4;
 
 /// The maximum reconnect delay while the listener's only tunnel is to a draining node. With the
 /// default `drain-delay` of five seconds, it allows at least three more attempts.
-const MOVING_BACKOFF_MAX: Duration = Duration::from_secs(1);
+const DRAINING_BACKOFF_MAX: Duration = Duration::from_secs(1);
 
 /// The maximum reconnect delay while TCP connections are suspended. Forwarders use the same.
 const RESUMPTION_BACKOFF_MAX: Duration = Duration::from_secs(2);

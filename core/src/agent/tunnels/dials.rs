@@ -26,7 +26,7 @@ pub(super) struct DialQueue {
     /// lower priority.
     waiting_redundant: VecDeque<RegistrationId>,
     /// The addresses that are working off a queue of connections, and when that assumption expires.
-    backlogged: BTreeMap<SocketAddr, Instant>,
+    backlogged_addresses: BTreeMap<SocketAddr, Instant>,
 }
 
 /// Whether the proxy accepts the agent's credentials.
@@ -58,9 +58,9 @@ impl DialQueue {
     /// Dequeues the next registration, if fewer than `limit` attempts are in progress and proxy
     /// authentication allows another.
     pub(super) fn next(&mut self, now: Instant, limit: usize) -> Option<RegistrationId> {
-        let limit = if !self.remaining_backoff(now).is_zero() {
+        let limit = if !self.remaining_proxy_backoff(now).is_zero() {
             0
-        } else if self.is_trial() {
+        } else if self.is_proxy_auth_unconfirmed() {
             1
         } else {
             limit
@@ -72,21 +72,21 @@ impl DialQueue {
 
     /// Returns `true` if the proxy has not accepted the credentials, so attempts must run one at a
     /// time.
-    pub(super) fn is_trial(&self) -> bool {
+    pub(super) fn is_proxy_auth_unconfirmed(&self) -> bool {
         self.proxy_auth.is_some_and(|access| access != ProxyAuth::Granted)
     }
 
     /// Records that a connection reached the server, which proves that any proxy accepts the
     /// credentials. Returns `true` if attempts were limited to one at a time until now.
     pub(super) fn on_proxy_accepted(&mut self) -> bool {
-        let news = self.is_trial();
+        let news = self.is_proxy_auth_unconfirmed();
         self.proxy_auth = self.proxy_auth.map(|_| ProxyAuth::Granted);
         news
     }
 
     /// Limits connection attempts to one at a time again after a lost connection, because the proxy
     /// may have stopped accepting the credentials.
-    pub(super) fn require_trial(&mut self) {
+    pub(super) fn reconfirm_proxy_auth(&mut self) {
         if self.proxy_auth == Some(ProxyAuth::Granted) {
             self.proxy_auth = Some(ProxyAuth::Unknown);
         }
@@ -103,14 +103,14 @@ impl DialQueue {
             Some(ProxyAuth::Refused { count: times, .. }) => times + 1,
             Some(ProxyAuth::Unknown | ProxyAuth::Granted) | None => 0,
         };
-        let times = times.min(REFUSALS_MAX);
+        let times = times.min(PROXY_BACKOFF_STEPS_MAX);
         let until = now + least.saturating_mul(4_u32.pow(times));
         self.proxy_auth = Some(ProxyAuth::Refused { count: times, until });
         until
     }
 
     /// Returns how long dialing remains suspended because the proxy rejected the credentials.
-    pub(super) fn remaining_backoff(&self, now: Instant) -> Duration {
+    pub(super) fn remaining_proxy_backoff(&self, now: Instant) -> Duration {
         match self.proxy_auth {
             Some(ProxyAuth::Refused { until, .. }) => until.since(now),
             Some(ProxyAuth::Unknown | ProxyAuth::Granted) | None => Duration::ZERO,
@@ -129,13 +129,13 @@ impl DialQueue {
 
     /// Records that `address` has accepted a slow attempt.
     pub(super) fn record_backlog(&mut self, now: Instant, address: SocketAddr) {
-        self.backlogged.retain(|_, until| now < *until);
-        self.backlogged.insert(address, now + BACKLOG_LIFETIME);
+        self.backlogged_addresses.retain(|_, until| now < *until);
+        self.backlogged_addresses.insert(address, now + BACKLOG_LIFETIME);
     }
 
     /// Returns until when attempts at `address` keep waiting, if it is working off a queue.
     pub(super) fn backlogged_until(&self, now: Instant, address: SocketAddr) -> Option<Instant> {
-        self.backlogged.get(&address).copied().filter(|until| now < *until)
+        self.backlogged_addresses.get(&address).copied().filter(|until| now < *until)
     }
 
     /// Removes the waiting registrations that do not satisfy `keep`.
@@ -147,7 +147,7 @@ impl DialQueue {
 
 /// Caps the exponential backoff while an outbound HTTP proxy rejects the credentials: the retry
 /// delay is multiplied by four at most this many times.
-const REFUSALS_MAX: u32 = 3;
+const PROXY_BACKOFF_STEPS_MAX: u32 = 3;
 /// How long pending attempts to an address are exempt from their timeout after a slow attempt to
 /// that address has succeeded. The success shows that the accept queue is advancing.
 const BACKLOG_LIFETIME: Duration = Duration::from_secs(2);

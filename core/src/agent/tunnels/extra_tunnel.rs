@@ -31,7 +31,8 @@ impl Tunnels {
         }
         // Try only one extra tunnel at a time, and none for a while after a failure.
         let tried = |one: &Registration| {
-            one.no_extra_before > now || one.extra && !one.is_online() && !one.is_inactive()
+            one.extra_tunnel_retry_at > now
+                || one.is_extra_tunnel && !one.is_online() && !one.is_inactive()
         };
         // Use an inactive registration for the extra tunnel, or one that is backing off because it
         // could not reach another node.
@@ -40,9 +41,9 @@ impl Tunnels {
                 && one.draining_tunnels.is_empty()
         };
         if !group.all().any(tried)
-            && let Some(&at) = group.select(free).first()
+            && let Some(&at) = group.matching_ids(free).first()
         {
-            self.get_mut(at).extra = true;
+            self.registration_mut(at).is_extra_tunnel = true;
             self.schedule_retry(io, at, Duration::ZERO);
         }
     }
@@ -51,7 +52,7 @@ impl Tunnels {
     /// have been open for `MIN_LIFETIME` and have no calls in flight, and none of the listener's
     /// tunnels may be busy with a large body.
     pub(super) fn reconcile_extra_tunnel(&mut self, io: &mut Io, at: RegistrationId) {
-        let Stage::Online { since, conn } = self.get(at).stage else {
+        let Stage::Online { since, conn } = self.registration(at).stage else {
             return debug_assert!(false, "only an online tunnel is reviewed");
         };
         let busy = self.group(at).all().filter_map(|one| self.busy_until(one));
@@ -69,29 +70,29 @@ impl Tunnels {
     /// tunnel or is still connecting, it is kept as a regular tunnel instead. A regular tunnel that
     /// is connecting must reach a node to which the listener has no tunnel yet.
     pub(super) fn drain_extra_tunnel(&mut self, io: &mut Io, at: RegistrationId) {
-        self.get_mut(at).extra = false;
-        if let Some(conn) = self.get(at).conn()
+        self.registration_mut(at).is_extra_tunnel = false;
+        if let Some(conn) = self.registration(at).conn()
             && self.uplinks.tunnel(conn).is_some()
             && self.group(at).others(at).any(Registration::is_online)
         {
-            self.get_mut(at).draining_tunnels.push(conn);
+            self.registration_mut(at).draining_tunnels.push(conn);
             self.set_stage(io, at, Stage::Inactive);
-            self.uplinks.send(io, conn, rpc::Input::Drain);
-            self.restart_waiting(io, at.listener);
+            self.uplinks.handle_rpc_input(io, conn, rpc::Input::Drain);
+            self.restart_waiting_attempts(io, at.listener);
         }
     }
 
     /// Handles a failed or lost extra tunnel. The tunnel is only an optimization, so the agent
     /// reports nothing and postpones the next one.
-    pub(super) fn on_extra_failed(
+    pub(super) fn on_extra_tunnel_failed(
         &mut self,
         io: &mut Io,
         at: RegistrationId,
         retry_after: Duration,
     ) {
-        self.get_mut(at).no_extra_before = io.now() + retry_after.max(MIN_LIFETIME);
+        self.registration_mut(at).extra_tunnel_retry_at = io.now() + retry_after.max(MIN_LIFETIME);
         self.set_stage(io, at, Stage::Inactive);
-        self.restart_waiting(io, at.listener);
+        self.restart_waiting_attempts(io, at.listener);
     }
 
     /// Returns the time until which a registration's tunnel counts as busy with a large body.

@@ -17,7 +17,7 @@ impl Tunnels {
     /// Handles the outcome of a lookup of the server's name, which may have `lost_addresses`.
     pub(crate) fn on_server_resolved(&mut self, io: &mut Io, lost_addresses: bool) {
         if self.active_listeners > 0 {
-            io.touch_name(self.server);
+            io.touch_dns_entry(self.server_name_id);
         }
         // With a proxy, the addresses are the proxy's and do not determine the node.
         self.migration_limiter.is_pending |= lost_addresses && self.proxy.is_none();
@@ -27,10 +27,13 @@ impl Tunnels {
             return;
         }
         for listener in self.listeners() {
-            for at in self.groups.at(listener).select(|_| true) {
-                let registration = self.get(at);
+            for at in self.groups.at(listener).matching_ids(|_| true) {
+                let registration = self.registration(at);
                 let Some(conn) = registration.conn() else { continue };
-                if io.peer(conn).is_none_or(|peer| io.dns_cache.has_address(self.server, peer)) {
+                if io
+                    .peer(conn)
+                    .is_none_or(|peer| io.dns_cache.has_address(self.server_name_id, peer))
+                {
                     continue;
                 }
                 // The number of draining tunnels is limited, so another could abort their calls.

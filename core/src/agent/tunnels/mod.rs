@@ -37,7 +37,7 @@ use attempts::Failure;
 use backoff::{JITTER_WINDOW, jitter};
 use dials::DialQueue;
 use migration::MigrationLimiter;
-use redundancy::{RegistrationGroup, State};
+use redundancy::{ListenerState, RegistrationGroup};
 use registration::{Registration, Stage};
 
 /// Identifies one of a listener's registrations. The first slots of all listeners sort first.
@@ -57,25 +57,26 @@ pub(super) struct Tunnels {
     migration_limiter: MigrationLimiter,
     /// The DNS cache entry of the host that tunnels dial: the server, or the proxy if one is
     /// configured.
-    server: NameId,
+    server_name_id: NameId,
     /// The server's host, as it appears in a URL.
-    host: String,
+    server_host: String,
     /// The proxy's host and port, if a proxy is configured.
     proxy: Option<String>,
-    per_listener: usize,
+    max_per_listener: usize,
     /// The instance ID of the process, if the agent introduces itself to the nodes' history.
     instance: Option<u64>,
     /// Whether the token can be replaced at runtime, in which case a rejected token is not fatal.
     can_refresh_token: bool,
     report_access: bool,
-    report_gateways: bool,
+    report_gateway_errors: bool,
     prefer_protected_agents: bool,
     /// The number of listeners that have not been stopped or rejected.
     active_listeners: usize,
     /// Whether any listener has ever been online.
     ever_online: bool,
-    /// Whether a registration's stage was set since [`take_changed`](Self::take_changed).
-    changed: bool,
+    /// Whether a registration's stage was set since
+    /// [`take_stage_changed`](Self::take_stage_changed).
+    stage_changed: bool,
 }
 
 impl Tunnels {
@@ -86,25 +87,25 @@ impl Tunnels {
             groups: PerListener::new(),
             dial_queue: DialQueue::new(proxy.is_some()),
             migration_limiter: MigrationLimiter::default(),
-            host: if server.host.contains(':') {
+            server_host: if server.host.contains(':') {
                 format!("[{}]", server.host)
             } else {
                 server.host.clone()
             },
-            server: match proxy {
+            server_name_id: match proxy {
                 Some(proxy) => io.dns_cache.add(&proxy.host, proxy.port),
                 None => io.dns_cache.add(&server.host, server.port),
             },
             proxy: proxy.as_ref().map(|proxy| authority(&proxy.host, proxy.port, Transport::Plain)),
-            per_listener: options.tunnels,
+            max_per_listener: options.tunnels,
             instance: options.instance,
             can_refresh_token: options.can_refresh_token,
             report_access: options.report_access,
-            report_gateways: options.report_gateways,
+            report_gateway_errors: options.report_gateways,
             prefer_protected_agents: options.prefer_protected_agents,
             active_listeners: 0,
             ever_online: false,
-            changed: false,
+            stage_changed: false,
         }
     }
 
@@ -120,7 +121,8 @@ impl Tunnels {
     /// Returns `true` if there are listeners and the server permanently rejected all of them.
     pub(super) fn all_rejected(&self) -> bool {
         let keys = self.listeners();
-        !keys.is_empty() && keys.iter().all(|key| self.groups.at(*key).state == State::Rejected)
+        !keys.is_empty()
+            && keys.iter().all(|key| self.groups.at(*key).state == ListenerState::Rejected)
     }
 
     /// Adds the number of listeners in each state, and of their tunnels, to `status`. Of the
@@ -134,9 +136,11 @@ impl Tunnels {
             status.tunnels += tunnels;
             match group.state {
                 _ if uncounted.contains(&key) => {}
-                State::Rejected => status.rejected += 1,
-                State::Active | State::Stopped if tunnels > 0 => status.online += 1,
-                State::Active | State::Stopped => status.offline += 1,
+                ListenerState::Rejected => status.rejected_listeners += 1,
+                ListenerState::Active | ListenerState::Stopped if tunnels > 0 => {
+                    status.online_listeners += 1;
+                }
+                ListenerState::Active | ListenerState::Stopped => status.offline_listeners += 1,
             }
         }
     }
@@ -146,8 +150,8 @@ impl Tunnels {
     }
 
     /// Returns the DNS cache entry of the host that tunnels dial.
-    pub(super) const fn server(&self) -> NameId {
-        self.server
+    pub(super) const fn server_name_id(&self) -> NameId {
+        self.server_name_id
     }
 
     pub(super) fn endpoint(&self, at: RegistrationId) -> EndpointId {
@@ -160,97 +164,98 @@ impl Tunnels {
 
     /// Returns `true` if a listener may have more than one tunnel.
     pub(super) const fn allows_multiple_tunnels(&self) -> bool {
-        self.per_listener > 1
+        self.max_per_listener > 1
     }
 
     /// If `conn` is the current tunnel of its registration, returns the registration and the
     /// cluster size that the node reported.
-    pub(super) fn current(&self, conn: ConnId) -> Option<(RegistrationId, usize)> {
+    pub(super) fn current_registration(&self, conn: ConnId) -> Option<(RegistrationId, usize)> {
         let at = self.uplinks.registration(conn)?;
-        let registration = self.get(at);
+        let registration = self.registration(at);
         (registration.conn() == Some(conn)).then_some((at, registration.cluster_size))
     }
 
-    /// Returns `true` if the result of [`current`](Self::current) may have changed since the last
-    /// call.
-    pub(super) fn take_changed(&mut self) -> bool {
-        core::mem::take(&mut self.changed)
+    /// Returns `true` if the result of [`current_registration`](Self::current_registration) may
+    /// have changed since the last call.
+    pub(super) fn take_stage_changed(&mut self) -> bool {
+        core::mem::take(&mut self.stage_changed)
     }
 
-    /// Adds a listener, which connects after [`start`](Self::start).
-    pub(super) fn add(&mut self, now: Instant, key: ListenerKey, listener: &Listener) {
-        self.groups.insert(key, RegistrationGroup::new(now, key, listener, self.per_listener));
+    /// Adds a listener, which connects after [`start_listener`](Self::start_listener).
+    pub(super) fn add_listener(&mut self, now: Instant, key: ListenerKey, listener: &Listener) {
+        self.groups.insert(key, RegistrationGroup::new(now, key, listener, self.max_per_listener));
         self.active_listeners += 1;
     }
 
     /// Reports the access of a listener that has been updated in place.
-    pub(super) fn update(&mut self, io: &mut Io, key: ListenerKey, listener: &Listener) {
+    pub(super) fn update_listener(&mut self, io: &mut Io, key: ListenerKey, listener: &Listener) {
         self.groups.at_mut(key).access.update(listener);
         if self.report_access {
-            self.update_access(io, RegistrationId { index: 0, listener: key });
+            self.report_access_change(io, RegistrationId { index: 0, listener: key });
         }
     }
 
     /// Stops reporting the access of a listener that has a successor.
-    pub(super) fn supersede(&mut self, listener: ListenerKey) {
+    pub(super) fn mark_superseded(&mut self, listener: ListenerKey) {
         self.groups.at_mut(listener).access.superseded = true;
     }
 
     /// Reports a private link for which no public URL has arrived.
-    pub(super) fn on_link_timer(&mut self, io: &mut Io, listener: ListenerKey) {
-        self.update_access(io, RegistrationId { index: 0, listener });
+    pub(super) fn on_link_url_timeout(&mut self, io: &mut Io, listener: ListenerKey) {
+        self.report_access_change(io, RegistrationId { index: 0, listener });
     }
 
     /// Reports that a listener's private link has expired.
     pub(super) fn report_link_expiry(&self, io: &mut Io, listener: ListenerKey) {
         let group = self.groups.at(listener);
         if !group.access.superseded {
-            let (endpoint, (_, service)) = (group.endpoint.clone(), group.names());
+            let (endpoint, (_, service)) =
+                (group.endpoint.clone(), group.endpoint_and_service_names());
             io.events.push(Event::LinkExpired { endpoint, service });
         }
     }
 
-    pub(super) fn start(&mut self, io: &mut Io, listener: ListenerKey) {
+    pub(super) fn start_listener(&mut self, io: &mut Io, listener: ListenerKey) {
         self.on_timer(io, RegistrationId { index: 0, listener });
     }
 
     /// Records whether suspended connections wait for a registration to reconnect.
     pub(super) fn set_has_suspended_connections(&mut self, at: RegistrationId, is_awaited: bool) {
-        self.get_mut(at).has_suspended_connections = is_awaited;
+        self.registration_mut(at).has_suspended_connections = is_awaited;
     }
 
     /// Stops dialing for these listeners, and asks the server to send no new calls to them.
-    pub(super) fn stop(&mut self, io: &mut Io, listeners: &[ListenerKey]) {
+    pub(super) fn stop_listeners(&mut self, io: &mut Io, listeners: &[ListenerKey]) {
         for listener in listeners {
-            self.deactivate_listener(*listener, State::Stopped);
+            self.deactivate_listener(*listener, ListenerState::Stopped);
         }
         self.uplinks.mark_stopping(io, listeners);
-        self.dial_queue.retain(|at| self.groups.at(at.listener).state == State::Active);
-        for index in 0..self.per_listener {
+        self.dial_queue.retain(|at| self.groups.at(at.listener).state == ListenerState::Active);
+        for index in 0..self.max_per_listener {
             for &listener in listeners {
                 let at = RegistrationId { index, listener };
-                let conn = self.get(at).conn();
+                let conn = self.registration(at).conn();
                 self.set_stage(io, at, Stage::Ended);
                 match conn {
                     Some(conn) if self.uplinks.tunnel(conn).is_some() => {
-                        self.get_mut(at).draining_tunnels.push(conn);
+                        self.registration_mut(at).draining_tunnels.push(conn);
                     }
                     Some(conn) => _ = self.uplinks.remove(io, conn),
                     None => {}
                 }
-                for conn in self.get(at).draining_tunnels.clone() {
-                    self.uplinks.send(io, conn, rpc::Input::Drain);
+                for conn in self.registration(at).draining_tunnels.clone() {
+                    self.uplinks.handle_rpc_input(io, conn, rpc::Input::Drain);
                 }
             }
         }
     }
 
     /// Forgets a stopped listener whose connections have all closed.
-    pub(super) fn remove(&mut self, io: &mut Io, listener: ListenerKey) {
-        io.timers.forget(Timer::LinkUrl(listener));
-        for at in self.groups.remove(listener).select(|_| true) {
+    pub(super) fn remove_listener(&mut self, io: &mut Io, listener: ListenerKey) {
+        io.timers.forget(Timer::LinkUrlWait(listener));
+        for at in self.groups.remove(listener).matching_ids(|_| true) {
             io.timers.forget(Timer::Registration(at));
-            io.dns_cache.remove_waiter(self.server, Waiter::Registration(at));
+            io.dns_cache.remove_waiter(self.server_name_id, Waiter::Registration(at));
         }
     }
 
@@ -259,7 +264,7 @@ impl Tunnels {
     pub(super) fn replace_token(&mut self, io: &mut Io, token: BearerToken) {
         if self.uplinks.replace_token(io, token) {
             for listener in self.listeners() {
-                for at in self.groups.at(listener).select(Registration::waits_for_token) {
+                for at in self.groups.at(listener).matching_ids(Registration::waits_for_token) {
                     self.schedule_retry(io, at, Duration::ZERO);
                 }
             }
@@ -290,7 +295,7 @@ impl Tunnels {
     }
 
     /// Handles a change of a connection that was dialed for the registration `at`.
-    pub(super) fn handle(
+    pub(super) fn handle_uplink_event(
         &mut self,
         io: &mut Io,
         conn: ConnId,
@@ -298,99 +303,115 @@ impl Tunnels {
         event: UplinkEvent,
     ) {
         match event {
-            UplinkEvent::Accepted(answer) => self.on_accepted(io, at, conn, &answer),
-            UplinkEvent::Access(report) => self.group_mut(at).access.receive(conn, *report),
+            UplinkEvent::Accepted(answer) => self.on_handshake_accepted(io, at, conn, &answer),
+            UplinkEvent::AccessReported(report) => {
+                self.group_mut(at).access.on_access_report(conn, *report);
+            }
             UplinkEvent::Rpc(rpc::Action::RoundTrip(rtt)) => self.on_round_trip(io, at, conn, rtt),
             UplinkEvent::Rpc(rpc::Action::Nodes(nodes)) => self.on_cluster_size(io, at, nodes),
             UplinkEvent::Rpc(rpc::Action::Urls(urls)) => {
                 // A node without a public URL does not know the host of its public ports.
-                let host = format!("://{}:", self.host);
+                let host = format!("://{}:", self.server_host);
                 let urls = urls.iter().map(|url| url.replacen("://*:", &host, 1)).collect();
                 self.group_mut(at).set_urls(io, urls);
             }
-            UplinkEvent::Replace => self.replace(io, at, conn),
-            UplinkEvent::Liveness(change) => self.on_liveness(io, at, conn, change),
-            UplinkEvent::Timeout if !self.get(at).draining_tunnels.contains(&conn) => {
+            UplinkEvent::ReplacementNeeded => self.replace(io, at, conn),
+            UplinkEvent::Liveness(change) => self.on_liveness_change(io, at, conn, change),
+            UplinkEvent::Timeout if !self.registration(at).draining_tunnels.contains(&conn) => {
                 self.uplinks.close(io, conn, Reason::HeartbeatTimeout);
             }
             // Drain a replaced tunnel only while the listener has another online tunnel.
             UplinkEvent::Timeout if self.group(at).is_online() => {
-                self.uplinks.send(io, conn, rpc::Input::Drain);
+                self.uplinks.handle_rpc_input(io, conn, rpc::Input::Drain);
             }
             UplinkEvent::Rpc(_) | UplinkEvent::Timeout => {}
             UplinkEvent::Unreachable(fault) => self.on_dial_failed(io, at, conn, fault.into()),
-            UplinkEvent::Refused(refusal, token) => self.on_refused(io, at, conn, &refusal, token),
+            UplinkEvent::Refused(refusal, token) => {
+                self.on_handshake_refused(io, at, conn, &refusal, token);
+            }
             UplinkEvent::Closed(why) => self.on_closed(io, at, conn, why),
         }
         if self.report_access {
-            self.update_access(io, at);
+            self.report_access_change(io, at);
         }
     }
 
     /// Reports who can reach a listener, if that has changed.
-    fn update_access(&mut self, io: &mut Io, at: RegistrationId) {
+    fn report_access_change(&mut self, io: &mut Io, at: RegistrationId) {
         let is_alone = self.groups.len() == 1;
         let group = self.group_mut(at);
         let online = group.all().filter(|one| one.is_online()).filter_map(Registration::conn);
         let online: Vec<_> = online.collect();
-        if let Some(access) = group.access.poll(&online, is_alone) {
-            let (endpoint, (_, service)) = (group.endpoint.clone(), group.names());
+        if let Some(access) = group.access.poll_access_change(&online, is_alone) {
+            let (endpoint, (_, service)) =
+                (group.endpoint.clone(), group.endpoint_and_service_names());
             io.events.push(Event::AccessChanged { endpoint, service, access });
         }
         if !online.is_empty()
-            && let Some((url, link)) = group.access.poll_link(io, at.listener, &group.urls)
+            && let Some((url, link)) =
+                group.access.poll_link_change(io, at.listener, &group.public_urls)
         {
-            let (endpoint, (_, service)) = (group.endpoint.clone(), group.names());
+            let (endpoint, (_, service)) =
+                (group.endpoint.clone(), group.endpoint_and_service_names());
             io.events.push(Event::LinkChanged { endpoint, service, url, link });
         }
     }
 
     /// Handles a successful WebSocket handshake. Closes the connection instead of opening a tunnel
     /// if the listener already has a tunnel to this node.
-    fn on_accepted(&mut self, io: &mut Io, at: RegistrationId, conn: ConnId, answer: &Fields) {
+    fn on_handshake_accepted(
+        &mut self,
+        io: &mut Io,
+        at: RegistrationId,
+        conn: ConnId,
+        answer: &Fields,
+    ) {
         if self.group(at).access.needs_login() && !wire::is_support_announced(answer) {
             return self.on_login_unsupported(io, at, conn);
         }
         self.group_mut(at).unsupported_retries_remaining = None;
         if let Registration {
             stage: Stage::Connecting { slow_at: None, .. },
-            last_dialed: Some(to),
+            last_dialed_address: Some(to),
             ..
-        } = *self.get(at)
+        } = *self.registration(at)
         {
             self.dial_queue.record_backlog(io.now(), to);
         }
-        let instance = self.uplinks.get(conn).and_then(|uplink| uplink.instance);
+        let instance = self.uplinks.get(conn).and_then(|uplink| uplink.node_instance);
         let taken = self.group(at).has_tunnel_to(&self.uplinks, at, instance);
-        if taken && !self.get(at).extra {
+        if taken && !self.registration(at).is_extra_tunnel {
             self.uplinks.remove(io, conn);
-            let failure =
-                Failure { wrong_node: true, ..DisconnectReason::Reason(Reason::Closed).into() };
+            let failure = Failure {
+                is_duplicate_node: true,
+                ..DisconnectReason::Reason(Reason::Closed).into()
+            };
             return self.on_dial_failed(io, at, conn, failure);
         }
         if instance.is_some() && !taken {
             // If a second tunnel meant for the same node reached a new node instead, keep it as a
             // regular tunnel.
-            self.get_mut(at).extra = false;
+            self.registration_mut(at).is_extra_tunnel = false;
         }
         if self.report_access {
-            self.group_mut(at).access.open(
+            self.group_mut(at).access.add_tunnel(
                 conn,
                 instance,
                 answer.get(ACCESS_REPORTS_HEADER).is_some(),
             );
         }
-        self.uplinks.open(io, conn);
+        self.uplinks.open_tunnel(io, conn);
     }
 
     /// Closes a connection to a node that cannot log users in. In a cluster, the next attempt may
     /// reach a node that can.
     fn on_login_unsupported(&mut self, io: &mut Io, at: RegistrationId, conn: ConnId) {
-        let is_cluster = self.uplinks.get(conn).is_some_and(|uplink| uplink.instance.is_some());
+        let is_cluster =
+            self.uplinks.get(conn).is_some_and(|uplink| uplink.node_instance.is_some());
         self.uplinks.remove(io, conn);
         let left = &mut self.group_mut(at).unsupported_retries_remaining;
         if left.is_some_and(|left| left == 0 || !is_cluster) {
-            return self.reject(io, at, conn, 501, LOGIN_UNSUPPORTED.into());
+            return self.reject_registration(io, at, conn, 501, LOGIN_UNSUPPORTED.into());
         }
         *left = left.map(|left| left - 1);
         self.on_dial_failed(io, at, conn, DisconnectReason::Reason(Reason::UpgradeRequired).into());
@@ -398,7 +419,7 @@ impl Tunnels {
 
     /// Handles an HTTP error response to a handshake in which the agent presented the token of
     /// generation `token`.
-    fn on_refused(
+    fn on_handshake_refused(
         &mut self,
         io: &mut Io,
         at: RegistrationId,
@@ -433,35 +454,42 @@ impl Tunnels {
         // If the token can be replaced, a later token may be accepted or grant more endpoints.
         let by_token = self.can_refresh_token && matches!(status, 401 | 403);
         if by_token {
-            self.get_mut(at).rejected_token_generation = Some(token);
+            self.registration_mut(at).rejected_token_generation = Some(token);
         }
         if by_token || !lasts {
             let failure = Failure {
                 retry_after: refusal.retry_after,
-                gateway_error: refusal.gateway_fault().filter(|_| self.report_gateways),
+                gateway_error: refusal.gateway_fault().filter(|_| self.report_gateway_errors),
                 ..DisconnectReason::Status(status).into()
             };
             return self.on_dial_failed(io, at, conn, failure);
         }
-        self.reject(io, at, conn, status, code);
+        self.reject_registration(io, at, conn, status, code);
     }
 
     /// Ends a registration for good, and its listener unless another registration is active.
-    fn reject(&mut self, io: &mut Io, at: RegistrationId, conn: ConnId, status: u16, code: String) {
-        if self.get(at).conn() != Some(conn) {
+    fn reject_registration(
+        &mut self,
+        io: &mut Io,
+        at: RegistrationId,
+        conn: ConnId,
+        status: u16,
+        code: String,
+    ) {
+        if self.registration(at).conn() != Some(conn) {
             return;
         }
         self.set_stage(io, at, Stage::Ended);
         if self.group(at).others(at).all(Registration::is_inactive) {
-            self.deactivate_listener(at.listener, State::Rejected);
-            let (endpoint, service) = self.group(at).names();
+            self.deactivate_listener(at.listener, ListenerState::Rejected);
+            let (endpoint, service) = self.group(at).endpoint_and_service_names();
             io.log(LogEvent::Rejected { endpoint, service, status, code });
         }
     }
 
     /// Brings a registration online after the first ping round trip on its connection.
     fn on_round_trip(&mut self, io: &mut Io, at: RegistrationId, conn: ConnId, rtt: Duration) {
-        if self.get(at).conn() == Some(conn) && !self.get(at).is_online() {
+        if self.registration(at).conn() == Some(conn) && !self.registration(at).is_online() {
             self.set_online(io, at, conn, rtt);
         }
     }
@@ -471,14 +499,15 @@ impl Tunnels {
         self.set_stage(io, at, Stage::Online { conn, since: io.now() });
         self.uplinks.set_deadline(conn, None);
         let other_online = self.group(at).others(at).any(Registration::is_online);
-        if self.get(at).extra && other_online {
+        if self.registration(at).is_extra_tunnel && other_online {
             // Do not report an extra tunnel to the user, because the listener already has a tunnel
             // to this node.
             return self.reconcile_extra_tunnel(io, at);
         }
-        let ((endpoint, service), node) = (self.group(at).names(), self.uplinks.node(conn));
-        let registration = self.get_mut(at);
-        (registration.node, registration.extra) = (node.clone(), false);
+        let ((endpoint, service), node) =
+            (self.group(at).endpoint_and_service_names(), self.uplinks.node_name(conn));
+        let registration = self.registration_mut(at);
+        (registration.node_name, registration.is_extra_tunnel) = (node.clone(), false);
         self.ever_online = true;
         self.group_mut(at).was_online = true;
         self.group_mut(at).outage.end();
@@ -488,44 +517,44 @@ impl Tunnels {
             LogEvent::Online { endpoint, service, node, rtt }
         });
         self.group_mut(at).report_urls(io);
-        for at in self.group(at).select(|_| true) {
+        for at in self.group(at).matching_ids(|_| true) {
             self.schedule_drain(io, at);
         }
-        self.restart_waiting(io, at.listener);
+        self.restart_waiting_attempts(io, at.listener);
     }
 
     /// Handles the cluster size reported by a registration's node, and adds tunnels if the cluster
     /// has grown.
     fn on_cluster_size(&mut self, io: &mut Io, at: RegistrationId, nodes: usize) {
         let before = self.group(at).cluster_size();
-        if nodes > core::mem::replace(&mut self.get_mut(at).cluster_size, nodes) {
+        if nodes > core::mem::replace(&mut self.registration_mut(at).cluster_size, nodes) {
             // A tunnel to a new node is more valuable than an extra tunnel to the same node.
             let more = self.group(at).cluster_size() > before;
-            for at in self.group(at).select(|_| more) {
-                if self.get(at).extra {
+            for at in self.group(at).matching_ids(|_| more) {
+                if self.registration(at).is_extra_tunnel {
                     self.drain_extra_tunnel(io, at);
                 }
             }
-            self.restart_waiting(io, at.listener);
-            self.retry_move(io, at);
+            self.restart_waiting_attempts(io, at.listener);
+            self.retry_replacement(io, at);
         }
     }
 
     /// Restarts an online listener's attempts to open more tunnels, without waiting for their
     /// backoff, because another node may have become available.
-    fn restart_waiting(&mut self, io: &mut Io, listener: ListenerKey) {
+    fn restart_waiting_attempts(&mut self, io: &mut Io, listener: ListenerKey) {
         if !self.groups.at(listener).is_online() {
             return;
         }
         // Also retry a registration that a node rejected while another was still connecting.
         let restarts =
             |one: &Registration| matches!(one.stage, Stage::Ended | Stage::BackingOff(_));
-        for at in self.groups.at(listener).select(restarts) {
+        for at in self.groups.at(listener).matching_ids(restarts) {
             self.set_stage(io, at, Stage::Inactive);
         }
         for at in self.groups.at(listener).registrations_to_connect() {
-            let registration = self.get_mut(at);
-            (registration.failures, registration.extra) = (0, false);
+            let registration = self.registration_mut(at);
+            (registration.consecutive_failures, registration.is_extra_tunnel) = (0, false);
             let wait = jitter(&mut io.rng, JITTER_WINDOW);
             self.schedule_retry(io, at, wait);
         }
@@ -534,7 +563,7 @@ impl Tunnels {
     /// Schedules a registration's replaced tunnels to drain after `leave_delay`, now that the
     /// listener is online again.
     fn schedule_drain(&mut self, io: &mut Io, at: RegistrationId) {
-        for conn in self.get(at).draining_tunnels.clone() {
+        for conn in self.registration(at).draining_tunnels.clone() {
             self.uplinks.set_deadline(conn, Some(io.now() + io.limits.leave_delay));
             io.mark_dirty(conn);
         }
@@ -542,9 +571,9 @@ impl Tunnels {
 
     /// Handles the close of an established connection to the server.
     fn on_closed(&mut self, io: &mut Io, at: RegistrationId, conn: ConnId, why: DisconnectReason) {
-        self.dial_queue.require_trial();
-        self.group_mut(at).access.close(conn);
-        let registration = self.get_mut(at);
+        self.dial_queue.reconfirm_proxy_auth();
+        self.group_mut(at).access.remove_tunnel(conn);
+        let registration = self.registration_mut(at);
         let was_draining = registration.draining_tunnels.contains(&conn);
         registration.draining_tunnels.retain(|old| *old != conn);
         if registration.conn() == Some(conn) {
@@ -554,14 +583,14 @@ impl Tunnels {
         } else if was_draining && let Some(retry) = self.group(at).reconnect_delay(io.now()) {
             // The agent has dialed other addresses since the closed tunnel was opened, so the last
             // dialed address would be misleading. Report the server's name instead.
-            self.get_mut(at).last_dialed = None;
+            self.registration_mut(at).last_dialed_address = None;
             self.report_offline(io, at, why, retry);
         }
     }
 
-    fn deactivate_listener(&mut self, listener: ListenerKey, state: State) {
+    fn deactivate_listener(&mut self, listener: ListenerKey, state: ListenerState) {
         let group = self.groups.at_mut(listener);
-        if group.state == State::Active {
+        if group.state == ListenerState::Active {
             group.state = state;
             self.active_listeners -= 1;
         }
@@ -575,11 +604,11 @@ impl Tunnels {
         self.groups.at_mut(at.listener)
     }
 
-    fn get(&self, at: RegistrationId) -> &Registration {
+    fn registration(&self, at: RegistrationId) -> &Registration {
         self.group(at).get(at)
     }
 
-    fn get_mut(&mut self, at: RegistrationId) -> &mut Registration {
+    fn registration_mut(&mut self, at: RegistrationId) -> &mut Registration {
         self.group_mut(at).get_mut(at)
     }
 }

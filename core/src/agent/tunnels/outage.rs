@@ -11,7 +11,7 @@ pub(super) struct CurrentOutage(Option<Box<(Instant, Outage)>>);
 
 impl CurrentOutage {
     /// Records the loss of the listener's last tunnel, or a failed attempt to replace it.
-    pub(super) fn record(&mut self, now: Instant, why: DisconnectReason) {
+    pub(super) fn record_failure(&mut self, now: Instant, why: DisconnectReason) {
         let (_, outage) = &mut **self.0.get_or_insert_with(|| Box::new((now, Outage::default())));
         outage.add(Cause::from_attempt_error(why), 1);
     }

@@ -32,24 +32,24 @@ pub(super) struct RegistrationGroup {
     /// is rejected. `None` once a node has accepted it.
     pub(super) unsupported_retries_remaining: Option<u8>,
     /// The service's display name.
-    service: String,
-    pub(super) state: State,
+    service_name: String,
+    pub(super) state: ListenerState,
     /// Whether the listener has ever been online.
     pub(super) was_online: bool,
     /// Whether the service is in this process, whose program waits for the first tunnel.
-    pub(super) is_embedded: bool,
+    pub(super) is_in_process: bool,
     pub(super) outage: CurrentOutage,
     pub(super) access: AccessView,
     registrations: Vec<Registration>,
     /// The endpoint's public URLs as sent by a node.
-    pub(super) urls: Vec<String>,
-    /// Whether `urls` has changed since it was last reported.
+    pub(super) public_urls: Vec<String>,
+    /// Whether `public_urls` has changed since it was last reported.
     urls_changed: bool,
 }
 
 /// Whether a listener still needs tunnels.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum State {
+pub(super) enum ListenerState {
     Active,
     /// The server has permanently rejected the listener.
     Rejected,
@@ -65,22 +65,22 @@ impl RegistrationGroup {
             listener: key,
             endpoint: listener.endpoint.clone(),
             tcp: listener.tcp,
-            unsupported_retries_remaining: Some(UNSUPPORTED_RETRIES),
-            service: listener.backend.name.clone(),
-            state: State::Active,
+            unsupported_retries_remaining: Some(UNSUPPORTED_NODE_RETRIES),
+            service_name: listener.backend.name.clone(),
+            state: ListenerState::Active,
             was_online: false,
-            is_embedded: listener.backend.in_process.is_some(),
+            is_in_process: listener.backend.in_process_transport.is_some(),
             outage: CurrentOutage::default(),
             access: AccessView::new(listener),
             registrations: (0..count).map(registration).collect(),
-            urls: Vec::new(),
+            public_urls: Vec::new(),
             urls_changed: false,
         }
     }
 
     /// Returns the endpoint ID and the service's display name, for use in events.
-    pub(super) fn names(&self) -> (String, String) {
-        (self.endpoint.as_str().into(), self.service.clone())
+    pub(super) fn endpoint_and_service_names(&self) -> (String, String) {
+        (self.endpoint.as_str().into(), self.service_name.clone())
     }
 
     pub(super) fn get(&self, at: RegistrationId) -> &Registration {
@@ -101,7 +101,10 @@ impl RegistrationGroup {
     }
 
     /// Returns the IDs of the registrations that satisfy `wanted`.
-    pub(super) fn select(&self, wanted: impl Fn(&Registration) -> bool) -> Vec<RegistrationId> {
+    pub(super) fn matching_ids(
+        &self,
+        wanted: impl Fn(&Registration) -> bool,
+    ) -> Vec<RegistrationId> {
         let selected = self.all().enumerate().filter(|(_, one)| wanted(one));
         selected.map(|(index, _)| RegistrationId { index, listener: self.listener }).collect()
     }
@@ -119,7 +122,7 @@ impl RegistrationGroup {
 
     /// Returns whether the listener has an online tunnel, only a draining one, or none, ignoring
     /// the current connection of `at`.
-    pub(super) fn served_by_others(&self, at: RegistrationId) -> ListenerAvailability {
+    pub(super) fn availability_without(&self, at: RegistrationId) -> ListenerAvailability {
         if self.others(at).any(Registration::is_online) {
             ListenerAvailability::Online
         } else if self.all().any(|one| !one.draining_tunnels.is_empty()) {
@@ -132,7 +135,7 @@ impl RegistrationGroup {
     /// Returns the inactive registrations that must connect so that the listener has one tunnel per
     /// node, up to its tunnel limit.
     pub(super) fn registrations_to_connect(&self) -> Vec<RegistrationId> {
-        let mut inactive = self.select(|one| one.stage == Stage::Inactive);
+        let mut inactive = self.matching_ids(|one| one.stage == Stage::Inactive);
         inactive.truncate(self.cluster_size().saturating_sub(self.active_count()));
         inactive
     }
@@ -141,7 +144,7 @@ impl RegistrationGroup {
     /// listener is online and more of the listener's tunnels are online or connecting than the
     /// cluster has nodes.
     pub(super) fn is_surplus(&self, at: RegistrationId) -> bool {
-        !self.get(at).extra
+        !self.get(at).is_extra_tunnel
             && self.others(at).any(Registration::is_online)
             && self.active_count() > self.cluster_size()
     }
@@ -157,7 +160,7 @@ impl RegistrationGroup {
     ) -> bool {
         let alone = self.others(at).all(|other| other.cluster_size < 2);
         self.others(at).filter_map(Registration::conn).any(|conn| {
-            uplinks.get(conn).is_some_and(|uplink| uplink.instance == node)
+            uplinks.get(conn).is_some_and(|uplink| uplink.node_instance == node)
                 && (node.is_some() || alone && uplinks.tunnel(conn).is_some())
         })
     }
@@ -174,13 +177,13 @@ impl RegistrationGroup {
     /// Returns the number of registrations that are online or trying to connect, excluding extra
     /// tunnels.
     fn active_count(&self) -> usize {
-        self.all().filter(|one| !one.is_inactive() && !one.extra).count()
+        self.all().filter(|one| !one.is_inactive() && !one.is_extra_tunnel).count()
     }
 
     /// Stores the public URLs that a node sent, and reports them if they changed.
     pub(super) fn set_urls(&mut self, io: &mut Io, urls: Vec<String>) {
-        if self.urls != urls {
-            (self.urls, self.urls_changed) = (urls, true);
+        if self.public_urls != urls {
+            (self.public_urls, self.urls_changed) = (urls, true);
             self.report_urls(io);
         }
     }
@@ -188,12 +191,12 @@ impl RegistrationGroup {
     /// Reports the public URLs if they have changed and the listener is online.
     pub(super) fn report_urls(&mut self, io: &mut Io) {
         if self.is_online() && core::mem::take(&mut self.urls_changed) {
-            let (endpoint, service) = self.names();
-            io.log(LogEvent::PublicUrls { endpoint, service, urls: self.urls.clone() });
+            let (endpoint, service) = self.endpoint_and_service_names();
+            io.log(LogEvent::PublicUrls { endpoint, service, urls: self.public_urls.clone() });
         }
     }
 }
 
 /// How often a TCP listener retries after reaching a node without TCP support. During an upgrade,
 /// a load balancer may lead the next attempt to a newer node.
-const UNSUPPORTED_RETRIES: u8 = 5;
+const UNSUPPORTED_NODE_RETRIES: u8 = 5;

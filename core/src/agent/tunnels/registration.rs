@@ -14,10 +14,10 @@ pub(super) struct Registration {
     pub(super) stage: Stage,
     /// Whether this is an extra tunnel: a second tunnel to the same node, opened because large
     /// bodies keep the first one busy.
-    pub(super) extra: bool,
+    pub(super) is_extra_tunnel: bool,
     /// The earliest time at which the agent may try again to open an extra tunnel (a second tunnel
     /// to the same node).
-    pub(super) no_extra_before: Instant,
+    pub(super) extra_tunnel_retry_at: Instant,
     /// Whether this connection attempt was started in parallel with a slow one (Happy Eyeballs).
     /// Such an attempt never starts a parallel one itself, or the two would alternate forever
     /// without backoff.
@@ -29,9 +29,9 @@ pub(super) struct Registration {
     pub(super) draining_tunnels: Vec<ConnId>,
     /// The number of consecutive failures, which determines the backoff. It is reset once a tunnel
     /// has stayed up for `backoff_reset`.
-    pub(super) failures: u32,
+    pub(super) consecutive_failures: u32,
     /// The number of consecutive attempts to replace a tunnel that a quota has refused.
-    pub(super) refused_moves: u8,
+    pub(super) refused_replacements: u8,
     /// The time until which a stalled tunnel is not replaced, because an earlier one recovered.
     pub(super) ignores_stalls_until: Instant,
     /// If the last attempt failed because the server rejected the token, that token's generation (a
@@ -41,9 +41,9 @@ pub(super) struct Registration {
     pub(super) first_address_index: usize,
     /// The name of the tunnel's node, or empty if no tunnel has been up since the last reported
     /// failure.
-    pub(super) node: String,
+    pub(super) node_name: String,
     /// The address that was dialed last, or `None` if a DNS lookup has failed since.
-    pub(super) last_dialed: Option<SocketAddr>,
+    pub(super) last_dialed_address: Option<SocketAddr>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
@@ -71,7 +71,7 @@ pub(super) enum Stage {
 
 impl Stage {
     /// Returns `true` for an attempt that counts toward the limit on concurrent attempts.
-    pub(super) const fn is_counted(self) -> bool {
+    pub(super) const fn counts_toward_dial_limit(self) -> bool {
         matches!(self, Self::Connecting { slow_at: Some(_), .. })
     }
 }

@@ -2,7 +2,7 @@
 //! tunnel if the replacement turns out to be unnecessary or impossible.
 
 use super::backoff::{ListenerAvailability, jitter};
-use super::redundancy::State;
+use super::redundancy::ListenerState;
 use super::registration::{Registration, Stage};
 use super::{RegistrationId, Tunnels};
 use crate::agent::dns_cache::Waiter;
@@ -28,9 +28,9 @@ impl Tunnels {
                 matches!(one.stage, Stage::BackingOff(_))
                     || attempt.is_some_and(Connection::is_dialing)
             };
-            for at in group.select(|one| !group.is_online() && restarts(one)) {
+            for at in group.matching_ids(|one| !group.is_online() && restarts(one)) {
                 self.cancel_attempt(io, at);
-                self.get_mut(at).failures = 0;
+                self.registration_mut(at).consecutive_failures = 0;
                 self.schedule_retry(io, at, Duration::ZERO);
             }
         }
@@ -38,23 +38,23 @@ impl Tunnels {
 
     /// Reconnects a registration. The old tunnel `conn` keeps serving calls meanwhile.
     pub(super) fn replace(&mut self, io: &mut Io, at: RegistrationId, conn: ConnId) {
-        self.uplinks.get_mut(conn).into_iter().for_each(Uplink::require_move);
-        io.dns_cache.invalidate(self.server);
-        if self.get(at).conn() != Some(conn) {
+        self.uplinks.get_mut(conn).into_iter().for_each(Uplink::require_replacement);
+        io.dns_cache.invalidate(self.server_name_id);
+        if self.registration(at).conn() != Some(conn) {
             return;
         }
         self.uplinks.set_deadline(conn, None);
-        let (endpoint, service) = self.group(at).names();
-        io.log(LogEvent::Moving { endpoint, service, node: self.uplinks.node(conn) });
+        let (endpoint, service) = self.group(at).endpoint_and_service_names();
+        io.log(LogEvent::Moving { endpoint, service, node: self.uplinks.node_name(conn) });
         self.start_replacement(io, at, conn);
-        let old = &self.get(at).draining_tunnels;
-        if let Some(&oldest) = old.first().filter(|_| old.len() > self.draining_max(at)) {
+        let old = &self.registration(at).draining_tunnels;
+        if let Some(&oldest) = old.first().filter(|_| old.len() > self.draining_tunnels_max(at)) {
             self.uplinks.close(io, oldest, Reason::Closed);
         }
     }
 
     /// Replaces a tunnel that has stopped responding, or returns to one that responds again.
-    pub(super) fn on_liveness(
+    pub(super) fn on_liveness_change(
         &mut self,
         io: &mut Io,
         at: RegistrationId,
@@ -62,14 +62,14 @@ impl Tunnels {
         change: Change,
     ) {
         match change {
-            Change::Stalled if io.now() < self.get(at).ignores_stalls_until => {}
+            Change::Stalled if io.now() < self.registration(at).ignores_stalls_until => {}
             Change::Stalled | Change::StalledOnNewNetwork => {
                 self.replace_stalled(io, at, conn);
             }
             Change::Recovered => {
-                self.get_mut(at).ignores_stalls_until = io.now() + FALSE_ALARM_PAUSE;
-                if !self.uplinks.get(conn).is_some_and(Uplink::must_move) {
-                    self.restore(io, at, conn);
+                self.registration_mut(at).ignores_stalls_until = io.now() + STALL_IGNORE_PERIOD;
+                if !self.uplinks.get(conn).is_some_and(Uplink::needs_replacement) {
+                    self.try_restore_tunnel(io, at, conn);
                 }
             }
         }
@@ -77,43 +77,49 @@ impl Tunnels {
 
     /// Counts a failed attempt. Returns `true` if the registration has returned to its old tunnel,
     /// because a quota leaves no room for a second one.
-    pub(super) fn abandon_move(
+    pub(super) fn try_abandon_replacement(
         &mut self,
         io: &mut Io,
         at: RegistrationId,
         why: DisconnectReason,
     ) -> bool {
         let is_refused = why == DisconnectReason::Status(StatusCode::TOO_MANY_REQUESTS.as_u16());
-        let Registration { refused_moves, draining_tunnels, .. } = self.get_mut(at);
+        let Registration { refused_replacements: refused_moves, draining_tunnels, .. } =
+            self.registration_mut(at);
         *refused_moves = if is_refused { refused_moves.saturating_add(1) } else { 0 };
-        let conn = draining_tunnels.last().copied().filter(|_| *refused_moves >= REFUSED_MOVES_MAX);
-        conn.is_some_and(|conn| !self.group(at).is_online() && self.restore(io, at, conn))
+        let conn =
+            draining_tunnels.last().copied().filter(|_| *refused_moves >= REFUSED_REPLACEMENTS_MAX);
+        conn.is_some_and(|conn| {
+            !self.group(at).is_online() && self.try_restore_tunnel(io, at, conn)
+        })
     }
 
     /// Resumes an abandoned move, because a new node may have room.
-    pub(super) fn retry_move(&mut self, io: &mut Io, at: RegistrationId) {
-        if let Some(conn) = self.get(at).conn()
-            && self.uplinks.get(conn).is_some_and(Uplink::must_move)
+    pub(super) fn retry_replacement(&mut self, io: &mut Io, at: RegistrationId) {
+        if let Some(conn) = self.registration(at).conn()
+            && self.uplinks.get(conn).is_some_and(Uplink::needs_replacement)
         {
             self.replace(io, at, conn);
         }
     }
 
     fn replace_stalled(&mut self, io: &mut Io, at: RegistrationId, conn: ConnId) {
-        let registration = self.get(at);
+        let registration = self.registration(at);
         // A stall may be a false alarm, so it never closes an older tunnel to make room.
         if registration.conn() != Some(conn)
             || !registration.is_online()
-            || registration.draining_tunnels.len() >= 2 * self.draining_max(at)
+            || registration.draining_tunnels.len() >= 2 * self.draining_tunnels_max(at)
         {
             return;
         }
-        let (node, server) = (registration.node.clone(), self.describe_server(at));
-        io.dns_cache.invalidate(self.server);
+        let (node, server) = (registration.node_name.clone(), self.describe_server(at));
+        io.dns_cache.invalidate(self.server_name_id);
         let retry = self.start_replacement(io, at, conn);
         if self.group(at).is_online() {
-            let ((endpoint, service), why) =
-                (self.group(at).names(), DisconnectReason::Fault(Fault::TimedOut));
+            let ((endpoint, service), why) = (
+                self.group(at).endpoint_and_service_names(),
+                DisconnectReason::Fault(Fault::TimedOut),
+            );
             io.log(LogEvent::TunnelDown { endpoint, service, node, server, why, retry });
         } else {
             io.events.push(Event::TunnelStalled { endpoint: self.endpoint(at), node });
@@ -127,13 +133,13 @@ impl Tunnels {
             self.make_sole_dialer(io, at);
         }
         self.choose_next_address(io, at);
-        let registration = self.get_mut(at);
-        registration.extra = false;
-        registration.refused_moves = 0;
+        let registration = self.registration_mut(at);
+        registration.is_extra_tunnel = false;
+        registration.refused_replacements = 0;
         registration.draining_tunnels.push(conn);
-        registration.node = String::new();
+        registration.node_name = String::new();
         let wait = if registration.is_stable(io) {
-            registration.failures = 0;
+            registration.consecutive_failures = 0;
             jitter(&mut io.rng, io.limits.backoff_min)
         } else {
             let served = if other_online {
@@ -141,7 +147,7 @@ impl Tunnels {
             } else {
                 ListenerAvailability::Draining
             };
-            registration.backoff(&mut io.rng, &io.limits, Duration::ZERO, served)
+            registration.next_backoff(&mut io.rng, &io.limits, Duration::ZERO, served)
         };
         self.schedule_retry(io, at, wait);
         if other_online {
@@ -152,38 +158,40 @@ impl Tunnels {
 
     /// Makes the old tunnel `conn` the current one again, if it still serves and no replacement can
     /// have received calls. Returns whether it did.
-    fn restore(&mut self, io: &mut Io, at: RegistrationId, conn: ConnId) -> bool {
-        let (group, registration) = (self.group(at), self.get(at));
+    fn try_restore_tunnel(&mut self, io: &mut Io, at: RegistrationId, conn: ConnId) -> bool {
+        let (group, registration) = (self.group(at), self.registration(at));
         let Some(uplink) = self.uplinks.get(conn) else { return false };
-        if group.state != State::Active
+        if group.state != ListenerState::Active
             || !registration.draining_tunnels.contains(&conn)
             || !uplink.receives_calls()
             || registration.conn().is_some_and(|new| self.uplinks.tunnel(new).is_some())
-            || group.has_tunnel_to(&self.uplinks, at, uplink.instance)
+            || group.has_tunnel_to(&self.uplinks, at, uplink.node_instance)
         {
             return false;
         }
         let nodes = uplink.cluster_size;
         let rtt = self.uplinks.tunnel(conn).and_then(|tunnel| tunnel.rpc().min_rtt());
         self.cancel_attempt(io, at);
-        let registration = self.get_mut(at);
+        let registration = self.registration_mut(at);
         registration.draining_tunnels.retain(|old| *old != conn);
-        (registration.last_dialed, registration.cluster_size) = (io.peer(conn), nodes);
+        (registration.last_dialed_address, registration.cluster_size) = (io.peer(conn), nodes);
         self.set_online(io, at, conn, rtt.unwrap_or_default());
         true
     }
 
     /// Ends a registration's connection attempt, if any. The caller must then set another stage.
     fn cancel_attempt(&mut self, io: &mut Io, at: RegistrationId) {
-        match self.get(at).stage {
+        match self.registration(at).stage {
             Stage::Connecting { conn, .. } => _ = self.uplinks.remove(io, conn),
             Stage::Queued => self.dial_queue.retain(|queued| *queued != at),
-            Stage::Resolving => io.dns_cache.remove_waiter(self.server, Waiter::Registration(at)),
+            Stage::Resolving => {
+                io.dns_cache.remove_waiter(self.server_name_id, Waiter::Registration(at));
+            }
             Stage::Inactive | Stage::BackingOff(_) | Stage::Online { .. } | Stage::Ended => {}
         }
     }
 
-    fn draining_max(&self, at: RegistrationId) -> usize {
+    fn draining_tunnels_max(&self, at: RegistrationId) -> usize {
         if self.group(at).tcp.is_some() { DRAINING_TCP_MAX } else { DRAINING_MAX }
     }
 }
@@ -195,7 +203,7 @@ const DRAINING_MAX: usize = 4;
 const DRAINING_TCP_MAX: usize = 256;
 /// How long stalls are ignored after a tunnel has recovered from one. A saturated link stalls often,
 /// and new connections would only add to its load.
-const FALSE_ALARM_PAUSE: Duration = Duration::from_mins(5);
+const STALL_IGNORE_PERIOD: Duration = Duration::from_mins(5);
 /// The number of refused attempts after which a move is abandoned. A load balancer has by then
 /// most likely tried another node, if there is one.
-const REFUSED_MOVES_MAX: u8 = 10;
+const REFUSED_REPLACEMENTS_MAX: u8 = 10;

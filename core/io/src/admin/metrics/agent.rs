@@ -27,17 +27,20 @@ impl Collector for MetricsCollector {
         page.gauge("pico_agent_draining", help, status.draining.into())?;
         let help = "1 if the agent is paused, otherwise 0.";
         page.gauge("pico_agent_paused", help, status.paused.into())?;
-        let states =
-            [("online", status.online), ("offline", status.offline), ("rejected", status.rejected)];
+        let states = [
+            ("online", status.online_listeners),
+            ("offline", status.offline_listeners),
+            ("rejected", status.rejected_listeners),
+        ];
         let states = states.map(|(state, count)| (state, to_u64(count)));
         page.gauges("pico_agent_listeners", "Listeners, by state.", "state", states)?;
         let help = "Tunnels that are online or draining, without shortcuts.";
         page.gauge("pico_agent_tunnels", help, to_u64(status.tunnels))?;
         let help = "Listeners whose last attempt to connect to the service failed.";
-        page.gauge("pico_agent_services_unreachable", help, to_u64(status.unreachable))?;
+        page.gauge("pico_agent_services_unreachable", help, to_u64(status.unreachable_services))?;
         let help = "Listeners whose service has a health check and is not healthy, or does not \
                     answer connection attempts.";
-        page.gauge("pico_agent_services_unhealthy", help, to_u64(status.unhealthy))?;
+        page.gauge("pico_agent_services_unhealthy", help, to_u64(status.unhealthy_services))?;
 
         let outcomes = &status.outcomes;
         let help = "Requests that received a complete response from a service.";
@@ -45,9 +48,9 @@ impl Collector for MetricsCollector {
         let help = "Requests that ended without a complete service response, by code.";
         page.by_code("pico_agent_requests_failed", help, &outcomes.failed)?;
         let help = "Requests currently in flight.";
-        page.gauge("pico_agent_requests_in_flight", help, to_u64(status.in_flight))?;
+        page.gauge("pico_agent_requests_in_flight", help, to_u64(status.calls_in_flight))?;
         let help = "Requests in flight that wait for a service to accept connections.";
-        page.gauge("pico_agent_requests_held", help, to_u64(status.held))?;
+        page.gauge("pico_agent_requests_held", help, to_u64(status.calls_held_for_retry))?;
         let help = "Final responses from services, by HTTP status code.";
         page.by_status("pico_agent_responses", help, &outcomes.statuses)
     }

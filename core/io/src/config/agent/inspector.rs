@@ -26,7 +26,12 @@ impl InspectorSettings {
     /// quarter of the memory.
     pub(crate) fn capture(&self, worker: WorkerId, workers: u16) -> Option<CaptureOptions> {
         let batch_bytes = self.memory_bytes / 8 / usize::from(workers);
-        Some(CaptureOptions { worker, port: self.bound?, body_bytes: self.body_bytes, batch_bytes })
+        Some(CaptureOptions {
+            worker,
+            inspector_port: self.bound?,
+            body_bytes_max: self.body_bytes,
+            batch_bytes_max: batch_bytes,
+        })
     }
 
     /// Returns the memory that the batches leave for stored requests.

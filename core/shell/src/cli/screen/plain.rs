@@ -5,7 +5,7 @@ use super::{
     millis, node_only_log_events, url,
 };
 use pico_core::Reason;
-use pico_core::internal::agent::socket_fault;
+use pico_core::internal::agent::describe_unix_socket_fault;
 use pico_core::log_event::{LogEvent, Request};
 use pico_io::log::units::append_size;
 use pico_io::run::agent_reload::Change;
@@ -61,7 +61,7 @@ pub(super) fn line(event: &LogEvent, shared: &AmbiguousListeners) -> Option<Stri
             format!("Status     {name} refused  {}", describe_rejection(*status, code, endpoint))
         }
         LogEvent::ServiceUnreachable { endpoint, service, fault } => {
-            let why = socket_fault(service, *fault)
+            let why = describe_unix_socket_fault(service, *fault)
                 .map_or_else(|| describe_fault(*fault, "service"), String::from);
             format!("Service    {endpoint} -> {service}: {why}")
         }
