@@ -380,7 +380,7 @@
   killed-by: { tests: [http1::conformance::expect::client_waiting_for_100_continue_from_a_silent_service_gets_504] }
 - name: request-without-a-call-shares-the-next-request-id
   file: core/src/server/client/mod.rs
-  find: self.request_id_salt.wrapping_add(self.requests)
+  find: self.request_id_salt.wrapping_add(self.request_count)
   replace: self.request_id_salt
   killed-by: { tests: [http1::conformance::requests::every_request_on_a_connection_gets_a_distinct_id] }
 - name: request-aborted-by-a-drain-is-not-logged
@@ -548,7 +548,7 @@
 - name: health-check-of-a-fixed-port-reaches-the-service
   file: core/src/server/client/tcp.rs
   find: "Event::Eof => self.stream.refuse(now),"
-  replace: "Event::Eof => self.begin(now),"
+  replace: Event::Eof => self.begin_admission(now),
   killed-by: { tests: [server::tcp] }
 - name: agent-on-the-proxy-port-escapes-its-connection-quota
   file: core/src/server/tunnel/agent/opening.rs
@@ -631,8 +631,8 @@
   killed-by: { tests: [server::early_ends] }
 - name: drain-does-not-notify-agents
   file: core/src/server/tunnel/agent.rs
-  find: if self.admission.drain() {
-  replace: if self.admission.drain() && self.stage.is_closed() {
+  find: if self.admission.mark_draining() {
+  replace: if self.admission.mark_draining() && self.stage.is_closed() {
   killed-by: { tests: [server::drain] }
 - name: drain-aborts-calls-after-its-delay
   file: core/src/server/control_plane/shutdown.rs
@@ -910,8 +910,8 @@
   killed-by: { tests: [server::link_handshake, server::link_failures] }
 - name: calls-wait-forever-for-a-link
   file: core/src/server/tunnel/outbound.rs
-  find: if self.deadline.is_some_and(|due| due <= now) {
-  replace: if self.deadline.is_some_and(|due| due > now) {
+  find: if self.open_deadline.is_some_and(|due| due <= now) {
+  replace: if self.open_deadline.is_some_and(|due| due > now) {
   killed-by: { tests: [server::link_failures] }
 - name: the-end-of-a-request-that-waits-for-a-link-is-lost
   file: core/src/server/tunnel/streams.rs
@@ -1184,8 +1184,8 @@
 
 - name: link-timeout-ignores-the-round-trip-time
   file: core/src/server/tunnel/outbound.rs
-  find: self.deadline = Some(since + trips.max(self.config.limits.link_timeout));
-  replace: self.deadline = Some(since + self.config.limits.link_timeout.min(trips.max(self.config.limits.link_timeout)));
+  find: self.open_deadline = Some(since + trips.max(self.config.limits.link_timeout));
+  replace: self.open_deadline = Some(since + self.config.limits.link_timeout.min(trips.max(self.config.limits.link_timeout)));
   killed-by: { tests: [server::link_handshake, server::link_dialing] }
 - name: call-refused-by-another-node-is-not-retried
   file: core/src/proxy/call/mod.rs
@@ -1194,8 +1194,8 @@
   killed-by: { tests: [server::links, server::link_failures] }
 - name: calls-are-routed-to-a-leaving-node
   file: core/src/server/worker/links.rs
-  find: PeerHealth::Alive if self.draining.contains(&instance) => PeerHealth::Leaving,
-  replace: PeerHealth::Alive if self.draining.contains(&instance) => PeerHealth::Alive,
+  find: PeerHealth::Alive if self.draining_nodes.contains(&instance) => PeerHealth::Leaving,
+  replace: PeerHealth::Alive if self.draining_nodes.contains(&instance) => PeerHealth::Alive,
   killed-by: { tests: [server::link_failures] }
 - name: link-to-a-removed-node-stays-open
   file: core/src/server/worker/links.rs
@@ -1288,7 +1288,7 @@
   killed-by: { tests: [server::shortcuts] }
 - name: a-splice-reads-without-a-bound
   file: core/src/server/shortcuts/splice.rs
-  find: self.limits.outbox_bytes.saturating_sub(self.in_flight)
+  find: self.limits.outbox_bytes.saturating_sub(self.bytes_in_flight)
   replace: self.limits.outbox_bytes
   killed-by: { tests: [server::shortcuts] }
 - name: a-splice-outlives-a-dead-node
@@ -1375,7 +1375,7 @@
   killed-by: { tests: [server::managed_rules] }
 - name: older-entry-nodes-bypass-managed-rules
   file: core/src/server/tunnel/inbound.rs
-  find: headers.get(super::ENFORCES_OBJECTS).is_some()
+  find: headers.get(super::ENFORCES_OBJECTS_HEADER).is_some()
   replace: "true"
   killed-by: { tests: [server::managed_rules] }
 - name: any-endpoint-proves-a-claim
@@ -1534,8 +1534,8 @@
   killed-by: { tests: [server::tcp] }
 - name: wildcard-covers-foreign-subdomains
   file: core/src/server/access.rs
-  find: "self.subdomains && self.principal"
-  replace: "false && self.subdomains && self.principal"
+  find: self.has_subdomains && self.principal
+  replace: false && self.has_subdomains && self.principal
   killed-by: { tests: [server::tokens] }
 
 # Credentials
@@ -1586,7 +1586,7 @@
   killed-by: { tests: [server::credentials] }
 - name: suspension-misses-tunnels-without-tokens
   file: core/src/server/worker/authorizer/tenants.rs
-  find: "self.holders.add_tunnel(conn, endpoint);"
+  find: self.token_holders.add_tunnel(conn, endpoint);
   replace: ""
   killed-by: { tests: [server::credentials] }
 - name: tenant-limit-ignores-handshakes
@@ -1727,8 +1727,8 @@
   killed-by: { tests: [server::usage] }
 - name: usage-is-not-handed-over
   file: core/src/server/control_plane/usage.rs
-  find: take(RECIPIENTS)
-  replace: skip(RECIPIENTS)
+  find: take(HANDOVER_RECIPIENTS)
+  replace: skip(HANDOVER_RECIPIENTS)
   killed-by: { tests: [server::usage] }
 - name: workers-do-not-share-bandwidth
   file: core/src/server/bandwidth/scheduler.rs
@@ -1759,8 +1759,8 @@
   killed-by: { tests: [server::scopes] }
 - name: other-nodes-get-no-tenant-filter
   file: core/src/server/cluster_query/job.rs
-  find: "&job.peer_target, Some(name)"
-  replace: "&job.peer_target, None"
+  find: "&job.peer_request_target, Some(name)"
+  replace: "&job.peer_request_target, None"
   killed-by: { tests: [server::scopes] }
 - name: tenant-api-is-served-at-every-host
   file: core/src/server/client/exchange/api.rs
@@ -1858,7 +1858,7 @@
   killed-by: { simulator: run --scenario tenants }
 - name: node-serves-without-the-objects
   file: core/src/server/management/machine.rs
-  find: "lacks_copy = is_used && !self.has_copy;"
+  find: lacks_copy = is_used && !self.has_complete_copy;
   replace: "lacks_copy = false;"
   killed-by: { tests: [server::records_cluster] }
 - name: traffic-total-covers-one-endpoint
@@ -1900,7 +1900,7 @@
   killed-by: { tests: [server::login] }
 - name: websocket-outlives-the-removal-of-its-user
   file: core/src/server/worker/authorizer/holders.rs
-  find: "self.sessions.insert(conn);"
+  find: self.session_conns.insert(conn);
   replace: ""
   killed-by: { tests: [server::login] }
 
@@ -1951,8 +1951,8 @@
 # Announcing a close
 - name: refusal-at-a-connection-limit-omits-connection-close
   file: core/src/server/client/http1.rs
-  find: ConnectionReuse::OverLimit => self.feed(http1::Input::Drain),
-  replace: ConnectionReuse::OverLimit => { self.forward_response(); self.feed(http1::Input::Drain) }
+  find: ConnectionReuse::OverLimit => self.handle_http_input(http1::Input::Drain),
+  replace: ConnectionReuse::OverLimit => { self.forward_response(); self.handle_http_input(http1::Input::Drain) }
   killed-by: { tests: [server::quotas] }
 - name: refused-handshake-omits-connection-close
   file: core/src/server/tunnel/handshake.rs
@@ -1961,7 +1961,7 @@
   killed-by: { tests: [server::quotas] }
 - name: registration-at-a-connection-limit-stays-open
   file: core/src/server/client/http1.rs
-  find: if client.admission.is_full() {
+  find: if client.admission.is_over_limit() {
   replace: if false {
   killed-by: { tests: [server::quotas] }
 
@@ -2118,8 +2118,8 @@
   killed-by: { tests: [server::login] }
 - name: other-origin-can-log-a-user-out
   file: core/src/server/admit/login.rs
-  find: "Some(site)) if site.is_foreign(head) =>"
-  replace: "Some(site)) if site.is_foreign(head) && false =>"
+  find: Some(site)) if site.is_cross_origin(head) =>
+  replace: Some(site)) if site.is_cross_origin(head) && false =>
   killed-by: { tests: [server::login] }
 - name: service-receives-the-session-cookie
   file: core/src/server/admit/login.rs
@@ -2362,7 +2362,7 @@
 - name: tenant-takes-a-port-that-is-not-reserved
   file: core/src/server/management/ports.rs
   find: "if kept.is_none() {"
-  replace: "if kept.is_none() && tx.tenant().is_none() {"
+  replace: if kept.is_none() && tx.caller_tenant().is_none() {
   killed-by: { tests: [server::ports] }
 - name: port-keeps-one-of-two-holders
   file: core/src/cluster/management/port.rs
@@ -2371,8 +2371,8 @@
   killed-by: { tests: [server::ports] }
 - name: change-is-confirmed-before-its-port-is-open
   file: core/src/server/worker/public_ports.rs
-  find: "self.outstanding > 0 || !self.changes.is_empty()"
-  replace: "self.outstanding > 0 && !self.changes.is_empty()"
+  find: self.changes_in_flight > 0 || !self.changes.is_empty()
+  replace: self.changes_in_flight > 0 && !self.changes.is_empty()
   killed-by: { tests: [server::ports] }
 - name: port-in-use-is-not-retried
   file: core/src/server/worker/public_ports.rs

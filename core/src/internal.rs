@@ -43,7 +43,9 @@ pub mod api {
 
 /// A node's certificates, and its ACME client.
 pub mod certificates {
-    pub use crate::server::acme_client::{AcmeClient, Action, CertificateUpdate, Names, ToAcme};
+    pub use crate::server::acme_client::{
+        AcmeClient, Action, CertificateUpdate, NamePolicy, ToAcme,
+    };
     pub use crate::server::certificates::{AcmeReport, Entry, Page, RenewalReceipt, Row, STATES};
 }
 
@@ -210,7 +212,7 @@ pub mod revocations {
     pub use crate::access::auth::jwt::contains_jwt;
     pub use crate::access::auth::revocation::PERMANENT_SECONDS;
     pub use crate::server::control_plane::revocations::list::{
-        REVOCATIONS_MAX, REVOCATIONS_WARNING,
+        CAPACITY_WARNING_THRESHOLD, REVOCATIONS_MAX,
     };
 }
 

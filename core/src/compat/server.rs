@@ -82,7 +82,7 @@ pub(super) fn poll_worker(worker: &mut worker::Worker) -> Option<Action<Message>
     else {
         return Some(action);
     };
-    worker.handle_receipts(&usage.iter().map(RateReceipt::local).collect::<Vec<_>>());
+    worker.handle_rate_receipts(&usage.iter().map(RateReceipt::local).collect::<Vec<_>>());
     Some(ToControlPlane::Quota(QuotaRequest::CountRates(usage)).send())
 }
 

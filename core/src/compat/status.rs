@@ -101,12 +101,12 @@ impl Collector {
     fn add(&mut self, ask: QueryId, part: Part) -> Option<Response> {
         let (query, _) = self.open.get_mut(&ask)?;
         match part {
-            Part::Worker(worker, part) => query.workers.extend([(worker, part.into())]),
-            Part::Node(part, workers) => query.node = Some((part.into(), workers)),
+            Part::Worker(worker, part) => query.worker_parts.extend([(worker, part.into())]),
+            Part::Node(part, workers) => query.control_plane_part = Some((part.into(), workers)),
             Part::Other(status, json) => return Some(Response::Json(status, json)),
             Part::Refused(reason) => return Some(Response::Error(reason)),
         }
-        query.silent().filter(|silent| *silent == 0)?;
+        query.missing_worker_count().filter(|silent| *silent == 0)?;
         Some(self.open.remove(&ask)?.0.finish(&mut self.worker_counters, self.settings.about))
     }
 }

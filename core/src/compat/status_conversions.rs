@@ -25,7 +25,7 @@ impl AdminPage<'_> {
             Self::Home => write(Page::Home),
             Self::Script => write(Page::Script),
             Self::Style => write(Page::Style),
-            Self::Description => write(Page::Description),
+            Self::OpenApi => write(Page::Description),
             Self::Report(node, report) => write(Page::Report(node, &report.clone().into())),
         }
     }
@@ -44,7 +44,7 @@ impl Page<'_> {
             Self::Home => render(AdminPage::Home),
             Self::Script => render(AdminPage::Script),
             Self::Style => render(AdminPage::Style),
-            Self::Description => render(AdminPage::Description),
+            Self::Description => render(AdminPage::OpenApi),
             Self::Report(node, report) => {
                 let mut report = StatusReport::from(report.clone());
                 if let StatusReport::Metrics(_, control_plane, _) = &mut report {
@@ -78,7 +78,7 @@ impl From<StatusReport> for Report {
             StatusReport::Nodes(list) => Self::Nodes(convert_listing(list)),
             StatusReport::Endpoints(list) => Self::Endpoints(convert_listing(list)),
             StatusReport::Gossip(numbers) => Self::Gossip(numbers),
-            StatusReport::Revocations(list) | StatusReport::Removed(list, _) => {
+            StatusReport::Revocations(list) | StatusReport::RevocationsRemoved(list, _) => {
                 Self::Revocations(list)
             }
             StatusReport::Endpoint(detail) => Self::Endpoint(detail.into()),
@@ -132,11 +132,11 @@ impl From<NodeRow> for NodeEntry {
             state: row.state,
             addr: row.addr,
             version: row.version,
-            this: row.this,
+            is_local: row.this,
             endpoints: row.endpoints,
             age: row.age,
             rtt: row.rtt,
-            links: row.links,
+            link_counts: row.links,
         }
     }
 }
@@ -149,11 +149,11 @@ impl From<NodeEntry> for NodeRow {
             state: entry.state,
             addr: entry.addr,
             version: entry.version,
-            this: entry.this,
+            this: entry.is_local,
             endpoints: entry.endpoints,
             age: entry.age,
             rtt: entry.rtt,
-            links: entry.links,
+            links: entry.link_counts,
         }
     }
 }
@@ -201,7 +201,7 @@ impl From<PlaceRow> for TargetEntry {
     fn from(row: PlaceRow) -> Self {
         Self {
             node: row.node,
-            this: row.this,
+            is_local: row.this,
             upstreams: row.upstreams,
             health: row.standing,
             avoided: AvoidedUpstreams::default(),
@@ -213,7 +213,7 @@ impl From<TargetEntry> for PlaceRow {
     fn from(entry: TargetEntry) -> Self {
         Self {
             node: entry.node,
-            this: entry.this,
+            this: entry.is_local,
             upstreams: entry.upstreams,
             standing: entry.health,
         }

@@ -25,9 +25,9 @@ pub(super) struct Access {
     accepted_until: Instant,
     /// Those of the connection's current endpoints that have been revoked for the token, or `None`
     /// if no endpoint at all has been revoked.
-    revoked: Option<Arc<[EndpointId]>>,
+    revoked_endpoints: Option<Arc<[EndpointId]>>,
     /// Whether an endpoint ID with dots is a subdomain of its last label.
-    subdomains: bool,
+    has_subdomains: bool,
     /// The tenants at the time of verification, if the token is a credential with plain names.
     registry: Option<Arc<Registry>>,
 }
@@ -41,15 +41,15 @@ impl Access {
             accepted_until,
             principal,
             expires,
-            revoked: None,
-            subdomains: false,
+            revoked_endpoints: None,
+            has_subdomains: false,
             registry: None,
         }
     }
 
     /// Sets whether endpoint IDs with dots are subdomains, as they are under a public URL.
     pub(super) fn with_subdomains(self, subdomains: bool) -> Self {
-        Self { subdomains, ..self }
+        Self { has_subdomains: subdomains, ..self }
     }
 
     /// Withdraws other tenants' names from a credential with plain names.
@@ -59,23 +59,23 @@ impl Access {
 
     /// Withdraws the access to `revoked`, which is a subset of the connection's current endpoints.
     pub(super) fn without_endpoints(self, revoked: Vec<EndpointId>) -> Self {
-        Self { revoked: Some(revoked.into()), ..self }
+        Self { revoked_endpoints: Some(revoked.into()), ..self }
     }
 
-    /// Returns whether [`check_endpoint`](Self::check_endpoint) can also decide on endpoints that
-    /// the connection had not requested when it received this access.
+    /// Returns whether [`check_endpoint_allowed`](Self::check_endpoint_allowed) can also decide on
+    /// endpoints that the connection had not requested when it received this access.
     pub(super) const fn knows_all_endpoints(&self) -> bool {
-        self.revoked.is_none()
+        self.revoked_endpoints.is_none()
     }
 
     /// Checks that the token can admit a new request. The repeated verification of a token ignores
     /// its expiry, and a new request can share the result.
     pub(super) fn check_not_expired(self, now: Instant) -> Result<Self, Reason> {
-        if self.has_ended(now) { Err(Reason::Unauthenticated) } else { Ok(self) }
+        if self.is_past_leeway(now) { Err(Reason::Unauthenticated) } else { Ok(self) }
     }
 
     /// Returns whether the token has expired and the leeway for clock skew has passed too.
-    pub(super) fn has_ended(&self, now: Instant) -> bool {
+    pub(super) fn is_past_leeway(&self, now: Instant) -> bool {
         self.accepted_until <= now
     }
 
@@ -118,7 +118,7 @@ impl Access {
 
     /// Returns when the given stage of a tunnel's lease ends. The stages follow the token's expiry:
     /// valid, expired but still accepted, and no longer accepted.
-    fn end_of_stage(&self, stage: Stage) -> Instant {
+    fn lease_stage_deadline(&self, stage: Stage) -> Instant {
         let last = self.grant().leeway.saturating_sub(FINAL_RENEWAL_LEAD);
         match stage {
             Stage::Valid => self.expires,
@@ -128,9 +128,10 @@ impl Access {
     }
 
     /// Returns whether the token covers `endpoint`.
-    pub(super) fn allows(&self, endpoint: &EndpointId) -> bool {
-        let is_foreign = self.subdomains && self.principal.is_foreign_subdomain(endpoint);
-        let is_revoked = self.revoked.as_ref().is_some_and(|revoked| revoked.contains(endpoint));
+    pub(super) fn covers_endpoint(&self, endpoint: &EndpointId) -> bool {
+        let is_foreign = self.has_subdomains && self.principal.is_foreign_subdomain(endpoint);
+        let is_revoked =
+            self.revoked_endpoints.as_ref().is_some_and(|revoked| revoked.contains(endpoint));
         let is_taken =
             self.registry.iter().any(|it| it.denies_plain_name_access(&self.principal, endpoint));
         let is_suspended = self.is_suspended() && endpoint.tenant_name() != self.name();
@@ -143,14 +144,14 @@ impl Access {
     }
 
     /// Checks that the token covers `endpoint`, and fails with `Forbidden` otherwise.
-    pub(super) fn check_endpoint(self, endpoint: &EndpointId) -> Result<Self, Reason> {
-        if self.allows(endpoint) { Ok(self) } else { Err(Reason::Forbidden) }
+    pub(super) fn check_endpoint_allowed(self, endpoint: &EndpointId) -> Result<Self, Reason> {
+        if self.covers_endpoint(endpoint) { Ok(self) } else { Err(Reason::Forbidden) }
     }
 }
 
 /// A change to a tenant or credential that closes a tunnel.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Withdrawal {
+pub(super) enum AccessWithdrawal {
     /// The tunnel's credential was deleted.
     CredentialDeleted,
     /// The tunnel's signed token was issued before its tenant was deleted.
@@ -163,7 +164,7 @@ pub(super) enum Withdrawal {
     TenantDeleted,
 }
 
-impl Withdrawal {
+impl AccessWithdrawal {
     /// Returns the reason that the agent receives.
     pub(super) const fn to_wire(self) -> Reason {
         match self {
@@ -225,7 +226,7 @@ impl Lease {
         // The agent evidently has no new token yet, and would only reconnect with the same one.
         let stage = [Stage::Valid, Stage::Renewing]
             .into_iter()
-            .find(|stage| access.end_of_stage(*stage) > now);
+            .find(|stage| access.lease_stage_deadline(*stage) > now);
         Self { access, stage: stage.unwrap_or(Stage::FinalGrace) }
     }
 
@@ -270,7 +271,7 @@ impl Lease {
     pub(super) fn deadline(&self) -> Option<Instant> {
         match self.stage {
             Stage::Valid | Stage::Renewing | Stage::FinalGrace => {
-                Some(self.access.end_of_stage(self.stage)).filter(|at| *at < Instant::NEVER)
+                Some(self.access.lease_stage_deadline(self.stage)).filter(|at| *at < Instant::NEVER)
             }
             Stage::Ended(until) => Some(until),
             Stage::Closed => None,

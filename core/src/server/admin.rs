@@ -17,7 +17,7 @@ pub(super) use incoming_request::{IncomingRequest, NextStep};
 pub use open_requests::Renderer;
 pub(super) use open_requests::{OpenRequests, RequestOrigin};
 pub use request::{Caller, Operation, Request, RequestId, Response};
-pub(super) use routes::peer_request;
+pub(super) use routes::parse_peer_request;
 pub(super) use tenant_rates::TenantRateLimiter;
 
 use super::admit::Admission;
@@ -42,7 +42,7 @@ pub(super) struct AdminConnection {
     last_active: Instant,
     /// Whether any request on this connection has been answered.
     has_responded: bool,
-    ready: bool,
+    is_node_ready: bool,
     state: State,
     unix_time: Option<UnixTime>,
     closed: bool,
@@ -71,7 +71,7 @@ impl AdminConnection {
             clock: Monotonic::starting_at(now),
             last_active: now,
             has_responded: false,
-            ready,
+            is_node_ready: ready,
             state: State::Idle,
             unix_time: None,
             closed: false,
@@ -82,7 +82,7 @@ impl AdminConnection {
 
     /// Sets the readiness that `/ready` reports.
     pub(super) fn set_ready(&mut self, ready: bool) {
-        self.ready = ready;
+        self.is_node_ready = ready;
     }
 
     fn pump(&mut self) {
@@ -94,7 +94,7 @@ impl AdminConnection {
                 }
                 http1::Action::Data { bytes, end } => self.add_to_body(&bytes, end),
                 http1::Action::Trailers(_) => self.add_to_body(&[], true),
-                http1::Action::Finish => self.actions.push_back(Action::Finish),
+                http1::Action::Finish => self.actions.push_back(Action::SendFin),
                 http1::Action::Closed(_) => self.close(),
                 http1::Action::Taken(_) | http1::Action::Finished => {}
                 http1::Action::Canceled(_) => self.state = State::Idle,
@@ -106,35 +106,37 @@ impl AdminConnection {
         let mut intake = Box::new(IncomingRequest::new(Port::Admin, request));
         let next = intake.start(&self.admission, self.unix_time);
         self.state = State::Receiving(intake);
-        self.perform(next);
+        self.perform_step(next);
     }
 
     fn add_to_body(&mut self, bytes: &[u8], end: bool) {
         if let State::Receiving(intake) = &mut self.state
             && let Some(next) = intake.on_data(bytes, end)
         {
-            self.perform(next);
+            self.perform_step(next);
         }
     }
 
-    fn perform(&mut self, next: NextStep) {
+    fn perform_step(&mut self, next: NextStep) {
         let now = self.clock.now();
         match next {
-            NextStep::Verify(token) => {
+            NextStep::VerifyToken(token) => {
                 self.actions.push_back(Action::Check(Check::Token(Port::Admin, token, None)));
             }
-            NextStep::Read(interim, credit) => {
+            NextStep::ReadBody(interim, credit) => {
                 if let Some(head) = interim {
                     self.http.handle(now, http1::Input::Respond { head, end: false });
                 }
                 self.http.handle(now, http1::Input::Credit(credit));
             }
             NextStep::Reply(reply) => self.send_reply(reply),
-            NextStep::Ready if self.ready => {
+            NextStep::ReportReadiness if self.is_node_ready => {
                 self.send_reply(local_response::plain_text(200, "ready\n"));
             }
-            NextStep::Ready => self.send_reply(local_response::plain_text(503, "not ready\n")),
-            NextStep::Page(page) => self.send_reply(self.renderer.page(page)),
+            NextStep::ReportReadiness => {
+                self.send_reply(local_response::plain_text(503, "not ready\n"));
+            }
+            NextStep::Page(page) => self.send_reply(self.renderer.render_page(page)),
             NextStep::Run(request) => {
                 self.state = State::Running;
                 self.actions.push_back(Action::AdminRequest(request));
@@ -158,7 +160,7 @@ impl AdminConnection {
 }
 
 impl Connection for AdminConnection {
-    fn inactivity(&self) -> Option<Inactivity> {
+    fn eviction_eligibility(&self) -> Option<Inactivity> {
         let stalled = self.http.waits_for_client().then_some(Inactivity::Stalled(self.last_active));
         let idle =
             if self.has_responded { Inactivity::Idle } else { Inactivity::AwaitingFirstRequest };
@@ -168,7 +170,7 @@ impl Connection for AdminConnection {
 
     fn evict(&mut self, _now: Instant) {
         if self.http.is_idle() {
-            self.actions.push_back(Action::Finish);
+            self.actions.push_back(Action::SendFin);
         }
         self.close();
     }
@@ -245,7 +247,7 @@ impl Connection for AdminConnection {
             && let State::Receiving(intake) = &mut self.state
             && let Some(next) = intake.on_decision(now, decision, self.unix_time)
         {
-            self.perform(next);
+            self.perform_step(next);
             self.pump();
         }
     }

@@ -28,7 +28,7 @@ use crate::protocols::tunnel::node;
 use crate::protocols::ws;
 use crate::routing::{EndpointId, HEADER, Protocol, RouteKey};
 pub(super) use credentials::Credentials;
-pub(super) use endpoint::{Refusal, check_request};
+pub(super) use endpoint::{Refusal, check_path_and_method};
 use http::Method;
 pub(super) use login::{LoginRoute, Visitor};
 pub(super) use registration::{AdmittedRegistration, AgentOrigin};
@@ -76,7 +76,7 @@ impl Admission {
     }
 
     /// Marks the node as draining. Returns `true` on the first call only.
-    pub(super) const fn drain(&mut self) -> bool {
+    pub(super) const fn mark_draining(&mut self) -> bool {
         !core::mem::replace(&mut self.draining, true)
     }
 
@@ -96,7 +96,7 @@ impl Admission {
     }
 
     /// Returns whether the connection exceeds the connection limit or a quota.
-    pub(super) const fn is_full(&self) -> bool {
+    pub(super) const fn is_over_limit(&self) -> bool {
         self.over_limit_reason.is_some()
     }
 
@@ -104,7 +104,7 @@ impl Admission {
     ///
     /// `known` is the connection's previous token. Most connections present the same token on every
     /// request, so an identical token is shared instead of copied.
-    pub(super) fn token(
+    pub(super) fn extract_token(
         &self,
         port: Port,
         fields: &Fields,
@@ -125,7 +125,7 @@ impl Admission {
 
     /// Admits a query from another node, or returns `None` if the request is not a query. A
     /// draining node is still a cluster member, so it keeps answering queries.
-    pub(super) fn query(&self, head: &RequestHead) -> Option<Result<PeerQuery, Reason>> {
+    pub(super) fn admit_peer_query(&self, head: &RequestHead) -> Option<Result<PeerQuery, Reason>> {
         let query = if head.method == Method::POST && head.target() == SYNC_PATH.as_bytes() {
             PeerQuery::Gossip
         } else {

@@ -10,11 +10,11 @@ pub struct AcmeReport {
     /// One row for each name that needs a certificate, sorted by name.
     pub rows: Vec<Row>,
     /// The custom domains for which the CA would issue no certificate.
-    pub skipped: BTreeSet<String>,
+    pub skipped_domains: BTreeSet<String>,
     /// The number of certificates that this node has obtained since it started.
-    pub issued: u64,
+    pub issued_count: u64,
     /// The number of this node's failed attempts since it started.
-    pub failed: u64,
+    pub failed_attempts: u64,
 }
 
 /// One certificate, or a name that is waiting for one. `spec/openapi.json` describes the fields.

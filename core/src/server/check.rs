@@ -16,7 +16,7 @@ use crate::basics::time::Instant;
 use crate::interface::host::Port;
 use crate::proxy::local_response::Reply;
 use crate::routing::{EndpointId, RouteKey};
-use crate::server::login::flow::{Binding, LoginRequest, Outcome};
+use crate::server::login::flow::{BrowserBinding, LoginRequest, Outcome};
 use crate::server::login::session::Session;
 use crate::server::login::site::Site;
 
@@ -34,9 +34,9 @@ pub(super) enum Check {
     /// Compare the password of the request with this serial number with its hash.
     Password(u64, Box<PasswordCheck>),
     /// Run the request with this serial number, which is for the tenants' API.
-    Api(u64, Box<Request>),
+    RunApiRequest(u64, Box<Request>),
     /// Render a file of the dashboard for the request with this serial number.
-    Page(u64, AdminPage<'static>),
+    RenderPage(u64, AdminPage<'static>),
     /// Check the session of the request with this serial number for expiry and revocation.
     Session(u64, Box<(Site, Arc<Session>)>),
     /// Perform a step of a login for the request with this serial number.
@@ -51,7 +51,7 @@ pub(super) enum LoginStep {
     /// Redeem the code in this query. The request counts against the client's address.
     Callback(Vec<u8>, Option<IpAddr>),
     /// Exchange the ticket in this query for a session, in a browser with these bindings.
-    Finish(Site, Vec<u8>, Vec<Binding>),
+    Finish(Site, Vec<u8>, Vec<BrowserBinding>),
 }
 
 /// The result of a [`Check`].

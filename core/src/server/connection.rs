@@ -123,7 +123,8 @@ pub(super) trait Connection {
     fn on_reply(&mut self, _now: Instant, _reply: Reply) {}
 
     /// Delivers the result of an [`Action::Check`]. A connection also receives a decision if its
-    /// [`Action::RouteCall`] exceeds a rate limit, and for each of its [`tokens`](Self::tokens).
+    /// [`Action::RouteCall`] exceeds a rate limit, and for each of its
+    /// [`tokens_to_reverify`](Self::tokens_to_reverify).
     fn on_decision(&mut self, _now: Instant, _decision: &Decision) {}
 
     /// Handles a revocation by an operator.
@@ -135,7 +136,7 @@ pub(super) trait Connection {
     }
 
     /// Returns the tokens in use, which must be verified again because keys or rules have changed.
-    fn tokens(&mut self) -> Vec<(Port, Token)> {
+    fn tokens_to_reverify(&mut self) -> Vec<(Port, Token)> {
         Vec::new()
     }
 
@@ -152,11 +153,11 @@ pub(super) trait Connection {
 
     /// Returns whether and since when the peer has been idle, silent or stalled. Such connections
     /// are candidates for eviction at the connection limit.
-    fn inactivity(&self) -> Option<Inactivity> {
+    fn eviction_eligibility(&self) -> Option<Inactivity> {
         None
     }
 
-    /// Closes an [inactive](Self::inactivity) connection to free a slot for a new one.
+    /// Closes an [inactive](Self::eviction_eligibility) connection to free a slot for a new one.
     fn evict(&mut self, _now: Instant) {}
 
     /// Returns the number of calls in flight that arrived on this connection.
@@ -200,9 +201,9 @@ pub(super) enum Action {
     /// The agent at this target cannot reach its service. Prefer other targets for a while.
     AvoidTarget(Target),
     /// The agent of this tunnel, which serves the endpoint, has reported another state.
-    AgentState(RouteKey, AgentState),
+    AgentStateChanged(RouteKey, AgentState),
     /// Something has happened to an agent that belongs in the history.
-    History(Box<super::worker::history::Report>),
+    ReportHistory(Box<super::worker::history::Report>),
     /// Mark this target as congested by a large body, so that load balancing steers other calls
     /// away from it.
     MarkBusy(Target),
@@ -254,7 +255,7 @@ pub(super) enum Action {
     /// Log this event.
     Log(Box<LogEvent>),
     /// Send FIN once the outbox is empty.
-    Finish,
+    SendFin,
     /// Drop the connection.
     Closed,
 }

@@ -47,14 +47,15 @@ impl DirectoryEntry {
                 name(&[AVAILABLE_PREFIX, key.0.as_str()]),
                 count.map_or(0, |count| count.saturating_add(1)),
             ),
-            Self::Protection(key, level) => {
-                (name(&[PROTECTION_PREFIX, key.0.as_str()]), weight(&PROTECTION_LEVELS, level))
-            }
+            Self::Protection(key, level) => (
+                name(&[PROTECTION_PREFIX, key.0.as_str()]),
+                encode_as_weight(&PROTECTION_LEVELS, level),
+            ),
             Self::Records(Summary { sequence, digest }, is_set) => {
                 (name(&[RECORDS_PREFIX, &format!("{sequence:016x}.{digest:016x}")]), is_set.into())
             }
             Self::ObjectSupport(support) => {
-                (name(&[OBJECT_SUPPORT_KEY]), weight(&SUPPORT_LEVELS, support))
+                (name(&[OBJECT_SUPPORT_KEY]), encode_as_weight(&SUPPORT_LEVELS, support))
             }
             Self::Revocation(revocation, is_set) => (revocation.entry(), is_set.into()),
         };
@@ -88,7 +89,7 @@ impl DirectoryEntry {
 }
 
 /// Returns the position of `value` in `all`, counted from 1, or 0 if it has none.
-fn weight<T: Copy + PartialEq>(all: &[T], value: Option<T>) -> u32 {
+fn encode_as_weight<T: Copy + PartialEq>(all: &[T], value: Option<T>) -> u32 {
     (1..).zip(all).find(|(_, one)| Some(**one) == value).map_or(0, |(weight, _)| weight)
 }
 

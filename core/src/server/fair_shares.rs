@@ -28,11 +28,11 @@ impl<K, const EACH: usize> Default for FairShares<K, EACH> {
 impl<K: Ord + Clone, const EACH: usize> FairShares<K, EACH> {
     /// Takes a slot for `party`. Returns `false` if the party has used up its share.
     pub(super) fn acquire(&mut self, party: &K) -> bool {
-        self.acquire_for(party, None)
+        self.acquire_for_tenant(party, None)
     }
 
     /// Like [`Self::acquire`], for a party that can belong to a tenant.
-    pub(super) fn acquire_for(&mut self, party: &K, tenant: Option<&str>) -> bool {
+    pub(super) fn acquire_for_tenant(&mut self, party: &K, tenant: Option<&str>) -> bool {
         let held = self.slots_by_key.get(party).copied().unwrap_or(0);
         let free = (2 * EACH).saturating_sub(self.total);
         let reserved = held < RESERVED_PER_KEY && self.total < 2 * EACH + EACH / 2;
@@ -48,8 +48,8 @@ impl<K: Ord + Clone, const EACH: usize> FairShares<K, EACH> {
         granted
     }
 
-    /// Returns a slot from [`Self::acquire_for`].
-    pub(super) fn release_for(&mut self, party: &K, tenant: Option<&str>) {
+    /// Returns a slot from [`Self::acquire_for_tenant`].
+    pub(super) fn release_for_tenant(&mut self, party: &K, tenant: Option<&str>) {
         self.release(party);
         if let Some(name) = tenant {
             self.tenants.subtract(name, 1);
@@ -85,7 +85,7 @@ mod tests {
     #[test]
     fn parties_of_a_tenant_have_one_share() {
         let mut shares = FairShares::default();
-        let held = (0..5_000).filter(|party| shares.acquire_for(party, Some("a"))).count();
+        let held = (0..5_000).filter(|party| shares.acquire_for_tenant(party, Some("a"))).count();
         assert_eq!((held, take_all(&mut shares, 5_000)), (1_056, 496));
     }
 

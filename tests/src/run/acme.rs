@@ -10,7 +10,7 @@ use core::time::Duration;
 use pico_core::Seed;
 use pico_core::host::{Address, Port};
 use pico_core::internal::acme::{ChallengeType, Manager, Options, RenewalState};
-use pico_core::internal::certificates::{AcmeClient, Names};
+use pico_core::internal::certificates::{AcmeClient, NamePolicy};
 use pico_core::internal::host::Recipient;
 use pico_core::node::ControlPlane;
 use std::collections::BTreeSet;
@@ -38,11 +38,11 @@ impl Run {
         let options = Options::new(format!("{ORIGIN}/directory"), self.node_name(name));
         let manager =
             Manager::new(options, Box::new(FakeCrypto(seed.fork("keys").into_rng())), &seed);
-        let names = Names {
+        let names = NamePolicy {
             domains: DOMAINS.map(String::from).into(),
             has_public_ca: false,
             has_http_port: true,
-            dns: Some(ChallengeType::Dns01),
+            dns_challenge_type: Some(ChallengeType::Dns01),
             name_server: None,
         };
         let clocks = (self.world.local(process), self.world.unix_time(process));

@@ -34,7 +34,7 @@ pub(crate) fn removal(subject: &str) -> Input<Message> {
 }
 
 fn edit(edit: Edit) -> Input<Message> {
-    let request = Request::new(Caller::Anonymous, Operation::Revocations(edit));
+    let request = Request::new(Caller::Anonymous, Operation::EditRevocations(edit));
     Input::Letter(Message::ControlPlane(ToControlPlane::AdminRequest(Arc::new(request))))
 }
 

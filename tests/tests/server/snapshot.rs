@@ -7,7 +7,7 @@ use pico_core::endpoints::{Rule, Rules};
 use pico_core::host::{Address, Port};
 use pico_core::internal::acme::{self, ChallengeType, Input, Manager};
 use pico_core::internal::certificates::{
-    AcmeClient, Action, CertificateUpdate, Names, Row, ToAcme,
+    AcmeClient, Action, CertificateUpdate, NamePolicy, Row, ToAcme,
 };
 use pico_core::internal::server::ToControlPlane;
 use pico_core::node::{DriverRequest, Message};
@@ -38,11 +38,11 @@ impl Site {
             Box::new(FakeCrypto(Seed::from_u64(1).into_rng())),
             &Seed::from_u64(1),
         );
-        let names = Names {
+        let names = NamePolicy {
             domains: domains.iter().map(|name| (*name).into()).collect(),
             has_public_ca: true,
             has_http_port: true,
-            dns: Some(ChallengeType::Dns01),
+            dns_challenge_type: Some(ChallengeType::Dns01),
             name_server: None,
         };
         let time = (rig.now, UnixTime::from_unix(1_800_000_000));

@@ -31,7 +31,9 @@ pub(super) fn write(node: &str, report: &StatusReport) -> RenderedPage {
         StatusReport::Revoked(revocation, tunnels, receipt) => {
             text(&RevocationReceipt::new(revocation, *tunnels, receipt.as_ref()))
         }
-        StatusReport::Removed(list, receipt) => text(&RemovalReceipt::new(&list.items, receipt)),
+        StatusReport::RevocationsRemoved(list, receipt) => {
+            text(&RemovalReceipt::new(&list.items, receipt))
+        }
         StatusReport::Metrics(..) => text(&()),
     }
 }
@@ -85,11 +87,11 @@ object! {
         state: String = row.state.name().into(),
         address: Option<String> = row.addr.map(|addr| addr.to_string()),
         version: Option<String> = row.version.clone(),
-        this: bool = row.this,
+        this: bool = row.is_local,
         endpoints: usize = row.endpoints,
         age_seconds: Option<u64> = row.age.map(|age| age.as_secs()),
         rtt_ms: Option<f64> = row.rtt.map(millis),
-        links: Links = row.links.into(),
+        links: Links = row.link_counts.into(),
     }
 }
 
@@ -144,7 +146,7 @@ object! {
     Target from row: &TargetEntry {
         node: String = row.node.clone(),
         state: String = health(row.health).into(),
-        this: bool = row.this,
+        this: bool = row.is_local,
         upstreams: u64 = row.upstreams,
         unavailable: Option<u64> = Some(row.avoided.unavailable),
         ejected: Option<u64> = Some(row.avoided.ejected),

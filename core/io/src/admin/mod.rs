@@ -33,9 +33,7 @@ pub fn render(page: AdminPage<'_>) -> RenderedPage {
         AdminPage::Style => {
             RenderedPage { kind: "text/css; charset=utf-8", bytes: fixed(page::STYLE) }
         }
-        AdminPage::Description => {
-            RenderedPage { kind: "application/json", bytes: fixed(OPENAPI_JSON) }
-        }
+        AdminPage::OpenApi => RenderedPage { kind: "application/json", bytes: fixed(OPENAPI_JSON) },
         AdminPage::Report(_, StatusReport::Metrics(metrics, control_plane, format)) => {
             metrics::write(metrics, control_plane.as_deref(), *format)
         }

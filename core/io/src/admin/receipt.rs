@@ -3,7 +3,7 @@
 use super::json::Revocation;
 use pico_core::auth::{self, Revoked};
 use pico_core::host::Port;
-use pico_core::internal::revocations::{REVOCATIONS_MAX, REVOCATIONS_WARNING};
+use pico_core::internal::revocations::{CAPACITY_WARNING_THRESHOLD, REVOCATIONS_MAX};
 use pico_core::internal::status::Receipt;
 use serde::{Deserialize, Serialize};
 
@@ -64,7 +64,8 @@ impl RemovalReceipt {
 impl Propagation {
     fn new(receipt: &Receipt) -> Self {
         let name = |port: &Port| if *port == Port::Proxy { "proxy" } else { "upstream" };
-        let open_ports: Vec<String> = receipt.open_ports.iter().map(name).map(Into::into).collect();
+        let open_ports: Vec<String> =
+            receipt.unauthenticated_ports.iter().map(name).map(Into::into).collect();
         let Receipt { stored, older_nodes, .. } = *receipt;
         let mut warnings = receipt.warnings.clone();
         if let Some(added) = &receipt.added {
@@ -86,7 +87,7 @@ impl Propagation {
             let text = format!("{older_nodes} of the nodes are older than 0.1.2: {limitation}");
             warnings.add("unsupported_node", [text]);
         }
-        if receipt.revocations >= REVOCATIONS_WARNING {
+        if receipt.revocations >= CAPACITY_WARNING_THRESHOLD {
             let text = format!(
                 "the list holds {} of at most {REVOCATIONS_MAX} revocations; remove those whose \
                  tokens have expired",

@@ -76,7 +76,7 @@ pub(crate) fn event(notice: &LoginEvent) {
             "the subject or the email address is longer than 255 bytes",
             "check the claims that the provider sends",
         ),
-        LoginEvent::Refused { error, description } => refused(error, description),
+        LoginEvent::ProviderRefused { error, description } => refused(error, description),
     }
 }
 

@@ -46,7 +46,7 @@ pub(super) fn route(head: &RequestHead) -> Result<Route, Error> {
     let id = |text: &str| text.parse::<u64>().map_err(|_| unknown_path());
     match (method, &*rest.split('/').collect::<Vec<_>>()) {
         ("GET" | "HEAD", [""]) => {
-            Filter::parse(Parameters::read_form(query).into_pairs()).map(Route::List)
+            Filter::parse(Parameters::from_form(query).into_pairs()).map(Route::List)
         }
         ("DELETE", [""]) => flags(query, []).map(|[]| Route::Delete(None)),
         ("GET" | "HEAD", ["", text]) => {
@@ -91,7 +91,7 @@ pub(super) fn form_decode(text: &[u8]) -> Vec<u8> {
 
 /// Parses a query that may have only the boolean parameters in `known`, each with its default.
 fn flags<const N: usize>(query: &str, mut known: [(&str, bool); N]) -> Result<[bool; N], Error> {
-    for (name, value) in Parameters::read_form(query).into_pairs() {
+    for (name, value) in Parameters::from_form(query).into_pairs() {
         let found = known.iter_mut().find(|(other, _)| *other == name);
         found.ok_or_else(|| unknown_parameter(&name))?.1 = boolean(&name, &value)?;
     }

@@ -5,7 +5,7 @@ mod message;
 mod names;
 
 pub use message::{CertificateUpdate, ToAcme};
-pub use names::Names;
+pub use names::NamePolicy;
 
 use super::certificates::{AcmeReport, Row};
 use super::control_plane::ControlPlane;
@@ -24,19 +24,19 @@ use crate::cluster::records::{Kind, WriteError};
 #[derive(Debug)]
 pub struct AcmeClient {
     manager: Manager,
-    names: Names,
+    names: NamePolicy,
     /// The names of the ports that serve the certificates.
-    ports: Vec<String>,
+    port_names: Vec<String>,
     snapshot: Arc<Snapshot>,
-    specs: Vec<CertificateSpec>,
+    certificate_specs: Vec<CertificateSpec>,
     /// The hosts that were already reported as unfit for a certificate.
     skipped_hosts: BTreeSet<String>,
     challenges: Vec<Challenge>,
     /// The challenges that the workers may not have received yet. The manager's later actions wait
     /// for them, because those actions make the CA validate.
-    unconfirmed: Option<Arc<HttpChallenges>>,
+    unconfirmed_challenges: Option<Arc<HttpChallenges>>,
     startup: StartupState,
-    reported: Arc<AcmeReport>,
+    last_report: Arc<AcmeReport>,
     /// Whether an input may have changed the state since the last report.
     is_report_due: bool,
     /// The confirmations of requested renewals, which follow the next report.
@@ -90,21 +90,21 @@ impl AcmeClient {
     pub fn new(
         (now, unix_time): (Instant, UnixTime),
         manager: Manager,
-        names: Names,
+        names: NamePolicy,
         ports: Vec<String>,
         node: &ControlPlane,
     ) -> Self {
         let mut client = Self {
             manager,
             names,
-            ports,
+            port_names: ports,
             snapshot: Arc::clone(node.snapshot()),
-            specs: Vec::new(),
+            certificate_specs: Vec::new(),
             skipped_hosts: BTreeSet::new(),
             challenges: Vec::new(),
-            unconfirmed: None,
+            unconfirmed_challenges: None,
             startup: StartupState::Syncing,
-            reported: Arc::default(),
+            last_report: Arc::default(),
             is_report_due: true,
             renewal_receipts: Vec::new(),
             unix_time,
@@ -145,7 +145,8 @@ impl AcmeClient {
             ToAcme::JoinFailed => self.handle(now, Input::JoinFailed),
             ToAcme::Snapshot(new) => {
                 let served = new.challenges.as_ref();
-                self.unconfirmed.take_if(|sent| served.is_some_and(|it| Arc::ptr_eq(it, sent)));
+                self.unconfirmed_challenges
+                    .take_if(|sent| served.is_some_and(|it| Arc::ptr_eq(it, sent)));
                 let old = core::mem::replace(&mut self.snapshot, Arc::clone(&new));
                 if new.changes_certificate_names(&old) {
                     self.update_names(now);
@@ -168,9 +169,9 @@ impl AcmeClient {
 
     /// Returns the next action.
     pub fn poll(&mut self) -> Option<Action> {
-        while self.actions.is_empty() && self.unconfirmed.is_none() {
+        while self.actions.is_empty() && self.unconfirmed_challenges.is_none() {
             let Some(action) = self.manager.poll() else {
-                self.report();
+                self.report_state();
                 break;
             };
             self.handle_manager_action(action);
@@ -187,9 +188,9 @@ impl AcmeClient {
         let (wanted, unfit) = self.names.certificate_specs(&self.snapshot);
         self.actions
             .extend(unfit.difference(&self.skipped_hosts).cloned().map(Action::HostSkipped));
-        (self.specs, self.skipped_hosts) = (wanted, unfit);
+        (self.certificate_specs, self.skipped_hosts) = (wanted, unfit);
         self.serve_challenges();
-        self.handle(now, Input::WantedCertificates(self.specs.clone()));
+        self.handle(now, Input::WantedCertificates(self.certificate_specs.clone()));
     }
 
     fn handle_manager_action(&mut self, action: acme::Action) {
@@ -212,9 +213,12 @@ impl AcmeClient {
     }
 
     fn serve_challenges(&mut self) {
-        let mut http = HttpChallenges::new(self.specs.iter().map(|wanted| &*wanted.name));
-        let by_dns =
-            self.specs.iter().filter(|wanted| wanted.challenge_type == ChallengeType::Dns01);
+        let mut http =
+            HttpChallenges::new(self.certificate_specs.iter().map(|wanted| &*wanted.name));
+        let by_dns = self
+            .certificate_specs
+            .iter()
+            .filter(|wanted| wanted.challenge_type == ChallengeType::Dns01);
         let names = by_dns.map(|wanted| &wanted.name).chain(&self.names.domains);
         let mut zones = Zones::new(names.map(String::as_str), self.names.name_server.as_deref());
         for challenge in &self.challenges {
@@ -223,25 +227,30 @@ impl AcmeClient {
                 Challenge::Dns { name, value } => zones.add(name, value),
             }
         }
-        let http = Arc::clone(self.unconfirmed.insert(Arc::new(http)));
+        let http = Arc::clone(self.unconfirmed_challenges.insert(Arc::new(http)));
         self.actions.push_back(Action::ToControlPlane(CertificateUpdate::Challenges(http)));
         self.actions.push_back(Action::Zones(zones));
     }
 
     /// Reports the client's state, after all actions of the manager have been performed.
-    fn report(&mut self) {
+    fn report_state(&mut self) {
         if core::mem::take(&mut self.is_report_due) {
-            let rows = self.manager.status().into_iter().map(|status| self.row(status)).collect();
+            let rows = self
+                .manager
+                .status()
+                .into_iter()
+                .map(|status| self.certificate_row(status))
+                .collect();
             let counters = self.manager.counters();
             let report = AcmeReport {
                 rows,
-                issued: counters.issued,
-                failed: counters.failed,
-                skipped: self.skipped_hosts.clone(),
+                issued_count: counters.issued,
+                failed_attempts: counters.failed,
+                skipped_domains: self.skipped_hosts.clone(),
             };
-            if report != *self.reported {
-                self.reported = Arc::new(report);
-                let update = CertificateUpdate::Acme(Arc::clone(&self.reported));
+            if report != *self.last_report {
+                self.last_report = Arc::new(report);
+                let update = CertificateUpdate::Acme(Arc::clone(&self.last_report));
                 self.actions.push_back(Action::ToControlPlane(update));
             }
         }
@@ -252,13 +261,13 @@ impl AcmeClient {
         }
     }
 
-    fn row(&self, status: Status) -> Row {
+    fn certificate_row(&self, status: Status) -> Row {
         let (not_before, not_after) = status.validity.unzip();
         let row = Row {
             names: Vec::from([status.name.clone()]),
             name: status.name,
             source: "acme".into(),
-            ports: self.ports.clone(),
+            ports: self.port_names.clone(),
             challenge: Some(status.method.as_str().into()),
             not_before: not_before.map(UnixTime::as_unix),
             not_after: not_after.map(UnixTime::as_unix),

@@ -7,7 +7,7 @@ use crate::server::snapshot::Snapshot;
 
 /// The settings that determine which names get certificates, and how the CA validates them.
 #[derive(Clone, Debug)]
-pub struct Names {
+pub struct NamePolicy {
     /// The names in `acme.domains`.
     pub domains: Vec<String>,
     /// Whether the CA refuses names that cannot exist in the public DNS.
@@ -15,12 +15,12 @@ pub struct Names {
     /// Whether the nodes serve plain HTTP, which HTTP-01 requires.
     pub has_http_port: bool,
     /// How DNS challenges are published, if the nodes can do that.
-    pub dns: Option<ChallengeType>,
+    pub dns_challenge_type: Option<ChallengeType>,
     /// The host name to which the NS record for DNS challenges points.
     pub name_server: Option<String>,
 }
 
-impl Names {
+impl NamePolicy {
     /// Returns `acme.domains` and the exact custom domains that no other certificate covers,
     /// and separately those of the hosts for which the CA would issue no certificate.
     pub(super) fn certificate_specs(
@@ -54,9 +54,9 @@ impl Names {
         let is_own =
             self.domains.iter().any(|own| *own == name || own.strip_prefix("*.") == Some(&name));
         let (method, fallback) = if self.has_http_port && !name.starts_with("*.") {
-            (ChallengeType::Http01, self.dns.filter(|_| is_own))
+            (ChallengeType::Http01, self.dns_challenge_type.filter(|_| is_own))
         } else {
-            (self.dns.unwrap_or(ChallengeType::Dns01), None)
+            (self.dns_challenge_type.unwrap_or(ChallengeType::Dns01), None)
         };
         let tenant = registry.domains.get(&name).and_then(|id| registry.tenant_of(id.as_str()));
         CertificateSpec { name, challenge_type: method, fallback, is_server_name: is_own, tenant }

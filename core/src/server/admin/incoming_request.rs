@@ -42,12 +42,12 @@ enum State {
 /// What the connection must do next. The intake continues only after the first two variants.
 pub(in crate::server) enum NextStep {
     /// Verify this token for the admin port.
-    Verify(Token),
+    VerifyToken(Token),
     /// Send this interim response, and allow this many bytes of the body.
-    Read(Option<ResponseHead>, usize),
+    ReadBody(Option<ResponseHead>, usize),
     Reply(Reply),
     /// Respond with the node's readiness.
-    Ready,
+    ReportReadiness,
     Page(AdminPage<'static>),
     /// Pass the request to the control plane.
     Run(Box<Request>),
@@ -71,7 +71,7 @@ impl IncomingRequest {
         // Probes are exempt, because some load balancers send a name of their own as `Host`.
         let is_probe = matches!(route, Ok(Route::Health | Route::Ready));
         if is_admin && !is_probe && !admission.allows_admin_host(head) {
-            return refuse(Reason::Forbidden, UNKNOWN_HOST);
+            return refuse(Reason::Forbidden, UNKNOWN_HOST_MESSAGE);
         } else if is_probe && !is_admin {
             return fail(Reason::NotFound);
         } else if is_probe || matches!(route, Ok(Route::Page(_)) | Err(_)) {
@@ -80,21 +80,23 @@ impl IncomingRequest {
         // A credential is verified even if the port requires no token.
         let token = match find_credential(&head.fields, self.port) {
             Some(_) if admission.config.token_ports.is_empty() => {
-                return refuse(Reason::Unauthenticated, NO_VERIFIER);
+                return refuse(Reason::Unauthenticated, NO_VERIFIER_MESSAGE);
             }
             Some(token) => Ok(Some(token)),
-            None if is_admin => admission.token(Port::Admin, &head.fields, None),
-            None => return refuse(Reason::Unauthenticated, ONLY_CREDENTIALS),
+            None if is_admin => admission.extract_token(Port::Admin, &head.fields, None),
+            None => return refuse(Reason::Unauthenticated, ONLY_CREDENTIALS_MESSAGE),
         };
         match token {
             Ok(Some(token)) => self.verify(token),
-            Ok(None) if self.is_mutating() => refuse(Reason::Unauthenticated, NO_TOKENS),
+            Ok(None) if self.is_mutating() => {
+                refuse(Reason::Unauthenticated, NO_ADMIN_AUTH_MESSAGE)
+            }
             Ok(None) => self.dispatch(route, Caller::Anonymous),
             Err(reason) => fail(reason),
         }
     }
 
-    /// Handles a decision, if it is the result of [`NextStep::Verify`].
+    /// Handles a decision, if it is the result of [`NextStep::VerifyToken`].
     pub(in crate::server) fn on_decision(
         &mut self,
         now: Instant,
@@ -117,16 +119,16 @@ impl IncomingRequest {
                 self.authorize(token, Caller::Authenticated(access.principal().clone()), unix_time)
             }
             Err(Reason::Unauthenticated) if is_credential(token.as_bytes()) => {
-                refuse(Reason::Unauthenticated, INVALID_CREDENTIAL)
+                refuse(Reason::Unauthenticated, INVALID_CREDENTIAL_MESSAGE)
             }
             Err(Reason::Unauthenticated) if self.port != Port::Admin => {
-                refuse(Reason::Unauthenticated, ONLY_CREDENTIALS)
+                refuse(Reason::Unauthenticated, ONLY_CREDENTIALS_MESSAGE)
             }
             Err(reason) => fail(reason),
         })
     }
 
-    /// Handles a part of the body. The end of an empty body can precede [`NextStep::Read`].
+    /// Handles a part of the body. The end of an empty body can precede [`NextStep::ReadBody`].
     pub(in crate::server) fn on_data(&mut self, bytes: &[u8], end: bool) -> Option<NextStep> {
         if self.is_complete() {
             return None;
@@ -143,7 +145,7 @@ impl IncomingRequest {
 
     fn verify(&mut self, token: Token) -> NextStep {
         self.state = State::Verifying(token.clone());
-        NextStep::Verify(token)
+        NextStep::VerifyToken(token)
     }
 
     fn authorize(
@@ -157,7 +159,7 @@ impl IncomingRequest {
             self.body_max = TENANT_BODY_MAX_BYTES;
         }
         if !is_tenant && self.port != Port::Admin {
-            refuse(Reason::Unauthenticated, ONLY_CREDENTIALS)
+            refuse(Reason::Unauthenticated, ONLY_CREDENTIALS_MESSAGE)
         } else if is_tenant && !is_for_tenants(head) {
             let scope = if self.is_mutating() { "full" } else { "read" };
             let why = format!("this requires an operator's admin token with the scope {scope}");
@@ -175,14 +177,14 @@ impl IncomingRequest {
             self.state = State::Reading(token.clone());
             let interim = || ResponseHead::new(StatusCode::CONTINUE, b"Continue", Fields::new());
             let is_expected = head.fields.has_token("expect", "100-continue");
-            NextStep::Read(is_expected.then(interim), self.body_max + 1)
+            NextStep::ReadBody(is_expected.then(interim), self.body_max + 1)
         }
     }
 
     fn dispatch(&mut self, route: Result<Route, Reply>, caller: Caller) -> NextStep {
         match route {
             Ok(Route::Health) => NextStep::Reply(local_response::plain_text(200, "ok\n")),
-            Ok(Route::Ready) => NextStep::Ready,
+            Ok(Route::Ready) => NextStep::ReportReadiness,
             Ok(Route::Page(page)) => NextStep::Page(page),
             Ok(Route::WhoAmI) => {
                 let json = format!("{:#}\n", json!(caller.identity()));
@@ -190,7 +192,7 @@ impl IncomingRequest {
             }
             Ok(Route::Refuse(reply)) | Err(reply) => NextStep::Reply(reply),
             Ok(Route::Run(mut operation)) => {
-                if let Err(why) = caller.restrict(&mut operation) {
+                if let Err(why) = caller.restrict_operation(&mut operation) {
                     return refuse(Reason::Forbidden, why);
                 }
                 let body = core::mem::take(&mut self.body).freeze();
@@ -243,21 +245,22 @@ const BODY_MAX_BYTES: usize = 1 << 20;
 const TENANT_BODY_MAX_BYTES: usize = 64 << 10;
 
 const SUSPENDED_MESSAGE: &str = "the credential's tenant is suspended; ask the server's operator";
-const INVALID_CREDENTIAL: &str = "a valid credential with the scope read or manage is required";
+const INVALID_CREDENTIAL_MESSAGE: &str =
+    "a valid credential with the scope read or manage is required";
 
 /// The error message for other tokens on the proxy port.
-const ONLY_CREDENTIALS: &str = "a valid credential with the scope read or manage is required; \
-    admin tokens work only on the admin port";
+const ONLY_CREDENTIALS_MESSAGE: &str = "a valid credential with the scope read or manage is \
+    required; admin tokens work only on the admin port";
 
 /// The error message for a credential on a node that runs no verifier.
-const NO_VERIFIER: &str =
+const NO_VERIFIER_MESSAGE: &str =
     "this node accepts no credentials, because none of its ports requires tokens";
 
 /// The error message for a request that would change something, on
 /// an admin port without authentication.
-const NO_TOKENS: &str = "cannot make changes because the admin port has no \
+const NO_ADMIN_AUTH_MESSAGE: &str = "cannot make changes because the admin port has no \
     authentication: set admin.auth.keys-file or admin.auth.rules-file";
 
 /// The error message for a request to a host name that the admin port does not accept.
-const UNKNOWN_HOST: &str = "the admin port does not accept this host name: use an IP address or \
-    localhost, or add the name to admin.allowed-hosts";
+const UNKNOWN_HOST_MESSAGE: &str = "the admin port does not accept this host name: use an IP \
+    address or localhost, or add the name to admin.allowed-hosts";

@@ -16,9 +16,9 @@ use crate::server::status::{Query, Write};
 #[derive(Default, Debug)]
 pub(in crate::server) struct OpenRequests {
     open: BTreeMap<QueryId, OpenRequest>,
-    opened: u64,
+    last_id: u64,
     /// The slots of the tenants, which are separate from those of operators.
-    tenants: FairShares<String, TENANT_REQUESTS_MAX>,
+    tenant_shares: FairShares<String, TENANT_REQUESTS_MAX>,
 }
 
 /// A connection and, on the proxy port, the serial number of its request.
@@ -42,7 +42,7 @@ impl OpenRequests {
     ) -> Result<(), Reason> {
         let tenant = request.charged_tenant().map(String::from);
         let has_slot = match &tenant {
-            Some(name) => self.tenants.acquire(name),
+            Some(name) => self.tenant_shares.acquire(name),
             None => self.open.values().filter(|it| it.tenant.is_none()).count() < REQUESTS_MAX,
         };
         if !has_slot {
@@ -52,8 +52,8 @@ impl OpenRequests {
         let is_local = matches!(&request.operation, Operation::Query(Job::Status(status), None)
             if !matches!(status.query, Query::Revoke(_)));
         let wait = if is_local { limits.status_timeout } else { limits.status_remote_timeout };
-        self.opened += 1;
-        request.id = (worker, QueryId(self.opened));
+        self.last_id += 1;
+        request.id = (worker, QueryId(self.last_id));
         request.deadline = now + limits.status_timeout + wait;
         self.open.insert(request.id.1, OpenRequest { origin, tenant, deadline: request.deadline });
         Ok(())
@@ -63,13 +63,13 @@ impl OpenRequests {
     pub(in crate::server) fn close(&mut self, ask: QueryId) -> Option<OpenRequest> {
         let open = self.open.remove(&ask)?;
         if let Some(name) = &open.tenant {
-            self.tenants.release(name);
+            self.tenant_shares.release(name);
         }
         Some(open)
     }
 
     /// Returns a request that has timed out.
-    pub(in crate::server) fn overdue(&self, now: Instant) -> Option<QueryId> {
+    pub(in crate::server) fn next_timed_out(&self, now: Instant) -> Option<QueryId> {
         self.open.iter().find(|(_, open)| open.deadline <= now).map(|(ask, _)| *ask)
     }
 
@@ -89,7 +89,7 @@ pub enum Renderer {
 }
 
 impl Renderer {
-    pub(in crate::server) fn page(self, page: AdminPage<'_>) -> Reply {
+    pub(in crate::server) fn render_page(self, page: AdminPage<'_>) -> Reply {
         match self {
             Self::Detailed(render) => local_response::admin_page(&render(page)),
             Self::Legacy(Some(write)) => local_response::admin_page(&page.render_released(write)),
@@ -98,11 +98,11 @@ impl Renderer {
     }
 
     /// Converts a response of the node with the name `node` to HTTP.
-    pub(in crate::server) fn response(self, node: &str, response: &Response) -> Reply {
+    pub(in crate::server) fn render_response(self, node: &str, response: &Response) -> Reply {
         match response {
             Response::Json(status, json) => local_response::json(*status, json),
             Response::Http(reply) => (**reply).clone(),
-            Response::Report(report) => self.page(AdminPage::Report(node, report)),
+            Response::Report(report) => self.render_page(AdminPage::Report(node, report)),
             Response::Error(reason) => local_response::error_response(*reason, ""),
         }
     }

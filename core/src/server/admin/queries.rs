@@ -19,9 +19,9 @@ use crate::server::status::query::WorkerCounters;
 #[derive(Debug)]
 pub(in crate::server) struct Queries {
     open: BTreeMap<u64, Query>,
-    started: u64,
+    last_id: u64,
     /// The number of requests to other nodes that are in flight.
-    requests: usize,
+    peer_requests_in_flight: usize,
     worker_counters: WorkerCounters,
     workers: u16,
     config: Arc<NodeConfig>,
@@ -38,8 +38,8 @@ pub(in crate::server) enum Input {
     Start(Arc<Request>, Vec<Member>),
     /// The result of an [`Action::QueryWorker`].
     WorkerPart(u64, Job),
-    /// The result of an [`Action::QueryNode`].
-    NodePart(u64, Job),
+    /// The result of an [`Action::QueryControlPlane`].
+    ControlPlanePart(u64, Job),
     /// The result of an [`Action::QueryPeer`], with the name of the node.
     PeerPart(u64, String, Result<(u16, Bytes), Reason>),
 }
@@ -50,7 +50,7 @@ pub(in crate::server) enum Action {
     /// Request a worker's part.
     QueryWorker(WorkerId, u64, Arc<Request>),
     /// Add the control plane's part to the merged parts of the workers, before the next tick.
-    QueryNode(u64, Arc<Request>, Job),
+    QueryControlPlane(u64, Arc<Request>, Job),
     /// Request another node's part. The result must always follow.
     QueryPeer {
         query: u64,
@@ -71,14 +71,14 @@ pub(in crate::server) enum Action {
 struct Query {
     request: Arc<Request>,
     job: Job,
-    local: LocalProgress,
+    local_progress: LocalProgress,
     /// The nodes that have not been asked yet.
     queued_nodes: VecDeque<Member>,
     /// The nodes that have been asked and have not responded.
     awaited_nodes: BTreeMap<String, Member>,
     /// For each node that lacks the query, the index of the fallback that it is asked instead.
-    fallbacks: BTreeMap<String, usize>,
-    missing: MissingNodes,
+    fallback_indexes: BTreeMap<String, usize>,
+    missing_nodes: MissingNodes,
     deadline: Instant,
 }
 
@@ -94,7 +94,15 @@ enum LocalProgress {
 impl Queries {
     pub(in crate::server) fn new(workers: u16, config: Arc<NodeConfig>) -> Self {
         let (open, worker_counters, actions) = Default::default();
-        Self { open, started: 0, requests: 0, worker_counters, workers, config, actions }
+        Self {
+            open,
+            last_id: 0,
+            peer_requests_in_flight: 0,
+            worker_counters,
+            workers,
+            config,
+            actions,
+        }
     }
 
     fn start(&mut self, now: Instant, request: Arc<Request>, mut members: Vec<Member>) {
@@ -110,8 +118,8 @@ impl Queries {
         } else if !is_local && members.is_empty() {
             return self.refuse(request.id, Reason::UnknownNode);
         }
-        self.started += 1;
-        let (id, limits) = (self.started, &self.config.limits);
+        self.last_id += 1;
+        let (id, limits) = (self.last_id, &self.config.limits);
         let workers = if is_local && job.queries_workers() { self.workers } else { 0 };
         let ask = |worker| Action::QueryWorker(WorkerId(worker), id, Arc::clone(&request));
         self.actions.extend((0..workers).map(ask));
@@ -119,11 +127,11 @@ impl Queries {
         let dead = members.extract_if(.., |(.., state)| !state.is_live());
         let query = Query {
             job: job.clone(),
-            local: if is_local { local } else { LocalProgress::Done },
-            missing: dead.map(|(name, ..)| (name, MissingReason::Dead)).collect(),
+            local_progress: if is_local { local } else { LocalProgress::Done },
+            missing_nodes: dead.map(|(name, ..)| (name, MissingReason::Dead)).collect(),
             queued_nodes: members.into(),
             awaited_nodes: BTreeMap::new(),
-            fallbacks: BTreeMap::new(),
+            fallback_indexes: BTreeMap::new(),
             deadline: now + limits.status_remote_timeout,
             request,
         };
@@ -147,22 +155,28 @@ impl Queries {
 
     /// Sends the requests that a query is ready for. Returns whether the query is still waiting.
     fn advance(&mut self, now: Instant, id: u64, query: &mut Query) -> bool {
-        match core::mem::replace(&mut query.local, LocalProgress::Node) {
+        match core::mem::replace(&mut query.local_progress, LocalProgress::Node) {
             LocalProgress::Workers(job, silent, due) if silent == 0 || due <= now => {
                 let node = (silent > 0).then(|| self.config.node_id.clone());
-                query.missing.extend(node.map(|node| (node, MissingReason::Partial)));
-                self.actions.push_back(Action::QueryNode(id, Arc::clone(&query.request), job));
+                query.missing_nodes.extend(node.map(|node| (node, MissingReason::Partial)));
+                self.actions.push_back(Action::QueryControlPlane(
+                    id,
+                    Arc::clone(&query.request),
+                    job,
+                ));
             }
             local @ (LocalProgress::Workers(..) | LocalProgress::Node | LocalProgress::Done) => {
-                query.local = local;
+                query.local_progress = local;
             }
         }
         let is_complete = query.queued_nodes.is_empty() && query.awaited_nodes.is_empty();
-        if matches!(query.local, LocalProgress::Done) && (is_complete || query.deadline <= now) {
+        if matches!(query.local_progress, LocalProgress::Done)
+            && (is_complete || query.deadline <= now)
+        {
             return false;
         }
-        let reserved = query.request.charged_tenant().map_or(0, |_| REQUESTS_MAX / 2);
-        while self.requests + reserved < REQUESTS_MAX
+        let reserved = query.request.charged_tenant().map_or(0, |_| PEER_REQUESTS_MAX / 2);
+        while self.peer_requests_in_flight + reserved < PEER_REQUESTS_MAX
             && query.awaited_nodes.len() < REQUESTS_PER_QUERY
             && let Some((node, instance, addr, state)) = query.queued_nodes.pop_front()
         {
@@ -171,9 +185,12 @@ impl Queries {
             let due =
                 if state == State::Suspect { soon.min(query.deadline) } else { query.deadline };
             query.awaited_nodes.insert(node.clone(), (node.clone(), instance, addr, state));
-            self.requests += 1;
-            let fallback = query.fallbacks.get(&node).and_then(|at| query.job.fallback_target(*at));
-            let target = fallback.unwrap_or_else(|| query.job.peer_target());
+            self.peer_requests_in_flight += 1;
+            let fallback = query
+                .fallback_indexes
+                .get(&node)
+                .and_then(|at| query.job.fallback_request_target(*at));
+            let target = fallback.unwrap_or_else(|| query.job.peer_request_target());
             self.actions.push_back(Action::QueryPeer {
                 query: id,
                 node,
@@ -187,14 +204,16 @@ impl Queries {
 
     fn finish(
         &mut self,
-        Query { request, job, queued_nodes, awaited_nodes, mut missing, .. }: Query,
+        Query { request, job, queued_nodes, awaited_nodes, missing_nodes: mut missing, .. }: Query,
     ) {
         missing.extend(awaited_nodes.into_keys().map(|node| (node, MissingReason::Timeout)));
         missing
             .extend(queued_nodes.into_iter().map(|(node, ..)| (node, MissingReason::Overloaded)));
         self.actions.push_back(match job {
             Job::Cluster(job) => Action::Finish(request, job, missing),
-            Job::Status(status) if let Some(edit) = status.edit() => Action::Revoke(request, edit),
+            Job::Status(status) if let Some(edit) = status.revocation_edit() => {
+                Action::Revoke(request, edit)
+            }
             Job::Status(status) => Action::Respond(
                 request.id,
                 status.finish(&mut self.worker_counters, self.config.build_info),
@@ -209,7 +228,7 @@ impl Query {
         let Some(member) = self.awaited_nodes.remove(&node) else {
             return debug_assert!(false, "{node} was not asked");
         };
-        let fallback = self.fallbacks.remove(&node);
+        let fallback = self.fallback_indexes.remove(&node);
         let absence = match (result, &mut self.job) {
             (Ok((200, json)), Job::Cluster(job)) => {
                 job.query.merge_json(member.1, fallback, &json).err()
@@ -224,16 +243,16 @@ impl Query {
             None => matches!(absence, Some(MissingReason::Unsupported)).then_some(0),
             Some(index) => absence.is_none().then_some(index + 1),
         };
-        if let Some(next) = next.filter(|next| self.job.fallback_target(*next).is_some()) {
-            self.fallbacks.insert(node, next);
+        if let Some(next) = next.filter(|next| self.job.fallback_request_target(*next).is_some()) {
+            self.fallback_indexes.insert(node, next);
             self.queued_nodes.push_back(member);
         } else {
-            self.missing.extend(absence.map(|absence| (node, absence)));
+            self.missing_nodes.extend(absence.map(|absence| (node, absence)));
         }
     }
 
     fn add_node_part(&mut self, part: Job) {
-        self.local = LocalProgress::Done;
+        self.local_progress = LocalProgress::Done;
         if self.job.is_cluster_wide() && !self.request.is_from_peer() {
             self.job.merge(part);
         } else {
@@ -251,17 +270,17 @@ impl Machine for Queries {
         match input {
             Input::Start(request, members) => self.start(now, request, members),
             Input::WorkerPart(id, part) => {
-                let local = self.open.get_mut(&id).map(|query| &mut query.local);
+                let local = self.open.get_mut(&id).map(|query| &mut query.local_progress);
                 if let Some(LocalProgress::Workers(job, silent, _)) = local {
                     job.merge(part);
                     *silent = silent.saturating_sub(1);
                 }
             }
-            Input::NodePart(id, part) => {
+            Input::ControlPlanePart(id, part) => {
                 _ = self.open.get_mut(&id).map(|query| query.add_node_part(part));
             }
             Input::PeerPart(id, node, result) => {
-                self.requests = self.requests.saturating_sub(1);
+                self.peer_requests_in_flight = self.peer_requests_in_flight.saturating_sub(1);
                 _ = self.open.get_mut(&id).map(|query| query.add_peer_part(node, result));
             }
         }
@@ -282,7 +301,7 @@ impl Machine for Queries {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        let due = |query: &Query| match query.local {
+        let due = |query: &Query| match query.local_progress {
             LocalProgress::Workers(.., due) => due,
             LocalProgress::Node | LocalProgress::Done => query.deadline,
         };
@@ -294,6 +313,6 @@ impl Machine for Queries {
 /// Each worker limits the other queries.
 const QUERIES_MAX: usize = 32;
 /// The maximum number of requests for parts in flight, of which tenants can use half.
-const REQUESTS_MAX: usize = 48;
+const PEER_REQUESTS_MAX: usize = 48;
 /// The maximum number of nodes that one query waits for at a time.
 const REQUESTS_PER_QUERY: usize = 16;

@@ -48,9 +48,9 @@ pub enum Operation {
     /// Run a query, on the named node only if there is one.
     Query(Job, Option<String>),
     /// Change the revocations.
-    Revocations(Edit),
+    EditRevocations(Edit),
     /// Renew the automatic certificate with this name now.
-    Renew(String),
+    RenewCertificate(String),
     /// Read or change managed objects.
     Manage(Box<Command>),
 }

@@ -25,7 +25,7 @@ use crate::server::management::{
 use crate::server::problems::Problems;
 use crate::server::status::query::StatusQuery;
 use crate::server::status::report::AdminPage;
-use crate::server::status::{Paging, Query, tunnel_key};
+use crate::server::status::{Paging, Query, parse_tunnel_cursor};
 use crate::server::traffic;
 use http::Method;
 
@@ -35,40 +35,40 @@ const ROUTES: &[(&str, &str, Parser)] = &[
     ("GET", "/", |_| Ok(Route::Page(AdminPage::Home))),
     ("GET", "/page.js", |_| Ok(Route::Page(AdminPage::Script))),
     ("GET", "/page.css", |_| Ok(Route::Page(AdminPage::Style))),
-    ("GET", "/openapi.json", |_| Ok(Route::Page(AdminPage::Description))),
+    ("GET", "/openapi.json", |_| Ok(Route::Page(AdminPage::OpenApi))),
     ("GET", "/health", |_| Ok(Route::Health)),
     ("GET", "/ready", |_| Ok(Route::Ready)),
     ("GET", "/whoami", |_| Ok(Route::WhoAmI)),
-    ("GET", "/metrics", |to| Ok(metrics(to))),
-    ("GET", "/status/nodes", |to| parse_list(to, Query::Nodes, is_node)),
-    ("GET", "/status/endpoints", |to| parse_list(to, Query::Endpoints, is_endpoint)),
+    ("GET", "/metrics", |to| Ok(metrics_route(to))),
+    ("GET", "/status/nodes", |to| parse_list(to, Query::Nodes, is_node_id)),
+    ("GET", "/status/endpoints", |to| parse_list(to, Query::Endpoints, is_endpoint_id)),
     ("GET", "/status/endpoints/*", |to| {
-        status(to, |_| Ok(Query::Endpoint(to.wildcard_suffix.parse()?)))
+        parse_status_query(to, |_| Ok(Query::Endpoint(to.wildcard_suffix.parse()?)))
     }),
     ("GET", "/status/tunnels", |to| {
-        parse_list(to, Query::Tunnels, |key| tunnel_key(key).is_some())
+        parse_list(to, Query::Tunnels, |key| parse_tunnel_cursor(key).is_some())
     }),
-    ("GET", "/status/gossip", |to| status(to, |_| Ok(Query::Gossip))),
-    ("GET", "/status/revocations", |to| parse_list(to, Query::Revocations, is_revocation)),
-    ("GET", "/status/problems", cluster::<Problems>),
-    ("GET", "/status/cluster", cluster::<overview::Overview>),
-    ("GET", "/status/certificates", cluster::<certificates::CertificatesQuery>),
-    ("GET", "/status/agents", cluster::<history::AgentsQuery>),
-    ("GET", "/status/offline", cluster::<history::OfflineQuery>),
-    ("GET", "/status/history", cluster::<history::UnattributedQuery>),
-    ("GET", "/status/history/*", cluster::<history::EndpointQuery>),
-    ("GET", "/status/traffic", cluster::<traffic::SummaryQuery>),
-    ("GET", "/status/traffic/endpoints", cluster::<traffic::ListQuery>),
-    ("GET", "/status/traffic/endpoints/*", cluster::<traffic::DetailQuery>),
-    ("GET", "/status/failures", cluster::<traffic::FailuresQuery>),
-    ("GET", "/status/requests/*", cluster::<traffic::RequestTraceQuery>),
+    ("GET", "/status/gossip", |to| parse_status_query(to, |_| Ok(Query::Gossip))),
+    ("GET", "/status/revocations", |to| parse_list(to, Query::Revocations, is_revocation_cursor)),
+    ("GET", "/status/problems", parse_cluster_query::<Problems>),
+    ("GET", "/status/cluster", parse_cluster_query::<overview::Overview>),
+    ("GET", "/status/certificates", parse_cluster_query::<certificates::CertificatesQuery>),
+    ("GET", "/status/agents", parse_cluster_query::<history::AgentsQuery>),
+    ("GET", "/status/offline", parse_cluster_query::<history::OfflineQuery>),
+    ("GET", "/status/history", parse_cluster_query::<history::UnattributedQuery>),
+    ("GET", "/status/history/*", parse_cluster_query::<history::EndpointQuery>),
+    ("GET", "/status/traffic", parse_cluster_query::<traffic::SummaryQuery>),
+    ("GET", "/status/traffic/endpoints", parse_cluster_query::<traffic::ListQuery>),
+    ("GET", "/status/traffic/endpoints/*", parse_cluster_query::<traffic::DetailQuery>),
+    ("GET", "/status/failures", parse_cluster_query::<traffic::FailuresQuery>),
+    ("GET", "/status/requests/*", parse_cluster_query::<traffic::RequestTraceQuery>),
     ("POST", "/certificates/renew", parse_renewal),
     ("POST", "/revocations", |to| parse_revocation(to, Revoked::Endpoint)),
     ("DELETE", "/revocations", |to| parse_revocation(to, Revoked::Endpoint)),
     ("POST", "/disconnect", |to| parse_revocation(to, Revoked::Tunnels)),
     ("GET", "/status/audit", |to| parse_management(to, audit::list)),
     ("GET", "/usage", |to| parse_management(to, usage::list)),
-    ("GET", "/usage.csv", usage_csv),
+    ("GET", "/usage.csv", parse_usage_csv),
     ("GET", "/credentials", |to| parse_management(to, credentials::list)),
     ("GET", "/tenants", |to| parse_management(to, tenants::list)),
     ("GET", "/tenants/{}", |to| parse_management(to, tenants::get)),
@@ -120,7 +120,7 @@ pub(super) enum Route {
 struct RouteMatch<'a> {
     head: &'a RequestHead,
     /// The path and the query string.
-    text: &'a str,
+    path_and_query: &'a str,
     /// The part of the path that `*` has matched.
     wildcard_suffix: &'a str,
     /// The segments that `{}` has matched.
@@ -134,7 +134,7 @@ struct RouteMatch<'a> {
 /// Determines the route of a request. Anybody may receive the error.
 pub(super) fn route(head: &RequestHead, unix_time: Option<UnixTime>) -> Result<Route, Reply> {
     let mut allowed = Vec::new();
-    for (method, parse, target) in matches(head, unix_time) {
+    for (method, parse, target) in matching_routes(head, unix_time) {
         if has_method(head, method) {
             return parse(&target).map_err(|reason| local_response::error_response(reason, ""));
         }
@@ -150,12 +150,12 @@ pub(super) fn route(head: &RequestHead, unix_time: Option<UnixTime>) -> Result<R
 
 /// Returns whether tenants may use the route of a request.
 pub(super) fn is_for_tenants(head: &RequestHead) -> bool {
-    let found = matches(head, None).find(|(method, ..)| has_method(head, method));
+    let found = matching_routes(head, None).find(|(method, ..)| has_method(head, method));
     found.is_some_and(|(.., target)| target.for_tenants)
 }
 
 /// Iterates over the routes for the path of a request, with their methods.
-fn matches(
+fn matching_routes(
     head: &RequestHead,
     unix_time: Option<UnixTime>,
 ) -> impl Iterator<Item = (&'static str, Parser, RouteMatch<'_>)> {
@@ -171,7 +171,7 @@ fn matches(
             parse,
             RouteMatch {
                 head,
-                text,
+                path_and_query: text,
                 wildcard_suffix: rest,
                 path_params,
                 query,
@@ -201,7 +201,7 @@ fn match_segments<'a>(pattern: &str, path: &'a str) -> Option<Vec<&'a str>> {
 }
 
 /// Parses the target of another node's GET request, which starts with `/status/`.
-pub(in crate::server) fn peer_request(target: &[u8]) -> Result<Request, Reply> {
+pub(in crate::server) fn parse_peer_request(target: &[u8]) -> Result<Request, Reply> {
     let text = core::str::from_utf8(target).unwrap_or_default();
     let part = text.strip_prefix(PART_PREFIX).map(|rest| format!("/status/{rest}"));
     let target = part.as_deref().unwrap_or(text).as_bytes();
@@ -222,14 +222,20 @@ pub(in crate::server) fn peer_request(target: &[u8]) -> Result<Request, Reply> {
 }
 
 #[expect(clippy::unnecessary_wraps, reason = "all parsers have one signature")]
-fn cluster<Q: ClusterQuery>(target: &RouteMatch<'_>) -> Result<Route, Reason> {
-    Ok(match ClusterJob::parse::<Q>(target.text, target.wildcard_suffix, target.for_tenants) {
-        Ok(operation) => Route::Run(operation),
-        Err(refusal) => {
-            let (status, json) = refusal.response();
-            Route::Refuse(local_response::json(status, &json))
-        }
-    })
+fn parse_cluster_query<Q: ClusterQuery>(target: &RouteMatch<'_>) -> Result<Route, Reason> {
+    Ok(
+        match ClusterJob::parse::<Q>(
+            target.path_and_query,
+            target.wildcard_suffix,
+            target.for_tenants,
+        ) {
+            Ok(operation) => Route::Run(operation),
+            Err(refusal) => {
+                let (status, json) = refusal.response();
+                Route::Refuse(local_response::json(status, &json))
+            }
+        },
+    )
 }
 
 fn parse_management(target: &RouteMatch<'_>, handler: Handler) -> Result<Route, Reason> {
@@ -239,38 +245,38 @@ fn parse_management(target: &RouteMatch<'_>, handler: Handler) -> Result<Route, 
 }
 
 /// Generated clients parse only one media type for each operation, so CSV also has its own path.
-fn usage_csv(target: &RouteMatch<'_>) -> Result<Route, Reason> {
+fn parse_usage_csv(target: &RouteMatch<'_>) -> Result<Route, Reason> {
     let mut head = target.head.clone();
     head.fields.set(b"accept", b"text/csv");
     parse_management(&RouteMatch { head: &head, path_params: Vec::new(), ..*target }, usage::list)
 }
 
-fn run(query: StatusQuery, node: Option<String>) -> Route {
+fn status_query_route(query: StatusQuery, node: Option<String>) -> Route {
     Route::Run(Operation::Query(Job::Status(Box::new(query)), node))
 }
 
-fn metrics(target: &RouteMatch<'_>) -> Route {
+fn metrics_route(target: &RouteMatch<'_>) -> Route {
     let mut query = StatusQuery::new(Query::Metrics);
     query.format = negotiate_format(target.head);
-    run(query, None)
+    status_query_route(query, None)
 }
 
 /// Parses a query that the `node` parameter can forward to another node.
-fn status(
+fn parse_status_query(
     target: &RouteMatch<'_>,
     parse: impl FnOnce(&mut Parameters) -> Result<Query, Reason>,
 ) -> Result<Route, Reason> {
-    let mut parameters = Parameters::read(target.query)?;
-    let (node, query) = (parameters.node()?, parse(&mut parameters));
-    let tenant = parameters.tenant(target.for_tenants)?;
-    parameters.finish()?;
+    let mut parameters = Parameters::from_query(target.query)?;
+    let (node, query) = (parameters.take_node()?, parse(&mut parameters));
+    let tenant = parameters.take_tenant(target.for_tenants)?;
+    parameters.reject_unknown()?;
     // No valid value needs encoding, and older nodes do not decode these queries.
     if target.query.contains(['%', '+']) {
         return Err(Reason::InvalidQuery);
     }
     let mut query = StatusQuery::new(query?);
     query.tenant = tenant;
-    Ok(run(query, node))
+    Ok(status_query_route(query, node))
 }
 
 /// Parses a query for one page of a list.
@@ -279,30 +285,30 @@ fn parse_list(
     query: fn(Paging) -> Query,
     is_cursor: fn(&str) -> bool,
 ) -> Result<Route, Reason> {
-    status(target, |parameters| {
+    parse_status_query(target, |parameters| {
         let paging = Paging { after: parameters.take("after"), limit: parameters.take_limit()? };
         let is_valid = paging.after.as_deref().is_none_or(is_cursor);
         if is_valid { Ok(query(paging)) } else { Err(Reason::InvalidQuery) }
     })
 }
 
-fn is_node(text: &str) -> bool {
+fn is_node_id(text: &str) -> bool {
     NodeId::parse(text.as_bytes()).is_ok()
 }
 
-fn is_endpoint(text: &str) -> bool {
+fn is_endpoint_id(text: &str) -> bool {
     text.parse::<EndpointId>().is_ok()
 }
 
-fn is_revocation(text: &str) -> bool {
-    Revocation::from_key(text.as_bytes()).is_some() || is_endpoint(text)
+fn is_revocation_cursor(text: &str) -> bool {
+    Revocation::from_key(text.as_bytes()).is_some() || is_endpoint_id(text)
 }
 
 fn parse_renewal(target: &RouteMatch<'_>) -> Result<Route, Reason> {
-    let mut parameters = Parameters::read(target.query)?;
+    let mut parameters = Parameters::from_query(target.query)?;
     let name = parameters.take_with("name", |name| parse_certificate_name(name).ok())?;
-    parameters.finish()?;
-    Ok(Route::Run(Operation::Renew(name.ok_or(Reason::InvalidQuery)?)))
+    parameters.reject_unknown()?;
+    Ok(Route::Run(Operation::RenewCertificate(name.ok_or(Reason::InvalidQuery)?)))
 }
 
 /// Parses a request to add or remove a revocation. `endpoint` is the meaning of that parameter.
@@ -312,11 +318,14 @@ fn parse_revocation(target: &RouteMatch<'_>, endpoint: Revoked) -> Result<Route,
     let (mut names, mut issuer) = (Vec::new(), None);
     let mut lasts =
         if disconnects { DISCONNECT_RETENTION_SECONDS } else { REVOCATION_RETENTION_SECONDS };
-    for (key, value) in Parameters::read(target.query)?.into_pairs() {
+    for (key, value) in Parameters::from_query(target.query)?.into_pairs() {
         match key.as_str() {
             _ if contains_jwt(&value) || contains_invite(&value) => {
-                let reply =
-                    local_response::error_with_message(Reason::InvalidQuery, &TOKEN_AS_NAME, "");
+                let reply = local_response::error_with_message(
+                    Reason::InvalidQuery,
+                    &TOKEN_AS_NAME_MESSAGE,
+                    "",
+                );
                 return Ok(Route::Refuse(reply));
             }
             _ if value.is_empty() => return Err(Reason::InvalidQuery),
@@ -340,7 +349,7 @@ fn parse_revocation(target: &RouteMatch<'_>, endpoint: Revoked) -> Result<Route,
         Some(issuer) => TokenName::new(name).with_issuer(&TokenName::new(issuer)),
     };
     if removes {
-        return Ok(Route::Run(Operation::Revocations(Edit::Remove(of, name))));
+        return Ok(Route::Run(Operation::EditRevocations(Edit::Remove(of, name))));
     }
     let Some(unix_time) = target.unix_time else {
         return Ok(Route::Refuse(local_response::error_response(Reason::Internal, "")));
@@ -348,8 +357,8 @@ fn parse_revocation(target: &RouteMatch<'_>, endpoint: Revoked) -> Result<Route,
     let at = u32::try_from(unix_time.as_unix()).unwrap_or(u32::MAX);
     // The workers first report the tunnels that the revocation affects.
     let mut query = StatusQuery::new(Query::Revoke(Revocation::with_duration(of, name, at, lasts)));
-    query.issuers = (of.supports_issuer() && issuer.is_none()).then(BTreeSet::new);
-    Ok(run(query, None))
+    query.affected_issuers = (of.supports_issuer() && issuer.is_none()).then(BTreeSet::new);
+    Ok(status_query_route(query, None))
 }
 
 /// The default retention of a revocation, in seconds. It is ten years, because the lifetime of the
@@ -358,8 +367,9 @@ const REVOCATION_RETENTION_SECONDS: u32 = 10 * 366 * 24 * 60 * 60;
 /// The retention of a disconnect request, in seconds: long enough for gossip to reach all nodes.
 const DISCONNECT_RETENTION_SECONDS: u32 = 60;
 /// The error message for a token in place of a name. It must not repeat the token.
-const TOKEN_AS_NAME: &str = "nothing was changed, because a parameter contains a token or an \
-    invite instead of a name: pass the ID that pico token show prints, or use pico revoke token";
+const TOKEN_AS_NAME_MESSAGE: &str = "nothing was changed, because a parameter contains a token or \
+    an invite instead of a name: pass the ID that pico token show prints, or use pico revoke \
+    token";
 
 #[cfg(test)]
 mod tests {
@@ -395,17 +405,19 @@ mod tests {
             Route::Page(AdminPage::Home) => Parsed::Home,
             Route::Run(Operation::Query(Job::Status(status), node)) => {
                 if let Query::Revoke(revocation) = status.query {
-                    Parsed::Revoke(revocation, status.issuers.is_some())
+                    Parsed::Revoke(revocation, status.affected_issuers.is_some())
                 } else if status.query == Query::Metrics {
                     Parsed::Metrics(status.format)
                 } else {
                     Parsed::Status(status.query, node)
                 }
             }
-            Route::Run(Operation::Revocations(Edit::Remove(of, name))) => {
+            Route::Run(Operation::EditRevocations(Edit::Remove(of, name))) => {
                 Parsed::Unrevoke(of, name)
             }
-            Route::Refuse((_, body)) if String::from_utf8_lossy(&body).contains(TOKEN_AS_NAME) => {
+            Route::Refuse((_, body))
+                if String::from_utf8_lossy(&body).contains(TOKEN_AS_NAME_MESSAGE) =>
+            {
                 Parsed::TokenAsName
             }
             other @ (Route::Page(_) | Route::WhoAmI | Route::Run(_) | Route::Refuse(_)) => {
@@ -545,8 +557,11 @@ mod tests {
             ["nodes?limit=7&after=n", "tunnels?limit=1&after=a:1:2", "endpoints/a", "gossip"]
         {
             let path = format!("/status/{path}");
-            let request = peer_request(path.as_bytes()).expect("valid status query");
-            assert_eq!(request.job().map(Job::peer_target), Some(format!("{PREFIX}{path}")));
+            let request = parse_peer_request(path.as_bytes()).expect("valid status query");
+            assert_eq!(
+                request.job().map(Job::peer_request_target),
+                Some(format!("{PREFIX}{path}"))
+            );
         }
     }
 }

@@ -7,7 +7,8 @@ use crate::routing::PLAIN_SUFFIX;
 
 /// The methods and patterns of the routes that tenants may use. All others are denied.
 ///
-/// A query in this list must apply `Context::tenant`, and a handler `Transaction::tenant`.
+/// A query in this list must apply `Context::tenant_filter`, and a handler
+/// `Transaction::caller_tenant`.
 const TENANT_ROUTES: &[(&str, &str)] = &[
     ("GET", "/whoami"),
     ("GET", "/status/endpoints"),
@@ -50,7 +51,7 @@ impl Caller {
     }
 
     /// Restricts a tenant's query to the tenant's endpoints, or returns why it is forbidden.
-    pub(super) fn restrict(&self, operation: &mut Operation) -> Result<(), &'static str> {
+    pub(super) fn restrict_operation(&self, operation: &mut Operation) -> Result<(), &'static str> {
         let (Some(name), Operation::Query(job, node)) = (self.tenant(), operation) else {
             return Ok(());
         };
@@ -60,7 +61,7 @@ impl Caller {
         }
         let has_plain_names = self.principal().is_some_and(|holder| holder.covers_plain_names);
         let suffix = if has_plain_names && job.tenant() != Some(name) { PLAIN_SUFFIX } else { "" };
-        if job.restrict(&[name, suffix].concat()) {
+        if job.restrict_to_tenant(&[name, suffix].concat()) {
             Ok(())
         } else {
             Err("a credential covers only its own tenant")

@@ -16,12 +16,12 @@ impl TenantRateLimiter {
     pub(in crate::server) fn try_acquire(&mut self, now: Instant, request: &Request) -> bool {
         let Some(name) = request.caller.tenant() else { return true };
         if self.next_sweep <= now {
-            self.next_sweep = now + BURST;
+            self.next_sweep = now + REFILL_TIME;
             self.full_at.retain(|_, full| *full > now);
         }
         let full = self.full_at.entry(name.into()).or_insert(now);
         let next = now.max(*full) + if request.job().is_some() { QUERY_COST } else { OTHER_COST };
-        let is_allowed = next <= now + BURST;
+        let is_allowed = next <= now + REFILL_TIME;
         if is_allowed {
             *full = next;
         }
@@ -30,7 +30,7 @@ impl TenantRateLimiter {
 }
 
 /// The time in which an empty bucket refills.
-const BURST: Duration = Duration::from_secs(10);
+const REFILL_TIME: Duration = Duration::from_secs(10);
 /// The cost of a status query, which can involve all nodes. A dashboard sends about three a second.
 const QUERY_COST: Duration = Duration::from_millis(50);
 const OTHER_COST: Duration = Duration::from_millis(20);

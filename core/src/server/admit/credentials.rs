@@ -25,7 +25,7 @@ pub(in crate::server) enum Credentials {
     /// A bearer token, which must cover the endpoint.
     Token(Token),
     /// A token that the node does not require, but that can identify a private endpoint's owner.
-    Optional(Token),
+    OptionalToken(Token),
     /// A password to compare with a hash.
     Password(Box<PasswordCheck>),
     /// The request needs a session or else this token from `Authorization`, which belongs to the
@@ -91,7 +91,7 @@ impl Admission {
             && let Some(Ok(token)) =
                 [TOKEN_HEADER, AUTHORIZATION].iter().find_map(|it| Token::find(fields, it))
         {
-            return Ok(Credentials::Optional(Token::new(token)));
+            return Ok(Credentials::OptionalToken(Token::new(token)));
         }
         Ok(required)
     }
@@ -101,7 +101,7 @@ impl Admission {
         fields: &Fields,
         known: Option<&Token>,
     ) -> Result<Credentials, Refusal> {
-        let token = self.token(Port::Proxy, fields, known).map_err(Refusal::Plain)?;
+        let token = self.extract_token(Port::Proxy, fields, known).map_err(Refusal::Plain)?;
         Ok(token.map_or(Credentials::NotRequired, Credentials::Token))
     }
 

@@ -40,7 +40,10 @@ impl Admission {
     }
 
     /// Returns the endpoint that a request selects by its header or else by its host.
-    pub(in crate::server) fn endpoint(&self, head: &RequestHead) -> Result<EndpointId, Reason> {
+    pub(in crate::server) fn requested_endpoint(
+        &self,
+        head: &RequestHead,
+    ) -> Result<EndpointId, Reason> {
         let named =
             endpoint_by_header(&head.fields).filter(|_| !self.config.ignore_endpoint_header);
         named.unwrap_or_else(|| self.endpoint_by_host(head))
@@ -54,7 +57,7 @@ impl Admission {
     }
 
     /// Checks that the connection is within the connection limit and its address's quota.
-    pub(in crate::server) const fn check_capacity(&self) -> Result<(), Refusal> {
+    pub(in crate::server) const fn check_connection_limits(&self) -> Result<(), Refusal> {
         match self.over_limit_reason {
             None => Ok(()),
             Some(Reason::QuotaExceeded) => {
@@ -65,13 +68,13 @@ impl Admission {
     }
 
     /// Checks that the node can serve the endpoint to any client.
-    pub(in crate::server) fn check_endpoint(
+    pub(in crate::server) fn check_endpoint_available(
         &self,
         endpoint: &EndpointId,
         is_tcp: bool,
     ) -> Result<(), Refusal> {
         if self.snapshot.registry.is_pending {
-            Err(Refusal::WithMessage(Reason::Overloaded, NOT_READY))
+            Err(Refusal::WithMessage(Reason::Overloaded, NOT_READY_MESSAGE))
         } else if self.snapshot.registry.is_endpoint_suspended(endpoint) {
             Err(Refusal::WithMessage(Reason::Forbidden, SUSPENDED_MESSAGE))
         } else if !is_tcp && self.snapshot.rules.is_passthrough(endpoint) {
@@ -83,7 +86,7 @@ impl Admission {
     }
 
     /// Checks the address of the client that has sent `head` through `peer`.
-    pub(in crate::server) fn check_network(
+    pub(in crate::server) fn check_client_address(
         &self,
         rule: Option<&Rule>,
         endpoint: &EndpointId,
@@ -116,7 +119,7 @@ impl Admission {
 }
 
 /// Checks the path and the method. A TCP connection has neither, and so passes no such restriction.
-pub(in crate::server) fn check_request(
+pub(in crate::server) fn check_path_and_method(
     rule: Option<&Rule>,
     head: &mut RequestHead,
     is_tcp: bool,
@@ -131,6 +134,6 @@ pub(in crate::server) fn check_request(
     Ok(())
 }
 
-const NOT_READY: &str =
+const NOT_READY_MESSAGE: &str =
     "this node has not received the cluster's access rules yet; retry the request";
 const SUSPENDED_MESSAGE: &str = "the server's operator has suspended this endpoint";

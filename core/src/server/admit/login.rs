@@ -34,9 +34,9 @@ pub(in crate::server) struct Visitor {
     /// The session in the cookie, until it turns out to be expired or revoked.
     pub(in crate::server) session: Option<(KeyId, Arc<Session>)>,
     /// Whether the session was ignored, because another origin has caused the request.
-    pub(in crate::server) is_foreign: bool,
+    pub(in crate::server) is_cross_origin: bool,
     /// The login to start if one is needed, or `None` if the request cannot be redirected.
-    pub(in crate::server) start: Option<LoginRequest>,
+    pub(in crate::server) login_request: Option<LoginRequest>,
     /// Where a login from an error page ends. `None` unless the request is a navigation that can
     /// use a session.
     pub(in crate::server) return_target: Option<ReturnTarget>,
@@ -61,18 +61,21 @@ impl Admission {
             let hosts = &self.snapshot.rules.hosts;
             let site =
                 endpoint.and_then(|endpoint| Site::from_request(head, endpoint, public, hosts));
-            route_reserved_path(head, public, site.as_ref()).or_else(|| self.visitor(head, site))
+            route_reserved_path(head, public, site.as_ref())
+                .or_else(|| self.identify_visitor(head, site))
         });
         cookie::strip_request(&mut head.fields);
         visit
     }
 
-    fn visitor(&self, head: &RequestHead, site: Option<Site>) -> Option<LoginRoute> {
+    fn identify_visitor(&self, head: &RequestHead, site: Option<Site>) -> Option<LoginRoute> {
         let keys = &self.snapshot.login.as_ref()?.keys;
-        let session = site.as_ref().and_then(|site| Session::read(&head.fields, site, keys));
-        let is_foreign = session.is_some() && site.as_ref().is_some_and(|it| it.is_foreign(head));
+        let session = site.as_ref().and_then(|site| Session::from_cookie(&head.fields, site, keys));
+        let is_foreign =
+            session.is_some() && site.as_ref().is_some_and(|it| it.is_cross_origin(head));
         let session = session.filter(|_| !is_foreign).map(|(key, it)| (key, Arc::new(it)));
-        let page = site.as_ref().filter(|it| is_navigation(&head.fields) && !it.is_foreign(head));
+        let page =
+            site.as_ref().filter(|it| is_navigation(&head.fields) && !it.is_cross_origin(head));
         let page = page.map(|it| ReturnTarget::from_navigation(head, it));
         let start = site.as_ref().filter(|_| !is_foreign && can_redirect(head));
         let start = start
@@ -80,8 +83,8 @@ impl Admission {
         Some(LoginRoute::Service(Box::new(Visitor {
             site,
             session,
-            is_foreign,
-            start,
+            is_cross_origin: is_foreign,
+            login_request: start,
             return_target: page,
         })))
     }
@@ -104,24 +107,30 @@ fn route_reserved_path(
             is_callback.then(|| LoginStep::Callback(query.to_vec(), None))?
         }
         (LOGIN_PATH | FINISH_PATH | LOGOUT_PATH, None) => return answer(Err(Error::WrongHost)),
-        (LOGIN_PATH | LOGOUT_PATH, Some(site)) if site.is_foreign(head) => {
+        (LOGIN_PATH | LOGOUT_PATH, Some(site)) if site.is_cross_origin(head) => {
             return answer(Err(Error::ForeignOrigin));
         }
         (LOGIN_PATH, Some(site)) => {
-            let mut start =
-                LoginRequest::new(site.clone(), ReturnTarget::requested(head, query, site), head);
+            let mut start = LoginRequest::new(
+                site.clone(),
+                ReturnTarget::from_query_or_referrer(head, query, site),
+                head,
+            );
             start.prompts_for_account = true;
             LoginStep::Start(start)
         }
         (FINISH_PATH, Some(site)) => {
-            let bindings = flow::bindings(&head.fields, site);
+            let bindings = flow::read_binding_cookies(&head.fields, site);
             if bindings.is_empty() && is_cross_site_frame(&head.fields) {
                 return answer(Err(Error::InsideFrame));
             }
             LoginStep::Finish(site.clone(), query.to_vec(), bindings)
         }
         (LOGOUT_PATH, Some(site)) => {
-            return answer(Ok(flow::log_out(site, &ReturnTarget::requested(head, query, site))));
+            return answer(Ok(flow::log_out(
+                site,
+                &ReturnTarget::from_query_or_referrer(head, query, site),
+            )));
         }
         _ => return None,
     };

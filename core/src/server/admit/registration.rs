@@ -60,7 +60,7 @@ impl Admission {
     }
 
     /// Returns the routing key of a registration that is refused because the node is draining.
-    pub(in crate::server) fn returning_agent(&self, head: &RequestHead) -> Option<RouteKey> {
+    pub(in crate::server) fn returning_agent_key(&self, head: &RequestHead) -> Option<RouteKey> {
         self.draining.then(|| registered_endpoint(head))?.ok().map(|(key, _)| key)
     }
 

@@ -21,12 +21,12 @@ pub(super) struct Downloads {
 #[derive(Debug)]
 struct Download {
     tenant: Arc<str>,
-    ticket: u64,
+    queue_ticket: u64,
     body: Body,
     /// The number of bytes in `body`.
-    length: usize,
+    buffered_bytes: usize,
     /// The reset that follows the data.
-    reset: Option<Reset>,
+    deferred_reset: Option<Reset>,
 }
 
 impl Downloads {
@@ -44,7 +44,7 @@ impl Downloads {
     ) -> Option<StreamEvent> {
         let length = bytes.len();
         if let Some(download) = self.calls.get_mut(&call) {
-            download.length += length;
+            download.buffered_bytes += length;
             download.body.push(bytes, end);
         } else if length > 0
             && let Some((tenant, rate)) = limit()
@@ -53,7 +53,16 @@ impl Downloads {
             let (tenant, mut body) = (tenant.into(), Body::new(false, None));
             body.push(bytes, end);
             let ticket = self.scheduler.enqueue(cx, &tenant, call);
-            self.calls.insert(call, Download { tenant, ticket, body, length, reset: None });
+            self.calls.insert(
+                call,
+                Download {
+                    tenant,
+                    queue_ticket: ticket,
+                    body,
+                    buffered_bytes: length,
+                    deferred_reset: None,
+                },
+            );
             self.release_due(cx, out);
         } else {
             return Some(StreamEvent::Data { bytes, end });
@@ -80,7 +89,7 @@ impl Downloads {
         if let Some(download) = self.calls.get_mut(&call)
             && (follows_data || download.body.has_ended())
         {
-            download.reset.get_or_insert(reset);
+            download.deferred_reset.get_or_insert(reset);
             return None;
         }
         self.remove(call);
@@ -89,7 +98,7 @@ impl Downloads {
 
     pub(super) fn remove(&mut self, call: CallId) {
         if let Some(download) = self.calls.remove(&call) {
-            self.scheduler.cancel(&download.tenant, download.ticket);
+            self.scheduler.cancel(&download.tenant, download.queue_ticket);
         }
     }
 
@@ -98,17 +107,19 @@ impl Downloads {
         while let Some(mut turn) = self.scheduler.next_round(cx) {
             while let Some(call) = self.scheduler.next_call(cx.now, &mut turn) {
                 let download = self.calls.get_mut(&call).expect("removal cancels the ticket");
-                let count = turn.slice_bytes.min(download.length);
+                let count = turn.slice_bytes.min(download.buffered_bytes);
                 self.scheduler.charge(cx.now, &download.tenant, count, turn.rate);
-                download.length -= count;
+                download.buffered_bytes -= count;
                 download.body.add_credit(count);
                 out.extend(
                     core::iter::from_fn(|| download.body.next_event()).map(|event| (call, event)),
                 );
-                if download.length > 0 {
-                    download.ticket = self.scheduler.enqueue(cx, &download.tenant, call);
+                if download.buffered_bytes > 0 {
+                    download.queue_ticket = self.scheduler.enqueue(cx, &download.tenant, call);
                 } else {
-                    out.extend(download.reset.map(|reset| (call, StreamEvent::Reset(reset))));
+                    out.extend(
+                        download.deferred_reset.map(|reset| (call, StreamEvent::Reset(reset))),
+                    );
                     self.calls.remove(&call);
                 }
             }

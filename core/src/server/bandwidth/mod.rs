@@ -56,7 +56,7 @@ impl Shaper {
         (call, event): (CallId, StreamEvent),
         tenant: impl FnOnce() -> Option<&'a str>,
     ) -> Option<StreamEvent> {
-        let limit = || tenant().and_then(|name| Some((name, cx.rate(name)?)));
+        let limit = || tenant().and_then(|name| Some((name, cx.bandwidth_limit(name)?)));
         let out = &mut self.released;
         match event {
             StreamEvent::Credit(count) => self.uploads.on_credit(cx, (call, count), limit, out),
@@ -107,8 +107,8 @@ impl Shaper {
     /// Takes the report for the other workers, if one is due.
     pub(super) fn take_report(&mut self) -> Option<Report> {
         self.has_report().then(|| Report {
-            downloads: core::mem::take(&mut self.downloads.scheduler.report),
-            uploads: core::mem::take(&mut self.uploads.scheduler.report),
+            downloads: core::mem::take(&mut self.downloads.scheduler.usage_to_report),
+            uploads: core::mem::take(&mut self.uploads.scheduler.usage_to_report),
         })
     }
 
@@ -123,13 +123,14 @@ impl Shaper {
     }
 
     const fn has_report(&self) -> bool {
-        !self.downloads.scheduler.report.is_empty() || !self.uploads.scheduler.report.is_empty()
+        !self.downloads.scheduler.usage_to_report.is_empty()
+            || !self.uploads.scheduler.usage_to_report.is_empty()
     }
 }
 
 impl Context<'_> {
     /// Returns a tenant's limit in bytes per second, if it has one.
-    fn rate(self, tenant: &str) -> Option<u64> {
+    fn bandwidth_limit(self, tenant: &str) -> Option<u64> {
         self.registry.tenant(tenant)?.limits.bandwidth
     }
 }

@@ -18,10 +18,10 @@ pub(super) struct Scheduler {
     buckets: BTreeMap<Arc<str>, Bucket>,
     rounds: BTreeSet<(Instant, Arc<str>)>,
     /// The usage that the other workers must learn of.
-    pub(super) report: Vec<(Arc<str>, Duration)>,
+    pub(super) usage_to_report: Vec<(Arc<str>, Duration)>,
     last_ticket: u64,
     /// The number of buckets at which the idle ones are removed.
-    sweep_at: usize,
+    sweep_threshold: usize,
     workers: u32,
     quantum: Duration,
 }
@@ -29,7 +29,7 @@ pub(super) struct Scheduler {
 #[derive(Default, Debug)]
 struct Bucket {
     full_at: Instant,
-    unreported: Duration,
+    unreported_usage: Duration,
     /// The waiting calls, by ticket.
     queue: BTreeMap<u64, CallId>,
     /// Whether a turn is scheduled or in progress.
@@ -66,7 +66,7 @@ impl Scheduler {
         let cost = refill_time(bytes, rate);
         let fits = bucket.queue.is_empty() && bucket.full_at.max(now) + cost <= now + BURST;
         if fits && let Some(used) = bucket.charge(now, cost, self.quantum) {
-            self.report.push((tenant.into(), used));
+            self.usage_to_report.push((tenant.into(), used));
         }
         fits
     }
@@ -76,7 +76,7 @@ impl Scheduler {
         let quantum = self.quantum;
         if let Some(used) = self.bucket(now, tenant).charge(now, refill_time(bytes, rate), quantum)
         {
-            self.report.push((Arc::clone(tenant), used));
+            self.usage_to_report.push((Arc::clone(tenant), used));
         }
     }
 
@@ -95,7 +95,7 @@ impl Scheduler {
         bucket.queue.insert(ticket, call);
         if !core::mem::replace(&mut bucket.is_scheduled, true) {
             let full = bucket.full_at;
-            self.schedule(cx.now, tenant, full, cx.rate(tenant).unwrap_or(UNLIMITED));
+            self.schedule(cx.now, tenant, full, cx.bandwidth_limit(tenant).unwrap_or(UNLIMITED));
         }
         ticket
     }
@@ -110,7 +110,7 @@ impl Scheduler {
     pub(super) fn next_round(&mut self, cx: Context<'_>) -> Option<SchedulingRound> {
         self.deadline().filter(|due| *due <= cx.now)?;
         let (_, tenant) = self.rounds.pop_first()?;
-        let rate = cx.rate(&tenant).unwrap_or(UNLIMITED);
+        let rate = cx.bandwidth_limit(&tenant).unwrap_or(UNLIMITED);
         let calls = to_u64(self.bucket(cx.now, &tenant).queue.len()).max(1);
         let bytes = (rate.saturating_mul(self.quantum.subsec_micros().into()) / 1_000_000).max(1);
         let slice = (bytes / calls).max(min_slice(rate)).min(bytes);
@@ -148,9 +148,9 @@ impl Scheduler {
     }
 
     fn bucket(&mut self, now: Instant, tenant: &Arc<str>) -> &mut Bucket {
-        if self.buckets.len() >= self.sweep_at {
+        if self.buckets.len() >= self.sweep_threshold {
             self.buckets.retain(|_, bucket| bucket.is_scheduled || bucket.full_at > now);
-            self.sweep_at = self.buckets.len() * 2 + IDLE_BUCKETS;
+            self.sweep_threshold = self.buckets.len() * 2 + IDLE_BUCKETS;
         }
         self.buckets.entry(Arc::clone(tenant)).or_default()
     }
@@ -160,8 +160,8 @@ impl Bucket {
     /// Returns the unreported usage once it amounts to half a quantum.
     fn charge(&mut self, now: Instant, cost: Duration, quantum: Duration) -> Option<Duration> {
         self.full_at = self.full_at.max(now) + cost;
-        self.unreported += cost;
-        (self.unreported >= quantum / 2).then(|| core::mem::take(&mut self.unreported))
+        self.unreported_usage += cost;
+        (self.unreported_usage >= quantum / 2).then(|| core::mem::take(&mut self.unreported_usage))
     }
 }
 

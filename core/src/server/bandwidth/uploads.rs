@@ -20,7 +20,7 @@ pub(super) struct Uploads {
 #[derive(Default, Debug)]
 struct Upload {
     tenant: Arc<str>,
-    ticket: Option<u64>,
+    queue_ticket: Option<u64>,
     /// The callee's credit that the client has not received yet.
     withheld_credit: usize,
     /// The credit that the client has received under the limit `rate`, and not used yet. Only this
@@ -75,7 +75,7 @@ impl Uploads {
     }
 
     pub(super) fn remove(&mut self, call: CallId) {
-        if let Some(Upload { tenant, ticket: Some(ticket), .. }) = self.calls.remove(&call) {
+        if let Some(Upload { tenant, queue_ticket: Some(ticket), .. }) = self.calls.remove(&call) {
             self.scheduler.cancel(&tenant, ticket);
         }
     }
@@ -93,7 +93,7 @@ impl Uploads {
                 let count = turn.slice_bytes.min(grown).min(upload.withheld_credit);
                 upload.withheld_credit -= count;
                 upload.unused_credit = upload.unused_credit.saturating_add(count);
-                (upload.ticket, upload.last_slice) = (None, count);
+                (upload.queue_ticket, upload.last_slice) = (None, count);
                 out.push_back((call, StreamEvent::Credit(count)));
             }
         }
@@ -103,11 +103,11 @@ impl Uploads {
 impl Upload {
     /// Queues the call once the client has used half of its last slice.
     fn request_slice(&mut self, cx: Context<'_>, call: CallId, scheduler: &mut Scheduler) {
-        if self.ticket.is_none()
+        if self.queue_ticket.is_none()
             && self.withheld_credit > 0
             && self.unused_credit <= self.last_slice / 2
         {
-            self.ticket = Some(scheduler.enqueue(cx, &self.tenant, call));
+            self.queue_ticket = Some(scheduler.enqueue(cx, &self.tenant, call));
         }
     }
 }

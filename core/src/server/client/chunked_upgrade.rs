@@ -36,7 +36,7 @@ impl ChunkedUpgrade {
     }
 
     /// Turns the request into an upgrade request with `Content-Length`, once the body is complete.
-    pub(super) fn complete(&mut self) {
+    pub(super) fn set_content_length(&mut self) {
         let fields = &mut self.request.head.fields;
         fields.retain(|name, _| !rules::is(name, b"transfer-encoding"));
         fields.push(b"Content-Length", self.body.len().to_string().as_bytes());

@@ -54,7 +54,7 @@ struct InFlight {
     grpc: bool,
     /// Whether a gRPC response is in progress and, if interrupted, can be ended with a
     /// `grpc-status` trailer instead of a reset.
-    can_end_with_status: bool,
+    can_end_with_grpc_status: bool,
     /// Whether the request is a CORS preflight that needs no credentials.
     is_exempt_preflight: bool,
     /// Whether an error response is an HTML page.
@@ -101,7 +101,7 @@ impl Exchange {
         let caller = Caller::Client(limits.response_timeout);
         self.request.call =
             Some(Box::new(Call::new(caller, end, upgrade, limits.replay_bytes, record)));
-        client.requests += 1;
+        client.request_count += 1;
         client.actions.push_back(Action::RequestStarted);
     }
 
@@ -122,7 +122,7 @@ impl Exchange {
             call.tick(client.clock.now(), owes, &mut client.call_actions);
         }
         if self.request.login.is_some() {
-            self.expire_session(client);
+            self.abort_if_session_expired(client);
         }
     }
 
@@ -141,7 +141,7 @@ impl Exchange {
     }
 
     /// Returns whether a request is in flight.
-    pub(super) const fn is_open(&self) -> bool {
+    pub(super) const fn has_request_in_flight(&self) -> bool {
         self.request.call.is_some()
     }
 
@@ -183,7 +183,7 @@ impl Exchange {
         if call.record.reason.is_none()
             && let Some(remainder) = call.take_unsent_body()
         {
-            client.detach(self.serial, remainder);
+            client.detach_body(self.serial, remainder);
         }
         call.on_client_disconnect(&mut client.call_actions);
         // Discard the remaining events for the client, which can no longer receive them.

@@ -12,12 +12,13 @@ use http::{Method, Version};
 
 /// Prepares a client request for the upstream: removes hop-by-hop headers and adds forwarding
 /// headers (RFC 9110, section 7.6).
-pub(super) fn request(head: &mut RequestHead, context: &RequestContext<'_>) {
+pub(super) fn rewrite_request(head: &mut RequestHead, context: &RequestContext<'_>) {
     to_origin_form(head);
     let fields = &mut head.fields;
     let proxied =
-        if context.trusted { ProxyHeaders::read(fields) } else { ProxyHeaders::default() };
-    let client = context.trusted.then(|| context.config.client_address(context.peer, fields));
+        if context.is_trusted_proxy { ProxyHeaders::read(fields) } else { ProxyHeaders::default() };
+    let client =
+        context.is_trusted_proxy.then(|| context.config.client_address(context.peer, fields));
     // Most proxies pass a client's own `X-Real-IP` through, so keep it only if it matches the
     // client address.
     let real = client.flatten().filter(|client| {
@@ -61,18 +62,18 @@ pub(super) fn request(head: &mut RequestHead, context: &RequestContext<'_>) {
         fields.retain(|name, _| !name.eq_ignore_ascii_case(b"expect"));
     }
     if context.config.via {
-        push_via(fields, version_of(context.version), &context.config.node_id);
+        push_via(fields, version_number(context.version), &context.config.node_id);
     } else {
         // Some services send less content or disable compression when a request has a `Via` header.
         fields.push(b"CDN-Loop", CDN_LOOP_ID);
     }
     proxied.other_headers.iter().for_each(|line| fields.push_line(*line));
-    match client.filter(|_| context.only_client) {
+    match client.filter(|_| context.forwards_only_client) {
         Some(client) => fields.push(b"X-Forwarded-For", client.as_bytes()),
         None => {
             fields.push_parts(
                 b"X-Forwarded-For",
-                &[&proxied.forwarded_for, context.address.as_bytes()],
+                &[&proxied.forwarded_for, context.peer_text.as_bytes()],
             );
         }
     }
@@ -90,11 +91,11 @@ fn forward_client_cert(fields: &mut Fields, context: &RequestContext<'_>) {
     let is_untrusted = |name: &[u8]| {
         [&b"client-cert"[..], b"client-cert-chain"].iter().any(|other| {
             rules::normalizes_to(name, other)
-                && !(context.trusted && name.eq_ignore_ascii_case(other))
+                && !(context.is_trusted_proxy && name.eq_ignore_ascii_case(other))
         })
     };
     fields.retain(|name, _| !is_untrusted(name));
-    if let Some(certificate) = context.certificate.filter(|_| !context.trusted) {
+    if let Some(certificate) = context.client_certificate.filter(|_| !context.is_trusted_proxy) {
         fields.push(b"Client-Cert", format!(":{}:", BASE64.encode(certificate)).as_bytes());
     }
 }
@@ -157,7 +158,7 @@ fn is_valid_scheme(scheme: &[u8]) -> bool {
 }
 
 /// Returns the version number as it appears after `HTTP/`.
-pub(super) fn version_of(version: Version) -> &'static str {
+pub(super) fn version_number(version: Version) -> &'static str {
     match version {
         Version::HTTP_10 => "1.0",
         Version::HTTP_2 => "2.0",
@@ -180,7 +181,7 @@ fn to_origin_form(head: &mut RequestHead) {
 }
 
 /// Prepares an upstream's response for the client.
-pub(super) fn response(head: &mut ResponseHead, config: &NodeConfig) {
+pub(super) fn rewrite_response(head: &mut ResponseHead, config: &NodeConfig) {
     rules::strip_hop_by_hop_with(
         &mut head.fields,
         rules::upgrades(head.status),
@@ -203,19 +204,19 @@ pub(super) struct RequestContext<'a> {
     /// The IP address of the connection's peer.
     pub(super) peer: IpAddr,
     /// The peer's address as text, for `X-Forwarded-For`.
-    pub(super) address: &'a str,
+    pub(super) peer_text: &'a str,
     /// The scheme of the connection: `http` or `https`.
     pub(super) scheme: &'static str,
     /// Whether the peer is a trusted proxy.
-    pub(super) trusted: bool,
+    pub(super) is_trusted_proxy: bool,
     /// Whether `X-Forwarded-For` omits the trusted proxies, and all that precedes the client.
-    pub(super) only_client: bool,
+    pub(super) forwards_only_client: bool,
     /// The HTTP version of the request.
     pub(super) version: Version,
     /// Whether the request offers a protocol upgrade.
     pub(super) upgrade: bool,
     /// The client certificate, if one was presented.
-    pub(super) certificate: Option<&'a [u8]>,
+    pub(super) client_certificate: Option<&'a [u8]>,
     /// The request's ID.
     pub(super) request_id: &'a str,
 }
@@ -229,12 +230,12 @@ pub(super) fn request_id(fields: &Fields, salt: u64) -> String {
         (Some(id), None) if (1..=128).contains(&id.len()) && id.iter().all(plain) => {
             id.iter().copied().map(char::from).collect()
         }
-        _ => new_id(salt),
+        _ => generate_request_id(salt),
     }
 }
 
 /// Generates a request ID from `salt`. Different salts give different IDs.
-pub(super) fn new_id(salt: u64) -> String {
+pub(super) fn generate_request_id(salt: u64) -> String {
     HEXLOWER.encode_mut_str(&splitmix64(salt).to_be_bytes(), &mut [0; 16]).into()
 }
 
@@ -267,16 +268,16 @@ mod tests {
         let context = RequestContext {
             config: &config,
             peer: IpAddr::from([192, 0, 2, 1]),
-            address: "192.0.2.1",
+            peer_text: "192.0.2.1",
             scheme: "http",
-            trusted,
-            only_client: false,
+            is_trusted_proxy: trusted,
+            forwards_only_client: false,
             version: Version::HTTP_11,
             upgrade: false,
-            certificate: None,
+            client_certificate: None,
             request_id: "id",
         };
-        request(&mut head, &context);
+        rewrite_request(&mut head, &context);
         head
     }
 

@@ -37,7 +37,7 @@ pub(in crate::server) struct Http1Connection {
     /// out.
     preface_bytes: Option<usize>,
     /// Whether an upgraded connection has lost its callee, and closes once its output is written.
-    is_orphaned: bool,
+    has_lost_callee: bool,
     closed: bool,
 }
 
@@ -58,14 +58,14 @@ impl Http1Connection {
             tcp_request,
             client,
             preface_bytes,
-            is_orphaned: false,
+            has_lost_callee: false,
             closed: false,
         }
     }
 
     /// Returns whether `event` completes the first line of the HTTP/2 preface. Call this for each
     /// event before delivering it.
-    pub(in crate::server) fn begins_http2(&mut self, event: &Event) -> bool {
+    pub(in crate::server) fn detect_http2_preface(&mut self, event: &Event) -> bool {
         let (Some(so_far), Event::Received(bytes)) = (self.preface_bytes, event) else {
             return false;
         };
@@ -79,7 +79,7 @@ impl Http1Connection {
     }
 
     /// Converts the connection to HTTP/2. The event that [completed the
-    /// preface](Self::begins_http2) must then be delivered to the new connection.
+    /// preface](Self::detect_http2_preface) must then be delivered to the new connection.
     pub(in crate::server) fn into_http2(self, seed: Seed) -> Http2Connection {
         let begun = PREFACE_LINE.get(..self.preface_bytes.unwrap_or_default()).unwrap_or_default();
         Http2Connection::new(self.client, seed, begun)
@@ -90,7 +90,7 @@ impl Http1Connection {
         TcpConnection::from_http1(self.client, self.exchange, self.http, request)
     }
 
-    fn feed(&mut self, input: http1::Input) {
+    fn handle_http_input(&mut self, input: http1::Input) {
         self.http.handle(self.client.clock.now(), input);
     }
 
@@ -125,7 +125,7 @@ impl Http1Connection {
                 http1::Action::Taken(count) => exchange.on_written(client, count),
                 http1::Action::Finished => exchange.finish(client),
                 http1::Action::Canceled(reason) => exchange.abort(client, reason),
-                http1::Action::Finish => client.actions.push_back(Action::Finish),
+                http1::Action::Finish => client.actions.push_back(Action::SendFin),
                 http1::Action::Closed(_) => self.close(),
             }
         }
@@ -134,9 +134,9 @@ impl Http1Connection {
     fn on_request(&mut self, request: http1::Request) {
         let (exchange, client) = (&mut self.exchange, &mut self.client);
         if client.redirect_port.is_none() && client.admission.is_registration(&request.head) {
-            exchange.register(client, &request);
-            if client.admission.is_full() {
-                self.feed(http1::Input::Last);
+            exchange.begin_registration(client, &request);
+            if client.admission.is_over_limit() {
+                self.handle_http_input(http1::Input::Last);
             }
         } else if client.redirect_port.is_none() && client.admission.is_tcp_request(&request.head) {
             self.tcp_request = Some(Box::new(request));
@@ -145,9 +145,9 @@ impl Http1Connection {
             let more_than_fits = limits.replay_bytes.saturating_add(1);
             self.chunked_upgrade =
                 Some(Box::new(ChunkedUpgrade::new(client.clock.now(), request, limits)));
-            self.feed(http1::Input::Credit(more_than_fits));
+            self.handle_http_input(http1::Input::Credit(more_than_fits));
         } else {
-            self.begin(request);
+            self.begin_request(request);
         }
     }
 
@@ -158,7 +158,7 @@ impl Http1Connection {
         if offer.body.len() > self.client.config.limits.replay_bytes {
             self.begin_chunked_upgrade(end);
         } else if end {
-            offer.complete();
+            offer.set_content_length();
             self.http.treat_as_upgrade();
             self.begin_chunked_upgrade(false);
         }
@@ -168,16 +168,16 @@ impl Http1Connection {
     /// buffered data. `end` is set if no more data follows.
     fn begin_chunked_upgrade(&mut self, end: bool) {
         let Some(offer) = self.chunked_upgrade.take() else { return };
-        self.begin(offer.request);
+        self.begin_request(offer.request);
         self.exchange
             .on_caller_event(&mut self.client, StreamEvent::Data { bytes: offer.body, end });
     }
 
-    fn begin(&mut self, request: http1::Request) {
+    fn begin_request(&mut self, request: http1::Request) {
         match self.exchange.begin(&mut self.client, request) {
             ConnectionReuse::Allowed => {}
-            ConnectionReuse::Last => self.feed(http1::Input::Last),
-            ConnectionReuse::OverLimit => self.feed(http1::Input::Drain),
+            ConnectionReuse::Last => self.handle_http_input(http1::Input::Last),
+            ConnectionReuse::OverLimit => self.handle_http_input(http1::Input::Drain),
         }
     }
 
@@ -193,18 +193,18 @@ impl Http1Connection {
                 StreamEvent::Reset(reset)
                     if self.exchange.call_mut().is_some_and(|call| call.outlives_callee(reset)) =>
                 {
-                    self.is_orphaned = true;
+                    self.has_lost_callee = true;
                     continue;
                 }
                 StreamEvent::Reset(_) => http1::Input::Abort,
                 // Requests are never sent to a client.
                 StreamEvent::Request { .. } => continue,
             };
-            self.feed(input);
+            self.handle_http_input(input);
         }
-        if self.is_orphaned && self.http.outbox().is_empty() {
-            self.is_orphaned = false;
-            self.feed(http1::Input::Abort);
+        if self.has_lost_callee && self.http.outbox().is_empty() {
+            self.has_lost_callee = false;
+            self.handle_http_input(http1::Input::Abort);
         }
     }
 
@@ -229,19 +229,19 @@ impl Http1Connection {
 impl Connection for Http1Connection {
     delegate_to_exchange!();
 
-    fn inactivity(&self) -> Option<Inactivity> {
-        let idle = !self.exchange.is_open() && self.http.is_idle();
-        self.client.inactivity(idle, self.http.waits_for_client())
+    fn eviction_eligibility(&self) -> Option<Inactivity> {
+        let idle = !self.exchange.has_request_in_flight() && self.http.is_idle();
+        self.client.eviction_eligibility(idle, self.http.waits_for_client())
     }
 
     fn evict(&mut self, now: Instant) {
         self.client.clock.advance(now);
         if self.http.is_idle() {
-            self.client.actions.push_back(Action::Finish);
+            self.client.actions.push_back(Action::SendFin);
         }
         self.begin_chunked_upgrade(false);
         self.exchange.abort(&mut self.client, Reason::Overloaded);
-        self.feed(http1::Input::Lost);
+        self.handle_http_input(http1::Input::Lost);
         self.pump();
     }
 
@@ -253,7 +253,7 @@ impl Connection for Http1Connection {
         if let Event::Lost(_) = event {
             return self.close();
         }
-        self.feed(event.into());
+        self.handle_http_input(event.into());
         self.pump();
     }
 
@@ -302,7 +302,7 @@ impl Connection for Http1Connection {
 
     fn request_reconnect(&mut self, now: Instant) {
         self.client.clock.advance(now);
-        self.feed(http1::Input::Last);
+        self.handle_http_input(http1::Input::Last);
     }
 
     fn drain(&mut self, now: Instant, step: ShutdownStep) {
@@ -313,11 +313,11 @@ impl Connection for Http1Connection {
         match step {
             ShutdownStep::Announce => {
                 self.client.is_draining = true;
-                self.feed(http1::Input::Last);
+                self.handle_http_input(http1::Input::Last);
             }
             ShutdownStep::FinishCalls | ShutdownStep::CloseTunnels => {
-                self.client.admission.drain();
-                self.feed(http1::Input::Drain);
+                self.client.admission.mark_draining();
+                self.handle_http_input(http1::Input::Drain);
             }
             ShutdownStep::Leave => {}
         }
@@ -333,7 +333,7 @@ impl Connection for Http1Connection {
     }
 
     fn set_unix_time(&mut self, _now: Instant, unix_time: UnixTime) {
-        self.feed(http1::Input::Wall(unix_time));
+        self.handle_http_input(http1::Input::Wall(unix_time));
     }
 
     fn on_routed(&mut self, now: Instant, serial: u64, placement: Option<RoutingResult>) -> bool {
@@ -351,7 +351,7 @@ impl Connection for Http1Connection {
 
     fn on_callee_event(&mut self, now: Instant, serial: u64, event: StreamEvent) {
         self.client.last_active = self.client.clock.advance(now);
-        self.client.update_detached(serial, &event);
+        self.client.update_detached_body(serial, &event);
         if !self.closed {
             let full = self.http.outbox().len() > self.client.config.limits.outbox_bytes;
             self.exchange.on_callee_event(&mut self.client, serial, event, full);

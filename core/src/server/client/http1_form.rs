@@ -36,7 +36,7 @@ impl AwaitedBodies {
             return Some(request);
         }
         if request.end {
-            return Some(with_body(request, BufferedBody::Whole(0)));
+            return Some(with_body_length(request, BufferedBody::Whole(0)));
         }
         // The body follows only after a response, or needs chunked encoding for its trailers.
         if fields.has_token("expect", "100-continue") || fields.get("trailer").is_some() {
@@ -48,7 +48,7 @@ impl AwaitedBodies {
 
     /// Ends the wait of a request, if it is waiting.
     pub(super) fn take(&mut self, stream: StreamId, body: BufferedBody) -> Option<Request> {
-        self.requests.remove(&stream).map(|(request, _)| with_body(request, body))
+        self.requests.remove(&stream).map(|(request, _)| with_body_length(request, body))
     }
 
     /// Returns the requests whose wait ends by `now`, or whose body makes waiting pointless.
@@ -60,7 +60,9 @@ impl AwaitedBodies {
         let ready = self.requests.extract_if(.., |stream, (_, until)| {
             *until <= now || buffered(*stream) != BufferedBody::Partial
         });
-        ready.map(|(stream, (request, _))| (stream, with_body(request, buffered(stream)))).collect()
+        ready
+            .map(|(stream, (request, _))| (stream, with_body_length(request, buffered(stream))))
+            .collect()
     }
 
     /// Returns when the next wait ends.
@@ -75,7 +77,7 @@ impl AwaitedBodies {
 
 /// Declares the length of a request's body if it is known. A request without a body gets a length
 /// only if its method expects a body (RFC 9110, section 8.6).
-fn with_body(mut request: Request, body: BufferedBody) -> Request {
+fn with_body_length(mut request: Request, body: BufferedBody) -> Request {
     if let BufferedBody::Whole(length) = body {
         request.end = length == 0;
         if length > 0 || [Method::POST, Method::PUT, Method::PATCH].contains(&request.head.method) {

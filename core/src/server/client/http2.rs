@@ -55,15 +55,15 @@ impl Http2Connection {
             closed: false,
         };
         if !begun.is_empty() {
-            new.feed(http2::Input::Received(begun.into()));
+            new.handle_http_input(http2::Input::Received(begun.into()));
         }
         if new.client.admission.is_draining() {
-            new.feed(http2::Input::Drain);
+            new.handle_http_input(http2::Input::Drain);
         }
         new
     }
 
-    fn feed(&mut self, input: http2::Input) {
+    fn handle_http_input(&mut self, input: http2::Input) {
         self.http.handle(self.client.clock.now(), input);
     }
 
@@ -74,11 +74,11 @@ impl Http2Connection {
                 http2::Action::Request(stream, request) => {
                     let now = self.client.clock.now();
                     if let Some(request) = self.awaiting_body.convert(now, stream, request) {
-                        self.begin(stream, request);
+                        self.begin_request(stream, request);
                     }
                 }
                 http2::Action::Malformed(stream, reason) => {
-                    self.begin_awaited(stream, BufferedBody::Streamed);
+                    self.begin_awaited_request(stream, BufferedBody::Streamed);
                     let grpc = self.http.is_grpc(stream);
                     self.streams
                         .entry(stream)
@@ -87,13 +87,13 @@ impl Http2Connection {
                 }
                 http2::Action::Data { stream, bytes, end } => {
                     // A waiting request has no credit, so this can only be the end of an empty body.
-                    self.begin_awaited(stream, BufferedBody::Whole(0));
+                    self.begin_awaited_request(stream, BufferedBody::Whole(0));
                     self.with_exchange(stream, |one, client| {
                         one.on_caller_event(client, StreamEvent::Data { bytes, end });
                     });
                 }
                 http2::Action::Trailers(stream, fields) => {
-                    self.begin_awaited(stream, BufferedBody::Streamed);
+                    self.begin_awaited_request(stream, BufferedBody::Streamed);
                     self.with_exchange(stream, |one, client| {
                         one.on_caller_event(client, StreamEvent::Trailers(fields));
                     });
@@ -109,46 +109,46 @@ impl Http2Connection {
                 }
                 http2::Action::Canceled(stream, reason) => {
                     // Start the request only so that it is counted and logged.
-                    self.begin_awaited(stream, BufferedBody::Streamed);
+                    self.begin_awaited_request(stream, BufferedBody::Streamed);
                     if let Some(mut exchange) = self.streams.remove(&stream) {
                         exchange.abort(&mut self.client, reason);
                     }
-                    self.feed(http2::Input::Abort(stream));
+                    self.handle_http_input(http2::Input::Abort(stream));
                 }
-                http2::Action::Finish => self.client.actions.push_back(Action::Finish),
+                http2::Action::Finish => self.client.actions.push_back(Action::SendFin),
                 http2::Action::Closed(_) => self.close(),
             }
         }
     }
 
-    fn begin(&mut self, stream: StreamId, request: Request) {
+    fn begin_request(&mut self, stream: StreamId, request: Request) {
         let mut new = new_exchange(stream);
         new.cached_token.clone_from(&self.cached_token);
         self.streams.insert(stream, new);
         let mut reuse = ConnectionReuse::Allowed;
         self.with_exchange(stream, |one, client| reuse = one.begin(client, request));
         if reuse == ConnectionReuse::OverLimit {
-            self.feed(http2::Input::Drain);
+            self.handle_http_input(http2::Input::Drain);
         }
         self.schedule_goaway();
     }
 
     /// Starts a request if it has been waiting for its body.
-    fn begin_awaited(&mut self, stream: StreamId, body: BufferedBody) {
+    fn begin_awaited_request(&mut self, stream: StreamId, body: BufferedBody) {
         if let Some(request) = self.awaiting_body.take(stream, body) {
-            self.begin(stream, request);
+            self.begin_request(stream, request);
         }
     }
 
     /// Performs the pending actions, and starts the requests that need not wait for their bodies
     /// beyond `until`.
-    fn begin_ready(&mut self, until: Instant) {
+    fn begin_ready_requests(&mut self, until: Instant) {
         self.pump();
         if self.awaiting_body.len() > 0 {
             for (id, request) in
                 self.awaiting_body.take_ready(until, |id| self.http.buffered_body(id))
             {
-                self.begin(id, request);
+                self.begin_request(id, request);
             }
             self.pump();
         }
@@ -157,7 +157,7 @@ impl Http2Connection {
     /// Logs and counts a request that the state machine has reset as malformed.
     fn report_malformed(&mut self, Violation { stream, cause, header, request }: Violation) {
         if let Some((method, path)) = request {
-            new_exchange(stream).record_reset(&mut self.client, method, path);
+            new_exchange(stream).record_malformed_reset(&mut self.client, method, path);
         }
         let peer = self.client.peer;
         let event = event::Event::MalformedRequest { peer, cause, header, suppressed: 0 };
@@ -167,7 +167,7 @@ impl Http2Connection {
     /// Schedules GOAWAY if the node is shutting down. GOAWAY is postponed until the client has sent
     /// at least one request, so that a new connection is not wasted.
     fn schedule_goaway(&mut self) {
-        if self.client.requests > 0 && core::mem::take(&mut self.client.is_draining) {
+        if self.client.request_count > 0 && core::mem::take(&mut self.client.is_draining) {
             let patience = self.client.config.limits.linger_timeout;
             self.goaway_deadline = Some(self.client.clock.now() + patience);
         }
@@ -236,20 +236,20 @@ impl Http2Connection {
 }
 
 impl Connection for Http2Connection {
-    fn inactivity(&self) -> Option<Inactivity> {
+    fn eviction_eligibility(&self) -> Option<Inactivity> {
         let idle = self.streams.is_empty() && self.http.is_idle();
-        self.client.inactivity(idle, self.http.waits_for_client())
+        self.client.eviction_eligibility(idle, self.http.waits_for_client())
     }
 
     fn evict(&mut self, now: Instant) {
         self.client.clock.advance(now);
         if self.http.is_idle() {
-            self.client.actions.push_back(Action::Finish);
+            self.client.actions.push_back(Action::SendFin);
         }
         for (_, mut exchange) in core::mem::take(&mut self.streams) {
             exchange.abort(&mut self.client, Reason::Overloaded);
         }
-        self.feed(http2::Input::Lost);
+        self.handle_http_input(http2::Input::Lost);
         self.pump();
     }
 
@@ -261,11 +261,11 @@ impl Connection for Http2Connection {
         if let Event::Lost(_) = event {
             return self.close();
         }
-        self.feed(event.into());
+        self.handle_http_input(event.into());
         for violation in self.http.take_violations() {
             self.report_malformed(violation);
         }
-        self.begin_ready(self.client.last_active);
+        self.begin_ready_requests(self.client.last_active);
     }
 
     fn tick(&mut self, now: Instant) {
@@ -274,7 +274,7 @@ impl Connection for Http2Connection {
             return;
         }
         self.http.tick(now);
-        self.begin_ready(now);
+        self.begin_ready_requests(now);
         let late = |(stream, one): (&StreamId, &Exchange)| {
             one.deadline().filter(|due| *due <= now).map(|_| *stream)
         };
@@ -286,7 +286,7 @@ impl Connection for Http2Connection {
         self.pump();
         if self.goaway_due().is_some_and(|due| due <= now) {
             self.goaway_deadline = None;
-            self.feed(http2::Input::Drain);
+            self.handle_http_input(http2::Input::Drain);
             self.pump();
         }
     }
@@ -295,9 +295,10 @@ impl Connection for Http2Connection {
         self.streams.values().filter_map(Exchange::token_endpoint).collect()
     }
 
-    fn tokens(&mut self) -> Vec<(Port, Token)> {
+    fn tokens_to_reverify(&mut self) -> Vec<(Port, Token)> {
         self.cached_token = None;
-        let used: BTreeSet<_> = self.streams.values_mut().filter_map(Exchange::token).collect();
+        let used: BTreeSet<_> =
+            self.streams.values_mut().filter_map(Exchange::mark_token_stale).collect();
         used.into_iter().collect()
     }
 
@@ -336,7 +337,7 @@ impl Connection for Http2Connection {
 
     fn request_reconnect(&mut self, now: Instant) {
         self.client.clock.advance(now);
-        self.feed(http2::Input::Drain);
+        self.handle_http_input(http2::Input::Drain);
         self.pump();
     }
 
@@ -353,9 +354,9 @@ impl Connection for Http2Connection {
             }
             ShutdownStep::FinishCalls | ShutdownStep::CloseTunnels => {
                 // These requests arrived in time, so they must not be refused.
-                self.begin_ready(self.client.clock.now() + http1_form::BODY_TIMEOUT);
-                self.client.admission.drain();
-                self.feed(http2::Input::Drain);
+                self.begin_ready_requests(self.client.clock.now() + http1_form::BODY_TIMEOUT);
+                self.client.admission.mark_draining();
+                self.handle_http_input(http2::Input::Drain);
                 self.pump();
             }
             ShutdownStep::Leave => {}
@@ -371,7 +372,7 @@ impl Connection for Http2Connection {
     }
 
     fn set_unix_time(&mut self, _now: Instant, unix_time: UnixTime) {
-        self.feed(http2::Input::Wall(unix_time));
+        self.handle_http_input(http2::Input::Wall(unix_time));
     }
 
     fn on_routed(&mut self, now: Instant, serial: u64, placement: Option<RoutingResult>) -> bool {
@@ -402,7 +403,7 @@ impl Connection for Http2Connection {
 
     fn on_callee_event(&mut self, now: Instant, serial: u64, event: StreamEvent) {
         self.client.last_active = self.client.clock.advance(now);
-        self.client.update_detached(serial, &event);
+        self.client.update_detached_body(serial, &event);
         let full = self.http.outbox().len() > self.client.config.limits.outbox_bytes;
         self.with_exchange(stream_of(serial), |one, client| {
             one.on_callee_event(client, serial, event, full);

@@ -1,6 +1,6 @@
 //! Hop limits: `Max-Forwards` (RFC 9110, section 7.6.2) and loop detection (RFC 8586).
 
-use super::forward::{CDN_LOOP_ID, version_of};
+use super::forward::{CDN_LOOP_ID, version_number};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::protocols::head::{RequestHead, elements};
@@ -58,18 +58,19 @@ fn final_response(head: &RequestHead, version: Version) -> Reply {
 /// make a client send TRACE cannot read them (RFC 9110, section 9.3.8).
 fn trace_body(head: &RequestHead, version: Version) -> Vec<u8> {
     let method = head.method.as_str().as_bytes();
-    let version = version_of(version).as_bytes();
+    let version = version_number(version).as_bytes();
     let mut text = [method, b" ", head.target(), b" HTTP/", version, b"\r\n"].concat();
-    for (name, value) in head.fields.iter().filter(|(name, _)| !is_secret(name)) {
+    for (name, value) in head.fields.iter().filter(|(name, _)| !is_secret_header(name)) {
         text.extend_from_slice(&[name, b": ", value, b"\r\n"].concat());
     }
     text.extend_from_slice(b"\r\n");
     text
 }
 
-fn is_secret(name: &[u8]) -> bool {
-    const SECRETS: [&[u8]; 3] = [b"authorization", b"cookie", b"proxy-authorization"];
-    SECRETS.iter().any(|secret| name.eq_ignore_ascii_case(secret)) || rules::is_pico_header(name)
+fn is_secret_header(name: &[u8]) -> bool {
+    const SECRET_HEADERS: [&[u8]; 3] = [b"authorization", b"cookie", b"proxy-authorization"];
+    SECRET_HEADERS.iter().any(|secret| name.eq_ignore_ascii_case(secret))
+        || rules::is_pico_header(name)
 }
 
 /// The number of passes through Pico that counts as a loop. It leaves room for chained clusters.

@@ -24,8 +24,8 @@ macro_rules! delegate_to_exchange {
             self.exchange.token_endpoint().into_iter().collect()
         }
 
-        fn tokens(&mut self) -> Vec<(Port, Token)> {
-            self.exchange.token().into_iter().collect()
+        fn tokens_to_reverify(&mut self) -> Vec<(Port, Token)> {
+            self.exchange.mark_token_stale().into_iter().collect()
         }
 
         fn abort_calls(&mut self, _now: Instant) -> VecDeque<Action> {
@@ -34,7 +34,7 @@ macro_rules! delegate_to_exchange {
         }
 
         fn calls_in_flight(&self) -> usize {
-            usize::from(self.exchange.is_open())
+            usize::from(self.exchange.has_request_in_flight())
         }
     };
 }
@@ -69,15 +69,15 @@ pub(super) struct Client {
     id: (WorkerId, ConnId),
     peer: SocketAddr,
     /// The address to which the peer connected, if it is known.
-    pub(super) local: Option<SocketAddr>,
+    pub(super) local_addr: Option<SocketAddr>,
     /// The peer's IP address as text, for `X-Forwarded-For`.
-    address: Box<str>,
+    peer_text: Box<str>,
     /// The scheme of the connection: `http` or `https`.
     scheme: &'static str,
     /// The client certificate, if it is to be forwarded to services.
     certificate: Option<Bytes>,
     /// The number of requests received so far.
-    requests: u64,
+    request_count: u64,
     /// A random value that makes this connection's request IDs differ from those of other
     /// connections.
     request_id_salt: u64,
@@ -86,11 +86,11 @@ pub(super) struct Client {
     pub(super) redirect_port: Option<u16>,
     /// Whether the client has used connection-bound authentication (NTLM or Negotiate) on this
     /// connection.
-    connection_auth: bool,
+    uses_connection_auth: bool,
     /// Whether the node is shutting down. HTTP/2 clears this flag once it has scheduled GOAWAY.
     is_draining: bool,
     /// Whether a request has left a [`UnsentBody`], which may still be in the action queue.
-    has_detached: bool,
+    has_detached_body: bool,
     /// The number of error pages that wait to be sent.
     pending_error_pages: u8,
     /// When the last request ended, or when the connection was accepted.
@@ -116,18 +116,18 @@ impl Client {
             clock: Monotonic::starting_at(now),
             id,
             peer,
-            local: None,
-            address: peer.ip().to_canonical().to_string().into(),
+            local_addr: None,
+            peer_text: peer.ip().to_canonical().to_string().into(),
             scheme: "http",
             certificate: None,
-            requests: 0,
+            request_count: 0,
             request_id_salt,
             config: Arc::clone(&admission.config),
             admission,
             redirect_port: None,
-            connection_auth: false,
+            uses_connection_auth: false,
             is_draining: false,
-            has_detached: false,
+            has_detached_body: false,
             pending_error_pages: 0,
             idle_since: now,
             last_active: now,
@@ -139,15 +139,15 @@ impl Client {
     /// Returns whether the client is idle or stalled, which makes it a candidate for eviction at
     /// the connection limit. `idle` means that no request is in flight. `waits` means that all
     /// requests are blocked on the client.
-    fn inactivity(&self, idle: bool, waits: bool) -> Option<Inactivity> {
+    fn eviction_eligibility(&self, idle: bool, waits: bool) -> Option<Inactivity> {
         let stalled = waits.then_some(Inactivity::Stalled(self.last_active));
         let idle = idle.then_some(Inactivity::Idle(self.idle_since));
         idle.or(stalled).filter(|_| self.actions.is_empty())
     }
 
     /// Creates the log and metrics record for a request whose head has just arrived.
-    fn new_record(&self, head: &RequestHead) -> Record {
-        let id = forward::request_id(&head.fields, self.next_salt());
+    fn new_request_record(&self, head: &RequestHead) -> Record {
+        let id = forward::request_id(&head.fields, self.next_request_id_salt());
         let mut record = Record::new(self.clock.now(), id, Some(head.method.clone()));
         if self.config.log_requests {
             record.path = call::path_for_log(head);
@@ -158,8 +158,8 @@ impl Client {
     }
 
     /// Returns the value from which the next request ID is generated. It differs for each request.
-    const fn next_salt(&self) -> u64 {
-        self.request_id_salt.wrapping_add(self.requests)
+    const fn next_request_id_salt(&self) -> u64 {
+        self.request_id_salt.wrapping_add(self.request_count)
     }
 
     /// Builds the node-wide call ID from this connection's ID and the call's serial number.
@@ -168,14 +168,14 @@ impl Client {
     }
 
     /// Passes the rest of a finished request's body to the worker.
-    fn detach(&mut self, serial: u64, remainder: UnsentBody) {
-        self.has_detached = true;
+    fn detach_body(&mut self, serial: u64, remainder: UnsentBody) {
+        self.has_detached_body = true;
         self.actions.push_back(Action::DetachBody(self.call_id(serial), Box::new(remainder)));
     }
 
     /// Applies a callee's stream event to a remainder that the worker has not taken over yet.
-    fn update_detached(&mut self, serial: u64, event: &StreamEvent) {
-        if !self.has_detached {
+    fn update_detached_body(&mut self, serial: u64, event: &StreamEvent) {
+        if !self.has_detached_body {
             return;
         }
         for action in &mut self.actions {

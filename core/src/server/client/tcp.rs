@@ -45,7 +45,7 @@ pub(in crate::server) struct TcpConnection {
     transport: TransportProtocol,
     stage: Stage,
     /// The TLS negotiation with a PostgreSQL service, until the service has answered.
-    postgres: Option<TlsNegotiation>,
+    postgres_negotiation: Option<TlsNegotiation>,
     resumption: Resumption,
     /// Whether the node has stopped listening, so that a resumable connection must move.
     must_migrate: bool,
@@ -66,7 +66,7 @@ impl TcpConnection {
         let postgres = info.is_postgres.then(TlsNegotiation::default);
         let transport = if info.is_udp { TransportProtocol::Udp } else { TransportProtocol::Tcp };
         let this = Self::new(client, Exchange::default(), stream, ConnectMethod::Direct, stage);
-        Self { transport, postgres, ..this }
+        Self { transport, postgres_negotiation: postgres, ..this }
     }
 
     /// Takes over an HTTP/1 connection on which `request` asks for a TCP endpoint.
@@ -103,7 +103,7 @@ impl TcpConnection {
             method,
             transport: TransportProtocol::Tcp,
             stage,
-            postgres: None,
+            postgres_negotiation: None,
             resumption,
             must_migrate: false,
             unix_time: None,
@@ -119,7 +119,7 @@ impl TcpConnection {
     }
 
     /// Starts the admission and the call of a connection that has not started yet.
-    fn begin(&mut self, now: Instant) {
+    fn begin_admission(&mut self, now: Instant) {
         let (Stage::New(mut request) | Stage::DetectingHealthCheck(mut request, _)) =
             core::mem::replace(&mut self.stage, Stage::Closed)
         else {
@@ -151,7 +151,7 @@ impl TcpConnection {
             }
             let (exchange, client) = (&mut self.exchange, &mut self.client);
             match self.stream.poll() {
-                Some(tcp::Action::Data { bytes, end }) => self.receive_data(now, bytes, end),
+                Some(tcp::Action::Data { bytes, end }) => self.forward_client_data(now, bytes, end),
                 Some(tcp::Action::Written(count)) => {
                     if !matches!(self.resumption, Resumption::Granted(_)) {
                         client.last_active = now;
@@ -159,7 +159,7 @@ impl TcpConnection {
                     exchange.on_written(client, count);
                 }
                 Some(tcp::Action::Reset(reason)) => self.on_client_reset(reason),
-                Some(tcp::Action::Finish) => client.actions.push_back(Action::Finish),
+                Some(tcp::Action::Finish) => client.actions.push_back(Action::SendFin),
                 Some(tcp::Action::Closed) => {
                     exchange.close(client);
                     self.stage = Stage::Closed;
@@ -171,8 +171,9 @@ impl TcpConnection {
     }
 
     /// Forwards the client's data. Pings and acknowledgments do not count as activity.
-    fn receive_data(&mut self, now: Instant, bytes: BytesMut, end: bool) {
-        let records = self.resumption.scan_caller(&bytes).map(|summary| (bytes.len(), summary));
+    fn forward_client_data(&mut self, now: Instant, bytes: BytesMut, end: bool) {
+        let records =
+            self.resumption.scan_caller_records(&bytes).map(|summary| (bytes.len(), summary));
         if records.is_none_or(|(_, summary)| summary.is_active) {
             self.client.last_active = now;
         }
@@ -215,10 +216,11 @@ impl TcpConnection {
     fn send_to_client(&mut self, now: Instant, event: StreamEvent) {
         match event {
             StreamEvent::Data { bytes, end } if matches!(self.stage, Stage::Established) => {
-                self.send_data(now, bytes, end);
+                self.forward_service_data(now, bytes, end);
             }
             StreamEvent::Credit(more) => {
-                let usable = self.postgres.as_mut().map_or(more, |it| it.on_credit(more));
+                let usable =
+                    self.postgres_negotiation.as_mut().map_or(more, |it| it.on_credit(more));
                 self.stream.add_credit(now, usable);
             }
             StreamEvent::Response { head, .. }
@@ -253,16 +255,17 @@ impl TcpConnection {
     }
 
     /// Forwards the service's data, except an answer that the client already has from the node.
-    fn send_data(&mut self, now: Instant, bytes: BytesMut, end: bool) {
+    fn forward_service_data(&mut self, now: Instant, bytes: BytesMut, end: bool) {
         if let Some(call) = self.exchange.call_mut()
-            && let Some(summary) = self.resumption.scan_callee(&bytes)
+            && let Some(summary) = self.resumption.scan_callee_records(&bytes)
         {
             call.count_callee_records(now, bytes.len(), summary);
             if summary.is_active {
                 self.client.last_active = now;
             }
         }
-        let Some(negotiation) = self.postgres.take_if(|_| end || !bytes.is_empty()) else {
+        let Some(negotiation) = self.postgres_negotiation.take_if(|_| end || !bytes.is_empty())
+        else {
             return self.stream.send(now, bytes, end);
         };
         let Some(credit) = negotiation.on_response(&bytes, end) else {
@@ -283,7 +286,7 @@ impl TcpConnection {
             return debug_assert!(false, "a call has one final response");
         };
         self.client.last_active = now;
-        if let Some(negotiation) = &mut self.postgres {
+        if let Some(negotiation) = &mut self.postgres_negotiation {
             negotiation.deadline = Some(now + self.client.config.limits.handshake_timeout);
         }
         if let Some(mut accept) = accept {
@@ -340,7 +343,7 @@ impl TcpConnection {
     }
 
     fn postgres_deadline(&self) -> Option<Instant> {
-        self.postgres.as_ref()?.deadline.filter(|_| self.stream.is_active())
+        self.postgres_negotiation.as_ref()?.deadline.filter(|_| self.stream.is_active())
     }
 
     /// Returns when the connection will have been idle for too long, if there is such a timeout.
@@ -361,14 +364,14 @@ impl Connection for TcpConnection {
     fn start(&mut self, now: Instant) {
         self.client.clock.advance(now);
         if matches!(self.stage, Stage::New(_)) {
-            self.begin(now);
+            self.begin_admission(now);
         }
     }
 
     fn on_socket_event(&mut self, now: Instant, event: Event) {
         if matches!(self.stage, Stage::DetectingHealthCheck(..)) {
             match event {
-                Event::Received(_) => self.begin(now),
+                Event::Received(_) => self.begin_admission(now),
                 // Answer with FIN, because a reset could fail the check.
                 Event::Eof => self.stream.refuse(now),
                 Event::Truncated | Event::Sent(_) | Event::Lost(_) => {}
@@ -381,7 +384,7 @@ impl Connection for TcpConnection {
     fn tick(&mut self, now: Instant) {
         let now = self.client.clock.advance(now);
         if self.stage.health_check_deadline().is_some_and(|due| due <= now) {
-            self.begin(now);
+            self.begin_admission(now);
         }
         if self.idle_deadline().is_some_and(|due| due <= now) {
             self.abort(Reason::IdleTimeout);
@@ -422,7 +425,7 @@ impl Connection for TcpConnection {
             self.pump();
         }
         match step {
-            ShutdownStep::FinishCalls => _ = self.client.admission.drain(),
+            ShutdownStep::FinishCalls => _ = self.client.admission.mark_draining(),
             ShutdownStep::CloseTunnels => {
                 self.abort(Reason::Draining);
                 self.pump();

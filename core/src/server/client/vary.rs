@@ -12,20 +12,20 @@ pub(super) enum Vary {
     #[default]
     Nothing,
     /// The `x-pico-endpoint` header.
-    Header,
+    EndpointHeader,
     /// An absolute-form target that contradicts `Host`. A cache could use either as its key.
-    Target,
+    AbsoluteTarget,
 }
 
 impl Vary {
     /// Classifies a request as it was received, before its headers are rewritten.
     pub(super) fn from_request(head: &RequestHead, config: &NodeConfig) -> Self {
         if config.selects_by_header(&head.fields) {
-            Self::Header
+            Self::EndpointHeader
         } else if let Ok(Some(absolute)) = head.absolute()
             && head.fields.all("host").any(|host| !host.eq_ignore_ascii_case(absolute.authority))
         {
-            Self::Target
+            Self::AbsoluteTarget
         } else {
             Self::Nothing
         }
@@ -36,8 +36,8 @@ impl Vary {
         match self {
             Self::Nothing => {}
             _ if head.status.is_informational() => {}
-            Self::Header => add(&mut head.fields, HEADER.as_bytes()),
-            Self::Target => add(&mut head.fields, ANY),
+            Self::EndpointHeader => add(&mut head.fields, HEADER.as_bytes()),
+            Self::AbsoluteTarget => add(&mut head.fields, ANY),
         }
     }
 }

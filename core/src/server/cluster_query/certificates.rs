@@ -5,7 +5,7 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::server::certificates::{Entry, Page, STATES};
 use crate::server::control_plane::ControlPlane;
-use crate::server::status::NODES_NAMED;
+use crate::server::status::LISTED_NODES_MAX;
 use serde::Serialize;
 
 /// The query for one page of certificates. Certificates with the same name share a page.
@@ -40,7 +40,7 @@ impl ClusterQuery for CertificatesQuery {
                 && self.name.as_ref().is_none_or(|name| row.name == *name)
                 && self.state.as_ref().is_none_or(|state| row.state == *state)
             {
-                let nodes = BTreeSet::from([cx.node.into()]);
+                let nodes = BTreeSet::from([cx.node_name.into()]);
                 self.add(part, Entry { row: row.clone(), nodes, nodes_total: 1 });
             }
         }
@@ -69,7 +69,7 @@ impl CertificatesQuery {
         let variants = part.entry(entry.row.name.clone()).or_default();
         if let Some(same) = variants.iter_mut().find(|known| known.row == entry.row) {
             let nodes = core::mem::take(&mut same.nodes);
-            same.nodes.extend(nodes.union(&entry.nodes).take(NODES_NAMED).cloned());
+            same.nodes.extend(nodes.union(&entry.nodes).take(LISTED_NODES_MAX).cloned());
             same.nodes_total = same.nodes_total.saturating_add(entry.nodes_total);
         } else if variants.len() < VARIANTS_MAX {
             variants.push(entry);

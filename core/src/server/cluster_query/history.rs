@@ -104,14 +104,14 @@ impl ClusterQuery for AgentsQuery {
         let states = [AgentState::Available, AgentState::Paused, AgentState::Unhealthy];
         let state = |name: &str| states.into_iter().find(|state| state.name() == name);
         let filter = AgentFilter {
-            endpoint: parameters.parse("endpoint")?,
+            endpoint: parameters.take_parsed("endpoint")?,
             subject: parameters.take("subject"),
             version: parameters.take("version"),
             network: parameters.take_with("address", network)?,
             search: parameters.take("search"),
-            outdated: parameters.parse("outdated")?,
-            expiring: parameters.parse("expiring")?,
-            expires_within: parameters.parse("expires_within")?.map(Duration::from_secs),
+            outdated: parameters.take_parsed("outdated")?,
+            expiring: parameters.take_parsed("expiring")?,
+            expires_within: parameters.take_parsed("expires_within")?.map(Duration::from_secs),
             state: parameters.take_with("state", state)?,
             after: parameters.take_with("after", AgentFilter::parse_cursor)?,
         };
@@ -132,13 +132,13 @@ impl ClusterQuery for AgentsQuery {
 
 fn history<'a>(node: &'a ControlPlane, cx: &Context<'a>) -> Result<View<'a>, QueryError> {
     let message = "this node keeps no history, because history.retention is 0";
-    let view = node.history().map(|history| history.view(cx.tenant()));
+    let view = node.history().map(|history| history.view(cx.tenant_filter()));
     view.ok_or_else(|| QueryError::new(Reason::NotImplemented, message))
 }
 
 fn parse_window(parameters: &mut Parameters) -> Result<Window, QueryError> {
-    let since = parameters.parse("since")?.map(Duration::from_secs);
-    Ok(Window { since, after: parameters.parse("after")?, limit: parse_limit(parameters)? })
+    let since = parameters.take_parsed("since")?.map(Duration::from_secs);
+    Ok(Window { since, after: parameters.take_parsed("after")?, limit: parse_limit(parameters)? })
 }
 
 /// Takes the page size, and refuses the parameter `node`, which would have no effect.

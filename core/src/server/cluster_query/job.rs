@@ -27,7 +27,7 @@ pub enum Job {
 #[derive(Clone, Debug)]
 pub struct ClusterJob {
     /// The request target that asks another node for its part.
-    peer_target: String,
+    peer_request_target: String,
     /// The tenant to whose endpoints the query is restricted.
     tenant: Option<String>,
     pub(in crate::server) query: Box<dyn AnyQuery>,
@@ -47,11 +47,11 @@ impl Job {
     }
 
     /// Restricts the query to a tenant. Returns `false` if the query names another tenant.
-    pub(in crate::server) fn restrict(&mut self, name: &str) -> bool {
+    pub(in crate::server) fn restrict_to_tenant(&mut self, name: &str) -> bool {
         match self {
             Self::Status(status) => _ = status.tenant.get_or_insert_with(|| name.into()),
             Self::Cluster(job) if job.tenant.is_none() => {
-                job.peer_target = with_tenant(&job.peer_target, Some(name));
+                job.peer_request_target = with_tenant(&job.peer_request_target, Some(name));
                 job.tenant = Some(name.into());
             }
             Self::Cluster(_) => {}
@@ -67,15 +67,17 @@ impl Job {
     }
 
     /// Returns the request target with which a node sends this query to another node.
-    pub(in crate::server) fn peer_target(&self) -> String {
+    pub(in crate::server) fn peer_request_target(&self) -> String {
         match self {
-            Self::Status(status) => with_tenant(&status::target(&status.query), self.tenant()),
-            Self::Cluster(job) => job.peer_target.clone(),
+            Self::Status(status) => {
+                with_tenant(&status::peer_request_target(&status.query), self.tenant())
+            }
+            Self::Cluster(job) => job.peer_request_target.clone(),
         }
     }
 
     /// Returns the request target for one of the query's [fallbacks](ClusterQuery::FALLBACKS).
-    pub(in crate::server) fn fallback_target(&self, index: usize) -> Option<String> {
+    pub(in crate::server) fn fallback_request_target(&self, index: usize) -> Option<String> {
         let Self::Cluster(job) = self else { return None };
         // The nodes that need a fallback cannot filter by tenant.
         let name = job.query.fallback(index).filter(|_| job.tenant.is_none());
@@ -117,14 +119,17 @@ impl ClusterJob {
         if !target.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Err(QueryError::new(Reason::InvalidQuery, "the query must be percent-encoded"));
         }
-        let mut parameters = Parameters::read(target.split_once('?').unwrap_or_default().1)?;
+        let mut parameters = Parameters::from_query(target.split_once('?').unwrap_or_default().1)?;
         let rest = percent_decoded(rest).ok_or(Reason::InvalidQuery)?;
         let query = Box::new((Q::parse(&rest, &mut parameters)?, Q::Part::default()));
-        let (only, tenant) = (parameters.node()?, parameters.tenant(has_tenant_filter)?);
-        parameters.finish()?;
+        let (only, tenant) = (parameters.take_node()?, parameters.take_tenant(has_tenant_filter)?);
+        parameters.reject_unknown()?;
         let name = target.strip_prefix("/status/").unwrap_or_default();
         let peer_target = format!("{PREFIX}{PART_PREFIX}{name}");
-        Ok(Operation::Query(Job::Cluster(Self { peer_target, tenant, query }), only))
+        Ok(Operation::Query(
+            Job::Cluster(Self { peer_request_target: peer_target, tenant, query }),
+            only,
+        ))
     }
 }
 

@@ -77,20 +77,22 @@ pub(super) trait ClusterQuery: Clone + Debug + Send + Sync + 'static {
 pub(super) struct Context<'a> {
     pub(super) now: Instant,
     /// The name of this node.
-    pub(super) node: &'a str,
+    pub(super) node_name: &'a str,
     pub(super) request: &'a Request,
     pub(super) registry: &'a Registry,
 }
 
 impl<'a> Context<'a> {
     /// Returns the endpoints that the query covers. The filter is the same on all nodes.
-    pub(super) fn tenant(&self) -> TenantFilter<'a> {
+    pub(super) fn tenant_filter(&self) -> TenantFilter<'a> {
         TenantFilter::parse(self.request.job().and_then(Job::tenant), self.registry)
     }
 
     /// Fails unless the query covers this endpoint, whether or not the endpoint exists.
     pub(super) fn require_endpoint(&self, key: &RouteKey) -> Result<(), QueryError> {
-        let Some(name) = self.tenant().name.filter(|_| !self.tenant().includes(&key.id)) else {
+        let Some(name) =
+            self.tenant_filter().name.filter(|_| !self.tenant_filter().includes(&key.id))
+        else {
             return Ok(());
         };
         Err(QueryError::new(

@@ -90,11 +90,11 @@ impl ClusterQuery for Overview {
             certificates: certificates.collect(),
             ..Health::default()
         };
-        BTreeMap::from([(cx.node.into(), health)])
+        BTreeMap::from([(cx.node_name.into(), health)])
     }
 
     fn gather_node(&self, node: &ControlPlane, cx: &Context<'_>, part: &mut Self::Part) {
-        node.report_health(part.entry(cx.node.into()).or_default());
+        node.report_health(part.entry(cx.node_name.into()).or_default());
     }
 
     fn merge(&self, part: &mut Self::Part, other: Self::Part) {

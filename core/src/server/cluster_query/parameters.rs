@@ -17,13 +17,14 @@ pub struct Parameters(BTreeMap<String, String>);
 
 impl Parameters {
     /// Parses a query string of the admin API, in which every name has one value.
-    pub(in crate::server) fn read(text: &str) -> Result<Self, QueryError> {
+    pub(in crate::server) fn from_query(text: &str) -> Result<Self, QueryError> {
         let mut all = BTreeMap::new();
         for (name, value) in pairs(text) {
             let value = value.ok_or(Reason::InvalidQuery)?;
-            let value = percent_decoded(value).ok_or_else(|| refusal("invalid value of", name))?;
+            let value =
+                percent_decoded(value).ok_or_else(|| parameter_error("invalid value of", name))?;
             if all.insert(name.into(), value).is_some() {
-                return Err(refusal("repeated", name));
+                return Err(parameter_error("repeated", name));
             }
         }
         Ok(Self(all))
@@ -31,7 +32,7 @@ impl Parameters {
 
     /// Parses a URL-encoded form as leniently as browsers write it: `+` is a space, a value may be
     /// missing, and the last of several values applies.
-    pub fn read_form(text: &str) -> Self {
+    pub fn from_form(text: &str) -> Self {
         let text = text.replace('+', " ");
         let decode = |part| percent_decode_str(part).decode_utf8_lossy().into_owned();
         let pairs = pairs(&text).map(|(name, value)| (name, value.unwrap_or_default()));
@@ -49,7 +50,7 @@ impl Parameters {
     }
 
     /// Removes a parameter and parses its value.
-    pub(in crate::server) fn parse<T: FromStr>(
+    pub(in crate::server) fn take_parsed<T: FromStr>(
         &mut self,
         name: &str,
     ) -> Result<Option<T>, QueryError> {
@@ -62,7 +63,7 @@ impl Parameters {
         name: &str,
         convert: impl Fn(&str) -> Option<T>,
     ) -> Result<Option<T>, QueryError> {
-        let invalid = || refusal("invalid value of", name);
+        let invalid = || parameter_error("invalid value of", name);
         self.take(name).map(|value| convert(&value).ok_or_else(invalid)).transpose()
     }
 
@@ -72,13 +73,13 @@ impl Parameters {
         name: &str,
         range: RangeInclusive<u64>,
     ) -> Result<Option<u64>, QueryError> {
-        let value = self.parse(name)?;
+        let value = self.take_parsed(name)?;
         if value.is_none_or(|value| range.contains(&value)) {
             return Ok(value);
         }
         let (min, max) = range.into_inner();
         let message = format!("parameter {name} must be between {min} and {max}");
-        Err(QueryError { message, ..refusal("invalid", name) })
+        Err(QueryError { message, ..parameter_error("invalid", name) })
     }
 
     /// Removes the `limit` parameter and returns the page size.
@@ -87,12 +88,12 @@ impl Parameters {
     }
 
     /// Removes the `node` parameter.
-    pub(in crate::server) fn node(&mut self) -> Result<Option<String>, QueryError> {
+    pub(in crate::server) fn take_node(&mut self) -> Result<Option<String>, QueryError> {
         self.take_with("node", |name| NodeId::parse(name.as_bytes()).ok().map(|_| name.into()))
     }
 
     /// Removes the `tenant` parameter, if the route has one.
-    pub(in crate::server) fn tenant(
+    pub(in crate::server) fn take_tenant(
         &mut self,
         is_known: bool,
     ) -> Result<Option<String>, QueryError> {
@@ -104,8 +105,8 @@ impl Parameters {
     }
 
     /// Refuses the request if a parameter has not been taken.
-    pub(in crate::server) fn finish(self) -> Result<(), QueryError> {
-        self.0.keys().next().map_or(Ok(()), |name| Err(refusal("unknown", name)))
+    pub(in crate::server) fn reject_unknown(self) -> Result<(), QueryError> {
+        self.0.keys().next().map_or(Ok(()), |name| Err(parameter_error("unknown", name)))
     }
 }
 
@@ -121,7 +122,7 @@ pub(in crate::server) fn percent_decoded(value: &str) -> Option<String> {
     percent_decode_str(value).decode_utf8().ok().filter(|_| is_valid).map(String::from)
 }
 
-fn refusal(problem: &str, name: &str) -> QueryError {
+fn parameter_error(problem: &str, name: &str) -> QueryError {
     let message = format!("{problem} parameter {name:.32}");
     QueryError { reason: Reason::InvalidQuery, message, parameter: Some(format!("{name:.32}")) }
 }
@@ -132,9 +133,9 @@ mod tests {
 
     #[test]
     fn invalid_escape_is_kept_in_a_form_and_refused_by_the_admin_api() {
-        assert_eq!(Parameters::read_form("q=50%%20off").take("q").unwrap(), "50% off");
+        assert_eq!(Parameters::from_form("q=50%%20off").take("q").unwrap(), "50% off");
         for invalid in ["q=50%%20off", "q=%2", "q=%+1", "q=%ff", "q=%1é"] {
-            assert!(Parameters::read(invalid).is_err(), "{invalid}");
+            assert!(Parameters::from_query(invalid).is_err(), "{invalid}");
         }
     }
 }

@@ -49,10 +49,10 @@ impl QueryError {
 
     /// Returns the response in the format of `spec/errors.md`.
     pub(in crate::server) fn response(&self) -> JsonResponse {
-        pretty(self.reason.codes().status, &self.fields())
+        pretty_json_response(self.reason.codes().status, &self.to_api_error())
     }
 
-    fn fields(&self) -> api::Error {
+    fn to_api_error(&self) -> api::Error {
         let (error, code) = (self.message.clone(), self.reason.codes().code.into());
         api::Error { error, code, request_id: String::new() }
     }
@@ -77,14 +77,16 @@ pub(super) fn operator_response(
     missing: &MissingNodes,
     result: Result<impl Serialize, QueryError>,
 ) -> JsonResponse {
-    let (node, time, complete) = (cx.node.into(), cx.request.received_at, missing.is_empty());
+    let (node, time, complete) = (cx.node_name.into(), cx.request.received_at, missing.is_empty());
     let missing = missing.clone().into_iter().map(|(node, reason)| MissingNode { node, reason });
     let missing = missing.collect();
     match result {
-        Ok(fields) => pretty(200, &Envelope { node, time, complete, missing, fields }),
+        Ok(fields) => {
+            pretty_json_response(200, &Envelope { node, time, complete, missing, fields })
+        }
         Err(refusal) => {
-            let (status, fields) = (refusal.reason.codes().status, refusal.fields());
-            pretty(status, &Envelope { node, time, complete, missing, fields })
+            let (status, fields) = (refusal.reason.codes().status, refusal.to_api_error());
+            pretty_json_response(status, &Envelope { node, time, complete, missing, fields })
         }
     }
 }
@@ -97,7 +99,7 @@ pub(super) fn peer_response(part: &NodePart<impl Serialize>) -> JsonResponse {
     }
 }
 
-fn pretty(status: u16, value: &impl Serialize) -> JsonResponse {
+fn pretty_json_response(status: u16, value: &impl Serialize) -> JsonResponse {
     let json = serde_json::to_vec_pretty(value);
     debug_assert!(json.is_ok(), "a result must serialize as a JSON object");
     let Ok(mut json) = json else { return QueryError::from(Reason::Internal).response() };

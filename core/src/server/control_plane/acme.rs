@@ -17,10 +17,10 @@ use crate::server::message::{DriverRequest, Message};
 #[derive(Default, Debug)]
 pub(super) struct Acme {
     pub(super) report: Arc<AcmeReport>,
-    client: ClientState,
+    client_state: ClientState,
     members: Vec<String>,
     /// The ID of the flush in progress, and the sequence number that it waits for.
-    flush: Option<(u64, u64)>,
+    pending_flush: Option<(u64, u64)>,
     /// Whether the records have refused a write since the last flush.
     has_lost_write: bool,
 }
@@ -43,7 +43,7 @@ enum ClientState {
 impl Acme {
     pub(super) fn new(is_enabled: bool) -> Self {
         let client = if is_enabled { ClientState::Joining } else { ClientState::Disabled };
-        Self { client, ..Self::default() }
+        Self { client_state: client, ..Self::default() }
     }
 
     /// Ends the ACME client's initial sync. Returns whether the node must wait for the client
@@ -54,14 +54,14 @@ impl Acme {
         cluster: Option<&Cluster>,
         out: &mut ActionQueue,
     ) -> bool {
-        if self.client == ClientState::Joining {
-            self.client = ClientState::Installing;
+        if self.client_state == ClientState::Joining {
+            self.client_state = ClientState::Installing;
             if cluster.is_some_and(Cluster::is_missing_peers) {
                 self.send(ToAcme::JoinFailed, out);
             }
             self.report_members(me, cluster, out);
         }
-        self.client == ClientState::Installing
+        self.client_state == ClientState::Installing
     }
 
     /// Sends the live nodes to the ACME client if they have changed.
@@ -71,7 +71,7 @@ impl Acme {
         cluster: Option<&Cluster>,
         out: &mut ActionQueue,
     ) {
-        if matches!(self.client, ClientState::Disabled | ClientState::Joining) {
+        if matches!(self.client_state, ClientState::Disabled | ClientState::Joining) {
             return;
         }
         let peers = cluster.iter().flat_map(|cluster| cluster.peers.values());
@@ -87,16 +87,16 @@ impl Acme {
 
     /// Reports the result of the flush in progress, if storage has finished its write.
     pub(super) fn confirm_flush(&mut self, records: &records::Machine, out: &mut ActionQueue) {
-        if let Some((id, sequence)) = self.flush
+        if let Some((id, sequence)) = self.pending_flush
             && let Some(is_stored) = records.is_stored(sequence)
         {
             self.send(ToAcme::Flushed(id, is_stored && !self.has_lost_write), out);
-            (self.flush, self.has_lost_write) = (None, false);
+            (self.pending_flush, self.has_lost_write) = (None, false);
         }
     }
 
     pub(super) fn send(&self, message: ToAcme, out: &mut ActionQueue) {
-        if self.client != ClientState::Disabled {
+        if self.client_state != ClientState::Disabled {
             out.push_back(DriverRequest::Acme(message).send());
         }
     }
@@ -122,7 +122,7 @@ impl ControlPlane {
                 self.pump_records();
             }
             CertificateUpdate::Flush(id) => {
-                self.acme.flush = Some((id, self.records.summary().sequence));
+                self.acme.pending_flush = Some((id, self.records.summary().sequence));
                 self.records.retry_storage();
                 self.pump_records();
             }
@@ -132,7 +132,7 @@ impl ControlPlane {
                 self.respond(id, Response::Json(200, json.into()));
             }
             CertificateUpdate::Installed => {
-                self.acme.client = ClientState::Running;
+                self.acme.client_state = ClientState::Running;
                 self.mark_ready();
             }
             CertificateUpdate::Acme(report) => {
@@ -140,16 +140,18 @@ impl ControlPlane {
                 self.update_domain_certificates();
             }
             CertificateUpdate::Challenges(challenges) => {
-                self.publish(|snapshot| snapshot.challenges = Some(challenges));
+                self.publish_snapshot(|snapshot| snapshot.challenges = Some(challenges));
             }
-            CertificateUpdate::Files(rows) => self.publish(|it| it.certificate_files = rows),
+            CertificateUpdate::Files(rows) => {
+                self.publish_snapshot(|it| it.certificate_files = rows);
+            }
         }
     }
 
     /// Passes an operator's request for a new certificate to the ACME client.
     pub(super) fn renew_certificate(&mut self, id: RequestId, name: &str) {
         let is_managed = |name: &str| self.acme.report.rows.iter().any(|row| row.name == name);
-        let refusal = match self.acme.client {
+        let refusal = match self.acme.client_state {
             ClientState::Running if is_managed(name) => {
                 return self.acme.send(ToAcme::Renew(id, name.into()), &mut self.actions);
             }

@@ -21,7 +21,9 @@ impl ControlPlane {
             Operation::Query(job @ Job::Status(_), Some(node)) if *node != self.config.node_id => {
                 let now = self.clock.now();
                 let sent = self.cluster.as_mut().ok_or(Reason::UnknownNode);
-                let sent = sent.and_then(|it| it.forward(now, request.id, node, job.peer_target()));
+                let sent = sent.and_then(|it| {
+                    it.forward_status_query(now, request.id, node, job.peer_request_target())
+                });
                 if let Err(reason) = sent {
                     self.respond(request.id, Response::Error(reason));
                 }
@@ -37,11 +39,11 @@ impl ControlPlane {
                 self.run_management_request(&request, true);
             }
             Operation::Manage(_) => self.write_lock.enqueue(self.clock.now(), request),
-            Operation::Renew(name) => {
+            Operation::RenewCertificate(name) => {
                 self.audit(&request, "renew", format!("certificate {name}"));
                 self.renew_certificate(request.id, name);
             }
-            Operation::Revocations(edit) => self.edit_revocations(&request, edit.clone()),
+            Operation::EditRevocations(edit) => self.edit_revocations(&request, edit.clone()),
         }
     }
 
@@ -60,13 +62,17 @@ impl ControlPlane {
                 Action::QueryWorker(worker, query, request) => {
                     self.send_to_worker(worker, ToWorker::Query(query, request));
                 }
-                Action::QueryNode(query, request, mut job) => {
+                Action::QueryControlPlane(query, request, mut job) => {
                     job.gather_node(self, &self.query_context(&request));
-                    self.queries.handle(self.clock.now(), Input::NodePart(query, job));
+                    self.queries.handle(self.clock.now(), Input::ControlPlanePart(query, job));
                 }
                 Action::QueryPeer { query, node, addr, target, deadline } => {
                     if let Some(cluster) = &mut self.cluster {
-                        cluster.dial(Purpose::QueryPart(query, node, target), addr, deadline);
+                        cluster.start_peer_request(
+                            Purpose::QueryPart(query, node, target),
+                            addr,
+                            deadline,
+                        );
                         self.actions.append(&mut cluster.actions);
                     }
                 }
@@ -85,7 +91,7 @@ impl ControlPlane {
     fn query_context<'a>(&'a self, request: &'a Request) -> Context<'a> {
         Context {
             now: self.clock.now(),
-            node: &self.config.node_id,
+            node_name: &self.config.node_id,
             request,
             registry: self.registry(),
         }

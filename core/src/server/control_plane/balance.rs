@@ -19,7 +19,7 @@ pub(super) struct Rebalancer {
     local_upstreams: u64,
     peer_upstreams: BTreeMap<InstanceId, u64>,
     /// The number of tunnels on each worker.
-    tunnels: Vec<u64>,
+    tunnels_per_worker: Vec<u64>,
     /// Recent batches of upstreams that were asked to move and may still be moving.
     pending_moves: VecDeque<MoveRequest>,
     /// The low-water mark of this node's upstream count since it exceeded its fair share. A new low
@@ -68,7 +68,7 @@ impl Rebalancer {
             settings,
             local_upstreams: 0,
             peer_upstreams: BTreeMap::new(),
-            tunnels: alloc::vec![0; usize::from(workers)],
+            tunnels_per_worker: alloc::vec![0; usize::from(workers)],
             pending_moves: VecDeque::new(),
             low_water_mark: u64::MAX,
             ineffective_moves: 0,
@@ -82,7 +82,7 @@ impl Rebalancer {
 
     /// Applies a route change to the routing table, and updates the upstream counts used for
     /// rebalancing.
-    pub(super) fn apply(&mut self, routes: &mut Routes, change: &RouteChange) {
+    pub(super) fn apply_route_change(&mut self, routes: &mut Routes, change: &RouteChange) {
         let (endpoint, target) = (&change.key, change.target);
         // Returns the weight of the upstream that the change affects, and the number of this node's
         // tunnels for the endpoint. Called before and after the change.
@@ -97,7 +97,7 @@ impl Rebalancer {
             Target::Tunnel { worker, .. } => {
                 self.local_upstreams = (self.local_upstreams + advertised_weight(own_after))
                     .saturating_sub(advertised_weight(own_before));
-                if let Some(tunnels) = self.tunnels.get_mut(usize::from(worker.0)) {
+                if let Some(tunnels) = self.tunnels_per_worker.get_mut(usize::from(worker.0)) {
                     *tunnels = (*tunnels + after.min(1)).saturating_sub(before.min(1));
                 }
             }
@@ -182,7 +182,7 @@ impl Rebalancer {
         if !too_many {
             return None;
         }
-        if self.ineffective_moves >= INEFFECTIVE_MAX {
+        if self.ineffective_moves >= INEFFECTIVE_MOVES_MAX {
             self.reset_progress();
             // A new node may not be in DNS or in the load balancer yet.
             let pause = self.last_join_at.map_or(PAUSE, |at| now.since(at).clamp(PAUSE_MIN, PAUSE));
@@ -202,7 +202,7 @@ impl Rebalancer {
             low_water_mark: self.low_water_mark,
         });
         Some(Surplus {
-            moves_per_worker: self.distribute(count),
+            moves_per_worker: self.distribute_moves(count),
             local_upstreams: self.local_upstreams,
             fair_share,
             starts_round,
@@ -216,8 +216,8 @@ impl Rebalancer {
 
     /// Distributes `count` moves over the workers in proportion to their tunnels, by sampling
     /// tunnels at random without replacement.
-    fn distribute(&mut self, count: u64) -> Vec<u64> {
-        let mut left = self.tunnels.clone();
+    fn distribute_moves(&mut self, count: u64) -> Vec<u64> {
+        let mut left = self.tunnels_per_worker.clone();
         let mut total: u64 = left.iter().sum();
         let mut dealt = alloc::vec![0; left.len()];
         for _ in 0..count.min(total) {
@@ -264,8 +264,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) const MOVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// After this many move requests without a lower upstream count, the node assumes that the agents
 /// keep reconnecting to it.
-const INEFFECTIVE_MAX: u64 = 32;
-/// How long rebalancing pauses after `INEFFECTIVE_MAX` ineffective move requests.
+const INEFFECTIVE_MOVES_MAX: u64 = 32;
+/// How long rebalancing pauses after `INEFFECTIVE_MOVES_MAX` ineffective move requests.
 const PAUSE: Duration = Duration::from_mins(10);
 /// The length of that pause right after a node has joined.
 const PAUSE_MIN: Duration = Duration::from_secs(30);

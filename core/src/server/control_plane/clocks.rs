@@ -70,7 +70,7 @@ impl<'a> Clocks<'a> {
     }
 
     /// Returns the seconds to add to this node's clock if a majority shows that it is wrong.
-    pub(super) fn correction(&self) -> i64 {
+    pub(super) fn local_clock_correction(&self) -> i64 {
         self.majority_offset.filter(|offset| is_skew(*offset)).unwrap_or(0)
     }
 
@@ -79,7 +79,7 @@ impl<'a> Clocks<'a> {
     pub(super) fn adjust_revocation_time(&self, revocation: &Revocation) -> Revocation {
         let shift = if depends_on_time(revocation) { self.plausible_lead() } else { 0 };
         let at = revocation.at.saturating_add(shift);
-        let until = revocation.until.saturating_add(self.lead(i64::MAX));
+        let until = revocation.until.saturating_add(self.max_lead_within(i64::MAX));
         Revocation::with_duration(
             revocation.of,
             revocation.name.clone(),
@@ -96,17 +96,17 @@ impl<'a> Clocks<'a> {
 
     /// Returns the seconds to add to this node's clock to cover the tokens issued so far.
     pub(super) fn plausible_lead(&self) -> u32 {
-        self.lead(self.plausible_offset())
+        self.max_lead_within(self.plausible_offset())
     }
 
-    fn lead(&self, limit: i64) -> u32 {
+    fn max_lead_within(&self, limit: i64) -> u32 {
         let latest = self.offsets.iter().map(|(offset, _)| *offset).rfind(|it| *it <= limit);
         let lead = latest.filter(|it| *it > ROUNDING_SECONDS);
         lead.map_or(0, |it| u32::try_from(it + ROUNDING_SECONDS).unwrap_or(u32::MAX))
     }
 
     fn plausible_offset(&self) -> i64 {
-        self.correction().max(0) + POSTDATE_MAX_SECONDS
+        self.local_clock_correction().max(0) + POSTDATE_MAX_SECONDS
     }
 }
 

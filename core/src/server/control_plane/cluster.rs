@@ -2,7 +2,7 @@
 //! control plane, and sends requests to other nodes.
 
 use super::peer_request::{PeerRequest, Progress, Purpose};
-use super::seeds::{Seeds, WARN_MIN};
+use super::seeds::{Seeds, WARN_INTERVAL_MIN};
 use crate::basics::id::{ConnId, ConnIds, ConnMap, InstanceId, QueryId, Side, WorkerId};
 use crate::basics::limits::Limits;
 use crate::basics::machine::Machine as _;
@@ -27,8 +27,8 @@ use crate::server::message::{Message, ToWorker};
 pub(super) struct Cluster {
     pub(super) gossip: Gossip,
     pub(super) peers: Peers,
-    requests: ConnMap<PeerRequest>,
-    ids: ConnIds,
+    peer_requests: ConnMap<PeerRequest>,
+    conn_ids: ConnIds,
     /// The worker and connection on which each pending gossip sync request arrived.
     sync_requests: BTreeMap<QueryId, (WorkerId, ConnId)>,
     last_request_id: u64,
@@ -42,7 +42,7 @@ pub(super) struct Cluster {
     /// When the initial sync times out.
     join_deadline: Instant,
     /// From when a lack of peers is a failure. It is `None` after a peer has left gracefully.
-    expects_peers: Option<Instant>,
+    expects_peers_from: Option<Instant>,
     seeds: Seeds,
     abort_if_join_fails: bool,
     sync_timeout: Duration,
@@ -59,15 +59,15 @@ pub(super) enum Event {
     /// An input for the node's records.
     Records(records::Input),
     /// The response body for a request for the write lock, unless the request failed.
-    WriteLock(records::WriteLockRequest, Option<Bytes>),
+    WriteLockResponse(records::WriteLockRequest, Option<Bytes>),
     /// Another node's response body for the records that this request has written, if any.
-    Pushed(RequestId, Option<Bytes>),
+    PushResponse(RequestId, Option<Bytes>),
     /// Whether the node at this address has received a part of the usage.
-    HandedOver(SocketAddr, bool),
+    UsageHandedOver(SocketAddr, bool),
     /// The result of asking the named node for its part of a cluster-wide query.
     QueryPart(u64, String, Result<(u16, Bytes), Reason>),
     /// The response to a request that was forwarded to another node.
-    Forwarded(RequestId, Response),
+    ForwardedResponse(RequestId, Response),
     /// The state of another node has changed.
     MemberChanged(gossip::Member),
     /// The initial sync is over, so the node may become ready.
@@ -98,15 +98,15 @@ impl Cluster {
         Self {
             gossip,
             peers: Peers::new(),
-            requests: ConnMap::new(),
-            ids: ConnIds::new(Side::Dialed),
+            peer_requests: ConnMap::new(),
+            conn_ids: ConnIds::new(Side::Dialed),
             sync_requests: BTreeMap::new(),
             last_request_id: 0,
             pending_events: Vec::new(),
             peers_have_records: false,
             awaiting_records: None,
             join_deadline,
-            expects_peers: Some(join_deadline.min(now + WARN_MIN)),
+            expects_peers_from: Some(join_deadline.min(now + WARN_INTERVAL_MIN)),
             seeds,
             abort_if_join_fails: config.abort_if_join_fails,
             sync_timeout,
@@ -136,7 +136,7 @@ impl Cluster {
     }
 
     /// Forwards an operator's status query to the node with the name `node`.
-    pub(super) fn forward(
+    pub(super) fn forward_status_query(
         &mut self,
         now: Instant,
         id: RequestId,
@@ -144,26 +144,26 @@ impl Cluster {
         target: String,
     ) -> Result<(), Reason> {
         let peer = self.peers.values().find(|peer| peer.id == node).ok_or(Reason::UnknownNode)?;
-        if self.requests.len() >= REQUESTS_MAX {
+        if self.peer_requests.len() >= REQUESTS_MAX {
             return Err(Reason::Overloaded);
         }
         let due = now + self.limits.status_remote_timeout;
-        self.dial(Purpose::Status(id, target), peer.addr, due);
+        self.start_peer_request(Purpose::Status(id, target), peer.addr, due);
         Ok(())
     }
 
     /// Sends a request for records to another node. Returns `false` if that node is no longer live.
-    pub(super) fn pull(&mut self, now: Instant, request: records::Request) -> bool {
+    pub(super) fn pull_records(&mut self, now: Instant, request: records::Request) -> bool {
         let Some(peer) = self.peers.get(&request.to) else { return false };
-        let purpose = Purpose::Records(request.to, request.encode());
-        self.dial(purpose, peer.addr, now + self.sync_timeout);
+        let purpose = Purpose::PullRecords(request.to, request.encode());
+        self.start_peer_request(purpose, peer.addr, now + self.sync_timeout);
         true
     }
 
     /// Starts a request to another node. Its result always follows, at the latest at `due`.
-    pub(super) fn dial(&mut self, purpose: Purpose, to: SocketAddr, due: Instant) {
-        let conn = self.ids.issue();
-        self.requests.insert(conn, PeerRequest::new(purpose, to, due));
+    pub(super) fn start_peer_request(&mut self, purpose: Purpose, to: SocketAddr, due: Instant) {
+        let conn = self.conn_ids.issue();
+        self.peer_requests.insert(conn, PeerRequest::new(purpose, to, due));
         self.actions.push_back(Action::Dial { conn, to, wire: Transport::Cluster });
     }
 
@@ -183,7 +183,7 @@ impl Cluster {
                 }
             }
             Input::Connected { conn, .. } => {
-                if let Some(request) = self.requests.get_mut(conn) {
+                if let Some(request) = self.peer_requests.get_mut(conn) {
                     request.on_connected(now, &self.limits);
                 }
             }
@@ -208,7 +208,7 @@ impl Cluster {
     }
 
     fn on_socket_event(&mut self, now: Instant, conn: ConnId, input: client::Input) {
-        if let Some(request) = self.requests.get_mut(conn) {
+        if let Some(request) = self.peer_requests.get_mut(conn) {
             request.on_socket_event(now, input);
         }
     }
@@ -231,8 +231,8 @@ impl Cluster {
         answer: Result<(u16, Bytes), Reason>,
         missing: JoinError,
     ) {
-        let Some(request) = self.requests.remove(conn) else { return };
-        self.ids.release(conn);
+        let Some(request) = self.peer_requests.remove(conn) else { return };
+        self.conn_ids.release(conn);
         let body = answer.clone().ok().filter(|(status, _)| *status == 200).map(|(_, body)| body);
         match request.purpose {
             Purpose::Gossip(ask, _) => {
@@ -241,29 +241,29 @@ impl Cluster {
                 }
                 self.gossip.handle(now, gossip::Input::Answered { ask, answer: body });
             }
-            Purpose::Records(peer, _) => {
+            Purpose::PullRecords(peer, _) => {
                 self.pending_events.push(Event::Records(records::Input::Pulled(peer, body)));
             }
             Purpose::WriteLock(request, _) => {
-                self.pending_events.push(Event::WriteLock(request, body));
+                self.pending_events.push(Event::WriteLockResponse(request, body));
             }
-            Purpose::Push(id, _) => self.pending_events.push(Event::Pushed(id, body)),
+            Purpose::PushRecords(id, _) => self.pending_events.push(Event::PushResponse(id, body)),
             Purpose::UsageHandover(to, _) => {
-                self.pending_events.push(Event::HandedOver(to, body.is_some()));
+                self.pending_events.push(Event::UsageHandedOver(to, body.is_some()));
             }
             Purpose::QueryPart(query, node, _) => {
                 self.pending_events.push(Event::QueryPart(query, node, answer));
             }
             Purpose::Status(id, _) => {
                 let response = answer.map_or_else(Response::Error, Response::from);
-                self.pending_events.push(Event::Forwarded(id, response));
+                self.pending_events.push(Event::ForwardedResponse(id, response));
             }
         }
     }
 
     pub(super) fn tick(&mut self, now: Instant) {
         self.gossip.tick(now);
-        self.requests.values_mut().for_each(|request| request.tick(now));
+        self.peer_requests.values_mut().for_each(|request| request.tick(now));
     }
 
     /// Starts the DNS lookups of seeds that are due, and logs a warning if no other node has been
@@ -271,7 +271,7 @@ impl Cluster {
     fn poll_seeds(&mut self, now: Instant) {
         let me = self.gossip.me();
         let alone = self.peers.is_empty() && me.state == State::Alive;
-        let log_events = self.seeds.warn(now, alone, me.addr);
+        let log_events = self.seeds.poll_warnings(now, alone, me.addr);
         self.actions.extend(log_events.into_iter().map(Action::Note));
         while let Some((host, port)) =
             self.seeds.next_lookup(now, QueryId(self.last_request_id + 1))
@@ -298,7 +298,7 @@ impl Cluster {
                 }
                 gossip::Action::Consult { ask, addr, bytes, .. } => {
                     let due = now + self.sync_timeout;
-                    self.dial(Purpose::Gossip(ask, bytes), addr, due);
+                    self.start_peer_request(Purpose::Gossip(ask, bytes), addr, due);
                 }
                 gossip::Action::Answer { ask, bytes } => {
                     if let Some((worker, conn)) = self.sync_requests.remove(&ask) {
@@ -308,7 +308,7 @@ impl Cluster {
                 }
                 gossip::Action::Member { member, before } => {
                     self.on_member_changed(&member, before.is_some_and(State::is_live));
-                    self.expects_peers = (member.state != State::Left).then_some(now);
+                    self.expects_peers_from = (member.state != State::Left).then_some(now);
                     if !member.state.is_live() {
                         events.push(Event::Records(records::Input::PeerGone(member.boot)));
                     }
@@ -360,7 +360,7 @@ impl Cluster {
 
     /// Describes the failure of each seed if this node is isolated (`spec/gossip.md`).
     pub(super) fn join_failures(&self, now: Instant) -> Vec<String> {
-        let is_alone = self.peers.is_empty() && self.expects_peers.is_some_and(|at| at <= now);
+        let is_alone = self.peers.is_empty() && self.expects_peers_from.is_some_and(|at| at <= now);
         let all = self.seeds.failures(self.gossip.me().addr);
         let failed = all.filter(|(_, why)| is_alone && *why != JoinError::Oneself);
         failed.map(|(seed, why)| format!("{seed}: {why}")).collect()
@@ -411,8 +411,8 @@ impl Cluster {
 
     /// Advances each request to another node, and completes those that have finished.
     fn pump_requests(&mut self, now: Instant) {
-        for conn in self.requests.ids().collect::<Vec<_>>() {
-            while let Some(request) = self.requests.get_mut(conn) {
+        for conn in self.peer_requests.ids().collect::<Vec<_>>() {
+            while let Some(request) = self.peer_requests.get_mut(conn) {
                 match request.pump(now) {
                     Progress::Pending => {
                         let mut interest = request.interest;
@@ -425,7 +425,7 @@ impl Cluster {
                         request.interest = interest;
                         break;
                     }
-                    Progress::Finish => self.actions.push_back(Action::Finish(conn)),
+                    Progress::SendFin => self.actions.push_back(Action::Finish(conn)),
                     Progress::Done(answer) => {
                         let missing = request.join_error();
                         self.actions.push_back(Action::Close(conn));
@@ -437,15 +437,15 @@ impl Cluster {
     }
 
     pub(super) fn outbox(&self, conn: ConnId) -> Option<&Outbox> {
-        self.requests.get(conn).and_then(PeerRequest::outbox)
+        self.peer_requests.get(conn).and_then(PeerRequest::outbox)
     }
 
     pub(super) fn read_capacity(&self, conn: ConnId) -> usize {
-        self.requests.get(conn).map_or(0, PeerRequest::read_capacity)
+        self.peer_requests.get(conn).map_or(0, PeerRequest::read_capacity)
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
-        let requests = self.requests.iter().map(|(_, request)| request.deadline());
+        let requests = self.peer_requests.iter().map(|(_, request)| request.deadline());
         let join = self.awaiting_records.map(|_| self.join_deadline);
         requests.chain(self.seeds.deadline()).chain(self.gossip.deadline()).chain(join).min()
     }

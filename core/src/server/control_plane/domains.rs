@@ -7,7 +7,7 @@ use crate::server::message::DriverRequest;
 impl ControlPlane {
     /// Sends the DNS lookups that are due to the driver.
     pub(super) fn start_domain_lookups(&mut self) {
-        let (now, peers) = (self.clock.now(), self.other_nodes());
+        let (now, peers) = (self.clock.now(), self.peer_count());
         let Some(management) = &mut self.management else { return };
         while let Some(lookup) = management.poll_lookup(now, peers, &self.records) {
             self.actions.push_back(DriverRequest::LookUpDomain(lookup.into()).send());
@@ -23,13 +23,13 @@ impl ControlPlane {
 
     /// Updates the status of domains after a report of the ACME client.
     pub(super) fn update_domain_certificates(&mut self) {
-        let is_shared = self.other_nodes() > 0 && !matches!(self.lifecycle, Lifecycle::Joining);
+        let is_shared = self.peer_count() > 0 && !matches!(self.lifecycle, Lifecycle::Joining);
         if let Some(management) = &mut self.management {
             management.on_certificates(self.clock.now(), (&self.acme.report, is_shared));
         }
     }
 
-    fn other_nodes(&self) -> usize {
+    fn peer_count(&self) -> usize {
         self.cluster.as_ref().map_or(0, |cluster| cluster.peers.len())
     }
 }

@@ -17,7 +17,7 @@ use crate::server::config::NodeConfig;
 #[derive(Default, Debug)]
 pub(super) struct Evacuation {
     /// The endpoints that have had a tunnel to this node during the drain.
-    endpoints: BTreeMap<RouteKey, Peak>,
+    peak_tunnels: BTreeMap<RouteKey, PeakTunnelCounts>,
     /// The endpoints that still depend on this node.
     dependent_endpoints: BTreeSet<RouteKey>,
     /// The number of endpoints that have stopped depending on this node.
@@ -44,7 +44,7 @@ pub(super) struct Evacuation {
 }
 
 /// The agents that a draining node asks to move.
-pub(super) enum Move {
+pub(super) enum AgentsToMove {
     Endpoint(RouteKey),
     /// All that have not been asked yet.
     Remaining,
@@ -52,7 +52,7 @@ pub(super) enum Move {
 
 /// The highest numbers of tunnels that an endpoint has had during the drain.
 #[derive(Default, Debug)]
-struct Peak {
+struct PeakTunnelCounts {
     local: u32,
     remote: u32,
 }
@@ -63,7 +63,9 @@ impl Evacuation {
         let hard_deadline = now + config.grace_period / 10 * 9;
         let mut evacuation = Self { last_progress_at: now, hard_deadline, ..Self::default() };
         evacuation.set_peers(now, routes, peers);
-        routes.entries().for_each(|(endpoint, _)| evacuation.update(now, routes, endpoint));
+        routes
+            .entries()
+            .for_each(|(endpoint, _)| evacuation.on_route_changed(now, routes, endpoint));
         evacuation.pacer = MovePacer::new(&evacuation.dependent_endpoints);
         evacuation
     }
@@ -75,17 +77,17 @@ impl Evacuation {
         let alive: BTreeSet<_> = alive.map(|(instance, _)| *instance).collect();
         if alive != self.live_peers {
             self.live_peers = alive;
-            for endpoint in self.endpoints.keys().cloned().collect::<Vec<_>>() {
-                self.update(now, routes, &endpoint);
+            for endpoint in self.peak_tunnels.keys().cloned().collect::<Vec<_>>() {
+                self.on_route_changed(now, routes, &endpoint);
             }
         }
     }
 
     /// Handles a change of an endpoint's routes.
-    pub(super) fn update(&mut self, now: Instant, routes: &Routes, endpoint: &RouteKey) {
+    pub(super) fn on_route_changed(&mut self, now: Instant, routes: &Routes, endpoint: &RouteKey) {
         let (upstreams, available) = (routes.upstreams(endpoint), routes.availability(endpoint));
         let here = count_local(upstreams);
-        if here == 0 && !self.endpoints.contains_key(endpoint) {
+        if here == 0 && !self.peak_tunnels.contains_key(endpoint) {
             return;
         }
         let stays = |one: &&Upstream| {
@@ -94,10 +96,11 @@ impl Evacuation {
         };
         let elsewhere = upstreams.iter().filter(stays).map(|one| available.available_tunnels(*one));
         let elsewhere = elsewhere.fold(0, u32::saturating_add);
-        let peak = self.endpoints.entry(endpoint.clone()).or_default();
+        let peak = self.peak_tunnels.entry(endpoint.clone()).or_default();
         // Redundant tunnels count as progress too, because the others may be queued behind them.
         let mut is_progress = elsewhere > peak.remote;
-        *peak = Peak { local: peak.local.max(here), remote: peak.remote.max(elsewhere) };
+        *peak =
+            PeakTunnelCounts { local: peak.local.max(here), remote: peak.remote.max(elsewhere) };
         if here > 0 && elsewhere < peak.local {
             is_progress |= self.dependent_endpoints.insert(endpoint.clone());
         } else if self.dependent_endpoints.remove(endpoint) {
@@ -138,18 +141,22 @@ impl Evacuation {
     }
 
     /// Returns the agents that must be asked to move now.
-    pub(super) fn next_move(&mut self, now: Instant) -> Option<Move> {
-        let is_late = self.timeout().0 <= now + LAST_CALL;
+    pub(super) fn next_move(&mut self, now: Instant) -> Option<AgentsToMove> {
+        let is_late = self.give_up_deadline().0 <= now + MOVE_ALL_LEAD_TIME;
         let pacer = self.pacer.as_mut()?;
         if let Some(endpoint) = pacer.next(now, &self.dependent_endpoints) {
-            return Some(Move::Endpoint(endpoint));
+            return Some(AgentsToMove::Endpoint(endpoint));
         }
-        self.pacer.take_if(|pacer| is_late || pacer.is_finished()).map(|_| Move::Remaining)
+        self.pacer.take_if(|pacer| is_late || pacer.is_finished()).map(|_| AgentsToMove::Remaining)
     }
 
     /// Decides whether the node must keep serving. Returns the decision if it has changed.
-    pub(super) fn evaluate(&mut self, now: Instant, events: &mut Events) -> Option<bool> {
-        let (waited, (until, _)) = (self.next_check.is_some(), self.timeout());
+    pub(super) fn decide_keep_serving(
+        &mut self,
+        now: Instant,
+        events: &mut Events,
+    ) -> Option<bool> {
+        let (waited, (until, _)) = (self.next_check.is_some(), self.give_up_deadline());
         let waits = !self.dependent_endpoints.is_empty() && now < until;
         if waits && self.last_logged_at.is_none_or(|logged| logged + LOG_INTERVAL <= now) {
             self.last_logged_at = Some(now);
@@ -171,7 +178,7 @@ impl Evacuation {
             Event::AgentsMoved { endpoints: self.moved_count }
         } else {
             let (endpoints, examples) = (self.dependent_endpoints.len(), self.sample_endpoints());
-            Event::AgentsStranded { endpoints, examples, cause: self.timeout().1 }
+            Event::AgentsStranded { endpoints, examples, cause: self.give_up_deadline().1 }
         })
     }
 
@@ -185,7 +192,7 @@ impl Evacuation {
     }
 
     /// Returns when and why the node gives up if there is no further progress.
-    fn timeout(&self) -> (Instant, StrandedCause) {
+    fn give_up_deadline(&self) -> (Instant, StrandedCause) {
         let (patience, cause) = if !self.has_destination {
             (Duration::ZERO, StrandedCause::NoOtherNode)
         } else if self.pinned_count >= self.dependent_endpoints.len() {
@@ -204,7 +211,11 @@ impl Evacuation {
     }
 
     fn sample_endpoints(&self) -> Vec<EndpointId> {
-        self.dependent_endpoints.iter().take(EXAMPLES_MAX).map(|key| key.id.clone()).collect()
+        self.dependent_endpoints
+            .iter()
+            .take(LOGGED_ENDPOINTS_MAX)
+            .map(|key| key.id.clone())
+            .collect()
     }
 }
 
@@ -219,9 +230,9 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(12);
 /// fill a load balancer's queue, which then needs time to recover.
 const STALL_PER_ENDPOINT: Duration = Duration::from_millis(250);
 /// How long before it gives up the node asks all remaining agents to move.
-const LAST_CALL: Duration = Duration::from_secs(6);
+const MOVE_ALL_LEAD_TIME: Duration = Duration::from_secs(6);
 /// The maximum interval between reviews while requests are paced.
 const PACING_INTERVAL: Duration = Duration::from_millis(500);
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
 /// The number of endpoints that a log line names.
-const EXAMPLES_MAX: usize = 5;
+const LOGGED_ENDPOINTS_MAX: usize = 5;

@@ -19,11 +19,11 @@ pub(super) struct Health {
     unavailable: BTreeMap<Target, AgentState>,
     /// When each ejection expires. A worker renews its ejections while it probes the target, but
     /// reports nothing once it has no more calls for the endpoint.
-    ejected: BTreeMap<(RouteKey, Target), Instant>,
+    ejected_until: BTreeMap<(RouteKey, Target), Instant>,
     /// When expired ejections were last removed.
     last_pruned_at: Option<Instant>,
     /// The total number of ejections.
-    ejections: u64,
+    ejection_count: u64,
 }
 
 impl ControlPlane {
@@ -54,7 +54,7 @@ impl ControlPlane {
     /// Forgets a target that no longer serves `endpoint`.
     pub(super) fn forget_health(&mut self, endpoint: &RouteKey, target: Target) {
         self.set_agent_state(endpoint, target, AgentState::Available);
-        self.health.ejected.remove(&(endpoint.clone(), target));
+        self.health.ejected_until.remove(&(endpoint.clone(), target));
     }
 
     /// Updates this node's directory entry about the availability of its tunnels for `endpoint`.
@@ -75,17 +75,17 @@ impl ControlPlane {
         let (now, key) = (self.clock.now(), (endpoint.clone(), target));
         if self.health.last_pruned_at.is_none_or(|last| last + EJECTION_LIFETIME <= now) {
             self.health.last_pruned_at = Some(now);
-            self.health.ejected.retain(|_, until| now < *until);
+            self.health.ejected_until.retain(|_, until| now < *until);
         }
         let is_routed = self.routes.upstreams(&endpoint).iter().any(|one| one.place == target)
             || self.routes.substitutes(&endpoint).iter().any(|(other, _)| *other == target);
         let (endpoint, upstream) = (endpoint.encode().into_owned(), self.target_name(target));
         if let Some(cause) = cause.filter(|_| is_routed) {
-            if self.health.ejected.insert(key, now + EJECTION_LIFETIME).is_none() {
-                self.health.ejections += 1;
+            if self.health.ejected_until.insert(key, now + EJECTION_LIFETIME).is_none() {
+                self.health.ejection_count += 1;
                 self.events.push(Event::UpstreamEjected { endpoint, upstream, cause });
             }
-        } else if self.health.ejected.remove(&key).is_some() {
+        } else if self.health.ejected_until.remove(&key).is_some() {
             self.events.push(Event::UpstreamRestored { endpoint, upstream });
         }
     }
@@ -97,7 +97,7 @@ impl ControlPlane {
             paused: count(AgentState::Paused),
             unhealthy: count(AgentState::Unhealthy),
             ejected: self.ejected_targets().count(),
-            ejections: self.health.ejections,
+            ejections: self.health.ejection_count,
         }
     }
 
@@ -121,7 +121,8 @@ impl ControlPlane {
 
     /// Iterates over the ejected targets. Another node occurs once for each endpoint.
     fn ejected_targets(&self) -> impl Iterator<Item = Target> {
-        let current = self.health.ejected.iter().filter(|(_, until)| self.clock.now() < **until);
+        let current =
+            self.health.ejected_until.iter().filter(|(_, until)| self.clock.now() < **until);
         current.map(|((_, target), _)| *target)
     }
 
@@ -132,7 +133,7 @@ impl ControlPlane {
         upstream: Upstream,
     ) -> AvoidedUpstreams {
         let available = self.routes.availability(endpoint).available_tunnels(upstream);
-        let until = self.health.ejected.get(&(endpoint.clone(), upstream.place));
+        let until = self.health.ejected_until.get(&(endpoint.clone(), upstream.place));
         let is_ejected = until.is_some_and(|until| self.clock.now() < *until);
         AvoidedUpstreams {
             unavailable: u64::from(upstream.weight - available),

@@ -78,7 +78,7 @@ impl ControlPlane {
                     has_written |= self.records.put(kind, key.as_bytes(), &value, expires).is_ok();
                 }
                 Action::DeliverWebhook(mut delivery) => {
-                    delivery.clock_correction = self.clocks().correction();
+                    delivery.clock_correction = self.clocks().local_clock_correction();
                     self.actions.push_back(DriverRequest::Webhook(delivery.into()).send());
                 }
                 Action::Event(event) => self.events.push(event),

@@ -48,7 +48,7 @@ impl Lifecycle {
 
     /// Adds a worker's calls in flight at the start of the drain. Returns the total once all
     /// workers have reported.
-    pub(super) fn count_calls(&mut self, more: u64) -> Option<u64> {
+    pub(super) fn add_worker_calls(&mut self, more: u64) -> Option<u64> {
         let Self::Draining(drain) = self else { return None };
         drain.calls = drain.calls.saturating_add(more);
         drain.unreported_workers = drain.unreported_workers.saturating_sub(1);

@@ -36,7 +36,11 @@ impl ControlPlane {
                     request.after_sequence =
                         request.after_sequence.max(self.records.peer_cursor(request.to));
                     if let Some(cluster) = &mut self.cluster {
-                        cluster.dial(Purpose::WriteLock(request, request.encode()), addr, due);
+                        cluster.start_peer_request(
+                            Purpose::WriteLock(request, request.encode()),
+                            addr,
+                            due,
+                        );
                         self.actions.append(&mut cluster.actions);
                     }
                 }
@@ -48,7 +52,7 @@ impl ControlPlane {
                     );
                     self.send_to_worker(worker, ToWorker::SyncResponse { to, bytes });
                 }
-                write_lock::Action::Run { changes, is_granted } => {
+                write_lock::Action::RunChanges { changes, is_granted } => {
                     for change in &changes {
                         self.run_management_request(change, is_granted);
                     }
@@ -91,7 +95,7 @@ impl ControlPlane {
             oldest_version,
             is_isolated,
             has_unreachable_nodes,
-            is_usage_full: self.usage_ledger.is_full(),
+            is_usage_storage_full: self.usage_ledger.is_full(),
             clock_lead,
             has_clock_skew,
             invites: self.config.invites.as_deref(),
@@ -115,16 +119,18 @@ impl ControlPlane {
     }
 
     /// Iterates over the names of the live nodes that predate public ports and wildcard domains.
-    pub(in crate::server) fn older_nodes(&self) -> impl Iterator<Item = &str> {
+    pub(in crate::server) fn nodes_without_port_support(&self) -> impl Iterator<Item = &str> {
         let all = self.gossip().into_iter().flat_map(gossip::Machine::members);
         all.filter(|it| it.state.is_live() && version(it).is_some_and(|it| it < PORTS_MIN_VERSION))
             .map(|it| it.id.as_str())
     }
 
     /// Iterates over the names of the live nodes that do not enforce managed objects.
-    pub(in crate::server) fn unsupported_nodes(&self) -> impl Iterator<Item = &str> {
+    pub(in crate::server) fn nodes_without_object_support(&self) -> impl Iterator<Item = &str> {
         let both = self.management.iter().zip(&self.cluster);
-        both.flat_map(|(management, cluster)| management.peers.unsupported(&cluster.peers))
+        both.flat_map(|(management, cluster)| {
+            management.peers.without_object_support(&cluster.peers)
+        })
     }
 
     /// Adds a change outside of the management API, such as a revocation, to the audit log.
@@ -142,7 +148,12 @@ impl ControlPlane {
         }
         let none = Peers::new();
         let nodes = (self.config.instance_id, self.cluster.as_ref().map_or(&none, |it| &it.peers));
-        self.credential_last_use.write(now, nodes, &self.snapshot.registry, &mut self.records);
+        self.credential_last_use.write_due_batch(
+            now,
+            nodes,
+            &self.snapshot.registry,
+            &mut self.records,
+        );
     }
 
     /// Merges the records that another node has pushed. The workers receive the change, and open

@@ -127,7 +127,7 @@ pub struct ControlPlane {
     port_failures: BTreeMap<WorkerId, BindFailures>,
     queries: Queries,
     credential_last_use: LastUse,
-    api_rates: TenantRateLimiter,
+    api_rate_limiter: TenantRateLimiter,
     quotas: Quotas,
     lifecycle: Lifecycle,
     /// The agents' moves to other nodes, while a member of a cluster drains.
@@ -203,7 +203,7 @@ impl ControlPlane {
             port_failures: BTreeMap::new(),
             queries: Queries::new(workers, Arc::clone(&shared)),
             credential_last_use: LastUse::default(),
-            api_rates: TenantRateLimiter::default(),
+            api_rate_limiter: TenantRateLimiter::default(),
             quotas: Quotas::new(Arc::clone(&shared)),
             lifecycle: Lifecycle::Joining,
             evacuation: None,
@@ -266,10 +266,10 @@ impl ControlPlane {
     fn receive(&mut self, now: Instant, message: ToControlPlane) {
         match message {
             ToControlPlane::UpstreamChanged(change) => {
-                self.on_upstream(&change, Self::on_local_upstream_changed);
+                self.on_upstream_changed(&change, Self::on_local_upstream_changed);
             }
             ToControlPlane::AgentDeclared(target, declaration) => {
-                self.precedence.declare(target, declaration);
+                self.precedence.record_declaration(target, declaration);
             }
             ToControlPlane::Shortcut { endpoint, target, bypassed_node } => {
                 let endpoint = RouteKey::http(endpoint);
@@ -303,17 +303,21 @@ impl ControlPlane {
             // Programs that use the released API send the same rules once per worker.
             ToControlPlane::Rules(rules) if Arc::ptr_eq(&rules, &self.snapshot.file_rules) => {}
             ToControlPlane::Rules(rules) => {
-                self.publish(|snapshot| snapshot.set_file_rules(rules));
+                self.publish_snapshot(|snapshot| snapshot.set_file_rules(rules));
                 self.update_all_precedence();
             }
-            ToControlPlane::ErrorPage(page) => self.publish(|snapshot| snapshot.error_page = page),
-            ToControlPlane::Login(login) => self.publish(|snapshot| snapshot.login = Some(login)),
+            ToControlPlane::ErrorPage(page) => {
+                self.publish_snapshot(|snapshot| snapshot.error_page = page);
+            }
+            ToControlPlane::Login(login) => {
+                self.publish_snapshot(|snapshot| snapshot.login = Some(login));
+            }
             ToControlPlane::ConfigDigest(key, digest) => {
                 _ = self.config_digests.insert(key, digest);
             }
             ToControlPlane::Drain => self.drain(),
             ToControlPlane::Draining(calls) => {
-                let total = self.lifecycle.count_calls(calls).map(to_usize);
+                let total = self.lifecycle.add_worker_calls(calls).map(to_usize);
                 self.actions.extend(total.map(|calls| Action::Note(LogEvent::Draining { calls })));
             }
             ToControlPlane::AgentReturned(endpoint) => {
@@ -347,20 +351,22 @@ impl ControlPlane {
                 }
             }
             ToControlPlane::Revoked(extension) => {
-                self.confirmations.extend(&extension);
+                self.confirmations.extend_revocation(&extension);
                 self.send_to_revocations(RevocationsInput::Import(extension));
             }
             ToControlPlane::PortFailures(worker, failures) => {
                 self.on_port_failures(worker, failures);
             }
             ToControlPlane::Enforced(worker, enforced) => {
-                self.confirmations.acknowledge(worker, enforced);
+                self.confirmations.record_enforced(worker, enforced);
             }
             ToControlPlane::TrustedIssuers(all) => {
                 self.send_to_revocations(RevocationsInput::Issuers(all));
             }
             ToControlPlane::CredentialUsed(key) => self.credential_last_use.on_used(now, key),
-            ToControlPlane::CredentialsInUse(keys) => self.credential_last_use.on_in_use(now, keys),
+            ToControlPlane::CredentialsInUse(keys) => {
+                self.credential_last_use.on_survey_response(now, keys);
+            }
             ToControlPlane::ClusterKeys(keys) => {
                 if let Some(cluster) = &mut self.cluster {
                     cluster.gossip.set_keys(keys);
@@ -423,28 +429,28 @@ impl ControlPlane {
             self.acme.report_members(me, self.cluster.as_ref(), &mut self.actions);
         }
         for event in events {
-            self.handle_event(event);
+            self.handle_cluster_event(event);
         }
         let Some(cluster) = &mut self.cluster else { return };
         if !self.lifecycle.is_stopped()
             && let Some(event) = cluster.finish_join(self.clock.now(), &self.records)
         {
             self.actions.append(&mut cluster.actions);
-            self.handle_event(event);
+            self.handle_cluster_event(event);
         }
     }
 
-    fn handle_event(&mut self, event: Event) {
+    fn handle_cluster_event(&mut self, event: Event) {
         match event {
-            Event::DirectoryChanged(node, entry) => self.handle_entry(node, entry),
+            Event::DirectoryChanged(node, entry) => self.handle_directory_entry(node, entry),
             Event::Records(input) => self.send_to_records(input),
-            Event::WriteLock(request, body) => self.on_write_lock_response(request, body),
-            Event::Pushed(request, body) => self.on_push_response(request, body),
-            Event::HandedOver(to, success) => self.continue_handover(to, success),
+            Event::WriteLockResponse(request, body) => self.on_write_lock_response(request, body),
+            Event::PushResponse(request, body) => self.on_push_response(request, body),
+            Event::UsageHandedOver(to, success) => self.continue_handover(to, success),
             Event::QueryPart(id, node, result) => {
                 self.send_to_queries(queries::Input::PeerPart(id, node, result));
             }
-            Event::Forwarded(id, response) => self.respond(id, response),
+            Event::ForwardedResponse(id, response) => self.respond(id, response),
             Event::MemberChanged(member) => self.report_member(&member),
             Event::Ready => self.mark_ready(),
             // A duplicate node ID normally stops the node immediately. A draining node is about to
@@ -460,18 +466,20 @@ impl ControlPlane {
     }
 
     /// Handles a change in the directory of another node.
-    fn handle_entry(&mut self, node: InstanceId, entry: DirectoryEntry) {
+    fn handle_directory_entry(&mut self, node: InstanceId, entry: DirectoryEntry) {
         let target = Target::Node(node);
         match entry {
             DirectoryEntry::Route(key, tunnels) => {
                 let change = RouteChange { key, target, weight: (tunnels > 0).then_some(tunnels) };
-                self.on_upstream(&change, Self::on_remote_upstream_changed);
+                self.on_upstream_changed(&change, Self::on_remote_upstream_changed);
             }
             DirectoryEntry::Available(key, count) => {
                 self.routes.set_available(&key, target, count);
                 self.has_route_changes = true;
             }
-            DirectoryEntry::Protection(key, level) => self.on_protection(key, node, level),
+            DirectoryEntry::Protection(key, level) => {
+                self.on_peer_protection_changed(key, node, level);
+            }
             DirectoryEntry::Records(summary, true) => {
                 self.send_to_records(records::Input::Advertised(node, summary));
             }
@@ -517,7 +525,8 @@ impl Machine for ControlPlane {
                 let clocks = Clocks::new(now, &self.config.node_id, Some(gossip));
                 self.skew_log.update(now, &clocks, &mut self.events);
             }
-            let unix = unix_time.as_unix().saturating_add_signed(self.clocks().correction());
+            let unix =
+                unix_time.as_unix().saturating_add_signed(self.clocks().local_clock_correction());
             self.send_to_revocations(RevocationsInput::Time(unix));
         } else if let Input::Letter(message) = input {
             let Message::ControlPlane(message) = message else {

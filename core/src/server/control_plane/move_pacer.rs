@@ -16,7 +16,7 @@ pub(super) struct MovePacer {
     /// When each request stops occupying the window, oldest first.
     timeouts: VecDeque<(Instant, RouteKey)>,
     /// When each recent answer stops widening the window, oldest first.
-    answers: VecDeque<Instant>,
+    answer_expiries: VecDeque<Instant>,
 }
 
 impl MovePacer {
@@ -29,7 +29,7 @@ impl MovePacer {
     /// Records that an endpoint has moved, or that its agent has returned to this node.
     pub(super) fn on_answer(&mut self, now: Instant, endpoint: &RouteKey) {
         if self.in_flight.remove(endpoint) {
-            self.answers.push_back(now + TARGET_DELAY);
+            self.answer_expiries.push_back(now + TARGET_DELAY);
         }
     }
 
@@ -39,11 +39,11 @@ impl MovePacer {
         now: Instant,
         dependent: &BTreeSet<RouteKey>,
     ) -> Option<RouteKey> {
-        while self.answers.pop_front_if(|until| *until <= now).is_some() {}
+        while self.answer_expiries.pop_front_if(|until| *until <= now).is_some() {}
         while let Some((_, endpoint)) = self.timeouts.pop_front_if(|(until, _)| *until <= now) {
             self.in_flight.remove(&endpoint);
         }
-        if self.in_flight.len() >= WINDOW_MIN + self.answers.len() {
+        if self.in_flight.len() >= WINDOW_MIN + self.answer_expiries.len() {
             return None;
         }
         let endpoint =

@@ -38,11 +38,11 @@ pub(super) enum Purpose {
     /// A gossip sync request with this body.
     Gossip(QueryId, Bytes),
     /// A request for the records of this instance, with this body.
-    Records(InstanceId, Bytes),
+    PullRecords(InstanceId, Bytes),
     /// A request for the write lock to change objects, and its encoding.
     WriteLock(WriteLockRequest, Bytes),
     /// The records that a request to the management API has written.
-    Push(RequestId, Bytes),
+    PushRecords(RequestId, Bytes),
     /// The usage records that a stopping node sends to this address.
     UsageHandover(SocketAddr, Bytes),
     /// An operator's status query: its ID and its request target.
@@ -58,7 +58,7 @@ pub(super) enum Progress {
     /// The request is waiting for socket I/O.
     Pending,
     /// Send FIN once the outbox is empty.
-    Finish,
+    SendFin,
     /// The request has finished, with either a status code and body or an error.
     Done(Result<(u16, Bytes), Reason>),
 }
@@ -82,9 +82,9 @@ impl PeerRequest {
         fields.push(b"host", format!("{}", self.addr).as_bytes());
         let capacity = match &self.purpose {
             Purpose::Gossip(_, query)
-            | Purpose::Records(_, query)
+            | Purpose::PullRecords(_, query)
             | Purpose::WriteLock(_, query)
-            | Purpose::Push(_, query)
+            | Purpose::PushRecords(_, query)
             | Purpose::UsageHandover(_, query) => {
                 fields.push(b"content-type", b"application/octet-stream");
                 fields.push(b"content-length", format!("{}", query.len()).as_bytes());
@@ -97,7 +97,7 @@ impl PeerRequest {
             Purpose::Status(.., target) | Purpose::QueryPart(.., target) => {
                 let head = RequestHead::new(Method::GET, target.as_bytes(), fields);
                 http.handle(now, client::Input::Request { head, end: true, upgrade: false });
-                STATUS_MAX
+                STATUS_MAX_BYTES
             }
         };
         http.handle(now, client::Input::Credit(capacity));
@@ -139,7 +139,7 @@ impl PeerRequest {
                         return Progress::Done(Ok((status, answer)));
                     }
                 }
-                client::Action::Finish => return Progress::Finish,
+                client::Action::Finish => return Progress::SendFin,
                 client::Action::Trailers(_)
                 | client::Action::Failed { .. }
                 | client::Action::Closed(_)
@@ -173,7 +173,7 @@ impl PeerRequest {
 /// The size limit for another node's status response. It fits a page of 1,000 tunnels, each with a
 /// 128-byte endpoint ID, two 255-byte names that JSON escapes to six bytes per byte, and the
 /// remaining fields.
-const STATUS_MAX: usize = 4 << 20;
+const STATUS_MAX_BYTES: usize = 4 << 20;
 
 #[cfg(test)]
 mod tests {
@@ -197,7 +197,7 @@ mod tests {
         loop {
             match request.pump(now) {
                 Progress::Pending => {}
-                over @ (Progress::Finish | Progress::Done(_)) => return over,
+                over @ (Progress::SendFin | Progress::Done(_)) => return over,
             }
             let (piece, rest) = left.split_at(request.read_capacity().min(left.len()));
             if piece.is_empty() {
@@ -212,6 +212,6 @@ mod tests {
     fn peer_status_response_may_be_large_but_is_bounded() {
         let whole = |progress| matches!(progress, Progress::Done(Ok((200, _))));
         assert!(whole(receive(3_500_000)));
-        assert!(!whole(receive(STATUS_MAX + (1 << 18))), "the response size must be limited");
+        assert!(!whole(receive(STATUS_MAX_BYTES + (1 << 18))), "the response size must be limited");
     }
 }

@@ -34,10 +34,10 @@ struct HeldCall {
     call: Box<PendingCall>,
     /// The endpoint whose share the call uses. Endpoints that have not been served recently all use
     /// the share `None`, because a client can make up any number of names.
-    share: Option<RouteKey>,
+    share_key: Option<RouteKey>,
     /// Whether every known upstream has reported that it no longer serves the endpoint, and no
     /// upstream has been added since.
-    all_stale: bool,
+    all_upstreams_stale: bool,
 }
 
 impl PendingCalls {
@@ -49,7 +49,7 @@ impl PendingCalls {
         call: Box<PendingCall>,
         routes: &Routes,
     ) -> Result<(), Box<PendingCall>> {
-        let served = is_served(&call, routes);
+        let served = has_upstream(&call, routes);
         // Just after this process resumes from a suspension, a call may have failed even though the
         // other node is healthy, so try that node again.
         let known = !routes.upstreams(&call.endpoint).is_empty();
@@ -60,7 +60,7 @@ impl PendingCalls {
         }
         let exists = known || self.recently_offline.contains_key(&call.endpoint);
         let share = exists.then(|| call.endpoint.clone());
-        if !self.shares.acquire_for(&share, share.as_ref().map(|key| key.id.tenant_name())) {
+        if !self.shares.acquire_for_tenant(&share, share.as_ref().map(|key| key.id.tenant_name())) {
             return Err(call);
         }
         // Wait for the agent to reconnect only if the routing table has no other upstream. If it
@@ -74,7 +74,7 @@ impl PendingCalls {
         let others = [gone, self.routes_stale_until].into_iter().flatten().filter(|_| !again);
         let deadline = others.fold(now + GOSSIP_DELAY, Instant::max);
         let target = self.calls.iter().position(|other| other.deadline > deadline);
-        let held = HeldCall { deadline, call, share, all_stale };
+        let held = HeldCall { deadline, call, share_key: share, all_upstreams_stale: all_stale };
         self.calls.insert(target.unwrap_or(self.calls.len()), held);
         Ok(())
     }
@@ -84,7 +84,7 @@ impl PendingCalls {
         let endpoint = &change.key;
         if change.weight.is_some() {
             let calls = self.calls.iter_mut().filter(|held| held.call.endpoint == *endpoint);
-            calls.for_each(|held| held.all_stale = false);
+            calls.for_each(|held| held.all_upstreams_stale = false);
         }
         if !routes.upstreams(endpoint).is_empty() {
             self.recently_offline.remove(endpoint);
@@ -105,16 +105,19 @@ impl PendingCalls {
     pub(super) fn take_ready(&mut self, now: Instant, routes: &Routes) -> Vec<PendingCall> {
         let mut over = Vec::new();
         let catching_up = self.routes_stale_until.is_some();
-        self.calls.retain_mut(|HeldCall { deadline, call, share, all_stale }| {
-            let doubts = *all_stale || call.tried.is_some() && catching_up;
-            let stays = *deadline > now && (doubts || !is_served(call, routes));
-            if !stays {
-                self.shares.release_for(share, share.as_ref().map(|key| key.id.tenant_name()));
-                let tried = call.tried.filter(|_| !catching_up);
-                over.push(PendingCall { tried, ..(**call).clone() });
-            }
-            stays
-        });
+        self.calls.retain_mut(
+            |HeldCall { deadline, call, share_key: share, all_upstreams_stale: all_stale }| {
+                let doubts = *all_stale || call.tried.is_some() && catching_up;
+                let stays = *deadline > now && (doubts || !has_upstream(call, routes));
+                if !stays {
+                    self.shares
+                        .release_for_tenant(share, share.as_ref().map(|key| key.id.tenant_name()));
+                    let tried = call.tried.filter(|_| !catching_up);
+                    over.push(PendingCall { tried, ..(**call).clone() });
+                }
+                stays
+            },
+        );
         over
     }
 
@@ -167,7 +170,7 @@ impl ControlPlane {
 
 /// Returns whether the call's endpoint has an upstream to try. The target at which the call already
 /// failed does not count, because gossip about its removal may still be in transit.
-fn is_served(call: &PendingCall, routes: &Routes) -> bool {
+fn has_upstream(call: &PendingCall, routes: &Routes) -> bool {
     let tried = call.tried.map(|tried| tried.place);
     routes.upstreams(&call.endpoint).iter().any(|upstream| Some(upstream.place) != tried)
 }

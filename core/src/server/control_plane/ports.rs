@@ -8,7 +8,7 @@ use crate::cluster::management::PortIndex;
 use crate::cluster::management::port::{BindFailures, bind_failures_key};
 use crate::cluster::records::{Kind, NEVER_EXPIRES, Record};
 use crate::interface::event::Event;
-use crate::server::management::ports::live_failures;
+use crate::server::management::ports::live_bind_failures;
 
 impl ControlPlane {
     /// Handles a worker's report.
@@ -65,7 +65,7 @@ impl ControlPlane {
         &self,
     ) -> impl Iterator<Item = (&str, &str, &BTreeSet<u16>)> {
         let nodes = (&*self.config.node_id, self.cluster.as_ref().map(|it| &it.peers));
-        self.ports().into_iter().flat_map(move |ports| live_failures(ports, nodes))
+        self.ports().into_iter().flat_map(move |ports| live_bind_failures(ports, nodes))
     }
 }
 

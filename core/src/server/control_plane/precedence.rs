@@ -18,13 +18,13 @@ pub(super) struct Precedence {
     /// The local tunnels whose agents have stated anything, each with its latest report.
     tunnels: BTreeMap<Target, (AgentDeclaration, Option<AccessReport>)>,
     /// The routing keys for which `tunnels` has an upstream.
-    keys: BTreeSet<RouteKey>,
+    declared_keys: BTreeSet<RouteKey>,
     /// The directory entries of the other nodes.
-    nodes: BTreeMap<(ShortKey, InstanceId), Protection>,
+    peer_protection: BTreeMap<(ShortKey, InstanceId), Protection>,
     /// The long routing keys that have targets, by the digests that replace them in entries.
     long_keys: BTreeMap<ShortKey, RouteKey>,
     /// This node's directory entries.
-    advertised: BTreeMap<RouteKey, Protection>,
+    advertised_protection: BTreeMap<RouteKey, Protection>,
     standby: BTreeMap<RouteKey, BTreeMap<Target, RouteRole>>,
 }
 
@@ -38,7 +38,7 @@ enum RouteRole {
 }
 
 impl Precedence {
-    pub(super) fn declare(&mut self, target: Target, declaration: AgentDeclaration) {
+    pub(super) fn record_declaration(&mut self, target: Target, declaration: AgentDeclaration) {
         self.tunnels.insert(target, (declaration, None));
     }
 
@@ -59,7 +59,7 @@ impl Precedence {
         let stated = match target {
             Target::Tunnel { .. } => self.tunnels.get(&target).map(|(agent, _)| agent.protection),
             Target::Node(instance) => {
-                self.nodes.get(&(ShortKey::from_route_key(key), instance)).copied()
+                self.peer_protection.get(&(ShortKey::from_route_key(key), instance)).copied()
             }
         };
         stated.unwrap_or_default()
@@ -86,9 +86,10 @@ impl Precedence {
     }
 
     /// Returns the part of a report that describes the other agents of an endpoint.
-    fn other_agents(&self, key: &RouteKey, upstreams: &[Target]) -> AccessReport {
+    fn other_agents_report(&self, key: &RouteKey, upstreams: &[Target]) -> AccessReport {
         let key = ShortKey::from_route_key(key);
-        let entries = self.nodes.range((key.clone(), InstanceId(0))..=(key, InstanceId(u64::MAX)));
+        let entries =
+            self.peer_protection.range((key.clone(), InstanceId(0))..=(key, InstanceId(u64::MAX)));
         let mut nodes: BTreeSet<_> = entries.map(|((_, instance), _)| *instance).collect();
         let mut agents = BTreeSet::new();
         for target in upstreams {
@@ -107,7 +108,11 @@ impl Precedence {
 
 impl ControlPlane {
     /// Handles the addition or removal of an upstream, which `apply` makes in the routes.
-    pub(super) fn on_upstream(&mut self, change: &RouteChange, apply: fn(&mut Self, &RouteChange)) {
+    pub(super) fn on_upstream_changed(
+        &mut self,
+        change: &RouteChange,
+        apply: fn(&mut Self, &RouteChange),
+    ) {
         let RouteChange { key, target, weight } = change;
         self.precedence.end_standby(key, *target);
         let is_replica = self.precedence.is_replica(key, *target, &self.routes);
@@ -138,13 +143,13 @@ impl ControlPlane {
     }
 
     /// Handles a change of another node's directory entry.
-    pub(super) fn on_protection(
+    pub(super) fn on_peer_protection_changed(
         &mut self,
         key: ShortKey,
         node: InstanceId,
         level: Option<Protection>,
     ) {
-        self.precedence.nodes.insert_or_remove((key.clone(), node), level);
+        self.precedence.peer_protection.insert_or_remove((key.clone(), node), level);
         let long = self.precedence.long_keys.get(&key).cloned();
         self.update_precedence(&long.unwrap_or_else(|| RouteKey::decode(key.0)));
     }
@@ -162,7 +167,7 @@ impl ControlPlane {
         let prefix = rule.strip_suffix('*');
         let Ok(id) = prefix.unwrap_or(rule).parse::<EndpointId>() else { return };
         for first in RouteKey::for_all_protocols(&id).into_iter().rev() {
-            let keys = self.precedence.keys.range(first.clone()..).take_while(|key| {
+            let keys = self.precedence.declared_keys.range(first.clone()..).take_while(|key| {
                 let has_prefix = prefix.is_some() && key.id.as_str().starts_with(id.as_str());
                 key.protocol == first.protocol && (key.id == id || has_prefix)
             });
@@ -202,11 +207,11 @@ impl ControlPlane {
         }
         self.advertise_protection(key, &upstreams, best);
         if upstreams.iter().any(|call_target| self.precedence.tunnels.contains_key(call_target)) {
-            let report = self.precedence.other_agents(key, &upstreams);
+            let report = self.precedence.other_agents_report(key, &upstreams);
             self.report_access(key, &upstreams, report);
-            self.precedence.keys.insert(key.clone());
+            self.precedence.declared_keys.insert(key.clone());
         } else {
-            self.precedence.keys.remove(key);
+            self.precedence.declared_keys.remove(key);
         }
     }
 
@@ -253,7 +258,9 @@ impl ControlPlane {
         };
         let protection =
             upstreams.iter().filter(|target| !target.is_remote()).filter_map(entry).max();
-        if self.precedence.advertised.insert_or_remove(key.clone(), protection) != protection {
+        if self.precedence.advertised_protection.insert_or_remove(key.clone(), protection)
+            != protection
+        {
             self.advertise(DirectoryEntry::Protection(ShortKey::from_route_key(key), protection));
         }
     }
@@ -294,7 +301,7 @@ impl ControlPlane {
     /// Iterates over the endpoints whose directory entry reports a protection that some of this
     /// node's serving agents lack.
     pub(in crate::server) fn partly_protected_endpoints(&self) -> impl Iterator<Item = &RouteKey> {
-        self.precedence.advertised.keys().filter(|key| {
+        self.precedence.advertised_protection.keys().filter(|key| {
             let mut local = self.routes.upstreams(key).iter().filter(|it| !it.place.is_remote());
             local.any(|it| !self.is_protected(key, it.place))
         })

@@ -8,7 +8,7 @@ use crate::server::snapshot::Snapshot;
 
 impl ControlPlane {
     /// Changes the configuration, and sends the new snapshot to all parts of the node.
-    pub(super) fn publish(&mut self, change: impl FnOnce(&mut Snapshot)) {
+    pub(super) fn publish_snapshot(&mut self, change: impl FnOnce(&mut Snapshot)) {
         let before = Arc::clone(&self.snapshot);
         change(Arc::make_mut(&mut self.snapshot));
         let snapshot = Arc::clone(&self.snapshot);
@@ -29,7 +29,7 @@ impl ControlPlane {
             let before = Arc::clone(&self.snapshot.registry);
             let registry = Arc::new(management.registry().clone());
             self.erase_deleted_tenants(&registry);
-            self.publish(|snapshot| snapshot.set_registry(Arc::clone(&registry)));
+            self.publish_snapshot(|snapshot| snapshot.set_registry(Arc::clone(&registry)));
             let is_serving = matches!(self.lifecycle, Lifecycle::Serving);
             if is_serving && before.is_pending != registry.is_pending {
                 self.broadcast(&ToWorker::Ready(!registry.is_pending));

@@ -67,18 +67,24 @@ impl Quotas {
             return self.reservations.claim(who, claims, &self.config.quotas);
         };
         let tenants = self.tenants.get_or_insert_with(|| TenantQuotas::new(routes));
-        tenants.check(key, limits)?;
+        tenants.check_new_tunnel(key, limits)?;
         self.reservations.claim(who, claims, &self.config.quotas)?;
         tenants.reserve(key, target_of(who));
         Ok(())
     }
 
-    pub(super) fn on_route(&mut self, change: &RouteChange) {
-        self.tenants.iter_mut().for_each(|it| it.on_route(change));
+    pub(super) fn on_route_changed(&mut self, change: &RouteChange) {
+        self.tenants.iter_mut().for_each(|it| it.on_route_changed(change));
     }
 
     /// Decides on a refused tunnel again once the endpoint's older tunnels have been pinged.
-    fn defer(&mut self, now: Instant, endpoint: RouteKey, holder: Holder, claims: Vec<Claim>) {
+    fn defer_claim(
+        &mut self,
+        now: Instant,
+        endpoint: RouteKey,
+        holder: Holder,
+        claims: Vec<Claim>,
+    ) {
         self.pending.push_back(PendingClaim {
             endpoint,
             holder,
@@ -185,7 +191,7 @@ impl ControlPlane {
                     && self.quotas.can_defer()
                     && self.suspect_other_tunnels(&route, target_of(who))
                 {
-                    return self.quotas.defer(now, route, who, claims);
+                    return self.quotas.defer_claim(now, route, who, claims);
                 }
                 let decision = QuotaDecision::Reservation(conn, result);
                 self.send_to_worker(worker, ToWorker::Quota(decision));

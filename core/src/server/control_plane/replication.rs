@@ -65,7 +65,11 @@ impl ControlPlane {
                 }
                 Action::Pull(request) => {
                     let now = self.clock.now();
-                    if !self.cluster.as_mut().is_some_and(|cluster| cluster.pull(now, request)) {
+                    if !self
+                        .cluster
+                        .as_mut()
+                        .is_some_and(|cluster| cluster.pull_records(now, request))
+                    {
                         self.records.handle(now, Input::Pulled(request.to, None));
                     }
                 }

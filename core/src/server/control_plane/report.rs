@@ -14,7 +14,7 @@ use crate::server::status::entries::{
 };
 use crate::server::status::report::{ControlPlaneData, ControlPlaneMetrics};
 use crate::server::status::{
-    GossipStatus, Listing, NODES_NAMED, NodeStatus, Paging, Query, TARGETS_SHOWN, listing,
+    GossipStatus, LISTED_NODES_MAX, LISTED_TARGETS_MAX, Listing, NodeStatus, Paging, Query, listing,
 };
 
 impl ControlPlane {
@@ -38,12 +38,14 @@ impl ControlPlane {
             ),
             Query::Gossip => ControlPlaneData::Gossip(Box::new(self.node_status())),
             Query::Nodes(paging) => ControlPlaneData::Nodes(self.node_rows(paging)),
-            Query::Endpoints(paging) => ControlPlaneData::Endpoints(self.endpoints(paging, tenant)),
+            Query::Endpoints(paging) => {
+                ControlPlaneData::Endpoints(self.endpoint_rows(paging, tenant))
+            }
             Query::Endpoint(id) => {
                 let mut keys = [RouteKey::decode(id.clone())]
                     .into_iter()
                     .chain(RouteKey::for_all_protocols(id));
-                ControlPlaneData::Endpoint(keys.find_map(|key| self.endpoint(&key)))
+                ControlPlaneData::Endpoint(keys.find_map(|key| self.endpoint_detail(&key)))
             }
             Query::Revocations(paging) => {
                 ControlPlaneData::Revocations(self.revocations.list.page(paging))
@@ -142,12 +144,12 @@ impl ControlPlane {
         let behind = rows.into_iter().filter(|(id, _)| after.is_none_or(|after| *id > after));
         let rows = behind.map(|(_, view)| match view {
             Some(view) => self.peer_row(view),
-            None => self.local_row(),
+            None => self.local_node_row(),
         });
         listing(total, rows, paging.limit, |row| row.id.clone())
     }
 
-    fn local_row(&self) -> NodeEntry {
+    fn local_node_row(&self) -> NodeEntry {
         let me = self.gossip().map(crate::cluster::gossip::Machine::me);
         let draining = !matches!(self.lifecycle, Lifecycle::Joining | Lifecycle::Serving);
         NodeEntry {
@@ -156,11 +158,11 @@ impl ControlPlane {
             state: if draining { State::Leaving } else { State::Alive },
             addr: me.map(|me| me.addr),
             version: Some(self.config.build_info.version.into()),
-            this: true,
+            is_local: true,
             endpoints: self.local_endpoint_count(),
             age: None,
             rtt: None,
-            links: [0; 3],
+            link_counts: [0; 3],
         }
     }
 
@@ -174,11 +176,11 @@ impl ControlPlane {
             state: member.state,
             addr: Some(member.addr),
             version: program.map(|(_, text)| String::from(&**text)),
-            this: false,
+            is_local: false,
             endpoints: directory.map_or(0, crate::cluster::gossip::directory::Replica::endpoints),
             age: Some(self.clock.now() - since),
             rtt,
-            links: [0; 3],
+            link_counts: [0; 3],
         }
     }
 
@@ -188,7 +190,7 @@ impl ControlPlane {
         if tenant.is_all() { self.routes.len() } else { selected.count() }
     }
 
-    fn endpoints(&self, paging: &Paging, tenant: TenantFilter<'_>) -> Listing<EndpointEntry> {
+    fn endpoint_rows(&self, paging: &Paging, tenant: TenantFilter<'_>) -> Listing<EndpointEntry> {
         let after = paging.after.as_deref().and_then(|after| after.parse().ok());
         let row = |key| self.endpoint_row(key).0;
         let cursor = |row: &EndpointEntry| row.endpoint.encode().to_string();
@@ -204,10 +206,10 @@ impl ControlPlane {
         listing(own.len(), behind.map(row), paging.limit, cursor)
     }
 
-    fn endpoint(&self, endpoint: &RouteKey) -> Option<EndpointDetail> {
+    fn endpoint_detail(&self, endpoint: &RouteKey) -> Option<EndpointDetail> {
         self.routes.upstreams(endpoint).first()?;
         let (summary, mut targets) = self.endpoint_row(endpoint);
-        targets.truncate(TARGETS_SHOWN);
+        targets.truncate(LISTED_TARGETS_MAX);
         Some(EndpointDetail { summary, targets, fixed_ports: Vec::new() })
     }
 
@@ -226,7 +228,7 @@ impl ControlPlane {
         let mut local = TargetEntry {
             node: self.config.node_id.clone(),
             health: PeerHealth::Alive,
-            this: true,
+            is_local: true,
             upstreams: 0,
             avoided: AvoidedUpstreams::default(),
         };
@@ -245,7 +247,7 @@ impl ControlPlane {
                     targets.push(TargetEntry {
                         node: peer.id.clone(),
                         health: peer.standing,
-                        this: false,
+                        is_local: false,
                         upstreams,
                         avoided,
                     });
@@ -261,7 +263,11 @@ impl ControlPlane {
             endpoint: endpoint.clone(),
             upstreams: targets.iter().map(|target| target.upstreams).sum(),
             avoided: total_avoided,
-            nodes: targets.iter().take(NODES_NAMED).map(|target| target.node.clone()).collect(),
+            nodes: targets
+                .iter()
+                .take(LISTED_NODES_MAX)
+                .map(|target| target.node.clone())
+                .collect(),
             nodes_total: targets.len(),
         };
         (summary, targets)

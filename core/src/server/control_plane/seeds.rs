@@ -15,7 +15,7 @@ pub(super) struct Seeds {
     /// The most recent failure for each seed address.
     failures: BTreeMap<SocketAddr, JoinError>,
     /// While no other node has been found: the time of the next warning, and the current backoff.
-    warning: Option<(Instant, Duration)>,
+    next_warning: Option<(Instant, Duration)>,
 }
 
 #[derive(Default, Debug)]
@@ -31,7 +31,7 @@ struct SeedName {
     /// that is slower than [`LOOKUP_TIMEOUT`] still works.
     lookup_ids: Vec<QueryId>,
     /// The number of consecutive failed lookups.
-    failures: u32,
+    failed_lookups: u32,
 }
 
 impl Seeds {
@@ -71,13 +71,13 @@ impl Seeds {
         match result {
             Ok(found) if !found.is_empty() => {
                 (name.addresses, name.lookup_error) = (found, None);
-                (name.next_lookup_at, name.failures) = (now + LOOKUP_INTERVAL, 0);
+                (name.next_lookup_at, name.failed_lookups) = (now + LOOKUP_INTERVAL, 0);
             }
             // After a failed lookup, keep the previous addresses.
             Ok(_) | Err(_) => {
                 name.lookup_error = Some(result.err().unwrap_or(Fault::NoSuchHost));
-                name.next_lookup_at = now + BACKOFF.delay(name.failures);
-                name.failures = name.failures.saturating_add(1);
+                name.next_lookup_at = now + BACKOFF.delay(name.failed_lookups);
+                name.failed_lookups = name.failed_lookups.saturating_add(1);
                 return None;
             }
         }
@@ -97,17 +97,23 @@ impl Seeds {
     /// Returns warnings about unreachable seeds, at exponentially growing intervals, for as long as
     /// no other node has been found (`alone`). A seed that resolves to this node causes no warning,
     /// because all nodes may share one seed list.
-    pub(super) fn warn(&mut self, now: Instant, alone: bool, me: SocketAddr) -> Vec<LogEvent> {
+    pub(super) fn poll_warnings(
+        &mut self,
+        now: Instant,
+        alone: bool,
+        me: SocketAddr,
+    ) -> Vec<LogEvent> {
         if !alone || self.names.is_empty() {
-            self.warning = None;
+            self.next_warning = None;
             return Vec::new();
         }
-        let (due, pause) = *self.warning.get_or_insert((now + WARN_MIN, WARN_MIN));
+        let (due, pause) =
+            *self.next_warning.get_or_insert((now + WARN_INTERVAL_MIN, WARN_INTERVAL_MIN));
         if now < due {
             return Vec::new();
         }
-        let pause = pause.saturating_mul(2).min(WARN_MAX);
-        self.warning = Some((now + pause, pause));
+        let pause = pause.saturating_mul(2).min(WARN_INTERVAL_MAX);
+        self.next_warning = Some((now + pause, pause));
         let mut log_events = self.failure_log_events(me);
         log_events
             .retain(|event| !matches!(event, LogEvent::Alone { why: JoinError::Oneself, .. }));
@@ -161,7 +167,7 @@ impl Seeds {
     /// Returns the time of the next DNS lookup or warning.
     pub(super) fn deadline(&self) -> Option<Instant> {
         let names = self.names.iter().map(|name| name.next_lookup_at);
-        names.chain(self.warning.map(|(due, _)| due)).min()
+        names.chain(self.next_warning.map(|(due, _)| due)).min()
     }
 }
 
@@ -175,6 +181,6 @@ const LOOKUPS_MAX: usize = 32;
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), LOOKUP_INTERVAL);
 /// The delay before the first warning that no other node was found. The delay doubles after each
 /// warning.
-pub(super) const WARN_MIN: Duration = Duration::from_secs(5);
+pub(super) const WARN_INTERVAL_MIN: Duration = Duration::from_secs(5);
 /// The maximum interval between warnings that no other node was found.
-const WARN_MAX: Duration = Duration::from_mins(5);
+const WARN_INTERVAL_MAX: Duration = Duration::from_mins(5);

@@ -1,6 +1,6 @@
 //! The steps of a node's graceful shutdown: draining, closing all connections, and leaving.
 
-use super::evacuation::{Evacuation, Move};
+use super::evacuation::{AgentsToMove, Evacuation};
 use super::{ControlPlane, Lifecycle};
 use crate::basics::varint::to_usize;
 use crate::cluster::gossip;
@@ -33,7 +33,7 @@ impl ControlPlane {
         while let Some(next) =
             self.evacuation.as_mut().and_then(|it| it.next_move(self.clock.now()))
         {
-            let Move::Endpoint(endpoint) = next else {
+            let AgentsToMove::Endpoint(endpoint) = next else {
                 self.broadcast(&ToWorker::AskAllToMove);
                 break;
             };
@@ -44,7 +44,7 @@ impl ControlPlane {
             }
         }
         if let Some(evacuation) = &mut self.evacuation
-            && let Some(waits) = evacuation.evaluate(self.clock.now(), &mut self.events)
+            && let Some(waits) = evacuation.decide_keep_serving(self.clock.now(), &mut self.events)
         {
             self.broadcast(&ToWorker::AwaitAgents(waits));
         }

@@ -12,7 +12,7 @@ use crate::routing::{RouteChange, RouteKey, Routes, Target};
 #[derive(Default, Debug)]
 pub(super) struct TenantQuotas {
     /// The targets of each routing key. `None` serves only as the lower bound of a lookup.
-    counted: BTreeSet<(RouteKey, Option<Target>)>,
+    counted_targets: BTreeSet<(RouteKey, Option<Target>)>,
     totals: BTreeMap<String, Totals>,
     /// The tunnels that count from their handshake until they close, even without a route.
     reserved: BTreeMap<Target, RouteKey>,
@@ -37,7 +37,7 @@ impl TenantQuotas {
         quotas
     }
 
-    pub(super) fn on_route(&mut self, change: &RouteChange) {
+    pub(super) fn on_route_changed(&mut self, change: &RouteChange) {
         if change.weight.is_some() {
             self.add(&change.key, change.target);
         } else if !self.reserved.contains_key(&change.target) {
@@ -68,7 +68,11 @@ impl TenantQuotas {
     }
 
     /// Fails if another tunnel would exceed one of the tenant's limits.
-    pub(super) fn check(&self, key: &RouteKey, limits: TenantLimits) -> Result<(), LimitExceeded> {
+    pub(super) fn check_new_tunnel(
+        &self,
+        key: &RouteKey,
+        limits: TenantLimits,
+    ) -> Result<(), LimitExceeded> {
         let totals = self.totals.get(key.id.tenant_name()).copied().unwrap_or_default();
         let limit = if limits.tunnels.is_some_and(|most| totals.tunnels >= most) {
             TenantLimit::Tunnels
@@ -84,7 +88,7 @@ impl TenantQuotas {
 
     fn add(&mut self, key: &RouteKey, target: Target) {
         let is_first = !self.is_online(key);
-        if self.counted.insert((key.clone(), Some(target))) {
+        if self.counted_targets.insert((key.clone(), Some(target))) {
             let totals = self.totals.entry(key.id.tenant_name().into()).or_default();
             totals.endpoints += u64::from(is_first);
             totals.tunnels += u64::from(!target.is_remote());
@@ -93,7 +97,7 @@ impl TenantQuotas {
 
     fn remove(&mut self, key: &RouteKey, target: Target) {
         self.unresponsive.remove(&target);
-        if self.counted.remove(&(key.clone(), Some(target))) {
+        if self.counted_targets.remove(&(key.clone(), Some(target))) {
             let is_last = !self.is_online(key);
             let totals =
                 self.totals.get_mut(key.id.tenant_name()).expect("`add` has counted the target");
@@ -108,7 +112,10 @@ impl TenantQuotas {
     /// Returns whether the endpoint has a target for any protocol.
     fn is_online(&self, key: &RouteKey) -> bool {
         RouteKey::for_all_protocols(&key.id).iter().any(|key| {
-            self.counted.range((key.clone(), None)..).next().is_some_and(|(own, _)| own == key)
+            self.counted_targets
+                .range((key.clone(), None)..)
+                .next()
+                .is_some_and(|(own, _)| own == key)
         })
     }
 }

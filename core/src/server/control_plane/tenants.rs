@@ -13,7 +13,7 @@ use crate::server::admin::{Request, Response};
 impl ControlPlane {
     /// Handles a request from a worker, unless it exceeds its tenant's rate limit.
     pub(super) fn admit_admin_request(&mut self, request: Arc<Request>) {
-        if self.api_rates.try_acquire(self.clock.now(), &request) {
+        if self.api_rate_limiter.try_acquire(self.clock.now(), &request) {
             return self.handle_admin_request(request);
         }
         let reply =

@@ -46,12 +46,12 @@ impl ControlPlane {
     }
 
     pub(super) fn apply_route_change(&mut self, change: &RouteChange) {
-        self.rebalancer.apply(&mut self.routes, change);
-        self.quotas.on_route(change);
+        self.rebalancer.apply_route_change(&mut self.routes, change);
+        self.quotas.on_route_changed(change);
         let RouteChange { ref key, target, weight } = *change;
         self.report_route(key);
         if let Some(evacuation) = &mut self.evacuation {
-            evacuation.update(self.clock.now(), &self.routes, key);
+            evacuation.on_route_changed(self.clock.now(), &self.routes, key);
         }
         if weight.is_none() && !self.precedence.is_standby(key, target) {
             self.forget_health(key, target);

@@ -16,7 +16,7 @@ pub(super) struct Handover {
     /// The records, newest first.
     records: Vec<Record>,
     /// The number of records sent to each node that has a push in flight.
-    sent: BTreeMap<SocketAddr, usize>,
+    sent_counts: BTreeMap<SocketAddr, usize>,
     deadline: Instant,
     has_started: bool,
 }
@@ -24,7 +24,7 @@ pub(super) struct Handover {
 impl Handover {
     /// Returns the next push for a node, unless the transfer to that node is over.
     fn next_push(&mut self, now: Instant, to: SocketAddr, success: bool) -> Option<Bytes> {
-        let sent = self.sent.remove(&to).filter(|_| success && now < self.deadline)?;
+        let sent = self.sent_counts.remove(&to).filter(|_| success && now < self.deadline)?;
         let mut cost = 0;
         let rest = self.records.get(sent..).filter(|rest| !rest.is_empty())?;
         let page = rest.iter().take_while(|record| {
@@ -32,7 +32,7 @@ impl Handover {
             cost <= PUSH_COST_MAX
         });
         let push = Push(page.cloned().collect());
-        self.sent.insert(to, sent + push.0.len());
+        self.sent_counts.insert(to, sent + push.0.len());
         Some(push.encode())
     }
 }
@@ -50,7 +50,7 @@ impl ControlPlane {
     }
 
     /// Returns whether this node has usage that does not fit into the records.
-    pub(in crate::server) const fn is_usage_full(&self) -> bool {
+    pub(in crate::server) const fn is_usage_storage_full(&self) -> bool {
         self.usage_ledger.is_full()
     }
 
@@ -105,10 +105,12 @@ impl ControlPlane {
         self.pump_records();
         let views = self.gossip().into_iter().flat_map(gossip::Machine::views);
         let mut members: Vec<_> = views.map(|view| view.member).collect();
-        members
-            .retain(|it| self.management.as_ref().is_some_and(|own| own.peers.supports(it.boot)));
+        members.retain(|it| {
+            self.management.as_ref().is_some_and(|own| own.peers.supports_objects(it.boot))
+        });
         members.sort_by_key(|member| member.state != State::Alive);
-        let recipients: Vec<_> = members.iter().take(RECIPIENTS).map(|it| it.addr).collect();
+        let recipients: Vec<_> =
+            members.iter().take(HANDOVER_RECIPIENTS).map(|it| it.addr).collect();
         if recipients.is_empty() || !self.records.shares_secrets() {
             return self.send_to_gossip(gossip::Input::Leave);
         }
@@ -118,7 +120,7 @@ impl ControlPlane {
             latest.partition(Watermark::is_watermark_record);
         self.usage_handover = Handover {
             records: [pages, watermarks].concat(),
-            sent: recipients.iter().map(|to| (*to, 0)).collect(),
+            sent_counts: recipients.iter().map(|to| (*to, 0)).collect(),
             deadline: self.clock.now() + HANDOVER_TIMEOUT,
             has_started: true,
         };
@@ -134,9 +136,9 @@ impl ControlPlane {
             self.usage_handover.next_push(now, to, success).zip(self.cluster.as_mut())
         {
             let due = self.usage_handover.deadline.min(now + PUSH_TIMEOUT);
-            cluster.dial(Purpose::UsageHandover(to, body), to, due);
+            cluster.start_peer_request(Purpose::UsageHandover(to, body), to, due);
             self.actions.append(&mut cluster.actions);
-        } else if self.usage_handover.sent.is_empty() {
+        } else if self.usage_handover.sent_counts.is_empty() {
             self.send_to_gossip(gossip::Input::Leave);
         }
     }
@@ -144,7 +146,7 @@ impl ControlPlane {
 
 /// The number of peers to which a stopping node sends its usage. One is not enough, because that
 /// peer may be stopping too.
-const RECIPIENTS: usize = 3;
+const HANDOVER_RECIPIENTS: usize = 3;
 /// The number of records from before the last flush that are pushed too.
 const RECENT_RECORDS: usize = 10_000;
 /// The maximum total cost of one push. It exceeds the cost of any record.

@@ -17,11 +17,11 @@ use crate::server::admin::Request;
 pub(super) struct WriteLock {
     local_instance: InstanceId,
     /// The highest ticket that this node has taken or received, which is a Lamport clock.
-    ticket: u64,
+    highest_ticket: u64,
     round: Option<Round>,
     deferred_requests: Vec<DeferredRequest>,
     /// The sequence number of each node up to which its responses have delivered all objects.
-    cursors: BTreeMap<InstanceId, u64>,
+    peer_cursors: BTreeMap<InstanceId, u64>,
 }
 
 /// The other nodes that gossip lists. Those that can grant the write lock have an address.
@@ -36,7 +36,7 @@ pub(super) enum Action {
     Grant((WorkerId, ConnId), WriteLockRequest),
     /// Run the changes before the next call of [`WriteLock::poll`]. `is_granted` is false if a node
     /// has not responded in time.
-    Run { changes: Vec<Arc<Request>>, is_granted: bool },
+    RunChanges { changes: Vec<Arc<Request>>, is_granted: bool },
 }
 
 /// One attempt to get the write lock, for all changes that arrive before it ends.
@@ -67,18 +67,18 @@ impl WriteLock {
     pub(super) const fn new(local_instance: InstanceId) -> Self {
         Self {
             local_instance,
-            ticket: 0,
+            highest_ticket: 0,
             round: None,
             deferred_requests: Vec::new(),
-            cursors: BTreeMap::new(),
+            peer_cursors: BTreeMap::new(),
         }
     }
 
     /// Queues a change. The workers' limit on open requests bounds the queue.
     pub(super) fn enqueue(&mut self, now: Instant, change: Arc<Request>) {
         let round = self.round.get_or_insert_with(|| {
-            self.ticket = (self.ticket + 1).min(varint::VALUE_LIMIT - 1);
-            let (ticket, deadline) = (self.ticket, now + TIMEOUT);
+            self.highest_ticket = (self.highest_ticket + 1).min(varint::VALUE_LIMIT - 1);
+            let (ticket, deadline) = (self.highest_ticket, now + TIMEOUT);
             Round { ticket, deadline, changes: Vec::new(), responses: BTreeMap::new() }
         });
         round.changes.push(change);
@@ -90,7 +90,7 @@ impl WriteLock {
         conn: (WorkerId, ConnId),
         request: WriteLockRequest,
     ) {
-        self.ticket = self.ticket.max(request.ticket);
+        self.highest_ticket = self.highest_ticket.max(request.ticket);
         if self.deferred_requests.len() < DEFERRED_MAX {
             self.deferred_requests.push(DeferredRequest { conn, request, deadline: now + TIMEOUT });
         }
@@ -99,7 +99,7 @@ impl WriteLock {
     /// Handles the result of an [`Action::SendRequest`]. The caller merges the page's records.
     pub(super) fn on_response(&mut self, request: WriteLockRequest, page: Option<&Page>) {
         if let Some(page) = page {
-            self.cursors.insert(request.to, page.up_to_sequence);
+            self.peer_cursors.insert(request.to, page.up_to_sequence);
         }
         if let Some(round) = self.round.as_mut().filter(|it| it.ticket == request.ticket) {
             // A node with further pages is asked again.
@@ -134,7 +134,7 @@ impl WriteLock {
             match round.responses.get(&to) {
                 None if in_time => {
                     round.responses.insert(to, ResponseState::Pending);
-                    let after_sequence = self.cursors.get(&to).copied().unwrap_or(0);
+                    let after_sequence = self.peer_cursors.get(&to).copied().unwrap_or(0);
                     let request = WriteLockRequest {
                         from: self.local_instance,
                         ticket: round.ticket,
@@ -150,8 +150,8 @@ impl WriteLock {
         }
         let mut changes = self.round.take_if(|_| is_over)?.changes;
         changes.retain(|it| it.deadline > now);
-        self.cursors.retain(|node, _| members.contains_key(node));
-        Some(Action::Run { changes, is_granted })
+        self.peer_cursors.retain(|node, _| members.contains_key(node));
+        Some(Action::RunChanges { changes, is_granted })
     }
 
     fn grant(&mut self, now: Instant, members: &Members) -> Option<Action> {

@@ -10,7 +10,7 @@ pub(in crate::server) struct Certificates {
     /// `None` if the node has no ACME client.
     report: Option<Arc<AcmeReport>>,
     /// The names that have just received a certificate, and when all nodes should have it.
-    propagating: BTreeMap<String, Instant>,
+    propagating_until: BTreeMap<String, Instant>,
 }
 
 /// The state of the certificate for one name.
@@ -25,7 +25,7 @@ pub(super) enum CertificateStatus<'a> {
 
 impl Certificates {
     pub(super) fn new(has_client: bool) -> Self {
-        Self { report: has_client.then(Arc::default), propagating: BTreeMap::new() }
+        Self { report: has_client.then(Arc::default), propagating_until: BTreeMap::new() }
     }
 
     /// Iterates over the names for which `report` has a new failure.
@@ -42,18 +42,18 @@ impl Certificates {
 
     /// Applies a new report. `is_shared` means that other nodes may still lack its certificates.
     pub(super) fn update(&mut self, now: Instant, report: &Arc<AcmeReport>, is_shared: bool) {
-        self.propagating.retain(|_, until| *until > now);
+        self.propagating_until.retain(|_, until| *until > now);
         let old = self.report.replace(Arc::clone(report));
         let Some(old) = old.filter(|_| is_shared) else { return };
         let is_issued = |row: &&Row| row.not_after.is_some();
         for row in report.rows.iter().filter(is_issued) {
             if !find(&old, &row.name).as_ref().is_some_and(is_issued) {
-                self.propagating.insert(row.name.clone(), now + PROPAGATION_TIME);
+                self.propagating_until.insert(row.name.clone(), now + PROPAGATION_TIME);
             }
         }
     }
 
-    pub(super) const fn has_client(&self) -> bool {
+    pub(super) const fn has_acme_client(&self) -> bool {
         self.report.is_some()
     }
 
@@ -73,14 +73,15 @@ impl Certificates {
                 && names().any(|name| file.names.iter().any(|own| own == name))
         });
         let rows = names().filter_map(|name| find(report, name)).chain(files);
-        let is_spreading = |row: &Row| self.propagating.get(&row.name).is_some_and(|at| *at > now);
+        let is_spreading =
+            |row: &Row| self.propagating_until.get(&row.name).is_some_and(|at| *at > now);
         match rows.max_by_key(|row| row.not_after) {
             Some(row) if is_spreading(row) => CertificateStatus::Pending,
             Some(row) if row.not_after.is_some_and(|end| end >= unix) => CertificateStatus::Valid,
             Some(row) if row.failures > 0 || row.not_after.is_some() => {
                 CertificateStatus::Failed(row)
             }
-            None if report.skipped.contains(host) => CertificateStatus::Ineligible,
+            None if report.skipped_domains.contains(host) => CertificateStatus::Ineligible,
             Some(_) | None => CertificateStatus::Pending,
         }
     }

@@ -1,7 +1,7 @@
 //! Requests DNS lookups, and stores the proofs and results that they find.
 
 use super::certificates::Certificates;
-use super::cluster_names::{ClusterNames, proof_name};
+use super::cluster_names::{ClusterNames, proof_record_name};
 use super::schedule::{INITIAL_INTERVAL, RECENT_INTERVAL_LIMIT, Schedule, VERIFIED_INTERVAL};
 use super::{DomainLookup, DomainRecords};
 use crate::basics::prelude::*;
@@ -36,7 +36,7 @@ impl Checker {
     /// Checks a domain or claim as soon as possible, and restarts its backoff.
     pub(in crate::server) fn check_now(&mut self, now: Instant, key: &str, endpoint: &EndpointId) {
         if self.can_check(key, endpoint) {
-            self.schedule.set(key, owning_tenant(endpoint.as_str()), now, INITIAL_INTERVAL);
+            self.schedule.plan_check(key, owning_tenant(endpoint.as_str()), now, INITIAL_INTERVAL);
         }
     }
 
@@ -70,17 +70,17 @@ impl Checker {
             self.reschedule(now, &key, index, records);
         }
         let stretch = u32::try_from(peers / CHECKING_NODES + 1).unwrap_or(1);
-        let (id, key) = self.schedule.start(now, stretch)?;
+        let (id, key) = self.schedule.start_due_check(now, stretch)?;
         let (host, _) = split_key(&key);
         // A TXT record for a name does not prove the names below it.
         let needs_text =
             index.domains.routing_entry_key(host) != Some(&key) && !host.starts_with('*');
-        let proof = needs_text.then(|| proof_name(host));
+        let proof = needs_text.then(|| proof_record_name(host));
         let challenge = self.cluster_names.challenge_record(host).map(|(name, _)| name);
         // Only a wildcard record answers for a random label.
         let sample = |parent| format!("pico-{:08x}.{parent}", self.rng.next_u32());
         let host = host.strip_prefix("*.").map_or_else(|| host.into(), sample);
-        let cluster = index.domains.endpoint(&key).map(|it| self.cluster_names.targets(it));
+        let cluster = index.domains.endpoint(&key).map(|it| self.cluster_names.dns_targets(it));
         Some(DomainLookup {
             id,
             host,
@@ -110,12 +110,12 @@ impl Checker {
             DnsStatus::forget(records, host);
         }
         let is_reached = self.cluster_names.resolves_to_cluster(answer);
-        store(records, host, is_reached);
+        store_check_result(records, host, is_reached);
         if let Some((_, target)) = self.cluster_names.challenge_record(host) {
             let is_found =
                 answer.challenge.as_ref().is_some_and(|it| it.eq_ignore_ascii_case(&target));
             let is_known = is_found || !answer.has_failed;
-            store(records, &challenge_status_name(host), is_known.then_some(is_found));
+            store_check_result(records, &challenge_status_name(host), is_known.then_some(is_found));
         }
         if is_reached == Some(true) && self.has_all_records(records, host) {
             self.schedule_routine_check(now, &key, endpoint);
@@ -141,7 +141,7 @@ impl Checker {
             // The domains that a starting node receives are not new.
             let interval =
                 if index.registry().is_pending { RECENT_INTERVAL_LIMIT } else { INITIAL_INTERVAL };
-            self.schedule.set(
+            self.schedule.plan_check(
                 key,
                 owning_tenant(endpoint.as_str()),
                 now + INITIAL_INTERVAL,
@@ -160,13 +160,18 @@ impl Checker {
     }
 
     fn can_check(&self, key: &str, endpoint: &EndpointId) -> bool {
-        split_key(key).1.is_some() || !self.cluster_names.targets(endpoint).is_empty()
+        split_key(key).1.is_some() || !self.cluster_names.dns_targets(endpoint).is_empty()
     }
 
     fn schedule_routine_check(&mut self, now: Instant, key: &str, endpoint: &EndpointId) {
         let delay = VERIFIED_INTERVAL / 2
             + Duration::from_secs(self.rng.below(VERIFIED_INTERVAL.as_secs()));
-        self.schedule.set(key, owning_tenant(endpoint.as_str()), now + delay, VERIFIED_INTERVAL);
+        self.schedule.plan_check(
+            key,
+            owning_tenant(endpoint.as_str()),
+            now + delay,
+            VERIFIED_INTERVAL,
+        );
     }
 
     /// Updates a claim that does not hold its name, and returns whether it now does.
@@ -198,7 +203,7 @@ impl Checker {
 }
 
 /// Stores whether a DNS record is in place, unless the lookup was inconclusive.
-fn store(records: &mut records::Machine, subject: &str, is_found: Option<bool>) {
+fn store_check_result(records: &mut records::Machine, subject: &str, is_found: Option<bool>) {
     match (is_found, DnsStatus::read(records, subject)) {
         (Some(true), _) => DnsStatus::Verified.write(records, subject),
         (Some(false), DnsStatus::Verified) => DnsStatus::Lost.write(records, subject),

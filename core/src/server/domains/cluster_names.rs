@@ -40,7 +40,7 @@ impl ClusterNames {
     }
 
     /// Returns names that resolve to the cluster. The first is the best target for a CNAME record.
-    pub(super) fn targets(&self, endpoint: &EndpointId) -> Vec<String> {
+    pub(super) fn dns_targets(&self, endpoint: &EndpointId) -> Vec<String> {
         let exact = self.acme_domains.iter().filter(|name| !name.starts_with('*')).cloned();
         self.host_of(endpoint).into_iter().chain(exact).take(TARGETS_MAX).collect()
     }
@@ -99,7 +99,7 @@ impl ClusterNames {
 }
 
 /// Returns the name of the TXT record that proves a claim to `host`.
-pub(super) fn proof_name(host: &str) -> String {
+pub(super) fn proof_record_name(host: &str) -> String {
     format!("_pico-challenge.{host}")
 }
 

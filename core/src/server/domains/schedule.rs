@@ -9,15 +9,15 @@ use crate::basics::time::Instant;
 pub(super) struct Schedule {
     plans: BTreeMap<Key, ScheduledCheck>,
     waiting: BTreeSet<(Instant, Key)>,
-    recent: Queue,
-    older: Queue,
+    recent_queue: Queue,
+    older_queue: Queue,
     /// The running lookups by ID, with their timeouts.
     running: BTreeMap<u64, (Instant, Owner, Key)>,
     last_id: u64,
     /// When the rate limit allows a full burst again (generic cell rate algorithm).
-    full_at: Instant,
+    bucket_full_at: Instant,
     /// When the rate limit allows the next lookup.
-    allowed_at: Instant,
+    next_lookup_at: Instant,
 }
 
 /// The key of a domain's or claim's record.
@@ -42,7 +42,13 @@ struct Queue {
 
 impl Schedule {
     /// Plans the next check of `key`, and the interval that follows that check.
-    pub(super) fn set(&mut self, key: &str, owner: &str, deadline: Instant, interval: Duration) {
+    pub(super) fn plan_check(
+        &mut self,
+        key: &str,
+        owner: &str,
+        deadline: Instant,
+        interval: Duration,
+    ) {
         self.remove(key);
         let key = Key::from(key);
         self.waiting.insert((deadline, Arc::clone(&key)));
@@ -56,35 +62,41 @@ impl Schedule {
         };
         self.waiting.remove(&(deadline, Arc::clone(&key)));
         let check = (owner, deadline, key);
-        self.recent.checks.remove(&check);
-        self.older.checks.remove(&check);
+        self.recent_queue.checks.remove(&check);
+        self.older_queue.checks.remove(&check);
     }
 
     /// Starts a check if one is due and the limits allow it, and plans the following one. Intervals
     /// are multiplied by `stretch`.
-    pub(super) fn start(&mut self, now: Instant, stretch: u32) -> Option<(u64, Key)> {
+    pub(super) fn start_due_check(&mut self, now: Instant, stretch: u32) -> Option<(u64, Key)> {
         self.running.retain(|_, (timeout, ..)| *timeout > now);
         while self.waiting.first().is_some_and(|(due, _)| *due <= now) {
             let (due, key) = self.waiting.pop_first()?;
             let ScheduledCheck { owner, interval, .. } = self.plans.get(&key)?;
-            let queue =
-                if *interval < RECENT_INTERVAL_LIMIT { &mut self.recent } else { &mut self.older };
+            let queue = if *interval < RECENT_INTERVAL_LIMIT {
+                &mut self.recent_queue
+            } else {
+                &mut self.older_queue
+            };
             queue.checks.insert((Arc::clone(owner), due, key));
         }
-        if now < self.allowed_at {
+        if now < self.next_lookup_at {
             return None;
         }
         let (owner, _, key) = self.next()?.clone();
         let interval = self.interval(&key)?;
-        let queue =
-            if interval < RECENT_INTERVAL_LIMIT { &mut self.recent } else { &mut self.older };
+        let queue = if interval < RECENT_INTERVAL_LIMIT {
+            &mut self.recent_queue
+        } else {
+            &mut self.older_queue
+        };
         queue.last_owner = Arc::clone(&owner);
-        let longer = (interval * 5 / 4).min(PENDING_MAX).max(interval);
+        let longer = (interval * 5 / 4).min(PENDING_INTERVAL_MAX).max(interval);
         let stretch = if interval < RECENT_INTERVAL_LIMIT { 1 } else { stretch };
-        self.set(&key, &owner, now + interval * stretch, longer);
-        self.full_at = self.full_at.max(now) + LOOKUP_SPACING;
-        self.allowed_at =
-            now + self.full_at.since(now).saturating_sub(LOOKUP_SPACING * (BURST - 1));
+        self.plan_check(&key, &owner, now + interval * stretch, longer);
+        self.bucket_full_at = self.bucket_full_at.max(now) + LOOKUP_SPACING;
+        self.next_lookup_at =
+            now + self.bucket_full_at.since(now).saturating_sub(LOOKUP_SPACING * (BURST - 1));
         self.last_id += 1;
         self.running.insert(self.last_id, (now + TIMEOUT, owner, Arc::clone(&key)));
         Some((self.last_id, key))
@@ -102,7 +114,7 @@ impl Schedule {
     pub(super) fn deadline(&self) -> Option<Instant> {
         let timeout = self.running.values().next().map(|(timeout, ..)| *timeout);
         let due = self.waiting.first().map(|(due, _)| *due);
-        [timeout, due, self.next().map(|_| self.allowed_at)].into_iter().flatten().min()
+        [timeout, due, self.next().map(|_| self.next_lookup_at)].into_iter().flatten().min()
     }
 
     fn next(&self) -> Option<&(Owner, Instant, Key)> {
@@ -110,14 +122,15 @@ impl Schedule {
         let is_busy = |owner: &Owner| {
             self.running.values().filter(|(_, it, _)| it == owner).count() >= PER_OWNER_MAX
         };
-        let mut queues = [(&self.recent, RUNNING_MAX), (&self.older, RUNNING_MAX / 2)];
+        let mut queues = [(&self.recent_queue, RUNNING_MAX), (&self.older_queue, RUNNING_MAX / 2)];
         if self.last_id % 2 == 1 {
             queues.reverse();
         }
         let mut queues = queues.into_iter().filter(|(_, most)| self.running.len() < *most);
         queues.find_map(|(queue, _)| {
-            let turns =
-                core::iter::successors(queue.after(&queue.last_owner), |it| queue.after(&it.0));
+            let turns = core::iter::successors(queue.next_after_owner(&queue.last_owner), |it| {
+                queue.next_after_owner(&it.0)
+            });
             turns.take(self.running.len() / PER_OWNER_MAX + 1).find(|it| !is_busy(&it.0))
         })
     }
@@ -125,7 +138,7 @@ impl Schedule {
 
 impl Queue {
     /// Returns the oldest check of the owner whose turn follows that of `owner`.
-    fn after(&self, owner: &str) -> Option<&(Owner, Instant, Key)> {
+    fn next_after_owner(&self, owner: &str) -> Option<&(Owner, Instant, Key)> {
         let first = self.checks.first()?;
         let successor = (Owner::from(format!("{owner}\0")), Instant::ZERO, Key::default());
         self.checks.range(successor..).next().or(Some(first))
@@ -137,7 +150,7 @@ pub(super) const INITIAL_INTERVAL: Duration = Duration::from_secs(2);
 /// The interval between DNS checks from which a domain no longer counts as recent. The backoff
 /// reaches this interval after a minute.
 pub(super) const RECENT_INTERVAL_LIMIT: Duration = Duration::from_secs(15);
-const PENDING_MAX: Duration = Duration::from_mins(15);
+const PENDING_INTERVAL_MAX: Duration = Duration::from_mins(15);
 /// The interval between the checks of a domain that leads to the cluster.
 pub(super) const VERIFIED_INTERVAL: Duration = Duration::from_hours(6);
 /// The average time between two lookups, after a burst.

@@ -2,7 +2,7 @@
 
 use super::Checker;
 use super::certificates::CertificateStatus;
-use super::cluster_names::proof_name;
+use super::cluster_names::proof_record_name;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::cluster::api::management::{DnsRecord, Domain};
@@ -41,7 +41,7 @@ impl Checker {
             || self.cluster_names.has_acme_domain(host)
             || snapshot.rules.is_passthrough(endpoint);
         let delegation = self.cluster_names.challenge_record(host).filter(|_| !is_certified);
-        let delegation = delegation.map(|(name, target)| record(&name, "CNAME", &target));
+        let delegation = delegation.map(|(name, target)| dns_record(&name, "CNAME", &target));
         let (reach, challenge) = match standing {
             DomainState::Unproven => {
                 return self.unproven_status(host, endpoint).with_challenge_record(delegation);
@@ -53,7 +53,7 @@ impl Checker {
             return status(FAILED, OVERRIDDEN_MESSAGE);
         }
         let missing = delegation.clone().filter(|_| challenge != DnsStatus::Verified);
-        let target = self.cluster_names.targets(endpoint).into_iter().next();
+        let target = self.cluster_names.dns_targets(endpoint).into_iter().next();
         // The challenge record stops the server's own wildcard record from matching these names.
         if let Some((parent, public)) =
             host.strip_prefix("*.").zip(self.cluster_names.public_domain_of(host))
@@ -62,7 +62,7 @@ impl Checker {
             let mut domain = unverified_status(host, public, reach);
             domain.message =
                 format!("{host} and {parent} need CNAME records that point to {public}");
-            domain.missing_records.push(record(parent, "CNAME", public));
+            domain.missing_records.push(dns_record(parent, "CNAME", public));
             return domain.with_challenge_record(missing);
         }
         if let Some(target) = target.filter(|_| reach != DnsStatus::Verified) {
@@ -74,11 +74,11 @@ impl Checker {
                 .with_challenge_record(missing);
         }
         if host.starts_with('*') && !is_certified && delegation.is_none() {
-            let has_client = self.certificates.has_client();
+            let has_client = self.certificates.has_acme_client();
             return if has_client {
-                status(FAILED, NO_RESPONDER)
+                status(FAILED, NO_RESPONDER_MESSAGE)
             } else {
-                status(ACTIVE, NO_CLIENT)
+                status(ACTIVE, NO_ACME_CLIENT_MESSAGE)
             };
         }
         if snapshot.rules.is_passthrough(endpoint) {
@@ -93,30 +93,30 @@ impl Checker {
             CertificateStatus::Pending
                 if reach == DnsStatus::NeverVerified && in_file.is_none() =>
             {
-                status(FAILED, NO_TARGET)
+                status(FAILED, NO_TARGET_MESSAGE)
             }
             CertificateStatus::Pending => status(PENDING, "the certificate is being issued"),
             CertificateStatus::Ineligible => {
                 status(FAILED, "the CA issues certificates only for public names")
             }
             CertificateStatus::Failed(row) => {
-                status(FAILED, &failure(row, request, delegation.is_some()))
+                status(FAILED, &certificate_failure_message(row, request, delegation.is_some()))
             }
         }
     }
 
     fn unproven_status(&self, host: &str, endpoint: &EndpointId) -> Domain {
         let alias =
-            self.cluster_names.host_of(endpoint).map(|target| record(host, "CNAME", &target));
+            self.cluster_names.host_of(endpoint).map(|target| dns_record(host, "CNAME", &target));
         if host.starts_with('*') {
-            let Some(alias) = alias else { return status(PENDING, NO_PROOF) };
+            let Some(alias) = alias else { return status(PENDING, NO_PROOF_MESSAGE) };
             let why = format!(
                 "to prove that {host} is yours, create a CNAME record that points to {}",
                 alias.value
             );
             return Domain { missing_records: vec![alias], ..status(PENDING, &why) };
         }
-        let text = record(&proof_name(host), "TXT", endpoint.as_str());
+        let text = dns_record(&proof_record_name(host), "TXT", endpoint.as_str());
         let first = alias.as_ref().map_or_else(String::new, |alias| {
             format!("a CNAME record that points to {}, or for an apex name, ", alias.value)
         });
@@ -157,8 +157,8 @@ fn unverified_status(host: &str, target: &str, reach: DnsStatus) -> Domain {
         "{host} {finding}; create a CNAME record that points to {target}, or {apex}A and AAAA \
          records with the addresses of {target}"
     );
-    let alias = may_be_apex(host).then(|| record(host, "ALIAS", target));
-    let missing_records = [record(host, "CNAME", target)].into_iter().chain(alias).collect();
+    let alias = may_be_apex(host).then(|| dns_record(host, "ALIAS", target));
+    let missing_records = [dns_record(host, "CNAME", target)].into_iter().chain(alias).collect();
     Domain { missing_records, ..status(state, &why) }
 }
 
@@ -169,7 +169,7 @@ fn may_be_apex(host: &str) -> bool {
     !host.starts_with('*') && matches!(lengths.as_slice(), [_, _] | [_, 2 | 3, 2])
 }
 
-fn failure(row: &Row, request: &Request, is_delegated: bool) -> String {
+fn certificate_failure_message(row: &Row, request: &Request, is_delegated: bool) -> String {
     // The error of a DNS challenge can include the output of the operator's command.
     // A managed wildcard uses the DNS responder instead.
     let is_private = request.caller.tenant().is_some()
@@ -190,7 +190,7 @@ fn status(status: &str, message: &str) -> Domain {
     Domain { status: status.into(), message: message.into(), ..Domain::default() }
 }
 
-fn record(name: &str, kind: &str, value: &str) -> DnsRecord {
+fn dns_record(name: &str, kind: &str, value: &str) -> DnsRecord {
     DnsRecord { name: name.into(), kind: kind.into(), value: value.into() }
 }
 
@@ -202,11 +202,12 @@ const BLOCKED_MESSAGE: &str =
     "DNS has the proof, but only the server's operator can assign this name";
 const OVERRIDDEN_MESSAGE: &str =
     "this domain has no effect, because a host in the server's endpoints file takes precedence";
-const NO_TARGET: &str = "no certificate is ordered, because the server has no host name to compare \
-    the DNS records with; its operator must set proxy.public-url";
-const NO_PROOF: &str =
+const NO_TARGET_MESSAGE: &str = "no certificate is ordered, because the server has no host name to \
+    compare the DNS records with; its operator must set proxy.public-url";
+const NO_PROOF_MESSAGE: &str =
     "only the server's operator can assign a wildcard, because the server has no proxy.public-url";
-const NO_RESPONDER: &str = "the wildcard routes, but has no certificate; the server's operator \
-    must set acme.dns.bind-addr, add the wildcard to acme.domains, or provide a certificate file";
-const NO_CLIENT: &str = "the wildcard routes; for HTTPS, the server's operator must provide a \
-    wildcard certificate, because the server orders none";
+const NO_RESPONDER_MESSAGE: &str = "the wildcard routes, but has no certificate; the server's \
+    operator must set acme.dns.bind-addr, add the wildcard to acme.domains, or provide a \
+    certificate file";
+const NO_ACME_CLIENT_MESSAGE: &str = "the wildcard routes; for HTTPS, the server's operator must \
+    provide a wildcard certificate, because the server orders none";

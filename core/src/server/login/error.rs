@@ -67,7 +67,7 @@ impl Error {
     /// Returns the error for a user whom a list does not admit. `has_groups` is set if the list
     /// names a group.
     pub(crate) fn denied(user: &Identity, has_groups: bool) -> Self {
-        let name = describe(user, has_groups);
+        let name = describe_account(user, has_groups);
         if user.is_incomplete {
             Self::Incomplete(name)
         } else if has_groups && user.are_groups_omitted {
@@ -101,7 +101,7 @@ impl Error {
     }
 
     /// Returns the title of the error page, and the label of its link to a new login, if that helps.
-    pub(crate) const fn page(&self) -> (&'static str, Option<&'static str>) {
+    pub(crate) const fn page_labels(&self) -> (&'static str, Option<&'static str>) {
         match self {
             Self::InsideFrame => ("Login required", Some("Open in a new tab")),
             Self::Required | Self::FormNotSubmitted | Self::SessionEnded => {
@@ -124,16 +124,16 @@ impl Error {
 }
 
 /// Names an account, with the facts that the endpoint's owner needs to correct a list.
-fn describe(user: &Identity, with_groups: bool) -> String {
-    const GROUPS_MAX: usize = 10;
+fn describe_account(user: &Identity, with_groups: bool) -> String {
+    const LISTED_GROUPS_MAX: usize = 10;
     let mut facts = Vec::new();
     if let Some(email) = &user.unverified_email {
         facts.push(format!("the provider has not verified {email}"));
     } else if user.email.is_none() {
         facts.push("no email address".into());
     }
-    if let Some(first) = user.groups.chunks(GROUPS_MAX).next().filter(|_| with_groups) {
-        let more = if user.groups.len() > GROUPS_MAX { " and more" } else { "" };
+    if let Some(first) = user.groups.chunks(LISTED_GROUPS_MAX).next().filter(|_| with_groups) {
+        let more = if user.groups.len() > LISTED_GROUPS_MAX { " and more" } else { "" };
         facts.push(format!("member of {}{more}", first.join(", ")));
     }
     let name = user.display_name();

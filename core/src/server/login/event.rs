@@ -23,7 +23,7 @@ pub enum LoginEvent {
     /// The subject or the address is too long for a session.
     NameTooLong,
     /// The provider has returned the browser with an error (RFC 6749, section 4.1.2.1).
-    Refused {
+    ProviderRefused {
         /// The error code.
         error: String,
         /// The provider's explanation, which may be empty.
@@ -33,11 +33,11 @@ pub enum LoginEvent {
 
 impl LoginEvent {
     /// Describes the error in the query of a callback.
-    pub(super) fn refused(query: &[u8]) -> Self {
+    pub(super) fn provider_refused(query: &[u8]) -> Self {
         let form: Vec<_> =
             query.iter().map(|&byte| if byte == b'+' { b' ' } else { byte }).collect();
         let text =
             |name| format!("{:.300}", query::all_values(&form, name).next().unwrap_or_default());
-        Self::Refused { error: text("error"), description: text("error_description") }
+        Self::ProviderRefused { error: text("error"), description: text("error_description") }
     }
 }

@@ -3,7 +3,7 @@
 //! Those nodes read groups up to the end of a session, so the extension has the form of a group.
 //! It is longer than any name, so no list can match it and no provider can forge it.
 
-use super::session::{NAME_MAX, string};
+use super::session::{NAME_MAX, decode_string};
 use crate::access::login::Identity;
 use crate::basics::prelude::*;
 use crate::basics::varint::{self, Cursor};
@@ -45,7 +45,7 @@ pub(super) fn decode(mut user: Identity) -> Option<Identity> {
     let bytes = BASE64URL_NOPAD.decode(text.as_bytes()).ok()?;
     let from = &mut Cursor::new(&bytes);
     user.is_incomplete = from.read_bool().ok()?;
-    let mut next = || string(from).filter(|text| !text.is_empty());
+    let mut next = || decode_string(from).filter(|text| !text.is_empty());
     (user.github_login, user.unverified_email, user.label) = (next(), next(), next());
     user.other_emails = core::iter::from_fn(next).collect();
     Some(user)

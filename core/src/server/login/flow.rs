@@ -36,10 +36,10 @@ pub(crate) struct Flow<'a> {
 #[derive(Clone, Debug)]
 pub(crate) struct LoginRequest {
     site: Site,
-    target: ReturnTarget,
+    return_target: ReturnTarget,
     cookie_blocker: Option<CookieBlocker>,
     /// The browser's binding, which the logins in all its tabs share.
-    binding: Option<Binding>,
+    binding: Option<BrowserBinding>,
     pub(crate) groups: AgentGroups,
     /// Whether the provider should offer a choice of accounts.
     pub(crate) prompts_for_account: bool,
@@ -56,8 +56,8 @@ enum CookieBlocker {
 /// The content of the `state` parameter.
 pub(crate) struct Attempt {
     pub(crate) site: Site,
-    target: ReturnTarget,
-    binding: Binding,
+    return_target: ReturnTarget,
+    binding: BrowserBinding,
     groups: AgentGroups,
     started: u64,
     pkce_verifier: [u8; 32],
@@ -65,7 +65,7 @@ pub(crate) struct Attempt {
 }
 
 /// The value of the binding cookie.
-pub(crate) type Binding = [u8; 16];
+pub(crate) type BrowserBinding = [u8; 16];
 
 /// The node's response to a step.
 #[derive(Clone, Debug)]
@@ -83,8 +83,14 @@ impl Flow<'_> {
         let Some(provider) = &self.settings.provider else {
             return Err(Error::ProviderUnavailable).into();
         };
-        let LoginRequest { site, target, cookie_blocker, binding, groups, prompts_for_account } =
-            start;
+        let LoginRequest {
+            site,
+            return_target: target,
+            cookie_blocker,
+            binding,
+            groups,
+            prompts_for_account,
+        } = start;
         match cookie_blocker {
             Some(CookieBlocker::TrailingDot) if prompts_for_account => {
                 return Ok(redirect(&target.login_url(&site.origin))).into();
@@ -97,8 +103,15 @@ impl Flow<'_> {
         }
         let binding = binding.unwrap_or_else(|| random(self.rng));
         let (pkce_verifier, nonce) = (random(self.rng), random(self.rng));
-        let attempt =
-            Attempt { site, target, binding, groups, started: self.now, pkce_verifier, nonce };
+        let attempt = Attempt {
+            site,
+            return_target: target,
+            binding,
+            groups,
+            started: self.now,
+            pkce_verifier,
+            nonce,
+        };
         let challenge = (self.settings.sha256)(BASE64URL_NOPAD.encode(&pkce_verifier).as_bytes());
         let [challenge, nonce, binding] =
             [&challenge[..], &nonce, &binding].map(|bytes| BASE64URL_NOPAD.encode(bytes));
@@ -120,7 +133,7 @@ impl Flow<'_> {
         let mut reply =
             redirect(&format!("{url}{}{query}", if url.contains('?') { '&' } else { '?' }));
         // The cookie outlives the attempt, so that a late attempt starts again instead of failing.
-        let seconds = 2 * ATTEMPT_SECONDS;
+        let seconds = 2 * ATTEMPT_LIFETIME_SECONDS;
         Cookie::BrowserBinding.set(
             &mut reply.0.fields,
             attempt.site.is_secure(),
@@ -131,7 +144,7 @@ impl Flow<'_> {
     }
 
     /// Checks the provider's redirect, and returns the code to redeem, or else the response.
-    pub(crate) fn callback(
+    pub(crate) fn handle_callback(
         &mut self,
         query: &[u8],
         (worker, id): (WorkerId, u64),
@@ -142,7 +155,7 @@ impl Flow<'_> {
         let attempt = opened.and_then(|(_, bytes)| Attempt::decode(&mut Cursor::new(&bytes)));
         let attempt = attempt.ok_or_else(|| Outcome::from(Err(Error::InvalidState)))?;
         if let Some(mut code) = query::all_values(query, "error").next() {
-            self.log_event = Some(LoginEvent::refused(query));
+            self.log_event = Some(LoginEvent::provider_refused(query));
             // Anyone can choose this text, so it must not be able to hold a message.
             if code.len() > 40
                 || !code.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_')
@@ -151,8 +164,8 @@ impl Flow<'_> {
             }
             return Err(attempt.fail(Error::Refused(code)).into());
         }
-        if self.now.saturating_sub(attempt.started) > ATTEMPT_SECONDS {
-            let again = redirect(&attempt.target.url(&attempt.site));
+        if self.now.saturating_sub(attempt.started) > ATTEMPT_LIFETIME_SECONDS {
+            let again = redirect(&attempt.return_target.url(&attempt.site));
             return Err(Box::new(Ok(again).into()));
         }
         let has_one_issuer = query::all_values(query, "iss").nth(1).is_none();
@@ -185,7 +198,7 @@ impl Flow<'_> {
         self.log_event =
             session.user.are_groups_truncated.then(|| LoginEvent::GroupsDropped(user.into()));
         let mut bytes = attempt.binding.to_vec();
-        attempt.target.encode(&mut bytes);
+        attempt.return_target.encode(&mut bytes);
         session.encode(&mut bytes);
         let ticket = self.settings.keys.seal(
             self.rng,
@@ -197,11 +210,11 @@ impl Flow<'_> {
     }
 
     /// Exchanges a ticket for the session cookie, if the browser is the one that started the login.
-    pub(crate) fn finish(
+    pub(crate) fn redeem_ticket(
         &mut self,
         site: &Site,
         query: &[u8],
-        bindings: &[Binding],
+        bindings: &[BrowserBinding],
         revocations: &Index,
     ) -> Outcome {
         let Some((binding, target, session)) = self.decrypt_ticket(site, query) else {
@@ -216,12 +229,12 @@ impl Flow<'_> {
             // The others start again, and then share it.
             return Ok(reply).into();
         }
-        let reply = if self.now.abs_diff(session.issued()) > TICKET_SECONDS {
+        let reply = if self.now.abs_diff(session.issued()) > TICKET_LIFETIME_SECONDS {
             Err(Error::TicketExpired)
         } else if session.is_revoked(revocations, site, &self.settings.issuer, self.now) {
             Err(Error::SessionEnded)
         } else {
-            session.write(&mut reply.0.fields, site, self.settings, self.rng);
+            session.set_cookie(&mut reply.0.fields, site, self.settings, self.rng);
             Ok(reply)
         };
         Outcome {
@@ -235,7 +248,7 @@ impl Flow<'_> {
         &self,
         site: &Site,
         query: &[u8],
-    ) -> Option<(Binding, ReturnTarget, Session)> {
+    ) -> Option<(BrowserBinding, ReturnTarget, Session)> {
         let ticket = query::single_value(query, "ticket")?;
         let (_, bytes) =
             self.settings.keys.open(&site.associated_data(TICKET_PURPOSE), ticket.as_bytes())?;
@@ -247,7 +260,7 @@ impl Flow<'_> {
 impl LoginRequest {
     /// Describes a login after which the browser returns to `target`.
     pub(crate) fn new(site: Site, target: ReturnTarget, head: &RequestHead) -> Self {
-        let binding = bindings(&head.fields, &site).first().copied();
+        let binding = read_binding_cookies(&head.fields, &site).first().copied();
         let host = host_of(head).ok().and_then(|host| host.split(|byte| *byte == b':').next());
         let cookie_blocker = if host.is_some_and(|name| name.ends_with(b".")) {
             Some(CookieBlocker::TrailingDot)
@@ -257,7 +270,14 @@ impl LoginRequest {
                 .then_some(CookieBlocker::CrossSiteFrame)
         };
         let groups = AgentGroups::default();
-        Self { site, target, cookie_blocker, binding, groups, prompts_for_account: false }
+        Self {
+            site,
+            return_target: target,
+            cookie_blocker,
+            binding,
+            groups,
+            prompts_for_account: false,
+        }
     }
 }
 
@@ -270,14 +290,14 @@ impl Outcome {
 impl Attempt {
     /// Ends the attempt on the callback's host.
     pub(crate) fn fail(self, error: Error) -> Outcome {
-        Outcome::failure(error, &self.site, &self.target)
+        Outcome::failure(error, &self.site, &self.return_target)
     }
 
     fn encode(&self) -> Vec<u8> {
         let mut out = [&self.binding[..], &self.pkce_verifier, &self.nonce].concat();
         varint::put(&mut out, self.started);
         self.site.encode(&mut out);
-        self.target.encode(&mut out);
+        self.return_target.encode(&mut out);
         varint::put_length_prefixed(&mut out, &self.groups.0);
         out
     }
@@ -289,7 +309,7 @@ impl Attempt {
             nonce: from.read_array().ok()?,
             started: from.read_varint().ok()?,
             site: Site::decode(from)?,
-            target: ReturnTarget::decode(from)?,
+            return_target: ReturnTarget::decode(from)?,
             groups: AgentGroups(from.read_length_prefixed().ok()?.to_vec()),
         })
     }
@@ -314,8 +334,8 @@ pub fn callback_url(public: &PublicUrl) -> String {
 }
 
 /// Returns the well-formed bindings in a request's cookies.
-pub(crate) fn bindings(fields: &Fields, site: &Site) -> Vec<Binding> {
-    let decode = |text| Binding::try_from(BASE64URL_NOPAD.decode(text).ok()?).ok();
+pub(crate) fn read_binding_cookies(fields: &Fields, site: &Site) -> Vec<BrowserBinding> {
+    let decode = |text| BrowserBinding::try_from(BASE64URL_NOPAD.decode(text).ok()?).ok();
     Cookie::BrowserBinding.values(fields, site.is_secure()).filter_map(decode).collect()
 }
 
@@ -337,13 +357,13 @@ pub(crate) fn origin_form(head: &RequestHead) -> &[u8] {
 }
 
 fn redirect(url: &str) -> Reply {
-    let mut reply = local_response::redirect(302, escape(url.as_bytes()).as_bytes());
+    let mut reply = local_response::redirect(302, percent_encode_url(url.as_bytes()).as_bytes());
     reply.0.fields.push(b"cache-control", b"no-store");
     reply
 }
 
 /// Percent-encodes the bytes that cannot appear in a URL.
-pub(super) fn escape(text: &[u8]) -> String {
+pub(super) fn percent_encode_url(text: &[u8]) -> String {
     const INVISIBLE: &AsciiSet = &CONTROLS.add(b' ');
     percent_encode(text, INVISIBLE).collect()
 }
@@ -358,6 +378,6 @@ pub(crate) const LOGOUT_PATH: &str = "/pico/v1/logout";
 const STATE_PURPOSE: &str = "state-1";
 const TICKET_PURPOSE: &str = "ticket-1";
 /// How long a user can take at the provider.
-const ATTEMPT_SECONDS: u64 = 3_600;
+const ATTEMPT_LIFETIME_SECONDS: u64 = 3_600;
 /// How long a ticket is valid. This covers one redirect, and the skew between two nodes' clocks.
-const TICKET_SECONDS: u64 = 60;
+const TICKET_LIFETIME_SECONDS: u64 = 60;

@@ -20,7 +20,7 @@ pub(crate) struct Session {
     issued: u64,
     /// If groups were dropped for lack of room: the digests of the groups that were preferred, for
     /// the rule and for the agent.
-    preferred_groups: Option<[[u8; 8]; 2]>,
+    preferred_group_digests: Option<[[u8; 8]; 2]>,
 }
 
 /// The hashes of the groups that an agent admits. They only decide which groups a session keeps, so
@@ -70,11 +70,11 @@ impl Session {
         user.are_groups_truncated = user.groups.len() < count;
         let preferred_groups =
             user.are_groups_truncated.then(|| [rule_digest(rule), agent.digest()]);
-        Some(Self { user, issued, preferred_groups })
+        Some(Self { user, issued, preferred_group_digests: preferred_groups })
     }
 
     /// Returns the session in a request's cookie, which may have expired, and the ID of its key.
-    pub(crate) fn read(fields: &Fields, site: &Site, keys: &Keys) -> Option<(KeyId, Self)> {
+    pub(crate) fn from_cookie(fields: &Fields, site: &Site, keys: &Keys) -> Option<(KeyId, Self)> {
         let sessions = Cookie::Session.values(fields, site.is_secure()).filter_map(|text| {
             let (key, bytes) = keys.open(&site.associated_data(PURPOSE), text)?;
             Some((key, Self::decode(&mut Cursor::new(&bytes))?))
@@ -83,7 +83,13 @@ impl Session {
     }
 
     /// Sets the session cookie in a response.
-    pub(super) fn write(&self, fields: &mut Fields, site: &Site, login: &Settings, rng: &mut Rng) {
+    pub(super) fn set_cookie(
+        &self,
+        fields: &mut Fields,
+        site: &Site,
+        login: &Settings,
+        rng: &mut Rng,
+    ) {
         let mut bytes = Vec::new();
         self.encode(&mut bytes);
         let value = login.keys.seal(rng, &site.associated_data(PURPOSE), &bytes);
@@ -95,20 +101,21 @@ impl Session {
     }
 
     /// Returns how long the session remains valid after the Unix time `now`, unless it has expired.
-    pub(crate) fn remaining(&self, now: u64, lifetime: Duration) -> Option<Duration> {
+    pub(crate) fn remaining_lifetime(&self, now: u64, lifetime: Duration) -> Option<Duration> {
         let age = Duration::from_secs(now.saturating_sub(self.issued));
         lifetime.checked_sub(age).filter(|rest| !rest.is_zero())
     }
 
     /// Returns whether the session may have dropped a group that `rule` admits.
     pub(crate) fn may_lack_groups_of_rule(&self, rule: &AllowList) -> bool {
-        self.preferred_groups.is_some_and(|[then, _]| then != rule_digest(Some(rule)))
+        self.preferred_group_digests.is_some_and(|[then, _]| then != rule_digest(Some(rule)))
             && rule.groups().next().is_some()
     }
 
     /// Returns whether the session may have dropped a group that an agent admits.
     pub(crate) fn may_lack_groups_of_agent(&self, agent: &AgentGroups) -> bool {
-        self.preferred_groups.is_some_and(|[_, then]| then != agent.digest()) && !agent.0.is_empty()
+        self.preferred_group_digests.is_some_and(|[_, then]| then != agent.digest())
+            && !agent.0.is_empty()
     }
 
     /// Iterates over the names by which `pico revoke subject` can end the session.
@@ -151,8 +158,11 @@ impl Session {
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         let Identity { subject, email, groups, are_groups_omitted, .. } = &self.user;
         varint::put(out, self.issued);
-        out.extend([u8::from(*are_groups_omitted), u8::from(self.preferred_groups.is_some())]);
-        out.extend(self.preferred_groups.iter().flatten().flatten());
+        out.extend([
+            u8::from(*are_groups_omitted),
+            u8::from(self.preferred_group_digests.is_some()),
+        ]);
+        out.extend(self.preferred_group_digests.iter().flatten().flatten());
         varint::put_length_prefixed(out, subject.as_bytes());
         varint::put_length_prefixed(out, email.as_deref().unwrap_or_default().as_bytes());
         for group in groups.iter().chain(&extension::encode(&self.user)) {
@@ -167,10 +177,11 @@ impl Session {
         } else {
             None
         };
-        let (subject, email) = (string(from)?, Some(string(from)?).filter(|it| !it.is_empty()));
+        let (subject, email) =
+            (decode_string(from)?, Some(decode_string(from)?).filter(|it| !it.is_empty()));
         let mut groups = Vec::new();
         while !from.is_empty() {
-            groups.push(string(from)?);
+            groups.push(decode_string(from)?);
         }
         let user = extension::decode(Identity {
             subject,
@@ -180,7 +191,7 @@ impl Session {
             are_groups_truncated: preferred_groups.is_some(),
             ..Identity::default()
         })?;
-        Some(Self { user, issued, preferred_groups })
+        Some(Self { user, issued, preferred_group_digests: preferred_groups })
     }
 }
 
@@ -210,7 +221,7 @@ fn rule_digest(rule: Option<&AllowList>) -> [u8; 8] {
     digest(rule.into_iter().flat_map(AllowList::groups).map(str::as_bytes))
 }
 
-pub(super) fn string(from: &mut Cursor<'_>) -> Option<String> {
+pub(super) fn decode_string(from: &mut Cursor<'_>) -> Option<String> {
     core::str::from_utf8(from.read_length_prefixed().ok()?).ok().map(String::from)
 }
 

@@ -43,7 +43,7 @@ impl Site {
     /// Returns whether a page of another origin has caused the request, other than with a link.
     ///
     /// `SameSite` does not cover this, because all endpoints under one domain are the same site.
-    pub(crate) fn is_foreign(&self, head: &RequestHead) -> bool {
+    pub(crate) fn is_cross_origin(&self, head: &RequestHead) -> bool {
         // Safari keeps the `Origin` of the provider's form when redirects turn its POST into a GET.
         if head.fields.get("sec-fetch-mode").is_some() && can_redirect(head) {
             return false;
@@ -74,7 +74,7 @@ impl Site {
     }
 
     pub(super) fn decode(from: &mut Cursor<'_>) -> Option<Self> {
-        let origin = super::session::string(from)?;
+        let origin = super::session::decode_string(from)?;
         Some(Self { origin, endpoint: EndpointId::parse(from.read_length_prefixed().ok()?).ok()? })
     }
 }

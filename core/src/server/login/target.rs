@@ -1,7 +1,7 @@
 //! The page to which a browser returns after a login.
 
-use super::flow::{LOGIN_PATH, LOGOUT_PATH, escape, origin_form};
-use super::session::string;
+use super::flow::{LOGIN_PATH, LOGOUT_PATH, origin_form, percent_encode_url};
+use super::session::decode_string;
 use super::site::{Site, can_redirect};
 use crate::access::login::query;
 use crate::basics::prelude::*;
@@ -15,16 +15,20 @@ pub(crate) struct ReturnTarget(String);
 impl ReturnTarget {
     /// Returns the page that a navigation loads or, for a form, the page that contains the form.
     pub(crate) fn from_navigation(head: &RequestHead, site: &Site) -> Self {
-        if can_redirect(head) { Self::new(origin_form(head)) } else { Self::referrer(head, site) }
+        if can_redirect(head) {
+            Self::new(origin_form(head))
+        } else {
+            Self::from_referrer(head, site)
+        }
     }
 
     /// Returns the page that a request to log in or out names, or else the page that it comes from.
-    pub(crate) fn requested(head: &RequestHead, query: &[u8], site: &Site) -> Self {
+    pub(crate) fn from_query_or_referrer(head: &RequestHead, query: &[u8], site: &Site) -> Self {
         query::single_value(query, RETURN_PARAMETER)
-            .map_or_else(|| Self::referrer(head, site), |it| Self::new(it.as_bytes()))
+            .map_or_else(|| Self::from_referrer(head, site), |it| Self::new(it.as_bytes()))
     }
 
-    fn referrer(head: &RequestHead, site: &Site) -> Self {
+    fn from_referrer(head: &RequestHead, site: &Site) -> Self {
         let url = head.fields.get("referer").unwrap_or_default();
         Self::new(url.strip_prefix(site.origin.as_bytes()).unwrap_or_default())
     }
@@ -34,7 +38,13 @@ impl ReturnTarget {
         // Returning to one of these paths would repeat or undo the login.
         let is_own = [LOGIN_PATH, LOGOUT_PATH].iter().any(|it| path.starts_with(it.as_bytes()));
         let fits = |it: &String| !is_own && it.starts_with('/') && it.len() <= LENGTH_MAX;
-        Self([target, path].into_iter().map(escape).find(fits).unwrap_or_else(|| "/".into()))
+        Self(
+            [target, path]
+                .into_iter()
+                .map(percent_encode_url)
+                .find(fits)
+                .unwrap_or_else(|| "/".into()),
+        )
     }
 
     pub(super) fn url(&self, site: &Site) -> String {
@@ -54,7 +64,7 @@ impl ReturnTarget {
     }
 
     pub(super) fn decode(from: &mut Cursor<'_>) -> Option<Self> {
-        string(from).map(Self)
+        decode_string(from).map(Self)
     }
 }
 

@@ -16,18 +16,21 @@ pub(in crate::server) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error>
     let read = |record: &Record| {
         redact_for_caller(tx, serde_json::from_slice(record.value.as_ref()?).ok()?)
     };
-    if tx.tenant().is_none() {
+    if tx.caller_tenant().is_none() {
         let after = listing.after.as_str();
         let older = all.rev().filter(|it| after.is_empty() || it.key_text() < after);
-        return Ok(listing.page("changes", older.filter_map(|it| Some((it.key_text(), read(it)?)))));
+        return Ok(
+            listing.build_page("changes", older.filter_map(|it| Some((it.key_text(), read(it)?))))
+        );
     }
     let after = u64::from_str_radix(&listing.after, 16).unwrap_or(u64::MAX);
-    let older = renumber(all).into_iter().rev().filter(|(at, _)| *at < after);
-    Ok(listing.page("changes", older.filter_map(|(at, it)| Some((format!("{at:x}"), read(it)?)))))
+    let older = renumber_for_tenant(all).into_iter().rev().filter(|(at, _)| *at < after);
+    Ok(listing
+        .build_page("changes", older.filter_map(|(at, it)| Some((format!("{at:x}"), read(it)?)))))
 }
 
 /// Gives a tenant's entries the positions that they would have without other tenants' changes.
-fn renumber<'a>(entries: impl Iterator<Item = &'a Record>) -> Vec<(u64, &'a Record)> {
+fn renumber_for_tenant<'a>(entries: impl Iterator<Item = &'a Record>) -> Vec<(u64, &'a Record)> {
     let (mut numbered, mut last) = (Vec::new(), 0_u64);
     for record in entries {
         let second = position_of(record).unwrap_or(0) >> COUNTER_BITS;
@@ -43,12 +46,12 @@ fn position_of(record: &Record) -> Option<u64> {
 
 /// Hides from a tenant the changes of an earlier tenant with its name, and the operators' names.
 fn redact_for_caller(tx: &Transaction<'_>, mut change: AuditEntry) -> Option<AuditEntry> {
-    let Some(name) = tx.tenant() else { return Some(change) };
+    let Some(name) = tx.caller_tenant() else { return Some(change) };
     if change.role != "tenant" {
         (change.actor, change.token_id) = Default::default();
     }
     let epoch = core::mem::take(&mut change.epoch);
-    (epoch == tx.epoch(name)).then_some(change)
+    (epoch == tx.owner_epoch(name)).then_some(change)
 }
 
 /// Stores a change, and returns its record.

@@ -15,17 +15,17 @@ pub(in crate::server) fn export(tx: &mut Transaction<'_>) -> Result<Output, Erro
     let mut body = Body::parse(&tx.request.body)?;
     let expected = "the value of next from the previous page";
     let after: String = body.take("after", expected)?.unwrap_or_default();
-    body.finish(&[])?;
+    body.reject_unknown(&[])?;
     let cursor = HEXLOWER.decode(after.as_bytes());
     let cursor = cursor.map_err(|_| Error::invalid("after", format!("expected {expected}")))?;
     let gaps = Completeness::of(tx).gaps;
     let is_empty = |kind: Kind| kind == Kind::AUDIT || tx.records.iter(kind).all(is_bookkeeping);
-    if let Some((_, why)) = gaps.first().filter(|_| KINDS.into_iter().all(is_empty)) {
+    if let Some((_, why)) = gaps.first().filter(|_| RECORD_KINDS.into_iter().all(is_empty)) {
         let message = format!("the backup would be empty, and {why}; back up another node");
         return Err(Error::new(503, "not_ready", message));
     }
     let (first, key) = cursor.split_first().unwrap_or((&0, &[]));
-    let all = (0..).zip(KINDS).skip(usize::from(*first)).flat_map(|(at, kind): (u8, _)| {
+    let all = (0..).zip(RECORD_KINDS).skip(usize::from(*first)).flat_map(|(at, kind): (u8, _)| {
         let records = tx.records.iter_after(kind, if at == *first { key } else { &[] });
         records.filter(|it| !Watermark::is_watermark_record(it)).map(move |record| (at, record))
     });
@@ -38,11 +38,12 @@ pub(in crate::server) fn export(tx: &mut Transaction<'_>) -> Result<Output, Erro
             break;
         }
     }
-    tx.audit_entry = after.is_empty().then(|| change("create", "backup".into()));
+    tx.audit_entry = after.is_empty().then(|| new_audit_entry("create", "backup".into()));
     let (records, checksum) = (BASE64.encode(&bytes), checksum(&bytes));
-    let mut output = Output::new(&BackupPage { format: FORMAT, count, records, checksum, next });
+    let mut output =
+        Output::new(&BackupPage { format: FORMAT_VERSION, count, records, checksum, next });
     for (code, why) in gaps {
-        output.warn(code, &format!("the backup may be incomplete, because {why}"));
+        output.add_warning(code, &format!("the backup may be incomplete, because {why}"));
     }
     Ok(output)
 }
@@ -58,14 +59,14 @@ pub fn is_bookkeeping(record: &Record) -> bool {
 
 /// Verifies a page of a backup, and returns its records. An error starts with the field.
 pub fn decode_page(page: &BackupPage) -> Result<Vec<Record>, &'static str> {
-    if page.format != FORMAT {
+    if page.format != FORMAT_VERSION {
         return Err("format: the backup is from a newer version of Pico; upgrade to restore it");
     }
     let bytes = BASE64.decode(page.records.as_bytes()).ok();
     let bytes = bytes.filter(|bytes| checksum(bytes) == page.checksum);
     let records = bytes.and_then(|bytes| Record::decode_all(&bytes).ok());
     let is_valid = |all: &Vec<Record>| {
-        all.len() == page.count && all.iter().all(|record| KINDS.contains(&record.kind))
+        all.len() == page.count && all.iter().all(|record| RECORD_KINDS.contains(&record.kind))
     };
     records.filter(is_valid).ok_or("records: the backup is damaged")
 }
@@ -74,13 +75,13 @@ fn checksum(bytes: &[u8]) -> String {
     format!("{:016x}", fnv1a(bytes))
 }
 
-pub(super) fn change(action: &str, object: String) -> AuditEntry {
+pub(super) fn new_audit_entry(action: &str, object: String) -> AuditEntry {
     AuditEntry { action: action.into(), object, ..AuditEntry::default() }
 }
 
 /// The contents of a backup. Restrictions precede credentials, so that a restore in progress admits
 /// nobody too early. Certificates precede domains, so that none is ordered again.
-const KINDS: [Kind; 9] = [
+const RECORD_KINDS: [Kind; 9] = [
     Kind::REVOCATION,
     Kind::RULE,
     Kind::TENANT,
@@ -91,6 +92,6 @@ const KINDS: [Kind; 9] = [
     Kind::AUDIT,
     Kind::PORT,
 ];
-const FORMAT: u32 = 1;
+const FORMAT_VERSION: u32 = 1;
 /// The size at which a page ends. With one more record and in Base64, it fits into a request body.
 const PAGE_BYTES: usize = 256 << 10;

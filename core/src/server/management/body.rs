@@ -9,8 +9,8 @@ use serde_json::{Map, Value};
 pub(super) struct Body {
     fields: Map<String, Value>,
     /// The path of a nested object, with a trailing dot.
-    path: String,
-    expected: Vec<&'static str>,
+    field_prefix: String,
+    expected_fields: Vec<&'static str>,
 }
 
 impl Body {
@@ -32,11 +32,11 @@ impl Body {
     }
 
     const fn new(fields: Map<String, Value>, path: String) -> Self {
-        Self { fields, path, expected: Vec::new() }
+        Self { fields, field_prefix: path, expected_fields: Vec::new() }
     }
 
     /// Treats the fields as a JSON merge patch (RFC 7396), and applies it to `current`.
-    pub(super) fn patch(self, mut current: Map<String, Value>) -> Self {
+    pub(super) fn apply_as_patch(self, mut current: Map<String, Value>) -> Self {
         // Keep a misspelled key whose value is null, so that it is reported.
         let is_unset =
             |(key, value): &(&String, &Value)| value.is_null() && !current.contains_key(*key);
@@ -51,7 +51,7 @@ impl Body {
             }
         }
         current.extend(unset.into_iter().map(|key| (key, Value::Null)));
-        Self::new(current, self.path)
+        Self::new(current, self.field_prefix)
     }
 
     /// Returns the name of a field whose value is null.
@@ -66,9 +66,9 @@ impl Body {
         name: &'static str,
         expected: &str,
     ) -> Result<Option<T>, Error> {
-        self.expected.push(name);
+        self.expected_fields.push(name);
         let value = self.fields.remove(name).unwrap_or_default();
-        serde_json::from_value(value).map_err(|_| self.invalid(name, expected))
+        serde_json::from_value(value).map_err(|_| self.invalid_field_error(name, expected))
     }
 
     /// Removes a field that is one string or a list of strings. An empty list is the error `empty`,
@@ -95,7 +95,9 @@ impl Body {
     ) -> Result<Option<u64>, Error> {
         let expected = format!("a whole number from 1 to {max}");
         match self.take(name, &expected)? {
-            Some(number) if number == 0 || number > max => Err(self.invalid(name, &expected)),
+            Some(number) if number == 0 || number > max => {
+                Err(self.invalid_field_error(name, &expected))
+            }
             number => Ok(number),
         }
     }
@@ -109,18 +111,18 @@ impl Body {
     pub(super) fn take_path_field(&mut self, name: &str, value: &str) -> Result<(), Error> {
         match self.fields.remove(name) {
             Some(given) if given != value => {
-                Err(self.invalid(name, "the same name as in the path"))
+                Err(self.invalid_field_error(name, "the same name as in the path"))
             }
             Some(_) | None => Ok(()),
         }
     }
 
     /// Fails if a field remains, other than the `read_only` fields that responses contain.
-    pub(super) fn finish(self, read_only: &[&str]) -> Result<(), Error> {
+    pub(super) fn reject_unknown(self, read_only: &[&str]) -> Result<(), Error> {
         let is_known = |name: &str| read_only.contains(&name) || READ_ONLY_FIELDS.contains(&name);
         let Some(name) = self.fields.keys().find(|name| !is_known(name)) else { return Ok(()) };
-        let why = format!("unknown field; expected {}", self.expected.join(", "));
-        Err(Error::invalid(&(self.path + name), why))
+        let why = format!("unknown field; expected {}", self.expected_fields.join(", "));
+        Err(Error::invalid(&(self.field_prefix + name), why))
     }
 
     pub(super) fn is_null(&self, name: &str) -> bool {
@@ -131,8 +133,8 @@ impl Body {
         self.fields.contains_key(name)
     }
 
-    fn invalid(&self, name: &str, expected: &str) -> Error {
-        Error::invalid(&format!("{}{name}", self.path), format!("expected {expected}"))
+    fn invalid_field_error(&self, name: &str, expected: &str) -> Error {
+        Error::invalid(&format!("{}{name}", self.field_prefix), format!("expected {expected}"))
     }
 }
 

@@ -10,7 +10,7 @@ use crate::cluster::records;
 /// What a bill or a backup from this node may lack.
 pub(super) struct Completeness {
     /// The first day whose usage can still change, counted from 1970.
-    pub(super) open_day: u64,
+    pub(super) first_unsettled_day: u64,
     /// The code and the description of each reason why data is missing.
     pub(super) gaps: Vec<(&'static str, &'static str)>,
 }
@@ -36,7 +36,7 @@ impl<'a> Reachability<'a> {
 
     /// Returns whether a node neither responds nor has left. Unlike gossip, the watermarks show
     /// that after a restart too.
-    pub(in crate::server) fn is_partial(&self, records: &records::Machine) -> bool {
+    pub(in crate::server) fn has_unreachable_node(&self, records: &records::Machine) -> bool {
         self.unreachable_since().next().is_some()
             || self.watermarks(records).any(|it| !self.responding_nodes.contains_key(&it.address))
     }
@@ -68,19 +68,19 @@ impl Completeness {
         // Nodes of version 0.1.3 have no watermark.
         let silent = nodes.unreachable_since().map(|it| day_at(node.now.since(it).as_secs()));
         let mut open_day = days.chain(silent).fold(day_at(0), u64::min);
-        let is_partial = nodes.is_partial(tx.records);
+        let is_partial = nodes.has_unreachable_node(tx.records);
         let is_lagging = tx.records.is_lagging();
-        if node.is_usage_full || is_lagging || node.is_isolated && !is_partial {
+        if node.is_usage_storage_full || is_lagging || node.is_isolated && !is_partial {
             open_day = 0;
         }
         let gaps = [
             (node.is_isolated, "node_isolated", "this node cannot join the cluster"),
             (is_partial && !node.is_isolated, "nodes_unreachable", "some nodes are unreachable"),
             (is_lagging, "catching_up", "this node has not caught up with the other nodes"),
-            (node.is_usage_full, "storage_full", "the storage for usage is full"),
+            (node.is_usage_storage_full, "storage_full", "the storage for usage is full"),
         ];
         let gaps = gaps.into_iter().filter_map(|(is_gap, code, why)| is_gap.then_some((code, why)));
-        Self { open_day, gaps: gaps.collect() }
+        Self { first_unsettled_day: open_day, gaps: gaps.collect() }
     }
 }
 

@@ -16,16 +16,16 @@ use serde_json::json;
 
 /// Lists the credentials of the tenant in the path, or of all tenants if the path has none.
 pub(in crate::server) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error> {
-    let named = tx.command.path_params.first().map(|_| tenant(tx)).transpose()?;
+    let named = tx.command.path_params.first().map(|_| tenant_from_path(tx)).transpose()?;
     let filter = Filter::parse(tx, tx.parameters()?, &["active", "expired", "revoked"])?;
     let prefix = |name: Option<&str>| name.map(credential_prefix).unwrap_or_default();
     // The cursors omit the tenant that the path names.
-    let (base, listing) = (prefix(named.as_deref()), &filter.listing);
+    let (base, listing) = (prefix(named.as_deref()), &filter.page_request);
     let only = prefix(named.as_deref().or(listing.tenant.as_deref()));
     let all = tx.records.iter_prefix(Kind::CREDENTIAL, only, &format!("{base}{}", listing.after));
     let all = all.filter(|it| tx.registry().credentials.get(it.key_text()).is_some());
     let cursors = all.filter_map(|it| it.key_text().strip_prefix(base.as_str()));
-    Ok(filter.page("credentials", cursors, |cursor| {
+    Ok(filter.build_page("credentials", cursors, |cursor| {
         let key = format!("{base}{cursor}");
         to_api(tx, &key, Entry::read(tx.records, &key)).ok().map(|it| (it.state.clone(), json!(it)))
     }))
@@ -37,12 +37,12 @@ pub(in crate::server) fn get(tx: &mut Transaction<'_>) -> Result<Output, Error> 
 }
 
 pub(in crate::server) fn create(tx: &mut Transaction<'_>) -> Result<Output, Error> {
-    let name = tenant(tx)?;
+    let name = tenant_from_path(tx)?;
     let mut credential = parse(tx, &name)?;
     let requested = credential.expires;
     inherit_restrictions(tx, &mut credential)?;
     let is_shortened = credential.expires != requested;
-    let generation = tx.epoch(&name);
+    let generation = tx.owner_epoch(&name);
     let id = new_id(tx, &name)?;
     let key = credential_prefix(&name) + &id;
     let obsolete = require_capacity(tx, &name)?;
@@ -50,22 +50,22 @@ pub(in crate::server) fn create(tx: &mut Transaction<'_>) -> Result<Output, Erro
     credential.hash = token::hash(token.as_bytes());
     let mut entry = Entry { generation, ..Entry::read(tx.records, &key) };
     tx.check_preconditions(&entry)?;
-    tx.save((&key, &name), &mut entry, Some(credential))?;
+    tx.save_and_audit((&key, &name), &mut entry, Some(credential))?;
     if let Some(old) = obsolete {
         last_use::erase(tx.records, &old);
-        tenants::erase::<Credential>(tx, &[old], generation.saturating_add(1));
+        tenants::erase_objects::<Credential>(tx, &[old], generation.saturating_add(1));
     }
     let host = String::from_utf8_lossy(tx.command.head.fields.get("host").unwrap_or_default());
     let invite = tx.node.invites.map(|invites| invites.write(&token, &host));
     let mut output =
         Output::new(&api::Credential { token: Some(token), invite, ..to_api(tx, &key, entry)? });
     if !tx.node.config.token_ports.contains(&Port::Upstream) {
-        output.warn("port_open", OPEN_PORT);
+        output.add_warning("port_open", OPEN_PORT_MESSAGE);
     }
     if is_shortened {
-        output.warn("expiry_capped", SHORTENED_MESSAGE);
+        output.add_warning("expiry_capped", SHORTENED_MESSAGE);
     }
-    Ok(output.created(true))
+    Ok(output.with_created_status(true))
 }
 
 pub(in crate::server) fn patch(tx: &mut Transaction<'_>) -> Result<Output, Error> {
@@ -79,14 +79,18 @@ pub(in crate::server) fn patch(tx: &mut Transaction<'_>) -> Result<Output, Error
     let keeps_description = !body.has("description");
     let sets_expiry = body.has("expires") || body.has("lifetime") && !body.is_null("lifetime");
     let (description, requested) = (parse_description(&mut body)?, parse_expiry(tx, &mut body)?);
-    body.finish(&[])?;
+    body.reject_unknown(&[])?;
     let description = if keeps_description { current.description.clone() } else { description };
     let requested = if sets_expiry { requested } else { current.expires };
     let expires = extended_expiry(tx, &to_api(tx, &key, entry.clone())?, requested)?;
-    tx.save((&key, tx.name(0)), &mut entry, Some(Credential { expires, description, ..current }))?;
+    tx.save_and_audit(
+        (&key, tx.path_param(0)),
+        &mut entry,
+        Some(Credential { expires, description, ..current }),
+    )?;
     let mut output = Output::new(&to_api(tx, &key, entry)?);
     if expires != requested {
-        output.warn("expiry_capped", "the caller's own expiry has limited the extension");
+        output.add_warning("expiry_capped", "the caller's own expiry has limited the extension");
     }
     Ok(output)
 }
@@ -96,22 +100,29 @@ pub(in crate::server) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Erro
     tx.check_preconditions(&entry)?;
     // No concurrent change can replace a higher generation.
     entry.generation = entry.generation.saturating_add(1);
-    tx.save((&key, tx.name(0)), &mut entry, None)?;
+    tx.save_and_audit((&key, tx.path_param(0)), &mut entry, None)?;
     last_use::erase(tx.records, &key);
     let mut output = Output::deleted();
     let manager = tx.registry().credentials.get(&key).filter(|it| it.scope == Scope::Manage);
-    let children = manager.map(|_| children(tx, tx.name(0), tx.name(1))).into_iter().flatten();
-    let children: Vec<_> = children.take(CHILDREN_NAMED).collect();
+    let children = manager
+        .map(|_| child_credential_ids(tx, tx.path_param(0), tx.path_param(1)))
+        .into_iter()
+        .flatten();
+    let children: Vec<_> = children.take(LISTED_CHILDREN_MAX).collect();
     if !children.is_empty() {
         let ids = children.join(", ");
         let text = format!("the credentials that this one created stay valid, including {ids}");
-        output.warn("credentials_remain", &text);
+        output.add_warning("credentials_remain", &text);
     }
     Ok(output)
 }
 
 /// Iterates over the IDs of the unexpired credentials that the credential `id` has created.
-fn children<'a>(tx: &'a Transaction<'_>, name: &str, id: &'a str) -> impl Iterator<Item = &'a str> {
+fn child_credential_ids<'a>(
+    tx: &'a Transaction<'_>,
+    name: &str,
+    id: &'a str,
+) -> impl Iterator<Item = &'a str> {
     let (registry, unix) = (tx.registry(), tx.request.received_at);
     tx.records.iter_prefix(Kind::CREDENTIAL, credential_prefix(name), "").filter_map(
         move |record| {
@@ -127,7 +138,8 @@ fn children<'a>(tx: &'a Transaction<'_>, name: &str, id: &'a str) -> impl Iterat
 /// credential that must give up its record.
 fn require_capacity(tx: &Transaction<'_>, name: &str) -> Result<Option<String>, Error> {
     let all = tx.records.iter_prefix(Kind::CREDENTIAL, credential_prefix(name), "");
-    let keys = all.take_while(|_| tx.tenant().is_some()).filter(|it| it.expires == NEVER_EXPIRES);
+    let keys =
+        all.take_while(|_| tx.caller_tenant().is_some()).filter(|it| it.expires == NEVER_EXPIRES);
     let end_of =
         |key: &str| tx.registry().credentials.get(key).map(|it| comparable_expiry(it.expires));
     let all: Vec<_> = keys.map(|it| (end_of(it.key_text()), it.key_text())).collect();
@@ -188,7 +200,7 @@ fn has_older_node(tx: &Transaction<'_>) -> bool {
 fn new_id(tx: &mut Transaction<'_>, name: &str) -> Result<String, Error> {
     let (random, prefix) = (tx.rng.next_u64(), credential_prefix(name));
     let key = tx.command.head.fields.get("idempotency-key").filter(|key| !key.is_empty());
-    let salt = format!("{prefix}{}/", tx.epoch(name));
+    let salt = format!("{prefix}{}/", tx.owner_epoch(name));
     let id = key.map_or(random, |key| splitmix64(fnv1a(&[salt.as_bytes(), key].concat())));
     let mut same =
         tx.records.iter_prefix(Kind::CREDENTIAL, format!("{prefix}{:012x}", id >> 16), "");
@@ -205,7 +217,7 @@ fn new_id(tx: &mut Transaction<'_>, name: &str) -> Result<String, Error> {
 }
 
 /// Returns the name of the tenant in the path, which must exist.
-fn tenant(tx: &Transaction<'_>) -> Result<String, Error> {
+fn tenant_from_path(tx: &Transaction<'_>) -> Result<String, Error> {
     let name = tenants::name_from_path(tx)?;
     tx.registry().tenant(&name).ok_or_else(|| tenants::not_found(&name))?;
     Ok(name)
@@ -213,7 +225,7 @@ fn tenant(tx: &Transaction<'_>) -> Result<String, Error> {
 
 /// Returns the key and the entry of the credential in the path, which may have been deleted.
 fn find(tx: &Transaction<'_>) -> Result<(String, Entry<Credential>), Error> {
-    let (name, id) = (tenant(tx)?, tx.name(1));
+    let (name, id) = (tenant_from_path(tx)?, tx.path_param(1));
     if id.len() > ID_BYTES {
         return Err(Error::invalid("id", "expected the credential's ID, which has 16 hex digits"));
     }
@@ -232,18 +244,18 @@ fn parse(tx: &Transaction<'_>, name: &str) -> Result<Credential, Error> {
         body.take_list_or("endpoints", "expected at least one item; omit the field to allow all")?;
     let plain_names = body.take("plain_names", "true or false")?.unwrap_or(false);
     let expires = parse_expiry(tx, &mut body)?;
-    body.finish(&[])?;
+    body.reject_unknown(&[])?;
     if plain_names && !tx.has_plain_names() {
         tx.require_operator()?;
     }
     if plain_names && !given.is_empty() {
         return Err(Error::invalid("plain_names", "cannot be combined with endpoints"));
     }
-    let endpoints = endpoints(tx, name, scope, &given);
+    let endpoints = parse_endpoint_patterns(tx, name, scope, &given);
     let endpoints = endpoints.map_err(|why| Error::invalid("endpoints", why))?;
     let scope = if scope == Scope::Read { Scope::Connect } else { scope };
     let created_by = tx.request.caller.principal().map(|holder| Creator {
-        role: tx.tenant().map_or("operator", |_| "tenant").into(),
+        role: tx.caller_tenant().map_or("operator", |_| "tenant").into(),
         actor: holder.grant.name.clone(),
         token_id: holder.grant.id.iter().map(|id| id.without_issuer().text()).collect(),
     });
@@ -280,7 +292,7 @@ fn inherit_restrictions(tx: &Transaction<'_>, credential: &mut Credential) -> Re
     Ok(())
 }
 
-fn endpoints(
+fn parse_endpoint_patterns(
     tx: &Transaction<'_>,
     name: &str,
     scope: Scope,
@@ -324,14 +336,14 @@ fn to_api(
     let Credential { endpoints, plain_names, expires, description, issued, mut created_by, .. } =
         credential;
     if let Some(creator) = created_by.as_mut().filter(|it| it.role != "tenant")
-        && tx.tenant().is_some()
+        && tx.caller_tenant().is_some()
     {
         (creator.actor, creator.token_id) = Default::default();
     }
     let is_unknown = scope == Scope::Read && has_older_node(tx);
-    common.warnings.add("unsupported_node", is_unknown.then_some(UNKNOWN_SCOPE));
+    common.warnings.add("unsupported_node", is_unknown.then_some(SCOPE_UNSUPPORTED_MESSAGE));
     let is_ignored = plain_names && has_older_node(tx);
-    common.warnings.add("unsupported_node", is_ignored.then_some(UNKNOWN_NAMES));
+    common.warnings.add("unsupported_node", is_ignored.then_some(PLAIN_NAMES_UNSUPPORTED_MESSAGE));
     let foreign = endpoints.iter().filter_map(|it| tx.parse_tenant_pattern(tenant, it).err());
     common.warnings.add(
         "endpoint_not_owned",
@@ -367,18 +379,21 @@ fn to_api(
     Ok(api::Credential { id, tenant, description, scope, endpoints, expires, common, ..rest })
 }
 
-const OPEN_PORT: &str = "the upstream port requires no tokens, so anybody can register this \
-    tenant's endpoints, and deleting the credential closes no tunnel; set upstream.auth.keys-file";
+const OPEN_PORT_MESSAGE: &str = "the upstream port requires no tokens, so anybody can register \
+    this tenant's endpoints, and deleting the credential closes no tunnel; set \
+    upstream.auth.keys-file";
 const SHORTENED_MESSAGE: &str =
     "this credential expires together with the credential that created it";
 const REVOKED_MESSAGE: &str =
     "this credential is revoked; the operator can see why with pico status revocations";
-const UNKNOWN_SCOPE: &str = "nodes older than 0.1.4 refuse credentials with the scope read";
-const UNKNOWN_NAMES: &str = "nodes older than 0.1.4 refuse the plain names of this credential";
+const SCOPE_UNSUPPORTED_MESSAGE: &str =
+    "nodes older than 0.1.4 refuse credentials with the scope read";
+const PLAIN_NAMES_UNSUPPORTED_MESSAGE: &str =
+    "nodes older than 0.1.4 refuse the plain names of this credential";
 /// The seconds for which an expired credential is always kept. This limits how fast a tenant can
 /// fill the storage.
 const RETENTION: u64 = 24 * 60 * 60;
-const CHILDREN_NAMED: usize = 10;
+const LISTED_CHILDREN_MAX: usize = 10;
 const ID_BYTES: usize = 16;
 /// The maximum number of patterns, with which a token still fits into an invite.
 const ENDPOINTS_MAX: usize = 16;

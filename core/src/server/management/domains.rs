@@ -21,7 +21,7 @@ use serde_json::json;
 
 pub(in crate::server) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     let filter = Filter::parse(tx, tx.parameters()?, &["active", "pending", "failed"])?;
-    let (listing, domains) = (&filter.listing, &tx.index.domains);
+    let (listing, domains) = (&filter.page_request, &tx.index.domains);
     let keys: &mut dyn Iterator<Item = &str> = match &listing.tenant {
         Some(name) if !tx.has_plain_names() => {
             &mut domains.keys_for_tenant(name).skip_while(|key| **key <= *listing.after)
@@ -29,8 +29,9 @@ pub(in crate::server) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error>
         Some(_) | None => &mut domains.keys_after(&listing.after),
     };
     let keys = keys.filter(|key| is_visible(tx, key));
-    Ok(filter
-        .page("domains", keys, |key| to_api(tx, key).ok().map(|it| (it.status.clone(), json!(it)))))
+    Ok(filter.build_page("domains", keys, |key| {
+        to_api(tx, key).ok().map(|it| (it.status.clone(), json!(it)))
+    }))
 }
 
 pub(in crate::server) fn get(tx: &mut Transaction<'_>) -> Result<Output, Error> {
@@ -45,39 +46,41 @@ pub(in crate::server) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> 
     let (keys, holder) = (visible_keys(tx, &host), domains.routing_entry_key(&host));
     // A claim without a proof must not keep the operator from creating the domain.
     let is_edit = tx.is_patch() || tx.has_if_match();
-    let current = if is_edit || tx.tenant().is_some() { keys.first().copied() } else { holder };
+    let current =
+        if is_edit || tx.caller_tenant().is_some() { keys.first().copied() } else { holder };
     if current.is_none() && tx.is_patch() {
         return Err(not_found(&host));
     }
-    let new_key = own_key(tx, &host);
-    tx.check_preconditions(&read(tx, current.unwrap_or(&new_key)))?;
+    let new_key = record_key_for_caller(tx, &host);
+    tx.check_preconditions(&read_entry(tx, current.unwrap_or(&new_key)))?;
     let endpoint = parse(tx, &host, current.and_then(|key| domains.endpoint(key)))?;
     if current.is_none() {
         require_claimable(tx, &host)?;
     }
     if let Some(parent) = host.strip_prefix("*.") {
         check_wildcard(tx, parent, &endpoint)?;
-        current.map_or_else(|| tx.require_upgrade("wildcard domains"), |_| Ok(()))?;
+        current.map_or_else(|| tx.require_feature_support("wildcard domains"), |_| Ok(()))?;
     }
     let has_same_owner =
         |key: &str| split_key(key).1.is_none_or(|it| it == owning_tenant(endpoint.as_str()));
-    let kept = if tx.tenant().is_some() { current } else { holder.filter(|it| has_same_owner(it)) };
+    let kept =
+        if tx.caller_tenant().is_some() { current } else { holder.filter(|it| has_same_owner(it)) };
     let key = kept.unwrap_or(&new_key);
     assign(tx, key, &endpoint)?;
     // A former holder must not get the name back when this domain is deleted.
     for other in keys.into_iter().filter(|other| *other != key) {
-        let entry = read(tx, other);
+        let entry = read_entry(tx, other);
         let proven = entry.object.as_ref().and_then(|it| it.claim?.proven);
         if proven.is_some() || has_same_owner(other) {
-            tx.write(other, &mut entry.prepare_deletion(), None, NEVER_EXPIRES)?;
+            tx.write_next_version(other, &mut entry.prepare_deletion(), None, NEVER_EXPIRES)?;
         }
     }
     if holder.is_none() && key == host {
         DnsStatus::forget(tx.records, &host);
     }
-    tx.domains.check_now(tx.node.now, key, &endpoint);
-    let mut output = Output::new(&to_api(tx, key)?).created(current.is_none());
-    if tx.tenant().is_none() {
+    tx.domain_checker.check_now(tx.node.now, key, &endpoint);
+    let mut output = Output::new(&to_api(tx, key)?).with_created_status(current.is_none());
+    if tx.caller_tenant().is_none() {
         warn_about_owner(tx, &mut output, &host, endpoint.as_str());
     }
     Ok(output)
@@ -92,7 +95,7 @@ fn warn_about_owner(tx: &Transaction<'_>, output: &mut Output, host: &str, endpo
         Some(before) if owning_tenant(before) == owning_tenant(endpoint) => return,
         Some(before) => {
             let text = format!("{host} has moved from {before}, which has another owner");
-            output.warn("domain_moved", &text);
+            output.add_warning("domain_moved", &text);
         }
         None => {}
     }
@@ -101,42 +104,42 @@ fn warn_about_owner(tx: &Transaction<'_>, output: &mut Output, host: &str, endpo
 
 pub(in crate::server) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     let host = host_from_path(tx)?;
-    let (keys, own) = (visible_keys(tx, &host), own_key(tx, &host));
+    let (keys, own) = (visible_keys(tx, &host), record_key_for_caller(tx, &host));
     let is_known = tx
         .records
         .record(Kind::DOMAIN, own.as_bytes())
         .is_some_and(|it| it.expires == NEVER_EXPIRES);
     let mut claims = tx.records.iter_prefix(Kind::DOMAIN, claim_key(&host, ""), "");
-    let was_claimed = tx.tenant().is_none() && claims.next().is_some();
+    let was_claimed = tx.caller_tenant().is_none() && claims.next().is_some();
     drop(claims);
     if keys.is_empty() && !is_known && !was_claimed {
         return Err(not_found(&host));
     }
-    tx.check_preconditions(&read(tx, keys.first().copied().unwrap_or(&own)))?;
+    tx.check_preconditions(&read_entry(tx, keys.first().copied().unwrap_or(&own)))?;
     // The last change is the one in the audit log.
     for key in keys.iter().rev() {
         let endpoint = tx.index.domains.endpoint(key).map_or("", EndpointId::as_str);
-        save(tx, (key, endpoint), read(tx, key).prepare_deletion(), None)?;
+        save(tx, (key, endpoint), read_entry(tx, key).prepare_deletion(), None)?;
     }
     if tx.index.domains.routing_entry_key(&host).is_some_and(|holder| keys.contains(&holder)) {
         DnsStatus::forget(tx.records, &host);
     }
-    if !is_known && tx.tenant().is_some() {
+    if !is_known && tx.caller_tenant().is_some() {
         // The operator's deleted entry names no tenant, so a repeated request needs this one.
-        _ = tx.write(&own, &mut read(tx, &own), None, NEVER_EXPIRES);
+        _ = tx.write_next_version(&own, &mut read_entry(tx, &own), None, NEVER_EXPIRES);
     }
     Ok(Output::deleted())
 }
 
 /// Empties the domains and claims of a tenant that has been deleted.
-pub(super) fn erase(tx: &mut Transaction<'_>, tenant: &str) {
+pub(super) fn erase_for_tenant(tx: &mut Transaction<'_>, tenant: &str) {
     let domains = &tx.index.domains;
     // A claim for a plain name is indexed under that name.
     let claims = domains.keys_after("").filter(|key| split_key(key).1 == Some(tenant));
     for key in domains.keys_for_tenant(tenant).chain(claims).collect::<BTreeSet<_>>() {
         let (host, claimant) = split_key(key);
         let expires = claimant.map_or(NEVER_EXPIRES, |_| UnixTime::from_unix(0));
-        _ = tx.write(key, &mut read(tx, key).prepare_deletion(), None, expires);
+        _ = tx.write_next_version(key, &mut read_entry(tx, key).prepare_deletion(), None, expires);
         if domains.routing_entry_key(host) == Some(key) {
             DnsStatus::forget(tx.records, host);
         }
@@ -145,12 +148,12 @@ pub(super) fn erase(tx: &mut Transaction<'_>, tenant: &str) {
 
 /// Returns the host name in the path, in lowercase and without a trailing dot.
 fn host_from_path(tx: &Transaction<'_>) -> Result<String, Error> {
-    parse_certificate_name(tx.name(0)).map_err(|why| Error::invalid("name", why))
+    parse_certificate_name(tx.path_param(0)).map_err(|why| Error::invalid("name", why))
 }
 
 /// Returns the key under which the caller creates a domain.
-fn own_key(tx: &Transaction<'_>, host: &str) -> String {
-    tx.tenant().map_or_else(|| host.into(), |name| claim_key(host, name))
+fn record_key_for_caller(tx: &Transaction<'_>, host: &str) -> String {
+    tx.caller_tenant().map_or_else(|| host.into(), |name| claim_key(host, name))
 }
 
 /// Returns the keys of the domain and the claims that the caller may see, with the holder first.
@@ -164,14 +167,15 @@ fn visible_keys<'a>(tx: &Transaction<'a>, host: &str) -> Vec<&'a str> {
 
 fn is_visible(tx: &Transaction<'_>, key: &str) -> bool {
     let endpoint = tx.index.domains.endpoint(key).map(EndpointId::as_str);
-    endpoint
-        .is_some_and(|it| tx.tenant() == Some(owning_tenant(it)) || tx.require_owner(it).is_ok())
+    endpoint.is_some_and(|it| {
+        tx.caller_tenant() == Some(owning_tenant(it)) || tx.require_owner(it).is_ok()
+    })
 }
 
 /// Returns an entry, without its object if that belonged to a deleted tenant.
-fn read(tx: &Transaction<'_>, key: &str) -> Entry<Domain> {
+fn read_entry(tx: &Transaction<'_>, key: &str) -> Entry<Domain> {
     let mut entry = Entry::<Domain>::read(tx.records, key);
-    entry.object.take_if(|it| it.epoch < tx.epoch(&it.endpoint));
+    entry.object.take_if(|it| it.epoch < tx.owner_epoch(&it.endpoint));
     entry
 }
 
@@ -184,7 +188,7 @@ fn parse(
     body.take_path_field("name", host)?;
     let expected = "an endpoint ID such as acme-api";
     let text: Option<String> = body.take("endpoint", expected)?;
-    body.finish(&["verified", "status", "message", "missing_records"])?;
+    body.reject_unknown(&["verified", "status", "message", "missing_records"])?;
     let endpoint = text.and_then(|text| text.parse().ok()).filter(EndpointId::is_public);
     let endpoint =
         endpoint.ok_or_else(|| Error::invalid("endpoint", format!("expected {expected}")))?;
@@ -193,11 +197,11 @@ fn parse(
 
 /// Fails if the caller is a tenant who may not add a claim to `host`.
 fn require_claimable(tx: &Transaction<'_>, host: &str) -> Result<(), Error> {
-    let Some(tenant) = tx.tenant() else { return Ok(()) };
+    let Some(tenant) = tx.caller_tenant() else { return Ok(()) };
     let is_in_file = tx.node.snapshot.rules.hosts.find_in_file(host).is_some();
     // In a CONNECT request, a single label is the ID of an endpoint.
     if is_in_file
-        || tx.domains.cluster_names.contains(host)
+        || tx.domain_checker.cluster_names.contains(host)
         || !host.trim_start_matches("*.").contains('.')
     {
         return Err(Error::invalid("name", "only the server's operator can assign this name"));
@@ -225,13 +229,13 @@ fn check_wildcard(tx: &Transaction<'_>, parent: &str, endpoint: &EndpointId) -> 
 
 /// Sets the endpoint of a domain or claim. A claim keeps its proof.
 fn assign(tx: &mut Transaction<'_>, key: &str, endpoint: &EndpointId) -> Result<(), Error> {
-    let (entry, endpoint) = (read(tx, key), endpoint.as_str());
+    let (entry, endpoint) = (read_entry(tx, key), endpoint.as_str());
     let claim = match &entry.object {
         Some(old) if old.endpoint == endpoint => return Ok(()),
         Some(old) => old.claim.map(|it| Claim { revision: it.revision.saturating_add(1), ..it }),
         None => split_key(key).1.map(|_| Claim::default()),
     };
-    let domain = Domain { endpoint: endpoint.into(), epoch: tx.epoch(endpoint), claim };
+    let domain = Domain { endpoint: endpoint.into(), epoch: tx.owner_epoch(endpoint), claim };
     save(tx, (key, endpoint), entry, Some(domain))
 }
 
@@ -242,7 +246,7 @@ fn save(
     mut entry: Entry<Domain>,
     domain: Option<Domain>,
 ) -> Result<(), Error> {
-    tx.save((key, endpoint), &mut entry, domain)?;
+    tx.save_and_audit((key, endpoint), &mut entry, domain)?;
     if let Some(change) = &mut tx.audit_entry {
         change.object = format!("domain {}", split_key(key).0);
         change.fields.retain(|field| field == "endpoint");
@@ -255,7 +259,7 @@ fn not_found(host: &str) -> Error {
 }
 
 fn to_api(tx: &Transaction<'_>, key: &str) -> Result<api::Domain, Error> {
-    let (host, entry) = (split_key(key).0, read(tx, key));
+    let (host, entry) = (split_key(key).0, read_entry(tx, key));
     let common = common_fields(&entry);
     let Domain { endpoint, claim, .. } = entry.object.ok_or_else(|| not_found(host))?;
     let id = endpoint.parse().map_err(|_| not_found(host))?;
@@ -268,8 +272,12 @@ fn to_api(tx: &Transaction<'_>, key: &str) -> Result<api::Domain, Error> {
         Some(it) if holder.is_some() && (it.blocked || it.proven.is_some()) => DomainState::Blocked,
         Some(_) => DomainState::Unproven,
     };
-    let status =
-        tx.domains.status((host, &id), standing, tx.node.snapshot, (tx.node.now, tx.request));
+    let status = tx.domain_checker.status(
+        (host, &id),
+        standing,
+        tx.node.snapshot,
+        (tx.node.now, tx.request),
+    );
     let verified = matches!(standing, DomainState::Assigned { .. });
     Ok(api::Domain { name: host.into(), endpoint, verified, common, ..status })
 }

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 /// The parameters of a request for a list of objects.
 pub(super) struct Filter {
-    pub(super) listing: PageRequest,
+    pub(super) page_request: PageRequest,
     prefix: String,
     state: Option<String>,
 }
@@ -27,12 +27,12 @@ impl Filter {
             let why = format!("parameter state must be one of [{}]", states.join(", "));
             return Err(Error::from_reason(Reason::InvalidQuery, why).with_detail("field", "state"));
         }
-        Ok(Self { listing: tx.page_request_from(parameters)?, prefix, state })
+        Ok(Self { page_request: tx.page_request_from(parameters)?, prefix, state })
     }
 
     /// Builds a page from the sorted keys that follow the cursor. `view` returns the state and the
     /// fields of an object.
-    pub(super) fn page<'k>(
+    pub(super) fn build_page<'k>(
         &self,
         name: &str,
         keys: impl Iterator<Item = &'k str>,
@@ -41,7 +41,7 @@ impl Filter {
         let (mut items, mut bytes, mut last, mut next) = (Vec::new(), 0, None, None);
         for (examined, key) in keys.filter(|key| key.starts_with(&self.prefix)).enumerate() {
             let item = view(key).filter(|it| self.state.as_ref().is_none_or(|own| *own == it.0));
-            let is_full = items.len() == self.listing.limit || bytes >= PAGE_BYTES;
+            let is_full = items.len() == self.page_request.limit || bytes >= PAGE_BYTES;
             if is_full && item.is_some() || examined == EXAMINED_MAX {
                 next = last;
                 break;

@@ -31,7 +31,7 @@ type Nodes<'a> = (InstanceId, &'a Peers);
 
 /// The value of a record.
 #[derive(Default, Serialize, Deserialize)]
-struct Stored {
+struct LastUseRecord {
     time: u64,
     holder: Option<u64>,
 }
@@ -43,7 +43,7 @@ impl LastUse {
     }
 
     /// Handles one worker's response to a survey.
-    pub(in crate::server) fn on_in_use(&mut self, now: Instant, keys: BTreeSet<String>) {
+    pub(in crate::server) fn on_survey_response(&mut self, now: Instant, keys: BTreeSet<String>) {
         self.survey_results.extend(keys);
         self.pending_workers = self.pending_workers.saturating_sub(1);
         if self.pending_workers == 0 {
@@ -65,7 +65,7 @@ impl LastUse {
     }
 
     /// Checks the next batch of records, if one is due.
-    pub(in crate::server) fn write(
+    pub(in crate::server) fn write_due_batch(
         &mut self,
         now: Instant,
         nodes: Nodes<'_>,
@@ -78,8 +78,8 @@ impl LastUse {
         let (InstanceId(me), unix) = (nodes.0, records.unix_time().as_unix());
         for (key, age) in core::iter::from_fn(|| self.unchecked.pop_first()).take(BATCH_MAX) {
             let holder = self.in_use.contains(&key).then_some(me);
-            let new = Stored { time: unix.saturating_sub(age), holder };
-            let old = Stored::read(records, &key, nodes).unwrap_or_default();
+            let new = LastUseRecord { time: unix.saturating_sub(age), holder };
+            let old = LastUseRecord::read(records, &key, nodes).unwrap_or_default();
             let elapsed = new.time.abs_diff(old.time);
             let is_due = match old.holder {
                 Some(node) => node == me && (holder.is_none() || elapsed >= REFRESH_SECONDS),
@@ -107,7 +107,7 @@ impl LastUse {
     }
 }
 
-impl Stored {
+impl LastUseRecord {
     /// Reads a record, and omits a holder that is no longer alive.
     fn read(records: &records::Machine, key: &str, (me, peers): Nodes<'_>) -> Option<Self> {
         let record = records.record(Kind::USAGE, record_key(key).as_bytes())?;
@@ -125,7 +125,7 @@ pub(super) fn read(
     nodes: Nodes<'_>,
     unix: u64,
 ) -> Option<u64> {
-    let Stored { time, holder } = Stored::read(records, key, nodes)?;
+    let LastUseRecord { time, holder } = LastUseRecord::read(records, key, nodes)?;
     Some(holder.map_or(time, |_| time.max(unix.saturating_sub(SURVEY_SECONDS))))
 }
 

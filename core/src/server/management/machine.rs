@@ -28,15 +28,15 @@ use crate::server::snapshot::Snapshot;
 #[derive(Debug)]
 pub(in crate::server) struct Management {
     index: Index,
-    domains: Checker,
+    domain_checker: Checker,
     pub(in crate::server) peers: Peers,
     /// What gossip advertises, once it does.
-    advertised: Option<ObjectSupport>,
+    advertised_support: Option<ObjectSupport>,
     has_objects: bool,
     /// Whether the node has had a complete copy of the objects, from storage or from the cluster.
-    has_copy: bool,
+    has_complete_copy: bool,
     /// Requests that wait for gossip, each with the time of its next attempt.
-    deferred: VecDeque<(Instant, Arc<Request>)>,
+    deferred_requests: VecDeque<(Instant, Arc<Request>)>,
     rng: Rng,
     /// This node's ID in version vectors.
     writer_id: u32,
@@ -61,7 +61,7 @@ pub(in crate::server) struct Context<'a> {
     /// Whether the node should be part of a cluster, but reaches no other node.
     pub(in crate::server) is_isolated: bool,
     /// Whether the node has usage that does not fit into the records.
-    pub(in crate::server) is_usage_full: bool,
+    pub(in crate::server) is_usage_storage_full: bool,
     /// The seconds by which the clock of a token's issuer may be ahead, judging by the other nodes.
     pub(in crate::server) clock_lead: u32,
     /// Whether the nodes' clocks disagree.
@@ -85,12 +85,12 @@ impl Management {
         let InstanceId(instance) = config.instance_id;
         Self {
             index,
-            domains: Checker::new(config, seed),
+            domain_checker: Checker::new(config, seed),
             peers: Peers::default(),
-            advertised: None,
+            advertised_support: None,
             has_objects,
-            has_copy: has_objects,
-            deferred: VecDeque::new(),
+            has_complete_copy: has_objects,
+            deferred_requests: VecDeque::new(),
             rng: seed.fork_at("credentials", instance).into_rng(),
             writer_id: seed.fork_at("writer", instance).into_rng().next_u32(),
             actions: VecDeque::new(),
@@ -111,53 +111,53 @@ impl Management {
             node,
             records,
             index: &self.index,
-            domains: &mut self.domains,
+            domain_checker: &mut self.domain_checker,
             peers: &self.peers,
             rng: &mut self.rng,
             writer_id: self.writer_id,
-            written: Vec::new(),
+            written_records: Vec::new(),
             audit_entry: None,
         };
         let result = if node.is_joining || tx.registry().is_pending {
-            Err(Error::new(503, "not_ready", NOT_READY).transient())
+            Err(Error::new(503, "not_ready", NOT_READY_MESSAGE).transient())
         } else {
-            tx.require_access().and_then(|()| (command.handler)(&mut tx))
+            tx.require_active_caller().and_then(|()| (command.handler)(&mut tx))
         };
-        let Transaction { mut written, mut audit_entry, .. } = tx;
+        let Transaction { written_records: mut written, mut audit_entry, .. } = tx;
         // A restore can fail after it has changed records.
         if let Some(audit_entry) = audit_entry.take_if(|_| result.is_err()) {
             self.audit(request, node.config, audit_entry, records);
         }
         let response = match result {
             Err(error) if error.is_transient && node.now + RESPONSE_MARGIN < request.deadline => {
-                self.deferred.push_back((node.now + RETRY_INTERVAL, Arc::clone(request)));
+                self.deferred_requests.push_back((node.now + RETRY_INTERVAL, Arc::clone(request)));
                 return None;
             }
             Err(error) if node.has_unreachable_nodes && error.may_be_stale() => {
                 let mut output = Output::from(error);
-                output.warn("nodes_unreachable", STALE_MESSAGE);
+                output.add_warning("nodes_unreachable", STALE_MESSAGE);
                 output.into()
             }
             Err(error) => error.into(),
             Ok(output) if command.is_read() => output.into(),
             // A repeated request waits too, because the first one may not have been stored.
             Ok(mut output) => {
-                self.has_copy |= !written.is_empty();
+                self.has_complete_copy |= !written.is_empty();
                 written.extend(
                     audit_entry.and_then(|it| self.audit(request, node.config, it, records)),
                 );
                 if written.iter().any(|it| it.kind.is_managed_object())
                     && node.oldest_version.is_some_and(|it| it < WRITE_LOCK_SINCE)
                 {
-                    output.warn("unsupported_node", UNORDERED_MESSAGE);
+                    output.add_warning("unsupported_node", UNORDERED_MESSAGE);
                 }
                 if request.caller.tenant().is_none() {
                     if !records.has_storage() {
-                        output.warn("not_durable", NOT_DURABLE);
+                        output.add_warning("not_durable", NOT_DURABLE_MESSAGE);
                     }
-                    if let Some(peer) = self.peers.unsupported(node.peers).next() {
+                    if let Some(peer) = self.peers.without_object_support(node.peers).next() {
                         let text = format!("node {peer} does not enforce managed objects");
-                        output.warn("unsupported_node", &text);
+                        output.add_warning("unsupported_node", &text);
                     }
                 }
                 return Some((output, written));
@@ -190,7 +190,7 @@ impl Management {
 
     /// Moves the issue time of each credential that `revocation` names back to the revocation's
     /// time, if a wrong clock has dated the credential later. Returns the written records.
-    pub(in crate::server) fn backdate(
+    pub(in crate::server) fn backdate_credentials(
         &self,
         revocation: &Revocation,
         records: &mut records::Machine,
@@ -228,7 +228,7 @@ impl Management {
         peers: usize,
         records: &records::Machine,
     ) -> Option<DomainLookup> {
-        self.domains.poll(now, peers, &mut self.index, records)
+        self.domain_checker.poll(now, peers, &mut self.index, records)
     }
 
     /// Handles the result of a DNS lookup, which can change records.
@@ -238,7 +238,7 @@ impl Management {
         answer: (u64, &DomainRecords),
         records: &mut records::Machine,
     ) {
-        self.domains.on_answer(now, answer, &self.index, (records, self.writer_id));
+        self.domain_checker.on_answer(now, answer, &self.index, (records, self.writer_id));
     }
 
     /// Handles a report of the ACME client, and whether other nodes may still lack its certificates.
@@ -247,12 +247,12 @@ impl Management {
         now: Instant,
         report: (&Arc<AcmeReport>, bool),
     ) {
-        self.domains.on_certificates(now, report, &self.index.domains);
+        self.domain_checker.on_certificates(now, report, &self.index.domains);
     }
 
     /// Removes a deferred request that is due to run again.
     pub(in crate::server) fn take_deferred(&mut self, now: Instant) -> Option<Arc<Request>> {
-        self.deferred.pop_front_if(|(at, _)| *at <= now).map(|(_, request)| request)
+        self.deferred_requests.pop_front_if(|(at, _)| *at <= now).map(|(_, request)| request)
     }
 
     /// Decides whether the node may admit anybody.
@@ -262,17 +262,20 @@ impl Management {
         records: &records::Machine,
     ) {
         let mut lacks_copy = false;
-        if !self.has_copy {
-            let is_used = self.peers.any(ObjectSupport::InUse);
+        if !self.has_complete_copy {
+            let is_used = self.peers.any_advertises(ObjectSupport::InUse);
             // A peer's summary of its records can arrive after its advertisement.
-            let is_known =
-                if is_used { self.has_objects } else { self.peers.any(ObjectSupport::Empty) };
-            self.has_copy = is_known && !is_joining && records.is_synced();
-            lacks_copy = is_used && !self.has_copy;
+            let is_known = if is_used {
+                self.has_objects
+            } else {
+                self.peers.any_advertises(ObjectSupport::Empty)
+            };
+            self.has_complete_copy = is_known && !is_joining && records.is_synced();
+            lacks_copy = is_used && !self.has_complete_copy;
         }
         self.index.set_pending(lacks_copy || is_joining && self.has_objects);
         let support = if self.has_objects { ObjectSupport::InUse } else { ObjectSupport::Empty };
-        if records.shares_secrets() && self.advertised.replace(support) != Some(support) {
+        if records.shares_secrets() && self.advertised_support.replace(support) != Some(support) {
             self.actions.push_back(Action::Advertise(support));
         }
     }
@@ -282,7 +285,12 @@ impl Management {
     }
 
     pub(in crate::server) fn deadline(&self) -> Option<Instant> {
-        self.deferred.front().map(|(at, _)| *at).into_iter().chain(self.domains.deadline()).min()
+        self.deferred_requests
+            .front()
+            .map(|(at, _)| *at)
+            .into_iter()
+            .chain(self.domain_checker.deadline())
+            .min()
     }
 
     pub(in crate::server) const fn index(&self) -> &Index {
@@ -299,8 +307,10 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// The part of a request's time that is reserved for confirming its change.
 const RESPONSE_MARGIN: Duration = Duration::from_secs(4);
 
-const NOT_READY: &str = "this node has not received the cluster's objects yet; retry the request";
-const NOT_DURABLE: &str = "this node has no state-dir, so objects are lost when all nodes stop";
+const NOT_READY_MESSAGE: &str =
+    "this node has not received the cluster's objects yet; retry the request";
+const NOT_DURABLE_MESSAGE: &str =
+    "this node has no state-dir, so objects are lost when all nodes stop";
 const STALE_MESSAGE: &str =
     "some nodes were unreachable, and may have a later version of this object";
 const UNORDERED_MESSAGE: &str =

@@ -15,7 +15,7 @@ pub(in crate::server) struct Output {
     status: u16,
     pub(super) fields: Map<String, Value>,
     /// The response, if it is not JSON.
-    raw: Option<Box<Reply>>,
+    raw_reply: Option<Box<Reply>>,
 }
 
 /// An error response (`spec/management.md`).
@@ -33,12 +33,12 @@ pub(in crate::server) struct Error {
 impl Output {
     /// Creates a 200 response from a value that serializes as a JSON object.
     pub(super) fn new(value: &impl Serialize) -> Self {
-        Self { status: 200, fields: super::transaction::fields(value), raw: None }
+        Self { status: 200, fields: super::transaction::to_json_fields(value), raw_reply: None }
     }
 
     /// Creates a response in another format than JSON.
     pub(super) fn raw(reply: Reply) -> Self {
-        Self { raw: Some(Box::new(reply)), ..Self::new(&()) }
+        Self { raw_reply: Some(Box::new(reply)), ..Self::new(&()) }
     }
 
     /// Creates the response to a deletion, which changes nothing if it is repeated.
@@ -47,7 +47,7 @@ impl Output {
     }
 
     /// Sets the status to 201 if the object is new.
-    pub(super) fn created(self, is_new: bool) -> Self {
+    pub(super) fn with_created_status(self, is_new: bool) -> Self {
         Self { status: if is_new { 201 } else { 200 }, ..self }
     }
 
@@ -57,7 +57,7 @@ impl Output {
     }
 
     /// Adds a sentence for people, with its stable code from `spec/management.md`.
-    pub(in crate::server) fn warn(&mut self, code: &'static str, text: &str) {
+    pub(in crate::server) fn add_warning(&mut self, code: &'static str, text: &str) {
         for (key, item) in [("warnings", text), ("warning_codes", code)] {
             if let Value::Array(all) = self.fields.entry(key).or_insert_with(|| json!([])) {
                 all.push(item.into());
@@ -114,7 +114,7 @@ impl From<QueryError> for Error {
 }
 
 impl From<Output> for Response {
-    fn from(Output { status, fields, raw }: Output) -> Self {
+    fn from(Output { status, fields, raw_reply: raw }: Output) -> Self {
         if let Some(reply) = raw {
             return Self::Http(reply);
         }

@@ -16,18 +16,20 @@ impl Peers {
     }
 
     /// Iterates over the names of the live nodes that do not enforce objects.
-    pub(in crate::server) fn unsupported<'a>(
+    pub(in crate::server) fn without_object_support<'a>(
         &self,
         live: &'a routing::Peers,
     ) -> impl Iterator<Item = &'a str> {
-        live.iter().filter(|(node, _)| !self.supports(**node)).map(|(_, peer)| peer.id.as_str())
+        live.iter()
+            .filter(|(node, _)| !self.supports_objects(**node))
+            .map(|(_, peer)| peer.id.as_str())
     }
 
-    pub(in crate::server) fn supports(&self, node: InstanceId) -> bool {
+    pub(in crate::server) fn supports_objects(&self, node: InstanceId) -> bool {
         self.0.contains_key(&node)
     }
 
-    pub(super) fn any(&self, support: ObjectSupport) -> bool {
+    pub(super) fn any_advertises(&self, support: ObjectSupport) -> bool {
         self.0.values().any(|own| *own == support)
     }
 }

@@ -22,16 +22,18 @@ struct Assignment {
 
 pub(in crate::server) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     let filter = Filter::parse(tx, tx.parameters()?, &["active", "failed"])?;
-    let tenant = filter.listing.tenant.as_deref();
+    let tenant = filter.page_request.tenant.as_deref();
     let is_listed = |number| {
         is_assigned(tx, number)
             && tenant.is_none_or(|_| {
                 reservation(tx, number).and_then(|it| it.tenant.as_deref()) == tenant
             })
     };
-    let keys =
-        tx.records.iter_after(Kind::PORT, filter.listing.after.as_bytes()).map(Record::key_text);
-    Ok(filter.page("ports", keys.filter(|key| key.parse().is_ok_and(is_listed)), |key| {
+    let keys = tx
+        .records
+        .iter_after(Kind::PORT, filter.page_request.after.as_bytes())
+        .map(Record::key_text);
+    Ok(filter.build_page("ports", keys.filter(|key| key.parse().is_ok_and(is_listed)), |key| {
         let port = to_api(tx, key.parse().ok()?, Entry::read(tx.records, key));
         Some((port.status.clone(), json!(port)))
     }))
@@ -40,16 +42,16 @@ pub(in crate::server) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error>
 pub(in crate::server) fn get(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     let number = port_from_path(tx)?;
     is_assigned(tx, number).then_some(()).ok_or_else(|| not_found(number))?;
-    Ok(Output::new(&to_api(tx, number, read(tx, number))))
+    Ok(Output::new(&to_api(tx, number, read_entry(tx, number))))
 }
 
 /// Gives an endpoint a port for some protocols, unless it has one. Takes nothing from any endpoint.
 pub(in crate::server) fn create(tx: &mut Transaction<'_>) -> Result<Output, Error> {
-    tx.parameters()?.finish()?;
+    tx.parameters()?.reject_unknown()?;
     let mut body = tx.body(&())?;
     let given = body.take_positive("port", u16::MAX.into())?.and_then(|it| u16::try_from(it).ok());
     let mut assignment = Assignment::parse(tx, body)?;
-    let number = given.map_or_else(|| choose(tx, &assignment.target), Ok)?;
+    let number = given.map_or_else(|| choose_port(tx, &assignment.target), Ok)?;
     let (target, current) = (&mut assignment.target, current_target(tx, number));
     match current {
         Some(old) if old.endpoint == target.endpoint => {
@@ -75,7 +77,8 @@ pub(in crate::server) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> 
         return Err(not_found(number));
     }
     check_preconditions(tx, number)?;
-    let fields = current.map(|it| json!({ "endpoint": it.endpoint, "protocols": names(it) }));
+    let fields =
+        current.map(|it| json!({ "endpoint": it.endpoint, "protocols": protocol_names(it) }));
     let mut body = tx.body(&fields)?;
     if body.take_positive("port", u16::MAX.into())?.is_some_and(|it| it != u64::from(number)) {
         return Err(Error::invalid("port", "expected the same number as in the path"));
@@ -86,8 +89,8 @@ pub(in crate::server) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> 
 
 pub(in crate::server) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     let number = port_from_path(tx)?;
-    let (mut entry, own) = (read(tx, number), reservation(tx, number));
-    let is_known = tx.tenant().is_none() && entry.updated > 0 && own.is_none();
+    let (mut entry, own) = (read_entry(tx, number), reservation(tx, number));
+    let is_known = tx.caller_tenant().is_none() && entry.updated > 0 && own.is_none();
     if !is_known && !own.is_some_and(|it| it.used) {
         return Err(not_found(number));
     }
@@ -100,19 +103,20 @@ pub(in crate::server) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Erro
 }
 
 /// Marks the port in a response as failed, if a node has since failed to listen on it.
-pub(in crate::server) fn add_failure<'a>(
+pub(in crate::server) fn mark_bind_failure<'a>(
     output: &mut Output,
     failures: impl Iterator<Item = (&'a str, &'a str, &'a BTreeSet<u16>)>,
 ) {
     let number = output.fields.get("port").and_then(Value::as_u64);
-    if let Some(why) = number.and_then(|it| failure(u16::try_from(it).ok()?, failures)) {
+    if let Some(why) = number.and_then(|it| bind_failure_message(u16::try_from(it).ok()?, failures))
+    {
         output.fields.extend([("status".into(), "failed".into()), ("message".into(), why.into())]);
     }
 }
 
 /// Iterates over the nodes that cannot listen on a port, with each cause and its ports. Only this
 /// node and its live peers count.
-pub(in crate::server) fn live_failures<'a>(
+pub(in crate::server) fn live_bind_failures<'a>(
     ports: &'a PortIndex,
     (me, peers): (&'a str, Option<&'a Peers>),
 ) -> impl Iterator<Item = (&'a str, &'a str, &'a BTreeSet<u16>)> {
@@ -129,7 +133,7 @@ impl Assignment {
         let text: Option<String> = body.take("endpoint", expected)?;
         let protocols = body.take_list_or("protocols", INVALID_PROTOCOLS_MESSAGE)?;
         let force = body.take("force", "true or false")?.unwrap_or(false);
-        body.finish(&["tenant", "urls", "status", "message"])?;
+        body.reject_unknown(&["tenant", "urls", "status", "message"])?;
         let key = text.and_then(|it| RouteKey::new(Protocol::Tcp, it.parse().ok()?).ok());
         let key = key.ok_or_else(|| Error::invalid("endpoint", format!("expected {expected}")))?;
         if protocols.iter().any(|it| it != "tcp" && it != "udp") {
@@ -147,7 +151,7 @@ impl Assignment {
 
 /// Returns the port that the endpoint has, or else an idle port of its tenant. Only the operator
 /// can go on to a free port.
-fn choose(tx: &mut Transaction<'_>, target: &Target) -> Result<u16, Error> {
+fn choose_port(tx: &mut Transaction<'_>, target: &Target) -> Result<u16, Error> {
     let open = tx.registry().ports_by_endpoint.get(&target.endpoint).into_iter().flatten();
     let open = open.filter_map(|number| Some((*number, current_target(tx, *number)?)));
     let lacks = |it: &Target| target.tcp && !it.tcp || target.udp && !it.udp;
@@ -163,7 +167,7 @@ fn choose(tx: &mut Transaction<'_>, target: &Target) -> Result<u16, Error> {
     if idle.iter().any(|(_, it)| !it.used) {
         idle.retain(|(_, it)| !it.used);
     }
-    let choices = match (tx.tenant(), own.len()) {
+    let choices = match (tx.caller_tenant(), own.len()) {
         _ if !idle.is_empty() => idle.iter().map(|(number, _)| *number).collect(),
         (None, _) => reservations::free_ports(tx)?,
         (Some(name), count) => {
@@ -192,14 +196,14 @@ fn assign(tx: &mut Transaction<'_>, number: u16, assignment: Assignment) -> Resu
     let (Assignment { target, force }, old) = (assignment, current_target(tx, number));
     if old != Some(&target) {
         let range = reservations::port_range(tx)?;
-        if tx.tenant().is_none() && !range.contains(&number) {
+        if tx.caller_tenant().is_none() && !range.contains(&number) {
             let why =
                 format!("expected a number within proxy.ports, which is {}", format_ranges(range));
             return Err(Error::invalid("port", why));
         }
-        tx.require_upgrade("public ports")?;
+        tx.require_feature_support("public ports")?;
     }
-    let (tenant, mut entry) = (owning_tenant(tx, &target), read(tx, number));
+    let (tenant, mut entry) = (owning_tenant(tx, &target), read_entry(tx, number));
     // A name without a tenant can belong to anybody, so only its own port is certain to be its own.
     let is_same = tenant.is_none() && old.is_some_and(|it| it.endpoint == target.endpoint);
     let kept =
@@ -208,8 +212,8 @@ fn assign(tx: &mut Transaction<'_>, number: u16, assignment: Assignment) -> Resu
         require_available(tx, number, force)?;
     }
     let tenant = kept.map_or(tenant, |it| it.tenant.clone());
-    let epoch = tenant.as_deref().map_or(0, |it| tx.epoch(it));
-    let name_epoch = tx.epoch(&target.endpoint);
+    let epoch = tenant.as_deref().map_or(0, |it| tx.owner_epoch(it));
+    let name_epoch = tx.owner_epoch(&target.endpoint);
     let port = PublicPort::Reserved(Reservation {
         tenant,
         epoch,
@@ -219,13 +223,13 @@ fn assign(tx: &mut Transaction<'_>, number: u16, assignment: Assignment) -> Resu
         conflict: false,
     });
     save(tx, number, &mut entry, Some(port), if old.is_some() { "update" } else { "create" })?;
-    Ok(Output::new(&to_api(tx, number, entry)).created(old.is_none()))
+    Ok(Output::new(&to_api(tx, number, entry)).with_created_status(old.is_none()))
 }
 
 /// Fails unless the caller may give a port to another holder. The error reveals nothing to a tenant.
 fn require_available(tx: &Transaction<'_>, number: u16, force: bool) -> Result<(), Error> {
     let (ports, registry) = (&tx.index.ports, tx.registry());
-    if let Some(name) = tx.tenant() {
+    if let Some(name) = tx.caller_tenant() {
         let own = format_ranges(ports.reserved_for(name, registry).map(|(number, _)| number));
         let own = if own.is_empty() { "no public ports" } else { &own };
         let why = format!(
@@ -261,10 +265,13 @@ fn save(
         Some(PublicPort::Free | PublicPort::Contested) | None => (None, None),
     });
     let tenant = if port.is_some() { new.0 } else { old.0 };
-    tx.save((&key(number), tenant.as_deref().unwrap_or_default()), entry, port)?;
+    tx.save_and_audit((&key(number), tenant.as_deref().unwrap_or_default()), entry, port)?;
     if let Some(change) = &mut tx.audit_entry {
         let differs = |(a, b): (Target, Target)| {
-            [("endpoint", a.endpoint != b.endpoint), ("protocols", names(&a) != names(&b))]
+            [
+                ("endpoint", a.endpoint != b.endpoint),
+                ("protocols", protocol_names(&a) != protocol_names(&b)),
+            ]
         };
         let fields = old.1.zip(new.1).filter(|_| action == "update").into_iter().flat_map(differs);
         change.fields = fields.filter(|it| it.1).map(|it| it.0.into()).collect();
@@ -275,20 +282,20 @@ fn save(
 }
 
 fn port_from_path(tx: &Transaction<'_>) -> Result<u16, Error> {
-    let number = tx.name(0).parse().ok().filter(|it| *it > 0);
+    let number = tx.path_param(0).parse().ok().filter(|it| *it > 0);
     number.ok_or_else(|| Error::invalid("port", "expected a number from 1 to 65535"))
 }
 
 /// Returns the tenant who would hold a new port for `target`.
 fn owning_tenant(tx: &Transaction<'_>, target: &Target) -> Option<String> {
     let owner = || Some(String::from(&*tx.registry().tenant_of(&target.endpoint)?));
-    tx.tenant().map(String::from).or_else(owner)
+    tx.caller_tenant().map(String::from).or_else(owner)
 }
 
 /// Returns a port's reservation, if the caller may see it.
 fn reservation<'a>(tx: &Transaction<'a>, number: u16) -> Option<&'a Reservation> {
     let found = tx.index.ports.reservation(number, tx.registry());
-    found.filter(|it| tx.tenant().is_none_or(|name| it.tenant.as_deref() == Some(name)))
+    found.filter(|it| tx.caller_tenant().is_none_or(|name| it.tenant.as_deref() == Some(name)))
 }
 
 fn current_target<'a>(tx: &Transaction<'a>, number: u16) -> Option<&'a Target> {
@@ -297,22 +304,22 @@ fn current_target<'a>(tx: &Transaction<'a>, number: u16) -> Option<&'a Target> {
 
 /// Returns whether the port exists as an object of the caller's API.
 fn is_assigned(tx: &Transaction<'_>, number: u16) -> bool {
-    let is_visible = tx.tenant().is_none() || reservation(tx, number).is_some();
+    let is_visible = tx.caller_tenant().is_none() || reservation(tx, number).is_some();
     current_target(tx, number).is_some()
         || is_visible && tx.index.ports.has_conflict(number, tx.registry(), tx.request.received_at)
 }
 
 fn check_preconditions(tx: &Transaction<'_>, number: u16) -> Result<(), Error> {
-    let mut entry = read(tx, number);
+    let mut entry = read_entry(tx, number);
     entry.object.take_if(|_| !is_assigned(tx, number));
     tx.check_preconditions(&entry)
 }
 
-fn read(tx: &Transaction<'_>, number: u16) -> Entry<PublicPort> {
+fn read_entry(tx: &Transaction<'_>, number: u16) -> Entry<PublicPort> {
     Entry::read(tx.records, &key(number))
 }
 
-fn names(target: &Target) -> Vec<String> {
+fn protocol_names(target: &Target) -> Vec<String> {
     target.protocols().map(|it| it.name().into()).collect()
 }
 
@@ -332,7 +339,7 @@ fn to_api(tx: &Transaction<'_>, port: u16, entry: Entry<PublicPort>) -> api::Por
         let keys = keys.iter().filter(|key| target.protocols().any(|it| it == key.protocol));
         view.urls = keys.map(|key| port_url(public, key, port)).collect();
         problem = unreachable_reason(tx, port, &reservation, &id);
-        (view.protocols, view.endpoint) = (names(target), Some(target.endpoint.clone()));
+        (view.protocols, view.endpoint) = (protocol_names(target), Some(target.endpoint.clone()));
         view.tenant = reservation.tenant;
     }
     view.status = if problem.is_some() { "failed" } else { "active" }.into();
@@ -363,11 +370,11 @@ fn unreachable_reason(
     } else if tx.has_older_node() {
         Some("the port is closed on the nodes that are older than 0.1.4".into())
     } else {
-        failure(number, live_failures(&tx.index.ports, nodes))
+        bind_failure_message(number, live_bind_failures(&tx.index.ports, nodes))
     }
 }
 
-fn failure<'a>(
+fn bind_failure_message<'a>(
     number: u16,
     mut all: impl Iterator<Item = (&'a str, &'a str, &'a BTreeSet<u16>)>,
 ) -> Option<String> {

@@ -13,7 +13,7 @@ use crate::cluster::records::NEVER_EXPIRES;
 /// A validated change of the ports that are reserved for a tenant.
 pub(super) struct Resize {
     /// The tenant's ports after the change.
-    pub(super) numbers: BTreeSet<u16>,
+    pub(super) port_numbers: BTreeSet<u16>,
     writes: Vec<(u16, Option<PublicPort>)>,
     requested_count: usize,
 }
@@ -29,10 +29,13 @@ impl Resize {
         let mut numbers: BTreeSet<_> = own.iter().map(|(number, _)| *number).collect();
         let (requested_count, mut writes) = (requested_count.unwrap_or(own.len()), Vec::new());
         if requested_count > own.len() {
-            if requested_count > TENANT_MAX {
-                return Err(Error::invalid("ports", format!("expected at most {TENANT_MAX}")));
+            if requested_count > PORTS_PER_TENANT_MAX {
+                return Err(Error::invalid(
+                    "ports",
+                    format!("expected at most {PORTS_PER_TENANT_MAX}"),
+                ));
             }
-            let (tenant, epoch) = (Some(name.into()), tx.epoch(name));
+            let (tenant, epoch) = (Some(name.into()), tx.owner_epoch(name));
             let port = PublicPort::Reserved(Reservation {
                 tenant,
                 epoch,
@@ -53,7 +56,7 @@ impl Resize {
         for (number, reservation) in
             idle.into_iter().take(own.len().saturating_sub(requested_count))
         {
-            writes.push((*number, released(tx, reservation)));
+            writes.push((*number, released_port(tx, reservation)));
             numbers.remove(number);
         }
         if numbers.len() > requested_count {
@@ -61,7 +64,7 @@ impl Resize {
                 format!("{} ports of {name} have an endpoint; delete some first", numbers.len());
             return Err(Error::conflict(why).with_detail("field", "ports"));
         }
-        Ok(Self { numbers, writes, requested_count })
+        Ok(Self { port_numbers: numbers, writes, requested_count })
     }
 
     pub(super) const fn is_change(&self) -> bool {
@@ -73,22 +76,22 @@ impl Resize {
     }
 
     /// Warns if the tenant gets fewer ports than requested.
-    pub(super) fn warn(&self, output: &mut Output) {
-        if self.numbers.len() < self.requested_count {
+    pub(super) fn warn_if_fewer_ports(&self, output: &mut Output) {
+        if self.port_numbers.len() < self.requested_count {
             let text = format!(
                 "the tenant has {} of {} ports, because {FULL_MESSAGE}",
-                self.numbers.len(),
+                self.port_numbers.len(),
                 self.requested_count
             );
-            output.warn("ports_exhausted", &text);
+            output.add_warning("ports_exhausted", &text);
         }
     }
 }
 
 /// Releases the ports of a tenant that has been deleted.
-pub(super) fn erase(tx: &mut Transaction<'_>, name: &str) {
+pub(super) fn release_tenant_ports(tx: &mut Transaction<'_>, name: &str) {
     for (number, reservation) in tx.index.ports.reserved_for(name, tx.registry()) {
-        _ = write(tx, number, released(tx, reservation));
+        _ = write(tx, number, released_port(tx, reservation));
     }
 }
 
@@ -110,7 +113,7 @@ pub(super) fn free_ports(tx: &Transaction<'_>) -> Result<Vec<u16>, Error> {
 /// neighboring numbers, and random, so that the sides of a partition rarely choose the same.
 fn choose_free_ports(tx: &mut Transaction<'_>, count: usize) -> Result<Vec<u16>, Error> {
     let (first, mut free) = (*port_range(tx)?.start(), free_ports(tx)?);
-    tx.require_upgrade("public ports")?;
+    tx.require_feature_support("public ports")?;
     let is_run =
         |it: &&[u16]| it.first().zip(it.last()).is_some_and(|(a, b)| usize::from(b - a) < count);
     let mut runs: Vec<_> = free.windows(count).filter(is_run).collect();
@@ -128,17 +131,17 @@ fn choose_free_ports(tx: &mut Transaction<'_>, count: usize) -> Result<Vec<u16>,
 }
 
 /// A released port need not rest if no node, not even an unreachable one, can have opened it.
-fn released(tx: &Transaction<'_>, reservation: &Reservation) -> Option<PublicPort> {
+fn released_port(tx: &Transaction<'_>, reservation: &Reservation) -> Option<PublicPort> {
     (!reservation.used && !tx.node.has_unreachable_nodes).then_some(PublicPort::Free)
 }
 
 fn write(tx: &mut Transaction<'_>, number: u16, port: Option<PublicPort>) -> Result<(), Error> {
     let mut entry = Entry::read(tx.records, &key(number));
-    tx.write(&key(number), &mut entry, port, NEVER_EXPIRES)
+    tx.write_next_version(&key(number), &mut entry, port, NEVER_EXPIRES)
 }
 
 /// The number of ports of one tenant, whose records fit into one push.
-const TENANT_MAX: usize = 256;
+const PORTS_PER_TENANT_MAX: usize = 256;
 
 const DISABLED_MESSAGE: &str = "this server has no public ports; its operator must set proxy.ports \
     on all nodes, as in 20000-29999, restart them, and open that range in the firewall";

@@ -3,7 +3,7 @@
 //! A replacement server can have objects that are unrelated to the backup's objects of the same
 //! name. Replication would treat the two as concurrent, and let an old deletion win.
 
-use super::backup::{change, decode_page, is_bookkeeping};
+use super::backup::{decode_page, is_bookkeeping, new_audit_entry};
 use super::{Error, Output, Transaction};
 use crate::access::endpoints::keys::RuleKeys;
 use crate::basics::prelude::*;
@@ -21,11 +21,11 @@ struct Restore<'t, 'a> {
     tx: &'t mut Transaction<'a>,
     counts: RestoreCounts,
     /// The objects that were created after the backup, under a name that the backup also has.
-    kept: Vec<String>,
+    kept_objects: Vec<String>,
     /// The tenants among those that also exist in the backup.
     merged_tenants: Vec<String>,
     /// The existing objects that the backup has changed or deleted.
-    changed: Vec<String>,
+    changed_objects: Vec<String>,
 }
 
 pub(in crate::server) fn merge(tx: &mut Transaction<'_>) -> Result<Output, Error> {
@@ -38,12 +38,13 @@ pub(in crate::server) fn merge(tx: &mut Transaction<'_>) -> Result<Output, Error
     })?;
     let is_wildcard = |it: &Record| it.kind == Kind::DOMAIN && it.key.starts_with(b"*");
     if records.iter().any(|it| it.kind == Kind::PORT || is_wildcard(it)) {
-        tx.require_upgrade("public ports and wildcard domains")?;
+        tx.require_feature_support("public ports and wildcard domains")?;
     } else if records.iter().any(|record| record.kind.is_managed_object()) {
-        tx.require_support()?;
+        tx.require_object_support()?;
     }
     let (counts, kept, merged_tenants, changed) = Default::default();
-    let mut restore = Restore { tx, counts, kept, merged_tenants, changed };
+    let mut restore =
+        Restore { tx, counts, kept_objects: kept, merged_tenants, changed_objects: changed };
     let result = records.iter().try_for_each(|record| match record.kind {
         Kind::TENANT => restore.merge_tenant(record),
         Kind::CREDENTIAL => restore.merge_object::<Credential>(record),
@@ -69,11 +70,11 @@ impl Restore<'_, '_> {
             {
                 (tenant.suspended, own.etag) = (true, None);
                 self.rewrite(record, own.clone())?;
-                self.changed.push(format!("tenant {name}"));
+                self.changed_objects.push(format!("tenant {name}"));
             }
         }
         if saved.generation > own.generation && (is_kept || own.object.is_none()) {
-            self.move_objects(name, own.generation, &saved)?;
+            self.move_objects_to_epoch(name, own.generation, &saved)?;
             if is_kept {
                 let deleted = own.deleted.max(saved.deleted);
                 self.rewrite(record, Entry { generation: saved.generation, deleted, ..own })?;
@@ -83,7 +84,7 @@ impl Restore<'_, '_> {
     }
 
     /// Moves what was created after a tenant's deletion to the epoch that the deletion started.
-    fn move_objects(
+    fn move_objects_to_epoch(
         &mut self,
         name: &str,
         from: u32,
@@ -103,16 +104,19 @@ impl Restore<'_, '_> {
         owned.extend(ports.cloned());
         for record in &owned {
             match record.kind {
-                Kind::CREDENTIAL => self
-                    .move_object::<Credential>(record, from, saved, |it| Some(&mut it.generation)),
-                Kind::RULE => {
-                    self.move_object::<RuleKeys>(record, from, saved, |it| Some(&mut it.generation))
+                Kind::CREDENTIAL => {
+                    self.move_object_to_epoch::<Credential>(record, from, saved, |it| {
+                        Some(&mut it.generation)
+                    })
                 }
-                Kind::PORT => self.move_object::<PublicPort>(record, from, saved, |it| {
+                Kind::RULE => self.move_object_to_epoch::<RuleKeys>(record, from, saved, |it| {
+                    Some(&mut it.generation)
+                }),
+                Kind::PORT => self.move_object_to_epoch::<PublicPort>(record, from, saved, |it| {
                     let Some(PublicPort::Reserved(it)) = &mut it.object else { return None };
                     Some(&mut it.epoch)
                 }),
-                _ => self.move_object::<Domain>(record, from, saved, |it| {
+                _ => self.move_object_to_epoch::<Domain>(record, from, saved, |it| {
                     Some(&mut it.object.as_mut()?.epoch)
                 }),
             }?;
@@ -120,7 +124,7 @@ impl Restore<'_, '_> {
         pages.iter().try_for_each(|page| self.import_record(page).map(drop))
     }
 
-    fn move_object<T: Object>(
+    fn move_object_to_epoch<T: Object>(
         &mut self,
         record: &Record,
         from: u32,
@@ -143,7 +147,7 @@ impl Restore<'_, '_> {
     ) -> Result<(), WriteError> {
         entry.seen.advance(self.tx.writer_id);
         self.tx.records.put(T::KIND, &record.key, &entry.encode(), record.expires)?;
-        self.tx.written.extend(self.tx.records.record(T::KIND, &record.key).cloned());
+        self.tx.written_records.extend(self.tx.records.record(T::KIND, &record.key).cloned());
         Ok(())
     }
 
@@ -157,7 +161,7 @@ impl Restore<'_, '_> {
             && self.tx.records.record(Kind::DOMAIN, &record.key).is_none()
             && Entry::<Domain>::read(self.tx.records, holder).is_recreation_of(&saved)
         {
-            self.kept.push(format!("domain {host}"));
+            self.kept_objects.push(format!("domain {host}"));
             return Ok(());
         }
         self.merge_object::<Domain>(record)
@@ -179,7 +183,8 @@ impl Restore<'_, '_> {
             (_, false) => own.object.clone(),
         };
         if object != own.object {
-            self.changed.push(format!("port {}", record.key_text().trim_start_matches('0')));
+            self.changed_objects
+                .push(format!("port {}", record.key_text().trim_start_matches('0')));
         }
         self.rewrite(record, Entry { object, ..merged })
     }
@@ -195,13 +200,13 @@ impl Restore<'_, '_> {
             }
         };
         if Entry::decode(record).is_some_and(|it| own.is_recreation_of(&it) && !is_void(&it)) {
-            self.kept.push(format!("{} {key}", T::NAME));
+            self.kept_objects.push(format!("{} {key}", T::NAME));
             return Ok(());
         }
         self.merge_record(record)?;
         let new = Entry::<T>::read(self.tx.records, key);
         if own.object.is_some() && (own.generation, own.object) != (new.generation, new.object) {
-            self.changed.push(format!("{} {key}", T::NAME));
+            self.changed_objects.push(format!("{} {key}", T::NAME));
         }
         Ok(())
     }
@@ -222,7 +227,7 @@ impl Restore<'_, '_> {
 
     /// Merges a record as if another node had sent it. Returns whether that has changed the value.
     fn import_record(&mut self, record: &Record) -> Result<bool, WriteError> {
-        let Transaction { records, written, .. } = &mut *self.tx;
+        let Transaction { records, written_records: written, .. } = &mut *self.tx;
         let before = records.record(record.kind, &record.key).map(|it| it.value.clone());
         records.merge_from_backup(record.clone())?;
         let after = records.record(record.kind, &record.key);
@@ -232,14 +237,15 @@ impl Restore<'_, '_> {
     }
 
     fn finish(self, result: Result<(), WriteError>) -> Result<Output, Error> {
-        let Self { tx, mut counts, kept, merged_tenants, changed } = self;
+        let Self { tx, mut counts, kept_objects: kept, merged_tenants, changed_objects: changed } =
+            self;
         let done = format!("{} records", counts.restored);
         if let Err(why) = result {
-            tx.audit_entry = Some(change("restore", format!("{done}, then failed")));
+            tx.audit_entry = Some(new_audit_entry("restore", format!("{done}, then failed")));
             let message = format!("{why}; {done} of this page were restored");
             return Err(Error::new(409, "limit_reached", message));
         }
-        tx.audit_entry = (!tx.written.is_empty()).then(|| change("restore", done));
+        tx.audit_entry = (!tx.written_records.is_empty()).then(|| new_audit_entry("restore", done));
         counts.superseded += kept.len();
         let mut output = Output::new(&counts);
         for (code, text, names) in [
@@ -248,7 +254,7 @@ impl Restore<'_, '_> {
             ("objects_changed", CHANGED_OBJECTS_MESSAGE, changed),
         ] {
             if !names.is_empty() {
-                output.warn(code, &format!("{text}: {}", names.join(", ")));
+                output.add_warning(code, &format!("{text}: {}", names.join(", ")));
             }
         }
         Ok(output)

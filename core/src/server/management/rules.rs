@@ -1,7 +1,7 @@
 //! The routes under `/rules`.
 
 use super::filter::Filter;
-use super::transaction::{common_fields, fields};
+use super::transaction::{common_fields, to_json_fields};
 use super::{Body, Error, Output, Transaction, users};
 use crate::access::auth::EndpointPattern;
 use crate::access::endpoints::keys::{AccessMode, KEYS, Key, RuleKeys};
@@ -13,7 +13,7 @@ use serde_json::{Map, Value, json};
 
 pub(in crate::server) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     let filter = Filter::parse(tx, tx.parameters()?, &["active", "overridden", "conflict"])?;
-    let listing = &filter.listing;
+    let listing = &filter.page_request;
     let all: &mut dyn Iterator<Item = &Record> = match &listing.tenant {
         Some(name) if !tx.has_plain_names() => {
             &mut tenant_rule_records(tx.records, name, &listing.after)
@@ -22,8 +22,8 @@ pub(in crate::server) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error>
     };
     let keys = all.map(Record::key_text).filter(|key| tx.registry().rules.get(key).is_some());
     let keys = keys.filter(|key| !tx.has_plain_names() || tx.require_owner(key).is_ok());
-    Ok(filter.page("rules", keys, |key| {
-        let entry = read(tx, key);
+    Ok(filter.build_page("rules", keys, |key| {
+        let entry = read_entry(tx, key);
         let state = if entry.object.as_ref()?.conflict { "conflict" } else { "active" };
         let rule = to_api(tx, key, entry).ok()?;
         let state = if rule.get("overridden")?.as_bool()? { "overridden" } else { state };
@@ -33,19 +33,19 @@ pub(in crate::server) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error>
 
 pub(in crate::server) fn get(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     let key = endpoint_from_path(tx)?;
-    Ok(Output::new(&to_api(tx, key.as_str(), read(tx, key.as_str()))?))
+    Ok(Output::new(&to_api(tx, key.as_str(), read_entry(tx, key.as_str()))?))
 }
 
 /// Handles PUT and PATCH.
 pub(in crate::server) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     let pattern = endpoint_from_path(tx)?;
     let key = pattern.as_str();
-    let mut entry = read(tx, key);
+    let mut entry = read_entry(tx, key);
     if let Some(id) = tx.node.config.endpoint_at(key).filter(|_| entry.object.is_none()) {
         return Err(Error::invalid("endpoint", format!("expected {id}, not its host name")));
     }
     tx.check_preconditions(&entry)?;
-    let current = tx.is_patch().then(|| patch_target(tx, key, &entry)).transpose()?;
+    let current = tx.is_patch().then(|| patch_base_fields(tx, key, &entry)).transpose()?;
     let mut body = tx.body(&current)?;
     if let Some(field) = body.null_field().filter(|_| !tx.is_patch()) {
         return Err(Error::invalid(field, "expected a value; omit the field to allow all"));
@@ -78,8 +78,8 @@ pub(in crate::server) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> 
         )?;
     }
     let dropped = dropped_keys(tx, entry.object.as_ref(), &rule)?;
-    tx.save((key, key), &mut entry, Some(rule))?;
-    let mut output = Output::new(&to_api(tx, key, entry)?).created(is_new);
+    tx.save_and_audit((key, key), &mut entry, Some(rule))?;
+    let mut output = Output::new(&to_api(tx, key, entry)?).with_created_status(is_new);
     if is_new {
         tx.warn_if_unowned(&mut output, key);
     } else if tx.is_patch() || !tx.has_if_match() {
@@ -87,11 +87,11 @@ pub(in crate::server) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> 
             let names = omitted.join(", ");
             let text =
                 format!("this request removed the users {names}; add-users keeps the others");
-            output.warn("users_removed", &text);
+            output.add_warning("users_removed", &text);
         }
         if !dropped.is_empty() {
             let text = format!("this request also removed the rule's {}", dropped.join(", "));
-            output.warn("keys_removed", &text);
+            output.add_warning("keys_removed", &text);
         }
     }
     Ok(output)
@@ -101,14 +101,14 @@ pub(in crate::server) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Erro
     let pattern = endpoint_from_path(tx)?;
     let key = pattern.as_str();
     tx.records.record(Kind::RULE, key.as_bytes()).ok_or_else(|| not_found(key))?;
-    let mut entry = read(tx, key);
+    let mut entry = read_entry(tx, key);
     tx.check_preconditions(&entry)?;
-    tx.save((key, key), &mut entry, None).map(|()| Output::deleted())
+    tx.save_and_audit((key, key), &mut entry, None).map(|()| Output::deleted())
 }
 
 /// Returns the endpoint in the path, if the caller may manage it.
 fn endpoint_from_path(tx: &Transaction<'_>) -> Result<EndpointPattern, Error> {
-    let pattern = EndpointPattern::parse(tx.name(0)).ok().filter(|it| {
+    let pattern = EndpointPattern::parse(tx.path_param(0)).ok().filter(|it| {
         let text = it.as_str();
         !text.starts_with('~')
             && (it.is_single() || text.strip_suffix("-*") == Some(owning_tenant(text)))
@@ -119,8 +119,8 @@ fn endpoint_from_path(tx: &Transaction<'_>) -> Result<EndpointPattern, Error> {
 }
 
 /// Returns the entry of a rule, without the rule if it belonged to a deleted tenant.
-fn read(tx: &Transaction<'_>, key: &str) -> Entry<RuleKeys> {
-    let (entry, generation) = (Entry::read(tx.records, key), tx.epoch(key));
+fn read_entry(tx: &Transaction<'_>, key: &str) -> Entry<RuleKeys> {
+    let (entry, generation) = (Entry::read(tx.records, key), tx.owner_epoch(key));
     if entry.generation < generation { Entry { generation, object: None, ..entry } } else { entry }
 }
 
@@ -140,7 +140,7 @@ fn parse(
         rule.users = users;
         rule.access.get_or_insert(AccessMode::Basic);
     }
-    let stored = fields(&current);
+    let stored = to_json_fields(&current);
     for key in KEYS {
         let stored = stored.get(key.name).and_then(Value::as_array);
         let items = match key.placeholder() {
@@ -156,12 +156,12 @@ fn parse(
             read(key, &mut rule, &item).map_err(|why| Error::invalid(key.name, why))?;
         }
     }
-    body.finish(&["overridden"]).map(|()| rule)
+    body.reject_unknown(&["overridden"]).map(|()| rule)
 }
 
 /// Returns the fields to which a PATCH applies. Removing `users` or `allow` also removes the
 /// `access` that it implies.
-fn patch_target(
+fn patch_base_fields(
     tx: &Transaction<'_>,
     key: &str,
     entry: &Entry<RuleKeys>,
@@ -179,8 +179,8 @@ fn dropped_keys(
     old: Option<&RuleKeys>,
     new: &RuleKeys,
 ) -> Result<Vec<String>, Error> {
-    let (given, new) = (Body::parse(&tx.request.body)?, fields(new));
-    let old = fields(&old).into_iter().map(|(key, _)| key);
+    let (given, new) = (Body::parse(&tx.request.body)?, to_json_fields(new));
+    let old = to_json_fields(&old).into_iter().map(|(key, _)| key);
     Ok(old.filter(|key| key != "conflict" && !new.contains_key(key) && !given.has(key)).collect())
 }
 
@@ -204,13 +204,16 @@ fn to_api(
     common.warnings.add("rule_overridden", overridden.then_some(OVERRIDDEN_MESSAGE));
     common.warnings.add("rule_gap", active.filter(|_| !overridden).and_then(|it| rules.gaps(&it)));
     let lacks_provider = rule.access == Some(AccessMode::Login) && tx.node.snapshot.login.is_none();
-    common.warnings.add("no_login_provider", lacks_provider.then_some(NO_PROVIDER));
+    common.warnings.add("no_login_provider", lacks_provider.then_some(NO_PROVIDER_MESSAGE));
     common.warnings.add("suspicious_value", KEYS.iter().flat_map(|key| key.warnings(&mut rule)));
     common.warnings.add("concurrent_change", rule.conflict.then_some(CONFLICT_MESSAGE));
     let mut all =
-        fields(&json!({ "endpoint": key, "overridden": overridden, "passthrough": false }));
+        to_json_fields(&json!({ "endpoint": key, "overridden": overridden, "passthrough": false }));
     all.extend(
-        fields(&rule).into_iter().filter(|(name, _)| name != "conflict").chain(fields(&common)),
+        to_json_fields(&rule)
+            .into_iter()
+            .filter(|(name, _)| name != "conflict")
+            .chain(to_json_fields(&common)),
     );
     all.entry("users").and_modify(|users| *users = rule.users.into_keys().collect());
     Ok(all)
@@ -220,6 +223,6 @@ fn to_api(
 const RULES_MIN_VERSION: [u32; 3] = [0, 1, 3];
 const OVERRIDDEN_MESSAGE: &str =
     "this rule has no effect, because a rule in the server's endpoints file takes precedence";
-const NO_PROVIDER: &str = "nobody can log in, because the server has no login provider; its operator must set login.issuer";
+const NO_PROVIDER_MESSAGE: &str = "nobody can log in, because the server has no login provider; its operator must set login.issuer";
 const CONFLICT_MESSAGE: &str = "this rule was changed on two nodes at the same time, and now \
     allows only what both versions allow; set it again";

@@ -21,12 +21,12 @@ pub(in crate::server) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error>
     let pair = |it: &str| it.split_once('=').map(|(key, it)| [key, it].map(String::from));
     let wanted = parameters.take_with("metadata", pair)?;
     let filter = Filter::parse(tx, parameters, &["active", "suspended"])?;
-    let listing = &filter.listing;
+    let listing = &filter.page_request;
     let only = listing.tenant.as_deref();
     let all = tx.records.iter_prefix(Kind::TENANT, only.unwrap_or("").into(), &listing.after);
     let all = all.take_while(|record| only.is_none_or(|name| name == record.key_text()));
     let keys = all.map(Record::key_text).filter(|name| tx.registry().tenant(name).is_some());
-    Ok(filter.page("tenants", keys, |name| {
+    Ok(filter.build_page("tenants", keys, |name| {
         let mut tenant = stored_to_api(tx, name).ok()?;
         if let Some([key, text]) = &wanted {
             let value = tenant.metadata.get(key)?;
@@ -71,36 +71,40 @@ pub(in crate::server) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> 
         bandwidth: given.take_positive("bandwidth", BANDWIDTH_MAX)?,
     };
     let ports = body.take("ports", "a whole number")?;
-    given.finish(&[]).and(body.finish(&["port_ranges"]))?;
+    given.reject_unknown(&[]).and(body.reject_unknown(&["port_ranges"]))?;
     if serde_json::to_vec(&metadata).is_ok_and(|json| json.len() > METADATA_MAX_BYTES) {
         let why = format!("expected at most {METADATA_MAX_BYTES} bytes of JSON");
         return Err(Error::invalid("metadata", why));
     }
     let is_changed = entry.object.as_ref().is_none_or(|it| it.metadata != metadata);
     if is_changed && is_too_deep(&metadata) {
-        return Err(Error::invalid("metadata", format!("expected at most {DEPTH_MAX} levels")));
+        return Err(Error::invalid(
+            "metadata",
+            format!("expected at most {METADATA_DEPTH_MAX} levels"),
+        ));
     }
     let is_huge = |it: &Value, _| it.is_f64() && it.as_f64().is_some_and(|it| it.abs() > 9e18);
-    let is_rounded = is_changed && metadata.values().any(|it| contains(it, 1, is_huge));
-    let takes_names = is_new && has_plain_users(tx, &name);
+    let is_rounded = is_changed && metadata.values().any(|it| any_nested_value(it, 1, is_huge));
+    let takes_names = is_new && has_plain_name_conflict(tx, &name);
     let ports = Resize::plan(tx, &name, ports)?;
-    tx.save((&name, &name), &mut entry, Some(Tenant { suspended, limits, metadata }))?;
+    tx.save_and_audit((&name, &name), &mut entry, Some(Tenant { suspended, limits, metadata }))?;
     ports.apply(tx)?;
     if ports.is_change() && !is_new {
         // The ports have records of their own, but belong to the tenant's version.
         let tenant = entry.object.clone();
-        tx.write(&name, &mut entry, tenant, NEVER_EXPIRES)?;
+        tx.write_next_version(&name, &mut entry, tenant, NEVER_EXPIRES)?;
         let change = tx.new_audit_entry("update", format!("tenant {name}"), &name);
         tx.audit_entry.get_or_insert(change).fields.push("ports".into());
     }
-    let mut output = Output::new(&to_api(tx, &name, entry, &ports.numbers)?).created(is_new);
-    ports.warn(&mut output);
+    let mut output =
+        Output::new(&to_api(tx, &name, entry, &ports.port_numbers)?).with_created_status(is_new);
+    ports.warn_if_fewer_ports(&mut output);
     if takes_names {
         let text = format!(
             "{name} or {name}-* was in use as a plain name; the new tenant takes over its rules \
              and domains, and other tenants' agents lose it"
         );
-        output.warn("plain_name_taken", &text);
+        output.add_warning("plain_name_taken", &text);
     }
     let all = is_new.then(|| tx.registry().ports_by_endpoint.iter()).into_iter().flatten();
     let own = all.filter(|(id, _)| owning_tenant(id) == name);
@@ -111,19 +115,19 @@ pub(in crate::server) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> 
         let text = format!(
             "the ports {closed} led to names of {name}, and are closed; see pico port list"
         );
-        output.warn("plain_name_taken", &text);
+        output.add_warning("plain_name_taken", &text);
     }
     if !is_new && !tx.is_patch() && !tx.has_if_match() {
-        output.warn("already_exists", REPLACED_MESSAGE);
+        output.add_warning("already_exists", REPLACED_MESSAGE);
     }
     if is_rounded {
-        output.warn("number_rounded", ROUNDED_MESSAGE);
+        output.add_warning("number_rounded", ROUNDED_MESSAGE);
     }
     Ok(output)
 }
 
 /// Returns whether a credential has plain names, and the names of a new tenant are in use.
-fn has_plain_users(tx: &Transaction<'_>, name: &str) -> bool {
+fn has_plain_name_conflict(tx: &Transaction<'_>, name: &str) -> bool {
     let registry = tx.registry();
     registry.credentials.iter().any(|(_, credential)| credential.plain_names)
         && (tx.node.routes.entries().any(|(key, _)| key.id.tenant_name() == name)
@@ -132,14 +136,14 @@ fn has_plain_users(tx: &Transaction<'_>, name: &str) -> bool {
 }
 
 fn is_too_deep(metadata: &Map<String, Value>) -> bool {
-    metadata.values().any(|it| contains(it, 1, |_, depth| depth > DEPTH_MAX))
+    metadata.values().any(|it| any_nested_value(it, 1, |_, depth| depth > METADATA_DEPTH_MAX))
 }
 
 /// Returns whether `value`, which is at `depth`, or a value within it passes `test`.
-fn contains(value: &Value, depth: usize, test: fn(&Value, usize) -> bool) -> bool {
+fn any_nested_value(value: &Value, depth: usize, test: fn(&Value, usize) -> bool) -> bool {
     let items = value.as_array().into_iter().flatten();
     let fields = value.as_object().into_iter().flat_map(Map::values);
-    test(value, depth) || items.chain(fields).any(|it| contains(it, depth + 1, test))
+    test(value, depth) || items.chain(fields).any(|it| any_nested_value(it, depth + 1, test))
 }
 
 pub(in crate::server) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Error> {
@@ -150,38 +154,41 @@ pub(in crate::server) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Erro
     tx.check_preconditions(&entry)?;
     let mut output = Output::deleted();
     if !usage::by_day(tx.records, tx.registry(), &name, ("", "~")).is_empty() {
-        output.warn("usage_deleted", "the tenant's usage was deleted too, also for final periods");
+        output.add_warning(
+            "usage_deleted",
+            "the tenant's usage was deleted too, also for final periods",
+        );
     }
     if entry.object.is_some() {
         entry.generation = entry.generation.saturating_add(1);
         // Signed tokens up to this time are void, so it must not depend on this node's clock alone.
         entry.deleted = entry.deleted.max(tx.request.received_at + u64::from(tx.node.clock_lead));
-        tx.save((&name, &name), &mut entry, None)?;
+        tx.save_and_audit((&name, &name), &mut entry, None)?;
         // The new epoch has voided the tenant's objects. The following writes only erase their data.
         let credentials = tx.records.iter_prefix(Kind::CREDENTIAL, credential_prefix(&name), "");
         let (credentials, rules) =
-            (keys(credentials), keys(tenant_rule_records(tx.records, &name, "")));
+            (record_keys(credentials), record_keys(tenant_rule_records(tx.records, &name, "")));
         for key in &credentials {
             last_use::erase(tx.records, key);
         }
-        erase::<Credential>(tx, &credentials, entry.generation);
+        erase_objects::<Credential>(tx, &credentials, entry.generation);
         // In the new epoch, these entries would conflict with the rules of the name's next tenant.
-        erase::<RuleKeys>(tx, &rules, entry.generation - 1);
-        super::domains::erase(tx, &name);
-        reservations::erase(tx, &name);
+        erase_objects::<RuleKeys>(tx, &rules, entry.generation - 1);
+        super::domains::erase_for_tenant(tx, &name);
+        reservations::release_tenant_ports(tx, &name);
         // The next request can assign one of the domains or ports on another node.
-        tx.written.retain(|it| [Kind::TENANT, Kind::DOMAIN, Kind::PORT].contains(&it.kind));
-        tx.written.truncate(PUSHED_MAX);
+        tx.written_records.retain(|it| [Kind::TENANT, Kind::DOMAIN, Kind::PORT].contains(&it.kind));
+        tx.written_records.truncate(PUSHED_RECORDS_MAX);
     }
     if tx.node.has_clock_skew {
-        output.warn("clock_skew", CLOCK_SKEW_MESSAGE);
+        output.add_warning("clock_skew", CLOCK_SKEW_MESSAGE);
     }
     Ok(output)
 }
 
 /// Returns the tenant's name from the path, if the caller may see that tenant.
 pub(super) fn name_from_path(tx: &Transaction<'_>) -> Result<String, Error> {
-    let name = parse_tenant_name(tx.name(0)).map_err(|why| Error::invalid("name", why))?;
+    let name = parse_tenant_name(tx.path_param(0)).map_err(|why| Error::invalid("name", why))?;
     tx.require_owner(&name).map(|()| name)
 }
 
@@ -189,15 +196,15 @@ pub(super) fn not_found(name: &str) -> Error {
     Error::not_found(Tenant::NAME, name)
 }
 
-fn keys<'a>(records: impl Iterator<Item = &'a Record>) -> Vec<String> {
+fn record_keys<'a>(records: impl Iterator<Item = &'a Record>) -> Vec<String> {
     records.map(|record| record.key_text().into()).collect()
 }
 
 /// Replaces objects with empty entries that can be evicted.
-pub(super) fn erase<T: Object>(tx: &mut Transaction<'_>, keys: &[String], generation: u32) {
+pub(super) fn erase_objects<T: Object>(tx: &mut Transaction<'_>, keys: &[String], generation: u32) {
     for key in keys {
         let mut entry = Entry::<T> { generation, ..Entry::read(tx.records, key) };
-        _ = tx.write(key, &mut entry, None, UnixTime::from_unix(0));
+        _ = tx.write_next_version(key, &mut entry, None, UnixTime::from_unix(0));
     }
 }
 
@@ -215,7 +222,7 @@ fn to_api(
 ) -> Result<api::Tenant, Error> {
     let common = common_fields(&entry);
     let Tenant { suspended, limits, metadata } = entry.object.ok_or_else(|| not_found(name))?;
-    let metadata = if tx.tenant().is_none() { metadata } else { Map::new() };
+    let metadata = if tx.caller_tenant().is_none() { metadata } else { Map::new() };
     let (ports, port_ranges) =
         (!ports.is_empty()).then(|| (ports.len(), format_ranges(ports.clone()))).unzip();
     Ok(api::Tenant { name: name.into(), suspended, limits, metadata, ports, port_ranges, common })
@@ -228,9 +235,9 @@ const REPLACED_MESSAGE: &str = "this tenant already existed, and its limits and 
 const ROUNDED_MESSAGE: &str =
     "metadata has a number that exceeds 64 bits and was rounded; send a string";
 /// The nesting of metadata with which a list stays within the 128 levels that the commands parse.
-const DEPTH_MAX: usize = 100;
+const METADATA_DEPTH_MAX: usize = 100;
 const COUNT_MAX: u64 = 1_000_000_000;
 const BANDWIDTH_MAX: u64 = 1_000_000_000_000;
 const METADATA_MAX_BYTES: usize = 4_096;
 /// The number of records that a deletion pushes. That many empty entries fit into a sync request.
-const PUSHED_MAX: usize = 512;
+const PUSHED_RECORDS_MAX: usize = 512;

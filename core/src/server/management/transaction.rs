@@ -29,13 +29,13 @@ pub(in crate::server) struct Transaction<'a> {
     pub(super) records: &'a mut records::Machine,
     /// The objects as they were before the request.
     pub(super) index: &'a Index,
-    pub(super) domains: &'a mut Checker,
+    pub(super) domain_checker: &'a mut Checker,
     pub(super) peers: &'a Peers,
     pub(super) rng: &'a mut Rng,
     /// This node's ID in version vectors.
     pub(super) writer_id: u32,
     /// The records to send to the other nodes.
-    pub(super) written: Vec<Record>,
+    pub(super) written_records: Vec<Record>,
     /// The entry for the audit log, once something has changed.
     pub(super) audit_entry: Option<AuditEntry>,
 }
@@ -50,7 +50,7 @@ pub(super) struct PageRequest {
 
 impl<'a> Transaction<'a> {
     /// Returns a name from the request's path.
-    pub(super) fn name(&self, position: usize) -> &'a str {
+    pub(super) fn path_param(&self, position: usize) -> &'a str {
         self.command.path_params.get(position).map_or("", String::as_str)
     }
 
@@ -59,7 +59,7 @@ impl<'a> Transaction<'a> {
     }
 
     /// Returns the caller's name, if the caller is a tenant.
-    pub(super) fn tenant(&self) -> Option<&'a str> {
+    pub(super) fn caller_tenant(&self) -> Option<&'a str> {
         self.request.caller.tenant()
     }
 
@@ -69,7 +69,7 @@ impl<'a> Transaction<'a> {
     }
 
     /// Returns the epoch of the owner of `endpoint`.
-    pub(super) fn epoch(&self, endpoint: &str) -> u32 {
+    pub(super) fn owner_epoch(&self, endpoint: &str) -> u32 {
         owner_epoch(self.registry(), endpoint)
     }
 
@@ -88,13 +88,13 @@ impl<'a> Transaction<'a> {
         let is_mistake = all.tenant(name).is_none() && !self.has_plain_names();
         if is_mistake && all.tenants.iter().any(|(_, it)| it.exists) {
             let text = format!("no tenant owns {endpoint}; check the spelling of {name}");
-            output.warn("unknown_tenant", &text);
+            output.add_warning("unknown_tenant", &text);
         }
     }
 
     /// Fails if the caller's credential was deleted, or its tenant was suspended, while the request
     /// was queued or deferred.
-    pub(super) fn require_access(&self) -> Result<(), Error> {
+    pub(super) fn require_active_caller(&self) -> Result<(), Error> {
         let Some(holder) = self.request.caller.principal() else { return Ok(()) };
         grants::restrict_principal(
             self.registry(),
@@ -109,7 +109,7 @@ impl<'a> Transaction<'a> {
     /// Fails if the caller is a tenant who does not own `endpoint`. Without plain names, the error
     /// depends only on the name, so it reveals nothing about other tenants.
     pub(super) fn require_owner(&self, endpoint: &str) -> Result<(), Error> {
-        let Some(name) = self.tenant() else { return Ok(()) };
+        let Some(name) = self.caller_tenant() else { return Ok(()) };
         if self.has_plain_names() && self.registry().is_plain(endpoint) {
             return Ok(());
         }
@@ -142,13 +142,15 @@ impl<'a> Transaction<'a> {
     pub(super) fn require_operator(&self) -> Result<(), Error> {
         let refusal =
             || Error::from_reason(Reason::Forbidden, "only the server's operator can do this");
-        self.tenant().map_or(Ok(()), |_| Err(refusal()))
+        self.caller_tenant().map_or(Ok(()), |_| Err(refusal()))
     }
 
     /// Fails if a node of the cluster would not enforce a new object.
-    pub(super) fn require_support(&self) -> Result<(), Error> {
-        let Some(peer) = self.peers.unsupported(self.node.peers).next() else { return Ok(()) };
-        let why = match (self.tenant(), self.records.shares_secrets()) {
+    pub(super) fn require_object_support(&self) -> Result<(), Error> {
+        let Some(peer) = self.peers.without_object_support(self.node.peers).next() else {
+            return Ok(());
+        };
+        let why = match (self.caller_tenant(), self.records.shares_secrets()) {
             (Some(_), _) => "a node of the server would not enforce this; ask its operator".into(),
             (None, true) => format!(
                 "node {peer} would not enforce this object; upgrade all nodes to 0.1.3 or later"
@@ -167,7 +169,7 @@ impl<'a> Transaction<'a> {
     }
 
     /// Fails unless all nodes support `feature`, which is public ports or wildcard domains.
-    pub(super) fn require_upgrade(&self, feature: &str) -> Result<(), Error> {
+    pub(super) fn require_feature_support(&self, feature: &str) -> Result<(), Error> {
         let why = format!(
             "nothing was changed: a node is too old for {feature}; the server's operator must \
              upgrade all nodes to 0.1.4 or later"
@@ -175,7 +177,7 @@ impl<'a> Transaction<'a> {
         if self.has_older_node() {
             Err(Error::new(409, "unsupported_node", why))
         } else {
-            self.require_support()
+            self.require_object_support()
         }
     }
 
@@ -186,7 +188,7 @@ impl<'a> Transaction<'a> {
         what: &str,
         exists: impl Iterator<Item = bool>,
     ) -> Result<(), Error> {
-        if self.tenant().is_none() {
+        if self.caller_tenant().is_none() {
             return Ok(());
         }
         let (live, all) = exists.fold((0, 0), |(live, all), it| (live + usize::from(it), all + 1));
@@ -203,7 +205,7 @@ impl<'a> Transaction<'a> {
     /// Evaluates `If-Match` and `If-None-Match` (RFC 9110, section 13.1). Also refuses a query
     /// string, whose parameters the caller would expect to have an effect.
     pub(super) fn check_preconditions<T: Object>(&self, entry: &Entry<T>) -> Result<(), Error> {
-        Parameters::read(&self.command.query)?.finish()?;
+        Parameters::from_query(&self.command.query)?.reject_unknown()?;
         let current = entry.object.as_ref().map(|_| common_fields(entry).etag);
         let matches = |name| {
             let value = String::from_utf8_lossy(self.command.head.fields.get(name)?);
@@ -223,7 +225,7 @@ impl<'a> Transaction<'a> {
     /// Returns the new fields of an object. A PATCH applies its body to `current`.
     pub(super) fn body(&self, current: &impl Serialize) -> Result<Body, Error> {
         let body = Body::parse(&self.request.body)?;
-        Ok(if self.is_patch() { body.patch(fields(current)) } else { body })
+        Ok(if self.is_patch() { body.apply_as_patch(to_json_fields(current)) } else { body })
     }
 
     /// Parses the parameters of a list. A tenant's lists contain only its own objects.
@@ -232,7 +234,7 @@ impl<'a> Transaction<'a> {
     }
 
     pub(super) fn parameters(&self) -> Result<Parameters, Error> {
-        Ok(Parameters::read(&self.command.query)?)
+        Ok(Parameters::from_query(&self.command.query)?)
     }
 
     /// Like [`Self::page_request`], for a list that has taken its own parameters.
@@ -244,17 +246,21 @@ impl<'a> Transaction<'a> {
             (parameters.take("after").unwrap_or_default(), parameters.take_limit()?);
         let tenant = parameters
             .take_with("tenant", |it| crate::cluster::management::parse_tenant_name(it).ok())?;
-        parameters.finish()?;
-        if let Some((own, name)) = self.tenant().zip(tenant.as_ref()) {
+        parameters.reject_unknown()?;
+        if let Some((own, name)) = self.caller_tenant().zip(tenant.as_ref()) {
             self.parse_tenant_pattern(own, name)
                 .map_err(|why| Error::from_reason(Reason::Forbidden, why))?;
         }
-        Ok(PageRequest { after, limit, tenant: tenant.or_else(|| self.tenant().map(String::from)) })
+        Ok(PageRequest {
+            after,
+            limit,
+            tenant: tenant.or_else(|| self.caller_tenant().map(String::from)),
+        })
     }
 
     /// Sets or deletes the object of `entry`, which `endpoint` assigns to a tenant, and records the
     /// change for the audit log. An equal object is not a change.
-    pub(super) fn save<T: Object>(
+    pub(super) fn save_and_audit<T: Object>(
         &mut self,
         (key, endpoint): (&str, &str),
         entry: &mut Entry<T>,
@@ -263,13 +269,15 @@ impl<'a> Transaction<'a> {
         if entry.object == object {
             return self.rewrite_unchanged(key, entry);
         }
-        let (old, new) = (fields(&entry.object), fields(&object));
+        let (old, new) = (to_json_fields(&entry.object), to_json_fields(&object));
         let (action, names) = match (&entry.object, &object) {
             (_, None) => ("delete", BTreeSet::new()),
-            (None, Some(_)) => self.require_support().map(|()| ("create", BTreeSet::new()))?,
+            (None, Some(_)) => {
+                self.require_object_support().map(|()| ("create", BTreeSet::new()))?
+            }
             (Some(_), Some(_)) => ("update", old.keys().chain(new.keys()).collect()),
         };
-        self.write(key, entry, object, NEVER_EXPIRES)?;
+        self.write_next_version(key, entry, object, NEVER_EXPIRES)?;
         let fields = names.into_iter().filter(|it| old.get(*it) != new.get(*it)).cloned().collect();
         let change = self.new_audit_entry(action, format!("{} {key}", T::NAME), endpoint);
         self.audit_entry = Some(AuditEntry { fields, ..change });
@@ -283,12 +291,12 @@ impl<'a> Transaction<'a> {
         object: String,
         endpoint: &str,
     ) -> AuditEntry {
-        let (tenant, epoch) = (Some(owning_tenant(endpoint).into()), self.epoch(endpoint));
+        let (tenant, epoch) = (Some(owning_tenant(endpoint).into()), self.owner_epoch(endpoint));
         AuditEntry { action: action.into(), object, tenant, epoch, ..AuditEntry::default() }
     }
 
     /// Writes the next version of an entry. The record can be evicted after `expires`.
-    pub(super) fn write<T: Object>(
+    pub(super) fn write_next_version<T: Object>(
         &mut self,
         key: &str,
         entry: &mut Entry<T>,
@@ -335,7 +343,7 @@ impl<'a> Transaction<'a> {
         }
         let written = self.records.put(T::KIND, key.as_bytes(), &value, expires);
         written.map_err(|why| Error::new(409, "limit_reached", format!("{why}")))?;
-        self.written.extend(self.records.record(T::KIND, key.as_bytes()).cloned());
+        self.written_records.extend(self.records.record(T::KIND, key.as_bytes()).cloned());
         Ok(())
     }
 }
@@ -347,7 +355,7 @@ pub(super) fn default_endpoints(tenant: &str) -> [String; 2] {
 
 impl PageRequest {
     /// Builds a page from the items that follow [`Self::after`], each with its cursor.
-    pub(super) fn page<K: Serialize, T: Serialize>(
+    pub(super) fn build_page<K: Serialize, T: Serialize>(
         &self,
         name: &str,
         mut all: impl Iterator<Item = (K, T)>,
@@ -366,7 +374,7 @@ pub(super) fn common_fields<T: Object>(entry: &Entry<T>) -> CommonFields {
 }
 
 /// Returns the fields of a value that serializes as a JSON object.
-pub(super) fn fields(object: &impl Serialize) -> Map<String, Value> {
+pub(super) fn to_json_fields(object: &impl Serialize) -> Map<String, Value> {
     if let Value::Object(fields) = json!(object) { fields } else { Map::new() }
 }
 

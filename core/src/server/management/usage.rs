@@ -32,7 +32,7 @@ struct Query {
 
 pub(in crate::server) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     let query = Query::parse(tx)?;
-    let Completeness { open_day, mut gaps } = Completeness::of(tx);
+    let Completeness { first_unsettled_day: open_day, mut gaps } = Completeness::of(tx);
     let (year, month, day) = UnixTime::from_unix(open_day * usage::DAY_SECONDS).date();
     let final_before = format!("{year:04}-{month:02}-{day:02}");
     if query.to < final_before {
@@ -58,7 +58,7 @@ pub(in crate::server) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error>
             "usage": rows, "next": next, "complete": gaps.is_empty(), "final_before": final_before,
         }));
         for (code, why) in gaps {
-            output.warn(code, &format!("the usage may be incomplete, because {why}"));
+            output.add_warning(code, &format!("the usage may be incomplete, because {why}"));
         }
         return Ok(output);
     }
@@ -77,7 +77,7 @@ pub(in crate::server) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error>
 
 impl Query {
     fn parse(tx: &Transaction<'_>) -> Result<Self, Error> {
-        let mut parameters = Parameters::read(&tx.command.query)?;
+        let mut parameters = Parameters::from_query(&tx.command.query)?;
         let mut choice = |name, [no, yes]: [&str; 2]| {
             parameters.take_with(name, |it| (it == no || it == yes).then_some(it == yes))
         };
@@ -97,7 +97,7 @@ impl Query {
         let cursor = |it: &str| it.split_once('/').map(|(name, at)| (name.into(), at.into()));
         let after = parameters.take_with("after", cursor)?.unwrap_or_default();
         let limit = parameters.take_number("limit", 1..=to_u64(Paging::MOST))?.map(to_usize);
-        parameters.finish()?;
+        parameters.reject_unknown()?;
         if from > to {
             return Err(Error::from_reason(
                 Reason::InvalidQuery,
@@ -105,7 +105,7 @@ impl Query {
             ));
         }
         tenant.iter().try_for_each(|name| tx.require_owner(name))?;
-        let tenant = tx.tenant().map(String::from).or(tenant);
+        let tenant = tx.caller_tenant().map(String::from).or(tenant);
         let from =
             from.max(usage::oldest_retained_month(UnixTime::from_unix(tx.request.received_at)));
         Ok(Self { tenant, is_monthly, from, to, after, limit, is_csv, requires_final })

@@ -26,12 +26,12 @@ pub(super) fn take(
     current: &Users,
     is_patch: bool,
 ) -> Result<(Option<Users>, Vec<String>), Error> {
-    let given: Option<UsersInput> = body.take("users", EXPECTED)?;
+    let given: Option<UsersInput> = body.take("users", EXPECTED_FORMAT)?;
     let removes = matches!(&given, Some(UsersInput::Map(all)) if all.values().any(Option::is_none));
     let start = || if is_patch && removes { current.clone() } else { Users::new() };
     let users = given.map(|it| apply(start(), it, current)).transpose();
     let mut users = users.map_err(|why| Error::invalid("users", why))?;
-    if is_patch && let Some(added) = body.take("add-users", EXPECTED)? {
+    if is_patch && let Some(added) = body.take("add-users", EXPECTED_FORMAT)? {
         let all = apply(users.unwrap_or_default(), added, current);
         users = Some(all.map_err(|why| Error::invalid("add-users", why))?);
     }
@@ -51,7 +51,7 @@ fn apply(mut users: Users, given: UsersInput, current: &Users) -> Result<Users, 
                 } else if let Some(password) = password {
                     lines.push(format!("{}:{password}", clean(&name)));
                 } else if users.remove(&name).is_none() {
-                    return Err(NO_SUCH_USER.into());
+                    return Err(NO_SUCH_USER_MESSAGE.into());
                 }
             }
         }
@@ -81,7 +81,7 @@ fn apply(mut users: Users, given: UsersInput, current: &Users) -> Result<Users, 
     Ok(users)
 }
 
-const EXPECTED: &str = r#"{"NAME": "PASSWORD"} or ["NAME:PASSWORD"]"#;
+const EXPECTED_FORMAT: &str = r#"{"NAME": "PASSWORD"} or ["NAME:PASSWORD"]"#;
 /// A misspelled name must not look like a successful removal.
-const NO_SUCH_USER: &str =
+const NO_SUCH_USER_MESSAGE: &str =
     "null removes a user in a PATCH, but this user is misspelled or was already removed";

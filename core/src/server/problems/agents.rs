@@ -8,7 +8,7 @@ use crate::cluster::api::problems::{AffectedResource, Problem};
 use crate::cluster::history::view::{AgentFilter, View, Window};
 
 /// Adds the addresses of recently refused connections that belong to no endpoint.
-pub(super) fn check_refused(list: &mut List, history: &View<'_>, now: Instant) {
+pub(super) fn check_refused_connections(list: &mut List, history: &View<'_>, now: Instant) {
     let window = Window { since: Some(REFUSAL_WINDOW), ..Window::default() };
     let mut seen = BTreeSet::new();
     for UnattributedEvent { item, mut endpoints, endpoints_total, .. } in
@@ -17,7 +17,7 @@ pub(super) fn check_refused(list: &mut List, history: &View<'_>, now: Instant) {
         if let (Some(cause), Some(address)) = (item.reason, item.who.address)
             && seen.insert((cause, address))
         {
-            let problem = Problem::warning("refused", item.message).reason(cause.name());
+            let problem = Problem::warning("refused", item.message).with_reason(cause.name());
             let mut affected = AffectedResource::new("address", &address.to_string());
             affected.possible_endpoint = endpoints.pop().filter(|_| endpoints_total == 1);
             list.add(problem.with_hint(cause.hint()).with_time(item.last_ms), affected);
@@ -26,7 +26,12 @@ pub(super) fn check_refused(list: &mut List, history: &View<'_>, now: Instant) {
 }
 
 /// Adds the agents whose token is expiring, and those that are outdated.
-pub(super) fn check_connected(list: &mut List, history: &View<'_>, now: Instant, limit: usize) {
+pub(super) fn check_connected_agents(
+    list: &mut List,
+    history: &View<'_>,
+    now: Instant,
+    limit: usize,
+) {
     let mut add = |problem, page: &Page<Agent>| {
         let names = page.items.iter().filter_map(|agent| agent.endpoints.first());
         list.add_all(

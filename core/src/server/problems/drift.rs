@@ -10,14 +10,15 @@ use crate::server::control_plane::ControlPlane;
 pub(in crate::server) type Digests = BTreeMap<String, Option<String>>;
 
 /// Adds a problem for each configuration key whose digests differ.
-pub(super) fn settings(list: &mut List, nodes: &BTreeMap<String, Digests>) {
-    for (key, contents) in FILES {
+pub(super) fn check_settings(list: &mut List, nodes: &BTreeMap<String, Digests>) {
+    for (key, contents) in COMPARED_FILE_KEYS {
         let digests = nodes.iter().map(|(name, all)| (name, all.get(key).and_then(Option::as_ref)));
         check_digests(list, (key, contents, SAME_CONTENT_HINT), &digests.collect::<Vec<_>>());
     }
     // Any other key is compared only among the nodes that report it, which older versions do not.
     let others: BTreeSet<_> = nodes.values().flat_map(BTreeMap::keys).map(String::as_str).collect();
-    let others = others.into_iter().filter(|key| FILES.iter().all(|(file, _)| file != key));
+    let others =
+        others.into_iter().filter(|key| COMPARED_FILE_KEYS.iter().all(|(file, _)| file != key));
     for key in others.take(OTHER_KEYS_MAX) {
         let digests = nodes.iter().filter_map(|(name, all)| Some((name, all.get(key)?.as_ref())));
         check_digests(list, (key, "settings", SAME_VALUE_HINT), &digests.collect::<Vec<_>>());
@@ -52,7 +53,10 @@ pub(super) fn check_object_support(list: &mut List, node: &ControlPlane) {
         "the node predates public ports and wildcard domains",
     )
     .with_hint("upgrade the node to 0.1.4 or later");
-    for name in node.older_nodes().filter(|_| registry.ports.len() + registry.wildcards.len() > 0) {
+    for name in node
+        .nodes_without_port_support()
+        .filter(|_| registry.ports.len() + registry.wildcards.len() > 0)
+    {
         list.add(problem.clone(), AffectedResource::new("node", name));
     }
     if registry.tenants.is_empty() && registry.rules.is_empty() && registry.domains.is_empty() {
@@ -61,13 +65,13 @@ pub(super) fn check_object_support(list: &mut List, node: &ControlPlane) {
     let message = "the node does not enforce tenants, credentials, rules and domains";
     let problem = Problem::error("objects_not_enforced", message)
         .with_hint("upgrade the node to 0.1.3 or later, and set cluster.keys-file on all nodes");
-    for name in node.unsupported_nodes() {
+    for name in node.nodes_without_object_support() {
         list.add(problem.clone(), AffectedResource::new("node", name));
     }
 }
 
 /// The configuration keys that all versions compare, and what they load. A node may omit an unset one.
-const FILES: [(&str, &str); 8] = [
+const COMPARED_FILE_KEYS: [(&str, &str); 8] = [
     ("proxy.endpoints-file", "rules in the endpoints file"),
     ("proxy.auth.keys-file", "token keys"),
     ("proxy.auth.rules-file", "token rules"),

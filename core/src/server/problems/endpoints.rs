@@ -11,13 +11,13 @@ use crate::server::control_plane::ControlPlane;
 use crate::server::traffic::TrafficPart;
 
 /// Adds the problems of all endpoints, and returns the number of lost endpoints.
-pub(super) fn find(
+pub(super) fn check_endpoints(
     list: &mut List,
     node: &ControlPlane,
     cx: &Context<'_>,
     traffic: &TrafficPart,
 ) -> usize {
-    let history = node.history().map(|history| history.view(cx.tenant()));
+    let history = node.history().map(|history| history.view(cx.tenant_filter()));
     let mut losses =
         history.as_ref().map(|it| it.lost_endpoints(cx.now, LOST_WINDOW)).unwrap_or_default();
     let lost: BTreeSet<_> = losses.iter().map(|loss| loss.endpoint.as_str()).collect();
@@ -52,7 +52,7 @@ pub(super) fn find(
             protocol: Some(key.protocol.name().into()),
             ..AffectedResource::new("endpoint", key.id.as_str())
         });
-        let problem = Problem { hint: Some(as_hint(remedy).into()), ..problem.reason(cause) };
+        let problem = Problem { hint: Some(as_hint(remedy).into()), ..problem.with_reason(cause) };
         list.add_all(problem, keys.len(), affected);
     }
     count
@@ -89,7 +89,7 @@ fn add_lost_endpoints(list: &mut List, losses: &mut [LostEndpoint<'_>]) {
         }
         let latest = refusal.unwrap_or(cause);
         let problem = Problem::error("offline", message)
-            .reason(latest.name())
+            .with_reason(latest.name())
             .with_hint(latest.hint().or(cause.hint()))
             .with_time(group.iter().map(|loss| loss.offline_since).max());
         let affected =

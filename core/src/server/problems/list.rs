@@ -57,7 +57,7 @@ impl Problem {
         if is_error { Self { severity: "error".into(), ..self } } else { self }
     }
 
-    pub(super) fn reason(self, code: &'static str) -> Self {
+    pub(super) fn with_reason(self, code: &'static str) -> Self {
         Self { reason: Some(code.into()), ..self }
     }
 

@@ -55,7 +55,7 @@ impl ClusterQuery for Problems {
     }
 
     fn gather_worker(&self, worker: &Worker, cx: &Context<'_>) -> Part {
-        if !cx.tenant().is_all() {
+        if !cx.tenant_filter().is_all() {
             return Part::default();
         }
         Part { health: Overview::ALL.gather_worker(worker, cx), ..Part::default() }
@@ -63,14 +63,14 @@ impl ClusterQuery for Problems {
 
     fn gather_node(&self, node: &ControlPlane, cx: &Context<'_>, part: &mut Part) {
         part.traffic = traffic::TrafficPart::worst_endpoints(node, cx);
-        if !cx.tenant().is_all() {
+        if !cx.tenant_filter().is_all() {
             return;
         }
         Overview::ALL.gather_node(node, cx, &mut part.health);
-        part.usage_full.extend(node.is_usage_full().then(|| cx.node.into()));
+        part.usage_full.extend(node.is_usage_storage_full().then(|| cx.node_name.into()));
         part.renewals =
             node.certificates().filter_map(FailedRenewal::from_row).take(RENEWALS_MAX).collect();
-        part.digests.insert(cx.node.into(), node.config_digests.clone());
+        part.digests.insert(cx.node_name.into(), node.config_digests.clone());
     }
 
     fn read_fallback(query: &str, json: &[u8]) -> Option<NodePart<Part>> {
@@ -98,7 +98,7 @@ impl ClusterQuery for Problems {
         part: Part,
     ) -> Result<impl Serialize, QueryError> {
         let (mut list, unix) = (List::new(self.limit), cx.request.received_at);
-        if !cx.tenant().is_all() {
+        if !cx.tenant_filter().is_all() {
             return Ok(self.add_endpoint_and_agent_problems(list, node, cx, &part.traffic));
         }
         nodes::check_membership(&mut list, node, cx);
@@ -107,9 +107,9 @@ impl ClusterQuery for Problems {
         }
         nodes::check_usage_storage(&mut list, &part.usage_full);
         nodes::check_renewals(&mut list, &part.renewals, unix);
-        drift::settings(&mut list, &part.digests);
+        drift::check_settings(&mut list, &part.digests);
         drift::check_object_support(&mut list, node);
-        ports::find(&mut list, node, unix);
+        ports::check_ports(&mut list, node, unix);
         Ok(self.add_endpoint_and_agent_problems(list, node, cx, &part.traffic))
     }
 }
@@ -123,10 +123,10 @@ impl Problems {
         cx: &Context<'_>,
         traffic: &traffic::TrafficPart,
     ) -> api::Problems {
-        let lost_endpoints = endpoints::find(&mut list, node, cx, traffic);
-        if let Some(history) = &node.history().map(|history| history.view(cx.tenant())) {
-            agents::check_refused(&mut list, history, cx.now);
-            agents::check_connected(&mut list, history, cx.now, self.limit);
+        let lost_endpoints = endpoints::check_endpoints(&mut list, node, cx, traffic);
+        if let Some(history) = &node.history().map(|history| history.view(cx.tenant_filter())) {
+            agents::check_refused_connections(&mut list, history, cx.now);
+            agents::check_connected_agents(&mut list, history, cx.now, self.limit);
         }
         api::Problems { lost_endpoints, problems: list.finish() }
     }

@@ -68,13 +68,13 @@ pub(super) fn check_health(list: &mut List, name: &str, health: &Health, unix: u
              revocations ({})",
             health.join_failures.join("; ")
         );
-        add(Problem::error("not_joined", message), CHECK_JOIN);
+        add(Problem::error("not_joined", message), JOIN_HINT);
     } else if !health.ready && !health.draining {
-        add(Problem::warning("node_not_ready", "the node is still starting"), CHECK_JOIN);
+        add(Problem::warning("node_not_ready", "the node is still starting"), JOIN_HINT);
     }
     if health.storage_failing {
         let problem = Problem::error("storage_failing", "the node cannot store its state");
-        add(problem, CHECK_STORAGE);
+        add(problem, STORAGE_HINT);
     }
     if health.unusable_files > 0 {
         let message = "a changed file is invalid, so the previous config remain in effect";
@@ -105,7 +105,7 @@ pub(super) fn check_renewals(list: &mut List, all: &BTreeMap<String, FailedRenew
     for (name, FailedRenewal { error, not_after }) in all {
         let verb = if not_after.is_some() { "renewed" } else { "issued" };
         let mut message = format!("the certificate cannot be {verb}");
-        if errors.len() <= ERRORS_MAX {
+        if errors.len() <= CA_ERRORS_MAX {
             message.extend([": ", error]);
         }
         let problem = Problem::warning("renewal_failing", message)
@@ -115,11 +115,11 @@ pub(super) fn check_renewals(list: &mut List, all: &BTreeMap<String, FailedRenew
     }
 }
 
-const CHECK_STORAGE: &str = "check the free space and the permissions of state-dir and of any \
+const STORAGE_HINT: &str = "check the free space and the permissions of state-dir and of any \
     cluster.revocations-file; the node's log names the file";
-const CHECK_JOIN: &str = "check cluster.join, the cluster keys, and that the other nodes' gossip \
+const JOIN_HINT: &str = "check cluster.join, the cluster keys, and that the other nodes' gossip \
     ports are reachable over TCP and UDP";
 /// The number of different errors from the CA up to which each is a problem of its own.
-const ERRORS_MAX: usize = 10;
+const CA_ERRORS_MAX: usize = 10;
 /// The maximum number of ports that are examined in another node's part.
 const PORTS_MAX: usize = 8;

@@ -7,7 +7,7 @@ use crate::cluster::management::port::format_ranges;
 use crate::server::control_plane::ControlPlane;
 
 /// Adds the nodes that cannot listen on a port, and the ports that a partition has closed.
-pub(super) fn find(list: &mut List, node: &ControlPlane, unix: u64) {
+pub(super) fn check_ports(list: &mut List, node: &ControlPlane, unix: u64) {
     for (name, cause, numbers) in node.unavailable_ports() {
         let numbers = format_ranges(numbers.iter().copied());
         let message =

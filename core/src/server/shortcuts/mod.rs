@@ -45,7 +45,7 @@ pub(super) struct Shortcuts {
     pub(super) open: BTreeMap<ConnId, Shortcut>,
     /// How many calls each inbound link has forwarded to each tunnel in the current period. The
     /// Misra-Gries algorithm (1982) finds the frequent pairs in bounded memory.
-    relayed: BTreeMap<(ConnId, Target), u32>,
+    relayed_call_counts: BTreeMap<(ConnId, Target), u32>,
     period_end: Option<Instant>,
     /// The agent connections that the worker relays, each with its entry node and endpoint.
     pub(super) splices: BTreeMap<ConnId, (InstanceId, RouteKey)>,
@@ -55,13 +55,14 @@ impl Shortcuts {
     /// Counts one forwarded call for a (link, tunnel) pair, and returns the pair's count.
     pub(super) fn count_relayed(&mut self, now: Instant, pair: (ConnId, Target)) -> u32 {
         if self.period_end.is_none_or(|end| end <= now) {
-            (self.relayed, self.period_end) = (BTreeMap::new(), Some(now + PERIOD));
+            (self.relayed_call_counts, self.period_end) =
+                (BTreeMap::new(), Some(now + COUNTING_PERIOD));
         }
-        let calls = self.relayed.entry(pair).or_default();
+        let calls = self.relayed_call_counts.entry(pair).or_default();
         *calls = calls.saturating_add(1);
         let count = *calls;
-        if self.relayed.len() > PAIRS_MAX {
-            self.relayed.retain(|_, calls| {
+        if self.relayed_call_counts.len() > PAIRS_MAX {
+            self.relayed_call_counts.retain(|_, calls| {
                 *calls -= 1;
                 *calls > 0
             });
@@ -101,20 +102,20 @@ pub(super) fn is_splice(config: &NodeConfig, headers: &Fields) -> bool {
 /// Announces in a link's handshake that this node accepts shortcuts, if it does.
 pub(super) fn announce_support(config: &NodeConfig, headers: &mut Fields) {
     if is_enabled(config) {
-        headers.push(ACCEPTS_SHORTCUTS.as_bytes(), b"1");
+        headers.push(SUPPORT_HEADER.as_bytes(), b"1");
     }
 }
 
 /// Returns the node that sent a link's handshake, if agents may be offered shortcuts to it.
 pub(super) fn entry_node(config: &NodeConfig, headers: &Fields) -> Option<InstanceId> {
-    headers.get(ACCEPTS_SHORTCUTS).filter(|_| is_enabled(config))?;
+    headers.get(SUPPORT_HEADER).filter(|_| is_enabled(config))?;
     node::read_instance_id(headers)
 }
 
-const ACCEPTS_SHORTCUTS: &str = "x-pico-shortcuts";
+const SUPPORT_HEADER: &str = "x-pico-shortcuts";
 /// The header that carries the agent's address from the owning node to the entry node.
-pub(super) const AGENT_ADDRESS: &str = "x-pico-agent";
-const PERIOD: Duration = Duration::from_secs(10);
+pub(super) const AGENT_ADDRESS_HEADER: &str = "x-pico-agent";
+const COUNTING_PERIOD: Duration = Duration::from_secs(10);
 const PAIRS_MAX: usize = 1_024;
 const SPLICES_MAX: usize = 256;
 const ENDPOINT_SPLICES_MAX: usize = 32;

@@ -25,10 +25,10 @@ pub(in crate::server) struct SpliceHalf {
     outbox: Outbox,
     /// The number of bytes passed to the paired connection that it has not yet acknowledged with
     /// flow-control credit.
-    in_flight: usize,
+    bytes_in_flight: usize,
     /// The number of bytes written to this socket that have not yet been acknowledged to the paired
     /// connection with flow-control credit.
-    sent: usize,
+    credit_to_return: usize,
     /// Whether FIN has been received on this connection (first) and on the paired connection
     /// (second).
     fin_received: (bool, bool),
@@ -79,8 +79,8 @@ impl SpliceHalf {
             role: Role::Agent,
             stage: Stage::Open,
             outbox,
-            in_flight: 0,
-            sent: 0,
+            bytes_in_flight: 0,
+            credit_to_return: 0,
             fin_received: (false, false),
             deadline: now + limits.handshake_timeout,
             since: now,
@@ -106,11 +106,13 @@ impl SpliceHalf {
     pub(in crate::server) fn on_splice_message(&mut self, now: Instant, passed: SpliceMessage) {
         match passed {
             SpliceMessage::Data(bytes) => self.outbox.push(bytes),
-            SpliceMessage::Credit(count) => self.in_flight = self.in_flight.saturating_sub(count),
+            SpliceMessage::Credit(count) => {
+                self.bytes_in_flight = self.bytes_in_flight.saturating_sub(count);
+            }
             SpliceMessage::End if matches!(self.stage, Stage::Open) => {
                 self.fin_received.1 = true;
                 self.deadline = self.deadline.min(now + self.limits.linger_timeout);
-                self.actions.push_back(Action::Finish);
+                self.actions.push_back(Action::SendFin);
             }
             SpliceMessage::End => self.close(),
         }
@@ -120,13 +122,13 @@ impl SpliceHalf {
     fn close(&mut self) {
         if !self.is_closed() {
             self.stage = Stage::Closed;
-            self.end();
+            self.send_end_to_pair();
             self.actions.push_back(Action::Closed);
         }
     }
 
     /// Notifies the paired connection that no more data follows. Repeated calls do nothing.
-    fn end(&mut self) {
+    fn send_end_to_pair(&mut self) {
         if !core::mem::replace(&mut self.fin_received.0, true) {
             self.send_to_pair(SpliceMessage::End);
         }
@@ -171,7 +173,7 @@ impl Connection for SpliceHalf {
                     let heartbeats = self.limits.heartbeat.saturating_mul(SILENT_HEARTBEATS);
                     self.deadline = now + heartbeats.max(SILENCE_MIN);
                 }
-                self.in_flight = self.in_flight.saturating_add(bytes.len());
+                self.bytes_in_flight = self.bytes_in_flight.saturating_add(bytes.len());
                 self.send_to_pair(SpliceMessage::Data(bytes));
             }
             (Stage::Open, Event::Sent(count)) => {
@@ -179,9 +181,9 @@ impl Connection for SpliceHalf {
                 if self.fin_received != (false, false) {
                     self.deadline = now + self.limits.linger_timeout;
                 }
-                self.sent = self.sent.saturating_add(count);
-                if self.sent >= self.limits.outbox_bytes / 2 {
-                    let sent = core::mem::take(&mut self.sent);
+                self.credit_to_return = self.credit_to_return.saturating_add(count);
+                if self.credit_to_return >= self.limits.outbox_bytes / 2 {
+                    let sent = core::mem::take(&mut self.credit_to_return);
                     self.send_to_pair(SpliceMessage::Credit(sent));
                 }
             }
@@ -189,7 +191,7 @@ impl Connection for SpliceHalf {
             // truncation themselves from the tunnel's framing.
             (Stage::Open, Event::Eof | Event::Truncated) => {
                 self.deadline = self.deadline.min(now + self.limits.linger_timeout);
-                self.end();
+                self.send_end_to_pair();
             }
         }
     }
@@ -229,7 +231,7 @@ impl Connection for SpliceHalf {
     fn read_capacity(&self) -> usize {
         match &self.stage {
             Stage::Upgrading(handshake) => handshake.read_capacity(),
-            Stage::Open => self.limits.outbox_bytes.saturating_sub(self.in_flight),
+            Stage::Open => self.limits.outbox_bytes.saturating_sub(self.bytes_in_flight),
             Stage::Connecting(_) | Stage::Closed => 0,
         }
     }

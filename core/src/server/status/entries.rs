@@ -22,7 +22,7 @@ pub struct NodeEntry {
     /// The node's program version, if it advertises one.
     pub version: Option<String>,
     /// Whether this entry describes the responding node.
-    pub this: bool,
+    pub is_local: bool,
     /// The number of endpoints that the node serves.
     pub endpoints: usize,
     /// How long the node has been in its current state, as observed by the responding node.
@@ -31,7 +31,7 @@ pub struct NodeEntry {
     pub rtt: Option<Duration>,
     /// The number of links from the responding node to the listed node, by state: up, connecting,
     /// and in backoff after a failure.
-    pub links: [u16; 3],
+    pub link_counts: [u16; 3],
 }
 
 /// One entry in the list of endpoints.
@@ -72,7 +72,7 @@ pub struct TargetEntry {
     /// The node's health.
     pub health: PeerHealth,
     /// Whether this entry describes the responding node.
-    pub this: bool,
+    pub is_local: bool,
     /// The number of upstreams that the node advertises for the endpoint.
     pub upstreams: u64,
     /// How many of these upstreams are avoided.

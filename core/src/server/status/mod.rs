@@ -17,7 +17,7 @@ pub use crate::interface::event::ShortcutKind;
 pub use crate::proxy::exposition::{BuildInfo, Format, RenderedPage};
 pub(super) use paging::listing;
 pub use paging::{Listing, Paging};
-pub(super) use route::{PREFIX, target, tunnel_key};
+pub(super) use route::{PREFIX, parse_tunnel_cursor, peer_request_target};
 
 use super::counters::Counters;
 use crate::access::auth::Revocation;
@@ -108,6 +108,6 @@ impl Query {
 }
 
 /// The maximum number of nodes named for each endpoint in the list of endpoints.
-pub(super) const NODES_NAMED: usize = 8;
+pub(super) const LISTED_NODES_MAX: usize = 8;
 /// The maximum number of nodes listed in the details of one endpoint.
-pub(super) const TARGETS_SHOWN: usize = 1_000;
+pub(super) const LISTED_TARGETS_MAX: usize = 1_000;

@@ -24,12 +24,12 @@ pub struct StatusQuery {
     pub(in crate::server) tenant: Option<String>,
     pub(in crate::server) format: Format,
     /// For a revocation that names no issuer: the issuers of the tunnels that it would close.
-    pub(in crate::server) issuers: Option<BTreeSet<TokenName>>,
-    pub(crate) workers: BTreeMap<WorkerId, WorkerData>,
+    pub(in crate::server) affected_issuers: Option<BTreeSet<TokenName>>,
+    pub(crate) worker_parts: BTreeMap<WorkerId, WorkerData>,
     /// The control plane's part, and the number of worker parts to expect.
-    pub(crate) node: Option<(ControlPlaneData, u16)>,
+    pub(crate) control_plane_part: Option<(ControlPlaneData, u16)>,
     /// Whether the query names an endpoint outside its tenant filter.
-    is_foreign: bool,
+    is_outside_tenant: bool,
 }
 
 /// The counters that each worker last reported. They stand in for a worker that does not reply, so
@@ -43,17 +43,19 @@ impl StatusQuery {
             query,
             tenant: None,
             format: Format::Prometheus,
-            issuers: None,
-            workers: BTreeMap::new(),
-            node: None,
-            is_foreign: false,
+            affected_issuers: None,
+            worker_parts: BTreeMap::new(),
+            control_plane_part: None,
+            is_outside_tenant: false,
         }
     }
 
     pub(crate) fn gather_worker(&mut self, worker: &Worker, registry: &Registry) {
         let filter = TenantFilter::parse(self.tenant.as_deref(), registry);
-        self.workers.extend([worker.status_part(&self.query, filter)]);
-        if let (Some(issuers), Query::Revoke(revocation)) = (&mut self.issuers, &self.query) {
+        self.worker_parts.extend([worker.status_part(&self.query, filter)]);
+        if let (Some(issuers), Query::Revoke(revocation)) =
+            (&mut self.affected_issuers, &self.query)
+        {
             *issuers = worker.affected_issuers(revocation);
         }
     }
@@ -61,29 +63,29 @@ impl StatusQuery {
     pub(in crate::server) fn gather_node(&mut self, node: &ControlPlane) {
         let filter = TenantFilter::parse(self.tenant.as_deref(), node.registry());
         let is_selected = |id: &EndpointId| filter.includes(&RouteKey::decode(id.clone()).id);
-        self.is_foreign = matches!(&self.query, Query::Endpoint(id) if !is_selected(id));
-        self.node = Some(node.status_part(&self.query, filter));
+        self.is_outside_tenant = matches!(&self.query, Query::Endpoint(id) if !is_selected(id));
+        self.control_plane_part = Some(node.status_part(&self.query, filter));
     }
 
     /// Adds another worker's part.
     pub(in crate::server) fn merge(&mut self, other: Self) {
-        self.workers.extend(other.workers);
-        if let Some((issuers, other)) = self.issuers.as_mut().zip(other.issuers) {
+        self.worker_parts.extend(other.worker_parts);
+        if let Some((issuers, other)) = self.affected_issuers.as_mut().zip(other.affected_issuers) {
             issuers.extend(other);
         }
     }
 
     /// Returns the number of workers whose part is missing, once the control plane's part is there.
-    pub(crate) fn silent(&self) -> Option<u16> {
-        let replied = u16::try_from(self.workers.len()).unwrap_or(u16::MAX);
-        self.node.as_ref().map(|(_, workers)| workers.saturating_sub(replied))
+    pub(crate) fn missing_worker_count(&self) -> Option<u16> {
+        let replied = u16::try_from(self.worker_parts.len()).unwrap_or(u16::MAX);
+        self.control_plane_part.as_ref().map(|(_, workers)| workers.saturating_sub(replied))
     }
 
     /// Returns the change to make, if the query is a revocation.
-    pub(in crate::server) fn edit(&self) -> Option<Edit> {
+    pub(in crate::server) fn revocation_edit(&self) -> Option<Edit> {
         let Query::Revoke(revocation) = &self.query else { return None };
-        let tunnels = tunnels(self.workers.clone(), 0, 0).total;
-        let issuers = self.issuers.clone().unwrap_or_default();
+        let tunnels = merge_tunnel_pages(self.worker_parts.clone(), 0, 0).total;
+        let issuers = self.affected_issuers.clone().unwrap_or_default();
         Some(Edit::Add { revocation: revocation.clone(), tunnels, issuers })
     }
 
@@ -93,14 +95,16 @@ impl StatusQuery {
         worker_counters: &mut WorkerCounters,
         build_info: BuildInfo,
     ) -> Response {
-        if self.is_foreign {
+        if self.is_outside_tenant {
             return Response::Error(Reason::Forbidden);
         }
-        let silent = self.silent().unwrap_or(0);
-        let Some((node, workers)) = self.node else { return Response::Error(Reason::NodeTimeout) };
+        let silent = self.missing_worker_count().unwrap_or(0);
+        let Some((node, workers)) = self.control_plane_part else {
+            return Response::Error(Reason::NodeTimeout);
+        };
         let report = match (node, self.query) {
             (ControlPlaneData::Metrics(numbers, control_plane), _) => {
-                let counters = sum(self.workers, worker_counters);
+                let counters = sum_counters(self.worker_parts, worker_counters);
                 let metrics = Metrics {
                     about: build_info,
                     tally: counters,
@@ -111,7 +115,7 @@ impl StatusQuery {
                 StatusReport::Metrics(Box::new(metrics), control_plane, self.format)
             }
             (ControlPlaneData::Nodes(mut nodes), _) => {
-                count_links(&mut nodes.items, self.workers);
+                count_links(&mut nodes.items, self.worker_parts);
                 StatusReport::Nodes(Listing { silent, ..nodes })
             }
             (ControlPlaneData::Endpoints(endpoints), _) => StatusReport::Endpoints(endpoints),
@@ -120,7 +124,7 @@ impl StatusQuery {
             (ControlPlaneData::Gossip(numbers), _) => StatusReport::Gossip(numbers),
             (ControlPlaneData::Revocations(list), _) => StatusReport::Revocations(list),
             (ControlPlaneData::Tunnels(health), Query::Tunnels(paging)) => {
-                let mut list = tunnels(self.workers, paging.limit, silent);
+                let mut list = merge_tunnel_pages(self.worker_parts, paging.limit, silent);
                 for tunnel in &mut list.items {
                     tunnel.health = health.get(&tunnel.id).copied().unwrap_or_default();
                 }
@@ -128,11 +132,13 @@ impl StatusQuery {
             }
             // The released control plane does not report the health of tunnels.
             (ControlPlaneData::Nothing, Query::Tunnels(paging)) => {
-                StatusReport::Tunnels(tunnels(self.workers, paging.limit, silent))
+                StatusReport::Tunnels(merge_tunnel_pages(self.worker_parts, paging.limit, silent))
             }
-            (ControlPlaneData::Nothing, Query::Revoke(revocation)) => {
-                StatusReport::Revoked(revocation, tunnels(self.workers, 0, silent).total, None)
-            }
+            (ControlPlaneData::Nothing, Query::Revoke(revocation)) => StatusReport::Revoked(
+                revocation,
+                merge_tunnel_pages(self.worker_parts, 0, silent).total,
+                None,
+            ),
             (ControlPlaneData::Tunnels(_) | ControlPlaneData::Nothing, _) => {
                 return Response::Error(Reason::Internal);
             }
@@ -142,7 +148,10 @@ impl StatusQuery {
 }
 
 /// Updates `worker_counters` with the workers' counters, and returns their sum.
-fn sum(parts: BTreeMap<WorkerId, WorkerData>, worker_counters: &mut WorkerCounters) -> Counters {
+fn sum_counters(
+    parts: BTreeMap<WorkerId, WorkerData>,
+    worker_counters: &mut WorkerCounters,
+) -> Counters {
     for (worker, part) in parts {
         if let WorkerData::Counters(counters) = part {
             worker_counters.insert(worker, *counters);
@@ -171,12 +180,12 @@ fn count_links(nodes: &mut [NodeEntry], parts: BTreeMap<WorkerId, WorkerData>) {
         }
     }
     for node in nodes {
-        node.links = counts.get(&node.instance).copied().unwrap_or_default();
+        node.link_counts = counts.get(&node.instance).copied().unwrap_or_default();
     }
 }
 
 /// Merges the tunnels of all workers into one page.
-fn tunnels(
+fn merge_tunnel_pages(
     parts: BTreeMap<WorkerId, WorkerData>,
     limit: usize,
     silent: u16,

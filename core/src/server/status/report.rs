@@ -69,7 +69,7 @@ pub enum StatusReport {
     /// A request that only closes tunnels has no receipt.
     Revoked(Revocation, usize, Option<Receipt>),
     /// The revocations that were removed.
-    Removed(Listing<Revocation>, Receipt),
+    RevocationsRemoved(Listing<Revocation>, Receipt),
 }
 
 /// A page that the admin port serves.
@@ -82,7 +82,7 @@ pub enum AdminPage<'a> {
     /// The status page's style sheet.
     Style,
     /// The `OpenAPI` description of the status API.
-    Description,
+    OpenApi,
     /// The result of a query, and the name of the node that produced it.
     Report(&'a str, &'a StatusReport),
 }
@@ -141,7 +141,7 @@ pub struct Receipt {
     /// Whether the change is on disk. If not, the node has no storage.
     pub stored: bool,
     /// Those of the upstream and proxy ports that require no tokens.
-    pub open_ports: Vec<Port>,
+    pub unauthenticated_ports: Vec<Port>,
     /// The number of live nodes that predate issuers and removals.
     pub older_nodes: usize,
     /// Whether the revocation names an issuer for which this node has no rule.

@@ -6,7 +6,7 @@ use crate::basics::prelude::*;
 use crate::routing::RouteKey;
 
 /// Parses the `after` cursor of the tunnel list: endpoint, worker and connection number.
-pub(in crate::server) fn tunnel_key(after: &str) -> Option<(RouteKey, WorkerId, u64)> {
+pub(in crate::server) fn parse_tunnel_cursor(after: &str) -> Option<(RouteKey, WorkerId, u64)> {
     let (endpoint, rest) = after.split_once(':')?;
     let (worker, number) = rest.split_once(':')?;
     let endpoint = endpoint.parse().ok()?;
@@ -14,7 +14,7 @@ pub(in crate::server) fn tunnel_key(after: &str) -> Option<(RouteKey, WorkerId, 
 }
 
 /// Returns the request target with which a node forwards `query` to another node.
-pub(in crate::server) fn target(query: &Query) -> String {
+pub(in crate::server) fn peer_request_target(query: &Query) -> String {
     let listed = |name: &str, Paging { after, limit }: &Paging| {
         let after = after.as_ref().map(|after| format!("&after={after}")).unwrap_or_default();
         format!("{PREFIX}/status/{name}?limit={limit}{after}")

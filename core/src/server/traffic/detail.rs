@@ -15,11 +15,11 @@ use serde::Serialize;
 /// The query for one endpoint.
 #[derive(Clone, Debug)]
 pub(in crate::server) struct DetailQuery {
-    window: u64,
+    window_steps: u64,
     /// The routing key that the request names.
     key: RouteKey,
     /// The keys of the TCP and UDP endpoints with the same ID, if the request names no protocol.
-    fallback: Vec<RouteKey>,
+    fallback_keys: Vec<RouteKey>,
 }
 
 /// The parts for a query's key and for its fallbacks. Version 0.1.3 exchanges only the first two.
@@ -44,7 +44,7 @@ impl ClusterQuery for DetailQuery {
         let others = [Protocol::Tcp, Protocol::Udp].into_iter().filter(|_| protocol.is_none());
         let fallback = others.flat_map(|it| RouteKey::new(it, id.clone())).collect();
         let key = RouteKey::new(protocol.unwrap_or(Protocol::Http), id)?;
-        Ok(Self { window: parse_window(parameters)?, key, fallback })
+        Ok(Self { window_steps: parse_window(parameters)?, key, fallback_keys: fallback })
     }
 
     fn gather_node(
@@ -53,13 +53,14 @@ impl ClusterQuery for DetailQuery {
         cx: &Context<'_>,
         Parts(first, second, third): &mut Parts,
     ) {
-        if !cx.tenant().includes(&self.key.id) {
+        if !cx.tenant_filter().includes(&self.key.id) {
             return;
         }
-        for (key, part) in [&self.key].into_iter().chain(&self.fallback).zip([first, second, third])
+        for (key, part) in
+            [&self.key].into_iter().chain(&self.fallback_keys).zip([first, second, third])
         {
-            part.describe_node(node, |other| other == key);
-            part.include(node, cx, self.window, key);
+            part.add_node_details(node, |other| other == key);
+            part.include_endpoint(node, cx, self.window_steps, key);
             part.series = node.traffic().series(key, cx.now);
         }
     }
@@ -78,7 +79,7 @@ impl ClusterQuery for DetailQuery {
     ) -> Result<impl Serialize, QueryError> {
         cx.require_endpoint(&self.key)?;
         let mut choices =
-            [&self.key].into_iter().chain(&self.fallback).zip([&all.0, &all.1, &all.2]);
+            [&self.key].into_iter().chain(&self.fallback_keys).zip([&all.0, &all.1, &all.2]);
         let online = choices.clone().find(|(key, _)| !node.routes().upstreams(key).is_empty());
         let found = online.or_else(|| choices.find(|(_, part)| !part.series.is_empty()));
         let Some((key, part)) = found else {
@@ -89,7 +90,7 @@ impl ClusterQuery for DetailQuery {
             );
             return Err(QueryError::new(Reason::NotFound, message));
         };
-        let writer = Writer::new(node, cx, self.window, part);
+        let writer = Writer::new(node, cx, self.window_steps, part);
         let (row, series) = (writer.row(key), writer.series());
         Ok(api::Detail { window_seconds: writer.window_seconds(), row, series })
     }

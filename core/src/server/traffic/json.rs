@@ -13,9 +13,9 @@ pub(super) struct Writer<'a> {
     node: &'a ControlPlane,
     part: &'a TrafficPart,
     /// The number of complete steps in the window.
-    window: u64,
+    window_steps: u64,
     /// How much of the current step has passed.
-    elapsed: Duration,
+    step_elapsed: Duration,
     unix_time: u64,
 }
 
@@ -29,14 +29,14 @@ impl<'a> Writer<'a> {
         Self {
             node,
             part,
-            window,
-            elapsed: node.traffic().elapsed_in_step(cx.now),
+            window_steps: window,
+            step_elapsed: node.traffic().elapsed_in_step(cx.now),
             unix_time: cx.request.received_at,
         }
     }
 
     pub(super) fn window_seconds(&self) -> f64 {
-        ratio(self.span_ms(self.window), 1_000)
+        ratio(self.span_ms(self.window_steps), 1_000)
     }
 
     pub(super) fn row(&self, endpoint: &RouteKey) -> Row {
@@ -69,7 +69,7 @@ impl<'a> Writer<'a> {
         let rate = |count: u64, steps| ratio(count.saturating_mul(1_000), self.span_ms(steps));
         Traffic {
             totals: Totals::new(&counts),
-            rate: rate(counts.requests(), self.window),
+            rate: rate(counts.requests(), self.window_steps),
             current_rate: rate(activity.current, 1),
             error_ratio: ratio(counts.errors(), counts.requests().max(counts.errors())),
             rejected: counts.rejected(),
@@ -85,7 +85,7 @@ impl<'a> Writer<'a> {
     pub(super) fn series(&self) -> Vec<Point> {
         // Steps start within a few seconds of a multiple of their length. Rounding keeps their
         // times the same from one query to the next.
-        let start = self.unix_time.saturating_sub(self.elapsed.as_secs());
+        let start = self.unix_time.saturating_sub(self.step_elapsed.as_secs());
         let current = start.saturating_add(STEP_SECONDS / 2) / STEP_SECONDS;
         let point = |age: u64| {
             let counts = u8::try_from(age).ok().and_then(|age| self.part.series.get(&age));
@@ -104,7 +104,7 @@ impl<'a> Writer<'a> {
 
     /// Returns the length of the current step and the `steps` before it, in milliseconds.
     fn span_ms(&self, steps: u64) -> u64 {
-        let span = Duration::from_secs(steps * STEP_SECONDS) + self.elapsed;
+        let span = Duration::from_secs(steps * STEP_SECONDS) + self.step_elapsed;
         u64::try_from(span.as_millis()).unwrap_or(u64::MAX).max(1)
     }
 }

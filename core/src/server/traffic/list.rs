@@ -1,8 +1,8 @@
 //! `/status/traffic/endpoints`: searches, sorts and pages the endpoints with their traffic.
 
 use super::json::Writer;
-use super::part::{RankedEndpoint, Ranking, TrafficPart, capacity, matches};
-use super::{compare_by_name, page, parse_choice, parse_window};
+use super::part::{RankedEndpoint, Ranking, TrafficPart, matches_search, part_endpoint_limit};
+use super::{compare_by_name, parse_choice, parse_window, sorted_page};
 use crate::basics::prelude::*;
 use crate::cluster::api::traffic as api;
 use crate::proxy::traffic::{SortKey, State};
@@ -16,7 +16,7 @@ use serde::Serialize;
 /// The query for one page of endpoints.
 #[derive(Clone, Debug)]
 pub(in crate::server) struct ListQuery {
-    window: u64,
+    window_steps: u64,
     search: String,
     states: Option<RangeInclusive<State>>,
     /// The order of the list, or `None` to sort by name.
@@ -32,7 +32,7 @@ impl ListQuery {
         self.sort_key.is_none() && self.states.is_none()
     }
 
-    fn by_name(&self, one: &RouteKey, other: &RouteKey) -> Ordering {
+    fn compare_names(&self, one: &RouteKey, other: &RouteKey) -> Ordering {
         if self.ascending { compare_by_name(one, other) } else { compare_by_name(other, one) }
     }
 }
@@ -54,35 +54,40 @@ impl ClusterQuery for ListQuery {
         let sort_key = parse_choice(parameters, "sort", &ranks)?.flatten();
         let ascending = parse_choice(parameters, "order", &[("asc", true), ("desc", false)])?;
         Ok(Self {
-            window: parse_window(parameters)?,
+            window_steps: parse_window(parameters)?,
             search: parameters.take("search").unwrap_or_default().trim().to_ascii_lowercase(),
             states: parse_choice(parameters, "state", &states)?,
             sort_key,
             ascending: ascending.unwrap_or(sort_key.is_none()),
-            offset: parameters.parse("offset")?.unwrap_or(0),
+            offset: parameters.take_parsed("offset")?.unwrap_or(0),
             limit: parameters.take_limit()?,
         })
     }
 
     fn gather_node(&self, node: &ControlPlane, cx: &Context<'_>, part: &mut TrafficPart) {
-        part.describe_node(node, |it| cx.tenant().includes(&it.id) && matches(it, &self.search));
+        part.add_node_details(node, |it| {
+            cx.tenant_filter().includes(&it.id) && matches_search(it, &self.search)
+        });
         let wants_problems = self.states.as_ref().is_some_and(|states| *states.start() > State::Ok);
         let (rank, ascending) = match self.sort_key {
             Some(rank) if !wants_problems => (rank, self.ascending),
             Some(_) | None => (SortKey::State, !wants_problems),
         };
-        let mut candidates = part.candidates(node, cx, (self.window, &self.search), rank);
+        let mut candidates = part.candidates(node, cx, (self.window_steps, &self.search), rank);
         if !(part.truncated && self.ignores_traffic()) {
-            let at = (node, cx, self.window);
-            return part.include_top(at, &mut candidates, capacity(node), ascending);
+            let at = (node, cx, self.window_steps);
+            return part.include_top(at, &mut candidates, part_endpoint_limit(node), ascending);
         }
         // All nodes have nearly the same routes, so each can tell which endpoints are on the page.
         let all = node.routes().entries().map(|(endpoint, _)| endpoint);
-        let mut all: Vec<_> =
-            all.filter(|key| cx.tenant().includes(&key.id) && matches(key, &self.search)).collect();
+        let mut all: Vec<_> = all
+            .filter(|key| cx.tenant_filter().includes(&key.id) && matches_search(key, &self.search))
+            .collect();
         let (offset, limit) = (self.offset.saturating_sub(MARGIN), self.limit + 2 * MARGIN);
-        for endpoint in page(&mut all, offset, limit, |one, other| self.by_name(one, other)) {
-            part.include(node, cx, self.window, endpoint);
+        for endpoint in
+            sorted_page(&mut all, offset, limit, |one, other| self.compare_names(one, other))
+        {
+            part.include_endpoint(node, cx, self.window_steps, endpoint);
         }
     }
 
@@ -96,7 +101,7 @@ impl ClusterQuery for ListQuery {
         cx: &Context<'_>,
         part: TrafficPart,
     ) -> Result<impl Serialize, QueryError> {
-        let writer = Writer::new(node, cx, self.window, &part);
+        let writer = Writer::new(node, cx, self.window_steps, &part);
         let ranking = Ranking::new(&part, node.routes());
         // If nodes have left out endpoints, an endpoint without a report may not be idle.
         let is_certain = |one: &RankedEndpoint<'_>| match (part.truncated, self.ignores_traffic()) {
@@ -107,13 +112,14 @@ impl ClusterQuery for ListQuery {
         let is_wanted = |one: &RankedEndpoint<'_>| {
             self.states.as_ref().is_none_or(|all| all.contains(&one.state))
         };
-        let all = ranking.endpoints(node.routes(), cx.tenant(), &self.search);
+        let all = ranking.endpoints(node.routes(), cx.tenant_filter(), &self.search);
         let mut all: Vec<_> = all.filter(is_certain).filter(is_wanted).collect();
         let total = all.len();
-        let listed = page(&mut all, self.offset, self.limit, |one, other| match self.sort_key {
-            Some(rank) => one.compare(other, rank, self.ascending),
-            None => self.by_name(one.endpoint, other.endpoint),
-        });
+        let listed =
+            sorted_page(&mut all, self.offset, self.limit, |one, other| match self.sort_key {
+                Some(rank) => one.compare(other, rank, self.ascending),
+                None => self.compare_names(one.endpoint, other.endpoint),
+            });
         Ok(api::List {
             window_seconds: writer.window_seconds(),
             approximate: part.truncated && !self.ignores_traffic(),

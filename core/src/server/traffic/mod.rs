@@ -48,7 +48,7 @@ fn compare_by_name(one: &RouteKey, other: &RouteKey) -> Ordering {
 
 /// Returns up to `limit` of the items from position `offset` in the given order. It sorts only
 /// those, so the time is linear in the number of items.
-fn page<T>(
+fn sorted_page<T>(
     items: &mut [T],
     offset: usize,
     limit: usize,

@@ -1,6 +1,6 @@
 //! A node's part of a traffic query, and the ranking of the merged parts.
 
-use super::{WINDOW_DEFAULT_SECONDS, compare_by_name, page};
+use super::{WINDOW_DEFAULT_SECONDS, compare_by_name, sorted_page};
 use crate::basics::prelude::*;
 use crate::basics::varint::{to_u64, to_usize};
 use crate::proxy::traffic::{Activity, Diagnosis, STEP_SECONDS, SortKey, SparseCounts, State};
@@ -36,13 +36,13 @@ pub(super) struct RankedEndpoint<'a> {
     pub(super) endpoint: &'a RouteKey,
     pub(super) state: State,
     /// `None` if no node has reported any traffic.
-    values: Option<&'a Values>,
+    values: Option<&'a RankingValues>,
 }
 
 /// The values of the endpoints that have traffic.
-pub(super) struct Ranking(BTreeMap<RouteKey, Values>);
+pub(super) struct Ranking(BTreeMap<RouteKey, RankingValues>);
 
-struct Values {
+struct RankingValues {
     state: State,
     requests: u64,
     errors: u64,
@@ -52,14 +52,16 @@ struct Values {
 
 impl TrafficPart {
     /// Adds what a node contributes to the rows of endpoints apart from its traffic.
-    pub(super) fn describe_node(
+    pub(super) fn add_node_details(
         &mut self,
         node: &ControlPlane,
         is_wanted: impl Fn(&RouteKey) -> bool,
     ) {
         self.slow = node.slow_request_threshold;
-        let keys =
-            node.partly_protected_endpoints().filter(|key| is_wanted(key)).take(capacity(node));
+        let keys = node
+            .partly_protected_endpoints()
+            .filter(|key| is_wanted(key))
+            .take(part_endpoint_limit(node));
         self.partly_open = keys.map(|key| key.encode().as_str().into()).collect();
     }
 
@@ -72,7 +74,12 @@ impl TrafficPart {
         let (offline, online): (Vec<_>, Vec<_>) =
             all.partition(|(_, key)| node.routes().upstreams(key).is_empty());
         for mut candidates in [online, offline] {
-            part.include_top((node, cx, window), &mut candidates, capacity(node) / 2, false);
+            part.include_top(
+                (node, cx, window),
+                &mut candidates,
+                part_endpoint_limit(node) / 2,
+                false,
+            );
         }
         part
     }
@@ -85,7 +92,9 @@ impl TrafficPart {
         mut report: impl FnMut(&RouteKey, State, &Activity, Diagnosis),
     ) {
         let (ranking, none) = (Ranking::new(self, routes), Activity::default());
-        for one in ranking.endpoints(routes, cx.tenant(), "").filter(|one| one.state > State::Ok) {
+        for one in
+            ranking.endpoints(routes, cx.tenant_filter(), "").filter(|one| one.state > State::Ok)
+        {
             let activity = self.endpoints.get(one.endpoint.encode().as_str()).unwrap_or(&none);
             if let Some(diagnosis) = activity.diagnose(one.state, self.slow) {
                 report(one.endpoint, one.state, activity, diagnosis);
@@ -94,7 +103,7 @@ impl TrafficPart {
     }
 
     /// Adds a node's traffic for one endpoint, if it has any.
-    pub(super) fn include(
+    pub(super) fn include_endpoint(
         &mut self,
         node: &ControlPlane,
         cx: &Context<'_>,
@@ -118,10 +127,10 @@ impl TrafficPart {
         (window, search): (u64, &str),
         rank: SortKey,
     ) -> Vec<(u64, &'a RouteKey)> {
-        let active = node.traffic().active_endpoints(cx.tenant(), cx.now, window, rank);
-        let found: Vec<_> = active.filter(|(_, key)| matches(key, search)).collect();
+        let active = node.traffic().active_endpoints(cx.tenant_filter(), cx.now, window, rank);
+        let found: Vec<_> = active.filter(|(_, key)| matches_search(key, search)).collect();
         self.active = to_u64(found.len());
-        self.truncated = found.len() > capacity(node);
+        self.truncated = found.len() > part_endpoint_limit(node);
         found
     }
 
@@ -138,8 +147,8 @@ impl TrafficPart {
             // All nodes must break ties alike, so that they report the same endpoints.
             by_value.then_with(|| one.1.cmp(other.1))
         };
-        for (_, endpoint) in page(candidates, 0, count, order) {
-            self.include(node, cx, window, endpoint);
+        for (_, endpoint) in sorted_page(candidates, 0, count, order) {
+            self.include_endpoint(node, cx, window, endpoint);
         }
     }
 
@@ -171,7 +180,7 @@ impl Ranking {
             let (upstreams, available) =
                 count_upstreams(routes, &endpoint, routes.upstreams(&endpoint));
             let counts = activity.counts.counts();
-            let values = Values {
+            let values = RankingValues {
                 state: activity.state(upstreams, available),
                 requests: counts.requests(),
                 errors: counts.errors(),
@@ -190,7 +199,8 @@ impl Ranking {
         tenant: TenantFilter<'a>,
         search: &'a str,
     ) -> impl Iterator<Item = RankedEndpoint<'a>> {
-        let is_wanted = move |key: &RouteKey| tenant.includes(&key.id) && matches(key, search);
+        let is_wanted =
+            move |key: &RouteKey| tenant.includes(&key.id) && matches_search(key, search);
         let quiet = routes.entries().filter(move |(key, _)| is_wanted(key));
         let quiet =
             quiet.filter(|(key, _)| !self.0.contains_key(*key)).map(|(endpoint, targets)| {
@@ -242,12 +252,12 @@ pub(super) fn count_upstreams(routes: &Routes, key: &RouteKey, all: &[Upstream])
 
 /// Returns the maximum number of endpoints in a node's part. It limits the time that the merging
 /// node spends, however many endpoints and nodes there are.
-pub(super) fn capacity(node: &ControlPlane) -> usize {
+pub(super) fn part_endpoint_limit(node: &ControlPlane) -> usize {
     to_usize((to_u64(MERGED_MAX) / node.cluster_size()).clamp(200, 2_000))
 }
 
 /// Returns whether the ID of the endpoint with this routing key contains `search`.
-pub(super) fn matches(key: &RouteKey, search: &str) -> bool {
+pub(super) fn matches_search(key: &RouteKey, search: &str) -> bool {
     search.is_empty() || key.id.as_str().contains(search)
 }
 

@@ -1,7 +1,7 @@
 //! `/status/failures` and `/status/requests/<id>`: recent failed, rejected and slow requests.
 
 use super::json::millis;
-use super::page;
+use super::sorted_page;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::varint::to_usize;
@@ -30,7 +30,7 @@ impl ClusterQuery for FailuresQuery {
 
     fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
         let limit = to_usize(parameters.take_number("limit", 1..=100)?.unwrap_or(20));
-        Ok(Self { endpoint: parameters.parse("endpoint")?, limit })
+        Ok(Self { endpoint: parameters.take_parsed("endpoint")?, limit })
     }
 
     fn gather_node(&self, node: &ControlPlane, cx: &Context<'_>, part: &mut Requests) {
@@ -93,14 +93,14 @@ impl Requests {
         limit: usize,
         wanted: impl Fn(&Trace) -> bool,
     ) -> Self {
-        let tenant = cx.tenant();
+        let tenant = cx.tenant_filter();
         let is_covered = |trace: &&Trace| {
             trace.endpoint.as_ref().map_or(tenant.is_all(), |key| tenant.includes(&key.id))
         };
         // Traces from one turn of the event loop have the same time, so their position decides.
         let found = node.traffic().traces().filter(is_covered).filter(|trace| wanted(trace));
         let mut found: Vec<_> = found.enumerate().collect();
-        let newest = page(&mut found, 0, limit, |(at, one), (other_at, other)| {
+        let newest = sorted_page(&mut found, 0, limit, |(at, one), (other_at, other)| {
             (other.ended_at, other_at).cmp(&(one.ended_at, at))
         });
         Self { requests: newest.iter().map(|(_, trace)| Request::new(trace, cx)).collect() }
@@ -123,7 +123,7 @@ impl Request {
                     let tunnel = Some(format!("{}-{}", worker.0, conn.number()));
                     match attempt.bypassed_node {
                         Some(_) => ("shortcut", node.clone(), tunnel),
-                        None => ("tunnel", Some(cx.node.into()), tunnel),
+                        None => ("tunnel", Some(cx.node_name.into()), tunnel),
                     }
                 }
             };
@@ -144,7 +144,7 @@ impl Request {
         let protocol = trace.endpoint.as_ref().map_or(Protocol::Http, |key| key.protocol);
         Self {
             id: trace.id.clone(),
-            node: cx.node.into(),
+            node: cx.node_name.into(),
             at: cx.request.received_at.saturating_sub(age.as_secs()),
             age_ms: millis(age),
             endpoint: trace.endpoint.as_ref().map(|key| key.id.as_str().into()),

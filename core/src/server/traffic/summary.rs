@@ -1,8 +1,8 @@
 //! `/status/traffic`: the traffic of the whole cluster, and the endpoints that stand out.
 
 use super::json::{Writer, millis};
-use super::part::{RankedEndpoint, Ranking, TrafficPart, capacity};
-use super::{page, parse_window};
+use super::part::{RankedEndpoint, Ranking, TrafficPart, part_endpoint_limit};
+use super::{parse_window, sorted_page};
 use crate::basics::prelude::*;
 use crate::basics::varint::to_usize;
 use crate::cluster::api::traffic as api;
@@ -14,7 +14,7 @@ use serde::Serialize;
 /// The query for the cluster's traffic.
 #[derive(Clone, Debug)]
 pub(in crate::server) struct SummaryQuery {
-    window: u64,
+    window_steps: u64,
     /// The maximum length of each list.
     limit: usize,
 }
@@ -24,20 +24,20 @@ impl ClusterQuery for SummaryQuery {
 
     fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
         let limit = to_usize(parameters.take_number("limit", 1..=50)?.unwrap_or(10));
-        Ok(Self { window: parse_window(parameters)?, limit })
+        Ok(Self { window_steps: parse_window(parameters)?, limit })
     }
 
     fn gather_node(&self, node: &ControlPlane, cx: &Context<'_>, part: &mut TrafficPart) {
-        let (store, window) = (node.traffic(), self.window);
-        part.describe_node(node, |key| cx.tenant().includes(&key.id));
-        (part.total, part.series) = store.total(cx.tenant(), cx.now, window);
-        if cx.tenant().is_all() {
+        let (store, window) = (node.traffic(), self.window_steps);
+        part.add_node_details(node, |key| cx.tenant_filter().includes(&key.id));
+        (part.total, part.series) = store.total(cx.tenant_filter(), cx.now, window);
+        if cx.tenant_filter().is_all() {
             part.unknown_requests = store.unknown_requests(cx.now, window);
         }
         let ranks = [SortKey::State, SortKey::Requests, SortKey::Latency, SortKey::Errors];
         for rank in ranks {
             let mut candidates = part.candidates(node, cx, (window, ""), rank);
-            let count = capacity(node) / if part.truncated { ranks.len() } else { 1 };
+            let count = part_endpoint_limit(node) / if part.truncated { ranks.len() } else { 1 };
             part.include_top((node, cx, window), &mut candidates, count, false);
             if !part.truncated {
                 break;
@@ -55,12 +55,12 @@ impl ClusterQuery for SummaryQuery {
         cx: &Context<'_>,
         part: TrafficPart,
     ) -> Result<impl Serialize, QueryError> {
-        let writer = Writer::new(node, cx, self.window, &part);
+        let writer = Writer::new(node, cx, self.window_steps, &part);
         let ranking = Ranking::new(&part, node.routes());
-        let all = ranking.endpoints(node.routes(), cx.tenant(), "");
+        let all = ranking.endpoints(node.routes(), cx.tenant_filter(), "");
         let notable: Vec<RankedEndpoint<'_>> = all.filter(|one| one.state != State::Idle).collect();
         let count = |state| notable.iter().filter(|one| one.state == state).count();
-        let endpoints = node.count_endpoints(cx.tenant()) + count(State::Offline);
+        let endpoints = node.count_endpoints(cx.tenant_filter()) + count(State::Offline);
         let quiet = endpoints.saturating_sub(notable.len());
         // The active endpoints that no node has reported are those with the fewest problems.
         let unreported = to_usize(part.active).saturating_sub(part.endpoints.len());
@@ -71,8 +71,9 @@ impl ClusterQuery for SummaryQuery {
         states.insert(State::Idle.name().into(), quiet - unreported);
         let top = |rank, is_listed: &dyn Fn(&RankedEndpoint<'_>) -> bool| {
             let mut listed: Vec<_> = notable.iter().filter(|one| is_listed(one)).collect();
-            let top =
-                page(&mut listed, 0, self.limit, |one, other| one.compare(other, rank, false));
+            let top = sorted_page(&mut listed, 0, self.limit, |one, other| {
+                one.compare(other, rank, false)
+            });
             top.iter().map(|one| writer.row(one.endpoint)).collect()
         };
         Ok(api::Summary {

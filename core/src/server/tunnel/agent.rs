@@ -48,7 +48,7 @@ pub(in crate::server) struct AgentConnection {
     clock: Monotonic,
     peer: SocketAddr,
     /// How the agent reaches this node, which matters only if the tunnel is a shortcut.
-    pub(in crate::server) kind: ShortcutKind,
+    pub(in crate::server) shortcut_kind: ShortcutKind,
     seed: Seed,
     admission: Admission,
 }
@@ -79,7 +79,7 @@ impl AgentConnection {
             actions: VecDeque::new(),
             clock: Monotonic::starting_at(now),
             peer,
-            kind: ShortcutKind::Direct,
+            shortcut_kind: ShortcutKind::Direct,
             seed,
             admission,
         }
@@ -118,7 +118,7 @@ impl AgentConnection {
     /// its agent to move.
     pub(in crate::server) fn defer_move(&mut self) {
         if self.can_move() {
-            self.admission.drain();
+            self.admission.mark_draining();
         }
     }
 
@@ -134,24 +134,28 @@ impl AgentConnection {
     }
 
     /// Returns whether the tunnel is registered for `endpoint`, even if it no longer accepts calls.
-    pub(in crate::server) fn is_for(&self, endpoint: &EndpointId) -> bool {
+    pub(in crate::server) fn is_registered_for(&self, endpoint: &EndpointId) -> bool {
         self.registration.as_ref().is_some_and(|one| one.key.id == *endpoint)
     }
 
     /// Closes the tunnel and aborts its calls in flight.
     pub(in crate::server) fn disconnect(&mut self, now: Instant) {
-        self.set_cause(Cause::Disconnected);
+        self.set_close_cause(Cause::Disconnected);
         self.stage.close(now, Reason::Closed);
         self.stop_serving(Reason::Closed);
     }
 
     /// Sends the agent a frame that belongs to no call, if the tunnel is open.
-    pub(in crate::server) fn send(&mut self, now: Instant, input: rpc::Input<CallId>) {
+    pub(in crate::server) fn send_control_frame(
+        &mut self,
+        now: Instant,
+        input: rpc::Input<CallId>,
+    ) {
         self.stage.handle_rpc_input(now, input);
     }
 
     /// Reports to the agent who can reach its endpoint, if the tunnel is open.
-    pub(in crate::server) fn send_access(&mut self, report: &AccessReport) {
+    pub(in crate::server) fn send_access_report(&mut self, report: &AccessReport) {
         if let Stage::Open(tunnel) = &mut self.stage {
             tunnel.send_access_report(report);
         }
@@ -181,7 +185,7 @@ impl AgentConnection {
 
     /// Returns the node that relays this tunnel's bytes, if any.
     pub(in crate::server) fn spliced_by(&self) -> Option<InstanceId> {
-        self.bypassed_node().filter(|_| self.kind == ShortcutKind::Spliced)
+        self.bypassed_node().filter(|_| self.shortcut_kind == ShortcutKind::Spliced)
     }
 
     /// Returns whether the tunnel's token expires soon and has not been replaced.
@@ -223,8 +227,8 @@ impl AgentConnection {
             subject: registration.subject().into(),
             paused: registration.paused,
             health: TunnelHealth::default(),
-            shortcut: registration.bypassed_node.map(|_| self.kind),
-            agent: registration.agent.clone()?,
+            shortcut: registration.bypassed_node.map(|_| self.shortcut_kind),
+            agent: registration.agent_identity.clone()?,
             age: now - registration.serving_since,
             rtt: registration.rtt,
             calls: tunnel.calls(),
@@ -246,12 +250,17 @@ impl AgentConnection {
                         tag: Some(call),
                         word: mut event,
                     }) => {
-                        self.streams.attribute_reset(stream, &mut event, tunnel, &self.admission);
+                        self.streams.attribute_service_reset(
+                            stream,
+                            &mut event,
+                            tunnel,
+                            &self.admission,
+                        );
                         self.streams.on_callee_event(stream, &event);
                         return Some(Action::ToCaller(call, event));
                     }
                     tunnel::Action::Rpc(action) => self.handle_rpc(now, action),
-                    tunnel::Action::Finish => self.actions.push_back(Action::Finish),
+                    tunnel::Action::Finish => self.actions.push_back(Action::SendFin),
                     tunnel::Action::Closed(reason) => self.close(reason),
                 }
             }
@@ -273,10 +282,10 @@ impl AgentConnection {
             Stage::Open(_) | Stage::Opening(_) | Stage::Closed => AgentState::Available,
         };
         if !registration.is_serving {
-            registration.reported = ReportedState::default();
-        } else if registration.reported.update(now, state) {
-            self.actions.push_back(Action::AgentState(registration.key.clone(), state));
-            self.report(TunnelChange::State(state));
+            registration.reported_state = ReportedState::default();
+        } else if registration.reported_state.update(now, state) {
+            self.actions.push_back(Action::AgentStateChanged(registration.key.clone(), state));
+            self.report_change(TunnelChange::State(state));
         }
     }
 
@@ -290,9 +299,9 @@ impl AgentConnection {
             rpc::Action::Ready(agent) => {
                 registration.is_serving = true;
                 registration.serving_since = now;
-                registration.agent = Some(agent);
+                registration.agent_identity = Some(agent);
                 let (endpoint, event) =
-                    (registration.key.clone(), registration.log_event(self.peer));
+                    (registration.key.clone(), registration.serving_log_event(self.peer));
                 self.actions.push_back(Action::AddUpstream(endpoint, registration.bypassed_node));
                 self.actions.push_back(Action::log(event));
                 self.report_opened();
@@ -305,7 +314,7 @@ impl AgentConnection {
                 if lasts && registration.replacement_token.is_none() {
                     registration.replacement_token = Some(Box::new(token.clone()));
                     let owner = Owner::Endpoint(registration.key.id.clone());
-                    self.verify(token, owner);
+                    self.request_verification(token, owner);
                 }
             }
             rpc::Action::Paused(paused) => registration.paused = paused,
@@ -342,7 +351,7 @@ impl AgentConnection {
         // Do not log a tunnel that never served: its agent closed it because it already has a
         // tunnel to this node.
         if let Some(registration) = &mut self.registration
-            && registration.agent.take().is_some()
+            && registration.agent_identity.take().is_some()
         {
             let endpoint = registration.key.id.to_string();
             self.actions.push_back(Action::log(LogEvent::Unregistered { endpoint, reason }));
@@ -372,7 +381,7 @@ impl Connection for AgentConnection {
                 .extend(registration.suspicion_deadline.take().map(|_| Action::TunnelResponsive));
         }
         if matches!(event, Event::Lost(Fault::TimedOut | Fault::Unreachable)) {
-            self.set_cause(Cause::NetworkLost);
+            self.set_close_cause(Cause::NetworkLost);
         }
         self.stage.on_socket_event(now, event);
         self.poll_handshake(now);
@@ -411,7 +420,7 @@ impl Connection for AgentConnection {
     fn deadline(&self) -> Option<Instant> {
         let lease = self.registration.as_ref().and_then(|one| one.lease.as_deref());
         let lease = lease.and_then(|(_, lease)| lease.deadline());
-        let report = self.registration.as_ref().and_then(|one| one.reported.deadline());
+        let report = self.registration.as_ref().and_then(|one| one.reported_state.deadline());
         // With an array instead of a chain, Rust 1.95 copies `report` bit by bit, which adds 6% to
         // the instructions of a request.
         self.stage
@@ -427,8 +436,12 @@ impl Connection for AgentConnection {
         Role::Agent
     }
 
-    fn inactivity(&self) -> Option<Inactivity> {
-        if let Stage::Opening(handshake) = &self.stage { handshake.inactivity() } else { None }
+    fn eviction_eligibility(&self) -> Option<Inactivity> {
+        if let Stage::Opening(handshake) = &self.stage {
+            handshake.eviction_eligibility()
+        } else {
+            None
+        }
     }
 
     fn evict(&mut self, _now: Instant) {
@@ -446,7 +459,7 @@ impl Connection for AgentConnection {
         let now = self.clock.advance(now);
         match (step, &mut self.stage) {
             (ShutdownStep::Announce | ShutdownStep::FinishCalls, _) => {
-                if self.admission.drain() {
+                if self.admission.mark_draining() {
                     self.ask_to_move(now);
                 }
             }
@@ -463,7 +476,7 @@ impl Connection for AgentConnection {
             Decision::Token(at, access) => {
                 self.handle_verification(now, at, access.clone().map_err(TokenError::reason));
             }
-            Decision::Quota(_, result) => self.handle_quota(now, *result),
+            Decision::Quota(_, result) => self.handle_quota_decision(now, *result),
             Decision::Password(..) => debug_assert!(false, "an agent presents no password"),
             Decision::Session(..) | Decision::Login(..) | Decision::RecheckSessions => {
                 debug_assert!(false, "an agent does not log in");
@@ -491,7 +504,7 @@ impl Connection for AgentConnection {
         waiting.or(registered).cloned().into_iter().collect()
     }
 
-    fn tokens(&mut self) -> Vec<(Port, Token)> {
+    fn tokens_to_reverify(&mut self) -> Vec<(Port, Token)> {
         let token = self.credentials().map(|(_, token, _)| (Port::Upstream, token.clone()));
         token.into_iter().collect()
     }

@@ -29,7 +29,7 @@ struct DeferredReset {
     sender: Sender,
     reset: Reset,
     /// The number of bytes ahead of the reset when its timer was set.
-    queued: usize,
+    bytes_ahead: usize,
 }
 
 impl DeferredResets {
@@ -52,7 +52,7 @@ impl DeferredResets {
         let follows_data = is_by_peer && call.record.is_tcp() || follows_end;
         let holds = follows_data && !self.resets.contains_key(&stream);
         if holds {
-            self.resets.insert(stream, DeferredReset { sender, reset, queued: usize::MAX });
+            self.resets.insert(stream, DeferredReset { sender, reset, bytes_ahead: usize::MAX });
         }
         holds
     }
@@ -75,7 +75,7 @@ impl DeferredResets {
         if queued == 0 {
             return self.release(stream);
         }
-        if queued < core::mem::replace(&mut held.queued, queued) {
+        if queued < core::mem::replace(&mut held.bytes_ahead, queued) {
             let timeout = flush_timeout(limits, body.is_some_and(Body::has_ended));
             self.timers.forget(stream);
             self.timers.schedule(stream, Some(now + timeout));

@@ -2,7 +2,7 @@
 //! tunnel, or is a one-off query from another node.
 //!
 //! The connection that runs the handshake decides on each request, immediately or later, by calling
-//! [`refuse`](ServerHandshake::refuse), [`read`](ServerHandshake::read) or
+//! [`refuse`](ServerHandshake::refuse), [`begin_peer_query`](ServerHandshake::begin_peer_query) or
 //! [`into_tunnel`](ServerHandshake::into_tunnel).
 
 use crate::basics::limits::Limits;
@@ -47,7 +47,7 @@ pub(super) enum Event {
     /// [reply](ServerHandshake::reply) to it.
     PeerQuery(PeerQuery, Bytes),
     /// Send FIN once the outbox is empty.
-    Finish,
+    SendFin,
     /// The connection has closed.
     Closed,
 }
@@ -65,7 +65,7 @@ impl ServerHandshake {
 
     /// If no request is in progress, reports the connection as inactive since it was accepted. That
     /// makes it a candidate for eviction.
-    pub(super) fn inactivity(&self) -> Option<Inactivity> {
+    pub(super) fn eviction_eligibility(&self) -> Option<Inactivity> {
         self.http.is_idle().then_some(Inactivity::AwaitingFirstRequest(self.accepted_at))
     }
 
@@ -106,7 +106,7 @@ impl ServerHandshake {
                     // error response.
                     self.http.handle(now, http1::Input::Credit(bytes.len()));
                 }
-                http1::Action::Finish => return Some(Event::Finish),
+                http1::Action::Finish => return Some(Event::SendFin),
                 http1::Action::Closed(_) => return Some(Event::Closed),
                 http1::Action::Trailers(_)
                 | http1::Action::Taken(_)
@@ -118,7 +118,12 @@ impl ServerHandshake {
 
     /// Accepts the current request as a query from another node, and starts reading its body.
     /// Returns the query immediately if the request has no body.
-    pub(super) fn read(&mut self, now: Instant, query: PeerQuery, end: bool) -> Option<PeerQuery> {
+    pub(super) fn begin_peer_query(
+        &mut self,
+        now: Instant,
+        query: PeerQuery,
+        end: bool,
+    ) -> Option<PeerQuery> {
         self.deadline = Some(now + self.limits.consult_timeout);
         if end {
             return Some(query);

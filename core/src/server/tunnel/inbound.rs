@@ -25,7 +25,7 @@ use crate::server::admin;
 use crate::server::admit::{self, Admission, PeerQuery};
 use crate::server::connection::{Action, Connection, Role, ShutdownStep};
 use crate::server::message::{CallId, PendingCall};
-use crate::server::shortcuts::{self, AGENT_ADDRESS};
+use crate::server::shortcuts::{self, AGENT_ADDRESS_HEADER};
 
 /// A connection from another node, which becomes a link or carries a single query.
 #[derive(Debug)]
@@ -35,7 +35,7 @@ pub(in crate::server) struct InboundLink {
     /// waits for the agent's credit. Such calls do not count against the link, because they occupy
     /// streams of their endpoint's tunnels, which limits their number.
     calls: StreamMap<Box<Call>>,
-    resets: DeferredResets,
+    deferred_resets: DeferredResets,
     /// The pending actions of the call that is being processed.
     call_actions: VecDeque<call::Action>,
     actions: VecDeque<Action>,
@@ -45,7 +45,7 @@ pub(in crate::server) struct InboundLink {
     seed: Seed,
     admission: Admission,
     /// Whether the peer has acknowledged this node's drain and will start no more calls.
-    drained: bool,
+    is_drain_acknowledged: bool,
     /// Whether the peer applies the managed rules to the calls that it forwards.
     peer_enforces_objects: bool,
     /// Whether the node has stopped listening, so that resumable connections must move.
@@ -66,7 +66,7 @@ impl InboundLink {
         Self {
             stage: Stage::Opening(ServerHandshake::new(now, &admission.config.limits)),
             calls: StreamMap::default(),
-            resets: DeferredResets::new(),
+            deferred_resets: DeferredResets::new(),
             call_actions: VecDeque::new(),
             actions: VecDeque::new(),
             clock: Monotonic::starting_at(now),
@@ -74,7 +74,7 @@ impl InboundLink {
             peer,
             seed,
             admission,
-            drained: false,
+            is_drain_acknowledged: false,
             peer_enforces_objects: false,
             must_migrate: false,
             entry_node: None,
@@ -94,11 +94,11 @@ impl InboundLink {
         request: &Request,
     ) -> Option<AgentConnection> {
         let (now, handshake) = (self.clock.now(), self.stage.take_handshake()?);
-        let header = request.head.fields.get(AGENT_ADDRESS);
+        let header = request.head.fields.get(AGENT_ADDRESS_HEADER);
         let peer = header.and_then(|text| str::from_utf8(text).ok()?.parse().ok());
         let (peer, seed) = (peer.unwrap_or(self.peer), self.seed.clone());
         let Admission { config, snapshot, .. } = &self.admission;
-        let admission = Admission::new(self.admission.is_full(), config, snapshot);
+        let admission = Admission::new(self.admission.is_over_limit(), config, snapshot);
         let mut agent = AgentConnection::new(now, peer, seed, admission);
         agent.take_over_splice(now, handshake, request);
         Some(agent)
@@ -113,7 +113,7 @@ impl InboundLink {
                 Some(handshake::Event::PeerQuery(query, bytes)) => {
                     self.handle_peer_query(query, bytes);
                 }
-                Some(handshake::Event::Finish) => self.actions.push_back(Action::Finish),
+                Some(handshake::Event::SendFin) => self.actions.push_back(Action::SendFin),
                 Some(handshake::Event::Closed) => self.close(now),
                 None => return,
             }
@@ -121,10 +121,10 @@ impl InboundLink {
     }
 
     fn on_request(&mut self, now: Instant, request: Request) {
-        match self.admission.query(&request.head) {
+        match self.admission.admit_peer_query(&request.head) {
             Some(Ok(query)) => {
                 if let Stage::Opening(handshake) = &mut self.stage
-                    && let Some(query) = handshake.read(now, query, request.end)
+                    && let Some(query) = handshake.begin_peer_query(now, query, request.end)
                 {
                     self.handle_peer_query(query, Bytes::new());
                 }
@@ -158,7 +158,7 @@ impl InboundLink {
         let PeerQuery::Status(target) = query else {
             return self.actions.push_back(Action::SyncRequest(bytes));
         };
-        match (admin::peer_request(&target), &mut self.stage) {
+        match (admin::parse_peer_request(&target), &mut self.stage) {
             (Ok(request), _) => self.actions.push_back(Action::AdminRequest(Box::new(request))),
             (Err(reply), Stage::Opening(handshake)) => handshake.reply(self.clock.now(), reply),
             (Err(_), Stage::Open(_) | Stage::Closed) => {}
@@ -168,7 +168,7 @@ impl InboundLink {
     /// Accepts the handshake, and opens the link on which the peer forwards calls.
     fn accept_link(&mut self, now: Instant, headers: &Fields, mut answer: ResponseHead) {
         self.entry_node = shortcuts::entry_node(&self.admission.config, headers);
-        self.peer_enforces_objects = headers.get(super::ENFORCES_OBJECTS).is_some();
+        self.peer_enforces_objects = headers.get(super::ENFORCES_OBJECTS_HEADER).is_some();
         let Some(handshake) = self.stage.take_handshake() else { return };
         node::push_instance_id(&mut answer.fields, self.admission.config.instance_id);
         let tunnel =
@@ -184,10 +184,10 @@ impl InboundLink {
         {
             match tunnel.poll() {
                 Some(tunnel::Action::Rpc(action)) => self.handle_rpc(now, action),
-                Some(tunnel::Action::Finish) => self.actions.push_back(Action::Finish),
+                Some(tunnel::Action::Finish) => self.actions.push_back(Action::SendFin),
                 Some(tunnel::Action::Closed(_)) => self.close(now),
-                None if self.drained && self.calls.is_empty() => {
-                    self.drained = false;
+                None if self.is_drain_acknowledged && self.calls.is_empty() => {
+                    self.is_drain_acknowledged = false;
                     self.stage.close(now, Reason::Draining);
                 }
                 None => return,
@@ -213,7 +213,7 @@ impl InboundLink {
                     call.on_caller_event(now, event, call_actions);
                 });
             }
-            rpc::Action::Drained => self.drained = true,
+            rpc::Action::Drained => self.is_drain_acknowledged = true,
             rpc::Action::Ready(_)
             | rpc::Action::RoundTrip(_)
             | rpc::Action::PeerDrains
@@ -272,14 +272,17 @@ impl InboundLink {
         if let Some(call) = self.calls.get_mut(stream) {
             act(call, &mut self.call_actions);
             self.perform_call_actions(stream);
-            if !self.resets.is_empty() {
+            if !self.deferred_resets.is_empty() {
                 self.update_deferred_reset(stream);
             }
         }
     }
 
     fn on_reset(&mut self, stream: StreamId, sender: Sender, reset: Reset) {
-        if self.calls.get(stream).is_some_and(|call| self.resets.defer(stream, call, sender, reset))
+        if self
+            .calls
+            .get(stream)
+            .is_some_and(|call| self.deferred_resets.defer(stream, call, sender, reset))
         {
             self.update_deferred_reset(stream);
         } else {
@@ -291,7 +294,7 @@ impl InboundLink {
     #[cold]
     fn migrate_resumable(&mut self, stream: StreamId) {
         let can_move = self.calls.get(stream).is_some_and(|call| call.can_migrate());
-        if can_move && !self.resets.contains(stream) {
+        if can_move && !self.deferred_resets.contains(stream) {
             let reset = Reset { reason: ResumeReason::MovedToNewCall.to_wire(), started: true };
             self.send_event(stream, StreamEvent::Reset(reset));
             self.apply_reset(stream, (Sender::Caller, reset));
@@ -302,7 +305,7 @@ impl InboundLink {
     fn update_deferred_reset(&mut self, stream: StreamId) {
         let call = self.calls.get(stream).map(|call| &**call);
         let limits = &self.admission.config.limits;
-        if let Some(reset) = self.resets.update(self.clock.now(), stream, call, limits) {
+        if let Some(reset) = self.deferred_resets.update(self.clock.now(), stream, call, limits) {
             self.apply_reset(stream, reset);
         }
     }
@@ -381,7 +384,7 @@ impl Connection for InboundLink {
     fn tick(&mut self, now: Instant) {
         let now = self.clock.advance(now);
         self.stage.tick(now);
-        while let Some((stream, reset)) = self.resets.pop_expired(now) {
+        while let Some((stream, reset)) = self.deferred_resets.pop_expired(now) {
             self.apply_reset(stream, reset);
         }
         self.poll_handshake(now);
@@ -394,7 +397,7 @@ impl Connection for InboundLink {
 
     fn deadline(&self) -> Option<Instant> {
         let own = self.stage.deadline();
-        self.resets.deadline().map_or(own, |due| Some(own.map_or(due, |own| own.min(due))))
+        self.deferred_resets.deadline().map_or(own, |due| Some(own.map_or(due, |own| own.min(due))))
     }
 
     fn admission(&mut self) -> Option<&mut Admission> {
@@ -423,7 +426,7 @@ impl Connection for InboundLink {
             }
             (ShutdownStep::CloseTunnels, Stage::Open(_)) => self.stage.close(now, Reason::Draining),
             (ShutdownStep::FinishCalls | ShutdownStep::CloseTunnels, _) => {
-                self.admission.drain();
+                self.admission.mark_draining();
             }
             // Queries are answered until the cluster has learned that this node has left.
             (ShutdownStep::Leave, Stage::Opening(handshake)) => handshake.close(now),

@@ -30,13 +30,13 @@ pub(in crate::server) struct OutboundLink {
     stage: Stage<DialProgress, CallId>,
     /// The deadline for connecting and then for receiving the peer's hello, or `None` once the link
     /// is up.
-    deadline: Option<Instant>,
+    open_deadline: Option<Instant>,
     streams: Streams,
     /// The number of concurrent calls that the link can carry. It is an estimate until the peer's
     /// hello arrives.
-    capacity: usize,
+    call_capacity: usize,
     /// Whether the link was opened because the others to the node were full. It closes when idle.
-    extra: bool,
+    is_overflow: bool,
     actions: VecDeque<Action>,
     clock: Monotonic,
     seed: Seed,
@@ -64,10 +64,10 @@ impl OutboundLink {
             instance,
             host: format!("{addr}"),
             stage: Stage::Opening(DialProgress::Connecting(now)),
-            deadline: Some(now + config.limits.link_timeout),
+            open_deadline: Some(now + config.limits.link_timeout),
             streams: Streams::default(),
-            capacity: config.limits.streams,
-            extra: false,
+            call_capacity: config.limits.streams,
+            is_overflow: false,
             actions: VecDeque::new(),
             clock: Monotonic::starting_at(now),
             seed,
@@ -80,8 +80,8 @@ impl OutboundLink {
     }
 
     /// Makes this an extra link beside `full`, a link to the same node that has no room.
-    pub(in crate::server) fn mark_extra(&mut self, full: &Self) {
-        (self.capacity, self.extra) = (full.capacity.max(1), true);
+    pub(in crate::server) fn mark_overflow(&mut self, full: &Self) {
+        (self.call_capacity, self.is_overflow) = (full.call_capacity.max(1), true);
     }
 
     /// Returns the instance ID of the peer.
@@ -91,14 +91,14 @@ impl OutboundLink {
 
     /// Returns whether the link can carry calls now.
     pub(in crate::server) const fn is_up(&self) -> bool {
-        self.stage.is_open() && self.deadline.is_none() && !self.has_reported_down
+        self.stage.is_open() && self.open_deadline.is_none() && !self.has_reported_down
     }
 
     /// Returns whether a new call needs another link. A link that is closing or draining is not
     /// full: it resets the call, which is then routed again.
     pub(in crate::server) fn is_full(&self) -> bool {
         if self.is_opening() {
-            self.streams.queued() >= self.capacity
+            self.streams.queued_count() >= self.call_capacity
         } else {
             matches!(&self.stage, Stage::Open(tunnel) if tunnel.is_busy())
         }
@@ -110,7 +110,7 @@ impl OutboundLink {
     }
 
     const fn is_opening(&self) -> bool {
-        self.deadline.is_some()
+        self.open_deadline.is_some()
     }
 
     /// Handles a stream event from a caller. Requests are queued while the link is opening.
@@ -121,8 +121,8 @@ impl OutboundLink {
         event: StreamEvent,
     ) {
         let now = self.clock.advance(now);
-        let event = match self.deadline {
-            Some(due) => self.streams.enqueue(call, event, due, self.capacity),
+        let event = match self.open_deadline {
+            Some(due) => self.streams.enqueue(call, event, due, self.call_capacity),
             None => Some(event),
         };
         let Some(event) = event else { return };
@@ -165,12 +165,12 @@ impl OutboundLink {
         // Connecting took one round trip. Scale the handshake timeout by that time, so that a node
         // on a high-latency link is not mistaken for a dead one.
         let trips = now.since(since).saturating_mul(OPEN_ROUND_TRIPS);
-        self.deadline = Some(since + trips.max(self.config.limits.link_timeout));
+        self.open_deadline = Some(since + trips.max(self.config.limits.link_timeout));
         let mut more = Fields::with_capacity(1, 32);
         node::push_instance_id(&mut more, self.config.instance_id);
         shortcuts::announce_support(&self.config, &mut more);
         if self.enforces_objects {
-            more.push(super::ENFORCES_OBJECTS.as_bytes(), b"1");
+            more.push(super::ENFORCES_OBJECTS_HEADER.as_bytes(), b"1");
         }
         let limits = Arc::clone(&self.config.limits);
         let mut rng = self.seed.fork("key").into_rng();
@@ -206,14 +206,14 @@ impl OutboundLink {
                             Reason::UpstreamLost,
                         );
                     }
-                    HandshakeEvent::Finish => self.actions.push_back(Action::Finish),
+                    HandshakeEvent::Finish => self.actions.push_back(Action::SendFin),
                 }
                 true
             }
             Stage::Open(tunnel) => {
                 match tunnel.poll() {
                     Some(tunnel::Action::Rpc(action)) => self.handle_rpc(now, action),
-                    Some(tunnel::Action::Finish) => self.actions.push_back(Action::Finish),
+                    Some(tunnel::Action::Finish) => self.actions.push_back(Action::SendFin),
                     Some(tunnel::Action::Closed(reason)) => {
                         self.close_with_error(DisconnectReason::Reason(reason), reason);
                     }
@@ -241,7 +241,7 @@ impl OutboundLink {
             return false;
         }
         let Some((call, events)) = self.streams.pop_queued() else { return false };
-        if self.capacity == 0 {
+        if self.call_capacity == 0 {
             // The peer accepts no calls, so another link would not help.
             self.reset_unstarted(call, Reason::StreamLimit);
         } else {
@@ -254,7 +254,7 @@ impl OutboundLink {
     /// Closes an extra link that has had no call since the last heartbeat. Returns whether it did
     /// so now.
     fn close_if_unused(&mut self, now: Instant) -> bool {
-        let unused = self.extra
+        let unused = self.is_overflow
             && self.is_up()
             && matches!(&self.stage, Stage::Open(it) if it.is_open() && it.rpc().is_idle());
         if unused {
@@ -279,9 +279,9 @@ impl OutboundLink {
     fn handle_rpc(&mut self, now: Instant, action: rpc::Action<CallId>) {
         match action {
             rpc::Action::Ready(_) => {
-                self.deadline = None;
+                self.open_deadline = None;
                 if let Stage::Open(tunnel) = &self.stage {
-                    self.capacity = tunnel.rpc().max_calls();
+                    self.call_capacity = tunnel.rpc().max_calls();
                 }
                 self.actions.push_back(Action::LinkUp(self.instance));
             }
@@ -349,7 +349,7 @@ impl OutboundLink {
     /// Closes the link, and resets the queued calls as not started.
     fn fail(&mut self, reason: Reason) {
         self.stage = Stage::Closed;
-        self.deadline = None;
+        self.open_deadline = None;
         self.streams.clear();
         self.streams.take_queued().for_each(|call| self.reset_unstarted(call, reason));
         self.report_down();
@@ -378,7 +378,7 @@ impl Connection for OutboundLink {
 
     fn tick(&mut self, now: Instant) {
         let now = self.clock.advance(now);
-        if self.deadline.is_some_and(|due| due <= now) {
+        if self.open_deadline.is_some_and(|due| due <= now) {
             let why = if let Stage::Opening(DialProgress::Connecting(_)) = self.stage {
                 DisconnectReason::Fault(Fault::TimedOut)
             } else {
@@ -400,7 +400,7 @@ impl Connection for OutboundLink {
 
     fn deadline(&self) -> Option<Instant> {
         // Queued calls need no deadline of their own, because they wait only for the link to open.
-        self.deadline.into_iter().chain(self.stage.deadline()).min()
+        self.open_deadline.into_iter().chain(self.stage.deadline()).min()
     }
 
     fn role(&self) -> Role {

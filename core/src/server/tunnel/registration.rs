@@ -29,11 +29,11 @@ pub(super) struct Registration {
     /// Whether the agent's user has paused the tunnel, so that it rejects calls.
     pub(super) paused: bool,
     /// The agent's state, as the control plane knows it.
-    pub(super) reported: ReportedState,
+    pub(super) reported_state: ReportedState,
     /// When the tunnel started serving.
     pub(super) serving_since: Instant,
     /// The identity that the agent sent in its hello, until the tunnel is unregistered.
-    pub(super) agent: Option<rpc::Identity>,
+    pub(super) agent_identity: Option<rpc::Identity>,
     pub(super) rtt: Option<Duration>,
     /// While the tunnel is suspected of being dead, the deadline for the agent to respond.
     pub(super) suspicion_deadline: Option<Instant>,
@@ -46,7 +46,7 @@ pub(super) struct Registration {
     pub(super) replacement_token: Option<Box<Token>>,
     pub(super) origin: AgentOrigin,
     /// Why the tunnel stops serving, if its reason for closing does not show that.
-    pub(super) cause: Option<Cause>,
+    pub(super) close_cause: Option<Cause>,
 }
 
 impl Registration {
@@ -67,7 +67,11 @@ impl Registration {
 
     /// Refuses a TCP call that resumes a connection of another listener. Withdraws the offer of
     /// resumption if no later call could find this listener.
-    pub(super) fn admit_ticket(&self, now: Instant, fields: &mut Fields) -> Result<(), Reason> {
+    pub(super) fn check_resumption_ticket(
+        &self,
+        now: Instant,
+        fields: &mut Fields,
+    ) -> Result<(), Reason> {
         if let Some(Request::Resume(ticket, _)) = Request::from_headers(fields)
             && self.origin.listener_digest != Some(ticket.listener_digest)
         {
@@ -103,7 +107,7 @@ impl Registration {
     }
 
     /// Returns the event to log when the tunnel starts serving.
-    pub(super) fn log_event(&self, peer: SocketAddr) -> LogEvent {
+    pub(super) fn serving_log_event(&self, peer: SocketAddr) -> LogEvent {
         let (endpoint, subject) = (self.key.id.to_string(), self.subject());
         if subject.is_empty() {
             LogEvent::Registered { endpoint, peer }

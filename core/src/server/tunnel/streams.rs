@@ -54,7 +54,7 @@ struct OpenCall {
     /// The number of request body bytes still to forward, after which further data is dropped. Set
     /// only if the request's `Upgrade` header was removed because the callee does not support
     /// upgrades with a body.
-    remaining: Option<u64>,
+    remaining_body_bytes: Option<u64>,
 }
 
 /// What a call carries.
@@ -95,7 +95,7 @@ impl Streams {
             StreamEvent::Reset(_) => {
                 let index = self.waiting.iter().position(|waiting| waiting.call == call);
                 index.and_then(|index| self.waiting.remove(index));
-                self.shrink();
+                self.shrink_queue();
             }
             StreamEvent::Data { .. } | StreamEvent::Trailers(_) => {
                 let mut waiting = self.waiting.iter_mut();
@@ -119,7 +119,7 @@ impl Streams {
     }
 
     /// Returns the number of queued calls.
-    pub(super) fn queued(&self) -> usize {
+    pub(super) fn queued_count(&self) -> usize {
         self.waiting.len()
     }
 
@@ -129,7 +129,7 @@ impl Streams {
     }
 
     /// Returns the call in flight that carries the connection of a ticket.
-    pub(super) fn call_of(&self, ticket: Ticket) -> Option<CallId> {
+    pub(super) fn call_for_ticket(&self, ticket: Ticket) -> Option<CallId> {
         let content = Content::Resumable(ticket.secret.digest());
         self.open.iter().find(|(_, open)| open.content == content).map(|(_, open)| open.call)
     }
@@ -139,7 +139,7 @@ impl Streams {
         &mut self,
     ) -> Option<(CallId, impl Iterator<Item = StreamEvent> + use<>)> {
         let QueuedCall { call, request, end_event, .. } = self.waiting.pop_front()?;
-        self.shrink();
+        self.shrink_queue();
         Some((call, core::iter::once(request).chain(end_event)))
     }
 
@@ -151,7 +151,7 @@ impl Streams {
     ) -> Option<impl Iterator<Item = rpc::Input<CallId>> + use<>> {
         let QueuedCall { call, request, end_event, .. } =
             self.waiting.pop_front_if(|_| !tunnel.is_busy())?;
-        self.shrink();
+        self.shrink_queue();
         let request = self.on_caller_event(call, request, tunnel);
         let end_event = end_event.and_then(|event| self.on_caller_event(call, event, tunnel));
         Some(request.into_iter().chain(end_event))
@@ -165,7 +165,7 @@ impl Streams {
     /// Removes and returns the oldest queued call if it has timed out.
     pub(super) fn pop_expired(&mut self, now: Instant) -> Option<CallId> {
         let late = self.waiting.pop_front_if(|waiting| waiting.deadline <= now)?;
-        self.shrink();
+        self.shrink_queue();
         Some(late.call)
     }
 
@@ -175,7 +175,7 @@ impl Streams {
     }
 
     /// Frees the queue's memory once it is empty.
-    fn shrink(&mut self) {
+    fn shrink_queue(&mut self) {
         if self.waiting.is_empty() {
             self.waiting = VecDeque::new();
         }
@@ -208,14 +208,15 @@ impl Streams {
                         request_done: end,
                         response_done: false,
                         content: Content::Http,
-                        remaining,
+                        remaining_body_bytes: remaining,
                     },
                 );
             }
             return Some(rpc::Input::Open { stream, tag: call, head, end });
         }
         let stream = self.find(call)?;
-        if let Some(OpenCall { remaining: Some(remaining), .. }) = self.open.get_mut(stream)
+        if let Some(OpenCall { remaining_body_bytes: Some(remaining), .. }) =
+            self.open.get_mut(stream)
             && let StreamEvent::Data { bytes, end } = &mut event
         {
             if *remaining == 0 {
@@ -233,7 +234,7 @@ impl Streams {
     ///
     /// For a resumable connection, the reason also states whether the agent can be expected back.
     #[inline]
-    pub(super) fn attribute_reset(
+    pub(super) fn attribute_service_reset(
         &mut self,
         stream: StreamId,
         event: &mut StreamEvent,

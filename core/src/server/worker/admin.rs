@@ -14,7 +14,7 @@ use crate::server::cluster_query::Context;
 use crate::server::message::ToControlPlane;
 use crate::server::status::entries::TunnelEntry;
 use crate::server::status::report::{StatusReport, WorkerData};
-use crate::server::status::{Paging, Query, ShortcutKind, tunnel_key};
+use crate::server::status::{Paging, Query, ShortcutKind, parse_tunnel_cursor};
 use core::cmp::Ordering;
 use core::net::Ipv4Addr;
 use core::ops::Bound;
@@ -35,7 +35,10 @@ impl Worker {
         if let Response::Report(report) = &mut response {
             self.add_fixed_ports(report, open.tenant.is_some());
         }
-        self.deliver_reply(open.origin, self.renderer.response(&self.config.node_id, &response));
+        self.deliver_reply(
+            open.origin,
+            self.renderer.render_response(&self.config.node_id, &response),
+        );
     }
 
     /// Adds the node's fixed ports to the reports that list them.
@@ -64,7 +67,7 @@ impl Worker {
     }
 
     pub(super) fn tick_admin_requests(&mut self, now: Instant) {
-        while let Some(ask) = self.admin_requests.overdue(now) {
+        while let Some(ask) = self.admin_requests.next_timed_out(now) {
             self.finish_admin_request(ask, Response::Error(Reason::NodeTimeout));
         }
     }
@@ -81,7 +84,7 @@ impl Worker {
             self.report_traffic();
         }
         let (node, registry) = (&self.config.node_id, &self.snapshot.registry);
-        let cx = Context { now: self.clock.now(), node, request, registry };
+        let cx = Context { now: self.clock.now(), node_name: node, request, registry };
         job.gather_worker(self, &cx);
         self.send_to_control_plane(ToControlPlane::QueryResult(query, job));
     }
@@ -109,7 +112,7 @@ impl Worker {
     /// Returns this worker's candidates for a page of the tunnel list: its first tunnels that sort
     /// after the page cursor.
     fn tunnel_rows(&self, paging: &Paging, tenant: TenantFilter<'_>) -> WorkerData {
-        let after = paging.after.as_deref().and_then(tunnel_key);
+        let after = paging.after.as_deref().and_then(parse_tunnel_cursor);
         let from = after.map_or(Bound::Unbounded, |(endpoint, worker, number)| {
             match self.id.cmp(&worker) {
                 Ordering::Less => Bound::Excluded((endpoint, u64::MAX)),

@@ -21,10 +21,10 @@ impl Worker {
         let admission = Admission::new(false, &self.config, &self.snapshot);
         let Some(entry) = self.conns.get_mut(conn) else { return };
         let Kind::Http1(client) = &mut entry.kind else { return };
-        self.accepted += 1;
+        self.accepted_count += 1;
         let now = self.clock.now();
         let (peer, http) = client.take_parts();
-        let seed = self.seed.fork_at("upstream", self.accepted);
+        let seed = self.seed.fork_at("upstream", self.accepted_count);
         let mut agent = AgentConnection::new(now, peer, seed, admission);
         agent.take_over(now, http, admitted);
         entry.kind = Kind::Agent(Box::new(agent));
@@ -74,7 +74,9 @@ impl Worker {
         };
         // A private tunnel refuses the connections of public ports.
         if is_due && !self.conns.agent(conn).is_some_and(AgentConnection::is_private) {
-            self.with_agent(conn, |agent, now| agent.send(now, rpc::Input::Urls(urls)));
+            self.with_agent(conn, |agent, now| {
+                agent.send_control_frame(now, rpc::Input::Urls(urls));
+            });
         }
     }
 

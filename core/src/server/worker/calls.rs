@@ -22,7 +22,8 @@ impl Worker {
     /// Starts a call, unless it is a client request that exceeds a rate limit. Retries do not count
     /// against rate limits. The call can wait for the control plane's receipt for earlier requests.
     pub(super) fn begin_call(&mut self, pending: Box<PendingCall>, token: Option<TokenName>) {
-        if self.role(pending.call.conn) == Some(Role::Client) && pending.tried.is_none() {
+        if self.connection_role(pending.call.conn) == Some(Role::Client) && pending.tried.is_none()
+        {
             self.rate_limit_call(pending, token);
         } else {
             self.route_call(pending, false);
@@ -61,13 +62,13 @@ impl Worker {
         if resumes {
             return self.route_resumption(*pending, &refused_at, forwarded);
         }
-        if holder.is_some_and(|holder| !self.reroute_lost(holder, &mut pending, node_asked)) {
+        if holder.is_some_and(|holder| !self.reroute_lost_call(holder, &mut pending, node_asked)) {
             return self.send_to_control_plane(ToControlPlane::FindUpstream(pending));
         }
         let is_healthy = |target| self.links.is_healthy(now, target, &self.loads);
         let ranking = self.health.rank(now, (&pending, forwarded), &self.routes, is_healthy);
         self.report_ejections();
-        for target in &ranking.pings {
+        for target in &ranking.targets_to_ping {
             self.send_ping(&pending, *target);
         }
         let tried = pending.tried;
@@ -95,7 +96,10 @@ impl Worker {
             let others =
                 (!refused_at.is_empty()).then(|| eligible_upstreams(upstreams, refused_at));
             let upstreams = others.as_deref().unwrap_or(upstreams);
-            ranking.tiers(upstreams).find_map(|tier| pick(&tier)).or_else(|| pick(upstreams))
+            ranking
+                .preference_tiers(upstreams)
+                .find_map(|tier| pick(&tier))
+                .or_else(|| pick(upstreams))
         };
         let mut found = find(&refused_at);
         if found.is_none() && node_asked {
@@ -203,7 +207,7 @@ impl Worker {
             self.shape_caller_event(call, &event);
         }
         let waits = !matches!(event, StreamEvent::Request { .. })
-            || self.role(call.conn) == Some(Role::Client);
+            || self.connection_role(call.conn) == Some(Role::Client);
         match target {
             Target::Node(instance) => self.send_over_link(instance, call, event),
             Target::Tunnel { worker, conn } if worker == self.id => {

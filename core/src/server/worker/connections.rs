@@ -130,7 +130,7 @@ pub(super) struct Entry {
     /// The serial number of the registry last passed to the connection.
     registry_serial: u64,
     /// The earliest deadline that the timer queue holds for the connection.
-    pub(super) deadline: Option<Instant>,
+    pub(super) scheduled_deadline: Option<Instant>,
     /// Whether the node counts the connection against a quota.
     pub(super) quota_state: QuotaState,
     /// The time of the last socket event.
@@ -163,14 +163,14 @@ impl Entry {
             counted_role,
             unix_time,
             registry_serial: 0,
-            deadline,
+            scheduled_deadline: deadline,
             quota_state,
             last_io,
         }
     }
 
     /// Converts an HTTP/1 client connection to another kind of client connection.
-    pub(super) fn convert(self, convert: impl FnOnce(Http1Connection) -> Kind) -> Self {
+    pub(super) fn convert_http1(self, convert: impl FnOnce(Http1Connection) -> Kind) -> Self {
         let kind = if let Kind::Http1(client) = self.kind { convert(*client) } else { self.kind };
         Self { kind, unix_time: None, ..self }
     }

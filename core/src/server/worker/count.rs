@@ -148,7 +148,7 @@ impl Worker {
     pub(super) fn log(&mut self, mut event: LogEvent) {
         if let LogEvent::Request(request) = &mut event {
             let exceeds = request.reason == Some(Reason::QuotaExceeded);
-            if exceeds && !self.refusal_throttles.should_log_request(self.clock.now()) {
+            if exceeds && !self.refusal_throttles.should_log_over_quota(self.clock.now()) {
                 return;
             }
             request.node = match request.upstream {
@@ -193,7 +193,7 @@ impl Worker {
     }
 
     /// Counts the start of a client request or of a call forwarded by another node.
-    pub(super) fn count_request(&mut self, role: Option<Role>) {
+    pub(super) fn count_request_start(&mut self, role: Option<Role>) {
         if role == Some(Role::Client) {
             self.counters.count_request_start();
             self.traffic_meter.schedule_report(self.clock.now());
@@ -214,14 +214,14 @@ impl Worker {
     }
 
     /// Accounts for a removed connection. Its aborted calls are counted and logged like any others.
-    pub(super) fn count_removed(&mut self, mut entry: Entry) {
+    pub(super) fn count_removed_connection(&mut self, mut entry: Entry) {
         let connection = entry.connection_mut();
         let role = connection.role();
         let port = self.counters.port(role);
         port.open = port.open.saturating_sub(1);
         for action in connection.abort_calls(self.clock.now()) {
             match action {
-                connection::Action::RequestStarted => self.count_request(Some(role)),
+                connection::Action::RequestStarted => self.count_request_start(Some(role)),
                 connection::Action::RequestEnded(outcome, sample) => {
                     self.count_request_end(&outcome, sample);
                 }
@@ -248,8 +248,8 @@ impl Worker {
                 | connection::Action::Shortcut(_)
                 | connection::Action::AddUpstream(..)
                 | connection::Action::RemoveUpstream(..)
-                | connection::Action::AgentState(..)
-                | connection::Action::History(_)
+                | connection::Action::AgentStateChanged(..)
+                | connection::Action::ReportHistory(_)
                 | connection::Action::AgentReturned(_)
                 | connection::Action::TunnelUnresponsive
                 | connection::Action::TunnelResponsive
@@ -257,7 +257,7 @@ impl Worker {
                 | connection::Action::LinkUp(_)
                 | connection::Action::LinkDraining(_)
                 | connection::Action::LinkDown(..)
-                | connection::Action::Finish
+                | connection::Action::SendFin
                 | connection::Action::Closed => {}
             }
         }

@@ -2,7 +2,7 @@
 
 use super::Worker;
 use super::authorizer::Authorizer;
-use super::authorizer::Share;
+use super::authorizer::VerificationShare;
 use super::connections::Kind;
 use crate::access::quotas::Owner;
 use crate::basics::id::ConnId;
@@ -33,7 +33,7 @@ impl Worker {
                     self.send_to_control_plane(ToControlPlane::TargetBusy(target));
                 }
             }
-            Action::RequestStarted => self.count_request(self.role(conn)),
+            Action::RequestStarted => self.count_request_start(self.connection_role(conn)),
             Action::RequestEnded(outcome, sample) => self.count_request_end(&outcome, sample),
             Action::RelayedCallEnded { is_complete, stalls } => {
                 self.counters.count_relayed_end(is_complete, stalls);
@@ -53,11 +53,11 @@ impl Worker {
             Action::RemoveUpstream(endpoint, reason) => {
                 self.remove_upstream(conn, endpoint, reason);
             }
-            Action::AgentState(endpoint, state) => {
+            Action::AgentStateChanged(endpoint, state) => {
                 let target = Target::Tunnel { worker: self.id, conn };
                 self.send_to_control_plane(ToControlPlane::AgentState { endpoint, target, state });
             }
-            Action::History(report) => self.report_to_history(conn, *report),
+            Action::ReportHistory(report) => self.report_to_history(conn, *report),
             Action::AgentReturned(key) => {
                 self.send_to_control_plane(ToControlPlane::AgentReturned(key));
             }
@@ -77,8 +77,8 @@ impl Worker {
             Action::LinkDown(instance, why) => self.on_link_down(instance, conn, why),
             Action::LogMalformed(event) => self.log_malformed(*event),
             Action::Log(log_event) => self.log(*log_event),
-            Action::Finish => self.actions.push_back(host::Action::Finish(conn)),
-            Action::Closed => self.remove(conn),
+            Action::SendFin => self.actions.push_back(host::Action::Finish(conn)),
+            Action::Closed => self.remove_connection(conn),
         }
     }
 
@@ -97,18 +97,22 @@ impl Worker {
                 // Endpoints without an upstream have one share of the verifications together,
                 // because a client can make up any number of names.
                 let owner = owner.filter(|it| !matches!(it, Owner::Endpoint(id) if !is_routed(id)));
-                let share = Share::new(port, owner, &self.snapshot.registry);
-                self.with_authorizer(|it, cx| it.verify(cx, conn, (port, token), Some(share)));
+                let share = VerificationShare::new(port, owner, &self.snapshot.registry);
+                self.with_authorizer(|it, cx| {
+                    it.verify_token(cx, conn, (port, token), Some(share));
+                });
             }
-            Check::Api(serial, request) => self.start_admin_request((conn, Some(serial)), *request),
-            Check::Page(serial, page) => {
-                self.deliver_reply((conn, Some(serial)), self.renderer.page(page));
+            Check::RunApiRequest(serial, request) => {
+                self.start_admin_request((conn, Some(serial)), *request);
+            }
+            Check::RenderPage(serial, page) => {
+                self.deliver_reply((conn, Some(serial)), self.renderer.render_page(page));
             }
             Check::Session(serial, presented) => {
                 self.with_authorizer(|it, cx| it.check_session(cx, (conn, serial), &presented));
             }
             Check::Login(serial, step) => {
-                self.with_authorizer(|it, cx| it.login_step(cx, (conn, serial), *step));
+                self.with_authorizer(|it, cx| it.perform_login_step(cx, (conn, serial), *step));
             }
             Check::Password(serial, check) => {
                 self.with_authorizer(|it, cx| it.check_password(cx, (conn, serial), check));
@@ -131,7 +135,7 @@ impl Worker {
                 self.offer_shortcut(tunnel, entry_node, should_open);
             }
             ToWorker::ReportAccess(conn, report) => {
-                self.with_agent(conn, |agent, _| agent.send_access(&report));
+                self.with_agent(conn, |agent, _| agent.send_access_report(&report));
             }
             ToWorker::Peers(peers) => self.update_peers(peers),
             ToWorker::SyncResponse { to, bytes } => {
@@ -156,7 +160,7 @@ impl Worker {
             ToWorker::AskToMove(conn) => self.ask_to_move(conn),
             ToWorker::Overloaded(since) => self.shed_clients(since),
             ToWorker::MoveAgents(since) => self.move_agents(since),
-            ToWorker::AwaitAgents(waits) => self.await_agents(waits),
+            ToWorker::AwaitAgents(waits) => self.set_awaiting_agents(waits),
             ToWorker::Drain => self.start_drain_delay(),
             ToWorker::CloseAll => self.close_all(),
             ToWorker::Stop => self.start_final_shutdown(),
@@ -168,17 +172,19 @@ impl Worker {
             ToWorker::UnusableFiles(count) => self.counters.unusable_files = count,
             ToWorker::Verified { port, token, result: found } => {
                 if port == Port::Upstream {
-                    self.history.on_verified(&token);
+                    self.refusal_history.on_verified(&token);
                 }
                 self.with_authorizer(|it, cx| it.on_verified(cx, &(port, token), found));
             }
             ToWorker::TokenExpiredOrRevoked(token, cause, grant) => {
-                self.history.set_explanation(token, cause, grant);
+                self.refusal_history.set_explanation(token, cause, grant);
             }
-            ToWorker::HandshakeFailed(failure) => self.report_handshake(&failure),
-            ToWorker::VerifyAgain => self.with_authorizer(Authorizer::verify_again),
+            ToWorker::HandshakeFailed(failure) => self.report_handshake_failure(&failure),
+            ToWorker::VerifyAgain => self.with_authorizer(Authorizer::reverify_all_tokens),
             ToWorker::SurveyCredentials => self.with_authorizer(Authorizer::survey_credentials),
-            ToWorker::Disconnect(endpoint) => self.disconnect_if(|agent| agent.is_for(&endpoint)),
+            ToWorker::Disconnect(endpoint) => {
+                self.disconnect_if(|agent| agent.is_registered_for(&endpoint));
+            }
             ToWorker::Revoked(revocation) => {
                 self.with_authorizer(|it, cx| it.enforce(cx, &revocation));
             }
@@ -192,7 +198,7 @@ impl Worker {
                 self.with_authorizer(|it, cx| it.on_code_redeemed(cx, id, *result));
             }
             ToWorker::Snapshot(snapshot) => {
-                self.report_deleted_tenants(&snapshot.registry);
+                self.report_traffic_on_tenant_deletion(&snapshot.registry);
                 self.apply_snapshot(snapshot);
             }
             ToWorker::PortChanged(change, result) => {
@@ -200,7 +206,7 @@ impl Worker {
                 self.report_ports();
             }
             ToWorker::Quota(decision) => self.handle_quota_decision(decision),
-            ToWorker::RateReceipts(receipts) => self.handle_receipts(&receipts),
+            ToWorker::RateReceipts(receipts) => self.handle_rate_receipts(&receipts),
             ToWorker::Bandwidth(report) => self.shaper.on_report(self.clock.now(), &report),
         }
     }

@@ -93,7 +93,7 @@ impl Worker {
     }
 
     /// Suspends or resumes the timeout of the first shutdown step.
-    pub(super) fn await_agents(&mut self, waits: bool) {
+    pub(super) fn set_awaiting_agents(&mut self, waits: bool) {
         self.awaits_agents = waits;
         if let Lifecycle::DrainDelay(until, _) = &mut self.lifecycle {
             *until = (*until).max(self.clock.now());
@@ -230,19 +230,19 @@ impl Worker {
             self.drain();
         } else if let Lifecycle::Closing(_) = self.lifecycle {
             self.lifecycle = Lifecycle::TunnelsClosed;
-            self.drop_all(|role| !matches!(role, Role::Peer | Role::PeerQuery));
+            self.drop_connections_if(|role| !matches!(role, Role::Peer | Role::PeerQuery));
         } else {
-            self.drop_all(|_| true);
+            self.drop_connections_if(|_| true);
             self.advance_shutdown();
         }
     }
 
     /// Drops the remaining connections whose role satisfies the predicate `late`.
-    fn drop_all(&mut self, late: impl Fn(Role) -> bool) {
+    fn drop_connections_if(&mut self, late: impl Fn(Role) -> bool) {
         let late = self.conns.iter().filter(|(_, entry)| late(entry.connection().role()));
         let late: Vec<ConnId> = late.map(|(conn, _)| conn).collect();
         for conn in late {
-            self.remove(conn);
+            self.remove_connection(conn);
         }
     }
 }

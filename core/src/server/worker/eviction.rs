@@ -70,7 +70,7 @@ impl EvictionCandidates {
 }
 
 fn rank(entry: &Entry, now: Instant) -> Option<EvictionOrder> {
-    match entry.connection().inactivity()? {
+    match entry.connection().eviction_eligibility()? {
         Inactivity::Idle(since) if now.since(since) < FIRST_REQUEST_GRACE => {
             Some(EvictionOrder::RecentlyIdle(since))
         }

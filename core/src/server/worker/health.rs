@@ -46,7 +46,7 @@ struct Attempt {
     last_sent_at: Instant,
     stage: Stage,
     /// The parsers of a resumable connection, whose records must not count as the service's data.
-    readers: Option<Box<Readers>>,
+    record_readers: Option<Box<Readers>>,
 }
 
 /// The ranks of one call's targets. It is empty, and needs no allocation, if all are healthy.
@@ -57,12 +57,15 @@ pub(super) struct Ranking {
     /// The number of available tunnels of the nodes that also have unavailable ones.
     weights: BTreeMap<Target, u32>,
     /// The ejected targets that the worker must ping now.
-    pub(super) pings: Vec<Target>,
+    pub(super) targets_to_ping: Vec<Target>,
 }
 
 impl Ranking {
     /// Iterates over the subsets of `upstreams` that are preferred to the whole, best first.
-    pub(super) fn tiers(&self, upstreams: &[Upstream]) -> impl Iterator<Item = Vec<Upstream>> {
+    pub(super) fn preference_tiers(
+        &self,
+        upstreams: &[Upstream],
+    ) -> impl Iterator<Item = Vec<Upstream>> {
         let is_uniform = self.ranks.is_empty() && self.weights.is_empty();
         let tiers: &[Rank] = if is_uniform {
             &[]
@@ -135,7 +138,7 @@ impl Health {
         for (target, rank) in &mut ranking.ranks {
             if *rank == Rank::Probe && self.outliers.begin_ping(now, endpoint, *target) {
                 *rank = Rank::Ejected;
-                ranking.pings.push(*target);
+                ranking.targets_to_ping.push(*target);
             }
         }
         // A node that the call could not reach is a worse choice than any service.
@@ -167,7 +170,7 @@ impl Health {
             sticky,
             last_sent_at,
             stage: Stage::Requested,
-            readers: None,
+            record_readers: None,
         };
         let before = self.attempts.insert((call.conn, call.serial), attempt);
         debug_assert!(before.is_none(), "a call has one attempt at a time");
@@ -191,13 +194,13 @@ impl Health {
                 // Restart the response timer, so that upload time does not count as latency.
                 attempt.last_sent_at = now;
             }
-            let outcome = match (&mut attempt.readers, event) {
+            let outcome = match (&mut attempt.record_readers, event) {
                 (Some(readers), StreamEvent::Data { bytes, .. }) => {
                     attempt.stage.on_caller_records(readers.caller.scan(bytes))
                 }
                 _ => attempt.stage.on_caller_event(event, now.since(attempt.last_sent_at)),
             };
-            if attempt.record(now, outcome, &mut self.outliers, &mut self.fast_failures) {
+            if attempt.record_outcome(now, outcome, &mut self.outliers, &mut self.fast_failures) {
                 self.attempts.remove(&key);
             }
         }
@@ -209,23 +212,24 @@ impl Health {
         let (before, endpoint) = (attempt.stage, &attempt.endpoint);
         let is_tcp = || endpoint.protocol == Protocol::Tcp;
         let expects_data = || self.fast_failures.has_sent_data(endpoint);
-        let outcome = match (&mut attempt.readers, event) {
+        let outcome = match (&mut attempt.record_readers, event) {
             (Some(readers), StreamEvent::Data { bytes, .. }) => {
                 attempt.stage.on_callee_records(readers.callee.scan(bytes), expects_data)
             }
             _ => attempt.stage.on_callee_event(event, is_tcp, expects_data),
         };
-        if attempt.stage.is_connection() && attempt.stage != before {
+        if attempt.stage.is_open_connection() && attempt.stage != before {
             if before == Stage::Requested {
                 self.new_connections.push_back((now + STABLE_AFTER, key));
                 if let StreamEvent::Response { head, .. } = event {
-                    attempt.readers = Grant::from_headers(&head.fields).map(|_| Box::default());
+                    attempt.record_readers =
+                        Grant::from_headers(&head.fields).map(|_| Box::default());
                 }
             } else {
                 self.fast_failures.record_data(endpoint);
             }
         }
-        if attempt.record(now, outcome, &mut self.outliers, &mut self.fast_failures) {
+        if attempt.record_outcome(now, outcome, &mut self.outliers, &mut self.fast_failures) {
             self.attempts.remove(&key);
         }
     }
@@ -236,7 +240,7 @@ impl Health {
         while let Some((_, key)) = self.new_connections.pop_front_if(|(until, _)| *until <= now) {
             if let Some(attempt) = self.attempts.remove(&key) {
                 let outcome = attempt.stage.end(AttemptOutcome::Success, AttemptEnd::Normal);
-                attempt.record(now, outcome, &mut self.outliers, &mut self.fast_failures);
+                attempt.record_outcome(now, outcome, &mut self.outliers, &mut self.fast_failures);
             }
         }
     }
@@ -265,7 +269,7 @@ impl Health {
 
 impl Attempt {
     /// Records the outcome of a stream event. Returns `true` if the observation is over.
-    fn record(
+    fn record_outcome(
         &self,
         now: Instant,
         (verdict, end): Outcome,

@@ -46,22 +46,22 @@ pub(in crate::server) struct Refusal {
 
 impl From<Report> for Action {
     fn from(report: Report) -> Self {
-        Self::History(Box::new(report))
+        Self::ReportHistory(Box::new(report))
     }
 }
 
 impl AdmittedRegistration {
     /// Returns the action that reports the refusal of this registration, unless it is a shortcut.
-    pub(in crate::server) fn refusal(
+    pub(in crate::server) fn refusal_report(
         &self,
         token: Option<&Token>,
         reason: Reason,
     ) -> Option<Action> {
-        self.refusal_with_cause(token, reason, None)
+        self.refusal_report_with_cause(token, reason, None)
     }
 
-    /// Like [`Self::refusal`], for a cause that the reason does not show.
-    pub(in crate::server) fn refusal_with_cause(
+    /// Like [`Self::refusal_report`], for a cause that the reason does not show.
+    pub(in crate::server) fn refusal_report_with_cause(
         &self,
         token: Option<&Token>,
         reason: Reason,
@@ -87,8 +87,8 @@ pub(super) struct Refusals {
     pending_explanation: Option<(Token, InvalidatedToken)>,
     /// The tokens that were refused recently although their signature is valid.
     invalidated_tokens: BTreeMap<Token, InvalidatedToken>,
-    attributed: Limiter,
-    unattributed: Limiter,
+    attributed_limiter: Limiter,
+    unattributed_limiter: Limiter,
 }
 
 /// The cause for which a genuine token was refused, and what the token would otherwise allow.
@@ -104,7 +104,7 @@ impl Refusals {
         self.invalidated_tokens.remove(token);
         if let Some((token, lapsed)) = self.pending_explanation.take().filter(|(it, _)| it == token)
         {
-            if self.invalidated_tokens.len() >= INVALIDATED_MAX {
+            if self.invalidated_tokens.len() >= INVALIDATED_TOKENS_MAX {
                 self.invalidated_tokens.pop_first();
             }
             self.invalidated_tokens.insert(token, lapsed);
@@ -168,14 +168,14 @@ impl Worker {
             Report::Tunnel(..) | Report::Refused(_) if !self.has_history => {}
             Report::Tunnel(endpoint, change) => {
                 let target = Target::Tunnel { worker: self.id, conn };
-                self.observe(Observation::Tunnel(endpoint, target, change));
+                self.send_observation(Observation::Tunnel(endpoint, target, change));
             }
             Report::Refused(refusal) => self.report_refusal(refusal),
         }
     }
 
     /// Reports a failed TLS handshake on a port that accepts agents.
-    pub(super) fn report_handshake(&mut self, failure: &HandshakeFailure) {
+    pub(super) fn report_handshake_failure(&mut self, failure: &HandshakeFailure) {
         let HandshakeFailure { port, peer, server_name, error } = failure;
         let on_proxy_port = *port == Port::Proxy && self.config.agents_on_proxy_port;
         if self.has_history
@@ -190,11 +190,11 @@ impl Worker {
     }
 
     fn report_refusal(&mut self, refusal: Refusal) {
-        let (mut cause, holder) = self.history.explain(&refusal, &self.authorizer);
+        let (mut cause, holder) = self.refusal_history.explain(&refusal, &self.authorizer);
         let grant = holder.as_ref().map(|it| &it.grant);
         let Refusal { endpoint, address, instance, on_proxy_port, .. } = refusal;
         let tenant = self.snapshot.registry.tenants.get(endpoint.tenant_name());
-        if tenant.is_some_and(|tenant| is_former_agent(tenant, holder.as_deref())) {
+        if tenant.is_some_and(|tenant| is_deleted_tenant_agent(tenant, holder.as_deref())) {
             return;
         }
         let subject = grant.map_or("", |grant| &grant.name);
@@ -218,33 +218,37 @@ impl Worker {
             Some(subject) => Owner::Token(subject),
             None => Owner::Endpoint(endpoint.clone()),
         };
-        if self.history.attributed.allows(self.clock.now(), owner) {
+        if self.refusal_history.attributed_limiter.allows(self.clock.now(), owner) {
             let agent = Agent::new(instance, address, &Identity::default(), subject);
             let is_named = is_named == Some(true);
-            self.observe(Observation::Refused { endpoint, agent, cause, is_named });
+            self.send_observation(Observation::Refused { endpoint, agent, cause, is_named });
         }
     }
 
     fn report_unattributed(&mut self, address: IpAddr, stranger: UnattributedFailure) {
-        if self.history.unattributed.allows(self.clock.now(), Owner::from_address(address)) {
-            self.observe(Observation::Unattributed(stranger));
+        if self
+            .refusal_history
+            .unattributed_limiter
+            .allows(self.clock.now(), Owner::from_address(address))
+        {
+            self.send_observation(Observation::Unattributed(stranger));
         }
     }
 
-    fn observe(&mut self, observation: Observation) {
+    fn send_observation(&mut self, observation: Observation) {
         self.send_to_control_plane(ToControlPlane::History(Box::new(Input::Observed(observation))));
     }
 }
 
 /// Returns whether a refused agent belongs to a deleted tenant. Such agents may retry for ever.
-fn is_former_agent(tenant: &TenantState, holder: Option<&Principal>) -> bool {
+fn is_deleted_tenant_agent(tenant: &TenantState, holder: Option<&Principal>) -> bool {
     // Only the current tenant's credentials verify. A deleted credential has an empty grant.
     let is_old = |it: &Principal| it.grant.issued <= tenant.deleted_at && it.tenant().is_none();
     tenant.epoch > 0 && holder.map_or(!tenant.exists, is_old)
 }
 
 /// The maximum number of refused tokens that a worker remembers until their connections are served.
-const INVALIDATED_MAX: usize = 1_024;
+const INVALIDATED_TOKENS_MAX: usize = 1_024;
 /// The maximum number of refusals or strangers that a worker reports per second.
 const REPORTS_MAX: usize = 256;
 /// The same limit for one address, endpoint or subject.

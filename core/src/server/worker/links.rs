@@ -26,9 +26,9 @@ pub(super) struct Links {
     /// The backoff state of nodes to which a link failed. Contains only current peers.
     backoffs: BTreeMap<InstanceId, LinkBackoff>,
     /// Nodes whose outage has been logged, by this worker or by the worker that noticed it first.
-    outages: BTreeSet<InstanceId>,
+    logged_outages: BTreeSet<InstanceId>,
     /// Nodes that have announced on this worker's link that they are draining.
-    draining: BTreeSet<InstanceId>,
+    draining_nodes: BTreeSet<InstanceId>,
 }
 
 /// The backoff state of a node whose link has failed.
@@ -54,7 +54,7 @@ impl Links {
         let peer = self.peers.get(&instance)?;
         let avoided = self.backoffs.get(&instance).is_some_and(|avoided| now < avoided.until);
         Some(match peer.standing {
-            PeerHealth::Alive if self.draining.contains(&instance) => PeerHealth::Leaving,
+            PeerHealth::Alive if self.draining_nodes.contains(&instance) => PeerHealth::Leaving,
             PeerHealth::Alive if avoided => PeerHealth::Suspect,
             PeerHealth::Alive | PeerHealth::Suspect | PeerHealth::Leaving => peer.standing,
         })
@@ -73,7 +73,7 @@ impl Links {
     ///
     /// Returns whether a new backoff period starts. A failure during a backoff period does not
     /// start a new one, because the node was then only tried as a last resort.
-    fn avoid(&mut self, instance: InstanceId, now: Instant, limits: &Limits) -> bool {
+    fn start_backoff(&mut self, instance: InstanceId, now: Instant, limits: &Limits) -> bool {
         if !self.peers.contains_key(&instance) {
             return false;
         }
@@ -109,7 +109,7 @@ impl Links {
     /// Records that a node has announced on the link that it accepts no new calls.
     pub(super) fn mark_draining(&mut self, instance: InstanceId) {
         if self.peers.contains_key(&instance) {
-            self.draining.insert(instance);
+            self.draining_nodes.insert(instance);
         }
     }
 
@@ -129,8 +129,8 @@ impl Worker {
     /// in it.
     pub(super) fn update_peers(&mut self, peers: Arc<Peers>) {
         self.links.backoffs.retain(|instance, _| peers.contains_key(instance));
-        self.links.outages.retain(|instance| peers.contains_key(instance));
-        self.links.draining.retain(|instance| peers.contains_key(instance));
+        self.links.logged_outages.retain(|instance| peers.contains_key(instance));
+        self.links.draining_nodes.retain(|instance| peers.contains_key(instance));
         let open = self.links.open.iter();
         let gone = open.filter(|(instance, _)| !peers.contains_key(*instance));
         let gone: Vec<ConnId> = gone.flat_map(|(_, conns)| conns).copied().collect();
@@ -155,16 +155,16 @@ impl Worker {
     /// Sends an agent the number of nodes that it can connect to.
     pub(super) fn send_node_count(&mut self, conn: ConnId) {
         let nodes = self.links.node_count();
-        self.with_agent(conn, |agent, now| agent.send(now, rpc::Input::Nodes(nodes)));
+        self.with_agent(conn, |agent, now| agent.send_control_frame(now, rpc::Input::Nodes(nodes)));
     }
 
     /// Avoids a node whose link failed on another worker, unless this worker has a link to it that
     /// is up.
     pub(super) fn avoid_node(&mut self, instance: InstanceId) {
-        let linked = self.links.links_to(instance).iter().any(|conn| self.is_up(*conn));
+        let linked = self.links.links_to(instance).iter().any(|conn| self.is_link_up(*conn));
         if !linked {
             let now = self.clock.now();
-            self.links.avoid(instance, now, &self.config.limits);
+            self.links.start_backoff(instance, now, &self.config.limits);
         }
     }
 
@@ -176,8 +176,11 @@ impl Worker {
         event: StreamEvent,
     ) {
         let begins = matches!(event, StreamEvent::Request { .. });
-        let link =
-            if begins { self.link_with_capacity(instance) } else { self.link_of(instance, call) };
+        let link = if begins {
+            self.link_with_capacity(instance)
+        } else {
+            self.link_for_call(instance, call)
+        };
         match link {
             Some(conn) => {
                 let now = self.clock.now();
@@ -198,12 +201,12 @@ impl Worker {
     fn link_with_capacity(&mut self, instance: InstanceId) -> Option<ConnId> {
         let has_capacity = |conn: &ConnId| self.link(*conn).is_some_and(|link| !link.is_full());
         let found = self.links.links_to(instance).iter().copied().find(has_capacity);
-        found.or_else(|| self.dial(instance))
+        found.or_else(|| self.dial_link(instance))
     }
 
     /// Returns the link for the later events of a call. The newest link is not searched, because a
     /// link ignores the events of unknown calls, and there is usually only one link.
-    fn link_of(&mut self, instance: InstanceId, call: CallId) -> Option<ConnId> {
+    fn link_for_call(&mut self, instance: InstanceId, call: CallId) -> Option<ConnId> {
         let (newest, older) = self.links.links_to(instance).split_last()?;
         let carries = |conn: &&ConnId| {
             let kind = self.conns.get_mut(**conn).map(|entry| &mut entry.kind);
@@ -212,14 +215,14 @@ impl Worker {
         Some(*older.iter().find(carries).unwrap_or(newest))
     }
 
-    fn dial(&mut self, instance: InstanceId) -> Option<ConnId> {
+    fn dial_link(&mut self, instance: InstanceId) -> Option<ConnId> {
         let (now, (conn, to, seed)) = (self.clock.now(), self.dial_peer(instance)?);
         let mut link = OutboundLink::new(now, instance, to, seed, Arc::clone(&self.config));
         link.enforces_objects = self.shares_objects;
         if let Some(full) =
             self.links.links_to(instance).first().and_then(|first| self.link(*first))
         {
-            link.mark_extra(full);
+            link.mark_overflow(full);
         }
         self.conns.insert(conn, Entry::new(Kind::Outbound(Box::new(link))));
         self.links.open.entry(instance).or_default().push(conn);
@@ -240,7 +243,7 @@ impl Worker {
     pub(super) fn on_link_up(&mut self, instance: InstanceId) {
         self.links.mark_up(instance, self.clock.now());
         self.counters.links.opened += 1;
-        let again = self.links.outages.remove(&instance);
+        let again = self.links.logged_outages.remove(&instance);
         if let Some(node) = self.links.node_name(instance) {
             self.actions.push_back(Action::Note(LogEvent::LinkUp { node, again }));
         }
@@ -256,13 +259,13 @@ impl Worker {
         let broken = why.is_some();
         self.counters.links.lost += u64::from(broken);
         let now = self.clock.now();
-        let is_new = broken && self.links.avoid(instance, now, &self.config.limits);
+        let is_new = broken && self.links.start_backoff(instance, now, &self.config.limits);
         if is_new {
             self.send_to_control_plane(ToControlPlane::LinkLost(instance));
         }
         let Some(node) = self.links.node_name(instance) else { return };
         // Log an outage once, not for every retry or on every worker.
-        let logged = broken && (!self.links.outages.insert(instance) || !is_new);
+        let logged = broken && (!self.links.logged_outages.insert(instance) || !is_new);
         if !logged {
             self.actions.push_back(Action::Note(LogEvent::LinkDown { node, why }));
         }
@@ -272,7 +275,8 @@ impl Worker {
     pub(super) fn link_states(&self) -> Vec<(InstanceId, LinkState)> {
         let now = self.clock.now();
         let open = self.links.open.iter().flat_map(|(instance, conns)| {
-            let state = |conn| if self.is_up(conn) { LinkState::Up } else { LinkState::Dialing };
+            let state =
+                |conn| if self.is_link_up(conn) { LinkState::Up } else { LinkState::Dialing };
             conns.iter().map(move |conn| (*instance, state(*conn)))
         });
         let avoided = self.links.backoffs.iter().filter(|(_, avoided)| now < avoided.until);
@@ -281,7 +285,7 @@ impl Worker {
     }
 
     /// Returns whether the link `conn` can carry calls now.
-    fn is_up(&self, conn: ConnId) -> bool {
+    fn is_link_up(&self, conn: ConnId) -> bool {
         self.link(conn).is_some_and(OutboundLink::is_up)
     }
 

@@ -93,7 +93,7 @@ pub struct Worker {
     pings: Pings,
     /// Whether the control plane keeps a history.
     has_history: bool,
-    history: history::Refusals,
+    refusal_history: history::Refusals,
     shortcuts: Shortcuts,
     public_ports: PublicPorts,
     /// The worker's serving tunnels, in the order in which the status API lists them.
@@ -110,17 +110,17 @@ pub struct Worker {
     rng: Rng,
     /// The RNG that selects agents to move when rebalancing, and connections to shed.
     rebalance_rng: Rng,
-    accepted: u64,
+    accepted_count: u64,
     /// The facts about the connection that the driver reports next.
     next_connection_info: Option<(ConnId, Box<ConnectionInfo>)>,
-    evictable: EvictionCandidates,
+    eviction_candidates: EvictionCandidates,
     counters: Counters,
     traffic_meter: Meter,
     refusal_throttles: RefusalLogThrottles,
     authorizer: Authorizer,
     snapshot: Arc<Snapshot>,
     /// When idle connections must release their outdated registries.
-    registry_sweep: Option<Instant>,
+    next_registry_sweep: Option<Instant>,
     /// Whether the node enforces the managed objects of other nodes.
     shares_objects: bool,
     /// The token buckets for rate limits.
@@ -162,7 +162,7 @@ impl Worker {
             health: Health::default(),
             pings: Pings::default(),
             has_history: config.history.is_some(),
-            history: history::Refusals::default(),
+            refusal_history: history::Refusals::default(),
             shortcuts: Shortcuts::default(),
             public_ports: PublicPorts::new(id, Arc::clone(&shared)),
             serving_tunnels: BTreeMap::new(),
@@ -176,14 +176,14 @@ impl Worker {
             rebalance_rng: seed.fork("lots").into_rng(),
             authorizer: Authorizer::new(&seed),
             seed,
-            accepted: 0,
+            accepted_count: 0,
             next_connection_info: None,
-            evictable: EvictionCandidates::default(),
+            eviction_candidates: EvictionCandidates::default(),
             counters: Counters::default(),
             traffic_meter: Meter::default(),
             refusal_throttles: RefusalLogThrottles::default(),
             snapshot: Snapshot::initial(config),
-            registry_sweep: None,
+            next_registry_sweep: None,
             shares_objects: config.shares_objects(),
             rate_limits: Rates::default(),
             deferred_requests: rates::DeferredRequests::default(),
@@ -205,7 +205,7 @@ impl Worker {
         let now = self.clock.now();
         let beyond = if port == Port::Admin { admit::OVERFLOW_CONNECTIONS / 2 } else { 0 };
         let most = self.config.limits.connections.saturating_add(beyond);
-        while let Some(inactive) = self.evictable.next(now, &self.conns, most)
+        while let Some(inactive) = self.eviction_candidates.next(now, &self.conns, most)
             && let Some(entry) = self.conns.get_mut(inactive)
         {
             entry.connection_mut().evict(now);
@@ -225,7 +225,7 @@ impl Worker {
                 return self.actions.push_back(Action::Close(conn));
             }
         };
-        self.accepted += 1;
+        self.accepted_count += 1;
         let counted = self.counters.ports.for_port(port);
         counted.accepted += 1;
         counted.open += 1;
@@ -237,7 +237,7 @@ impl Worker {
                 if port == Port::Redirect {
                     client.redirect_port = Some(self.config.https_port.unwrap_or(443));
                 }
-                client.local = info.local.or(self.config.proxy_address);
+                client.local_addr = info.local.or(self.config.proxy_address);
                 match info.endpoint.clone() {
                     Some(endpoint) => {
                         Kind::Tcp(Box::new(TcpConnection::direct(client, endpoint, &info)))
@@ -246,7 +246,7 @@ impl Worker {
                 }
             }
             Port::Upstream => {
-                let seed = self.seed.fork_at("upstream", self.accepted);
+                let seed = self.seed.fork_at("upstream", self.accepted_count);
                 Kind::Agent(Box::new(AgentConnection::new(now, peer, seed, admission)))
             }
             Port::Admin => {
@@ -254,7 +254,7 @@ impl Worker {
                 Kind::Admin(Box::new(admin))
             }
             Port::Gossip => {
-                let seed = self.seed.fork_at("relay", self.accepted);
+                let seed = self.seed.fork_at("relay", self.accepted_count);
                 Kind::Inbound(Box::new(InboundLink::new(now, me, peer, seed, admission)))
             }
         };
@@ -262,20 +262,20 @@ impl Worker {
         self.update_role_counts(conn);
         self.sync_drain_step(conn);
         self.claim_connection_quota(conn, port, peer.ip());
-        self.start(conn);
+        self.start_connection(conn);
     }
 
     /// Converts an HTTP/1 connection whose client has requested a TCP endpoint.
     fn connect_tcp(&mut self, conn: ConnId, request: Request) {
         if let Some(entry) = self.conns.remove(conn) {
-            let entry = entry.convert(|client| Kind::Tcp(Box::new(client.into_tcp(request))));
+            let entry = entry.convert_http1(|client| Kind::Tcp(Box::new(client.into_tcp(request))));
             self.conns.insert(conn, entry);
-            self.start(conn);
+            self.start_connection(conn);
         }
     }
 
     /// Starts a new connection, unless it is waiting for its quota check.
-    fn start(&mut self, conn: ConnId) {
+    fn start_connection(&mut self, conn: ConnId) {
         let now = self.clock.now();
         if let Some(entry) = self.conns.get_mut(conn)
             && entry.quota_state != QuotaState::Pending
@@ -287,11 +287,12 @@ impl Worker {
 
     fn on_socket_event(&mut self, conn: ConnId, event: Event) {
         if let Some(Kind::Http1(client)) = self.conns.get_mut(conn).map(|entry| &mut entry.kind)
-            && client.begins_http2(&event)
+            && client.detect_http2_preface(&event)
             && let Some(entry) = self.conns.remove(conn)
         {
             let seed = self.seed.fork_at("http2", conn.number());
-            let entry = entry.convert(|client| Kind::Http2(Box::new(client.into_http2(seed))));
+            let entry =
+                entry.convert_http1(|client| Kind::Http2(Box::new(client.into_http2(seed))));
             self.conns.insert(conn, entry);
         }
         let limit_reached = self.peer_queries_in_flight >= self.config.limits.consults;
@@ -313,7 +314,7 @@ impl Worker {
     }
 
     /// Returns the role of a connection, unless it has closed.
-    fn role(&self, conn: ConnId) -> Option<Role> {
+    fn connection_role(&self, conn: ConnId) -> Option<Role> {
         self.conns.get(conn).map(|entry| entry.connection().role())
     }
 
@@ -366,13 +367,13 @@ impl Worker {
         let Some(entry) = self.conns.get_mut(conn) else { return };
         entry.report_interest(conn, &mut self.actions);
         let deadline = entry.connection().deadline();
-        if deadline.is_some_and(|at| entry.deadline.is_none_or(|due| at < due)) {
-            entry.deadline = deadline;
+        if deadline.is_some_and(|at| entry.scheduled_deadline.is_none_or(|due| at < due)) {
+            entry.scheduled_deadline = deadline;
             self.timer_queue.schedule(conn, deadline);
         }
     }
 
-    fn remove(&mut self, conn: ConnId) {
+    fn remove_connection(&mut self, conn: ConnId) {
         let Some(entry) = self.conns.remove(conn) else { return };
         host::close(conn, entry.connection().was_truncated(), &mut self.actions);
         self.timer_queue.forget(conn);
@@ -387,7 +388,7 @@ impl Worker {
             self.outbound_ids.release(conn);
         }
         self.shortcuts.splices.remove(&conn);
-        self.count_removed(entry);
+        self.count_removed_connection(entry);
     }
 
     fn send_to_control_plane(&mut self, message: ToControlPlane) {
@@ -448,7 +449,7 @@ impl Machine for Worker {
         self.tick_shaper();
         while let Some(conn) = self.timer_queue.pop(now) {
             if let Some(entry) = self.conns.get_mut(conn) {
-                entry.deadline = None;
+                entry.scheduled_deadline = None;
                 entry.refreshed_connection(now, self.unix_time, &self.snapshot).tick(now);
                 self.conns.mark_dirty(conn);
             }
@@ -468,7 +469,7 @@ impl Machine for Worker {
         while self.actions.is_empty() && self.step() {}
         if self.actions.is_empty() {
             debug_assert!(self.health.is_idle() || self.loads.total() > 0, "an attempt leaked");
-            self.report_usage();
+            self.report_rate_usage();
             self.advance_shutdown();
         }
         next_action(&mut self.actions, false)

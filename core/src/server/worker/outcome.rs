@@ -108,7 +108,7 @@ impl Stage {
                 self.end(AttemptOutcome::Failure, AttemptEnd::Other)
             }
             (_, StreamEvent::Reset(reset))
-                if self.is_connection() && reset.reason == Reason::BadResponse =>
+                if self.is_open_connection() && reset.reason == Reason::BadResponse =>
             {
                 (
                     (*self != Self::Established).then_some(AttemptOutcome::Failure),
@@ -164,7 +164,7 @@ impl Stage {
     }
 
     /// Returns `true` for an open TCP connection or upgrade.
-    pub(super) const fn is_connection(self) -> bool {
+    pub(super) const fn is_open_connection(self) -> bool {
         matches!(self, Self::Accepted { .. } | Self::Established)
     }
 

@@ -21,7 +21,7 @@ use http::Method;
 pub(super) struct Pings {
     /// The pings by serial number, which is also the order of their deadlines.
     in_flight: BTreeMap<u64, Ping>,
-    sent: u64,
+    sent_count: u64,
 }
 
 #[derive(Debug)]
@@ -56,8 +56,8 @@ impl Worker {
         if target.is_remote() {
             fields.push(routing::HEADER.as_bytes(), endpoint.encode().as_str().as_bytes());
         }
-        let call = CallId { serial: SERIAL_MIN + self.pings.sent, ..bypassing.call };
-        self.pings.sent += 1;
+        let call = CallId { serial: SERIAL_MIN + self.pings.sent_count, ..bypassing.call };
+        self.pings.sent_count += 1;
         let deadline = self.clock.now() + TIMEOUT;
         self.pings.in_flight.insert(call.serial, Ping { call, endpoint, target, deadline });
         // The target `*` crashes Node.js services that pass it to a URL parser.

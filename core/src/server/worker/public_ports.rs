@@ -21,12 +21,12 @@ pub(super) struct PublicPorts {
     config: Arc<NodeConfig>,
     changes: VecDeque<PortChange>,
     /// The number of changes that the driver has taken and not answered.
-    outstanding: usize,
+    changes_in_flight: usize,
     failures: BTreeMap<(u16, Protocol), String>,
     /// Whether the control plane lacks the current `failures`.
-    has_changed: bool,
+    has_unreported_failures: bool,
     /// The serial number of the registry to acknowledge once its ports are open.
-    unacknowledged: Option<u64>,
+    unacknowledged_serial: Option<u64>,
     retry_at: Option<Instant>,
     is_stopped: bool,
 }
@@ -38,10 +38,10 @@ impl PublicPorts {
             workers: config.workers.max(1),
             config,
             changes: VecDeque::new(),
-            outstanding: 0,
+            changes_in_flight: 0,
             failures: BTreeMap::new(),
-            has_changed: false,
-            unacknowledged: None,
+            has_unreported_failures: false,
+            unacknowledged_serial: None,
             retry_at: None,
             is_stopped: false,
         }
@@ -49,14 +49,14 @@ impl PublicPorts {
 
     /// Requests the changes that lead from the registry `before` to `registry`.
     pub(super) fn update(&mut self, before: &Registry, registry: &Registry) {
-        self.unacknowledged = Some(registry.serial);
+        self.unacknowledged_serial = Some(registry.serial);
         for key in registry.ports.changes_since(&before.ports) {
             let (old, new) = (before.ports.get(key), registry.ports.get(key));
             let Some(number) = old.or(new).map(|it| it.number) else { continue };
             for protocol in [Protocol::Tcp, Protocol::Udp] {
                 let target = endpoint(new, protocol);
                 if number % self.workers == self.worker.0 && target != endpoint(old, protocol) {
-                    self.request((number, protocol), target);
+                    self.request_change((number, protocol), target);
                 }
             }
         }
@@ -64,7 +64,7 @@ impl PublicPorts {
 
     /// Handles the driver's response to a change.
     pub(super) fn on_result(&mut self, now: Instant, change: &PortChange, error: Option<String>) {
-        self.outstanding = self.outstanding.saturating_sub(1);
+        self.changes_in_flight = self.changes_in_flight.saturating_sub(1);
         if error.is_some() {
             self.retry_at.get_or_insert(now + RETRY_INTERVAL);
         }
@@ -76,7 +76,7 @@ impl PublicPorts {
     pub(super) fn tick(&mut self, now: Instant, registry: &Registry) {
         if self.retry_at.take_if(|at| *at <= now).is_some() {
             for (number, protocol) in self.failures.keys().copied().collect::<Vec<_>>() {
-                self.request(
+                self.request_change(
                     (number, protocol),
                     endpoint(registry.ports.get(&key(number)), protocol),
                 );
@@ -91,15 +91,15 @@ impl PublicPorts {
     }
 
     pub(super) fn poll_change(&mut self) -> Option<PortChange> {
-        self.changes.pop_front().inspect(|_| self.outstanding += 1)
+        self.changes.pop_front().inspect(|_| self.changes_in_flight += 1)
     }
 
     /// Returns the next message for the control plane, once the driver has made all changes.
     pub(super) fn poll_report(&mut self) -> Option<ToControlPlane> {
-        if self.outstanding > 0 || !self.changes.is_empty() {
+        if self.changes_in_flight > 0 || !self.changes.is_empty() {
             return None;
         }
-        if core::mem::take(&mut self.has_changed) {
+        if core::mem::take(&mut self.has_unreported_failures) {
             let mut all = BindFailures::new();
             for ((number, _), cause) in &self.failures {
                 all.entry(cause.clone()).or_default().insert(*number);
@@ -108,7 +108,7 @@ impl PublicPorts {
         }
         Some(ToControlPlane::Enforced(
             self.worker,
-            EnforcedVersion::Objects(self.unacknowledged.take()?),
+            EnforcedVersion::Objects(self.unacknowledged_serial.take()?),
         ))
     }
 
@@ -116,7 +116,11 @@ impl PublicPorts {
         self.retry_at
     }
 
-    fn request(&mut self, (number, protocol): (u16, Protocol), endpoint: Option<EndpointId>) {
+    fn request_change(
+        &mut self,
+        (number, protocol): (u16, Protocol),
+        endpoint: Option<EndpointId>,
+    ) {
         let Some(address) = self.config.public_address(number) else {
             return self
                 .set_failure((number, protocol), endpoint.map(|_| OUT_OF_RANGE_MESSAGE.into()));
@@ -129,7 +133,7 @@ impl PublicPorts {
     }
 
     fn set_failure(&mut self, port: (u16, Protocol), cause: Option<String>) {
-        self.has_changed |= self.failures.get(&port) != cause.as_ref();
+        self.has_unreported_failures |= self.failures.get(&port) != cause.as_ref();
         self.failures.insert_or_remove(port, cause);
     }
 }

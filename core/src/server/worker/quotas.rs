@@ -77,21 +77,21 @@ impl Worker {
                 && let LimitExceeded::Node { excess, .. } = exceeded
                 && usize::try_from(excess).is_ok_and(|excess| excess > OVERFLOW_CONNECTIONS)
             {
-                self.drop_excess(conn);
+                self.drop_excess_connection(conn);
             }
         }
         if is_new {
-            self.start(conn);
+            self.start_connection(conn);
         }
     }
 
     /// Closes a connection without a response. Used when its address is so far over the connection
     /// quota that answering every connection would cost too much.
-    fn drop_excess(&mut self, conn: ConnId) {
-        let Some(role) = self.role(conn) else { return };
+    fn drop_excess_connection(&mut self, conn: ConnId) {
+        let Some(role) = self.connection_role(conn) else { return };
         self.counters.port(role).dropped += 1;
         self.counters.refused.add(Reason::QuotaExceeded, 1);
-        self.remove(conn);
+        self.remove_connection(conn);
     }
 
     /// Logs an exceeded limit, subject to log throttling.

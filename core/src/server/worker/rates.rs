@@ -128,7 +128,7 @@ impl Worker {
     }
 
     /// Applies the control plane's receipts, and retries the requests that wait for them.
-    pub(crate) fn handle_receipts(&mut self, receipts: &[RateReceipt]) {
+    pub(crate) fn handle_rate_receipts(&mut self, receipts: &[RateReceipt]) {
         for receipt in receipts {
             self.rate_limits.apply_receipt(self.clock.now(), receipt);
             while let Some(limit) = self.deferred_requests.next_limit(&receipt.key)
@@ -150,7 +150,7 @@ impl Worker {
     }
 
     /// Sends pending rate limit usage to the control plane.
-    pub(super) fn report_usage(&mut self) {
+    pub(super) fn report_rate_usage(&mut self) {
         if let Some(usage) = self.rate_limits.take_updates() {
             self.send_to_control_plane(ToControlPlane::RateUsage(self.id, usage));
         }

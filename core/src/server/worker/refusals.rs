@@ -75,7 +75,7 @@ impl RefusalLogThrottles {
 
     /// Returns whether to log a request that exceeded a quota. A few are logged each second, so
     /// that they can be found without flooding the log.
-    pub(super) fn should_log_request(&mut self, now: Instant) -> bool {
+    pub(super) fn should_log_over_quota(&mut self, now: Instant) -> bool {
         let (since, count) = &mut self.over_quota_window;
         if *since + SECOND <= now {
             (*since, *count) = (now, 0);

@@ -18,13 +18,13 @@ use crate::routing::{
 use crate::server::admit::AdmittedRegistration;
 use crate::server::connection::{Connection as _, Role};
 use crate::server::message::{PendingCall, ToControlPlane, ToWorker};
-use crate::server::shortcuts::{AGENT_ADDRESS, Action, splice::SpliceHalf};
+use crate::server::shortcuts::{AGENT_ADDRESS_HEADER, Action, splice::SpliceHalf};
 
 impl Worker {
     /// Performs a request of the connection `conn`.
     pub(super) fn handle_shortcut(&mut self, conn: ConnId, action: Action) {
         match action {
-            Action::Splice(admitted) => self.splice(conn, *admitted),
+            Action::Splice(admitted) => self.start_splice(conn, *admitted),
             Action::AcceptSplice(request) => self.accept_splice(conn, &request),
             Action::Relay(to, passed) => {
                 if let Some(Kind::Splice(half)) = self.conns.get_mut(to).map(|one| &mut one.kind) {
@@ -42,7 +42,7 @@ impl Worker {
         endpoint: EndpointId,
         holder: InstanceId,
     ) {
-        let Some(kind) = self.conns.agent(conn).map(|agent| agent.kind) else { return };
+        let Some(kind) = self.conns.agent(conn).map(|agent| agent.shortcut_kind) else { return };
         let node = self.links.node_name(holder).unwrap_or_else(|| format!("{:016x}", holder.0));
         let shortcut = Shortcut { endpoint: endpoint.clone(), node, kind };
         self.shortcuts.open.insert(conn, shortcut.clone());
@@ -148,7 +148,7 @@ impl Worker {
         let Target::Tunnel { worker, conn } = tunnel else { return };
         if worker == self.id {
             self.with_agent(conn, |it, now| {
-                it.send(now, rpc::Input::Shortcut(entry_node, should_open));
+                it.send_control_frame(now, rpc::Input::Shortcut(entry_node, should_open));
             });
         } else {
             let message = ToWorker::OfferShortcut { tunnel, entry_node, should_open };
@@ -157,7 +157,7 @@ impl Worker {
     }
 
     /// Starts relaying an agent's connection to the entry node, or closes it if that is impossible.
-    fn splice(&mut self, conn: ConnId, admitted: AdmittedRegistration) {
+    fn start_splice(&mut self, conn: ConnId, admitted: AdmittedRegistration) {
         let (now, AdmittedRegistration { key, response, token, shortcut, origin }) =
             (self.clock.now(), admitted);
         let may = self.shortcuts.may_splice(&key) && self.local_tunnel_count(&key) > 0;
@@ -170,7 +170,7 @@ impl Worker {
             let mut more = Fields::new();
             shortcut.write_header(&mut more);
             origin.protection.write_header(&mut more);
-            more.push(AGENT_ADDRESS.as_bytes(), peer.to_string().as_bytes());
+            more.push(AGENT_ADDRESS_HEADER.as_bytes(), peer.to_string().as_bytes());
             if let Some((token, _)) = token {
                 more.push(b"Authorization", &[b"Bearer ", token.as_bytes()].concat());
             }
@@ -189,7 +189,7 @@ impl Worker {
             self.update_role_counts(other);
             self.conns.mark_dirty(other);
         } else {
-            self.remove(conn);
+            self.remove_connection(conn);
         }
     }
 
@@ -219,7 +219,7 @@ impl Worker {
     ///
     /// Sets `call.tried` to control whether the retry may go to that node. Returns `true` to retry
     /// now, or `false` to wait for a route update.
-    pub(super) fn reroute_lost(
+    pub(super) fn reroute_lost_call(
         &self,
         holder: InstanceId,
         call: &mut PendingCall,

@@ -43,7 +43,7 @@ impl Worker {
 
     /// Sends new URLs to the agents that the changes since `before` affect.
     fn apply_managed_rules(&mut self, before: &Registry) {
-        self.registry_sweep.get_or_insert(self.clock.now() + SWEEP_DELAY);
+        self.next_registry_sweep.get_or_insert(self.clock.now() + SWEEP_DELAY);
         let public = self.config.public_url.as_ref();
         let Registry { domains, domains_by_endpoint: hosts, ports, .. } = &*self.snapshot.registry;
         let assigned = hosts
@@ -69,7 +69,7 @@ impl Worker {
 
     /// Frees the old registries that idle connections hold, and the log throttles of deleted rules.
     pub(super) fn sweep_registries(&mut self, now: Instant) {
-        if self.registry_sweep.take_if(|due| *due <= now).is_none() {
+        if self.next_registry_sweep.take_if(|due| *due <= now).is_none() {
             return;
         }
         let Self { refusal_throttles, snapshot, conns, .. } = self;

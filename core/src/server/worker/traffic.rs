@@ -42,7 +42,7 @@ impl Worker {
 
     /// Reports the traffic if `new` deletes a tenant, so that a new tenant with the same name does
     /// not inherit the last seconds of usage.
-    pub(super) fn report_deleted_tenants(&mut self, new: &Registry) {
+    pub(super) fn report_traffic_on_tenant_deletion(&mut self, new: &Registry) {
         let old = &self.snapshot.registry;
         let is_deleted = |name: &str| old.tenant(name).is_some() && new.tenant(name).is_none();
         if self.traffic_meter.deadline().is_some()

@@ -9,6 +9,6 @@ pub(super) fn write(page: &mut MetricWriter<'_>, report: &AcmeReport) -> Result 
     let count = |state| to_u64(report.rows.iter().filter(|row| row.state == state).count());
     page.gauges("pico_acme_certificates", help, "state", STATES.map(|one| (one, count(one))))?;
     let help = "Attempts of this node to obtain a certificate, by result.";
-    let results = [("issued", report.issued), ("failed", report.failed)];
+    let results = [("issued", report.issued_count), ("failed", report.failed_attempts)];
     page.counters("pico_acme_orders", help, None, "result", results)
 }

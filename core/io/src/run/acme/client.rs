@@ -14,7 +14,7 @@ use crate::sys::platform::Platform;
 use crate::sys::thread::spawn;
 use crate::transport::tls::ManagedCertificate;
 use pico_core::internal::acme::{ChallengeType, ExternalAccount, Input, Manager, Options};
-use pico_core::internal::certificates::{AcmeClient, Action, Names, ToAcme};
+use pico_core::internal::certificates::{AcmeClient, Action, NamePolicy, ToAcme};
 use pico_core::internal::server::ToControlPlane;
 use pico_core::node::{ControlPlane, Message};
 use pico_core::{Machine as _, Seed};
@@ -69,11 +69,11 @@ impl Client {
             external.map(|(key_id, key)| ExternalAccount { key_id, hmac_key: key.0 });
         let manager = Manager::new(options, Box::new(AwsLc), &seed.fork("acme"));
         let command = (!settings.dns_command.is_empty()).then_some(ChallengeType::Dns01Command);
-        let names = Names {
+        let names = NamePolicy {
             domains: settings.domains.clone(),
             has_public_ca: settings.has_public_ca(),
             has_http_port: server.redirect.is_some(),
-            dns: command.or(outputs.dns.is_some().then_some(ChallengeType::Dns01)),
+            dns_challenge_type: command.or(outputs.dns.is_some().then_some(ChallengeType::Dns01)),
             name_server: settings.name_server.clone(),
         };
         let ports = server.tls_ports.iter().filter(|port| settings.ports.contains(&port.port()));

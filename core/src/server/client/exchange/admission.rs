@@ -13,7 +13,7 @@ use crate::protocols::resume;
 use crate::proxy::local_response::Reply;
 use crate::routing::EndpointId;
 use crate::server::admin::IncomingRequest;
-use crate::server::admit::{Admission, Credentials, LoginRoute, Refusal, check_request};
+use crate::server::admit::{Admission, Credentials, LoginRoute, Refusal, check_path_and_method};
 use crate::server::check::{Check, Decision, LoginStep};
 use crate::server::client::Client;
 use crate::server::connection::Action;
@@ -30,7 +30,7 @@ pub(super) struct UnadmittedCall {
     pub(super) head: RequestHead,
     pub(super) kind: CallKind,
     /// The address against whose rate limit the request has yet to be counted.
-    pub(super) address: Option<IpAddr>,
+    pub(super) rate_limit_address: Option<IpAddr>,
     /// The request's part in a login, until a check has handled it.
     pub(super) login_route: Option<LoginRoute>,
     /// The response to send instead of proxying the request, once the request is admitted.
@@ -107,12 +107,18 @@ impl Exchange {
         client: &Client,
         candidate: &mut UnadmittedCall,
     ) -> Result<(), Interruption> {
-        let UnadmittedCall { endpoint, head, kind, address, login_route, local_response } =
-            candidate;
+        let UnadmittedCall {
+            endpoint,
+            head,
+            kind,
+            rate_limit_address: address,
+            login_route,
+            local_response,
+        } = candidate;
         let (admission, is_tcp) = (&client.admission, matches!(kind, CallKind::Tcp(_)));
         // The socket that an attempt replaces may still count. `RESERVE` bounds the excess.
         if !matches!(kind, CallKind::Tcp(request) if resume::is_resume_attempt(request)) {
-            admission.check_capacity()?;
+            admission.check_connection_limits()?;
         }
         self.check_address_rate(address.take())?;
         let invalid = |why: &Reason| {
@@ -120,11 +126,11 @@ impl Exchange {
         };
         let endpoint = endpoint.as_ref().map_err(invalid)?;
         self.check_session(login_route)?;
-        admission.check_endpoint(endpoint, is_tcp)?;
+        admission.check_endpoint_available(endpoint, is_tcp)?;
         let rule = admission.snapshot.rules.of(endpoint);
-        admission.check_network(rule, endpoint, head, client.peer.ip())?;
-        login::check_own_path(login_route)?;
-        check_request(rule, head, is_tcp)?;
+        admission.check_client_address(rule, endpoint, head, client.peer.ip())?;
+        login::intercept_login_path(login_route)?;
+        check_path_and_method(rule, head, is_tcp)?;
         self.check_credentials(client, rule, endpoint, head, is_tcp)
     }
 
@@ -178,7 +184,7 @@ impl Exchange {
             Credentials::Token(token) => {
                 self.check_token(client, (Port::Proxy, token), endpoint)?;
             }
-            Credentials::Optional(token) => {
+            Credentials::OptionalToken(token) => {
                 self.check_token(client, (Port::Upstream, token), endpoint)?;
             }
             Credentials::Password(check) => {
@@ -190,7 +196,9 @@ impl Exchange {
             Credentials::Login(Some(token)) if self.session().is_none() => {
                 self.check_token(client, (Port::Proxy, token), endpoint)?;
             }
-            Credentials::Login(_) => self.check_account(client, rule.and_then(Rule::allow_list))?,
+            Credentials::Login(_) => {
+                self.check_account_allowed(client, rule.and_then(Rule::allow_list))?;
+            }
         }
         Ok(())
     }
@@ -236,7 +244,7 @@ impl Exchange {
             | Decision::Login(serial, _) => *serial == self.serial,
             Decision::RecheckSessions => return self.recheck_session(client),
             Decision::Token((Port::Admin, _), _) | Decision::Reply(..) => {
-                return self.resume_api(client, decision);
+                return self.resume_api_request(client, decision);
             }
             Decision::Token(at, _) => {
                 self.request.token.as_ref().is_some_and(|one| one.matches(at))
@@ -335,7 +343,7 @@ fn handle_missing_endpoint(
     let is_answered =
         is_open && reason == Reason::MissingEndpoint && head.method == Method::OPTIONS;
     let answer = own_response.take().filter(|_| is_answered).map(Interruption::Respond);
-    login::check_own_path(visit)
+    login::intercept_login_path(visit)
         .err()
         .or(answer)
         .unwrap_or(Interruption::Refuse(Refusal::Plain(reason)))

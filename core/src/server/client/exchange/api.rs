@@ -37,8 +37,12 @@ impl Client {
 impl Exchange {
     /// Starts handling a request for the API.
     #[cold]
-    pub(super) fn begin_api(&mut self, client: &mut Client, request: &Request) -> ConnectionReuse {
-        let (head, record) = (&request.head, client.new_record(&request.head));
+    pub(super) fn begin_api_request(
+        &mut self,
+        client: &mut Client,
+        request: &Request,
+    ) -> ConnectionReuse {
+        let (head, record) = (&request.head, client.new_request_record(&request.head));
         self.open_call(client, request.end, request.upgrade, record);
         self.record_route(None, head.target());
         if let Some(call) = &mut self.request.call {
@@ -95,7 +99,7 @@ impl Exchange {
     }
 
     /// Continues a request for the API if it waits for `decision`.
-    pub(super) fn resume_api(&mut self, client: &mut Client, decision: &Decision) {
+    pub(super) fn resume_api_request(&mut self, client: &mut Client, decision: &Decision) {
         match (self.request.suspended.as_deref_mut(), decision) {
             (Some(SuspendedRequest::ApiRequest(intake)), _) => {
                 if let Some(next) = intake.on_decision(client.clock.now(), decision, None) {
@@ -113,24 +117,24 @@ impl Exchange {
 
     fn perform_api_step(&mut self, client: &mut Client, next: NextStep) {
         match next {
-            NextStep::Verify(token) => {
+            NextStep::VerifyToken(token) => {
                 let address = self.request.call.as_ref().and_then(|call| call.record.client);
                 let check = Check::Token(Port::Admin, token, address.map(Owner::from_address));
                 client.actions.push_back(Action::Check(check));
             }
-            NextStep::Read(interim, credit) => {
+            NextStep::ReadBody(interim, credit) => {
                 let interim = interim.map(|head| StreamEvent::Response { head, end: false });
                 let events = interim.into_iter().chain([StreamEvent::Credit(credit)]);
                 client.call_actions.extend(events.map(call::Action::ToCaller));
             }
             NextStep::Reply(reply) => self.send_local_response(client, reply, None),
-            NextStep::Ready => self.refuse(client, Reason::NotFound),
+            NextStep::ReportReadiness => self.refuse(client, Reason::NotFound),
             NextStep::Page(page) => {
-                let check = Check::Page(self.next_serial(), page);
+                let check = Check::RenderPage(self.next_serial(), page);
                 self.suspend(client, check, SuspendedRequest::ApiResponse);
             }
             NextStep::Run(request) => {
-                let check = Check::Api(self.next_serial(), request);
+                let check = Check::RunApiRequest(self.next_serial(), request);
                 self.suspend(client, check, SuspendedRequest::ApiResponse);
             }
         }
@@ -141,7 +145,7 @@ impl Exchange {
     fn send_reply(&mut self, client: &mut Client, reply: &Reply) {
         let is_get =
             self.request.call.as_ref().is_some_and(|it| it.record.method == Some(Method::GET));
-        if is_get && reply.1.len() > SMALL_BYTES && !self.reserve_page(client) {
+        if is_get && reply.1.len() > SMALL_RESPONSE_BYTES && !self.reserve_large_response(client) {
             return self.refuse(client, Reason::Overloaded);
         }
         self.send_local_response(client, reply.clone(), None);
@@ -151,4 +155,4 @@ impl Exchange {
 /// The path under which the proxy port serves the API.
 const PATH: &[u8] = b"/pico/v1/api";
 /// The size up to which a response does not count toward the connection's limit on pages.
-const SMALL_BYTES: usize = 4 << 10;
+const SMALL_RESPONSE_BYTES: usize = 4 << 10;

@@ -33,7 +33,7 @@ impl Exchange {
         request: Request,
     ) -> ConnectionReuse {
         if client.is_api_request(&request.head) {
-            return self.begin_api(client, &request);
+            return self.begin_api_request(client, &request);
         }
         if client.is_permission_request(&request.head) {
             return self.handle_permission_request(client, &request);
@@ -44,14 +44,20 @@ impl Exchange {
                 // A redirected client continues on the HTTPS port, so close this connection.
                 Some(answer) => (
                     answer.map_err(Refusal::Plain),
-                    client.redirect_port.is_some() || client.admission.is_full(),
+                    client.redirect_port.is_some() || client.admission.is_over_limit(),
                 ),
-                None if self.http2 && client.admission.is_tcp_request(&request.head) => {
-                    (Err(Refusal::WithMessage(Reason::NotImplemented, tcp::NEEDS_HTTP1)), false)
-                }
+                None if self.http2 && client.admission.is_tcp_request(&request.head) => (
+                    Err(Refusal::WithMessage(Reason::NotImplemented, tcp::NEEDS_HTTP1_MESSAGE)),
+                    false,
+                ),
                 None => return self.begin_call(client, request),
             };
-        self.open_call(client, request.end, request.upgrade, client.new_record(&request.head));
+        self.open_call(
+            client,
+            request.end,
+            request.upgrade,
+            client.new_request_record(&request.head),
+        );
         self.charge_rate_limit(
             client,
             &request.head.fields,
@@ -63,13 +69,13 @@ impl Exchange {
     /// Starts the admission of a request for an endpoint.
     fn begin_call(&mut self, client: &mut Client, request: Request) -> ConnectionReuse {
         let Request { mut head, version, end, upgrade } = request;
-        let (mut record, admission) = (client.new_record(&head), &client.admission);
+        let (mut record, admission) = (client.new_request_record(&head), &client.admission);
         self.request.grpc = self.http2 && http2::is_grpc(&head.fields);
         (self.request.vary, self.request.error_page) = (
             Vary::from_request(&head, &admission.config),
             ErrorPageState::from_request(&head.fields),
         );
-        let endpoint = admission.endpoint(&head);
+        let endpoint = admission.requested_endpoint(&head);
         if client.config.log_requests {
             record.endpoint =
                 endpoint.as_ref().map_or_else(|_| String::new(), |id| id.as_str().into());
@@ -82,7 +88,7 @@ impl Exchange {
         let address = admission.rate_limit_key(&head.fields, client.peer.ip());
         let hops = max_forwards::decrement(&mut head, version, &client.config.node_id);
         let reuse = match &hops {
-            _ if admission.is_full() => ConnectionReuse::OverLimit,
+            _ if admission.is_over_limit() => ConnectionReuse::OverLimit,
             // Close the connection, as for any other invalid request.
             Err(_) => ConnectionReuse::Last,
             Ok(_) => ConnectionReuse::Allowed,
@@ -97,7 +103,14 @@ impl Exchange {
         let kind = CallKind::Http { version, end, upgrade };
         self.admit(
             client,
-            UnadmittedCall { endpoint, head, kind, address, login_route, local_response },
+            UnadmittedCall {
+                endpoint,
+                head,
+                kind,
+                rate_limit_address: address,
+                login_route,
+                local_response,
+            },
         );
         reuse
     }
@@ -107,7 +120,7 @@ impl Exchange {
         if self.request.call.is_some() {
             return self.refuse(client, reason);
         }
-        let id = forward::new_id(client.next_salt());
+        let id = forward::generate_request_id(client.next_request_id_salt());
         self.open_call(client, true, false, Record::new(client.clock.now(), id, None));
         // No forwarding headers could be parsed, so count the request against the peer's address.
         self.charge_rate_limit(
@@ -118,14 +131,17 @@ impl Exchange {
     }
 
     /// Counts and logs a request that HTTP/2 has reset because its headers are malformed.
-    pub(in crate::server::client) fn record_reset(
+    pub(in crate::server::client) fn record_malformed_reset(
         mut self,
         client: &mut Client,
         method: Option<Method>,
         path: String,
     ) {
-        let mut record =
-            Record::new(client.clock.now(), forward::new_id(client.next_salt()), method);
+        let mut record = Record::new(
+            client.clock.now(),
+            forward::generate_request_id(client.next_request_id_salt()),
+            method,
+        );
         (record.path, record.client) = (path, Some(client.peer.ip().to_canonical()));
         self.open_call(client, true, false, record);
         self.abort(client, Reason::BadRequest);

@@ -46,10 +46,10 @@ impl Exchange {
     ) {
         match refusal {
             Refusal::Plain(reason) => self.refuse(client, reason),
-            Refusal::WithMessage(reason, why) => self.refuse_with(client, reason, &why),
+            Refusal::WithMessage(reason, why) => self.refuse_with_message(client, reason, &why),
             Refusal::Quota(limit) => {
                 self.set_refused_by(limit.key().into());
-                self.refuse_with(client, Reason::QuotaExceeded, &limit);
+                self.refuse_with_message(client, Reason::QuotaExceeded, &limit);
             }
             Refusal::ByRule((reason, hint)) => {
                 // The only 401 with a header of its own is the HTTP Basic challenge.
@@ -99,12 +99,17 @@ impl Exchange {
 
     /// Sends an error response, or aborts the response if it has already started.
     pub(super) fn refuse(&mut self, client: &mut Client, reason: Reason) {
-        self.refuse_with(client, reason, local_response::default_error_message(&reason));
+        self.refuse_with_message(client, reason, local_response::default_error_message(&reason));
     }
 
     /// Refuses the request with a custom error message, or aborts the response if it has already
     /// started.
-    pub(super) fn refuse_with(&mut self, client: &mut Client, reason: Reason, why: &dyn Display) {
+    pub(super) fn refuse_with_message(
+        &mut self,
+        client: &mut Client,
+        reason: Reason,
+        why: &dyn Display,
+    ) {
         let Some(call) = &mut self.request.call else { return };
         call.cancel(Reason::Canceled, &mut client.call_actions);
         if call.response_progress() > ResponseProgress::Interim {
@@ -123,7 +128,7 @@ impl Exchange {
         reason: Option<Reason>,
     ) {
         if let (Some(Reason::Forbidden), Some(login)) = (reason, &self.request.login) {
-            login.discard_if_incomplete(&mut head.fields);
+            login.clear_cookie_if_incomplete(&mut head.fields);
         }
         self.request.suspended = None;
         let Some(call) = &mut self.request.call else { return };
@@ -151,8 +156,8 @@ impl Exchange {
         if let Some((name, value)) = hint {
             reply.0.fields.set(name.as_bytes(), value.as_bytes());
         }
-        if self.can_send_page(client) {
-            reply = self.render_page(client, reply.0, (reason, why));
+        if self.can_send_error_page(client) {
+            reply = self.render_error_page(client, reply.0, (reason, why));
         } else {
             error_page::add_vary_header(&mut reply.0);
         }
@@ -168,7 +173,7 @@ impl Exchange {
         title: &str,
         html: &str,
     ) -> bool {
-        if !(self.can_send_page(client) && self.reserve_page(client)) {
+        if !(self.can_send_error_page(client) && self.reserve_large_response(client)) {
             return false;
         }
         let id = self.request.call.as_ref().map_or("", |call| call.record.id.as_str());
@@ -187,8 +192,8 @@ impl Exchange {
         client: &mut Client,
         head: &mut ResponseHead,
     ) -> bool {
-        let Some(reason) = agent_error(head) else { return false };
-        if !self.can_send_page(client) {
+        let Some(reason) = agent_error_reason(head) else { return false };
+        if !self.can_send_error_page(client) {
             error_page::add_vary_header(head);
             return false;
         }
@@ -202,15 +207,15 @@ impl Exchange {
                 own.fields.set(name.as_bytes(), value);
             }
         }
-        let reply = self.render_page(client, own, (reason, &reason));
+        let reply = self.render_error_page(client, own, (reason, &reason));
         // The node logs and counts the request as it would with the agent's own response.
         self.send_local_response(client, reply, None);
         true
     }
 
     /// Counts another kind of large response as a page. Returns `false` at the limit.
-    pub(super) const fn reserve_page(&mut self, client: &mut Client) -> bool {
-        let is_free = client.pending_error_pages < PAGES_MAX;
+    pub(super) const fn reserve_large_response(&mut self, client: &mut Client) -> bool {
+        let is_free = client.pending_error_pages < PENDING_PAGES_MAX;
         if is_free {
             self.request.error_page = ErrorPageState::Sending;
             client.pending_error_pages += 1;
@@ -218,13 +223,13 @@ impl Exchange {
         is_free
     }
 
-    fn can_send_page(&self, client: &Client) -> bool {
+    fn can_send_error_page(&self, client: &Client) -> bool {
         self.request.error_page == ErrorPageState::Wanted
             && !self.request.grpc
-            && client.pending_error_pages < PAGES_MAX
+            && client.pending_error_pages < PENDING_PAGES_MAX
     }
 
-    fn render_page(
+    fn render_error_page(
         &mut self,
         client: &mut Client,
         head: ResponseHead,
@@ -241,7 +246,7 @@ impl Exchange {
 }
 
 /// Returns the reason of an error response that an agent generated itself.
-fn agent_error(head: &ResponseHead) -> Option<Reason> {
+fn agent_error_reason(head: &ResponseHead) -> Option<Reason> {
     let status = head.status.as_u16();
     let code = (status >= 400).then(|| head.fields.get(rules::ERROR_HEADER)).flatten()?;
     let is_it = |reason: &Reason| {
@@ -255,4 +260,4 @@ const DASHBOARD_LINK: &str =
     r#" Users of this server can open their <a href="/pico/v1/api/">dashboard</a>."#;
 /// The maximum number of pages that wait to be sent on one connection. An HTTP/2 client that grants
 /// no flow-control credit could otherwise make the node buffer a page for each of its streams.
-const PAGES_MAX: u8 = 8;
+const PENDING_PAGES_MAX: u8 = 8;

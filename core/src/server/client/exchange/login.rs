@@ -26,7 +26,7 @@ pub(super) struct Login {
     /// When the session expires, once the worker has accepted it.
     pub(super) expires: Option<Instant>,
     /// Whether the endpoint's rule has admitted the request because of the session.
-    depends_on_rule: bool,
+    is_required_by_rule: bool,
 }
 
 impl Login {
@@ -42,7 +42,7 @@ impl Login {
 
     /// Deletes the cookie of a denied session that lacks a part of the identity, so that the next
     /// page load asks the provider again.
-    pub(super) fn discard_if_incomplete(&self, fields: &mut Fields) {
+    pub(super) fn clear_cookie_if_incomplete(&self, fields: &mut Fields) {
         if let (Some(session), Some(site)) = (self.session(), &self.visitor.site)
             && session.user.is_incomplete
         {
@@ -51,10 +51,10 @@ impl Login {
     }
 
     /// Names the user to the agent and, if the rule requires a login, to the service.
-    pub(super) fn write_user(&self, fields: &mut Fields) {
+    pub(super) fn write_user_headers(&self, fields: &mut Fields) {
         let Some(session) = self.session() else { return };
         wire::write_identity(fields, &session.user);
-        if self.depends_on_rule {
+        if self.is_required_by_rule {
             wire::set_forwarded_identity(fields, Some(&session.user));
         }
     }
@@ -62,7 +62,7 @@ impl Login {
 
 /// Takes over a request for a path of the login, to which a rule's methods, paths and credentials do
 /// not apply.
-pub(super) fn check_own_path(visit: &mut Option<LoginRoute>) -> Result<(), Interruption> {
+pub(super) fn intercept_login_path(visit: &mut Option<LoginRoute>) -> Result<(), Interruption> {
     match visit.take() {
         Some(LoginRoute::Step(step)) => Err(Interruption::LoginStep(step)),
         Some(LoginRoute::Respond(outcome)) => Err(Interruption::LoginOutcome(outcome)),
@@ -85,7 +85,7 @@ impl Exchange {
         let session =
             visitor.site.clone().zip(visitor.session.as_ref().map(|it| Arc::clone(&it.1)));
         self.request.login =
-            Some(Box::new(Login { visitor: *visitor, expires: None, depends_on_rule: false }));
+            Some(Box::new(Login { visitor: *visitor, expires: None, is_required_by_rule: false }));
         let Some(session) = session else { return Ok(()) };
         Err(Interruption::Wait(
             PendingCheck::Session,
@@ -107,14 +107,14 @@ impl Exchange {
     }
 
     /// Checks that the request has a session of an account in `list`, or else starts a login.
-    pub(super) fn check_account(
+    pub(super) fn check_account_allowed(
         &mut self,
         client: &Client,
         list: Option<&AllowList>,
     ) -> Result<(), Interruption> {
         let result = match self.session().zip(list) {
             Some((session, list)) if list.allows(&session.user) => {
-                self.request.login.iter_mut().for_each(|login| login.depends_on_rule = true);
+                self.request.login.iter_mut().for_each(|login| login.is_required_by_rule = true);
                 return Ok(());
             }
             Some((session, list)) if !session.may_lack_groups_of_rule(list) => {
@@ -133,7 +133,10 @@ impl Exchange {
     #[cold]
     pub(super) fn log_denial(&self, client: &mut Client, agent: Option<Vec<String>>) {
         if let Some(Visitor {
-            site: Some(site), session: Some((_, session)), start: Some(_), ..
+            site: Some(site),
+            session: Some((_, session)),
+            login_request: Some(_),
+            ..
         }) = self.request.login.as_ref().map(|login| &login.visitor)
         {
             let by_agent = agent.is_some();
@@ -158,10 +161,10 @@ impl Exchange {
     ) -> Result<Box<LoginStep>, Error> {
         client.admission.snapshot.login.as_ref().ok_or(Error::NotConfigured)?;
         let visitor = &mut self.request.login.as_mut().ok_or(Error::Required)?.visitor;
-        let Some(mut start) = visitor.start.take() else {
+        let Some(mut start) = visitor.login_request.take() else {
             return Err(match visitor {
                 Visitor { site: None, .. } => Error::WrongHost,
-                Visitor { is_foreign: true, .. } => Error::ForeignOrigin,
+                Visitor { is_cross_origin: true, .. } => Error::ForeignOrigin,
                 Visitor { return_target: Some(_), .. } => Error::FormNotSubmitted,
                 Visitor { .. } => Error::Required,
             });
@@ -208,7 +211,8 @@ impl Exchange {
             cookie::disable_shared_caching(&mut head.fields);
         }
         let Some(login) = &self.request.login else { return false };
-        let (session, can_redirect) = (login.session().cloned(), login.visitor.start.is_some());
+        let (session, can_redirect) =
+            (login.session().cloned(), login.visitor.login_request.is_some());
         let is_refusal = matches!(head.status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN);
         let Some(mut groups) =
             is_refusal.then(|| wire::read_login_required(&head.fields)).flatten()
@@ -243,7 +247,7 @@ impl Exchange {
 
     /// Aborts the request in flight if its session has expired.
     #[cold]
-    pub(super) fn expire_session(&mut self, client: &mut Client) {
+    pub(super) fn abort_if_session_expired(&mut self, client: &mut Client) {
         let now = client.clock.now();
         if self.request.login.as_ref().and_then(|login| login.expires).is_some_and(|at| at <= now) {
             self.end_session(client, &Error::SessionEnded);
@@ -251,7 +255,11 @@ impl Exchange {
     }
 
     /// Aborts the request in flight if `revocation` applies to its session.
-    pub(super) fn revoke_session(&mut self, client: &mut Client, revocation: &Revocation) {
+    pub(super) fn abort_if_session_revoked(
+        &mut self,
+        client: &mut Client,
+        revocation: &Revocation,
+    ) {
         if let (Some(login), Some(settings)) =
             (&self.request.login, &client.admission.snapshot.login)
             && let (Some(session), Some(site)) = (login.session(), &login.visitor.site)
@@ -270,11 +278,11 @@ impl Exchange {
             return;
         };
         let snapshot = &client.admission.snapshot;
-        let list = snapshot.rules.allow_list(&site.endpoint).filter(|_| login.depends_on_rule);
+        let list = snapshot.rules.allow_list(&site.endpoint).filter(|_| login.is_required_by_rule);
         let rule = snapshot.rules.of(&site.endpoint);
         let requires_tokens = client.config.token_ports.contains(&Port::Proxy);
         // A list cannot be empty, so removing its last user means replacing the rule.
-        let needs_other_credentials = login.depends_on_rule
+        let needs_other_credentials = login.is_required_by_rule
             && list.is_none()
             && rule.map_or(requires_tokens, |it| it.authentication.is_required(requires_tokens));
         let has_key = snapshot.login.as_ref().is_some_and(|it| it.keys.contains(*key));
@@ -307,7 +315,7 @@ impl Exchange {
         retry: Option<String>,
     ) {
         let (reason, message) = (error.reason(), error.to_string());
-        let (title, label) = error.page();
+        let (title, label) = error.page_labels();
         let retry = retry.or_else(|| self.request.login.as_ref()?.retry_url());
         let url = escape_html(retry.as_deref().unwrap_or(LOGIN_PATH));
         let tab = if matches!(error, Error::InsideFrame) { " target=_blank" } else { "" };

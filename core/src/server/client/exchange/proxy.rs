@@ -49,30 +49,30 @@ impl Exchange {
         let context = RequestContext {
             config: &client.config,
             peer: client.peer.ip(),
-            address: &client.address,
+            peer_text: &client.peer_text,
             scheme: client.scheme,
-            trusted: client.config.is_trusted_proxy(client.peer.ip()),
-            only_client: client.admission.config.forwards_only_client,
+            is_trusted_proxy: client.config.is_trusted_proxy(client.peer.ip()),
+            forwards_only_client: client.admission.config.forwards_only_client,
             version,
             upgrade,
-            certificate: client.certificate.as_deref(),
+            client_certificate: client.certificate.as_deref(),
             request_id: &call.record.id,
         };
         // Connection-bound authentication needs a connection that carries one client's requests,
         // one at a time. A proxy may share a connection among clients, and HTTP/2 has concurrent
         // requests that one service connection cannot carry.
-        let is_exclusive = !context.trusted && version != Version::HTTP_2;
-        client.connection_auth |= is_exclusive && rules::uses_connection_auth(&head.fields);
-        forward::request(&mut head, &context);
-        if client.connection_auth {
-            let connection = forward::new_id(!client.request_id_salt);
+        let is_exclusive = !context.is_trusted_proxy && version != Version::HTTP_2;
+        client.uses_connection_auth |= is_exclusive && rules::uses_connection_auth(&head.fields);
+        forward::rewrite_request(&mut head, &context);
+        if client.uses_connection_auth {
+            let connection = forward::generate_request_id(!client.request_id_salt);
             head.fields.push(rules::CONNECTION_ID_HEADER.as_bytes(), connection.as_bytes());
         }
         if !(end || upgrade || *grpc) {
             head.fields.push(rules::DUPLEX_HEADER.as_bytes(), b"1");
         }
         if let Some(login) = login {
-            login.write_user(&mut head.fields);
+            login.write_user_headers(&mut head.fields);
         }
         call.begin(
             client.clock.now(),
@@ -101,7 +101,7 @@ impl Exchange {
                 call::Action::Route { endpoint, failed_attempt: tried, head, end } => {
                     let call = client.call_id(self.next_serial());
                     let pending = PendingCall { call, endpoint, tried, head, end };
-                    let token = self.subject(client);
+                    let token = self.rate_limit_subject(client);
                     client.actions.push_back(Action::RouteCall(Box::new(pending), token));
                 }
                 call::Action::ToCallee(..)
@@ -119,7 +119,7 @@ impl Exchange {
     fn abort_event(&mut self, reset: Reset) -> StreamEvent {
         match &self.request.call {
             Some(call)
-                if core::mem::take(&mut self.request.can_end_with_status)
+                if core::mem::take(&mut self.request.can_end_with_grpc_status)
                     && call.response_progress() < ResponseProgress::Ended =>
             {
                 StreamEvent::Trailers(local_response::grpc_status(
@@ -191,9 +191,9 @@ impl Exchange {
             return;
         };
         if let StreamEvent::Response { head, .. } = &mut event {
-            forward::response(head, &client.config);
+            forward::rewrite_response(head, &client.config);
             let fields = &head.fields;
-            self.request.can_end_with_status = self.request.grpc
+            self.request.can_end_with_grpc_status = self.request.grpc
                 && http2::is_grpc(fields)
                 && fields.get("content-length").is_none();
         } else if let StreamEvent::Trailers(fields) = &mut event {

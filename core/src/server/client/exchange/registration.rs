@@ -26,17 +26,21 @@ pub(super) struct Registration {
 
 impl Exchange {
     /// Handles an agent registration on the proxy port.
-    pub(in crate::server::client) fn register(&mut self, client: &mut Client, request: &Request) {
+    pub(in crate::server::client) fn begin_registration(
+        &mut self,
+        client: &mut Client,
+        request: &Request,
+    ) {
         let (head, end, admission) = (&request.head, request.end, &client.admission);
-        client.actions.extend(admission.returning_agent(head).map(Action::AgentReturned));
-        let record = client.new_record(head);
+        client.actions.extend(admission.returning_agent_key(head).map(Action::AgentReturned));
+        let record = client.new_request_record(head);
         let own = match admission.validate_registration(request, Port::Proxy, client.peer.ip()) {
             Ok(admitted) => {
-                let token = admission.token(Port::Upstream, &head.fields, None);
+                let token = admission.extract_token(Port::Upstream, &head.fields, None);
                 LocalRequest::Register(Box::new(Registration { admitted, token, record, end }))
             }
             Err(reason) => {
-                self.open_refused(client, end, record);
+                self.open_refused_call(client, end, record);
                 LocalRequest::Refuse(Refusal::Plain(reason))
             }
         };
@@ -75,7 +79,7 @@ impl Exchange {
                 }));
             }
             Err(reason) => {
-                client.actions.extend(agent.admitted.refusal(token.as_ref(), reason));
+                client.actions.extend(agent.admitted.refusal_report(token.as_ref(), reason));
                 self.refuse_registration(client, agent, Refusal::Plain(reason));
             }
         }
@@ -88,11 +92,11 @@ impl Exchange {
         agent: Registration,
         refusal: Refusal,
     ) {
-        self.open_refused(client, agent.end, agent.record);
+        self.open_refused_call(client, agent.end, agent.record);
         self.deny(client, None, refusal);
     }
 
-    fn open_refused(&mut self, client: &mut Client, end: bool, record: Record) {
+    fn open_refused_call(&mut self, client: &mut Client, end: bool, record: Record) {
         self.open_call(client, end, false, record);
         if let Some(call) = &mut self.request.call {
             call.stats.exclude_from_counts_and_traces();

@@ -21,13 +21,13 @@ impl Exchange {
         request: TcpRequest,
     ) {
         let TcpRequest { method, transport, endpoint, head, resumption, .. } = request;
-        let (peer, local) = (client.peer, client.local);
+        let (peer, local) = (client.peer, client.local_addr);
         let origin = ClientAddresses {
             peer,
             local,
             client: client.config.client_address(peer.ip(), &head.fields),
         };
-        let id = forward::request_id(&head.fields, client.next_salt());
+        let id = forward::request_id(&head.fields, client.next_request_id_salt());
         let mut record = Record::new(client.clock.now(), id.clone(), Some(Method::CONNECT));
         if client.config.log_requests {
             record.endpoint = endpoint.as_ref().map_or("", |id| id.as_str()).into();
@@ -59,7 +59,7 @@ impl Exchange {
                 endpoint,
                 head,
                 kind,
-                address,
+                rate_limit_address: address,
                 login_route: None,
                 local_response: None,
             },
@@ -87,7 +87,7 @@ impl Exchange {
                 } else {
                     Reason::Unauthenticated
                 };
-                return self.refuse_with(client, reason, &PRIVATE_MESSAGE);
+                return self.refuse_with_message(client, reason, &PRIVATE_MESSAGE);
             }
             StreamEvent::Response { .. } | StreamEvent::Trailers(_) => {
                 return self.refuse(client, Reason::BadResponse);
@@ -107,17 +107,18 @@ impl Exchange {
         serial: u64,
     ) {
         if let Some(call) = self.call(serial) {
-            let why = if call.record.is_tcp() { SERVES_HTTP } else { SERVES_TCP };
-            self.refuse_with(client, Reason::NotImplemented, &why);
+            let why = if call.record.is_tcp() { SERVES_HTTP_MESSAGE } else { SERVES_TCP_MESSAGE };
+            self.refuse_with_message(client, Reason::NotImplemented, &why);
         }
     }
 }
 
 const PRIVATE_MESSAGE: &str =
     "this endpoint is private: it requires a token of the user who exposes it";
-const SERVES_HTTP: &str =
+const SERVES_HTTP_MESSAGE: &str =
     "this endpoint serves HTTP, not TCP: send an HTTP request, or expose it with pico agent tcp";
-const SERVES_TCP: &str = "this endpoint serves TCP, not HTTP: connect with pico forward or CONNECT";
+const SERVES_TCP_MESSAGE: &str =
+    "this endpoint serves TCP, not HTTP: connect with pico forward or CONNECT";
 /// The error message for CONNECT over HTTP/2, other than for an ordinary WebSocket.
-pub(super) const NEEDS_HTTP1: &str =
+pub(super) const NEEDS_HTTP1_MESSAGE: &str =
     "over HTTP/2, CONNECT only opens WebSockets to HTTP endpoints: use HTTP/1.1 for TCP endpoints";

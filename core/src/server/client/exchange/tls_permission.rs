@@ -33,7 +33,7 @@ impl Client {
             && !self.admission.config.selects_by_header(&head.fields)
     }
 
-    fn permission(&self, name: &str) -> Permission {
+    fn certificate_permission(&self, name: &str) -> Permission {
         if self.admission.snapshot.rules.hosts.has_exact(name) {
             return Permission::Granted;
         }
@@ -56,7 +56,7 @@ impl Exchange {
         client: &mut Client,
         request: &Request,
     ) -> ConnectionReuse {
-        let record = client.new_record(&request.head);
+        let record = client.new_request_record(&request.head);
         self.open_call(client, request.end, request.upgrade, record);
         if let Some(call) = &mut self.request.call {
             call.stats.exclude_from_counts();
@@ -66,9 +66,9 @@ impl Exchange {
             return ConnectionReuse::OverLimit;
         }
         let query = request.head.target().strip_prefix(PREFIX).unwrap_or_default();
-        let parameters = Parameters::read(core::str::from_utf8(query).unwrap_or_default());
+        let parameters = Parameters::from_query(core::str::from_utf8(query).unwrap_or_default());
         let name = parameters.ok().and_then(|mut all| all.take("domain")).unwrap_or_default();
-        match client.permission(&name.to_ascii_lowercase()) {
+        match client.certificate_permission(&name.to_ascii_lowercase()) {
             Permission::Granted => {
                 self.send_local_response(client, local_response::plain_text(200, ""), None);
             }

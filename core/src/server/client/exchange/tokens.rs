@@ -63,9 +63,9 @@ impl Exchange {
         endpoint: &EndpointId,
     ) -> Result<(), Interruption> {
         if let Some(mut known) = self.cached_token.take().filter(|known| known.key == at)
-            && let Some(access) = known.access().filter(|it| !it.has_ended(client.clock.now()))
+            && let Some(access) = known.access().filter(|it| !it.is_past_leeway(client.clock.now()))
             && (known.endpoint == *endpoint
-                || access.knows_all_endpoints() && access.allows(endpoint))
+                || access.knows_all_endpoints() && access.covers_endpoint(endpoint))
         {
             known.endpoint.clone_from(endpoint);
             self.request.token = Some(known);
@@ -98,15 +98,16 @@ impl Exchange {
         access: Result<Access, Reason>,
     ) -> Result<Access, Reason> {
         let mut presented = self.request.token.take().expect("the decision is about this token");
-        let access =
-            access?.check_not_expired(client.clock.now())?.check_endpoint(&presented.endpoint)?;
+        let access = access?
+            .check_not_expired(client.clock.now())?
+            .check_endpoint_allowed(&presented.endpoint)?;
         (presented.access, presented.freshness) = (Some(access.clone()), Freshness::Current);
         self.request.token = Some(presented);
         Ok(access)
     }
 
     /// Returns the subject of the client's token, if there is a per-token rate limit.
-    pub(super) fn subject(&self, client: &Client) -> Option<TokenName> {
+    pub(super) fn rate_limit_subject(&self, client: &Client) -> Option<TokenName> {
         client.config.quotas.get(Quota::TokenRequests)?;
         self.request.token.as_ref()?.access()?.subject().cloned()
     }
@@ -119,7 +120,7 @@ impl Exchange {
             return;
         }
         presented.freshness = Freshness::Stale;
-        match access.and_then(|access| access.check_endpoint(&presented.endpoint)) {
+        match access.and_then(|access| access.check_endpoint_allowed(&presented.endpoint)) {
             Ok(access) => {
                 (presented.access, presented.freshness) = (Some(access), Freshness::Current);
             }
@@ -137,7 +138,7 @@ impl Exchange {
         client: &mut Client,
         revocation: &Revocation,
     ) {
-        self.revoke_session(client, revocation);
+        self.abort_if_session_revoked(client, revocation);
         self.cached_token = None;
         let Some(presented) = self.request.token.as_mut().filter(|it| it.access.is_some()) else {
             return;
@@ -158,7 +159,7 @@ impl Exchange {
 
     /// Marks the token's verification result as stale after keys or rules have changed. Returns the
     /// token for reverification if a request or registration in progress depends on it.
-    pub(in crate::server::client) fn token(&mut self) -> Option<(Port, Token)> {
+    pub(in crate::server::client) fn mark_token_stale(&mut self) -> Option<(Port, Token)> {
         self.cached_token = None;
         let used = self.request.call.is_some() || self.registration.is_some();
         let presented = self.request.token.as_mut()?;

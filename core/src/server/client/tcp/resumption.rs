@@ -22,12 +22,12 @@ impl Resumption {
     }
 
     /// Summarizes the records in the client's data, if the connection is resumable.
-    pub(super) fn scan_caller(&mut self, bytes: &[u8]) -> Option<ScanSummary> {
+    pub(super) fn scan_caller_records(&mut self, bytes: &[u8]) -> Option<ScanSummary> {
         if let Self::Granted(readers) = self { Some(readers.caller.scan(bytes)) } else { None }
     }
 
     /// Summarizes the records in the agent's data, if the connection is resumable.
-    pub(super) fn scan_callee(&mut self, bytes: &[u8]) -> Option<ScanSummary> {
+    pub(super) fn scan_callee_records(&mut self, bytes: &[u8]) -> Option<ScanSummary> {
         if let Self::Granted(readers) = self { Some(readers.callee.scan(bytes)) } else { None }
     }
 

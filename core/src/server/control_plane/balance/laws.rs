@@ -23,7 +23,7 @@ impl Node {
     }
 
     fn change(&mut self, now: Instant, change: &RouteChange) {
-        self.balance.apply(&mut self.routes, change);
+        self.balance.apply_route_change(&mut self.routes, change);
         self.balance.schedule_check(now);
     }
 
@@ -40,7 +40,7 @@ impl Node {
 
     /// Connects an agent to a random worker, for one of 20 endpoints.
     fn connect_random(&mut self, now: Instant, rng: &mut Rng) {
-        let worker = any(rng, self.balance.tunnels.len());
+        let worker = any(rng, self.balance.tunnels_per_worker.len());
         self.connect(now, worker, endpoint(rng.below(20)), 1 + rng.below(2));
     }
 
@@ -69,7 +69,7 @@ impl Node {
             self.balance.peer_upstreams.values().all(|held| *held > 0),
             "nodes without upstreams must be removed"
         );
-        for (worker, count) in (0..).map(WorkerId).zip(&self.balance.tunnels) {
+        for (worker, count) in (0..).map(WorkerId).zip(&self.balance.tunnels_per_worker) {
             let here = |target: &Target| {
                 matches!(target, Target::Tunnel { worker: at, .. }
                     if *at == worker)
@@ -165,7 +165,8 @@ fn rebalancing_respects_its_threshold_rate_and_interval() {
             );
             assert!(count <= permille(node.balance.local_upstreams, settings.rate_permille).max(1));
             assert_eq!(surplus.starts_round, asked.is_empty());
-            for (of, held) in surplus.moves_per_worker.iter().zip(&node.balance.tunnels) {
+            for (of, held) in surplus.moves_per_worker.iter().zip(&node.balance.tunnels_per_worker)
+            {
                 assert!(of <= held, "seed {seed}: asked {of} of {held} tunnels to move");
             }
             asked.push_back((now, count));

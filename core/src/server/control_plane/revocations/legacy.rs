@@ -17,7 +17,7 @@ pub(super) struct LegacyEntries {
     /// The revocations that each entry stands for. Those that differ only in the issuer share one.
     published: BTreeMap<EndpointId, Vec<Revocation>>,
     /// The revocations for which the directory has no room.
-    waiting: BTreeSet<Revocation>,
+    awaiting_capacity: BTreeSet<Revocation>,
 }
 
 impl LegacyEntries {
@@ -26,8 +26,8 @@ impl LegacyEntries {
         let mut changes = Vec::new();
         let endpoint = revocation.entry();
         if active {
-            self.waiting.insert(revocation.clone());
-        } else if !self.waiting.remove(revocation)
+            self.awaiting_capacity.insert(revocation.clone());
+        } else if !self.awaiting_capacity.remove(revocation)
             && let Some(sources) = self.published.get_mut(&endpoint)
         {
             sources.retain(|source| source != revocation);
@@ -37,7 +37,7 @@ impl LegacyEntries {
             }
         }
         while self.published.len() < ENTRIES_MAX
-            && let Some(next) = self.waiting.pop_first()
+            && let Some(next) = self.awaiting_capacity.pop_first()
         {
             self.published.entry(next.entry()).or_default().push(next.clone());
             changes.push(DirectoryEntry::Revocation(next, true));
@@ -65,7 +65,7 @@ impl LegacyEntries {
 }
 
 /// Iterates over the live nodes that predate records. Both such releases advertise version 0.1.0.
-pub(super) fn older_nodes(gossip: &gossip::Machine) -> impl Iterator<Item = InstanceId> {
+pub(super) fn nodes_without_records(gossip: &gossip::Machine) -> impl Iterator<Item = InstanceId> {
     let live = gossip.views().map(|view| view.member).filter(|member| member.state.is_live());
     let older = live.filter(|member| {
         let version = member.notes.iter().find(|(key, _)| *key == METADATA_PROGRAM);

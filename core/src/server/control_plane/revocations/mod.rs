@@ -19,19 +19,19 @@ use crate::interface::log_event::LogEvent;
 use crate::routing::EndpointId;
 use crate::server::directory_entry::DirectoryEntry;
 use legacy::LegacyEntries;
-use list::{List, REVOCATIONS_MAX, REVOCATIONS_WARNING};
+use list::{CAPACITY_WARNING_THRESHOLD, List, REVOCATIONS_MAX};
 
 /// The revocations that the node enforces, decoded from its records.
 #[derive(Default, Debug)]
 pub(super) struct Revocations {
     pub(super) list: List,
-    legacy: LegacyEntries,
+    legacy_entries: LegacyEntries,
     /// The changes that have not been sent to the verifier yet.
-    changes: Vec<Change>,
+    unsent_changes: Vec<Change>,
     /// The serial number of the last update that was sent.
     last_sent_serial: u64,
     /// Whether the node has warned that the list is filling up.
-    warned: bool,
+    capacity_warning_logged: bool,
     /// The issuers that this node's token rules name.
     trusted_issuers: BTreeSet<TokenName>,
     /// The ports that require tokens.
@@ -100,7 +100,7 @@ impl Revocations {
 
     /// Returns the serial number of the update that covers all changes so far.
     pub(super) fn serial(&self) -> u64 {
-        self.last_sent_serial + u64::from(!self.changes.is_empty())
+        self.last_sent_serial + u64::from(!self.unsent_changes.is_empty())
     }
 
     pub(super) fn poll(&mut self) -> Option<Action> {
@@ -109,9 +109,12 @@ impl Revocations {
 
     /// Returns the changes that the verifier lacks, if there are any.
     pub(super) fn take_update(&mut self) -> Option<Update> {
-        self.changes.first()?;
+        self.unsent_changes.first()?;
         self.last_sent_serial += 1;
-        Some(Update { serial: self.last_sent_serial, changes: core::mem::take(&mut self.changes) })
+        Some(Update {
+            serial: self.last_sent_serial,
+            changes: core::mem::take(&mut self.unsent_changes),
+        })
     }
 
     fn enforce(&mut self, revocation: &Revocation, is_joining: bool) {
@@ -147,20 +150,23 @@ impl Revocations {
     /// no port requires tokens and the node has no login.
     fn publish(&mut self, revocation: &Revocation) {
         let is_active = self.list.contains(revocation);
-        self.actions
-            .extend(self.legacy.set(revocation, is_active).into_iter().map(Action::Advertise));
+        self.actions.extend(
+            self.legacy_entries.set(revocation, is_active).into_iter().map(Action::Advertise),
+        );
         let has_verifier = !self.token_ports.is_empty() || self.login_issuer.is_some();
         if revocation.of != Revoked::Tunnels && has_verifier {
             let change = if is_active { Change::Add } else { Change::Remove };
-            self.changes.push(change(revocation.normalized()));
+            self.unsent_changes.push(change(revocation.normalized()));
         }
     }
 
     fn warn_if_nearly_full(&mut self) {
         let (count, limit) = (self.list.len(), REVOCATIONS_MAX);
         // Warn again only after the list has become clearly shorter.
-        self.warned &= count > REVOCATIONS_WARNING / 10 * 9;
-        if count >= REVOCATIONS_WARNING && !core::mem::replace(&mut self.warned, true) {
+        self.capacity_warning_logged &= count > CAPACITY_WARNING_THRESHOLD / 10 * 9;
+        if count >= CAPACITY_WARNING_THRESHOLD
+            && !core::mem::replace(&mut self.capacity_warning_logged, true)
+        {
             self.actions.push_back(Action::Event(Event::RevocationsNearlyFull { count, limit }));
         }
     }

@@ -1,7 +1,7 @@
 //! Operators' requests to add or remove revocations (`spec/admin.md`).
 
 use super::Revocations;
-use super::legacy::older_nodes;
+use super::legacy::nodes_without_records;
 use super::list::REVOCATIONS_MAX;
 use crate::access::auth::{CREDENTIAL_ISSUER, Revocation, Revoked, TokenName};
 use crate::basics::prelude::*;
@@ -80,7 +80,7 @@ impl ControlPlane {
                 let mut written: Vec<_> = changed.iter().filter_map(record).collect();
                 if let (AppliedEdit::Add(added, _), Some(objects)) = (&requested, &self.management)
                 {
-                    written.extend(objects.backdate(added, &mut self.records));
+                    written.extend(objects.backdate_credentials(added, &mut self.records));
                 }
                 self.replicate_and_wait(
                     request,
@@ -105,30 +105,38 @@ impl ControlPlane {
         change: AppliedEdit,
         partial: Option<&str>,
     ) -> Response {
-        let Revocations { list, legacy, token_ports, trusted_issuers, login_issuer, .. } =
-            &self.revocations;
+        let Revocations {
+            list,
+            legacy_entries: legacy,
+            token_ports,
+            trusted_issuers,
+            login_issuer,
+            ..
+        } = &self.revocations;
         let gossip = self.gossip();
         let older = || {
-            gossip.into_iter().flat_map(|it| older_nodes(it).map(move |instance| (it, instance)))
+            gossip
+                .into_iter()
+                .flat_map(|it| nodes_without_records(it).map(move |instance| (it, instance)))
         };
         let is_isolated = !self.join_failures().is_empty();
         let mut receipt = Receipt {
             added: None,
             revocations: list.len(),
             stored: self.records.has_storage(),
-            open_ports: [Port::Upstream, Port::Proxy].into(),
+            unauthenticated_ports: [Port::Upstream, Port::Proxy].into(),
             older_nodes: older().count(),
             unknown_issuer: false,
             warnings: Warnings::default(),
         };
         receipt.warnings.add("node_isolated", is_isolated.then_some(ISOLATED_MESSAGE));
         receipt.warnings.add("nodes_unreachable", partial.filter(|_| !is_isolated));
-        receipt.open_ports.retain(|port| !token_ports.contains(port));
+        receipt.unauthenticated_ports.retain(|port| !token_ports.contains(port));
         let report = match change {
             AppliedEdit::Add(revocation, tunnels) => {
                 let clocks = self.clocks();
                 if !older().all(|node| legacy.can_replicate_to(&revocation, node, list.now())) {
-                    return refusal(Reason::Overloaded, OLDER_NODES_FULL);
+                    return refusal(Reason::Overloaded, OLDER_NODES_FULL_MESSAGE);
                 } else if let Some(skew) = clocks.uncovered_skew(&revocation) {
                     let why = format!(
                         "the revocation is in effect but may miss recent tokens, because {}: \
@@ -140,7 +148,7 @@ impl ControlPlane {
                 let is_address =
                     revocation.of == Revoked::Subject && revocation.name.text().contains('@');
                 if is_address && self.oldest_version().is_some_and(|it| it < [0, 1, 4]) {
-                    receipt.warnings.add("unsupported_node", [EXACT_CASE]);
+                    receipt.warnings.add("unsupported_node", [EXACT_CASE_MESSAGE]);
                 }
                 let named = list.find_by_name(revocation.of, &revocation.name);
                 if named
@@ -159,14 +167,14 @@ impl ControlPlane {
                 let has_keys = token_ports.contains(&Port::Upstream);
                 if login_issuer.is_some() && (revocation.of != Revoked::Token || has_keys) {
                     // Logins accept sessions and tokens, even if the proxy port requires no tokens.
-                    receipt.open_ports.retain(|port| *port != Port::Proxy);
+                    receipt.unauthenticated_ports.retain(|port| *port != Port::Proxy);
                 }
                 receipt.added = Some(revocation.clone());
                 StatusReport::Revoked(revocation, tunnels, Some(receipt))
             }
             AppliedEdit::Remove(all) => {
                 let removed = listing(all.len(), all.into_iter(), Paging::MOST, Revocation::key);
-                StatusReport::Removed(removed, receipt)
+                StatusReport::RevocationsRemoved(removed, receipt)
             }
         };
         Response::Report(Box::new(report))
@@ -201,7 +209,7 @@ impl Revocations {
             }
             Edit::Remove(of, name) => {
                 let found = self.list.find_by_name(of, &name);
-                found.first().ok_or_else(|| refusal(Reason::NotFound, NOT_REVOKED))?;
+                found.first().ok_or_else(|| refusal(Reason::NotFound, NOT_REVOKED_MESSAGE))?;
                 // An expired tombstone stays in force until its space is needed. Letting it expire
                 // early thus changes nothing, except that removals make room in a full list.
                 let expires = UnixTime::from_unix(self.list.now() + TOMBSTONE_SECONDS);
@@ -259,7 +267,7 @@ fn refusal(reason: Reason, why: &str) -> Response {
 
 /// Returns the response to a request that would close the tunnels of several issuers.
 fn ambiguous_issuer_error(issuers: &BTreeSet<TokenName>) -> Response {
-    let names = issuers.iter().take(ISSUERS_NAMED).map(TokenName::text);
+    let names = issuers.iter().take(LISTED_ISSUERS_MAX).map(TokenName::text);
     let why = format!(
         "nothing was revoked, because tokens of {} issuers have this name ({}): choose one with \
          --issuer (the issuer parameter), or all with --issuer '*'",
@@ -270,20 +278,20 @@ fn ambiguous_issuer_error(issuers: &BTreeSet<TokenName>) -> Response {
 }
 
 /// The maximum number of issuers in an error message.
-const ISSUERS_NAMED: usize = 8;
+const LISTED_ISSUERS_MAX: usize = 8;
 
 const ISOLATED_MESSAGE: &str = "this node cannot join the cluster, so the other nodes lack this \
     change: repeat it on one of them, and see pico status";
-const EXACT_CASE: &str = "nodes older than 0.1.4 compare addresses exactly: upgrade them, or also \
-    revoke the address in lowercase and as its provider spells it";
+const EXACT_CASE_MESSAGE: &str = "nodes older than 0.1.4 compare addresses exactly: upgrade them, \
+    or also revoke the address in lowercase and as its provider spells it";
 const LONGER_REVOCATION_MESSAGE: &str =
     "an earlier revocation of this name lasts longer: see pico revoke remove";
 const FULL_MESSAGE: &str = "nothing was revoked, because the revocation list is full: remove \
     entries with pico revoke remove, or rotate the signing key";
-const NOT_REVOKED: &str =
+const NOT_REVOKED_MESSAGE: &str =
     "no revocation has this type, name and issuer: see pico status revocations";
-const OLDER_NODES_FULL: &str = "the revocation is not in effect on nodes older than 0.1.2, which \
-    hold at most 4096 revocations: upgrade or stop them. The other nodes enforce it";
+const OLDER_NODES_FULL_MESSAGE: &str = "the revocation is not in effect on nodes older than 0.1.2, \
+    which hold at most 4096 revocations: upgrade or stop them. The other nodes enforce it";
 /// The minimum time for which a removed revocation is remembered, so that all nodes learn of the
 /// removal.
 const TOMBSTONE_SECONDS: u64 = 60 * 60;

@@ -27,8 +27,8 @@ impl AgentConnection {
         routes: &Routes,
     ) {
         let now = self.clock.advance(now);
-        let replaces =
-            matches!(&event, StreamEvent::Request { head, .. } if self.free_stream(now, head));
+        let replaces = matches!(&event, StreamEvent::Request { head, .. }
+            if self.free_stream_for_resumption(now, head));
         if let (Stage::Open(tunnel), Some(registration)) = (&self.stage, &mut self.registration) {
             if matches!(event, StreamEvent::Request { .. }) && registration.record_call(now) {
                 self.actions.push_back(Action::TunnelUnresponsive);
@@ -36,7 +36,7 @@ impl AgentConnection {
             }
             if let StreamEvent::Request { head, .. } = &mut event
                 && is_tcp_or_udp_request(head)
-                && let Err(reason) = registration.admit_ticket(now, &mut head.fields)
+                && let Err(reason) = registration.check_resumption_ticket(now, &mut head.fields)
             {
                 return self.reset_unstarted(call, reason);
             }
@@ -82,7 +82,7 @@ impl AgentConnection {
 
     /// At the stream limit, resets the call whose connection a request resumes, so that the request
     /// can take its stream. Returns whether there was such a call.
-    fn free_stream(&mut self, now: Instant, head: &RequestHead) -> bool {
+    fn free_stream_for_resumption(&mut self, now: Instant, head: &RequestHead) -> bool {
         let Stage::Open(tunnel) = &self.stage else { return false };
         if !is_tcp_or_udp_request(head) || !tunnel.is_busy() {
             return false;
@@ -90,7 +90,7 @@ impl AgentConnection {
         let Some(Request::Resume(ticket, _)) = Request::from_headers(&head.fields) else {
             return false;
         };
-        let Some(old) = self.streams.call_of(ticket) else { return false };
+        let Some(old) = self.streams.call_for_ticket(ticket) else { return false };
         let reset = Reset { reason: ResumeReason::MovedToNewCall.to_wire(), started: true };
         if let Some(input) = self.streams.on_caller_event(old, StreamEvent::Reset(reset), tunnel) {
             self.stage.handle_rpc_input(now, input);

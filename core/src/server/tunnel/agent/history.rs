@@ -8,7 +8,7 @@ use crate::server::worker::history::Report;
 
 impl AgentConnection {
     /// Reports a change, unless the tunnel is a shortcut.
-    pub(super) fn report(&mut self, change: TunnelChange) {
+    pub(super) fn report_change(&mut self, change: TunnelChange) {
         if let Some(registration) =
             self.registration.as_ref().filter(|it| it.bypassed_node.is_none())
         {
@@ -20,22 +20,23 @@ impl AgentConnection {
         let Some(registration) = &mut self.registration else { return };
         let outage = registration.origin.agent_report.outage.take();
         let (origin, subject) = (&registration.origin, registration.subject());
-        let Some(identity) = &registration.agent else { return };
+        let Some(identity) = &registration.agent_identity else { return };
         let agent = Agent::new(origin.agent_report.instance, origin.address, identity, subject);
         let token = registration.lease.as_deref().map(|(_, lease)| lease.access().validity());
-        self.report(TunnelChange::Opened(agent, token, outage));
+        self.report_change(TunnelChange::Opened(agent, token, outage));
     }
 
     /// Records why the tunnel is about to stop serving, if its [`Reason`] would not show that.
-    pub(super) fn set_cause(&mut self, cause: Cause) {
+    pub(super) fn set_close_cause(&mut self, cause: Cause) {
         if let Some(registration) = &mut self.registration {
-            registration.cause.get_or_insert(cause);
+            registration.close_cause.get_or_insert(cause);
         }
     }
 
     pub(super) fn report_closed(&mut self, reason: Reason) {
         let Some(registration) = &self.registration else { return };
-        let mut cause = registration.cause.unwrap_or_else(|| Cause::from_tunnel_close(reason));
+        let mut cause =
+            registration.close_cause.unwrap_or_else(|| Cause::from_tunnel_close(reason));
         if cause == Cause::Shutdown && self.admission.is_draining() {
             cause = Cause::NodeDrained;
         }
@@ -50,6 +51,6 @@ impl AgentConnection {
             };
             self.actions.push_back(Report::TokenEnded(event).into());
         }
-        self.report(TunnelChange::Closed(cause));
+        self.report_change(TunnelChange::Closed(cause));
     }
 }

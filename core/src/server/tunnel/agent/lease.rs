@@ -8,7 +8,7 @@ use crate::basics::time::Instant;
 use crate::cluster::history::{Cause, TunnelChange};
 use crate::interface::host::Port;
 use crate::routing::EndpointId;
-use crate::server::access::{Access, Lease, LeaseAction, Withdrawal};
+use crate::server::access::{Access, AccessWithdrawal, Lease, LeaseAction};
 
 impl AgentConnection {
     /// Handles the result of verifying the token of a handshake, a replacement token, or the
@@ -29,7 +29,7 @@ impl AgentConnection {
             let subject = access.as_ref().map_or_else(|_| String::new(), |one| one.name().into());
             // A suspension has a response of its own, after which the agent retries.
             let check = |it: Access| {
-                if it.is_suspended() { Ok(it) } else { it.check_endpoint(&admitted.key.id) }
+                if it.is_suspended() { Ok(it) } else { it.check_endpoint_allowed(&admitted.key.id) }
             };
             match access.and_then(|access| check(access.check_not_expired(now)?)) {
                 Ok(access) => {
@@ -48,25 +48,25 @@ impl AgentConnection {
             let may_follow = |lease: &Lease, access: &Access| {
                 !lease.has_ended() && (!counted || lease.access().subject() == access.subject())
             };
-            if let Ok(access) = access
-                .and_then(|one| one.check_not_expired(now)?.check_endpoint(&registration.key.id))
-                && registration
-                    .lease
-                    .as_deref()
-                    .is_some_and(|(_, lease)| may_follow(lease, &access))
+            if let Ok(access) = access.and_then(|one| {
+                one.check_not_expired(now)?.check_endpoint_allowed(&registration.key.id)
+            }) && registration
+                .lease
+                .as_deref()
+                .is_some_and(|(_, lease)| may_follow(lease, &access))
             {
                 let change = TunnelChange::TokenRenewed(access.name().into(), access.validity());
                 registration.lease = Some(Box::new((*token, Lease::new(now, access))));
-                self.report(change);
+                self.report_change(change);
             }
         } else if let Some((endpoint, token, _)) = self.credentials()
             && (Port::Upstream, token) == (at.0, &at.1)
         {
             if access.as_ref().is_ok_and(Access::is_suspended) {
-                let withdrawal = Withdrawal::TenantSuspended;
-                return self.deny(now, withdrawal.to_wire(), withdrawal.cause());
+                let withdrawal = AccessWithdrawal::TenantSuspended;
+                return self.reject_token(now, withdrawal.to_wire(), withdrawal.cause());
             }
-            match access.and_then(|access| access.check_endpoint(endpoint)) {
+            match access.and_then(|access| access.check_endpoint_allowed(endpoint)) {
                 Ok(access) => {
                     let lease = self.registration.as_mut().and_then(|one| one.lease.as_deref_mut());
                     if let Some((_, lease)) = lease {
@@ -76,8 +76,8 @@ impl AgentConnection {
                 // The token was valid before and the verifier is waiting for keys, so keep the
                 // tunnel open.
                 Err(Reason::VerifierUnavailable | Reason::Overloaded) => {}
-                Err(reason @ Reason::Forbidden) => self.deny(now, reason, Cause::Forbidden),
-                Err(reason) => self.deny(now, reason, Cause::TokenRejected),
+                Err(reason @ Reason::Forbidden) => self.reject_token(now, reason, Cause::Forbidden),
+                Err(reason) => self.reject_token(now, reason, Cause::TokenRejected),
             }
         }
     }
@@ -95,7 +95,7 @@ impl AgentConnection {
     }
 
     /// Closes the tunnel, or refuses the registration, because its token is no longer accepted.
-    fn deny(&mut self, now: Instant, reason: Reason, cause: Cause) {
+    fn reject_token(&mut self, now: Instant, reason: Reason, cause: Cause) {
         if let Some(PendingCheck::Quotas(admitted)) =
             self.pending_check.take().map(|waiting| *waiting)
         {
@@ -103,7 +103,7 @@ impl AgentConnection {
             let token = admitted.token.as_ref().map(|(token, _)| token);
             self.refuse_agent(now, reason, &admitted, token, subject);
         } else {
-            self.set_cause(cause);
+            self.set_close_cause(cause);
             self.stop_serving(reason);
             self.stage.close(now, reason);
         }
@@ -111,9 +111,13 @@ impl AgentConnection {
 
     /// Closes the tunnel because of a change to its tenant or credential. A registration that waits
     /// for its quotas is checked again once it serves.
-    pub(in crate::server) fn withdraw_access(&mut self, now: Instant, withdrawal: Withdrawal) {
+    pub(in crate::server) fn withdraw_access(
+        &mut self,
+        now: Instant,
+        withdrawal: AccessWithdrawal,
+    ) {
         if self.registration.is_some() {
-            self.deny(now, withdrawal.to_wire(), withdrawal.cause());
+            self.reject_token(now, withdrawal.to_wire(), withdrawal.cause());
         }
     }
 
@@ -122,7 +126,7 @@ impl AgentConnection {
         if self.is_revoked_by(revocation) {
             let still_valid = revocation.of == Revoked::Endpoint;
             let reason = if still_valid { Reason::Forbidden } else { Reason::Unauthenticated };
-            self.deny(now, reason, Cause::TokenRevoked);
+            self.reject_token(now, reason, Cause::TokenRevoked);
         }
     }
 
@@ -140,7 +144,7 @@ impl AgentConnection {
             match due {
                 LeaseAction::Renew => self.ask_to_move(now),
                 LeaseAction::StopRouting => {
-                    self.set_cause(Cause::TokenExpired);
+                    self.set_close_cause(Cause::TokenExpired);
                     self.stop_serving(Reason::Unauthenticated);
                 }
                 LeaseAction::Close => self.stage.close(now, Reason::Unauthenticated),

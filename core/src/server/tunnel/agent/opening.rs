@@ -35,7 +35,7 @@ impl AgentConnection {
                 // This event never occurs on an agent connection: only other nodes send gossip sync
                 // requests and status queries.
                 Some(handshake::Event::PeerQuery(..)) => {}
-                Some(handshake::Event::Finish) => self.actions.push_back(Action::Finish),
+                Some(handshake::Event::SendFin) => self.actions.push_back(Action::SendFin),
                 Some(handshake::Event::Closed) => self.close(Reason::Closed),
                 None => return,
             }
@@ -44,15 +44,15 @@ impl AgentConnection {
 
     fn on_request(&mut self, now: Instant, request: &http1::Request) {
         self.actions
-            .extend(self.admission.returning_agent(&request.head).map(Action::AgentReturned));
-        let token = self.admission.token(Port::Upstream, &request.head.fields, None);
+            .extend(self.admission.returning_agent_key(&request.head).map(Action::AgentReturned));
+        let token = self.admission.extract_token(Port::Upstream, &request.head.fields, None);
         match (self.admission.validate_registration(request, Port::Upstream, self.peer.ip()), token)
         {
             (Ok(admitted), Ok(None)) => self.claim_quota(now, admitted),
             (Ok(admitted), Ok(Some(token))) => {
                 let waiting = PendingCheck::Token(admitted, token.clone());
                 self.pending_check = Some(Box::new(waiting));
-                self.verify(token, Owner::from_address(self.peer.ip()));
+                self.request_verification(token, Owner::from_address(self.peer.ip()));
             }
             (Ok(admitted), Err(reason)) => self.refuse_agent(now, reason, &admitted, None, ""),
             (Err(reason), _) => self.refuse(now, reason),
@@ -60,7 +60,7 @@ impl AgentConnection {
     }
 
     /// Requests the verification of a token, from the share of `owner`.
-    pub(super) fn verify(&mut self, token: Token, owner: Owner) {
+    pub(super) fn request_verification(&mut self, token: Token, owner: Owner) {
         self.actions.push_back(Action::Check(Check::Token(Port::Upstream, token, Some(owner))));
     }
 
@@ -103,7 +103,7 @@ impl AgentConnection {
     }
 
     /// Registers or refuses the agent that waits for a decision on its tunnel quotas.
-    pub(super) fn handle_quota(&mut self, now: Instant, result: Result<(), Limit>) {
+    pub(super) fn handle_quota_decision(&mut self, now: Instant, result: Result<(), Limit>) {
         let Some(waiting) = self.pending_check.take() else { return };
         let PendingCheck::Quotas(admitted) = *waiting else { return };
         let Err(limit) = result else { return self.register(now, admitted) };
@@ -112,7 +112,7 @@ impl AgentConnection {
         match limit {
             Limit::Node(_) => {
                 let token = admitted.token.as_ref().map(|(token, _)| token);
-                self.actions.extend(admitted.refusal(token, reason));
+                self.actions.extend(admitted.refusal_report(token, reason));
                 let event = LogEvent::Refused {
                     port: Port::Upstream,
                     peer: self.peer,
@@ -145,16 +145,16 @@ impl AgentConnection {
             is_serving: false,
             asked_to_move: false,
             paused: false,
-            reported: ReportedState::default(),
+            reported_state: ReportedState::default(),
             serving_since: now,
-            agent: None,
+            agent_identity: None,
             rtt: None,
             suspicion_deadline: None,
             response_deadline: None,
             lease: token.map(|(token, access)| Box::new((token, Lease::new(now, access)))),
             replacement_token: None,
             origin,
-            cause: None,
+            close_cause: None,
         }));
     }
 
@@ -180,7 +180,7 @@ impl AgentConnection {
         handshake: ServerHandshake,
         request: &http1::Request,
     ) {
-        (self.stage, self.kind) = (Stage::Opening(handshake), ShortcutKind::Spliced);
+        (self.stage, self.shortcut_kind) = (Stage::Opening(handshake), ShortcutKind::Spliced);
         self.on_request(now, request);
         self.poll_handshake(now);
     }
@@ -201,7 +201,7 @@ impl AgentConnection {
         token: Option<&Token>,
         subject: &str,
     ) {
-        self.actions.extend(admitted.refusal(token, reason));
+        self.actions.extend(admitted.refusal_report(token, reason));
         let (endpoint, subject, peer) = (admitted.key.id.to_string(), subject.into(), self.peer);
         let event = LogEvent::AgentRefused { endpoint, subject, peer, reason, suppressed: 0 };
         self.refuse_with(now, local_response::error_response(reason, ""), event);
@@ -217,7 +217,7 @@ impl AgentConnection {
     ) {
         let (token, subject) =
             admitted.token.as_ref().map(|(it, access)| (it, access.name())).unzip();
-        self.actions.extend(admitted.refusal_with_cause(token, reason, Some(cause)));
+        self.actions.extend(admitted.refusal_report_with_cause(token, reason, Some(cause)));
         let (endpoint, subject) = (admitted.key.id.to_string(), subject.unwrap_or("").into());
         let event =
             LogEvent::AgentRefused { endpoint, subject, peer: self.peer, reason, suppressed: 0 };

@@ -17,9 +17,9 @@ pub(super) struct TokenHolders {
     by_key: BTreeSet<(Key, Option<ConnId>)>,
     by_conn: BTreeMap<ConnId, Vec<Key>>,
     /// The connections that have presented a session.
-    pub(super) sessions: BTreeSet<ConnId>,
+    pub(super) session_conns: BTreeSet<ConnId>,
     /// The connections that can use a credential without another verification.
-    pub(super) credentials: BTreeSet<ConnId>,
+    pub(super) credential_conns: BTreeSet<ConnId>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -89,7 +89,7 @@ impl TokenHolders {
         endpoint: &EndpointId,
         names: impl Iterator<Item = TokenName>,
     ) {
-        self.sessions.insert(conn);
+        self.session_conns.insert(conn);
         if self.by_conn.get(&conn).is_some_and(|keys| keys.len() >= KEYS_MAX) {
             return self.insert(conn, Key::Any);
         }
@@ -106,8 +106,8 @@ impl TokenHolders {
 
     /// Forgets a connection.
     pub(super) fn remove(&mut self, conn: ConnId) {
-        self.sessions.remove(&conn);
-        self.credentials.remove(&conn);
+        self.session_conns.remove(&conn);
+        self.credential_conns.remove(&conn);
         self.remove_keys(conn);
     }
 
@@ -118,18 +118,18 @@ impl TokenHolders {
     }
 
     /// Returns the connections that `revocation` may affect.
-    pub(super) fn find(&self, revocation: &Revocation) -> BTreeSet<ConnId> {
+    pub(super) fn find_by_revocation(&self, revocation: &Revocation) -> BTreeSet<ConnId> {
         let wildcard = (revocation.of == Revoked::Endpoint).then_some(Key::AnyEndpoint);
         let keys = [Key::name(&revocation.name), Key::Any].into_iter().chain(wildcard);
-        self.with_any(keys)
+        self.find_by_keys(keys)
     }
 
     /// Returns the connections that the suspension or deletion of a tenant may affect.
     pub(super) fn find_by_tenant(&self, name: &str) -> BTreeSet<ConnId> {
-        self.with_any([Key::owner(name), Key::AnyOwner, Key::Any].into_iter())
+        self.find_by_keys([Key::owner(name), Key::AnyOwner, Key::Any].into_iter())
     }
 
-    fn with_any(&self, keys: impl Iterator<Item = Key>) -> BTreeSet<ConnId> {
+    fn find_by_keys(&self, keys: impl Iterator<Item = Key>) -> BTreeSet<ConnId> {
         let with = |key| self.by_key.range((key, None)..).take_while(move |found| found.0 == key);
         keys.flat_map(with).filter_map(|found| found.1).collect()
     }
@@ -156,10 +156,10 @@ mod tests {
         for number in 0..100 {
             holders.set_tunnel(tunnel, &"a".parse().unwrap(), &grant(number));
         }
-        assert_eq!(Vec::from_iter(holders.find(&revocation("98"))), []);
-        assert_eq!(Vec::from_iter(holders.find(&revocation("99"))), [tunnel]);
+        assert_eq!(Vec::from_iter(holders.find_by_revocation(&revocation("98"))), []);
+        assert_eq!(Vec::from_iter(holders.find_by_revocation(&revocation("99"))), [tunnel]);
         (0..100).for_each(|number| holders.add_client(client, &grant(number)));
-        assert_eq!(Vec::from_iter(holders.find(&revocation("98"))), [client]);
+        assert_eq!(Vec::from_iter(holders.find_by_revocation(&revocation("98"))), [client]);
         assert!(holders.by_key.len() < 2 * KEYS_MAX);
         holders.remove(tunnel);
         holders.remove(client);

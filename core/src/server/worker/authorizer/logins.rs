@@ -22,13 +22,13 @@ use crate::server::snapshot::Snapshot;
 pub(super) struct Logins {
     rng: Rng,
     /// The callbacks that wait for the provider. IDs increase, so the first one times out first.
-    pending: BTreeMap<u64, Pending>,
+    pending: BTreeMap<u64, PendingCallback>,
     last_id: u64,
     shares: FairShares<Option<Owner>, PENDING_PER_OWNER>,
 }
 
 #[derive(Debug)]
-struct Pending {
+struct PendingCallback {
     request: Request,
     attempt: Attempt,
     share: Option<Owner>,
@@ -61,18 +61,18 @@ impl Authorizer {
         let remaining =
             cx.snapshot.login.as_ref().zip(cx.unix_time).and_then(|(login, unix_time)| {
                 let now = unix_time.as_unix();
-                let is_revoked = session.is_revoked(&self.revoked, site, &login.issuer, now);
-                session.remaining(now, login.lifetime).filter(|_| !is_revoked)
+                let is_revoked = session.is_revoked(&self.revocations, site, &login.issuer, now);
+                session.remaining_lifetime(now, login.lifetime).filter(|_| !is_revoked)
             });
         if remaining.is_some() {
-            self.holders.add_session(conn, &site.endpoint, session.subject_names());
+            self.token_holders.add_session(conn, &site.endpoint, session.subject_names());
         }
         let expires = remaining.map(|remaining| cx.now + remaining);
         cx.deliver_decision(conn, &Decision::Session(serial, expires));
     }
 
     /// Performs a step of a login, and delivers the response unless it depends on the provider.
-    pub(in crate::server::worker) fn login_step(
+    pub(in crate::server::worker) fn perform_login_step(
         &mut self,
         cx: &mut Context<'_>,
         request: Request,
@@ -80,21 +80,21 @@ impl Authorizer {
     ) {
         let outcome = match step {
             LoginStep::Start(start) => self.with_flow(cx, |flow, _| flow.start(start)),
-            LoginStep::Finish(site, query, bindings) => {
-                self.with_flow(cx, |flow, revoked| flow.finish(&site, &query, &bindings, revoked))
-            }
+            LoginStep::Finish(site, query, bindings) => self.with_flow(cx, |flow, revoked| {
+                flow.redeem_ticket(&site, &query, &bindings, revoked)
+            }),
             LoginStep::Callback(query, address) => {
-                match self.redeem(cx, request, &query, address) {
+                match self.redeem_code(cx, request, &query, address) {
                     Some(outcome) => Some(outcome),
                     None => return,
                 }
             }
         };
-        deliver(cx, request, outcome);
+        deliver_outcome(cx, request, outcome);
     }
 
     /// Sends the code of a callback to the driver, or else returns the response.
-    fn redeem(
+    fn redeem_code(
         &mut self,
         cx: &mut Context<'_>,
         request: Request,
@@ -103,17 +103,20 @@ impl Authorizer {
     ) -> Option<Outcome> {
         self.logins.last_id += 1;
         let id = (cx.worker, self.logins.last_id);
-        let (attempt, redemption) = match self.with_flow(cx, |flow, _| flow.callback(query, id)) {
-            Some(Ok(accepted)) => accepted,
-            Some(Err(outcome)) => return Some(*outcome),
-            None => return Some(Err(Error::ProviderUnavailable).into()),
-        };
+        let (attempt, redemption) =
+            match self.with_flow(cx, |flow, _| flow.handle_callback(query, id)) {
+                Some(Ok(accepted)) => accepted,
+                Some(Err(outcome)) => return Some(*outcome),
+                None => return Some(Err(Error::ProviderUnavailable).into()),
+            };
         let share = address.map(Owner::from_address);
         if !self.logins.shares.acquire(&share) {
             return Some(attempt.fail(Error::ProviderUnavailable));
         }
         let deadline = cx.now + REDEEM_TIMEOUT;
-        self.logins.pending.insert(redemption.id, Pending { request, attempt, share, deadline });
+        self.logins
+            .pending
+            .insert(redemption.id, PendingCallback { request, attempt, share, deadline });
         cx.actions.push_back(DriverRequest::RedeemCode(Box::new(redemption)).send());
         None
     }
@@ -125,7 +128,8 @@ impl Authorizer {
         id: u64,
         result: Result<Identity, Failure>,
     ) {
-        let Some(Pending { request, attempt, share, .. }) = self.logins.pending.remove(&id) else {
+        let Some(PendingCallback { request, attempt, share, .. }) = self.logins.pending.remove(&id)
+        else {
             return;
         };
         self.logins.shares.release(&share);
@@ -135,7 +139,7 @@ impl Authorizer {
             Ok(user) => self.with_flow(cx, |flow, _| flow.issue_ticket(attempt, user, list)),
             Err(failure) => Some(attempt.fail(failure.into())),
         };
-        deliver(cx, request, outcome);
+        deliver_outcome(cx, request, outcome);
     }
 
     /// Fails the callbacks for which the provider has taken too long.
@@ -153,13 +157,13 @@ impl Authorizer {
         cx: &mut Context<'_>,
         before: &Snapshot,
     ) {
-        if self.holders.sessions.is_empty()
+        if self.token_holders.session_conns.is_empty()
             || cx.snapshot.is_equivalent_for_workers(before)
                 && cx.snapshot.registry.rules.changes_since(&before.registry.rules).is_empty()
         {
             return;
         }
-        for conn in self.holders.sessions.clone() {
+        for conn in self.token_holders.session_conns.clone() {
             cx.deliver_decision(conn, &Decision::RecheckSessions);
         }
     }
@@ -177,7 +181,7 @@ impl Authorizer {
             rng: &mut self.logins.rng,
             log_event: None,
         };
-        let result = step(&mut flow, &self.revoked);
+        let result = step(&mut flow, &self.revocations);
         if let Some(notice) = flow.log_event {
             cx.actions.push_back(DriverRequest::LogLogin(Box::new(notice)).send());
         }
@@ -185,7 +189,7 @@ impl Authorizer {
     }
 }
 
-fn deliver(cx: &mut Context<'_>, (conn, serial): Request, outcome: Option<Outcome>) {
+fn deliver_outcome(cx: &mut Context<'_>, (conn, serial): Request, outcome: Option<Outcome>) {
     let outcome = outcome.unwrap_or_else(|| Err(Error::ProviderUnavailable).into());
     cx.deliver_decision(conn, &Decision::Login(serial, Box::new(outcome)));
 }

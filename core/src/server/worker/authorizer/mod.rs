@@ -33,7 +33,7 @@ use crate::server::tunnel::agent::AgentConnection;
 use future_dated::FutureDatedTokens;
 use holders::TokenHolders;
 use logins::Logins;
-pub(super) use tokens::Share;
+pub(super) use tokens::VerificationShare;
 use tokens::{Lookup, TokenCache};
 
 /// Owns a worker's tokens, passwords, sessions and revocations.
@@ -43,11 +43,11 @@ pub(super) struct Authorizer {
     passwords: PasswordChecker<Request>,
     logins: Logins,
     /// The revocations that the verifier cannot apply: those of endpoints, and of sessions.
-    revoked: Index,
-    future_dated: FutureDatedTokens,
-    holders: TokenHolders,
+    revocations: Index,
+    future_dated_tokens: FutureDatedTokens,
+    token_holders: TokenHolders,
     /// The IDs of the credentials that were reported as used since the last survey.
-    reported: BTreeSet<TokenName>,
+    reported_credentials: BTreeSet<TokenName>,
     /// Whether a credential with plain names has been presented.
     has_plain_names: bool,
 }
@@ -98,17 +98,17 @@ impl Authorizer {
             tokens: TokenCache::default(),
             passwords: PasswordChecker::new(),
             logins: Logins::new(seed),
-            revoked: Index::default(),
-            future_dated: FutureDatedTokens::default(),
-            holders: TokenHolders::default(),
-            reported: BTreeSet::new(),
+            revocations: Index::default(),
+            future_dated_tokens: FutureDatedTokens::default(),
+            token_holders: TokenHolders::default(),
+            reported_credentials: BTreeSet::new(),
             has_plain_names: false,
         }
     }
 
     /// Forgets a connection that has closed.
     pub(super) fn remove_connection(&mut self, conn: ConnId) {
-        self.holders.remove(conn);
+        self.token_holders.remove(conn);
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
@@ -150,12 +150,12 @@ impl Authorizer {
 
     /// Decides on a token from the cache, or asks the verifier, which always replies. `share` is
     /// `None` for a token that was valid before.
-    pub(super) fn verify(
+    pub(super) fn verify_token(
         &mut self,
         cx: &mut Context<'_>,
         conn: ConnId,
         presented: (Port, Token),
-        share: Option<Share>,
+        share: Option<VerificationShare>,
     ) {
         let is_recheck = share.is_none();
         match self.tokens.look_up(cx.now, conn, &presented, share) {
@@ -196,7 +196,7 @@ impl Authorizer {
             return;
         };
         if let Ok(access) = &access {
-            self.future_dated.record(cx.unix_time(), access.principal());
+            self.future_dated_tokens.record(cx.unix_time(), access.principal());
         }
         for conn in waiting {
             self.deliver_access(cx, conn, presented.clone(), access.clone());
@@ -205,18 +205,18 @@ impl Authorizer {
 
     /// Verifies all tokens in use again, after keys or rules have changed. They were valid before,
     /// which exempts them from the limit on pending verifications.
-    pub(super) fn verify_again(&mut self, cx: &mut Context<'_>) {
+    pub(super) fn reverify_all_tokens(&mut self, cx: &mut Context<'_>) {
         self.tokens.clear_cache();
         for conn in cx.conns.ids().collect::<Vec<_>>() {
-            self.verify_connection_again(cx, conn);
+            self.reverify_connection(cx, conn);
         }
     }
 
     /// Verifies the tokens that a connection uses now, and makes it forget its earlier results.
-    fn verify_connection_again(&mut self, cx: &mut Context<'_>, conn: ConnId) {
-        let used = cx.conns.get_mut(conn).map(|entry| entry.connection_mut().tokens());
+    fn reverify_connection(&mut self, cx: &mut Context<'_>, conn: ConnId) {
+        let used = cx.conns.get_mut(conn).map(|entry| entry.connection_mut().tokens_to_reverify());
         for presented in used.unwrap_or_default() {
-            self.verify(cx, conn, presented, None);
+            self.verify_token(cx, conn, presented, None);
         }
     }
 
@@ -233,9 +233,10 @@ impl Authorizer {
         access: Result<Access, TokenError>,
     ) {
         let Some(entry) = cx.conns.get(conn) else { return };
-        let access = access.map(|it| self.without_revoked(cx.unix_time(), entry.connection(), it));
+        let access =
+            access.map(|it| self.without_revoked_endpoints(cx.unix_time(), entry.connection(), it));
         if let Ok(access) = &access {
-            self.record_use(cx, conn, access.principal());
+            self.record_token_use(cx, conn, access.principal());
         }
         cx.deliver_decision(conn, &Decision::Token(at, access.clone()));
         if let Some(entry) = cx.conns.get(conn) {
@@ -249,11 +250,11 @@ impl Authorizer {
         if let Kind::Agent(agent) = kind
             && let Some((endpoint, _, access)) = agent.credentials()
         {
-            self.holders.set_tunnel(conn, endpoint, access.grant());
+            self.token_holders.set_tunnel(conn, endpoint, access.grant());
         } else if let (Kind::Http1(_) | Kind::Http2(_) | Kind::Tcp(_), Some(access)) =
             (kind, access)
         {
-            self.holders.add_client(conn, access.grant());
+            self.token_holders.add_client(conn, access.grant());
         }
     }
 }

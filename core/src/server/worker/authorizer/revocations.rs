@@ -15,14 +15,19 @@ use crate::server::worker::connections::Connections;
 
 impl Authorizer {
     /// Withdraws from `access` those of the connection's endpoints that have been revoked.
-    pub(super) fn without_revoked(&self, now: u64, of: &dyn Connection, access: Access) -> Access {
-        if self.revoked.endpoints_with_prefix("").next().is_none() {
+    pub(super) fn without_revoked_endpoints(
+        &self,
+        now: u64,
+        of: &dyn Connection,
+        access: Access,
+    ) -> Access {
+        if self.revocations.endpoints_with_prefix("").next().is_none() {
             return access;
         }
         let mut endpoints = of.token_endpoints();
         endpoints.retain(|endpoint| {
             let name = TokenName::new(endpoint.as_str());
-            self.revoked.revokes(Revoked::Endpoint, &name, access.grant().issued, now)
+            self.revocations.revokes(Revoked::Endpoint, &name, access.grant().issued, now)
         });
         access.without_endpoints(endpoints)
     }
@@ -36,7 +41,7 @@ impl Authorizer {
         for change in &update.changes {
             match change {
                 Change::Add(revocation) => self.enforce(cx, revocation),
-                Change::Remove(_) => self.revoked.apply(change),
+                Change::Remove(_) => self.revocations.apply(change),
             }
         }
         cx.send_to_control_plane(ToControlPlane::Enforced(
@@ -47,10 +52,10 @@ impl Authorizer {
 
     /// Closes the tunnels and aborts the calls that a revocation applies to.
     pub(in crate::server::worker) fn enforce(&mut self, cx: &mut Context<'_>, new: &Revocation) {
-        let extended = self.future_dated.extend_revocation(new);
+        let extended = self.future_dated_tokens.extend_revocation(new);
         if new.of == Revoked::Endpoint || new.of == Revoked::Subject && cx.snapshot.login.is_some()
         {
-            self.revoked.apply(&Change::Add(new.clone()));
+            self.revocations.apply(&Change::Add(new.clone()));
         }
         if new.of != Revoked::Endpoint {
             self.tokens.clear_cache();
@@ -58,9 +63,12 @@ impl Authorizer {
         // An open session predates a new revocation, even if a wrong clock has dated it later.
         let (is_new, any_time) =
             (u64::from(new.at) + 1 >= cx.unix_time(), Revocation { at: u32::MAX, ..new.clone() });
-        for conn in self.holders.find(new) {
-            let applied =
-                if is_new && self.holders.sessions.contains(&conn) { &any_time } else { &extended };
+        for conn in self.token_holders.find_by_revocation(new) {
+            let applied = if is_new && self.token_holders.session_conns.contains(&conn) {
+                &any_time
+            } else {
+                &extended
+            };
             cx.with_connection(conn, |connection, now| connection.on_revocation(now, applied));
         }
         if extended != *new {
@@ -74,8 +82,12 @@ impl Authorizer {
         conns: &'a Connections,
         revocation: &Revocation,
     ) -> impl Iterator<Item = &'a AgentConnection> {
-        let extended = self.future_dated.extend_revocation(&revocation.normalized());
-        let agents = self.holders.find(&extended).into_iter().filter_map(|conn| conns.agent(conn));
+        let extended = self.future_dated_tokens.extend_revocation(&revocation.normalized());
+        let agents = self
+            .token_holders
+            .find_by_revocation(&extended)
+            .into_iter()
+            .filter_map(|conn| conns.agent(conn));
         agents.filter(move |agent| agent.is_revoked_by(&extended))
     }
 }

@@ -10,17 +10,22 @@ use crate::basics::prelude::*;
 use crate::cluster::management::{Registry, grants, owning_tenant};
 use crate::interface::host::Port;
 use crate::routing::EndpointId;
-use crate::server::access::Withdrawal;
+use crate::server::access::AccessWithdrawal;
 use crate::server::connection::Connection as _;
 use crate::server::message::ToControlPlane;
 use crate::server::tunnel::agent::AgentConnection;
 
 impl Authorizer {
     /// Records that a connection has presented a valid token, at no cost per request.
-    pub(super) fn record_use(&mut self, cx: &mut Context<'_>, conn: ConnId, holder: &Principal) {
+    pub(super) fn record_token_use(
+        &mut self,
+        cx: &mut Context<'_>,
+        conn: ConnId,
+        holder: &Principal,
+    ) {
         let Some(id) = holder.tenant().and(holder.grant.id.as_ref()) else { return };
-        self.holders.credentials.insert(conn);
-        if self.reported.insert(id.clone()) {
+        self.token_holders.credential_conns.insert(conn);
+        if self.reported_credentials.insert(id.clone()) {
             cx.actions.extend(
                 holder.credential_key().map(|it| ToControlPlane::CredentialUsed(it).send()),
             );
@@ -31,13 +36,13 @@ impl Authorizer {
     /// now if they have one in flight.
     pub(in crate::server::worker) fn survey_credentials(&mut self, cx: &mut Context<'_>) {
         let mut keys = BTreeSet::new();
-        self.reported.clear();
-        for conn in core::mem::take(&mut self.holders.credentials) {
+        self.reported_credentials.clear();
+        for conn in core::mem::take(&mut self.token_holders.credential_conns) {
             if let Some(agent) = cx.conns.agent(conn) {
                 keys.extend(agent.credentials().and_then(|it| it.2.principal().credential_key()));
-                self.holders.credentials.insert(conn);
+                self.token_holders.credential_conns.insert(conn);
             } else {
-                self.verify_connection_again(cx, conn);
+                self.reverify_connection(cx, conn);
             }
         }
         cx.send_to_control_plane(ToControlPlane::CredentialsInUse(keys));
@@ -53,7 +58,7 @@ impl Authorizer {
         let tenants = registry.tenants.changes_since(&before.tenants);
         if self.has_plain_names && !tenants.is_empty() {
             // A new tenant takes its names away from the credentials with plain names.
-            self.verify_again(cx);
+            self.reverify_all_tokens(cx);
         }
         let tenants: Vec<_> = tenants
             .into_iter()
@@ -84,11 +89,11 @@ impl Authorizer {
         for (_, id, is_kept) in credentials {
             let revocation =
                 Revocation::with_duration(Revoked::Token, grants::revocation_name(id), 0, 0);
-            for conn in self.holders.find(&revocation) {
+            for conn in self.token_holders.find_by_revocation(&revocation) {
                 if is_kept {
-                    self.verify_connection_again(cx, conn);
+                    self.reverify_connection(cx, conn);
                 } else {
-                    close_holder(cx, conn, &revocation);
+                    end_credential_use(cx, conn, &revocation);
                 }
             }
         }
@@ -102,7 +107,7 @@ impl Authorizer {
         conn: ConnId,
         endpoint: &EndpointId,
     ) {
-        self.holders.add_tunnel(conn, endpoint);
+        self.token_holders.add_tunnel(conn, endpoint);
         let registry = &cx.snapshot.registry;
         let token = cx.conns.agent(conn).and_then(AgentConnection::credentials);
         let holder = token.map(|(.., access)| Arc::clone(access.principal()));
@@ -110,33 +115,33 @@ impl Authorizer {
             grants::restrict_principal(registry, Port::Upstream, holder, cx.unix_time())
         });
         let withdrawal = match holder {
-            Some(Err(_)) => Withdrawal::CredentialDeleted,
-            Some(Ok(holder)) if !holder.grant.covers(endpoint) => Withdrawal::TokenOutdated,
+            Some(Err(_)) => AccessWithdrawal::CredentialDeleted,
+            Some(Ok(holder)) if !holder.grant.covers(endpoint) => AccessWithdrawal::TokenOutdated,
             Some(Ok(holder)) if registry.denies_plain_name_access(&holder, endpoint) => {
-                Withdrawal::NameTaken
+                AccessWithdrawal::NameTaken
             }
             Some(Ok(holder)) if registry.suspends_plain_names(&holder) => {
-                Withdrawal::TenantSuspended
+                AccessWithdrawal::TenantSuspended
             }
-            _ if registry.is_endpoint_suspended(endpoint) => Withdrawal::TenantSuspended,
+            _ if registry.is_endpoint_suspended(endpoint) => AccessWithdrawal::TenantSuspended,
             Some(Ok(_)) | None => return,
         };
         cx.with_agent(conn, |agent, now| agent.withdraw_access(now, withdrawal));
     }
 
-    fn close_tenant(&mut self, cx: &mut Context<'_>, name: &str, withdrawal: Withdrawal) {
-        for conn in self.holders.find_by_tenant(name) {
+    fn close_tenant(&mut self, cx: &mut Context<'_>, name: &str, withdrawal: AccessWithdrawal) {
+        for conn in self.token_holders.find_by_tenant(name) {
             match cx.conns.agent(conn).map(AgentConnection::token_endpoints) {
                 Some(own) if own.iter().any(|id| owning_tenant(id.as_str()) == name) => {
                     cx.with_agent(conn, |agent, now| agent.withdraw_access(now, withdrawal));
                 }
-                None if withdrawal == Withdrawal::TenantDeleted => {
-                    self.verify_connection_again(cx, conn);
+                None if withdrawal == AccessWithdrawal::TenantDeleted => {
+                    self.reverify_connection(cx, conn);
                 }
                 Some(_) | None => {}
             }
         }
-        if withdrawal == Withdrawal::TenantDeleted {
+        if withdrawal == AccessWithdrawal::TenantDeleted {
             self.revoke_future_dated(cx, name);
         }
     }
@@ -146,7 +151,8 @@ impl Authorizer {
     fn revoke_future_dated(&self, cx: &mut Context<'_>, name: &str) {
         let deleted = cx.snapshot.registry.tenants.get(name).map_or(0, |tenant| tenant.deleted_at);
         let seconds = |time: u64| u32::try_from(time).unwrap_or(u32::MAX);
-        let signed = self.future_dated.future_dated_at(deleted).filter(|it| it.tenant().is_none());
+        let signed =
+            self.future_dated_tokens.future_dated_at(deleted).filter(|it| it.tenant().is_none());
         for Principal { grant, .. } in signed {
             if let Some(id) = &grant.id
                 && grants::pattern_owners(grant).any(|it| it == name)
@@ -166,11 +172,11 @@ impl Authorizer {
 }
 
 /// Ends a connection's use of a deleted credential.
-fn close_holder(cx: &mut Context<'_>, conn: ConnId, revocation: &Revocation) {
+fn end_credential_use(cx: &mut Context<'_>, conn: ConnId, revocation: &Revocation) {
     match cx.conns.agent(conn) {
         Some(agent) if !agent.is_revoked_by(revocation) => {}
         Some(_) => cx.with_agent(conn, |agent, now| {
-            agent.withdraw_access(now, Withdrawal::CredentialDeleted);
+            agent.withdraw_access(now, AccessWithdrawal::CredentialDeleted);
         }),
         None => cx.with_connection(conn, |client, now| client.on_revocation(now, revocation)),
     }
@@ -183,11 +189,11 @@ fn keeps_access(before: &Registry, after: &Registry, key: &str) -> bool {
 }
 
 /// Returns why a tenant has lost access between two registries, if it has.
-fn access_loss_reason(before: &Registry, after: &Registry, name: &str) -> Option<Withdrawal> {
+fn access_loss_reason(before: &Registry, after: &Registry, name: &str) -> Option<AccessWithdrawal> {
     let (old, new) = (before.tenants.get(name), after.tenants.get(name)?);
     if (new.epoch, new.deleted_at) > old.map_or((0, 0), |old| (old.epoch, old.deleted_at)) {
-        Some(Withdrawal::TenantDeleted)
+        Some(AccessWithdrawal::TenantDeleted)
     } else {
-        new.suspended.then_some(Withdrawal::TenantSuspended)
+        new.suspended.then_some(AccessWithdrawal::TenantSuspended)
     }
 }

@@ -18,19 +18,19 @@ pub(super) struct TokenCache {
     /// The cache of successfully verified tokens.
     valid: BTreeMap<(Port, Token), Access>,
     /// The tokens being verified.
-    pending: BTreeMap<(Port, Token), Pending>,
+    pending: BTreeMap<(Port, Token), PendingVerification>,
     shares: FairShares<(Port, Option<Owner>), PENDING_PER_OWNER>,
 }
 
 /// Whose share of the pending verifications a token uses.
 #[derive(Debug)]
-pub(in crate::server::worker) struct Share {
+pub(in crate::server::worker) struct VerificationShare {
     /// The port, and the endpoint or address.
     key: (Port, Option<Owner>),
     tenant: Option<Arc<str>>,
 }
 
-impl Share {
+impl VerificationShare {
     pub(in crate::server::worker) fn new(
         port: Port,
         owner: Option<Owner>,
@@ -46,11 +46,11 @@ impl Share {
 }
 
 #[derive(Debug)]
-struct Pending {
+struct PendingVerification {
     /// The connections that wait for the result.
     waiting: Vec<ConnId>,
     /// The share that the verification uses, or `None` if the token was valid before.
-    share: Option<Share>,
+    share: Option<VerificationShare>,
 }
 
 /// The outcome of looking up a token.
@@ -70,10 +70,10 @@ impl TokenCache {
         now: Instant,
         conn: ConnId,
         presented: &(Port, Token),
-        share: Option<Share>,
+        share: Option<VerificationShare>,
     ) -> Lookup {
         if let Some(access) = self.valid.get(presented) {
-            if !access.has_ended(now) {
+            if !access.is_past_leeway(now) {
                 return Lookup::Decided(Ok(access.clone()));
             }
             self.valid.remove(presented);
@@ -82,11 +82,14 @@ impl TokenCache {
             pending.waiting.push(conn);
             return Lookup::Waiting;
         }
-        if share.as_ref().is_some_and(|it| !self.shares.acquire_for(&it.key, it.tenant.as_deref()))
+        if share
+            .as_ref()
+            .is_some_and(|it| !self.shares.acquire_for_tenant(&it.key, it.tenant.as_deref()))
         {
             return Lookup::Decided(Err(Reason::Overloaded.into()));
         }
-        self.pending.insert(presented.clone(), Pending { waiting: Vec::from([conn]), share });
+        self.pending
+            .insert(presented.clone(), PendingVerification { waiting: Vec::from([conn]), share });
         Lookup::Miss
     }
 
@@ -97,17 +100,17 @@ impl TokenCache {
         presented: &(Port, Token),
         access: Option<&Access>,
     ) -> Option<Vec<ConnId>> {
-        let Pending { waiting, share } = self.pending.remove(presented)?;
+        let PendingVerification { waiting, share } = self.pending.remove(presented)?;
         if let Some(share) = share {
-            self.shares.release_for(&share.key, share.tenant.as_deref());
+            self.shares.release_for_tenant(&share.key, share.tenant.as_deref());
         }
         if let Some(access) = access {
-            if self.valid.len() >= VALID_MAX {
-                self.valid.retain(|_, access| !access.has_ended(now));
+            if self.valid.len() >= CACHED_TOKENS_MAX {
+                self.valid.retain(|_, access| !access.is_past_leeway(now));
             }
             // If the cache is still full, evict an arbitrary token. It is verified again on its
             // next use.
-            if self.valid.len() >= VALID_MAX {
+            if self.valid.len() >= CACHED_TOKENS_MAX {
                 self.valid.pop_first();
             }
             self.valid.insert(presented.clone(), access.clone());
@@ -133,6 +136,6 @@ impl TokenCache {
 
 /// The maximum number of tokens in a worker's cache. Each entry holds a token of up to 16 KiB and
 /// its claims.
-const VALID_MAX: usize = 4_096;
+const CACHED_TOKENS_MAX: usize = 4_096;
 /// The maximum number of pending verifications for one endpoint or address.
 const PENDING_PER_OWNER: usize = 1_024;
