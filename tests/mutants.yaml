@@ -1340,8 +1340,8 @@
   killed-by: { tests: [server::tcp] }
 - name: departed-tcp-peer-is-never-reported
   file: core/io/src/driver/sockets.rs
-  find: "waited >= how.timeout(has_ended)"
-  replace: "waited < how.timeout(has_ended)"
+  find: waited >= how.stall_timeout(has_ended)
+  replace: waited < how.stall_timeout(has_ended)
   killed-by: { tests: [e2e::forward::sockets::tokio::peer_that_leaves] }
 - name: reload-keeps-a-denied-tcp-client
   file: core/src/agent/calls/mod.rs
@@ -2221,7 +2221,7 @@
 # The verifier
 - name: own-token-needs-no-audience
   file: core/io/src/auth/policy.rs
-  find: "(false, _) => return Err(Refusal::Audience(audience.to_owned())),"
+  find: (false, _) => return Err(Refusal::WrongAudience(audience.to_owned())),
   replace: "(false, _) => Role::User,"
   killed-by: { tests: [e2e::token_checks] }
 - name: read-only-audience-has-full-access
@@ -2256,8 +2256,8 @@
   killed-by: { tests: [e2e::token_checks] }
 - name: token-needs-no-valid-signature
   file: core/io/src/auth/keys.rs
-  find: .ok_or(VerifyError::Signature)
-  replace: .or(jsonwebtoken::dangerous::insecure_decode_claims(token).ok()).ok_or(VerifyError::Signature)
+  find: .ok_or(VerifyError::InvalidSignature)
+  replace: .or(jsonwebtoken::dangerous::insecure_decode_claims(token).ok()).ok_or(VerifyError::InvalidSignature)
   killed-by: { tests: [e2e::token_checks] }
 - name: expired-token-is-accepted
   file: core/src/access/auth/claims.rs
@@ -2286,7 +2286,7 @@
   killed-by: { tests: [e2e::token_checks] }
 - name: subject-can-have-any-type
   file: core/io/src/auth/revocations.rs
-  find: "Some(_) => Err(Refusal::Identifier(claim)),"
+  find: Some(_) => Err(Refusal::InvalidIdentifier(claim)),
   replace: "Some(_) => Ok(None),"
   killed-by: { tests: [e2e::token_checks] }
 - name: verifier-ignores-revoked-ids

@@ -24,9 +24,9 @@ impl ClientBuilder {
             settings: Vec::new(),
             token_callback: None,
             tls: SuppliedTls::default(),
-            tcp_server: None,
+            proxy_port_url: None,
             product: None,
-            timeout: Duration::from_secs(10),
+            open_timeout: Duration::from_secs(10),
         };
         Self { options, error: None }
     }
@@ -40,7 +40,7 @@ impl ClientBuilder {
     /// Sets the URL of the server's proxy port, for [`Client::connect`]. The default is the URL
     /// given to [`server`](Self::server).
     pub fn tcp_server(mut self, url: impl Into<String>) -> Self {
-        self.options.tcp_server = Some(url.into());
+        self.options.proxy_port_url = Some(url.into());
         self
     }
 
@@ -152,7 +152,7 @@ impl ClientBuilder {
     /// Sets how long bringing an endpoint online or opening a connection may take. The default is
     /// 10 seconds. With [`Duration::MAX`], an endpoint waits for the server indefinitely.
     pub fn timeout(mut self, timeout: Duration) -> Self {
-        self.options.timeout = timeout;
+        self.options.open_timeout = timeout;
         self
     }
 

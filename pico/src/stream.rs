@@ -27,7 +27,7 @@ pub struct Stream {
 
 impl Stream {
     pub(crate) fn new(pipe: in_process::Stream, client: embed::Client) -> Self {
-        client.track(&pipe);
+        client.track_output(&pipe);
         Self { pipe, _client: client }
     }
 

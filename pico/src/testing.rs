@@ -85,14 +85,14 @@ impl Cluster {
 
     /// Stops a node as a crash would. Does nothing if the node is stopped.
     pub fn kill(&mut self, node: usize) {
-        self.front.set(node, None);
+        self.front.set_backend(node, None);
         self.nodes[node].take().into_iter().for_each(Server::kill);
     }
 
     /// Shuts a node down gracefully, and waits until it has stopped. Does nothing if the node is
     /// stopped.
     pub async fn stop(&mut self, node: usize) -> Result<(), Error> {
-        self.front.set(node, None);
+        self.front.set_backend(node, None);
         let Some(server) = &self.nodes[node] else { return Ok(()) };
         let result = server.shutdown().await;
         self.kill(node);
@@ -107,7 +107,7 @@ impl Cluster {
         let config = seeds.fold(self.config.clone(), |all, seed| all.set("cluster.join", seed));
         let server = self.nodes[node].insert(config.start().await?);
         self.is_tls = server.0.is_tls;
-        self.front.set(node, Some(&server.0));
+        self.front.set_backend(node, Some(&server.0));
         Ok(())
     }
 }

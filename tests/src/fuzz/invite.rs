@@ -1,7 +1,7 @@
 //! Fuzzes the decoding of invites, which nodes accept in place of tokens.
 
 use data_encoding::HEXLOWER;
-use pico_io::parse::invite::{encode_with_checksum, redact, tokens};
+use pico_io::parse::invite::{encode_with_checksum, extract_tokens, redact};
 
 /// Decodes `data` as text, as the fields of an invite, and as the text that follows a valid invite.
 pub(super) fn run(data: &[u8]) {
@@ -9,7 +9,7 @@ pub(super) fn run(data: &[u8]) {
     for text in
         [&*text, &encode_with_checksum(data.into()), &encode_with_checksum([URL, data].concat())]
     {
-        let found = tokens(text).ok().flatten().unwrap_or_default();
+        let found = extract_tokens(text).ok().flatten().unwrap_or_default();
         assert!(!found.concat().contains(|it: char| it.is_ascii_control() || it == ' '));
         assert!(found.is_empty() || redact(text) != text);
     }
@@ -19,8 +19,8 @@ pub(super) fn run(data: &[u8]) {
     let message = format!("pico login {invite} {text}");
     assert!(!redact(&message).contains(&invite[5..]));
     // A second invite would be an error.
-    if tokens(&text) == Ok(None) {
-        assert_eq!(tokens(&message), Ok(Some(vec![token])));
+    if extract_tokens(&text) == Ok(None) {
+        assert_eq!(extract_tokens(&message), Ok(Some(vec![token])));
     }
 }
 

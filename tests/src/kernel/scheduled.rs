@@ -116,7 +116,7 @@ where
 
     fn fail(&mut self, conn: ConnId, fault: Fault) {
         if let Some((lost, _)) = self.lost(conn, fault) {
-            Io::<H>::scheduler(self).push(lost);
+            Io::<H>::scheduler(self).push_input(lost);
         }
     }
 }

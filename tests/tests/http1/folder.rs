@@ -1,8 +1,8 @@
 //! Properties of the decisions that the folder server makes (`spec/folder.md`).
 
 use pico_core::head::Fields;
-use pico_io::folder::conditions::{Selection, Validators, select};
-use pico_io::folder::target::{Target, encode};
+use pico_io::folder::conditions::{ResponseSelection, Validators, select_response};
+use pico_io::folder::target::{Target, percent_encode};
 use proptest::prelude::*;
 use std::path::{Component, Path};
 
@@ -10,12 +10,12 @@ const ETAG: &str = "\"v1\"";
 const MODIFIED: &str = "Sun, 06 Nov 1994 08:49:37 GMT";
 const EARLIER: &str = "Sun, 06 Nov 1994 08:49:36 GMT";
 
-fn selection(headers: &[(&str, &str)], is_get: bool, len: u64) -> Selection {
+fn selection(headers: &[(&str, &str)], is_get: bool, len: u64) -> ResponseSelection {
     let mut fields = Fields::new();
     for (name, value) in headers {
         fields.push(name.as_bytes(), value.as_bytes());
     }
-    select(&fields, is_get, &Validators { etag: ETAG.into(), modified: 784_111_777, len })
+    select_response(&fields, is_get, &Validators { etag: ETAG.into(), modified: 784_111_777, len })
 }
 
 proptest! {
@@ -29,17 +29,17 @@ proptest! {
             prop_assert_eq!(parts, [Component::Normal(name.as_ref())]);
             prop_assert!(!name.starts_with('.') && !name.contains(['\\', '\0']));
         }
-        let location = parsed.with_slash();
+        let location = parsed.with_trailing_slash();
         prop_assert!(location.starts_with('/') && !location[1..].starts_with(['/', '\\']));
         let redirected = Target::parse(&location).expect("a redirect leads to the same directory");
-        prop_assert!(redirected.has_slash && redirected.segments == parsed.segments);
+        prop_assert!(redirected.has_trailing_slash && redirected.segments == parsed.segments);
     }
 
     #[test]
     fn encoded_link_to_a_file_resolves_to_the_same_name(
         name in r"[^./\\:\p{Cc}]([ -.]|[^/\\:\p{Cc}]){0,8}",
     ) {
-        let link = encode(&name);
+        let link = percent_encode(&name);
         prop_assert!(link.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"%-._~".contains(&byte)));
         prop_assert_eq!(Target::parse(&format!("/{link}")).map(|it| it.segments), Some(vec![name]));
     }
@@ -59,12 +59,12 @@ proptest! {
         let named: Vec<u64> = (0..len).filter(is_named).collect();
         let is_valid = first.zip(last).map_or(first.or(last).is_some(), |(a, b)| a <= b);
         let expected = match named.first().zip(named.last()) {
-            _ if !is_valid => Selection::Whole,
-            Some((start, end)) => Selection::Partial(*start..end + 1),
-            None => Selection::Unsatisfiable,
+            _ if !is_valid => ResponseSelection::Whole,
+            Some((start, end)) => ResponseSelection::Partial(*start..end + 1),
+            None => ResponseSelection::Unsatisfiable,
         };
         prop_assert_eq!(selection(&[("range", &header)], true, len), expected);
-        prop_assert_eq!(selection(&[("range", &header)], false, len), Selection::Whole);
+        prop_assert_eq!(selection(&[("range", &header)], false, len), ResponseSelection::Whole);
     }
 
     #[test]
@@ -72,7 +72,7 @@ proptest! {
         header in "bytes=[0-9]{0,22}[-,+ ][-0-9]{0,22}",
         len in prop_oneof![0..3_u64, any::<u64>()],
     ) {
-        if let Selection::Partial(range) = selection(&[("range", &header)], true, len) {
+        if let ResponseSelection::Partial(range) = selection(&[("range", &header)], true, len) {
             prop_assert!(range.start < range.end && range.end <= len);
         }
     }
@@ -80,7 +80,7 @@ proptest! {
 
 #[test]
 fn conditional_headers_are_evaluated_in_rfc_order() {
-    use Selection::{NotModified, Partial, PreconditionFailed, Whole};
+    use ResponseSelection::{NotModified, Partial, PreconditionFailed, Whole};
     let range = ("range", "bytes=1-");
     for (headers, expected) in [
         (&[("if-none-match", "\"x\", W/\"v1\"")][..], NotModified),

@@ -147,8 +147,8 @@ fn streams_work_on_async_std() {
                 token_callback: None,
                 tls: SuppliedTls::default(),
                 product: None,
-                tcp_server: None,
-                timeout: PATIENCE,
+                proxy_port_url: None,
+                open_timeout: PATIENCE,
             };
             let agent = embed::Client::start::<AsyncStd>(options).unwrap();
             let db = EndpointOptions { name: "db".into(), ..EndpointOptions::default() };

@@ -71,7 +71,7 @@ impl Preface for ServerName {
         let Ok(Some(hello)) = acceptor.accept() else { return Verdict::Reject(INVALID) };
         facts.info.server_name = hello.client_hello().server_name().map(Into::into);
         match facts.info.server_name.as_deref() {
-            Some("raw.test") => Verdict::Select(0, Transport::Plain),
+            Some("raw.test") => Verdict::SelectTransport(0, Transport::Plain),
             _ => Verdict::Continue(0),
         }
     }

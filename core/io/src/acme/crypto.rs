@@ -20,12 +20,12 @@ impl Crypto for AwsLc {
 
     fn public_key(&self, key: &[u8]) -> Result<[u8; 64], String> {
         // The first byte marks an uncompressed point (SEC 1, section 2.3.3).
-        let point = load(key)?.public_key().as_ref().last_chunk().copied();
+        let point = load_key_pair(key)?.public_key().as_ref().last_chunk().copied();
         point.ok_or_else(|| BAD_KEY.into())
     }
 
     fn sign(&mut self, key: &[u8], message: &[u8]) -> Result<[u8; 64], String> {
-        let signature = load(key)?.sign(&SystemRandom::new(), message).ok();
+        let signature = load_key_pair(key)?.sign(&SystemRandom::new(), message).ok();
         let signature = signature.and_then(|signature| signature.as_ref().try_into().ok());
         signature.ok_or_else(|| "cannot sign the request".into())
     }
@@ -61,7 +61,7 @@ impl Crypto for AwsLc {
     }
 }
 
-fn load(key: &[u8]) -> Result<EcdsaKeyPair, String> {
+fn load_key_pair(key: &[u8]) -> Result<EcdsaKeyPair, String> {
     EcdsaKeyPair::from_pkcs8(&ES256, key).map_err(|_| BAD_KEY.into())
 }
 

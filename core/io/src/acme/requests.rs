@@ -15,13 +15,13 @@ pub(crate) struct Requests {
     root_cas: Option<PathBuf>,
     new_client: fn() -> Client,
     /// A client between requests, kept because it has loaded the system's CAs.
-    idle: Mutex<Option<Client>>,
+    idle_client: Mutex<Option<Client>>,
 }
 
 impl Requests {
     /// Creates a sender that trusts `root_cas` in addition to the system's CAs.
     pub(crate) fn new<P: Platform>(root_cas: Option<PathBuf>) -> Self {
-        Self { root_cas, new_client: Client::new::<P>, idle: Mutex::default() }
+        Self { root_cas, new_client: Client::new::<P>, idle_client: Mutex::default() }
     }
 
     /// Sends a request and waits for the response, whatever its status.
@@ -35,20 +35,21 @@ impl Requests {
         if let Some(body) = request.body {
             outgoing = outgoing.header("Content-Type", "application/jose+json")?.body(body);
         }
-        let idle = lock(&self.idle).take();
+        let idle = lock(&self.idle_client).take();
         let mut client = idle.unwrap_or_else(self.new_client);
         (client.timeout, client.redirects_max) = (TIMEOUT, 0);
         client.tls.root_cas.clone_from(&self.root_cas);
         let result = client.send(outgoing);
-        *lock(&self.idle) = Some(client);
-        let http_client::Response { head, body } = result.map_err(|error| describe(&error))?;
+        *lock(&self.idle_client) = Some(client);
+        let http_client::Response { head, body } =
+            result.map_err(|error| describe_error(&error))?;
         let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
         let headers = head.fields.iter().map(|(name, value)| (text(name), text(value))).collect();
         Ok(Response { status: head.status.as_u16(), headers, body: body.into() })
     }
 }
 
-fn describe(error: &Error) -> String {
+fn describe_error(error: &Error) -> String {
     if let Error::Connect(Fault::Tls(TlsError::UnknownIssuer)) = error {
         return format!("{error}; if the CA is private, set acme.root-cas");
     }

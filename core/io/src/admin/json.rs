@@ -22,23 +22,23 @@ use std::time::Duration;
 pub(super) fn write(node: &str, report: &StatusReport) -> RenderedPage {
     let node = node.to_owned();
     match report {
-        StatusReport::Nodes(list) => text(&Nodes::from((node, list))),
-        StatusReport::Endpoints(list) => text(&Endpoints::from((node, list))),
-        StatusReport::Endpoint(report) => text(&Endpoint::from((node, report))),
-        StatusReport::Tunnels(list) => text(&Tunnels::from((node, list))),
-        StatusReport::Gossip(numbers) => text(&Gossip::from((node, &**numbers))),
-        StatusReport::Revocations(list) => text(&Revocations::from((node, list))),
+        StatusReport::Nodes(list) => render_json(&Nodes::from((node, list))),
+        StatusReport::Endpoints(list) => render_json(&Endpoints::from((node, list))),
+        StatusReport::Endpoint(report) => render_json(&Endpoint::from((node, report))),
+        StatusReport::Tunnels(list) => render_json(&Tunnels::from((node, list))),
+        StatusReport::Gossip(numbers) => render_json(&Gossip::from((node, &**numbers))),
+        StatusReport::Revocations(list) => render_json(&Revocations::from((node, list))),
         StatusReport::Revoked(revocation, tunnels, receipt) => {
-            text(&RevocationReceipt::new(revocation, *tunnels, receipt.as_ref()))
+            render_json(&RevocationReceipt::new(revocation, *tunnels, receipt.as_ref()))
         }
         StatusReport::RevocationsRemoved(list, receipt) => {
-            text(&RemovalReceipt::new(&list.items, receipt))
+            render_json(&RemovalReceipt::new(&list.items, receipt))
         }
-        StatusReport::Metrics(..) => text(&()),
+        StatusReport::Metrics(..) => render_json(&()),
     }
 }
 
-fn text(value: &impl Serialize) -> RenderedPage {
+fn render_json(value: &impl Serialize) -> RenderedPage {
     let text = serde_json::to_string_pretty(value).expect("status types always serialize");
     let text = crate::log::escape_lines(&text).into_owned() + "\n";
     RenderedPage { kind: "application/json", bytes: text.into() }
@@ -145,7 +145,7 @@ object! {
     /// A node that serves an endpoint.
     Target from row: &TargetEntry {
         node: String = row.node.clone(),
-        state: String = health(row.health).into(),
+        state: String = health_name(row.health).into(),
         this: bool = row.is_local,
         upstreams: u64 = row.upstreams,
         unavailable: Option<u64> = Some(row.avoided.unavailable),
@@ -284,7 +284,7 @@ fn tunnel_state(tunnel: &TunnelEntry) -> &'static str {
     }
 }
 
-const fn health(health: PeerHealth) -> &'static str {
+const fn health_name(health: PeerHealth) -> &'static str {
     match health {
         PeerHealth::Alive => "alive",
         PeerHealth::Suspect => "suspect",

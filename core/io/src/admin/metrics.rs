@@ -52,26 +52,26 @@ struct MetricsCollector(Metrics, Option<ControlPlaneMetrics>);
 impl Collector for MetricsCollector {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> Result {
         let mut page = MetricWriter(encoder);
-        self.process(&mut page)?;
-        self.requests(&mut page)?;
-        self.connections(&mut page)?;
-        self.calls(&mut page)?;
+        self.encode_process(&mut page)?;
+        self.encode_requests(&mut page)?;
+        self.encode_connections(&mut page)?;
+        self.encode_calls(&mut page)?;
         if let Some(control_plane) = &self.1 {
-            health(&mut page, &control_plane.health)?;
-            revocations(&mut page, control_plane)?;
-            membership(&mut page, control_plane)?;
-            fixed_ports(&mut page, control_plane)?;
+            encode_health(&mut page, &control_plane.health)?;
+            encode_revocations(&mut page, control_plane)?;
+            encode_membership(&mut page, control_plane)?;
+            encode_fixed_ports(&mut page, control_plane)?;
             acme::write(&mut page, &control_plane.acme)?;
             endpoints::write(&mut page, &control_plane.traffic)?;
         }
-        self.0.numbers.gossip.as_ref().map_or(Ok(()), |gossip| cluster(&mut page, gossip))
+        self.0.numbers.gossip.as_ref().map_or(Ok(()), |gossip| encode_cluster(&mut page, gossip))
     }
 }
 
 impl MetricsCollector {
-    fn process(&self, page: &mut MetricWriter<'_>) -> Result {
+    fn encode_process(&self, page: &mut MetricWriter<'_>) -> Result {
         let Metrics { about: build_info, workers, silent, numbers, .. } = &self.0;
-        page.process("pico_build", build_info)?;
+        page.process_info("pico_build", build_info)?;
         page.dropped_datagrams("pico_udp_datagrams_dropped")?;
         page.gauge(
             "pico_ready",
@@ -92,29 +92,29 @@ impl MetricsCollector {
         page.gauge("pico_endpoints_here", help, to_u64(numbers.endpoints_here))
     }
 
-    fn requests(&self, page: &mut MetricWriter<'_>) -> Result {
+    fn encode_requests(&self, page: &mut MetricWriter<'_>) -> Result {
         let requests = &self.0.tally.requests;
         let help = "Client requests received: the sum of answered, failed and in flight.";
         page.counter("pico_requests_accepted", help, requests.accepted)?;
         let help = "Client requests that received a complete response from a service.";
         page.counter("pico_requests_answered", help, requests.answered)?;
         let help = "Client requests that ended without a complete service response, by code.";
-        page.by_code("pico_requests_failed", help, &requests.failed)?;
+        page.counters_by_code("pico_requests_failed", help, &requests.failed)?;
         let help = "Client requests currently in flight.";
         page.gauge("pico_requests_in_flight", help, requests.in_flight)?;
         let help = "Finished client requests, by HTTP status code.";
-        page.by_status("pico_responses", help, &requests.statuses)?;
+        page.counters_by_status("pico_responses", help, &requests.statuses)?;
         let help = "Latency from the end of the request headers to the response headers.";
         page.histogram("pico_response_first_byte", help, &requests.first)?;
         let help = "Latency from the end of the request headers to the end of the response.";
         page.histogram("pico_request_duration", help, &requests.whole)?;
         let help = "Request body bytes received from clients.";
-        page.bytes("pico_request_body", help, requests.body_in)?;
+        page.byte_counter("pico_request_body", help, requests.body_in)?;
         let help = "Response body bytes sent to clients.";
-        page.bytes("pico_response_body", help, requests.body_out)
+        page.byte_counter("pico_response_body", help, requests.body_out)
     }
 
-    fn connections(&self, page: &mut MetricWriter<'_>) -> Result {
+    fn encode_connections(&self, page: &mut MetricWriter<'_>) -> Result {
         let counters = &self.0.tally;
         let ports = counters.ports.each();
         let help = "Open connections, by port; `link` counts outbound links to other nodes.";
@@ -149,7 +149,7 @@ impl MetricsCollector {
         let help = "Files that failed to reload. The log says what remains in effect.";
         page.gauge("pico_files_unusable", help, counters.unusable_files)?;
         let help = "Connections and handshakes refused, by error code.";
-        page.by_code("pico_refused", help, &counters.refused)?;
+        page.counters_by_code("pico_refused", help, &counters.refused)?;
         page.gauge(
             "pico_tunnels",
             "Agent tunnels currently serving an endpoint.",
@@ -164,7 +164,7 @@ impl MetricsCollector {
         let help = "Agent tunnels opened.";
         page.counter("pico_tunnels_opened", help, counters.tunnels.opened)?;
         let help = "Agent tunnels closed, by error code.";
-        page.by_code("pico_tunnels_closed", help, &counters.tunnels.closed)?;
+        page.counters_by_code("pico_tunnels_closed", help, &counters.tunnels.closed)?;
         let links = counters.links;
         let states = [("up", links.up), ("dialing", links.dialing), ("avoided", links.avoided)];
         let help = "Links to other nodes, by state; `avoided` means the link failed recently.";
@@ -173,7 +173,7 @@ impl MetricsCollector {
         page.counter("pico_links_lost", "Links that broke or failed to connect.", links.lost)
     }
 
-    fn calls(&self, page: &mut MetricWriter<'_>) -> Result {
+    fn encode_calls(&self, page: &mut MetricWriter<'_>) -> Result {
         let (calls, relayed) = (self.0.tally.calls, self.0.tally.relayed);
         let help = "Calls started, on a tunnel of this node or on a link to another node.";
         let begun = [("tunnel", calls.by_tunnel), ("link", calls.by_link)];
@@ -195,7 +195,7 @@ impl MetricsCollector {
     }
 }
 
-fn health(page: &mut MetricWriter<'_>, health: &HealthMetrics) -> Result {
+fn encode_health(page: &mut MetricWriter<'_>, health: &HealthMetrics) -> Result {
     let help = "Tunnels whose agent is paused or whose service is unhealthy, by state.";
     let states = [
         (AgentState::Paused.name(), to_u64(health.paused)),
@@ -207,7 +207,7 @@ fn health(page: &mut MetricWriter<'_>, health: &HealthMetrics) -> Result {
     page.counter("pico_ejections", "Upstreams ejected by outlier detection.", health.ejections)
 }
 
-fn revocations(page: &mut MetricWriter<'_>, control_plane: &ControlPlaneMetrics) -> Result {
+fn encode_revocations(page: &mut MetricWriter<'_>, control_plane: &ControlPlaneMetrics) -> Result {
     page.gauge("pico_revocations", "Unexpired revocations.", to_u64(control_plane.revocations))?;
     let help = "Number of unexpired revocations at which further revocations fail.";
     page.gauge("pico_revocations_limit", help, to_u64(REVOCATIONS_MAX))?;
@@ -215,7 +215,7 @@ fn revocations(page: &mut MetricWriter<'_>, control_plane: &ControlPlaneMetrics)
     page.gauge("pico_storage_failing", help, control_plane.storage_failing.into())
 }
 
-fn membership(page: &mut MetricWriter<'_>, control_plane: &ControlPlaneMetrics) -> Result {
+fn encode_membership(page: &mut MetricWriter<'_>, control_plane: &ControlPlaneMetrics) -> Result {
     let help = "1 if the node is alone although cluster.join names other nodes, otherwise 0.";
     page.gauge("pico_isolated", help, control_plane.isolated.into())?;
     let help = "How far the node's clock is ahead of the cluster's, or 0 within 5 seconds.";
@@ -224,7 +224,7 @@ fn membership(page: &mut MetricWriter<'_>, control_plane: &ControlPlaneMetrics) 
     skew.encode_gauge(&control_plane.clock_skew)
 }
 
-fn fixed_ports(page: &mut MetricWriter<'_>, control_plane: &ControlPlaneMetrics) -> Result {
+fn encode_fixed_ports(page: &mut MetricWriter<'_>, control_plane: &ControlPlaneMetrics) -> Result {
     let help = "1 for each fixed port, with its listen address and its TCP endpoint.";
     let mut metric = page.0.encode_descriptor("pico_fixed_port", help, None, MetricType::Gauge)?;
     for (address, endpoint) in &control_plane.fixed_ports {
@@ -236,7 +236,7 @@ fn fixed_ports(page: &mut MetricWriter<'_>, control_plane: &ControlPlaneMetrics)
     Ok(())
 }
 
-fn cluster(page: &mut MetricWriter<'_>, gossip: &GossipStatus) -> Result {
+fn encode_cluster(page: &mut MetricWriter<'_>, gossip: &GossipStatus) -> Result {
     let GossipStatus { counts, states, health, lag, .. } = gossip;
     let help = "Known cluster members, including this node, by state.";
     let states = states.map(|(of, count)| (of.name(), to_u64(count)));
@@ -248,10 +248,14 @@ fn cluster(page: &mut MetricWriter<'_>, gossip: &GossipStatus) -> Result {
     let help = "Known endpoint directory changes that this node has not yet received.";
     page.gauge("pico_gossip_behind_changes", help, lag.ops)?;
     page.counter("pico_gossip_sent_datagrams", "Gossip datagrams sent.", counts.sent)?;
-    page.bytes("pico_gossip_sent", "Gossip datagram bytes sent.", counts.sent_bytes)?;
+    page.byte_counter("pico_gossip_sent", "Gossip datagram bytes sent.", counts.sent_bytes)?;
     let help = "Gossip datagrams received and accepted.";
     page.counter("pico_gossip_received_datagrams", help, counts.received)?;
-    page.bytes("pico_gossip_received", "Gossip datagram bytes accepted.", counts.received_bytes)?;
+    page.byte_counter(
+        "pico_gossip_received",
+        "Gossip datagram bytes accepted.",
+        counts.received_bytes,
+    )?;
     let help = "Gossip datagrams rejected in whole or in part, by reason.";
     let rejected = [("strange", counts.strange), ("malformed", counts.malformed)];
     page.counters("pico_gossip_rejected", help, None, "reason", rejected)?;
@@ -268,7 +272,7 @@ struct MetricWriter<'a>(DescriptorEncoder<'a>);
 
 impl MetricWriter<'_> {
     /// Encodes the version, as the info metric `name`, and the start time of the process.
-    fn process(&mut self, name: &str, build_info: &BuildInfo) -> Result {
+    fn process_info(&mut self, name: &str, build_info: &BuildInfo) -> Result {
         let help = "Version and async runtime of the running binary.";
         let mut info = self.0.encode_descriptor(name, help, None, MetricType::Info)?;
         info.encode_info(&[("version", build_info.version), ("runtime", build_info.runtime)])?;
@@ -280,7 +284,7 @@ impl MetricWriter<'_> {
 
     fn dropped_datagrams(&mut self, name: &str) -> Result {
         let help = "Datagrams of UDP endpoints that were dropped, by cause.";
-        self.counters(name, help, None, "cause", crate::driver::udp::dropped())
+        self.counters(name, help, None, "cause", crate::driver::udp::drop_counts())
     }
 
     fn gauge(&mut self, name: &str, help: &str, value: u64) -> Result {
@@ -305,7 +309,7 @@ impl MetricWriter<'_> {
         encode_counter(self.0.encode_descriptor(name, help, None, MetricType::Counter)?, value)
     }
 
-    fn bytes(&mut self, name: &str, help: &str, value: u64) -> Result {
+    fn byte_counter(&mut self, name: &str, help: &str, value: u64) -> Result {
         let unit = Some(&Unit::Bytes);
         encode_counter(self.0.encode_descriptor(name, help, unit, MetricType::Counter)?, value)
     }
@@ -327,12 +331,12 @@ impl MetricWriter<'_> {
 
     /// Encodes one counter per error code, including zero counts, so that each series exists before
     /// its first increment.
-    fn by_code(&mut self, name: &str, help: &str, counts: &ByReason) -> Result {
+    fn counters_by_code(&mut self, name: &str, help: &str, counts: &ByReason) -> Result {
         let values = Reason::ALL.map(|reason| (reason.codes().code, counts.get(reason)));
         self.counters(name, help, None, "code", values)
     }
 
-    fn by_status(&mut self, name: &str, help: &str, counts: &Statuses) -> Result {
+    fn counters_by_status(&mut self, name: &str, help: &str, counts: &Statuses) -> Result {
         let values = counts.iter().map(|(status, count)| {
             (status.map_or_else(|| "other".to_owned(), |status| status.to_string()), count)
         });

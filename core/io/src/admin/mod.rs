@@ -25,15 +25,18 @@ pub fn enable_admin_pages(config: &mut NodeConfig) {
 pub fn render(page: AdminPage<'_>) -> RenderedPage {
     match page {
         AdminPage::Home => {
-            RenderedPage { kind: "text/html; charset=utf-8", bytes: fixed(page::INDEX_HTML) }
+            RenderedPage { kind: "text/html; charset=utf-8", bytes: static_bytes(page::INDEX_HTML) }
         }
-        AdminPage::Script => {
-            RenderedPage { kind: "text/javascript; charset=utf-8", bytes: fixed(&page::SCRIPT) }
-        }
+        AdminPage::Script => RenderedPage {
+            kind: "text/javascript; charset=utf-8",
+            bytes: static_bytes(&page::SCRIPT),
+        },
         AdminPage::Style => {
-            RenderedPage { kind: "text/css; charset=utf-8", bytes: fixed(page::STYLE) }
+            RenderedPage { kind: "text/css; charset=utf-8", bytes: static_bytes(page::STYLE) }
         }
-        AdminPage::OpenApi => RenderedPage { kind: "application/json", bytes: fixed(OPENAPI_JSON) },
+        AdminPage::OpenApi => {
+            RenderedPage { kind: "application/json", bytes: static_bytes(OPENAPI_JSON) }
+        }
         AdminPage::Report(_, StatusReport::Metrics(metrics, control_plane, format)) => {
             metrics::write(metrics, control_plane.as_deref(), *format)
         }
@@ -41,7 +44,7 @@ pub fn render(page: AdminPage<'_>) -> RenderedPage {
     }
 }
 
-fn fixed(text: &'static str) -> Bytes {
+fn static_bytes(text: &'static str) -> Bytes {
     Bytes::from_static(text.as_bytes())
 }
 

@@ -40,8 +40,8 @@ impl Claim {
     /// Returns the text of the claim, or of each of its elements if it is an array.
     pub(super) fn values(&self, claims: &Claims) -> Vec<String> {
         match self.lookup(claims) {
-            Some(Value::Array(items)) => items.iter().filter_map(text).collect(),
-            value => value.and_then(text).into_iter().collect(),
+            Some(Value::Array(items)) => items.iter().filter_map(scalar_to_string).collect(),
+            value => value.and_then(scalar_to_string).into_iter().collect(),
         }
     }
 }
@@ -82,7 +82,7 @@ impl Template {
     }
 
     /// Returns whether the template matches every endpoint.
-    pub(super) fn is_any(&self) -> bool {
+    pub(super) fn matches_all_endpoints(&self) -> bool {
         matches!(&self.0[..], [TemplatePart::Text(text)] if text == "*")
     }
 
@@ -90,7 +90,7 @@ impl Template {
     ///
     /// That is the case if two variable parts, which are the wildcard and the claims that are not
     /// fixed, have no separator between them that is unusual in names.
-    pub(super) fn overlaps(&self, is_fixed: impl Fn(&Claim) -> bool) -> bool {
+    pub(super) fn expansions_may_overlap(&self, is_fixed: impl Fn(&Claim) -> bool) -> bool {
         let shape = self.0.iter().map(|piece| match piece {
             TemplatePart::Text(text) => text.as_str(),
             TemplatePart::Claim(claim) if is_fixed(claim) => "",
@@ -100,7 +100,7 @@ impl Template {
     }
 
     /// Returns whether the template puts a claim below any name, as `{owner}.*` does.
-    pub(super) fn has_any_parent(&self) -> bool {
+    pub(super) fn has_wildcard_parent(&self) -> bool {
         matches!(&self.0[..], [_, .., TemplatePart::Text(last)] if last.ends_with(".*"))
     }
 
@@ -112,7 +112,7 @@ impl Template {
             match piece {
                 TemplatePart::Text(text) => filled.push_str(text),
                 TemplatePart::Claim(claim) => {
-                    let text = text(claim.lookup(claims)?)?;
+                    let text = scalar_to_string(claim.lookup(claims)?)?;
                     EndpointId::parse(text.as_bytes()).ok()?;
                     filled.push_str(&text);
                 }
@@ -132,7 +132,7 @@ impl fmt::Display for Template {
 }
 
 /// Converts a scalar claim value to a string.
-fn text(value: &Value) -> Option<String> {
+fn scalar_to_string(value: &Value) -> Option<String> {
     match value {
         Value::String(text) => Some(text.clone()),
         Value::Number(_) | Value::Bool(_) => Some(value.to_string()),

@@ -13,8 +13,8 @@ use std::sync::Arc;
 
 impl AuthPort {
     /// Returns the messages that report the digests of the port's keys and rules.
-    pub(crate) fn digests(&self) -> [ToControlPlane; 2] {
-        let (policy, mut known) = (self.policy.get(), KnownKeys::new());
+    pub(crate) fn digest_messages(&self) -> [ToControlPlane; 2] {
+        let (policy, mut known) = (self.policy.get(), KeyDigestCache::new());
         let keys = policy.cluster_keys.as_ref().map(|(keys, _)| keys.digest());
         let rules: BTreeSet<_> =
             policy.rules.iter().map(|it| rule_digest(it, &mut known)).collect();
@@ -26,10 +26,10 @@ impl AuthPort {
 }
 
 /// The digests of key sets, which many rules can share.
-type KnownKeys = BTreeMap<*const KeySet, String>;
+type KeyDigestCache = BTreeMap<*const KeySet, String>;
 
 /// Covers what decides on a token. Keys count by their URL, or by their values if they are local.
-fn rule_digest(rule: &Rule, known: &mut KnownKeys) -> String {
+fn rule_digest(rule: &Rule, known: &mut KeyDigestCache) -> String {
     let Rule { name: _, issuer, audience, keys, algorithms, claims, endpoints, role } = rule;
     let keys = match keys.remote().map(|source| &source.location) {
         Some(Location::Url(remote)) => Some(&remote.url),

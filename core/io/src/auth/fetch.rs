@@ -15,10 +15,11 @@ use serde_json::Value;
 use std::sync::Arc;
 
 /// A callback that starts fetching a source's keys.
-pub(crate) type Fetch = Arc<dyn Fn(&Arc<KeySource>) + Send + Sync>;
+pub(crate) type FetchCallback = Arc<dyn Fn(&Arc<KeySource>) + Send + Sync>;
 
-/// Returns a [`Fetch`] that runs in the background and notifies the verifier when it finishes.
-pub(crate) fn fetcher<P: Platform>(mailboxes: Mailboxes<Message>) -> Fetch {
+/// Returns a [`FetchCallback`] that runs in the background and notifies the verifier when it
+/// finishes.
+pub(crate) fn fetcher<P: Platform>(mailboxes: Mailboxes<Message>) -> FetchCallback {
     Arc::new(move |source| {
         let Location::Url(remote) = source.location.clone() else { return };
         let (unfetched, source, mailboxes) = (source, Arc::clone(source), mailboxes.clone());
@@ -30,7 +31,7 @@ pub(crate) fn fetcher<P: Platform>(mailboxes: Mailboxes<Message>) -> Fetch {
                 log::flush();
             }
             source.finish_fetch();
-            mailboxes.to_verifier(ToVerifier::VerifyAgain);
+            mailboxes.send_to_verifier(ToVerifier::VerifyAgain);
         };
         // If the thread cannot be spawned, mark the fetch as finished so that it can be retried
         // later.

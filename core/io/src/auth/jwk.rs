@@ -21,14 +21,17 @@ pub(super) fn parse(jwk: &Value, public: bool) -> Result<Option<Key>, String> {
     let (mut algorithms, material) = match &*kind {
         "OCT" if public => return Err("a symmetric key must not be published at a URL".into()),
         "OCT" => {
-            let key = DecodingKey::from_secret(&bytes(jwk, "k")?).map_err(|_| "k is empty")?;
+            let key =
+                DecodingKey::from_secret(&base64_member(jwk, "k")?).map_err(|_| "k is empty")?;
             (AlgorithmFamily::Hmac.algorithms().to_vec(), key)
         }
-        "RSA" | "EC" | "OKP" if text(jwk, "n").or_else(|| text(jwk, "x")).is_none() => {
+        "RSA" | "EC" | "OKP"
+            if string_member(jwk, "n").or_else(|| string_member(jwk, "x")).is_none() =>
+        {
             from_certificate(jwk)?
         }
-        "RSA" => rsa(jwk)?,
-        "EC" | "OKP" => elliptic_curve(jwk)?,
+        "RSA" => parse_rsa_key(jwk)?,
+        "EC" | "OKP" => parse_ec_key(jwk)?,
         _ => return Err("kty must be RSA, EC or OKP".into()),
     };
     // `alg` is optional, and many issuers omit it. If present, it restricts the key to one
@@ -52,21 +55,22 @@ pub(super) fn id(jwk: &Value) -> Option<String> {
 
 type KeyMaterial = (Vec<Algorithm>, DecodingKey);
 
-fn rsa(jwk: &Value) -> Result<KeyMaterial, String> {
+fn parse_rsa_key(jwk: &Value) -> Result<KeyMaterial, String> {
     let (modulus, exponent) = (decode_integer(jwk, "n")?, decode_integer(jwk, "e")?);
-    if let Some(key) = x509::unsupported_rsa(&modulus) {
+    if let Some(key) = x509::describe_unsupported_rsa(&modulus) {
         return Err(format!("{key} is not supported: use 2048 to 8192 bits"));
     }
     let key = DecodingKey::from_rsa_raw_components(&modulus, &exponent);
     Ok((AlgorithmFamily::Rsa.algorithms().to_vec(), key))
 }
 
-fn elliptic_curve(jwk: &Value) -> Result<KeyMaterial, String> {
+fn parse_ec_key(jwk: &Value) -> Result<KeyMaterial, String> {
     let (algorithm, size) = match &*uppercase_member(jwk, "crv") {
         "P-256" | "P256" | "SECP256R1" | "PRIME256V1" => (Algorithm::ES256, 32),
         "P-384" | "P384" | "SECP384R1" => (Algorithm::ES384, 48),
         "ED25519" => {
-            let key = <[u8; 32]>::try_from(bytes(jwk, "x")?).map_err(|_| "x must have 32 bytes")?;
+            let key = <[u8; 32]>::try_from(base64_member(jwk, "x")?)
+                .map_err(|_| "x must have 32 bytes")?;
             return Ok((vec![Algorithm::EdDSA], DecodingKey::from_ed_der(&key)));
         }
         _ => return Err("crv must be P-256, P-384 or Ed25519".into()),
@@ -86,7 +90,7 @@ fn elliptic_curve(jwk: &Value) -> Result<KeyMaterial, String> {
 /// Takes the key from the first certificate in `x5c`.
 fn from_certificate(jwk: &Value) -> Result<KeyMaterial, String> {
     let chain = jwk.get("x5c").ok_or("the public key is missing: expected n and e, x, or x5c")?;
-    let certificate = chain.get(0).unwrap_or(chain).as_str().and_then(decode);
+    let certificate = chain.get(0).unwrap_or(chain).as_str().and_then(decode_base64);
     let key = certificate.and_then(|der| x509::public_key(&der));
     let key = key.ok_or("x5c does not begin with a certificate in base64")?;
     let base64 = data_encoding::BASE64.encode(&key);
@@ -97,16 +101,16 @@ fn from_certificate(jwk: &Value) -> Result<KeyMaterial, String> {
 
 /// Decodes a big-endian integer. Java and other languages prepend a zero byte as its sign.
 fn decode_integer(jwk: &Value, name: &str) -> Result<Vec<u8>, String> {
-    Ok(bytes(jwk, name)?.into_iter().skip_while(|byte| *byte == 0).collect())
+    Ok(base64_member(jwk, name)?.into_iter().skip_while(|byte| *byte == 0).collect())
 }
 
-fn bytes(jwk: &Value, name: &str) -> Result<Vec<u8>, String> {
-    let text = text(jwk, name).ok_or_else(|| format!("{name} is missing"))?;
-    decode(text).ok_or_else(|| format!("{name} is not valid base64url"))
+fn base64_member(jwk: &Value, name: &str) -> Result<Vec<u8>, String> {
+    let text = string_member(jwk, name).ok_or_else(|| format!("{name} is missing"))?;
+    decode_base64(text).ok_or_else(|| format!("{name} is not valid base64url"))
 }
 
 /// Decodes base64 in either alphabet, with or without padding and line breaks.
-fn decode(text: &str) -> Option<Vec<u8>> {
+fn decode_base64(text: &str) -> Option<Vec<u8>> {
     let text: String = text.split_ascii_whitespace().collect();
     let text = text.trim_end_matches('=').as_bytes();
     BASE64URL_NOPAD.decode(text).or_else(|_| BASE64_NOPAD.decode(text)).ok()
@@ -119,7 +123,7 @@ fn uppercase_member(jwk: &Value, name: &str) -> String {
     text.unwrap_or_default().to_ascii_uppercase()
 }
 
-fn text<'a>(jwk: &'a Value, name: &str) -> Option<&'a str> {
+fn string_member<'a>(jwk: &'a Value, name: &str) -> Option<&'a str> {
     jwk.get(name)?.as_str().filter(|text| !text.is_empty())
 }
 
@@ -140,7 +144,7 @@ mod tests {
         let header = Header { kid: Some("7".into()), ..Header::new(Algorithm::ES256) };
         let key = EncodingKey::from_ec_der(&key.serialize_der());
         let token = jsonwebtoken::encode(&header, &json!({}), &key).unwrap();
-        KeySet::read(set.as_bytes(), true).unwrap().verify(&header, token.as_bytes()).is_ok()
+        KeySet::parse(set.as_bytes(), true).unwrap().verify(&header, token.as_bytes()).is_ok()
     }
 
     #[test]
@@ -188,7 +192,7 @@ mod tests {
             (json!({"kty": "EC", "crv": "P-521", "x": "AQ", "y": "AQ"}), "crv must"),
             (json!({"kty": "OCT", "k": n}), "symmetric"),
         ] {
-            let why = KeySet::read(jwk.to_string().as_bytes(), true).err().unwrap();
+            let why = KeySet::parse(jwk.to_string().as_bytes(), true).err().unwrap();
             assert!(why.contains(cause) && !why.contains("////"), "{why}");
         }
         let encryption = json!({"kty": "RSA", "n": n, "e": "AQAB", "use": "enc"});

@@ -19,7 +19,7 @@ pub(super) const NO_SIGNING_KEY: &str =
 pub struct KeySet {
     keys: Vec<Key>,
     /// Why the first few unusable keys of a JWKS were skipped.
-    pub(super) skipped: Vec<String>,
+    pub(super) skip_reasons: Vec<String>,
 }
 
 /// A key for verifying signatures.
@@ -37,13 +37,13 @@ pub(crate) enum VerifyError {
     /// No key matches the token's key ID and algorithm.
     UnknownKey,
     /// At least one key matches, but none verifies the signature.
-    Signature,
+    InvalidSignature,
 }
 
 impl KeySet {
     /// Parses a JWKS or a single PEM public key. If the source is `public`, symmetric keys are
     /// ignored, because anyone can read them.
-    pub(crate) fn read(text: &[u8], public: bool) -> Result<Self, String> {
+    pub(crate) fn parse(text: &[u8], public: bool) -> Result<Self, String> {
         let text = without_bom(text).trim_ascii_start();
         if matches!(text.first(), Some(b'{' | b'[')) {
             Self::from_jwks(text, public)
@@ -65,17 +65,17 @@ impl KeySet {
         for (number, key) in (1..).zip(listed) {
             match jwk::parse(key, public) {
                 Ok(key) => found.keys.extend(key),
-                Err(why) if found.skipped.len() < SKIPPED_MAX => {
+                Err(why) if found.skip_reasons.len() < SKIP_REASONS_MAX => {
                     let id = jwk::id(key).map(|id| format!(" (kid {id:.64})")).unwrap_or_default();
-                    found.skipped.push(format!("key {number}{id}: {why}"));
+                    found.skip_reasons.push(format!("key {number}{id}: {why}"));
                 }
                 Err(_) => {}
             }
         }
         // An empty set is valid: it means that the issuer has withdrawn all keys.
         if found.keys.is_empty() && !listed.is_empty() {
-            found.skipped.insert(0, NO_SIGNING_KEY.into());
-            return Err(found.skipped.join("; "));
+            found.skip_reasons.insert(0, NO_SIGNING_KEY.into());
+            return Err(found.skip_reasons.join("; "));
         }
         Ok(found)
     }
@@ -92,7 +92,7 @@ impl KeySet {
             return Err("found more than one PEM block: use a JWKS for multiple keys".into());
         }
         let key = Key::from_pem(text).ok_or("expected a JWKS or one PEM public key")?;
-        Ok(Self { keys: vec![key], skipped: Vec::new() })
+        Ok(Self { keys: vec![key], skip_reasons: Vec::new() })
     }
 
     /// Builds a key set from the cluster's own HS256 keys.
@@ -100,7 +100,7 @@ impl KeySet {
         let keys = keyring.iter().filter_map(|key| DecodingKey::from_secret(key.bytes()).ok());
         let keys =
             keys.map(|material| Key { id: None, algorithms: vec![Algorithm::HS256], material });
-        Self { keys: keys.collect(), skipped: Vec::new() }
+        Self { keys: keys.collect(), skip_reasons: Vec::new() }
     }
 
     /// Returns a digest of the keys and their IDs, whatever their order.
@@ -128,7 +128,7 @@ impl KeySet {
         (rules.validate_exp, rules.validate_aud) = (false, false);
         rules.required_spec_claims = HashSet::new();
         let claims = fitting.find_map(|key| decode::<Claims>(token, &key.material, &rules).ok());
-        claims.map(|token| token.claims).ok_or(VerifyError::Signature)
+        claims.map(|token| token.claims).ok_or(VerifyError::InvalidSignature)
     }
 }
 
@@ -160,4 +160,4 @@ pub fn without_bom(text: &[u8]) -> &[u8] {
 }
 
 /// Maximum number of skipped keys that are reported for one JWKS.
-const SKIPPED_MAX: usize = 8;
+const SKIP_REASONS_MAX: usize = 8;

@@ -17,7 +17,7 @@ mod source;
 pub mod token;
 pub mod verifier;
 
-pub(crate) use fetch::{Fetch, fetcher};
+pub(crate) use fetch::{FetchCallback, fetcher};
 pub use keys::{Claims, KeySet, without_bom};
 pub use policy::{Refusal, has_audience, numeric_date, token_expiry};
 pub use revocations::{issue_time, token_id};
@@ -61,14 +61,14 @@ pub struct AuthPort {
     port: Port,
     policy: Reloadable<Arc<Policy>>,
     files: Files,
-    last_poll: Arc<Mutex<LastPoll>>,
+    previous_blank_files: Arc<Mutex<PreviousBlankFiles>>,
 }
 
 /// The files that were blank at the previous poll, or `None` at startup.
 ///
 /// An emptied file withdraws all its keys or rules. A file is also empty while it is being
 /// rewritten, so a second poll must confirm it. At startup, an empty file is an error.
-type LastPoll = Option<Vec<PathBuf>>;
+type PreviousBlankFiles = Option<Vec<PathBuf>>;
 
 impl AuthPort {
     /// Loads a port's token keys and rules. `name` is the prefix of the port's configuration keys.
@@ -88,7 +88,7 @@ impl AuthPort {
         } else {
             EndpointsRequirement::Required
         };
-        let last_poll = Arc::<Mutex<LastPoll>>::default();
+        let last_poll = Arc::<Mutex<PreviousBlankFiles>>::default();
         let policy = Reloadable::open(all, {
             let (files, last_poll, known) =
                 (files.clone(), Arc::clone(&last_poll), Mutex::default());
@@ -99,14 +99,26 @@ impl AuthPort {
                 policy.map(Arc::new)
             }
         })?;
-        Ok(Some(Arc::new(Self { name, port, policy, files: files.clone(), last_poll })))
+        Ok(Some(Arc::new(Self {
+            name,
+            port,
+            policy,
+            files: files.clone(),
+            previous_blank_files: last_poll,
+        })))
     }
 
     /// Creates a port that accepts tokens signed with `keys` and reads no files.
     pub fn ready(name: &'static str, port: Port, keys: &Keyring) -> Arc<Self> {
         let cluster_keys = Some((KeySet::from_cluster_keys(keys).into(), token::audience(name)));
         let policy = Reloadable::fixed(Arc::new(Policy { cluster_keys, ..Policy::default() }));
-        Arc::new(Self { name, port, policy, files: Files::default(), last_poll: Arc::default() })
+        Arc::new(Self {
+            name,
+            port,
+            policy,
+            files: Files::default(),
+            previous_blank_files: Arc::default(),
+        })
     }
 
     /// Returns the port that this configuration applies to.
@@ -130,25 +142,26 @@ impl AuthPort {
                  endpoint under proxy.public-url; put the claim last, as in *.{{owner}}"
             )
         };
-        templates.filter(|template| template.has_any_parent()).map(describe).collect()
+        templates.filter(|template| template.has_wildcard_parent()).map(describe).collect()
     }
 
     /// Reloads the files if they changed. Returns whether the set of valid tokens may have changed.
     fn reload(&self) -> bool {
         let change = self.policy.reload_if_changed();
-        *lock(&self.last_poll) = Some(self.files.blank_files());
+        *lock(&self.previous_blank_files) = Some(self.files.blank_files());
         match &change {
             Some(Change::Applied) => {
-                log::tokens_reloaded(self.name);
+                log::token_policy_reloaded(self.name);
                 self.warnings().iter().for_each(|warning| log::suspicious_setting(warning));
             }
-            Some(Change::Invalid(why)) => log::tokens_unusable(self.name, why),
+            Some(Change::Invalid(why)) => log::token_policy_unusable(self.name, why),
             None => {}
         }
         let sources = &self.policy.get().sources;
         let taken = change == Some(Change::Applied);
         sources.iter().fold(taken, |any, source| {
-            let changed = source.reload().map_err(|why| log::tokens_unusable(self.name, &why));
+            let changed =
+                source.reload().map_err(|why| log::token_policy_unusable(self.name, &why));
             changed.unwrap_or(false) | any
         })
     }
@@ -173,7 +186,7 @@ pub type RuleVerdict = (String, Result<Principal, Refusal>);
 
 /// Evaluates a token at time `now` against each rule for its issuer in a rules file. Fails if the
 /// file is invalid or the token is not a JWT.
-pub fn explain<P: Platform>(
+pub fn explain_token<P: Platform>(
     rules: &Path,
     token: &str,
     now: u64,
@@ -193,11 +206,11 @@ pub fn explain<P: Platform>(
 /// invalid files.
 pub(crate) fn reload_if_changed(ports: &[Arc<AuthPort>], mailboxes: &Mailboxes<Message>) -> u64 {
     if ports.iter().fold(false, |any, port| port.reload() | any) {
-        mailboxes.to_verifier(ToVerifier::VerifyAgain);
+        mailboxes.send_to_verifier(ToVerifier::VerifyAgain);
         ports
             .iter()
-            .flat_map(|port| port.digests())
-            .for_each(|digest| mailboxes.to_control_plane(digest));
+            .flat_map(|port| port.digest_messages())
+            .for_each(|digest| mailboxes.send_to_control_plane(digest));
     }
     ports.iter().map(|port| port.invalid_file_count()).sum()
 }

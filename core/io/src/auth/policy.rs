@@ -2,7 +2,7 @@
 //! time.
 
 use super::keys::{Claims, KeySet, VerifyError};
-use super::revocations::{self, identifier, issue_time, token_id};
+use super::revocations::{self, issue_time, read_id_claim, token_id};
 use super::rule_index::Rules;
 use super::rules::Rule;
 use super::source::KeySource;
@@ -30,7 +30,7 @@ pub(crate) struct Policy {
 
 /// The circumstances of a verification.
 #[derive(Clone, Copy)]
-pub(super) struct Context {
+pub(super) struct VerifyContext {
     /// The time, in Unix seconds.
     pub(super) now: u64,
     /// Whether the token is already in use. Its expiry is then no reason for refusal, so that changes
@@ -38,7 +38,7 @@ pub(super) struct Context {
     pub(super) is_recheck: bool,
 }
 
-impl Context {
+impl VerifyContext {
     /// Returns the context of a token that is presented at `now`.
     pub(super) const fn first_use(now: u64) -> Self {
         Self { now, is_recheck: false }
@@ -58,15 +58,15 @@ pub enum Refusal {
     Unknown,
     /// The token's signature is invalid.
     #[error("the token's signature is invalid")]
-    Signature,
+    InvalidSignature,
     /// The named rule does not allow the token's signature algorithm.
     #[error("rule {0:?} does not allow the token's signing algorithm (alg)")]
-    Algorithm(String),
+    AlgorithmNotAllowed(String),
     /// The token's audience is missing or wrong. Holds the expected audience.
     #[error("the token's audience (aud) does not include {0}")]
-    Audience(String),
+    WrongAudience(String),
     /// The token has expired or has no `exp` claim. Holds the token's subject.
-    #[error("the token{} has expired or has no expiration time (exp)", for_subject(.0))]
+    #[error("the token{} has expired or has no expiration time (exp)", subject_suffix(.0))]
     Expired(String),
     /// The token is not valid yet (`nbf`).
     #[error("the token is not valid yet (nbf)")]
@@ -79,13 +79,13 @@ pub enum Refusal {
     NotYetIssued,
     /// The named claim, `sub` or `jti`, is neither a string nor an integer.
     #[error("the token's claim {0} must be a string or a 64-bit integer")]
-    Identifier(&'static str),
+    InvalidIdentifier(&'static str),
     /// An operator revoked the token or its subject.
     #[error("{}", describe_revocation(*.0))]
     Revoked(Revoked),
     /// A claim does not match a rule. Holds the rule's name and the claim's name.
     #[error("the token's claim {1:?} does not match rule {0:?}")]
-    Rule(String, String),
+    RuleMismatch(String, String),
     /// None of the issuer's keys matches the token. Fetching the keys again would not help, because
     /// they are local or were already fetched after the token arrived.
     #[error("the issuer has no key that matches the token (kid)")]
@@ -93,10 +93,10 @@ pub enum Refusal {
     /// None of the issuer's cached keys matches the token, but fetching the keys again may find
     /// one.
     #[error("the issuer's cached keys include none that matches the token (kid); retry later")]
-    Keys(Arc<KeySource>),
+    KeyNotCached(Arc<KeySource>),
     /// The issuer's keys have never been fetched successfully.
     #[error("the issuer's keys (JWKS) could not be fetched")]
-    NoKeys(Arc<KeySource>),
+    KeysUnavailable(Arc<KeySource>),
     /// The token is in use, and the only rule that could still accept it has failed to get its keys.
     #[error("the issuer's keys (JWKS) could not be fetched")]
     Unconfirmed,
@@ -109,24 +109,24 @@ pub enum Refusal {
 }
 
 impl Refusal {
-    pub(super) fn error(&self) -> TokenError {
+    pub(super) fn to_token_error(&self) -> TokenError {
         match self {
-            Self::NoKeys(_) | Self::Keys(_) => Reason::VerifierUnavailable.into(),
+            Self::KeysUnavailable(_) | Self::KeyNotCached(_) => Reason::VerifierUnavailable.into(),
             Self::Credential(why) => (*why).into(),
             Self::NoSuchKey
             | Self::ReservedIssuer
             | Self::Malformed
             | Self::Unknown
-            | Self::Signature
-            | Self::Algorithm(_)
-            | Self::Audience(_)
+            | Self::InvalidSignature
+            | Self::AlgorithmNotAllowed(_)
+            | Self::WrongAudience(_)
             | Self::Expired(_)
             | Self::NotYetValid
             | Self::NotYetIssued
-            | Self::Identifier(_)
+            | Self::InvalidIdentifier(_)
             | Self::Unconfirmed
             | Self::Revoked(_)
-            | Self::Rule(..) => Reason::Unauthenticated.into(),
+            | Self::RuleMismatch(..) => Reason::Unauthenticated.into(),
         }
     }
 
@@ -136,7 +136,7 @@ impl Refusal {
     }
 }
 
-fn for_subject(subject: &str) -> String {
+fn subject_suffix(subject: &str) -> String {
     if subject.is_empty() { String::new() } else { format!(" for {subject:?}") }
 }
 
@@ -162,13 +162,13 @@ impl Policy {
     pub(super) fn verify(
         &self,
         token: &Token,
-        context: Context,
+        context: VerifyContext,
         revocations: &Index,
     ) -> Result<Principal, Refusal> {
         let header = decode_header(token.as_bytes()).map_err(|_| Refusal::Malformed)?;
         let unrevoked_id = |claims: &Claims| {
             let id = token_id(claims, token.as_bytes());
-            revocations::check(revocations, claims, &id, context.now)?;
+            revocations::check_not_revoked(revocations, claims, &id, context.now)?;
             Ok(Some(TokenName::new(&id)))
         };
         if let Some((keys, audience)) = &self.cluster_keys {
@@ -179,7 +179,7 @@ impl Policy {
                     return Ok(holder);
                 }
                 // Fall through to the rules: an external issuer may also use symmetric keys.
-                Err(VerifyError::Signature | VerifyError::UnknownKey) => {}
+                Err(VerifyError::InvalidSignature | VerifyError::UnknownKey) => {}
             }
         }
         let claimed = jsonwebtoken::dangerous::insecure_decode_claims::<Claims>(token.as_bytes());
@@ -197,7 +197,7 @@ impl Policy {
         header: &Header,
         claimed: &Claims,
         token: &Token,
-        context: Context,
+        context: VerifyContext,
     ) -> Result<Principal, Refusal> {
         let (mut granted, mut refused) = (None::<Principal>, Refusal::Unknown);
         for (_, found) in
@@ -213,7 +213,11 @@ impl Policy {
                 },
                 // If an earlier rule failed because a key is missing, keep that error: fetching the
                 // keys may still make the token valid.
-                Err(_) if matches!(refused, Refusal::Keys(_) | Refusal::NoKeys(_)) => {}
+                Err(_)
+                    if matches!(
+                        refused,
+                        Refusal::KeyNotCached(_) | Refusal::KeysUnavailable(_)
+                    ) => {}
                 Err(why) => refused = why,
             }
         }
@@ -229,8 +233,13 @@ impl Policy {
         let claimed = claimed.ok()?;
         let issuer = claimed.get("iss").and_then(Value::as_str);
         let rules = self.rules.iter().filter(|rule| Some(&*rule.issuer) == issuer);
-        let found =
-            rule_verdicts(rules.collect(), &header, &claimed, &token, Context::first_use(now));
+        let found = rule_verdicts(
+            rules.collect(),
+            &header,
+            &claimed,
+            &token,
+            VerifyContext::first_use(now),
+        );
         Some(found.map(|(name, found)| (name.to_owned(), found)).collect())
     }
 }
@@ -241,7 +250,7 @@ fn rule_verdicts<'a>(
     header: &Header,
     claimed: &Claims,
     token: &Token,
-    context: Context,
+    context: VerifyContext,
 ) -> impl Iterator<Item = (&'a str, Result<Principal, Refusal>)> {
     // Cache the result per key set: rules often share keys, and signature checks are expensive.
     let mut known = Vec::new();
@@ -250,12 +259,15 @@ fn rule_verdicts<'a>(
             Ok(claims) => rule.grant(&claims, context),
             // A token in use is kept only during the first fetch of a rule that may accept it.
             // Otherwise an unreachable issuer would outweigh the removal of a rule.
-            Err(Refusal::NoKeys(source)) if context.is_recheck => {
-                let why =
-                    if source.is_new() { Refusal::NoKeys(source) } else { Refusal::Unconfirmed };
+            Err(Refusal::KeysUnavailable(source)) if context.is_recheck => {
+                let why = if source.awaits_first_fetch() {
+                    Refusal::KeysUnavailable(source)
+                } else {
+                    Refusal::Unconfirmed
+                };
                 rule.grant(claimed, context).and(Err(why))
             }
-            Err(Refusal::Keys(_)) if context.is_recheck => Err(Refusal::NoSuchKey),
+            Err(Refusal::KeyNotCached(_)) if context.is_recheck => Err(Refusal::NoSuchKey),
             Err(why) => Err(why),
         };
         (&*rule.name, verdict)
@@ -263,7 +275,7 @@ fn rule_verdicts<'a>(
 }
 
 /// A key set and the result of verifying a token's signature with it.
-type Verified = (Arc<KeySet>, Result<Claims, VerifyError>);
+type SignatureResult = (Arc<KeySet>, Result<Claims, VerifyError>);
 
 impl Rule {
     /// Checks the token's algorithm and signature, and returns its claims.
@@ -271,15 +283,15 @@ impl Rule {
         &self,
         header: &Header,
         token: &Token,
-        known: &mut Vec<Verified>,
+        known: &mut Vec<SignatureResult>,
     ) -> Result<Claims, Refusal> {
         if !self.algorithms.is_empty() && !self.algorithms.contains(&header.alg) {
-            return Err(Refusal::Algorithm(self.name.clone()));
+            return Err(Refusal::AlgorithmNotAllowed(self.name.clone()));
         }
         let source = self.keys.remote();
         let keys = match (self.keys.now(), source) {
             (Some(keys), _) => keys,
-            (None, Some(source)) => return Err(Refusal::NoKeys(Arc::clone(source))),
+            (None, Some(source)) => return Err(Refusal::KeysUnavailable(Arc::clone(source))),
             (None, None) => return Err(Refusal::Unknown),
         };
         let found = if let Some((_, found)) = known.iter().find(|(set, _)| Arc::ptr_eq(set, &keys))
@@ -291,21 +303,21 @@ impl Rule {
             found
         };
         found.map_err(|why| match (why, source) {
-            (VerifyError::UnknownKey, Some(source)) => Refusal::Keys(Arc::clone(source)),
+            (VerifyError::UnknownKey, Some(source)) => Refusal::KeyNotCached(Arc::clone(source)),
             (VerifyError::UnknownKey, None) => Refusal::NoSuchKey,
-            (VerifyError::Signature, _) => Refusal::Signature,
+            (VerifyError::InvalidSignature, _) => Refusal::InvalidSignature,
         })
     }
 
     /// Checks verified claims against this rule and returns what they allow.
-    fn grant(&self, claims: &Claims, context: Context) -> Result<Principal, Refusal> {
+    fn grant(&self, claims: &Claims, context: VerifyContext) -> Result<Principal, Refusal> {
         if !self.audience.iter().any(|audience| has_audience(claims, audience)) {
-            return Err(Refusal::Audience(self.audience.join(" or ")));
+            return Err(Refusal::WrongAudience(self.audience.join(" or ")));
         }
-        let grant = check_validity(claims, context)?;
+        let grant = check_validity_period(claims, context)?;
         if let Some((claim, _)) = self.claims.iter().find(|(claim, is)| !claim.matches(is, claims))
         {
-            return Err(Refusal::Rule(self.name.clone(), claim.name().to_owned()));
+            return Err(Refusal::RuleMismatch(self.name.clone(), claim.name().to_owned()));
         }
         let endpoints = self.endpoints.iter().filter_map(|template| template.expand(claims));
         Ok(Principal::new(self.role, Grant { endpoints: endpoints.collect(), ..grant }))
@@ -316,15 +328,15 @@ impl Rule {
 pub(super) fn check_cluster_token(
     claims: &Claims,
     audience: &str,
-    context: Context,
+    context: VerifyContext,
 ) -> Result<Principal, Refusal> {
     let role = match (has_audience(claims, audience), audience == token::audience(ADMIN)) {
         (true, false) => Role::User,
         (true, true) => Role::Operator,
         (false, true) if has_audience(claims, &token::audience(ADMIN_READ)) => Role::Reader,
-        (false, _) => return Err(Refusal::Audience(audience.to_owned())),
+        (false, _) => return Err(Refusal::WrongAudience(audience.to_owned())),
     };
-    let grant = check_validity(claims, context)?;
+    let grant = check_validity_period(claims, context)?;
     let listed = claims.get("endpoints").and_then(Value::as_array).into_iter().flatten();
     let endpoints = listed.filter_map(|one| EndpointPattern::parse(one.as_str()?).ok());
     Ok(Principal::new(role, Grant { endpoints: endpoints.collect(), ..grant }))
@@ -341,9 +353,9 @@ pub fn has_audience(claims: &Claims, audience: &str) -> bool {
 
 /// Checks the token's validity period (`exp`, `nbf` and `iat`). Returns a `Grant` with the token's
 /// subject and remaining lifetime.
-fn check_validity(claims: &Claims, context: Context) -> Result<Grant, Refusal> {
+fn check_validity_period(claims: &Claims, context: VerifyContext) -> Result<Grant, Refusal> {
     let mut token = revocations::read_identity(claims)?;
-    token.id = identifier(claims, "jti")?;
+    token.id = read_id_claim(claims, "jti")?;
     let expired = || Refusal::Expired(token.display_name());
     token.expires = Some(numeric_date(claims, "exp").ok_or_else(expired)?);
     if claims.contains_key("nbf") {

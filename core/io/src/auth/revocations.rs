@@ -10,7 +10,12 @@ use serde_json::Value;
 
 /// Checks that neither the token nor its subject is revoked. `id` is the result of [`token_id`].
 /// Revoked endpoints are left to the workers.
-pub(super) fn check(index: &Index, claims: &Claims, id: &str, now: u64) -> Result<(), Refusal> {
+pub(super) fn check_not_revoked(
+    index: &Index,
+    claims: &Claims,
+    id: &str,
+    now: u64,
+) -> Result<(), Refusal> {
     let mut token = read_identity(claims)?;
     token.id = Some(id.to_owned());
     match token.find_revocation(index, now) {
@@ -22,7 +27,7 @@ pub(super) fn check(index: &Index, claims: &Claims, id: &str, now: u64) -> Resul
 /// Reads the token's subject, issuer and issue time.
 pub(super) fn read_identity(claims: &Claims) -> Result<TokenClaims, Refusal> {
     let mut token = TokenClaims::default();
-    token.subject = identifier(claims, "sub")?;
+    token.subject = read_id_claim(claims, "sub")?;
     token.issuer = claims.get("iss").and_then(Value::as_str).map(str::to_owned);
     token.issued = issue_time(claims);
     Ok(token)
@@ -30,18 +35,21 @@ pub(super) fn read_identity(claims: &Claims) -> Result<TokenClaims, Refusal> {
 
 /// Returns the text of the claim `sub` or `jti`. Some issuers use integers. Other types are
 /// refused, because they have no single text that an operator could revoke.
-pub(super) fn identifier(claims: &Claims, claim: &'static str) -> Result<Option<String>, Refusal> {
+pub(super) fn read_id_claim(
+    claims: &Claims,
+    claim: &'static str,
+) -> Result<Option<String>, Refusal> {
     match claims.get(claim) {
         None | Some(Value::Null) => Ok(None),
         Some(Value::String(text)) => Ok(Some(text.clone()).filter(|text| !text.is_empty())),
         Some(Value::Number(number)) if !number.is_f64() => Ok(Some(number.to_string())),
-        Some(_) => Err(Refusal::Identifier(claim)),
+        Some(_) => Err(Refusal::InvalidIdentifier(claim)),
     }
 }
 
 /// Returns the ID under which a token is revoked: its `jti`, or else its `fingerprint`.
 pub fn token_id(claims: &Claims, token: &[u8]) -> String {
-    identifier(claims, "jti").ok().flatten().unwrap_or_else(|| fingerprint(token))
+    read_id_claim(claims, "jti").ok().flatten().unwrap_or_else(|| fingerprint(token))
 }
 
 /// Returns a hash of the token's header and claims. It leaves out the signature, of which anyone
@@ -57,9 +65,9 @@ fn fingerprint(token: &[u8]) -> String {
 pub fn issue_time(claims: &Claims) -> Option<u64> {
     let in_larger_units = |time: &u64| Some(time / 1_000);
     std::iter::successors(numeric_date(claims, "iat"), in_larger_units)
-        .find(|time| *time < SECONDS_LIMIT)
+        .find(|time| *time < UNIX_SECONDS_LIMIT)
 }
 
 /// The smallest issue time that is not taken for seconds: the year 5138 in seconds, or 1973 in
 /// milliseconds.
-const SECONDS_LIMIT: u64 = 100_000_000_000;
+const UNIX_SECONDS_LIMIT: u64 = 100_000_000_000;

@@ -12,14 +12,14 @@ use std::ops::Deref;
 #[derive(Default)]
 pub(super) struct Rules {
     all: Vec<Rule>,
-    issuers: BTreeMap<String, Issuer>,
+    issuers: BTreeMap<String, IssuerIndex>,
     /// Warnings about the file, each with its location.
     pub(super) warnings: Vec<String>,
 }
 
 /// The positions of one issuer's rules.
 #[derive(Default)]
-struct Issuer {
+struct IssuerIndex {
     /// The rules by a claim, and by the text with which its value must begin.
     by_claim: BTreeMap<Claim, AffixMap<Vec<usize>>>,
     last: usize,
@@ -31,7 +31,7 @@ impl Rules {
         for condition in all.iter().flat_map(conditions).flatten() {
             *uses.entry(condition).or_default() += 1;
         }
-        let mut issuers = BTreeMap::<_, Issuer>::new();
+        let mut issuers = BTreeMap::<_, IssuerIndex>::new();
         for (position, rule) in all.iter().enumerate() {
             let issuer = issuers.entry(rule.issuer.clone()).or_default();
             issuer.last = position;

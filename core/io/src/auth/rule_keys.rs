@@ -12,8 +12,8 @@ use std::sync::Arc;
 #[derive(Default)]
 pub(super) struct RuleKeys {
     /// The sources of the previous rules, whose cached keys survive a reload.
-    previous: BTreeMap<Location, Arc<KeySource>>,
-    loaded: BTreeMap<Location, Result<Arc<KeySource>, String>>,
+    previous_sources: BTreeMap<Location, Arc<KeySource>>,
+    loaded_sources: BTreeMap<Location, Result<Arc<KeySource>, String>>,
     inline: BTreeMap<String, Arc<KeySet>>,
     /// The result of checking each TLS configuration, which loads all of the system's CAs.
     tls_checks: BTreeMap<ClientTls, Result<(), String>>,
@@ -25,11 +25,11 @@ pub(super) struct RuleKeys {
 impl RuleKeys {
     pub(super) fn new(previous: &[Arc<KeySource>], is_reload: bool) -> Self {
         let previous = previous.iter().map(|source| (source.location.clone(), Arc::clone(source)));
-        Self { previous: previous.collect(), is_reload, ..Self::default() }
+        Self { previous_sources: previous.collect(), is_reload, ..Self::default() }
     }
 
     /// Returns the keys of a JWKS that is written in a rule.
-    pub(super) fn inline(&mut self, set: &Value) -> Result<Keys, String> {
+    pub(super) fn load_inline(&mut self, set: &Value) -> Result<Keys, String> {
         let text = set.to_string();
         if let Some(known) = self.inline.get(&text) {
             return Ok(Keys::Fixed(Arc::clone(known)));
@@ -41,8 +41,8 @@ impl RuleKeys {
 
     /// Returns the keys in a file, which is read now, or at a URL, which is fetched later.
     pub(super) fn load_from(&mut self, at: Location) -> Result<Keys, String> {
-        let source = self.loaded.entry(at).or_insert_with_key(|at| {
-            let known = self.previous.remove(at);
+        let source = self.loaded_sources.entry(at).or_insert_with_key(|at| {
+            let known = self.previous_sources.remove(at);
             let source = known.unwrap_or_else(|| Arc::new(KeySource::new(at.clone())));
             match at {
                 Location::File(file) => match read(file).and_then(|text| source.store_keys(text)) {
@@ -51,7 +51,10 @@ impl RuleKeys {
                 },
                 Location::Url(_) if self.is_reload => {}
                 Location::Url(remote) => {
-                    self.tls_checks.entry(remote.tls.clone()).or_insert_with_key(check).clone()?;
+                    self.tls_checks
+                        .entry(remote.tls.clone())
+                        .or_insert_with_key(check_tls)
+                        .clone()?;
                 }
             }
             Ok(source)
@@ -61,10 +64,10 @@ impl RuleKeys {
 
     /// Returns the sources that the rules use.
     pub(super) fn into_sources(self) -> Vec<Arc<KeySource>> {
-        self.loaded.into_values().flatten().collect()
+        self.loaded_sources.into_values().flatten().collect()
     }
 }
 
-fn check(tls: &ClientTls) -> Result<(), String> {
+fn check_tls(tls: &ClientTls) -> Result<(), String> {
     tls.open().map(drop).map_err(|wrong| wrong.join("; ").replace("root-cas", "keys-ca"))
 }

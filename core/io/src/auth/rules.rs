@@ -5,9 +5,9 @@ use super::claims::{Claim, Template};
 use super::rule_index::Rules;
 use super::rule_keys::RuleKeys;
 use super::source::{KeySource, Keys, Location, Remote};
-use crate::parse::address::split_tls;
+use crate::parse::address::split_url;
 use crate::parse::file_name::resolve;
-use crate::parse::list::{FileErrors, Items, deserialize_present, list, parse_each};
+use crate::parse::list::{FileErrors, Items, deserialize_present, parse_each, parse_rules};
 use crate::transport::tls::ClientTls;
 use jsonwebtoken::Algorithm;
 use pico_core::internal::Role;
@@ -89,7 +89,7 @@ pub(super) fn parse(
     let folder = file.parent().unwrap_or(Path::new(""));
     let mut keys = RuleKeys::new(sources, is_reload);
     let (mut rules, mut flaws) = (Vec::new(), FileErrors::default());
-    for Spanned { value, referenced, .. } in list::<RawRule>(text, SYNTAX_HELP, &mut flaws) {
+    for Spanned { value, referenced, .. } in parse_rules::<RawRule>(text, SYNTAX_HELP, &mut flaws) {
         let line = referenced.line();
         let given =
             value.endpoints.as_ref().map(|given| (given.referenced.line(), given.value.is_empty()));
@@ -106,9 +106,11 @@ pub(super) fn parse(
             (false, Some((at, _))) => Err((at, "expected read or full")),
         };
         let role = role.inspect_err(|(at, why)| flaws.add(*at, format!("scope: {why}")));
-        let rule = value.read(line, role.unwrap_or(Role::User), folder, &mut keys, &mut flaws);
+        let rule = value.validate(line, role.unwrap_or(Role::User), folder, &mut keys, &mut flaws);
         if let Some((at, _)) = given.filter(|_| endpoints == EndpointsRequirement::Unsupported)
-            && rule.as_ref().is_some_and(|rule| !rule.endpoints.iter().any(Template::is_any))
+            && rule
+                .as_ref()
+                .is_some_and(|rule| !rule.endpoints.iter().any(Template::matches_all_endpoints))
         {
             let why = "endpoints: an admin token cannot be limited to endpoints, and would have full \
                 access; remove endpoints, and use match to choose the operators";
@@ -129,7 +131,9 @@ fn warn_of_overlaps(rule: &Rule, line: u64, flaws: &mut FileErrors) {
     let is_fixed = |claim: &Claim| {
         rule.claims.iter().any(|(matched, value)| matched == claim && !value.contains('*'))
     };
-    for template in rule.endpoints.iter().filter(|template| template.overlaps(is_fixed)) {
+    for template in
+        rule.endpoints.iter().filter(|template| template.expansions_may_overlap(is_fixed))
+    {
         let why = format!(
             "endpoints: {:?} lets different claim values reach the same endpoint, because one value \
              can be a prefix or suffix of another (shop and shop-a); separate the parts with a . or \
@@ -141,7 +145,7 @@ fn warn_of_overlaps(rule: &Rule, line: u64, flaws: &mut FileErrors) {
 }
 
 /// Returns whether a value of `match` looks like a regular expression, a template or a list.
-fn is_foreign_pattern(value: &str) -> bool {
+fn looks_like_unsupported_pattern(value: &str) -> bool {
     value.starts_with(['^', '.'])
         || ["/.*", ":.*", "-.*", "\\.", "{"].iter().any(|part| value.contains(part))
         || value.contains('(') && value.contains('|')
@@ -155,7 +159,7 @@ const SYNTAX_HELP: (&str, &str) = ("issuer: https://accounts.example.com", "allo
 impl RawRule {
     /// Validates the rule that starts at `line`. The result is usable only if no errors were added
     /// to `flaws`.
-    fn read(
+    fn validate(
         self,
         line: u64,
         role: Role,
@@ -164,7 +168,7 @@ impl RawRule {
         flaws: &mut FileErrors,
     ) -> Option<Rule> {
         let at = self.keys.as_ref().map_or(line, |keys| keys.referenced.line());
-        let keys = self.keys(folder, loaded).map_err(|why| format!("keys: {why}"));
+        let keys = self.load_keys(folder, loaded).map_err(|why| format!("keys: {why}"));
         let keys = flaws.ok_or_record(at, keys);
         if self.audience.value.is_empty() {
             let why = "audience: expected at least one value; otherwise tokens issued for other \
@@ -178,7 +182,9 @@ impl RawRule {
             flaws.warn(blank.referenced.line(), why.into());
         }
         let claims = self.claims.map(|given| given.value).unwrap_or_default();
-        for (name, value) in claims.iter().filter(|(_, value)| is_foreign_pattern(value)) {
+        for (name, value) in
+            claims.iter().filter(|(_, value)| looks_like_unsupported_pattern(value))
+        {
             let why = "is compared literally, except for *; lists and regular expressions are not \
                 supported, so write one rule for each value";
             flaws.warn(line, format!("match: {name}: {value:?} {why}"));
@@ -213,10 +219,10 @@ impl RawRule {
         })
     }
 
-    fn keys(&self, folder: &Path, loaded: &mut RuleKeys) -> Result<Keys, String> {
+    fn load_keys(&self, folder: &Path, loaded: &mut RuleKeys) -> Result<Keys, String> {
         let (url, discover) = match self.keys.as_ref().map(|keys| &keys.value) {
             None => (&self.issuer, true),
-            Some(RawKeys::Set(set)) => return loaded.inline(set),
+            Some(RawKeys::Set(set)) => return loaded.load_inline(set),
             Some(RawKeys::At(at)) if at.contains("://") && !at.starts_with('{') => (at, false),
             Some(RawKeys::At(file)) => {
                 return loaded.load_from(Location::File(resolve(folder, file.as_ref())?));
@@ -243,7 +249,7 @@ impl RawRule {
 
 /// Rejects key URLs that an on-path attacker could spoof: only HTTPS and loopback are allowed.
 pub(crate) fn check_key_url(address: &str) -> Result<(), String> {
-    let ((host, _), _, tls) = split_tls(address, &["http"])?;
+    let ((host, _), _, tls) = split_url(address, &["http"])?;
     let loopback = host.eq_ignore_ascii_case("localhost")
         || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
     if tls || loopback {

@@ -58,7 +58,7 @@ pub(super) struct Remote {
 struct State {
     keys: Option<Arc<KeySet>>,
     /// The raw bytes that the keys were parsed from.
-    text: Vec<u8>,
+    raw_keys: Vec<u8>,
     /// Whether the keys have changed since the verifier last checked.
     changed: bool,
     /// When an unknown key ID last triggered a fetch.
@@ -111,7 +111,7 @@ impl KeySource {
     /// so these fetches are rate limited. Returns whether the caller should fetch.
     pub(super) fn begin_fetch_on_miss(&self, now: Instant) -> bool {
         let recently =
-            lock(&self.state).last_miss_at.is_some_and(|missed| now - missed < MISS_INTERVAL);
+            lock(&self.state).last_miss_at.is_some_and(|missed| now - missed < MISS_FETCH_INTERVAL);
         if recently || !self.begin_fetch(now) {
             return false;
         }
@@ -121,13 +121,13 @@ impl KeySource {
 
     /// Returns whether the current keys come from a fetch that started at or after `presented`, the
     /// time at which a token arrived.
-    pub(super) fn is_newer_than(&self, presented: Instant) -> bool {
+    pub(super) fn was_fetched_since(&self, presented: Instant) -> bool {
         lock(&self.state).fetch_starts[1].is_some_and(|fetch_starts| fetch_starts >= presented)
     }
 
     /// Lets a token wait for the fetch in progress. Returns `None` if there is no fetch, or if too
     /// many tokens wait for it already.
-    pub(super) fn wait_slot(&self) -> Option<WaitSlot> {
+    pub(super) fn acquire_wait_slot(&self) -> Option<WaitSlot> {
         let may_wait =
             lock(&self.state).fetching && Arc::strong_count(&self.waiters) <= WAITING_MAX;
         may_wait.then(|| WaitSlot { _waiter: Arc::clone(&self.waiters) })
@@ -142,7 +142,7 @@ impl KeySource {
     }
 
     /// Returns whether the first fetch has yet to finish.
-    pub(super) fn is_new(&self) -> bool {
+    pub(super) fn awaits_first_fetch(&self) -> bool {
         !lock(&self.state).fetched
     }
 
@@ -171,7 +171,7 @@ impl KeySource {
     pub(super) fn store_keys(&self, text: Vec<u8>) -> Result<(), String> {
         let (is_same, had_keys, was_invalid) = {
             let state = lock(&self.state);
-            (state.text == text, state.keys.is_some(), state.error_reported)
+            (state.raw_keys == text, state.keys.is_some(), state.error_reported)
         };
         if !(is_same && had_keys) {
             let public = matches!(self.location, Location::Url(_));
@@ -179,18 +179,21 @@ impl KeySource {
             // it is being rewritten, so wait for a second poll.
             let is_withdrawn =
                 |why: &str| why.starts_with(NO_SIGNING_KEY) || was_invalid && is_blank(&text);
-            let keys = match KeySet::read(&text, public) {
+            let keys = match KeySet::parse(&text, public) {
                 Err(why) if had_keys && is_withdrawn(&why) => {
                     log::signing_keys_ignored(&self.location.to_string(), &why);
                     KeySet::default()
                 }
                 read => read?,
             };
-            if !keys.skipped.is_empty() {
-                log::signing_keys_ignored(&self.location.to_string(), &keys.skipped.join("; "));
+            if !keys.skip_reasons.is_empty() {
+                log::signing_keys_ignored(
+                    &self.location.to_string(),
+                    &keys.skip_reasons.join("; "),
+                );
             }
             let mut state = lock(&self.state);
-            (state.keys, state.text, state.changed) = (Some(Arc::new(keys)), text, true);
+            (state.keys, state.raw_keys, state.changed) = (Some(Arc::new(keys)), text, true);
         }
         let mut state = lock(&self.state);
         state.fetch_starts[1] = state.fetch_starts[0];
@@ -198,7 +201,7 @@ impl KeySource {
     }
 
     /// Returns whether the keys have changed since the previous call.
-    pub(super) fn has_changed(&self) -> bool {
+    pub(super) fn take_changed(&self) -> bool {
         std::mem::take(&mut lock(&self.state).changed)
     }
 }
@@ -221,7 +224,7 @@ impl fmt::Debug for KeySource {
 /// Maximum time that a token waits for a key fetch.
 pub(super) const KEY_WAIT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Minimum interval between fetches triggered by unknown key IDs, which anyone can put in a token.
-const MISS_INTERVAL: Duration = Duration::from_secs(30);
+const MISS_FETCH_INTERVAL: Duration = Duration::from_secs(30);
 /// Maximum number of tokens that wait for one source. It is half of what a worker has pending for
 /// one endpoint, so that a slow issuer leaves room for that endpoint's tokens from other issuers.
 const WAITING_MAX: usize = 512;
@@ -239,12 +242,12 @@ mod tests {
     #[test]
     fn limit_on_tokens_waiting_for_keys_is_per_issuer() {
         let (slow, other) = (fetching(), fetching());
-        let mut waiting: Vec<_> = (0..5_000).map_while(|_| slow.wait_slot()).collect();
+        let mut waiting: Vec<_> = (0..5_000).map_while(|_| slow.acquire_wait_slot()).collect();
         assert_eq!(waiting.len(), WAITING_MAX);
-        assert!(other.wait_slot().is_some());
+        assert!(other.acquire_wait_slot().is_some());
         waiting.pop();
-        assert!(slow.wait_slot().is_some());
+        assert!(slow.acquire_wait_slot().is_some());
         slow.finish_fetch();
-        assert!(slow.wait_slot().is_none(), "there is nothing to wait for");
+        assert!(slow.acquire_wait_slot().is_none(), "there is nothing to wait for");
     }
 }

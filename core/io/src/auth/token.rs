@@ -12,7 +12,7 @@ use pico_core::routing::EndpointId;
 use serde_json::Value;
 
 /// The names of the ports that accept tokens.
-pub const PORTS: [&str; 3] = ["upstream", "proxy", ADMIN];
+pub const PORT_NAMES: [&str; 3] = ["upstream", "proxy", ADMIN];
 /// The name of the admin port, whose tokens do not list endpoints.
 pub const ADMIN: &str = "admin";
 /// What a read-only admin token has in its audience in place of [`ADMIN`]. Nodes that predate
@@ -81,7 +81,8 @@ pub fn diagnose(token: &str, endpoint: &str, now: u64) -> Option<String> {
     if let Some(issued) = super::issue_time(&claims).filter(|at| *at > now + CLOCK_SKEW) {
         return Some(format!("the token's issue time (iat) is in the future: {}", utc(issued)));
     }
-    let port = PORTS.into_iter().find(|port| policy::has_audience(&claims, &audience(port)))?;
+    let port =
+        PORT_NAMES.into_iter().find(|port| policy::has_audience(&claims, &audience(port)))?;
     if port != "upstream" {
         return Some(format!("the token is for the {port} port, not the upstream port"));
     }
@@ -97,12 +98,15 @@ pub fn diagnose(token: &str, endpoint: &str, now: u64) -> Option<String> {
 /// some port would accept it.
 pub fn rejection_reason(claims: &Claims, now: u64) -> Option<String> {
     let mut flaw = None;
-    for port in PORTS {
-        match policy::check_cluster_token(claims, &audience(port), policy::Context::first_use(now))
-        {
+    for port in PORT_NAMES {
+        match policy::check_cluster_token(
+            claims,
+            &audience(port),
+            policy::VerifyContext::first_use(now),
+        ) {
             Ok(holder) if port == ADMIN || !holder.grant.endpoints.is_empty() => return None,
             Ok(_) => flaw = Some("the token allows no endpoints".into()),
-            Err(policy::Refusal::Audience(_)) => {}
+            Err(policy::Refusal::WrongAudience(_)) => {}
             Err(why) => flaw = Some(why.to_string()),
         }
     }

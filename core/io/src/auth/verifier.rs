@@ -1,8 +1,8 @@
 //! Adds signatures, the keys of issuers and logging to core's token verifier.
 
-use super::policy::{Context, Policy, Refusal};
+use super::policy::{Policy, Refusal, VerifyContext};
 use super::source::{KEY_WAIT_TIMEOUT, WaitSlot};
-use super::{AuthPort, Fetch};
+use super::{AuthPort, FetchCallback};
 use crate::log;
 use crate::parse::invite;
 use pico_core::auth::{Token, TokenName};
@@ -29,11 +29,11 @@ pub struct Verifier {
     ports: Vec<Arc<AuthPort>>,
     /// Each port's token policy as last seen, kept to detect when a reload replaces it.
     last_policies: Vec<Arc<Policy>>,
-    fetch: Fetch,
+    fetch: FetchCallback,
     /// Requests that are waiting for a key fetch, with their deadlines, in arrival order.
     waiting: VecDeque<(Instant, VerifyRequest)>,
     /// The issuers that were last reported to the control plane.
-    issuers: BTreeSet<TokenName>,
+    reported_issuers: BTreeSet<TokenName>,
     /// Rate limiters for logging refused tokens, one per port and category of refusal.
     log_throttles: BTreeMap<(Port, String), Throttle>,
 }
@@ -44,7 +44,7 @@ struct VerifyRequest {
     /// When the token was presented. Keys fetched after this time need not be fetched again.
     presented_at: Instant,
     /// The request's place among those that wait for the same keys, while it waits.
-    slot: Option<WaitSlot>,
+    wait_slot: Option<WaitSlot>,
 }
 
 /// The verifier's timers.
@@ -62,7 +62,12 @@ pub enum Timer {
 impl Verifier {
     /// Creates a verifier for `workers` workers. `fetch` must send `VerifyAgain` when a
     /// fetch finishes.
-    pub(crate) fn new(now: Instant, ports: Vec<Arc<AuthPort>>, workers: u16, fetch: Fetch) -> Self {
+    pub(crate) fn new(
+        now: Instant,
+        ports: Vec<Arc<AuthPort>>,
+        workers: u16,
+        fetch: FetchCallback,
+    ) -> Self {
         let mut io = Io::default();
         io.clock.advance(now);
         io.timers.set(Timer::Refresh, now);
@@ -73,7 +78,7 @@ impl Verifier {
             ports,
             fetch,
             waiting: VecDeque::new(),
-            issuers: BTreeSet::new(),
+            reported_issuers: BTreeSet::new(),
             log_throttles: BTreeMap::new(),
         };
         verifier.schedule_clock_check();
@@ -97,31 +102,31 @@ impl Verifier {
             let check = TokenCheck::new(worker, port, token, is_recheck, registry);
             self.verify(
                 now + KEY_WAIT_TIMEOUT,
-                VerifyRequest { check, presented_at: now, slot: None },
+                VerifyRequest { check, presented_at: now, wait_slot: None },
             );
         } else if let ToVerifier::VerifyAgain = message {
             self.retry_waiting();
         } else {
-            self.forward(message);
+            self.forward_to_inner(message);
         }
     }
 
-    fn forward(&mut self, message: ToVerifier) {
+    fn forward_to_inner(&mut self, message: ToVerifier) {
         self.inner.handle(self.io.clock.now(), Input::Letter(Message::Verifier(message)));
     }
 
     /// Verifies a token and replies to the worker. If a key fetch could change the result, the
     /// request waits for the fetch, up to the deadline `until`.
     fn verify(&mut self, until: Instant, mut request: VerifyRequest) {
-        request.slot = None;
+        request.wait_slot = None;
         let now = self.io.clock.now();
         let mut found = self.evaluate(&request.check);
-        if let Err(Refusal::Keys(source)) = &found
-            && source.is_newer_than(request.presented_at)
+        if let Err(Refusal::KeyNotCached(source)) = &found
+            && source.was_fetched_since(request.presented_at)
         {
             found = Err(Refusal::NoSuchKey);
         }
-        if let Err(Refusal::Keys(source) | Refusal::NoKeys(source)) = &found
+        if let Err(Refusal::KeyNotCached(source) | Refusal::KeysUnavailable(source)) = &found
             && until > now
             // A token in use need not wait, because it is verified again when the fetch finishes.
             && !request.check.is_recheck()
@@ -129,8 +134,8 @@ impl Verifier {
             if source.begin_fetch_on_miss(now) {
                 (self.fetch)(source);
             }
-            request.slot = source.wait_slot();
-            if request.slot.is_some() {
+            request.wait_slot = source.acquire_wait_slot();
+            if request.wait_slot.is_some() {
                 self.waiting.push_back((until, request));
                 return self.io.timers.set(Timer::Patience, self.waiting[0].0);
             }
@@ -145,7 +150,7 @@ impl Verifier {
             return result.map_err(Refusal::Credential);
         }
         let policy = self.policy(check.port()).ok_or(Refusal::Unknown)?;
-        let context = Context { now: self.inner.unix_time(), is_recheck: check.is_recheck() };
+        let context = VerifyContext { now: self.inner.unix_time(), is_recheck: check.is_recheck() };
         let result = policy.verify(&token, context, self.inner.revocations());
         let cause = match result {
             Err(Refusal::Expired(_)) => Cause::TokenExpired,
@@ -153,7 +158,7 @@ impl Verifier {
             Ok(_) | Err(_) => return result,
         };
         // A token can be refused for these causes before its signature is checked.
-        let lenient = Context { is_recheck: true, ..context };
+        let lenient = VerifyContext { is_recheck: true, ..context };
         if check.port() == Port::Upstream
             && let Ok(holder) = policy.verify(&token, lenient, &Index::default())
         {
@@ -178,7 +183,7 @@ impl Verifier {
                 log::token_refused(check.port(), why, suppressed);
             }
         }
-        self.inner.respond(check, found.map_err(|why| why.error()));
+        self.inner.respond(check, found.map_err(|why| why.to_token_error()));
     }
 
     /// Retries the waiting requests after a key fetch or a rule change.
@@ -186,17 +191,17 @@ impl Verifier {
         for (until, request) in std::mem::take(&mut self.waiting) {
             self.verify(until, request);
         }
-        if self.has_changed() {
-            self.forward(ToVerifier::VerifyAgain);
+        if self.detect_changes() {
+            self.forward_to_inner(ToVerifier::VerifyAgain);
         }
     }
 
     /// Returns whether any policy or key set has changed since the previous call.
-    fn has_changed(&mut self) -> bool {
+    fn detect_changes(&mut self) -> bool {
         let now: Vec<_> = self.ports.iter().map(|port| port.policy.get()).collect();
         let same = now.iter().zip(&self.last_policies).all(|(now, known)| Arc::ptr_eq(now, known));
         let sources = now.iter().flat_map(|policy| &policy.sources);
-        let fetched = sources.fold(false, |any, source| source.has_changed() | any);
+        let fetched = sources.fold(false, |any, source| source.take_changed() | any);
         self.last_policies = now;
         if !same {
             // The new rules may name new issuers, so fetch keys now.
@@ -207,7 +212,7 @@ impl Verifier {
         fetched || !same
     }
 
-    fn refresh(&mut self) {
+    fn refresh_remote_keys(&mut self) {
         let now = self.io.clock.now();
         for source in self.last_policies.iter().flat_map(|policy| &policy.sources) {
             if source.begin_fetch(now) {
@@ -217,8 +222,8 @@ impl Verifier {
         self.io.timers.set(Timer::Refresh, now + REFRESH_INTERVAL);
         let rules = self.last_policies.iter().flat_map(|policy| policy.rules.iter());
         let issuers: BTreeSet<_> = rules.map(|rule| TokenName::new(&rule.issuer)).collect();
-        if issuers != self.issuers {
-            self.issuers.clone_from(&issuers);
+        if issuers != self.reported_issuers {
+            self.reported_issuers.clone_from(&issuers);
             self.io.actions.push_back(ToControlPlane::TrustedIssuers(issuers).send());
         }
     }
@@ -229,11 +234,12 @@ fn token_for(port: Port, presented: &[u8]) -> Token {
     let from_invite = || {
         let fields = invite::Fields::find(str::from_utf8(presented).ok()?).ok()??;
         // The proxy port forwards `Authorization`, which would give a service the admin token.
-        if port == Port::Proxy && fields.text(invite::ADMIN_TOKEN).is_some() {
+        if port == Port::Proxy && fields.text(invite::ADMIN_TOKEN_TAG).is_some() {
             return None;
         }
-        let tag = if port == Port::Admin { invite::ADMIN_TOKEN } else { invite::TOKEN };
-        let credential = || fields.text(invite::TOKEN).filter(|it| is_credential(it.as_bytes()));
+        let tag = if port == Port::Admin { invite::ADMIN_TOKEN_TAG } else { invite::TOKEN_TAG };
+        let credential =
+            || fields.text(invite::TOKEN_TAG).filter(|it| is_credential(it.as_bytes()));
         Some(Token::new(fields.text(tag).or_else(credential)?.as_bytes()))
     };
     from_invite().unwrap_or_else(|| Token::new(presented))
@@ -271,7 +277,7 @@ impl App for Verifier {
 
     fn fire(&mut self, timer: Timer) {
         match timer {
-            Timer::Refresh => self.refresh(),
+            Timer::Refresh => self.refresh_remote_keys(),
             Timer::Clock => {
                 self.inner.tick(self.io.clock.now());
                 self.schedule_clock_check();

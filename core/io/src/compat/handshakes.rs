@@ -7,6 +7,6 @@ impl PendingHandshakes {
     /// number of failures suppressed since the last report.
     #[deprecated(note = "use `report_failure`, which also builds the event")]
     pub fn tell(&mut self, now: pico_core::Instant) -> Option<u64> {
-        self.record_failure(now)
+        self.record_noise_failure(now)
     }
 }

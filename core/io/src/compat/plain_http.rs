@@ -20,7 +20,7 @@ impl TransportFactory {
     /// Creates the transport for a connection accepted on `port`. [`accept`](Self::accept) creates
     /// the connection's channel in one step.
     pub fn accepted(&mut self, port: Port) -> Transport {
-        let mut transport = self.transport(port);
+        let mut transport = self.default_transport(port);
         if let Transport::Tls(tls) = &mut transport {
             tls.accepts_plain = self.accepts_plain(port);
         }

@@ -19,7 +19,7 @@ impl Forward<Letter> for Mailboxes<Message> {
     fn send(&self, to: Address, letter: Letter) {
         if let (Address::Worker(_), Letter::Endpoints(rules)) = (to, &letter) {
             // The control plane owns the rules, and would otherwise replace them with its own.
-            self.to_control_plane(ToControlPlane::Rules(rules.rules()));
+            self.send_to_control_plane(ToControlPlane::Rules(rules.rules()));
         } else if let Some(message) = letter.into_message(to) {
             Self::send(self, to, message);
         }

@@ -21,25 +21,25 @@ pub use access_rules::ListenerAccessRules;
 pub use folder::Folder;
 use forwarding::Forwarding;
 use health_check::ServiceHealth;
-use host_header::host_header_of;
+use host_header::parse_host_header;
 use http_version::HttpVersion;
 use in_process::InProcessServices;
 use inspector::InspectorSettings;
 pub use keys::KEYS;
-use profiles::show_proxy;
+use profiles::show_effective_proxy;
 use routes::Routes;
 use tcp::TcpListeners;
-pub use tcp::{tcp_endpoint, tcp_listener, udp_listener};
+pub use tcp::{parse_tcp_endpoint, parse_tcp_listener, parse_udp_listener};
 
-use super::empty::CONFIG;
+use super::empty::CONFIG_SETTING;
 use super::layers::Sources;
 use super::server::{FIELDS_MAX, HEAD_MAX};
 use super::{ConfigErrors, ProfileInUse, Refusal, Setting, Warning};
 use crate::driver::process;
 use crate::log::{Level, Logs};
-use crate::parse::address::service;
+use crate::parse::address::parse_service;
 use crate::parse::secret;
-use crate::parse::yaml::LISTENERS;
+use crate::parse::yaml::LISTENERS_KEY;
 use crate::transport::proxy::{ProxyChoice, ProxyUrl};
 use crate::transport::stream::DialProfile;
 use crate::transport::tls::{ClientTls, SuppliedTls};
@@ -169,7 +169,7 @@ impl Agent {
     ///
     /// Unlike `pico agent`, this function ignores the `PICO_*` environment variables.
     pub fn from_file(path: &str) -> Result<Self, Refusal> {
-        Ok(Self::load(Sources::file(path), true)?.0)
+        Ok(Self::load(Sources::from_file(path), true)?.0)
     }
 
     /// Loads the agent configuration from the defaults, the file, the environment and the flags, in
@@ -181,18 +181,22 @@ impl Agent {
         let (mut agent, mut errors) = (Self::default(), ConfigErrors::default());
         let layers = KEYS.load(&mut agent, sources, &mut errors);
         if let (true, None, Some(file)) = (runnable, &layers.listeners_location, &layers.file) {
-            errors.add(format!("{file}: {LISTENERS}: expected at least one listener"));
+            errors.add(format!("{file}: {LISTENERS_KEY}: expected at least one listener"));
         }
-        if runnable && let Some(from) = layers.empty_source(CONFIG) {
+        if runnable && let Some(from) = layers.empty_source(CONFIG_SETTING) {
             errors.add(format!("{from} is empty; expected a file with a list of listeners"));
         }
         for from in layers.blank_sources("access.allow") {
             errors.add(format!("{from}: access.allow: {}", AllowList::EMPTY_MESSAGE));
         }
-        agent.add_items(&layers, runnable, &mut errors);
+        agent.add_listener_items(&layers, runnable, &mut errors);
         agent.tcp.http_keys.extend(tcp::HTTP_KEYS.iter().filter(|key| layers.is_given(key)));
         if runnable {
-            agent.tcp.check(layers.listeners.len()).into_iter().for_each(|why| errors.add(why));
+            agent
+                .tcp
+                .reject_unused_keys(layers.listeners.len())
+                .into_iter()
+                .for_each(|why| errors.add(why));
         }
         agent.supplied_tls.clone_from(&layers.supplied_tls);
         agent.validate(&mut errors);
@@ -201,8 +205,8 @@ impl Agent {
         agent.warnings.extend(layers.warnings());
         agent.login.clone_from(&layers.profile);
         agent.tenant_api.clone_from(&layers.tenant_api);
-        let mut settings = KEYS.settings(&layers);
-        show_proxy(&agent.proxy, &agent.proxy_url, &mut settings);
+        let mut settings = KEYS.effective_settings(&layers);
+        show_effective_proxy(&agent.proxy, &agent.proxy_url, &mut settings);
         Ok((agent, settings))
     }
 
@@ -219,21 +223,21 @@ impl Agent {
     #[doc(hidden)]
     pub fn set_only_listener(&mut self, listener: Listener, tls: bool) -> Result<(), Refusal> {
         self.clear_listeners();
-        if let Some(name) = self.http_version.raw_name() {
+        if let Some(name) = self.http_version.layer4_name() {
             let kind = name.to_uppercase();
             return Err(Refusal(format!(
                 "service.protocol: use pico agent {name} for a {kind} service"
             )));
         }
-        if let Some(unused) = self.tcp.check(1).pop() {
+        if let Some(unused) = self.tcp.reject_unused_keys(1).pop() {
             return Err(Refusal(unused));
         }
         self.health_checks.extend(self.health.to_check().map(|check| (0, check)));
         let access = self.access.clone();
-        (access.check_only_listener())
+        (access.check_link_lifetime())
             .and_then(|()| self.apply_http_access(&access, &listener.endpoint))
             .map_err(|why| Refusal(format!("service.access.{why}")))?;
-        if !tls && !self.routes.has_tls_flag() && self.service_tls != ClientTls::default() {
+        if !tls && !self.routes.has_https_flag_route() && self.service_tls != ClientTls::default() {
             return Err(Refusal(format!("service.tls: SERVICE {NEEDS_HTTPS}")));
         }
         let tls = tls.then(|| self.service_tls.clone());
@@ -281,13 +285,16 @@ impl Agent {
         for (index, listener) in options.listeners.iter_mut().enumerate() {
             listener.health_check = self.health_checks.get(&index).cloned();
             listener.tcp = self.tcp.get(index, listener);
-            listener.rule = self.gates.complete(index, listener.rule.take());
-            listener.in_process = self.in_process.of_listener.get(&index).cloned();
-            self.listener_forwarding.get(&index).unwrap_or(&self.forwarding).apply(listener);
+            listener.rule = self.gates.complete_rule(index, listener.rule.take());
+            listener.in_process = self.in_process.by_listener.get(&index).cloned();
+            self.listener_forwarding
+                .get(&index)
+                .unwrap_or(&self.forwarding)
+                .apply_to_listener(listener);
             listener.routes = self.routes.options(index);
             self.apply_headers(index, listener);
             if let Some(folder) = self.folders.get(&index) {
-                folder.apply(listener);
+                folder.apply_to_listener(listener);
             }
         }
         options
@@ -301,14 +308,19 @@ impl Agent {
         let routes =
             self.routes.iter().map(|route| (&route.backend.service, &route.backend.transport));
         for (service, transport) in listeners.zip(&self.settings.service_wires).chain(routes) {
-            if self.tls_of(*transport).is_some_and(|profile| profile.config.tls.insecure) {
+            if self.tls_profile_for(*transport).is_some_and(|profile| profile.config.tls.insecure) {
                 all.push(Warning::VerificationDisabled(service_name(service, *transport)));
             }
         }
         let has_rules = self.routes.iter().any(|route| !route.backend.headers.is_empty());
         if has_rules || !self.headers.is_empty() || !self.listener_headers.is_empty() {
             let listeners = self.options().listeners;
-            all.extend(listeners.iter().filter_map(headers::warning).map(Warning::Setting));
+            all.extend(
+                listeners
+                    .iter()
+                    .filter_map(headers::exposed_credentials_warning)
+                    .map(Warning::Setting),
+            );
         }
         let folders = self.folders.values().chain(self.routes.folders());
         all.extend(folders.filter_map(Folder::warning).map(Warning::Setting));
@@ -357,8 +369,8 @@ impl Agent {
             self.settings.token = errors.ok_or_record(read_token(file));
             self.settings.fresh_tokens = true;
         }
-        self.check_server(errors);
-        errors.ok_or_record(self.inspector.check());
+        self.select_server_transport(errors);
+        errors.ok_or_record(self.inspector.check_memory_limit());
         errors.ok_or_record(self.settings.check().map_err(|why| why.to_string()));
     }
 }
@@ -422,14 +434,14 @@ impl Default for Agent {
 
 /// Reads the agent's current token from `file`.
 pub fn read_token(file: &Path) -> Result<String, String> {
-    secret::token("connect.token-file", file)
+    secret::read_client_token("connect.token-file", file)
 }
 
 /// Builds a listener from the `ENDPOINT` and `SERVICE` arguments. `addr` is a port, `host:port` or
 /// a URL. The flag in the result is true if the service uses TLS.
 pub fn parse_listener(endpoint: &str, addr: &str) -> Result<(Listener, bool), Refusal> {
-    let service = service(addr).map_err(|why| Folder::suggest(addr, why));
-    let (endpoint, (service, tls)) = parse_arguments(endpoint_id(endpoint), service)?;
+    let service = parse_service(addr).map_err(|why| Folder::add_path_hint(addr, why));
+    let (endpoint, (service, tls)) = parse_arguments(parse_endpoint_id(endpoint), service)?;
     Ok((Listener { endpoint, service, host_header: HostHeader::Keep }, tls))
 }
 
@@ -446,7 +458,7 @@ fn parse_arguments<E, S>(
     }
 }
 
-fn endpoint_id(text: &str) -> Result<EndpointId, String> {
+fn parse_endpoint_id(text: &str) -> Result<EndpointId, String> {
     let wrong = || format!("expected 1 to 128 letters, digits, '-', '.', '_' or '~', not {text:?}");
     EndpointId::parse(text.as_bytes()).map_err(|_| wrong())
 }

@@ -2,7 +2,7 @@
 
 use super::key::{Key, Keys, key};
 use super::tls::set_file;
-use super::value::{address, count, duration};
+use super::value::{parse_count, parse_duration, parse_listen_address};
 use super::{ConfigErrors, Refusal, SERVER_KEYS, Server, Setting, Warning};
 use clap::{ArgMatches, Command};
 use std::net::SocketAddr;
@@ -34,26 +34,26 @@ impl Cluster {
         layers.add_locations(&mut errors);
         errors.finish()?;
         layers.warnings().into_iter().for_each(|what| Warning::Setting(what).print());
-        for what in cluster.unauthenticated_agents().unwrap_or_default() {
+        for what in cluster.describe_open_agent_ports().unwrap_or_default() {
             Warning::Setting(what).print();
         }
-        Ok((cluster, KEYS.settings(&layers)))
+        Ok((cluster, KEYS.effective_settings(&layers)))
     }
 
     /// Returns the nodes' configuration file. Without one, they would read `pico.yaml`.
-    pub fn node_file(&self) -> &Path {
+    pub fn node_config_file(&self) -> &Path {
         self.server_config.as_deref().unwrap_or(Path::new("/dev/null"))
     }
 
     /// Describes each port of the load balancer that is open to any agent. The nodes listen on
     /// loopback, so they do not warn. Returns `None` if their configuration is invalid.
-    fn unauthenticated_agents(&self) -> Option<Vec<String>> {
-        let arguments = ["server", "--config", self.node_file().to_str()?];
+    fn describe_open_agent_ports(&self) -> Option<Vec<String>> {
+        let arguments = ["server", "--config", self.node_config_file().to_str()?];
         let matches =
             Command::new("server").args(SERVER_KEYS.arguments()).try_get_matches_from(arguments);
         let (mut node, _) = Server::load(SERVER_KEYS.sources(&matches.ok()?), false).ok()?;
         (node.proxy, node.upstream) = (self.proxy, self.upstream);
-        Some(node.unauthenticated_agents().collect())
+        Some(node.describe_open_agent_ports().collect())
     }
 }
 
@@ -74,24 +74,24 @@ impl Default for Cluster {
 pub static KEYS: Keys<Cluster> = Keys {
     groups: &[("Local cluster", LOCAL_CLUSTER)],
     common: &[],
-    secret: &[],
-    listener: &[],
+    secret_names: &[],
+    allowed_in_listener: &[],
     unsupported: &[],
 };
 
 const LOCAL_CLUSTER: &[Key<Cluster>] = &[
     key("nodes", "NUMBER", "3")
         .help("Number of nodes, each in its own process")
-        .set(|s, text| count(text, NODES_MAX).map(|found| s.nodes = found)),
+        .set(|s, text| parse_count(text, NODES_MAX).map(|found| s.nodes = found)),
     key("proxy.bind-addr", "HOST:PORT", "127.0.0.1:8001")
         .help("Load balancer address for clients")
-        .set(|s, text| address(text).map(|found| s.proxy = found)),
+        .set(|s, text| parse_listen_address(text).map(|found| s.proxy = found)),
     key("upstream.bind-addr", "HOST:PORT", "127.0.0.1:8002")
         .help("Load balancer address for agents")
-        .set(|s, text| address(text).map(|found| s.upstream = found)),
+        .set(|s, text| parse_listen_address(text).map(|found| s.upstream = found)),
     key("drain-delay", "DURATION", "3s")
         .help("How long a stopping node keeps serving new requests")
-        .set(|s, text| duration(text).map(|found| s.drain_delay = found)),
+        .set(|s, text| parse_duration(text).map(|found| s.drain_delay = found)),
     key("server-config", "FILE!", "")
         .help("Configuration file for pico server, read each time a node starts")
         .set(|s, text| set_file(&mut s.server_config, text)),

@@ -6,7 +6,7 @@ use super::layers::Layers;
 
 /// A key without a value in the file, or an empty environment variable.
 pub(super) struct EmptySetting {
-    /// The name of the key, or [`CONFIG`].
+    /// The name of the key, or [`CONFIG_SETTING`].
     pub(super) name: String,
     /// The location in the file, or the name of the variable.
     pub(super) source: String,
@@ -15,17 +15,19 @@ pub(super) struct EmptySetting {
 impl Layers {
     /// Returns where the setting `name` is empty, unless another source sets it.
     pub(super) fn empty_source(&self, name: &str) -> Option<&str> {
-        let found = self.empty.iter().find(|empty| empty.name == name);
+        let found = self.empty_settings.iter().find(|empty| empty.name == name);
         found.filter(|_| !self.is_given(name)).map(|empty| empty.source.as_str())
     }
 }
 
 impl<S> Keys<S> {
     /// Warns about the empty settings that probably were meant to restrict something.
-    pub(super) fn warn_about_open_defaults(&self, layers: &mut Layers) {
-        let names =
-            self.iter().filter(|key| has_open_default(key)).map(|key| (key.name, key.default));
-        for (name, default) in names.chain([(CONFIG, "")]) {
+    pub(super) fn warn_about_permissive_defaults(&self, layers: &mut Layers) {
+        let names = self
+            .iter()
+            .filter(|key| has_permissive_default(key))
+            .map(|key| (key.name, key.default));
+        for (name, default) in names.chain([(CONFIG_SETTING, "")]) {
             let Some(from) = layers.empty_source(name) else { continue };
             let effect = match default.trim_matches(['(', ')']) {
                 "" => "it counts as unset".into(),
@@ -40,7 +42,7 @@ impl<S> Keys<S> {
 
 /// Returns whether the key's default listens on all interfaces, lifts a restriction, or contacts
 /// another server than the configured one would be.
-fn has_open_default<S>(key: &Key<S>) -> bool {
+fn has_permissive_default<S>(key: &Key<S>) -> bool {
     key.default.starts_with(':')
         || key.name.contains(".quota.")
         || key.name.ends_with("proxy-url")
@@ -48,4 +50,4 @@ fn has_open_default<S>(key: &Key<S>) -> bool {
 }
 
 /// The name of the setting, and of the flag, that names the configuration file.
-pub(super) const CONFIG: &str = "config";
+pub(super) const CONFIG_SETTING: &str = "config";

@@ -5,8 +5,8 @@ use super::denylist;
 use super::users::{UsersFile, read_users_file};
 use crate::log;
 use crate::parse::file_name;
-use crate::parse::list::{FileErrors, Items, list, parse_each};
-use crate::parse::suggest::{one_of, unknown_key_error};
+use crate::parse::list::{FileErrors, Items, parse_each, parse_rules};
+use crate::parse::suggest::{parse_or_suggest, unknown_key_error};
 use crate::parse::text::read_reloadable;
 use crate::sys::reload::{Change, Reloadable};
 use crate::sys::thread::lock;
@@ -75,7 +75,7 @@ impl EndpointsFile {
 
     /// Returns the current rules.
     pub(crate) fn rules(&self) -> Rules {
-        self.parsed.get().with_users(&lock(&self.users))
+        self.parsed.get().build_rules(&lock(&self.users))
     }
 
     /// Returns the warnings about the current rules.
@@ -156,7 +156,7 @@ impl Parsed {
     }
 
     /// Builds the rules. A rule whose file is not among `files` admits nobody.
-    fn with_users(&self, files: &BTreeMap<PathBuf, UsersFile>) -> Rules {
+    fn build_rules(&self, files: &BTreeMap<PathBuf, UsersFile>) -> Rules {
         let mut rules = self.rules.clone();
         for (index, UsersPath { path, .. }) in &self.users_files {
             if let Some(file) = files.get(path) {
@@ -226,7 +226,9 @@ pub fn rule_keys() -> impl Iterator<Item = &'static str> + Clone {
 fn parse(file: &Path, text: &str, requires_tokens: bool) -> Result<Parsed, Vec<String>> {
     let (mut parsed, mut index) = (Parsed::default(), PatternIndex::default());
     let (mut flaws, mut patterns) = (FileErrors::default(), Vec::<EndpointPattern>::new());
-    for Spanned { mut value, referenced, .. } in list::<RawRule>(text, SYNTAX_HELP, &mut flaws) {
+    for Spanned { mut value, referenced, .. } in
+        parse_rules::<RawRule>(text, SYNTAX_HELP, &mut flaws)
+    {
         let line = referenced.line();
         let Some(endpoint) = value.take_endpoint(line, &mut flaws) else { continue };
         if value.take_hosts(&endpoint, &mut parsed.hosts, &mut flaws) && value.0.is_empty() {
@@ -244,7 +246,7 @@ fn parse(file: &Path, text: &str, requires_tokens: bool) -> Result<Parsed, Vec<S
             flaws.add(line, why);
         }
         let denylist = value.0.remove(DENY_FILE);
-        let Some((mut rule, users)) = value.read(file, endpoint, requires_tokens, &mut flaws)
+        let Some((mut rule, users)) = value.validate(file, endpoint, requires_tokens, &mut flaws)
         else {
             continue;
         };
@@ -295,7 +297,7 @@ impl RawRule {
     }
 
     /// Validates the remaining keys. Returns the rule and its users file, or adds to `flaws`.
-    fn read(
+    fn validate(
         self,
         file: &Path,
         endpoint: EndpointPattern,
@@ -317,8 +319,10 @@ impl RawRule {
                         .for_each(|message| flaws.warn(line, message));
                 }
                 ("access", _) => {
-                    keys.access =
-                        parse_each(&name, given, flaws, |it| one_of(it, &AccessMode::ALL)).pop();
+                    keys.access = parse_each(&name, given, flaws, |it| {
+                        parse_or_suggest(it, &AccessMode::ALL)
+                    })
+                    .pop();
                 }
                 (USERS_FILE, _) => {
                     users =
@@ -359,7 +363,7 @@ mod tests {
 
     fn parsed(text: &str) -> Result<Rules, String> {
         let parsed = parse(Path::new("/e.yaml"), text, true).map_err(|wrong| wrong.join("\n"))?;
-        Ok(parsed.with_users(&BTreeMap::new()))
+        Ok(parsed.build_rules(&BTreeMap::new()))
     }
 
     #[test]

@@ -1,13 +1,13 @@
 //! The command-line flags, environment variables and help that are derived from configuration keys.
 
-use super::empty::{CONFIG, EmptySetting};
+use super::empty::{CONFIG_SETTING, EmptySetting};
 use super::key::{Key, Keys, env_var_name};
 use super::layers::{Assignment, Sources};
-use super::{ConfigErrors, Refusal, Selection, Warning};
-use crate::parse::file_name::expand_text;
-use crate::parse::suggest::has_prefix;
+use super::{ConfigErrors, ProfileSelection, Refusal, Warning};
+use crate::parse::file_name::expand_home_str;
+use crate::parse::suggest::has_segment_prefix;
 use crate::parse::text::trim_value;
-use crate::parse::yaml::is_headers;
+use crate::parse::yaml::is_headers_key;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches};
 use std::fmt::Write as _;
@@ -24,7 +24,7 @@ impl<S> Key<S> {
     }
 
     /// Returns `text` followed by the default value, if there is one.
-    fn with_default(&self, text: &str) -> String {
+    fn append_default(&self, text: &str) -> String {
         self.default_label().map_or_else(|| text.to_owned(), |label| format!("{text} {label}"))
     }
 
@@ -49,7 +49,7 @@ impl<S> Key<S> {
         let singular = self.name.strip_prefix("service.").and_then(|name| name.strip_suffix('s'));
         Arg::new(self.name)
             .long(self.name)
-            .visible_aliases(singular.filter(|_| is_headers(self.name)))
+            .visible_aliases(singular.filter(|_| is_headers_key(self.name)))
             .env(self.env_var_name())
             // The long help names the variable, and must never show its value.
             .hide_env(true)
@@ -57,7 +57,7 @@ impl<S> Key<S> {
             .value_name(self.placeholder())
             .value_hint(hint)
             .action(self.action())
-            .help(self.with_default(self.help))
+            .help(self.append_default(self.help))
             .long_help(self.long_help())
     }
 
@@ -70,11 +70,13 @@ impl<S> Key<S> {
         }
         // Without `=`, a switch would take the next positional argument as its value.
         let on = self.flag().num_args(0..=1).require_equals(true).default_missing_value("true");
-        let off = Arg::new(self.negation()).long(self.negation()).action(ArgAction::SetTrue);
+        let off = Arg::new(self.negated_flag_name())
+            .long(self.negated_flag_name())
+            .action(ArgAction::SetTrue);
         vec![on, off.help(format!("Same as --{}=false", self.name))]
     }
 
-    fn negation(&self) -> String {
+    fn negated_flag_name(&self) -> String {
         format!("no-{}", self.name)
     }
 }
@@ -82,8 +84,8 @@ impl<S> Key<S> {
 impl<S> Keys<S> {
     /// Returns `--config`, a flag for each key, and hidden flags for the unsupported keys.
     pub fn arguments(&self) -> Vec<Arg> {
-        let file = Arg::new(CONFIG)
-            .long(CONFIG)
+        let file = Arg::new(CONFIG_SETTING)
+            .long(CONFIG_SETTING)
             .env("PICO_CONFIG")
             .hide_env_values(true)
             .value_name("FILE")
@@ -92,7 +94,7 @@ impl<S> Keys<S> {
         let unsupported = self.unsupported.iter().map(|name| {
             Arg::new(*name).long(*name).num_args(0..).action(ArgAction::Append).hide(true)
         });
-        let profile = self.profile_prefix().map(|_| Selection::argument());
+        let profile = self.profile_prefix().map(|_| ProfileSelection::argument());
         std::iter::once(file).chain(profile).chain(self.flags()).chain(unsupported).collect()
     }
 
@@ -109,10 +111,10 @@ impl<S> Keys<S> {
     ///
     /// The section is formatted here because clap would print a heading for every topic, which
     /// does not fit on one screen.
-    pub fn summary(&self) -> String {
+    pub fn help_summary(&self) -> String {
         let rows = self.common.iter().filter_map(|(name, summary)| {
             let key = self.find(name)?;
-            Some((format!("--{name} <{}>", key.placeholder()), key.with_default(summary)))
+            Some((format!("--{name} <{}>", key.placeholder()), key.append_default(summary)))
         });
         let rows: Vec<_> = rows.collect();
         if rows.is_empty() {
@@ -129,29 +131,31 @@ impl<S> Keys<S> {
     /// Collects the configuration file, flags and environment variables of a command.
     pub fn sources(&self, matches: &ArgMatches) -> Sources {
         let mut sources = self.overrides(matches);
-        let named = matches.get_one::<String>(CONFIG).map(|path| trim_value(path));
-        let variable_only = matches.value_source(CONFIG) == Some(ValueSource::EnvVariable);
-        sources.file = named.filter(|path| !(variable_only && path.is_empty())).map(expand_text);
+        let named = matches.get_one::<String>(CONFIG_SETTING).map(|path| trim_value(path));
+        let variable_only = matches.value_source(CONFIG_SETTING) == Some(ValueSource::EnvVariable);
+        sources.file =
+            named.filter(|path| !(variable_only && path.is_empty())).map(expand_home_str);
         if named.is_some() && sources.file.is_none() {
-            sources
-                .blank_variables
-                .push(EmptySetting { name: CONFIG.into(), source: env_var_name(CONFIG) });
+            sources.blank_variables.push(EmptySetting {
+                name: CONFIG_SETTING.into(),
+                source: env_var_name(CONFIG_SETTING),
+            });
         }
-        sources.profile = self.profile_prefix().map(|_| Selection::from_matches(matches));
+        sources.profile = self.profile_prefix().map(|_| ProfileSelection::from_matches(matches));
         for unsupported in self.unsupported {
             if matches.value_source(unsupported).is_some() {
                 sources.unsupported.push(format!("--{unsupported}"));
             }
             let variable = env_var_name(unsupported);
             let set = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
-            sources.unsupported.extend(set.filter(|name| has_prefix(name, &variable, '_')));
+            sources.unsupported.extend(set.filter(|name| has_segment_prefix(name, &variable, '_')));
         }
         sources
     }
 
     /// Reads the settings from flags and environment variables, for commands without a
     /// configuration file. Warnings go to standard error.
-    pub fn read(&self, matches: &ArgMatches) -> Result<S, Refusal>
+    pub fn read_flags_and_env(&self, matches: &ArgMatches) -> Result<S, Refusal>
     where
         S: Default,
     {
@@ -165,9 +169,13 @@ impl<S> Keys<S> {
     fn overrides(&self, matches: &ArgMatches) -> Sources {
         let mut blank_variables = Vec::new();
         let overrides = self.iter().filter_map(|key| {
-            if key.is_switch() && matches.get_flag(&key.negation()) {
-                let (texts, from) = (vec!["false".into()], format!("--{}", key.negation()));
-                return Some((key.name, Assignment { texts, from, locations: Vec::new() }));
+            if key.is_switch() && matches.get_flag(&key.negated_flag_name()) {
+                let (texts, from) =
+                    (vec!["false".into()], format!("--{}", key.negated_flag_name()));
+                return Some((
+                    key.name,
+                    Assignment { values: texts, source: from, locations: Vec::new() },
+                ));
             }
             let texts = matches.get_many::<String>(key.name)?;
             let texts: Vec<_> = texts.map(|text| trim_value(text).to_owned()).collect();
@@ -181,13 +189,13 @@ impl<S> Keys<S> {
                 Some(ValueSource::EnvVariable) => key.env_var_name(),
                 Some(_) | None => format!("--{}", key.name),
             };
-            Some((key.name, Assignment { texts, from, locations: Vec::new() }))
+            Some((key.name, Assignment { values: texts, source: from, locations: Vec::new() }))
         });
         Sources { overrides: overrides.collect(), blank_variables, ..Sources::default() }
     }
 }
 
-impl Selection {
+impl ProfileSelection {
     /// The name of the flag that selects a profile.
     pub const FLAG: &str = "profile";
 

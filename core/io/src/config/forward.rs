@@ -1,16 +1,16 @@
 //! The configuration of `pico forward`.
 
-use super::agent::tcp_endpoint;
+use super::agent::parse_tcp_endpoint;
 use super::key::{Key, Keys, key};
 use super::layers::Sources;
 use super::listener_item::ListenerItem;
 use super::tls::{self, client_tls, set_file};
-use super::value::{duration, positive_duration};
+use super::value::{parse_duration, parse_positive_duration};
 use super::{ConfigErrors, ProfileInUse, Refusal, Setting, Warning};
 use crate::log::{Format, Levels, Logs, Part};
-use crate::parse::address::{format_host_port, split_tls};
+use crate::parse::address::{format_host_port, split_url};
 use crate::parse::secret;
-use crate::parse::yaml::LISTENERS;
+use crate::parse::yaml::LISTENERS_KEY;
 use crate::transport::proxy::{self, ProxyChoice, ProxyUrl};
 use crate::transport::stream::{ConnectRequest, DialProfile};
 use crate::transport::tls::{ClientTls, Profile, SuppliedTls};
@@ -41,7 +41,7 @@ pub struct Forward {
     /// Each endpoint with the local addresses to listen on.
     pub listeners: Vec<(EndpointId, Vec<SocketAddr>)>,
     /// The transport to the server, unless it is plain TCP.
-    pub(crate) profile: Option<DialProfile>,
+    pub(crate) dial_profile: Option<DialProfile>,
     pub(crate) proxy: ProxyChoice,
     /// The problems that do not prevent a start.
     pub warnings: Vec<Warning>,
@@ -82,12 +82,12 @@ impl Forward {
         errors.ok_or_record(forward.read_token());
         errors.ok_or_record_all("tls.", forward.select_transport(&layers.supplied_tls));
         // TLS variables may be meant for other commands, but a flag or a key in the file is not.
-        let mut settings = KEYS.settings(&layers);
+        let mut settings = KEYS.effective_settings(&layers);
         let is_explicit = |row: &&Setting| {
             row.key.starts_with("tls.") && row.from != "default" && !row.from.starts_with("PICO_")
         };
         for Setting { key, .. } in settings.iter().filter(is_explicit) {
-            let for_proxy = matches!(&forward.proxy, ProxyChoice::By(proxy, _) if proxy.tls);
+            let for_proxy = matches!(&forward.proxy, ProxyChoice::Via(proxy, _) if proxy.tls);
             if !(forward.secure || for_proxy && key == "tls.root-cas") {
                 errors.add(format!("{key}: url must start with https:// to use TLS options"));
             }
@@ -96,7 +96,7 @@ impl Forward {
         errors.finish()?;
         forward.login_profile.clone_from(&layers.profile);
         forward.warnings.extend(layers.warnings().into_iter().map(Warning::Setting));
-        if let ProxyChoice::By(proxy, _) = &forward.proxy
+        if let ProxyChoice::Via(proxy, _) = &forward.proxy
             && let Some(row) = settings.iter_mut().find(|row| row.key == PROXY_URL)
         {
             row.value = proxy.to_string();
@@ -107,13 +107,15 @@ impl Forward {
     /// Returns the options of the state machine for one endpoint.
     pub(crate) fn options(&self, endpoint: EndpointId) -> Options {
         let proxy = match self.proxy.clone() {
-            ProxyChoice::By(to, _) => Some(Proxy { host: to.host, port: to.port, wire: PROFILE }),
+            ProxyChoice::Via(to, _) => {
+                Some(Proxy { host: to.host, port: to.port, wire: PROFILE_TRANSPORT })
+            }
             ProxyChoice::Direct | ProxyChoice::Unusable(..) => None,
         };
         Options {
             endpoint,
             server: self.server.clone(),
-            transport: if self.secure { PROFILE } else { Transport::Plain },
+            transport: if self.secure { PROFILE_TRANSPORT } else { Transport::Plain },
             proxy,
             token: self.token.clone().map(BearerToken),
             grace_period: self.grace_period,
@@ -131,7 +133,7 @@ impl Forward {
             if self.token.is_some() {
                 return Err("token-file: conflicts with token; set only one of them".into());
             }
-            self.token = Some(secret::token("token-file", file)?);
+            self.token = Some(secret::read_client_token("token-file", file)?);
         }
         if self.token.as_ref().is_some_and(|token| !valid_target(token.as_bytes())) {
             let key = if self.token_file.is_some() { "token-file" } else { "token" };
@@ -146,10 +148,10 @@ impl Forward {
         self.proxy = self.proxy_url.choose((host, *port), self.secure, proxy::env_var);
         let open = || Profile::open_with(&self.tls, host, supplied);
         let tls = self.secure.then(open).transpose()?;
-        self.profile = match &self.proxy {
-            ProxyChoice::By(proxy, _) => {
+        self.dial_profile = match &self.proxy {
+            ProxyChoice::Via(proxy, _) => {
                 let target = format_host_port(host, *port);
-                let mut request = ConnectRequest::new(&target, proxy.user.as_deref(), tls);
+                let mut request = ConnectRequest::new(&target, proxy.credentials.as_deref(), tls);
                 if proxy.tls {
                     let root_cas = self.tls.root_cas.clone();
                     let roots = ClientTls { root_cas, ..ClientTls::default() };
@@ -178,7 +180,7 @@ impl Default for Forward {
             token: None,
             token_file: None,
             listeners: Vec::new(),
-            profile: None,
+            dial_profile: None,
             proxy: ProxyChoice::default(),
             warnings: Vec::new(),
             login_profile: None,
@@ -192,7 +194,7 @@ impl Default for Forward {
 }
 
 /// Parses `[HOST:]PORT` like `ssh -L`. Returns at least one address, with IPv4 addresses first.
-pub fn local_addresses(text: &str) -> Result<Vec<SocketAddr>, String> {
+pub fn parse_local_addresses(text: &str) -> Result<Vec<SocketAddr>, String> {
     if let Ok(address) = text.parse() {
         return Ok(vec![address]);
     }
@@ -225,20 +227,24 @@ fn parse_listener_item(
 ) -> Option<(EndpointId, Vec<SocketAddr>)> {
     for entry in &item.entries {
         if !KEYS.is_listener_key(&entry.name) {
-            errors.add(item.unknown_key(entry, KEYS.listener));
+            errors.add(item.unknown_key_error(entry, KEYS.allowed_in_listener));
         } else if entry.is_list_item {
-            errors
-                .add(item.error(entry, format!("expected one value; add an item to {LISTENERS}")));
+            errors.add(
+                item.value_error(
+                    entry,
+                    format!("expected one value; add an item to {LISTENERS_KEY}"),
+                ),
+            );
         }
     }
     let [endpoint, addr] = ["endpoint", "addr"].map(|name| item.require(name, errors));
     let (endpoint, addr) = (endpoint?, addr?);
-    let id = item.parse(endpoint, errors, tcp_endpoint);
-    id.zip(item.parse(addr, errors, local_addresses))
+    let id = item.parse_value(endpoint, errors, parse_tcp_endpoint);
+    id.zip(item.parse_value(addr, errors, parse_local_addresses))
 }
 
-/// The transport that refers to [`Forward::profile`].
-const PROFILE: Transport = Transport::Profile(0);
+/// The transport that refers to [`Forward::dial_profile`].
+const PROFILE_TRANSPORT: Transport = Transport::Profile(0);
 const PROXY_URL: &str = "proxy-url";
 
 /// All configuration keys of `pico forward`.
@@ -253,15 +259,15 @@ pub static KEYS: Keys<Forward> = Keys {
         ("token-file", "File with the token to present to the server"),
         ("tls.root-cas", "Additional CAs to trust for the server"),
     ],
-    secret: &["token", PROXY_URL],
-    listener: &["endpoint", "addr"],
+    secret_names: &["token", PROXY_URL],
+    allowed_in_listener: &["endpoint", "addr"],
     unsupported: &[],
 };
 
 const SERVER: &[Key<Forward>] = &[
     key("url", "URL", "http://localhost:8001").help("URL of the server's proxy port").set(
         |f, text| {
-            let ((host, port), path, secure) = split_tls(text, &["http", "ws"])?;
+            let ((host, port), path, secure) = split_url(text, &["http", "ws"])?;
             if !valid_target(format!("{host}{path}").as_bytes()) || path.contains(['?', '#']) {
                 return Err("expected a URL without a query, spaces or non-ASCII characters".into());
             }
@@ -279,7 +285,7 @@ const SERVER: &[Key<Forward>] = &[
     key("timeout", "DURATION", "(5s to connect, 30s for the handshake)")
         .help("Timeout for connecting to one server address and, separately, for the handshake")
         .set(|f, text| {
-            let found = positive_duration(text)?;
+            let found = parse_positive_duration(text)?;
             (f.limits.dial_timeout, f.limits.handshake_timeout) = (found, found);
             Ok(())
         }),
@@ -289,7 +295,7 @@ const SERVER: &[Key<Forward>] = &[
 const PROCESS: &[Key<Forward>] = &[
     key("grace-period", "DURATION", "10s")
         .help("Maximum time for open connections to finish after a shutdown signal")
-        .set(|f, text| duration(text).map(|found| f.grace_period = found)),
+        .set(|f, text| parse_duration(text).map(|found| f.grace_period = found)),
     key("log.level", "LEVEL", "info")
         .help(
             "Log level: off, error, warn, info or debug. Override it per component (request, \

@@ -7,7 +7,7 @@ use std::env;
 ///
 /// Agents and `pico forward` name their connection settings differently, and `--private` suggests
 /// a shorter variable than its key has.
-pub(super) fn misnamed_variable(key: &str) -> Option<String> {
+pub(super) fn misnamed_variable_warning(key: &str) -> Option<String> {
     let is_common =
         |name: &str| ["url", "token", "token-file"].contains(&name) || name.starts_with("tls.");
     let other = match key.strip_prefix("connect.") {

@@ -18,7 +18,7 @@ pub(crate) struct Key<S> {
     /// share. Its variable starts with `PICO_AGENT_`, because they often share an environment.
     ///
     /// A final `?` marks a switch: `--name` means `--name=true`, and `--no-name` means false.
-    pub(super) value: &'static str,
+    pub(super) value_syntax: &'static str,
     /// The default value as a user would write it, a description in parentheses if the default is
     /// not a literal value, or an empty string if there is no default. `pico config show --json`
     /// prints this text.
@@ -32,7 +32,7 @@ pub(crate) struct Key<S> {
 /// A [`Key`] without its parser.
 pub(super) struct Declaration {
     name: &'static str,
-    value: &'static str,
+    value_syntax: &'static str,
     default: &'static str,
     help: &'static str,
 }
@@ -43,7 +43,7 @@ pub(super) const fn key(
     value: &'static str,
     default: &'static str,
 ) -> Declaration {
-    Declaration { name, value, default, help: "" }
+    Declaration { name, value_syntax: value, default, help: "" }
 }
 
 impl Declaration {
@@ -53,7 +53,13 @@ impl Declaration {
 
     pub(super) const fn set<S>(self, set: Setter<S>) -> Key<S> {
         assert!(!self.help.is_empty(), "every key needs a description");
-        Key { name: self.name, value: self.value, default: self.default, help: self.help, set }
+        Key {
+            name: self.name,
+            value_syntax: self.value_syntax,
+            default: self.default,
+            help: self.help,
+            set,
+        }
     }
 }
 
@@ -68,7 +74,7 @@ pub(super) enum InputFiles {
 }
 
 /// The keys that name a file that Pico creates.
-pub const WRITTEN_FILES: [&str; 2] = ["cluster.revocations-file", "access-log.file"];
+pub const OUTPUT_FILE_KEYS: [&str; 2] = ["cluster.revocations-file", "access-log.file"];
 
 /// All configuration keys of one command, such as `pico server`.
 pub struct Keys<S: 'static> {
@@ -78,9 +84,9 @@ pub struct Keys<S: 'static> {
     /// The keys that `-h` lists, each with a one-line summary. If empty, `-h` lists every key.
     pub(super) common: &'static [(&'static str, &'static str)],
     /// The names of keys whose values are never displayed.
-    pub(super) secret: &'static [&'static str],
+    pub(super) secret_names: &'static [&'static str],
     /// The keys allowed in an item of `listeners`. Empty if the command has no listeners.
-    pub(super) listener: &'static [&'static str],
+    pub(super) allowed_in_listener: &'static [&'static str],
     /// Keys or key prefixes that this version recognizes but does not support.
     pub(super) unsupported: &'static [&'static str],
 }
@@ -90,36 +96,42 @@ impl<S> Key<S> {
     pub(super) const fn log_format(set: Setter<S>) -> Self {
         let help = "Format of the log on standard error. auto selects text on a terminal and json \
                     otherwise";
-        Self { name: "log.format", value: "auto|text|json", default: "auto", help, set }
+        Self { name: "log.format", value_syntax: "auto|text|json", default: "auto", help, set }
     }
 
     /// Defines the key `name`, which selects the HTTP proxy for the connection to the server.
     pub(super) const fn proxy_url(name: &'static str, set: Setter<S>) -> Self {
         let help = "HTTP proxy through which to connect to the server, or off. Overrides the \
                     https_proxy environment variable";
-        Self { name, value: "URL", default: "(the https_proxy environment variable)", help, set }
+        Self {
+            name,
+            value_syntax: "URL",
+            default: "(the https_proxy environment variable)",
+            help,
+            set,
+        }
     }
 
     pub(super) fn is_list(&self) -> bool {
-        self.value.contains("...")
+        self.value_syntax.contains("...")
     }
 
     pub(super) fn is_security_setting(&self) -> bool {
-        self.value.ends_with('!')
+        self.value_syntax.ends_with('!')
     }
 
     pub(super) fn is_switch(&self) -> bool {
-        self.value.ends_with('?')
+        self.value_syntax.ends_with('?')
     }
 
     /// Returns the value placeholder without its markers, such as `HOST:PORT`.
     pub(super) fn placeholder(&self) -> &'static str {
-        self.value.trim_end_matches(['!', '^', '?']).trim_end_matches("...")
+        self.value_syntax.trim_end_matches(['!', '^', '?']).trim_end_matches("...")
     }
 
     /// Returns the name of the key's environment variable.
     pub(super) fn env_var_name(&self) -> String {
-        let prefix = if self.value.ends_with('^') { "agent." } else { "" };
+        let prefix = if self.value_syntax.ends_with('^') { "agent." } else { "" };
         env_var_name(&format!("{prefix}{}", self.name))
     }
 
@@ -127,7 +139,7 @@ impl<S> Key<S> {
     pub(super) fn expand_home(&self, text: &mut String) {
         if matches!(self.placeholder(), "FILE" | "DIR") && text.contains('~') {
             let paths = if self.is_list() { text.split(',').collect() } else { vec![&**text] };
-            let paths = paths.into_iter().map(|path| file_name::expand_text(path.trim_start()));
+            let paths = paths.into_iter().map(|path| file_name::expand_home_str(path.trim_start()));
             *text = paths.collect::<Vec<_>>().join(",");
         }
     }
@@ -143,7 +155,7 @@ impl<S> Key<S> {
         }
         if matches!(self.placeholder(), "FILE" | "DIR") {
             let paths = if self.is_list() { text.split(',').collect() } else { vec![text] };
-            let is_created = self.placeholder() == "DIR" || WRITTEN_FILES.contains(&self.name);
+            let is_created = self.placeholder() == "DIR" || OUTPUT_FILE_KEYS.contains(&self.name);
             let must_exist = files == InputFiles::Opened && !is_created;
             let check = if must_exist { file_name::check } else { file_name::check_new };
             for path in paths {
@@ -157,7 +169,7 @@ impl<S> Key<S> {
 impl<S> Keys<S> {
     /// Returns whether an item of `listeners` can have the key `name`.
     pub(crate) fn is_listener_key(&self, name: &str) -> bool {
-        self.listener.contains(&name)
+        self.allowed_in_listener.contains(&name)
     }
 
     /// Iterates over all keys in definition order.
@@ -187,7 +199,7 @@ impl<S> Keys<S> {
     }
 
     pub fn is_secret(&self, name: &str) -> bool {
-        self.secret.contains(&name)
+        self.secret_names.contains(&name)
     }
 
     /// Returns whether a key restricts access.
@@ -257,7 +269,7 @@ mod tests {
         }
         for key in keys.iter().filter(|key| !key.default.starts_with('(')) {
             let mut changed = false;
-            for other in sample_values(key.value.trim_end_matches(['!', '^', '?'])) {
+            for other in sample_values(key.value_syntax.trim_end_matches(['!', '^', '?'])) {
                 let mut settings = S::default();
                 assert_eq!((key.set)(&mut settings, other), Ok(()), "{} {other}", key.name);
                 changed |= format!("{settings:?}") != untouched;
@@ -266,13 +278,15 @@ mod tests {
             }
             assert!(changed, "{} changes nothing", key.name);
         }
-        for name in keys.secret.iter().chain(keys.common.iter().map(|(name, _)| name)) {
+        for name in keys.secret_names.iter().chain(keys.common.iter().map(|(name, _)| name)) {
             assert!(keys.iter().any(|key| key.name == *name), "{name}");
         }
     }
 
     fn check_keywords<S: Default + Debug>(keys: &Keys<S>) {
-        for key in keys.iter().filter(|key| key.value.contains('|') || key.value == "LEVEL") {
+        for key in
+            keys.iter().filter(|key| key.value_syntax.contains('|') || key.value_syntax == "LEVEL")
+        {
             for word in sample_values(key.placeholder()).into_iter().filter(|it| *it != "HOST") {
                 let [lower, upper] = [word.to_owned(), word.to_ascii_uppercase()].map(|text| {
                     let mut settings = S::default();

@@ -75,13 +75,13 @@ impl Kind {
     }
 
     /// Returns the section of `-h` that lists the common keys, or nothing if `-h` lists them all.
-    pub fn summary(self) -> String {
+    pub fn help_summary(self) -> String {
         match self {
-            Self::Server => SERVER_KEYS.summary(),
-            Self::Agent => AGENT_KEYS.summary(),
-            Self::Forward => FORWARD_KEYS.summary(),
+            Self::Server => SERVER_KEYS.help_summary(),
+            Self::Agent => AGENT_KEYS.help_summary(),
+            Self::Forward => FORWARD_KEYS.help_summary(),
             #[cfg(unix)]
-            Self::Cluster => CLUSTER_KEYS.summary(),
+            Self::Cluster => CLUSTER_KEYS.help_summary(),
         }
     }
 
@@ -90,7 +90,11 @@ impl Kind {
     ///
     /// If `runnable` is set, also checks that the configuration is ready to run: an agent has a
     /// listener, and a server's certificates have not expired.
-    pub fn settings(self, matches: &ArgMatches, runnable: bool) -> Result<Vec<Setting>, Refusal> {
+    pub fn load_settings(
+        self,
+        matches: &ArgMatches,
+        runnable: bool,
+    ) -> Result<Vec<Setting>, Refusal> {
         Ok(match self {
             Self::Server => {
                 let (server, settings) = Server::load(server_sources(matches)?, runnable)?;

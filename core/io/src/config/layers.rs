@@ -2,12 +2,12 @@
 //! value.
 
 use super::empty::EmptySetting;
-use super::ignored::misnamed_variable;
+use super::ignored::misnamed_variable_warning;
 use super::key::{InputFiles, Key, Keys};
 use super::listener_item::ListenerItem;
 use super::profile::adopt_invite_cas;
-use super::{ConfigErrors, ProfileInUse, Refusal, Selection, UNAVAILABLE_MESSAGE};
-use crate::parse::suggest::{has_prefix, unknown_key_error};
+use super::{ConfigErrors, ProfileInUse, ProfileSelection, Refusal, UNAVAILABLE_MESSAGE};
+use crate::parse::suggest::{has_segment_prefix, unknown_key_error};
 use crate::parse::yaml::{self, BlankKey, Entry};
 use crate::transport::tls::SuppliedTls;
 use std::collections::BTreeMap;
@@ -38,7 +38,7 @@ pub struct Sources {
     /// Warnings about the choice of sources.
     pub(super) warnings: Vec<String>,
     /// The profile that supplies the server if no other source does.
-    pub(super) profile: Option<Selection>,
+    pub(super) profile: Option<ProfileSelection>,
     pub(super) supplied_tls: SuppliedTls,
     pub(super) files: InputFiles,
 }
@@ -56,21 +56,21 @@ impl Sources {
 
     /// Selects the profile `name` instead of the current one.
     pub fn pin_profile(&mut self, name: &str) {
-        if !matches!(self.profile, Some(Selection::Flag(_))) {
-            self.profile = Some(Selection::Variable(name.into()));
+        if !matches!(self.profile, Some(ProfileSelection::Flag(_))) {
+            self.profile = Some(ProfileSelection::Variable(name.into()));
         }
     }
 
     /// Returns sources that consist of only these values, by key.
-    pub fn values(values: impl IntoIterator<Item = (&'static str, String)>) -> Self {
+    pub fn from_values(values: impl IntoIterator<Item = (&'static str, String)>) -> Self {
         let overrides = values.into_iter().map(|(key, text)| {
-            (key, Assignment { texts: vec![text], from: key.into(), locations: Vec::new() })
+            (key, Assignment { values: vec![text], source: key.into(), locations: Vec::new() })
         });
         Self { overrides: overrides.collect(), ..Self::default() }
     }
 
     /// Returns sources that consist of only a file.
-    pub(super) fn file(path: &str) -> Self {
+    pub(super) fn from_file(path: &str) -> Self {
         Self { file: Some(path.to_owned()), ..Self::default() }
     }
 }
@@ -96,7 +96,7 @@ pub(super) struct Layers {
     /// key or section, and where it is blank.
     blank_security_settings: Vec<(String, String)>,
     /// The settings that are empty in the file or the environment.
-    pub(super) empty: Vec<EmptySetting>,
+    pub(super) empty_settings: Vec<EmptySetting>,
     /// Warnings other than those about `blank_security_settings` and `invisible_char_warnings`.
     pub(super) other_warnings: Vec<String>,
     /// Messages about invisible characters in the file.
@@ -106,8 +106,8 @@ pub(super) struct Layers {
 /// The values of one key from the highest-precedence source that set it.
 #[derive(Default)]
 pub(super) struct Assignment {
-    pub(super) texts: Vec<String>,
-    pub(super) from: String,
+    pub(super) values: Vec<String>,
+    pub(super) source: String,
     /// The file location of each value. Empty if the values came from a flag or variable.
     pub(super) locations: Vec<String>,
 }
@@ -147,11 +147,11 @@ impl Layers {
                 let near = format!("{port}.tls");
                 self.assignments
                     .iter()
-                    .find(|(key, _)| has_prefix(key, &near, '.'))
+                    .find(|(key, _)| has_segment_prefix(key, &near, '.'))
                     .map(|(_, given)| given)
             });
             let Some(given) = self.assignments.get(key).or(near) else { continue };
-            let texts = given.texts.iter().zip(&given.locations);
+            let texts = given.values.iter().zip(&given.locations);
             let location =
                 texts.filter(|(text, _)| error.contains(*text)).map(|(_, location)| location);
             if let Some(location) = location.chain(&given.locations).next() {
@@ -167,20 +167,20 @@ impl Layers {
 impl<S> Keys<S> {
     /// Returns sources that consist of a file and of keys with their values, which override it. The
     /// values of a repeated list key add up.
-    pub(crate) fn sources_with(
+    pub(crate) fn sources_with_overrides(
         &self,
         file: Option<&str>,
         settings: &[(String, String)],
     ) -> Result<Sources, Refusal> {
-        let mut sources = file.map(Sources::file).unwrap_or_default();
+        let mut sources = file.map(Sources::from_file).unwrap_or_default();
         for (name, value) in settings {
-            let key = self.find(name).ok_or_else(|| Refusal(self.unknown_key(name)))?;
+            let key = self.find(name).ok_or_else(|| Refusal(self.unknown_key_error(name)))?;
             let given = sources.overrides.entry(key.name).or_default();
             if !key.is_list() {
-                given.texts.clear();
+                given.values.clear();
             }
-            given.texts.push(value.clone());
-            given.from.clone_from(name);
+            given.values.push(value.clone());
+            given.source.clone_from(name);
         }
         Ok(sources)
     }
@@ -206,7 +206,7 @@ impl<S> Keys<S> {
             if key.is_list() {
                 errors.ok_or_record((key.set)(settings, ""));
             }
-            for text in &mut given.texts {
+            for text in &mut given.values {
                 key.expand_home(text);
                 // An empty variable is not an override, so this is a flag such as `--key "$UNSET"`.
                 let applied = if key.is_security_setting() && text.is_empty() {
@@ -216,21 +216,23 @@ impl<S> Keys<S> {
                 } else {
                     key.precheck_value(text, sources.files).and_then(|()| (key.set)(settings, text))
                 };
-                errors.ok_or_record(applied.map_err(|why| format!("{}: {why}", given.from)));
+                errors.ok_or_record(applied.map_err(|why| format!("{}: {why}", given.source)));
             }
             layers.assignments.insert(key.name, given);
         }
         self.find_blank_security_settings(&sources.blank_variables, &mut layers);
-        layers.empty.extend(sources.blank_variables);
+        layers.empty_settings.extend(sources.blank_variables);
         if let Some(selection) = &sources.profile {
             let unset = self.iter().filter(|key| !layers.assignments.contains_key(key.name));
-            layers.other_warnings.extend(unset.filter_map(|key| misnamed_variable(key.name)));
+            layers
+                .other_warnings
+                .extend(unset.filter_map(|key| misnamed_variable_warning(key.name)));
             self.apply_profile(settings, selection, &mut layers, errors);
             if let Some(prefix) = self.profile_prefix() {
                 adopt_invite_cas(prefix, &mut layers);
             }
         }
-        self.warn_about_open_defaults(&mut layers);
+        self.warn_about_permissive_defaults(&mut layers);
         layers
     }
 
@@ -244,7 +246,7 @@ impl<S> Keys<S> {
         let mut errors = ConfigErrors::default();
         let sources = Sources { files: InputFiles::Ignored, ..sources };
         let layers = self.load(&mut settings, sources, &mut errors);
-        errors.finish().map(|()| (settings, self.settings(&layers)))
+        errors.finish().map(|()| (settings, self.effective_settings(&layers)))
     }
 
     /// Checks that `text` is a valid value of the key `name`.
@@ -252,7 +254,7 @@ impl<S> Keys<S> {
     where
         S: Default,
     {
-        let key = self.find(name).ok_or_else(|| self.unknown_key(name))?;
+        let key = self.find(name).ok_or_else(|| self.unknown_key_error(name))?;
         key.precheck_value(text, InputFiles::Opened)
             .and_then(|()| (key.set)(&mut S::default(), text))
     }
@@ -261,11 +263,11 @@ impl<S> Keys<S> {
     fn find_blank_security_settings(&self, blank_variables: &[EmptySetting], layers: &mut Layers) {
         let Layers { assignments, blank_security_settings, .. } = layers;
         blank_security_settings
-            .retain(|(name, _)| !assignments.keys().any(|key| has_prefix(key, name, '.')));
+            .retain(|(name, _)| !assignments.keys().any(|key| has_segment_prefix(key, name, '.')));
         for key in self.iter().filter(|key| key.is_security_setting()) {
             let from = match assignments.get(key.name) {
                 // An empty item also clears the items before it.
-                Some(assignments) if assignments.texts.last().is_some_and(String::is_empty) => {
+                Some(assignments) if assignments.values.last().is_some_and(String::is_empty) => {
                     assignments.locations.last().cloned()
                 }
                 Some(_) => None,
@@ -279,7 +281,7 @@ impl<S> Keys<S> {
 
     /// Returns whether `name` is a security setting, or a section such as `proxy.auth` that has one.
     fn has_security_setting(&self, name: &str) -> bool {
-        let is_section = |key: &str| name.contains('.') && has_prefix(key, name, '.');
+        let is_section = |key: &str| name.contains('.') && has_segment_prefix(key, name, '.');
         self.iter()
             .any(|key| key.is_security_setting() && (key.name == name || is_section(key.name)))
     }
@@ -304,13 +306,13 @@ impl<S> Keys<S> {
             }
             let name = entry.name.as_str();
             let Some(key) = self.find(name) else {
-                wrong.push((entry.key, self.unknown_key(name)));
+                wrong.push((entry.key_position, self.unknown_key_error(name)));
                 continue;
             };
             key.expand_home(&mut entry.text);
             let known = layers.assignments.contains_key(key.name);
             if let Some(why) = structure_error(key, entry, known) {
-                wrong.push((entry.position, format!("{name}: {why}")));
+                wrong.push((entry.value_position, format!("{name}: {why}")));
                 continue;
             }
             match key
@@ -320,19 +322,20 @@ impl<S> Keys<S> {
                 Ok(()) => {}
                 // If the value is invalid only because its environment variables expanded to
                 // nothing, treat the key as unset, so that the default applies.
-                Err(_) if entry.unset && !key.default.is_empty() => {
-                    layers
-                        .empty
-                        .push(EmptySetting { name: name.into(), source: location(entry.position) });
+                Err(_) if entry.expands_to_empty && !key.default.is_empty() => {
+                    layers.empty_settings.push(EmptySetting {
+                        name: name.into(),
+                        source: location(entry.value_position),
+                    });
                     continue;
                 }
-                Err(why) => wrong.push((entry.position, format!("{name}: {why}"))),
+                Err(why) => wrong.push((entry.value_position, format!("{name}: {why}"))),
             }
             let given = layers.assignments.entry(key.name).or_default();
-            given.texts.push(entry.text.clone());
-            given.locations.push(location(entry.position));
-            if given.from.is_empty() {
-                given.from = location(entry.position);
+            given.values.push(entry.text.clone());
+            given.locations.push(location(entry.value_position));
+            if given.source.is_empty() {
+                given.source = location(entry.value_position);
             }
         }
         // The keys of a listener override the `service` keys with the same names.
@@ -340,7 +343,7 @@ impl<S> Keys<S> {
             entries.retain_mut(|entry| {
                 let Some(key) = self.find(&format!("service.{}", entry.name)) else { return true };
                 key.expand_home(&mut entry.text);
-                let named = |why| (entry.position, format!("{}: {why}", entry.name));
+                let named = |why| (entry.value_position, format!("{}: {why}", entry.name));
                 key.precheck_value(&entry.text, files).map_err(|why| wrong.push(named(why))).is_ok()
             });
         }
@@ -352,7 +355,7 @@ impl<S> Keys<S> {
             }) {
                 layers.blank_security_settings.push((name, location(at)));
             } else if !in_listener {
-                layers.empty.push(EmptySetting { name, source: location(at) });
+                layers.empty_settings.push(EmptySetting { name, source: location(at) });
             }
         }
         let incomplete = document.empty_variable_warnings.into_iter();
@@ -365,7 +368,7 @@ impl<S> Keys<S> {
         }
         layers.listeners_location = document.listeners_position.map(|at| format!("{path}:{at}"));
         if let Some(location) =
-            layers.listeners_location.as_ref().filter(|_| self.listener.is_empty())
+            layers.listeners_location.as_ref().filter(|_| self.allowed_in_listener.is_empty())
         {
             return errors.add(format!(
                 "{location}: listeners is only valid for pico agent; remove it from this file"
@@ -377,37 +380,38 @@ impl<S> Keys<S> {
     }
 
     /// Returns the error message for an unknown or unsupported key.
-    fn unknown_key(&self, name: &str) -> String {
-        if self.unsupported.iter().any(|unsupported| has_prefix(name, unsupported, '.')) {
+    fn unknown_key_error(&self, name: &str) -> String {
+        if self.unsupported.iter().any(|unsupported| has_segment_prefix(name, unsupported, '.')) {
             return format!("{name} {UNAVAILABLE_MESSAGE}");
         }
-        let listeners = [yaml::LISTENERS].into_iter().filter(|_| !self.listener.is_empty());
+        let listeners =
+            [yaml::LISTENERS_KEY].into_iter().filter(|_| !self.allowed_in_listener.is_empty());
         unknown_key_error(name, self.iter().map(|key| key.name).chain(listeners))
     }
 
     /// Returns the effective value and source of each key in definition order, followed by the
     /// listeners.
-    pub(super) fn settings(&self, layers: &Layers) -> Vec<Setting> {
+    pub(super) fn effective_settings(&self, layers: &Layers) -> Vec<Setting> {
         let mut all = Vec::new();
         for key in self.iter() {
             let (value, from) = match layers.assignments.get(key.name) {
                 None => (key.default.to_owned(), "default".to_owned()),
                 Some(given) if self.is_secret(key.name) => {
-                    (masked(&given.texts), given.from.clone())
+                    (masked(&given.values), given.source.clone())
                 }
-                Some(given) => (given.texts.join(", "), given.from.clone()),
+                Some(given) => (given.values.join(", "), given.source.clone()),
             };
             all.push(Setting { key: key.name.to_owned(), value, from });
         }
         for (number, item) in layers.listeners.iter().enumerate() {
             all.extend(item.entries.iter().map(|entry| Setting {
                 key: format!("listeners[{number}].{}", entry.name),
-                value: if yaml::is_headers(&entry.name) {
+                value: if yaml::is_headers_key(&entry.name) {
                     REDACTED.into()
                 } else {
                     entry.text.clone()
                 },
-                from: item.location(entry.position),
+                from: item.location(entry.value_position),
             }));
         }
         all

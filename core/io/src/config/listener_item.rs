@@ -28,25 +28,25 @@ impl ListenerItem {
     }
 
     /// Parses the value of an entry, or reports why the value is invalid.
-    pub(super) fn parse<T>(
+    pub(super) fn parse_value<T>(
         &self,
         entry: &Entry,
         errors: &mut ConfigErrors,
         parse: impl FnOnce(&str) -> Result<T, String>,
     ) -> Option<T> {
-        errors.ok_or_record(parse(&entry.text).map_err(|why| self.error(entry, why)))
+        errors.ok_or_record(parse(&entry.text).map_err(|why| self.value_error(entry, why)))
     }
 
     /// Formats an error about the value of an entry.
-    pub(super) fn error(&self, entry: &Entry, why: impl Display) -> String {
-        format!("{}: {}: {why}", self.location(entry.position), entry.name)
+    pub(super) fn value_error(&self, entry: &Entry, why: impl Display) -> String {
+        format!("{}: {}: {why}", self.location(entry.value_position), entry.name)
     }
 
     /// Formats the error for an entry whose key is not among the `known` keys.
-    pub(super) fn unknown_key(&self, entry: &Entry, known: &[&'static str]) -> String {
+    pub(super) fn unknown_key_error(&self, entry: &Entry, known: &[&'static str]) -> String {
         format!(
             "{}: {}",
-            self.location(entry.key),
+            self.location(entry.key_position),
             unknown_key_error(&entry.name, known.iter().copied())
         )
     }

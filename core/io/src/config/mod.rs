@@ -35,16 +35,18 @@ pub use crate::log::{Format, Level, Levels, Logs, Part};
 pub use crate::sys::private::create as create_private;
 pub use agent::Agent;
 pub use agent::{
-    AdminAddress, Folder, ListenerAccessRules, parse_listener, read_token, tcp_listener,
-    udp_listener,
+    AdminAddress, Folder, ListenerAccessRules, parse_listener, parse_tcp_listener,
+    parse_udp_listener, read_token,
 };
 #[cfg(all(unix, feature = "cli"))]
 pub use cluster::Cluster;
-pub use key::WRITTEN_FILES;
+pub use key::OUTPUT_FILE_KEYS;
 #[cfg(feature = "cli")]
 pub use kind::Kind;
 pub use layers::{Setting, Sources};
-pub use profile::{NAME_MAX as PROFILE_NAME_MAX, Profile, ProfileInUse, Profiles, Selection};
+pub use profile::{
+    NAME_MAX as PROFILE_NAME_MAX, Profile, ProfileInUse, ProfileSelection, Profiles,
+};
 #[cfg(feature = "cli")]
 pub use reference::reference;
 pub use server::Acme;
@@ -52,10 +54,13 @@ pub(crate) use server::FixedPort;
 pub use server::Server;
 #[cfg(feature = "cli")]
 pub use server::discovery::{FILE_NAME, SYSTEM_DIRECTORY, has_server_file, server_sources};
-pub use value::{bandwidth, count, long_duration, networks, positive_duration, size};
+pub use value::{
+    parse_bandwidth, parse_count, parse_long_duration, parse_networks, parse_positive_duration,
+    parse_size,
+};
 pub use {
-    agent::tcp_endpoint,
-    forward::{Forward, KEYS as FORWARD_KEYS, local_addresses},
+    agent::parse_tcp_endpoint,
+    forward::{Forward, KEYS as FORWARD_KEYS, parse_local_addresses},
 };
 
 pub use agent::KEYS as AGENT_KEYS;
@@ -64,7 +69,7 @@ pub use cluster::KEYS as CLUSTER_KEYS;
 pub use server::KEYS as SERVER_KEYS;
 pub use tls::CLIENT_TLS_KEYS;
 #[doc(hidden)]
-pub use users::user_line;
+pub use users::parse_user_line;
 
 use crate::parse::{invite, yaml};
 use std::collections::BTreeSet;

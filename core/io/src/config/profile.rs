@@ -1,10 +1,10 @@
 //! Profiles: the servers that the user has logged in to (`spec/profiles.md`).
 
-use super::empty::CONFIG;
+use super::empty::CONFIG_SETTING;
 use super::key::Keys;
 use super::layers::{Assignment, Layers};
 use super::{ConfigErrors, validate};
-use crate::parse::address::split_tls;
+use crate::parse::address::split_url;
 use crate::parse::{file_name, invite, secret};
 use crate::sys::private;
 use serde::{Deserialize, Serialize};
@@ -55,7 +55,7 @@ pub struct Profiles {
 
 /// The profile that a command line asks for.
 #[derive(Clone)]
-pub enum Selection {
+pub enum ProfileSelection {
     /// The current profile, if there is one.
     Current,
     /// The profile in `PICO_PROFILE`.
@@ -87,7 +87,7 @@ impl Profile {
     /// Returns the URL of the tenants' API, if that is known to be a safe place for the token.
     pub fn tenant_api(&self) -> Option<String> {
         // A name other than the bare domain can select an endpoint, which would get the token.
-        let ((host, _), ..) = split_tls(self.proxy_url(), &["http"]).ok()?;
+        let ((host, _), ..) = split_url(self.proxy_url(), &["http"]).ok()?;
         let url = if host.contains('.') && host.parse::<IpAddr>().is_err() {
             self.public_url.as_ref()?.replacen("*.", "", 1)
         } else {
@@ -119,8 +119,8 @@ impl Profiles {
         profile: &Profile,
         root_cas: Option<&str>,
     ) -> Result<PathBuf, String> {
-        let file = self.file(name, JSON)?;
-        let ca_file = self.file(name, PEM)?;
+        let file = self.file_path(name, JSON_EXTENSION)?;
+        let ca_file = self.file_path(name, PEM_EXTENSION)?;
         let ca_name = root_cas.and(ca_file.file_name()).map(PathBuf::from);
         let profile = Profile { root_cas: ca_name, ..profile.clone() };
         let text = serde_json::to_string_pretty(&ProfileFile { version: VERSION, profile });
@@ -130,37 +130,37 @@ impl Profiles {
 
         let created = private::create_directory(&self.directory);
         created.map_err(|why| format!("cannot create {}: {why}", self.directory.display()))?;
-        root_cas.map_or_else(|| remove(&ca_file), |pem| write(&ca_file, pem))?;
-        write(&file, &text)?;
+        root_cas.map_or_else(|| remove(&ca_file), |pem| write_private_file(&ca_file, pem))?;
+        write_private_file(&file, &text)?;
         Ok(file)
     }
 
     /// Makes an existing profile the current one.
     pub fn set_current(&self, name: &str) -> Result<(), String> {
-        write(&self.directory.join(CURRENT_FILE), &format!("{name}\n"))
+        write_private_file(&self.directory.join(CURRENT_FILE), &format!("{name}\n"))
     }
 
     /// Deletes a profile, even if it is damaged. No other profile becomes current in its place,
     /// because the next command would then expose a service on another server.
     pub fn remove(&self, name: &str) -> Result<(), String> {
-        let file = self.existing(name)?;
+        let file = self.existing_path(name)?;
         if self.current().as_deref() == Some(name) {
             remove(&self.directory.join(CURRENT_FILE))?;
         }
-        remove(&file).and_then(|()| remove(&self.file(name, PEM)?))
+        remove(&file).and_then(|()| remove(&self.file_path(name, PEM_EXTENSION)?))
     }
 
     /// Returns the name of the current profile, if it exists.
     pub fn current(&self) -> Option<String> {
         let name = secret::read_secret_line(CURRENT_FILE, &self.directory.join(CURRENT_FILE)).ok();
-        name.filter(|name| self.existing(name).is_ok())
+        name.filter(|name| self.existing_path(name).is_ok())
     }
 
     /// Returns the names of all profiles, in order.
     pub fn names(&self) -> Vec<String> {
         let entries = fs::read_dir(&self.directory).into_iter().flatten().flatten();
         let names = entries.filter_map(|entry| {
-            let name = entry.file_name().to_str()?.strip_suffix(JSON)?.to_owned();
+            let name = entry.file_name().to_str()?.strip_suffix(JSON_EXTENSION)?.to_owned();
             check_name(&name).is_ok().then_some(name)
         });
         let mut names: Vec<_> = names.collect();
@@ -170,7 +170,7 @@ impl Profiles {
 
     /// Reads a profile. Errors never quote the file, which contains tokens.
     pub fn load(&self, name: &str) -> Result<Profile, String> {
-        self.read(name, &self.existing(name)?)
+        self.read(name, &self.existing_path(name)?)
     }
 
     fn read(&self, name: &str, file: &Path) -> Result<Profile, String> {
@@ -190,17 +190,19 @@ impl Profiles {
         Ok(profile)
     }
 
-    fn existing(&self, name: &str) -> Result<PathBuf, String> {
+    fn existing_path(&self, name: &str) -> Result<PathBuf, String> {
         let unknown = || format!("no profile is named {name}; see pico profile list");
-        Some(self.file(name, JSON)?).filter(|file| file.is_file()).ok_or_else(unknown)
+        Some(self.file_path(name, JSON_EXTENSION)?)
+            .filter(|file| file.is_file())
+            .ok_or_else(unknown)
     }
 
-    fn file(&self, name: &str, extension: &str) -> Result<PathBuf, String> {
+    fn file_path(&self, name: &str, extension: &str) -> Result<PathBuf, String> {
         check_name(name).map(|()| self.directory.join(format!("{name}{extension}")))
     }
 }
 
-impl Selection {
+impl ProfileSelection {
     /// Loads the selected profile with its name. Returns `None` if the user is not logged in.
     pub fn load(&self) -> Result<Option<(String, Profile)>, String> {
         let name = match self {
@@ -225,21 +227,23 @@ impl<S> Keys<S> {
     pub(super) fn apply_profile(
         &self,
         settings: &mut S,
-        selection: &Selection,
+        selection: &ProfileSelection,
         layers: &mut Layers,
         errors: &mut ConfigErrors,
     ) {
         let Some(prefix) = self.profile_prefix() else { return };
-        if let Some(Assignment { from, .. }) = layers.assignments.get(&*format!("{prefix}url")) {
-            if let Selection::Flag(_) = selection {
+        if let Some(Assignment { source: from, .. }) =
+            layers.assignments.get(&*format!("{prefix}url"))
+        {
+            if let ProfileSelection::Flag(_) = selection {
                 errors.add(format!("--profile: conflicts with the URL from {from}; remove one"));
             }
             return;
         }
         let mut selected = errors.ok_or_record(selection.load()).flatten();
-        let is_explicit = matches!(selection, Selection::Flag(_));
+        let is_explicit = matches!(selection, ProfileSelection::Flag(_));
         // The token of an invite must not reach the server of an unrelated profile.
-        let invited = invited_server(prefix, layers).filter(|(_, invited)| {
+        let invited = profile_from_invite(prefix, layers).filter(|(_, invited)| {
             !is_explicit && selected.as_ref().is_none_or(|(_, own)| own.url != invited.url)
         });
         let name = selected.as_ref().filter(|_| invited.is_none()).map(|(name, _)| name.clone());
@@ -260,7 +264,8 @@ impl<S> Keys<S> {
             let key = self.find(&format!("{prefix}{key}")).filter(|key| !layers.is_given(key.name));
             let Some((key, text)) = key.zip(text) else { continue };
             errors.ok_or_record((key.set)(settings, &text).map_err(|why| format!("{from}: {why}")));
-            let given = Assignment { texts: vec![text], from: from.clone(), locations: Vec::new() };
+            let given =
+                Assignment { values: vec![text], source: from.clone(), locations: Vec::new() };
             layers.assignments.insert(key.name, given);
         }
         layers.profile = name.map(|name| ProfileInUse { name, url, proxy_url });
@@ -270,7 +275,12 @@ impl<S> Keys<S> {
 /// Returns the source and the fields of an invite that was given as the token or in the token file.
 fn given_invite(prefix: &str, layers: &Layers) -> Option<(String, invite::Fields)> {
     let given = |key: &str| {
-        layers.assignments.get(&*format!("{prefix}{key}"))?.texts.last().filter(|it| !it.is_empty())
+        layers
+            .assignments
+            .get(&*format!("{prefix}{key}"))?
+            .values
+            .last()
+            .filter(|it| !it.is_empty())
     };
     let (key, text) = if let Some(text) = given("token") {
         ("token", text.clone())
@@ -287,14 +297,16 @@ fn given_invite(prefix: &str, layers: &Layers) -> Option<(String, invite::Fields
 pub(super) fn adopt_invite_cas(prefix: &str, layers: &mut Layers) {
     let Some((from, fields)) = given_invite(prefix, layers) else { return };
     let key = format!("{prefix}tls.root-cas");
-    let cas = fields.0.iter().filter(|(tag, _)| *tag == invite::ROOT_CA);
+    let cas = fields.0.iter().filter(|(tag, _)| *tag == invite::ROOT_CA_TAG);
     let cas: Vec<_> = cas.map(|(_, der)| der.clone()).collect();
     if cas.is_empty() || layers.is_given(&key) {
         return;
     }
-    let url = layers.assignments.get(&*format!("{prefix}url")).and_then(|given| given.texts.last());
+    let url =
+        layers.assignments.get(&*format!("{prefix}url")).and_then(|given| given.values.last());
     let url = url.map(|url| url.trim_end_matches('/'));
-    if url.is_some() && [invite::URL, invite::PROXY_URL].iter().any(|tag| fields.text(*tag) == url)
+    if url.is_some()
+        && [invite::URL_TAG, invite::PROXY_URL_TAG].iter().any(|tag| fields.text(*tag) == url)
     {
         layers.supplied_tls.add_cas(cas);
     } else {
@@ -306,17 +318,17 @@ pub(super) fn adopt_invite_cas(prefix: &str, layers: &mut Layers) {
 }
 
 /// Returns the source and the URLs of the given invite.
-fn invited_server(prefix: &str, layers: &Layers) -> Option<(String, Profile)> {
+fn profile_from_invite(prefix: &str, layers: &Layers) -> Option<(String, Profile)> {
     let (from, fields) = given_invite(prefix, layers)?;
-    let url = fields.text(invite::URL)?.to_owned();
-    let proxy_url = fields.text(invite::PROXY_URL).map(str::to_owned);
+    let url = fields.text(invite::URL_TAG)?.to_owned();
+    let proxy_url = fields.text(invite::PROXY_URL_TAG).map(str::to_owned);
     Some((from, Profile { url, proxy_url, ..Profile::default() }))
 }
 
 /// Checks that `fallback` does not replace a server that is empty by mistake. Warns about the empty
 /// values that only affect the choice of the profile or of the token.
 fn check_fallback(prefix: &str, fallback: &str, layers: &mut Layers) -> Result<(), String> {
-    for key in [&format!("{prefix}url"), CONFIG] {
+    for key in [&format!("{prefix}url"), CONFIG_SETTING] {
         if let Some(from) = layers.empty_source(key) {
             return Err(format!(
                 "{from}: {key} is empty; set it, or remove it to use the {fallback}"
@@ -354,7 +366,7 @@ fn check_name(name: &str) -> Result<(), String> {
 }
 
 /// Replaces a file atomically with one that only its owner can read.
-fn write(file: &Path, text: &str) -> Result<(), String> {
+fn write_private_file(file: &Path, text: &str) -> Result<(), String> {
     let temporary = file.with_file_name(format!(".new-{}", process::id()));
     remove(&temporary)?;
     private::replace(file, &temporary, |new| new.write_all(text.as_bytes()))
@@ -374,8 +386,8 @@ fn remove(file: &Path) -> Result<(), String> {
 const VERSION: u64 = 1;
 /// The file that holds the name of the current profile.
 const CURRENT_FILE: &str = "current";
-const JSON: &str = ".json";
-const PEM: &str = ".pem";
+const JSON_EXTENSION: &str = ".json";
+const PEM_EXTENSION: &str = ".pem";
 /// The maximum length of a profile's name, in bytes.
 pub const NAME_MAX: usize = 128;
 const AGENT_PREFIX: &str = "connect.";

@@ -7,17 +7,17 @@ use std::fmt::Write as _;
 /// Returns the configuration reference as Markdown.
 pub fn reference() -> String {
     let mut page = INTRODUCTION.to_owned();
-    section(&mut page, "pico server", &SERVER_KEYS);
-    section(&mut page, "pico agent", &AGENT_KEYS);
+    write_section(&mut page, "pico server", &SERVER_KEYS);
+    write_section(&mut page, "pico agent", &AGENT_KEYS);
     page.push_str(LISTENERS);
-    section(&mut page, "pico forward", &FORWARD_KEYS);
+    write_section(&mut page, "pico forward", &FORWARD_KEYS);
     page.push_str(LOCAL_PORTS);
     #[cfg(unix)]
-    section(&mut page, "pico cluster", &super::CLUSTER_KEYS);
+    write_section(&mut page, "pico cluster", &super::CLUSTER_KEYS);
     page
 }
 
-fn section<S: Default>(page: &mut String, title: &str, keys: &Keys<S>) {
+fn write_section<S: Default>(page: &mut String, title: &str, keys: &Keys<S>) {
     let _ = writeln!(page, "\n## `{title}`");
     for (heading, rows) in keys.topics() {
         let _ = write!(
@@ -25,11 +25,11 @@ fn section<S: Default>(page: &mut String, title: &str, keys: &Keys<S>) {
             "\n### {heading}\n\n| key | variable | value | default | description |\n\
              | --- | --- | --- | --- | --- |\n"
         );
-        table_rows(page, keys, &rows);
+        write_table_rows(page, keys, &rows);
     }
 }
 
-fn table_rows<S: Default>(page: &mut String, keys: &Keys<S>, rows: &[&Key<S>]) {
+fn write_table_rows<S: Default>(page: &mut String, keys: &Keys<S>, rows: &[&Key<S>]) {
     for key in rows {
         let value = key.placeholder().replace('|', "\\|");
         let default = match key.default {
@@ -50,7 +50,7 @@ fn table_rows<S: Default>(page: &mut String, keys: &Keys<S>, rows: &[&Key<S>]) {
             "| `{}` | `{}` | `{value}`{marks}{} | {default} | {} |",
             key.name,
             key.env_var_name(),
-            range(key).map(|range| format!(", {range}")).unwrap_or_default(),
+            valid_range(key).map(|range| format!(", {range}")).unwrap_or_default(),
             key.help.replace('|', "\\|").replace('*', "\\*"),
         );
     }
@@ -58,7 +58,7 @@ fn table_rows<S: Default>(page: &mut String, keys: &Keys<S>, rows: &[&Key<S>]) {
 
 /// Returns the valid range of a numeric key, if it has one. The range is extracted from the error
 /// message that the key's parser returns for zero.
-fn range<S: Default>(key: &Key<S>) -> Option<String> {
+fn valid_range<S: Default>(key: &Key<S>) -> Option<String> {
     let error_for = |zero| (key.set)(&mut S::default(), zero).err();
     let message = match key.placeholder().trim_end_matches("|off") {
         "DURATION" => {

@@ -60,7 +60,7 @@ pub struct Server {
     /// Listen address of the admin port, for operators.
     pub admin: SocketAddr,
     /// The host name in `admin.bind-addr`, if any.
-    admin_name: Option<String>,
+    admin_host_name: Option<String>,
     /// Listen address of the gossip port, for TCP connections and UDP datagrams from other nodes.
     pub gossip: SocketAddr,
     /// The gossip address advertised to other nodes, if it differs from the listen address.
@@ -86,7 +86,7 @@ pub struct Server {
     /// The source of later keys, if `cluster.keys-file` is set.
     pub(crate) cluster_keys: Option<Arc<Reloadable<Keyring>>>,
     tls: Tls,
-    acme_keys: acme::RawSettings,
+    raw_acme: acme::RawSettings,
     /// The settings for automatic certificates, if they are enabled.
     #[doc(hidden)]
     pub acme: Option<Acme>,
@@ -98,7 +98,7 @@ pub struct Server {
     /// Warnings about values that were accepted but are probably mistakes.
     value_warnings: Vec<String>,
     auth: Auth,
-    login_keys: login::RawSettings,
+    raw_login: login::RawSettings,
     pub(crate) login_digests: login_digests::LoginDigests,
     /// The provider for browser login.
     #[doc(hidden)]
@@ -137,7 +137,7 @@ impl Server {
     ///
     /// Unlike `pico server`, this function ignores the `PICO_*` environment variables.
     pub fn from_file(path: &str) -> Result<Self, Refusal> {
-        Ok(Self::load(Sources::file(path), false)?.0)
+        Ok(Self::load(Sources::from_file(path), false)?.0)
     }
 
     /// Loads the server configuration from the defaults, the file, the environment and the flags,
@@ -157,7 +157,7 @@ impl Server {
         errors.finish()?;
         server.value_warnings = layers.warnings();
         server.login_digests = login_digests::LoginDigests::new(&server, &layers);
-        Ok((server, KEYS.settings(&layers)))
+        Ok((server, KEYS.effective_settings(&layers)))
     }
 
     /// Lowers the per-worker connection limit to fit the file descriptor limit, reserving some
@@ -200,7 +200,7 @@ impl Server {
             self.options.admin_hosts.get_or_insert_default();
         }
         if let Some(names) = &mut self.options.admin_hosts {
-            names.extend(self.admin_name.take());
+            names.extend(self.admin_host_name.take());
         }
         self.options.check_gossip_host = is_loopback(self.gossip);
     }
@@ -283,7 +283,7 @@ impl Server {
         self.check_proxy_protocol(errors);
         self.check_fixed_ports(errors);
         self.check_public_ports(errors);
-        self.history.check(errors);
+        self.history.check_webhook(errors);
         if self.node.drain_delay > self.node.grace_period {
             errors.add(
                 "drain-delay must not be longer than grace-period; lower drain-delay or raise \
@@ -306,7 +306,7 @@ impl Default for Server {
             redirect: None,
             upstream: all(8002),
             admin: loopback(8003),
-            admin_name: None,
+            admin_host_name: None,
             gossip: loopback(8004),
             gossip_advertised: None,
             join: Vec::new(),
@@ -321,14 +321,14 @@ impl Default for Server {
             keys_file: None,
             cluster_keys: None,
             tls: Tls::default(),
-            acme_keys: acme::RawSettings::default(),
+            raw_acme: acme::RawSettings::default(),
             acme: None,
             proxy_protocol: ProxyProtocol::default(),
             fixed_ports: Vec::new(),
             udp_ports: Vec::new(),
             value_warnings: Vec::new(),
             auth: Auth::default(),
-            login_keys: login::RawSettings::default(),
+            raw_login: login::RawSettings::default(),
             login_digests: login_digests::LoginDigests::default(),
             login: None,
             ca_file: None,

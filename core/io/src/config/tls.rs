@@ -2,7 +2,7 @@
 
 use super::key::{Keys, key};
 use super::{Acme, ConfigErrors, tls};
-use crate::parse::suggest::keyword;
+use crate::parse::suggest::parse_keyword;
 use crate::sys::clock::Clock;
 use crate::transport::tls::{ClientAuth, ClientTls, Files, TlsPort};
 use pico_core::host::Port;
@@ -113,8 +113,8 @@ pub(super) use client_tls;
 pub static CLIENT_TLS_KEYS: Keys<ClientTls> = Keys {
     groups: &[("TLS", client_tls!("tls"))],
     common: &[],
-    secret: &[],
-    listener: &[],
+    secret_names: &[],
+    allowed_in_listener: &[],
     unsupported: &[],
 };
 
@@ -147,5 +147,5 @@ pub(super) fn name(name: &mut Option<String>, text: &str) -> Result<(), String> 
 
 pub(super) fn set_client_auth(auth: &mut Option<ClientAuth>, text: &str) -> Result<(), String> {
     let known = [("optional", ClientAuth::Optional), ("required", ClientAuth::Required)];
-    keyword(text, &known).map(|found| *auth = Some(found))
+    parse_keyword(text, &known).map(|found| *auth = Some(found))
 }

@@ -3,7 +3,7 @@
 use crate::log;
 use crate::parse::list::FileErrors;
 use crate::parse::text::decode;
-use crate::sys::reload::{is_special, read};
+use crate::sys::reload::{is_pipe_or_device, read};
 use pico_core::endpoints::Users;
 use pico_core::internal::passwords::add_user;
 use pico_core::internal::rules::clean_user;
@@ -24,7 +24,7 @@ pub(crate) struct UsersFile {
     /// Whether those contents had errors.
     invalid: bool,
     /// Whether the last poll found errors or no users, which a second poll must confirm.
-    unconfirmed: bool,
+    needs_second_poll: bool,
     /// Whether the file was a pipe at startup, which can be read only once.
     is_pipe: bool,
     /// The error to log if the file cannot be read, in place of a path that may be a secret.
@@ -39,7 +39,7 @@ struct Contents {
     /// All errors. They never include a name or password.
     errors: Option<String>,
     /// Whether the file has text, but no line that resembles `name:password` or a name.
-    is_foreign: bool,
+    has_unknown_format: bool,
 }
 
 /// Reads a users file at startup, when any error is fatal.
@@ -51,13 +51,18 @@ pub(crate) fn read_users_file(file: &Path) -> Result<Users, String> {
 impl UsersFile {
     /// Tracks a file from which `users` were read at startup.
     pub(crate) fn from_loaded(path: PathBuf, users: Users) -> Self {
-        Self { is_pipe: is_special(&path), path, users, ..Self::default() }
+        Self { is_pipe: is_pipe_or_device(&path), path, users, ..Self::default() }
     }
 
     /// Reads a file that a reloaded rule has introduced. Errors are logged.
     pub(crate) fn load_new(path: PathBuf, redacted_error: Option<String>) -> Self {
-        let mut file =
-            Self { path, invalid: true, unconfirmed: true, redacted_error, ..Self::default() };
+        let mut file = Self {
+            path,
+            invalid: true,
+            needs_second_poll: true,
+            redacted_error,
+            ..Self::default()
+        };
         file.reload_if_changed();
         file
     }
@@ -68,7 +73,7 @@ impl UsersFile {
 
     /// Returns `true` if the file has errors, or may be only partly written.
     pub(crate) const fn is_unusable(&self) -> bool {
-        self.invalid || self.unconfirmed
+        self.invalid || self.needs_second_poll
     }
 
     /// Reloads the file if it has changed. Returns the previous users if they were replaced.
@@ -76,7 +81,7 @@ impl UsersFile {
         if self.is_pipe {
             return None;
         }
-        let bytes = if is_special(&self.path) {
+        let bytes = if is_pipe_or_device(&self.path) {
             // Opening a pipe could block the reloading of all files.
             Err("is not a regular file".into())
         } else {
@@ -84,17 +89,18 @@ impl UsersFile {
         };
         let mut hash = DefaultHasher::new();
         bytes.hash(&mut hash);
-        let (hash, confirmed) = (Some(hash.finish()), mem::take(&mut self.unconfirmed));
+        let (hash, confirmed) = (Some(hash.finish()), mem::take(&mut self.needs_second_poll));
         if hash == self.applied_hash {
             return None;
         }
         let bad_name = self.redacted_error.clone().filter(|_| bytes.is_err());
-        let Contents { users, errors, is_foreign } = Contents::parse(&self.path, bytes);
+        let Contents { users, errors, has_unknown_format: is_foreign } =
+            Contents::parse(&self.path, bytes);
         let errors = bad_name.or(errors);
         let changed = users != self.users;
         // A file is briefly missing, empty or incomplete while a program rewrites it.
         if (errors.is_some() || users.is_empty() && changed) && !confirmed {
-            self.unconfirmed = true;
+            self.needs_second_poll = true;
             return None;
         }
         let is_first = mem::replace(&mut self.applied_hash, hash).is_none();
@@ -105,9 +111,9 @@ impl UsersFile {
                 log::users_unusable(&why);
                 return None;
             }
-            Some(why) => log::users_invalid(&why),
+            Some(why) => log::users_partly_invalid(&why),
             None if users.is_empty() => log::users_empty(&self.path),
-            None if changed || !is_first => log::users_changed(&self.path),
+            None if changed || !is_first => log::users_reloaded(&self.path),
             None => {}
         }
         changed.then(|| mem::replace(&mut self.users, users))
@@ -147,12 +153,12 @@ impl Contents {
             }
         }
         let errors = errors.into_result(file).err().map(|all| all.join("; "));
-        Self { users, is_foreign: errors.is_some() && !has_users, errors }
+        Self { users, has_unknown_format: errors.is_some() && !has_users, errors }
     }
 }
 
 /// Returns the `NAME:PASSWORD` on a line of a users file, without quotes and surrounding spaces.
-pub fn user_line(line: &str) -> Result<String, &'static str> {
+pub fn parse_user_line(line: &str) -> Result<String, &'static str> {
     match clean_user(line).split_once(':').map(|(name, password)| (name, password.trim())) {
         None | Some(("", _) | (_, "" | "{PLAIN}")) => {
             Err("expected a name and a password, as NAME:PASSWORD")
@@ -162,7 +168,7 @@ pub fn user_line(line: &str) -> Result<String, &'static str> {
 }
 
 fn add_line(users: &mut Users, line: &str) -> Result<(), String> {
-    let trimmed = user_line(line)?;
+    let trimmed = parse_user_line(line)?;
     if trimmed.contains(char::is_control) {
         return Err("the line contains a control character".into());
     }

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 /// with its key, without a position in the file, which the user cannot open.
 pub fn server(file: &Path, new_files: Vec<(PathBuf, String)>) -> Result<(), Vec<String>> {
     let path = file.to_string_lossy();
-    let loaded = draft::with_files(new_files, || Server::load(Sources::file(&path), true));
+    let loaded = draft::with_files(new_files, || Server::load(Sources::from_file(&path), true));
     text::forget_cached(file);
     let Err(Refusal(errors)) = loaded else { return Ok(()) };
     let without_position = |error: &str| {

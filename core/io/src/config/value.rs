@@ -9,7 +9,7 @@ use std::time::Duration;
 
 /// Parses a duration such as `10s`, `1m30s`, `100ms`, `1.5h` or `1d`. Spaces between numbers and
 /// units are allowed.
-pub(super) fn duration(text: &str) -> Result<Duration, String> {
+pub(super) fn parse_duration(text: &str) -> Result<Duration, String> {
     let wrong = || format!("expected a duration like 10s, 1m30s or 100ms, not {text:?}");
     if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
         let none = text.bytes().all(|byte| byte == b'0');
@@ -35,7 +35,8 @@ pub(super) fn duration(text: &str) -> Result<Duration, String> {
             "y" | "year" | "years" => 365 * 86_400_000,
             _ => return Err(wrong()),
         };
-        let span = scale(number, unit_ms).map(Duration::from_millis).ok_or_else(wrong)?;
+        let span =
+            multiply_decimal(number, unit_ms).map(Duration::from_millis).ok_or_else(wrong)?;
         total = total.checked_add(span).filter(|sum| *sum <= FOREVER).ok_or_else(wrong)?;
         rest = after;
     }
@@ -48,7 +49,7 @@ fn is_number_char(c: char) -> bool {
 }
 
 /// Multiplies `unit` by `number`, which may have up to three decimal places.
-fn scale(number: &str, unit: u64) -> Option<u64> {
+fn multiply_decimal(number: &str, unit: u64) -> Option<u64> {
     let (whole, part) = number.split_once('.').unwrap_or((number, "0"));
     let thousandths = format!("{part:0<3}").parse::<u64>().ok().filter(|_| part.len() <= 3)?;
     let whole = whole.parse::<u64>().ok()?.checked_mul(1_000)?.checked_add(thousandths)?;
@@ -57,28 +58,28 @@ fn scale(number: &str, unit: u64) -> Option<u64> {
 }
 
 /// Parses a duration greater than zero.
-pub fn positive_duration(text: &str) -> Result<Duration, String> {
-    match duration(text)? {
+pub fn parse_positive_duration(text: &str) -> Result<Duration, String> {
+    match parse_duration(text)? {
         Duration::ZERO => Err("expected a duration greater than zero".into()),
         span => Ok(span),
     }
 }
 
 /// Parses a duration greater than zero that is typically days long, such as a token's lifetime.
-/// Only the units that the error message suggests differ from [`positive_duration`].
-pub fn long_duration(text: &str) -> Result<Duration, String> {
+/// Only the units that the error message suggests differ from [`parse_positive_duration`].
+pub fn parse_long_duration(text: &str) -> Result<Duration, String> {
     if text.bytes().all(|byte| byte.is_ascii_digit()) && text.bytes().any(|byte| byte != b'0') {
         return Err(format!("expected a duration with a unit, such as {text}d or {text}h"));
     }
-    positive_duration(text)
+    parse_positive_duration(text)
 }
 
 /// Parses a timeout: a duration greater than zero, or `off`.
-pub(super) fn timeout(text: &str) -> Result<Duration, String> {
+pub(super) fn parse_timeout(text: &str) -> Result<Duration, String> {
     if text.eq_ignore_ascii_case("off") {
         Ok(FOREVER)
     } else {
-        positive_duration(text).map_err(add_off_to_error)
+        parse_positive_duration(text).map_err(add_off_to_error)
     }
 }
 
@@ -92,7 +93,7 @@ pub(super) fn add_off_to_error(expected: String) -> String {
 
 /// Parses a size in bytes, such as `65536`, `64KiB`, `1MiB` or `64kB`. `64k` and `64Ki` are binary
 /// units, which matches or approximates their meaning in nginx, systemd and Kubernetes.
-pub fn size(text: &str) -> Result<usize, String> {
+pub fn parse_size(text: &str) -> Result<usize, String> {
     let wrong = || format!("expected a size like 64KiB or 1MiB, not {text:?}");
     let digits = text.find(|c: char| !is_number_char(c)).unwrap_or(text.len());
     let (number, unit) = text.split_at(digits);
@@ -106,25 +107,26 @@ pub fn size(text: &str) -> Result<usize, String> {
         "g" | "gi" | "gib" => 1 << 30,
         _ => return Err(wrong()),
     };
-    let bytes = scale(number, unit).filter(|bytes| *bytes <= GIB_64).ok_or_else(wrong)?;
+    let bytes =
+        multiply_decimal(number, unit).filter(|bytes| *bytes <= GIB_64).ok_or_else(wrong)?;
     usize::try_from(bytes)
         .map_err(|_| format!("expected less than 4GiB on a 32-bit system, not {text:?}"))
 }
 
 /// Parses a number from 1 to `max`.
-pub fn count(text: &str, max: usize) -> Result<usize, String> {
+pub fn parse_count(text: &str, max: usize) -> Result<usize, String> {
     let number = text.parse().ok().filter(|number| (1..=max).contains(number));
     number.ok_or_else(|| format!("expected a number from 1 to {max}, not {text:?}"))
 }
 
 /// Parses a number of worker threads.
-pub(super) fn workers(text: &str) -> Result<u16, String> {
-    count(text, WORKERS_MAX).map(|number| u16::try_from(number).unwrap_or(1))
+pub(super) fn parse_worker_count(text: &str) -> Result<u16, String> {
+    parse_count(text, WORKERS_MAX).map(|number| u16::try_from(number).unwrap_or(1))
 }
 
 /// Parses a percentage into thousandths, so `20%` yields 200 and `0.5%` yields 5. The result must
 /// be at least `least` and at most 10,000 (1000%).
-pub(super) fn permille(text: &str, least: u32) -> Result<u32, String> {
+pub(super) fn parse_percent_as_permille(text: &str, least: u32) -> Result<u32, String> {
     let wrong = || {
         let tenths =
             if least.is_multiple_of(10) { String::new() } else { format!(".{}", least % 10) };
@@ -148,7 +150,7 @@ pub(super) fn permille(text: &str, least: u32) -> Result<u32, String> {
 
 /// Parses a listen address: `host:port`, or `:port` or `*:port` for all interfaces. A host name is
 /// resolved with a blocking DNS lookup.
-pub(super) fn address(text: &str) -> Result<SocketAddr, String> {
+pub(super) fn parse_listen_address(text: &str) -> Result<SocketAddr, String> {
     let wrong = || format!("expected an address like 127.0.0.1:8000 or :8000, not {text:?}");
     if let Ok(address) = text.parse() {
         return Ok(address);
@@ -165,7 +167,7 @@ pub(super) fn address(text: &str) -> Result<SocketAddr, String> {
 
 /// Parses an IP address and port that other machines can connect to. Rejects unspecified and
 /// multicast addresses and port 0.
-pub(super) fn reachable_address(text: &str) -> Result<SocketAddr, String> {
+pub(super) fn parse_reachable_address(text: &str) -> Result<SocketAddr, String> {
     let found = text.parse().ok().filter(|found: &SocketAddr| {
         !found.ip().is_unspecified() && !found.ip().is_multicast() && found.port() > 0
     });
@@ -177,13 +179,17 @@ pub(super) fn reachable_address(text: &str) -> Result<SocketAddr, String> {
 type Parse<T> = fn(&str) -> Result<T, String>;
 
 /// Parses a value that an empty text unsets.
-pub(super) fn optional<T>(text: &str, parse: Parse<T>) -> Result<Option<T>, String> {
+pub(super) fn parse_optional<T>(text: &str, parse: Parse<T>) -> Result<Option<T>, String> {
     (!text.is_empty()).then(|| parse(text)).transpose()
 }
 
 /// Adds items to a list, which an empty text clears.
-pub(super) fn append<T>(list: &mut Vec<T>, text: &str, parse: Parse<Vec<T>>) -> Result<(), String> {
-    match optional(text, parse)? {
+pub(super) fn append_parsed<T>(
+    list: &mut Vec<T>,
+    text: &str,
+    parse: Parse<Vec<T>>,
+) -> Result<(), String> {
+    match parse_optional(text, parse)? {
         Some(items) => list.extend(items),
         None => list.clear(),
     }
@@ -191,13 +197,13 @@ pub(super) fn append<T>(list: &mut Vec<T>, text: &str, parse: Parse<Vec<T>>) -> 
 }
 
 /// Splits a comma-separated list, allowing a trailing comma.
-pub(super) fn items(text: &str) -> impl Iterator<Item = &str> {
+pub(super) fn split_list(text: &str) -> impl Iterator<Item = &str> {
     text.trim_end().strip_suffix(',').unwrap_or(text).split(',').map(str::trim)
 }
 
 /// Parses a comma-separated list of seed nodes. Each is a `host:port`, or a DNS SRV name without a
 /// port, which is returned with port 0.
-pub(super) fn seed_nodes(text: &str) -> Result<Vec<(String, u16)>, String> {
+pub(super) fn parse_seed_nodes(text: &str) -> Result<Vec<(String, u16)>, String> {
     let wrong = |text: &str| format!("expected HOST:PORT, such as node-1:8004, not {text:?}");
     let place = |text: &str| {
         if text.contains('@') {
@@ -220,22 +226,22 @@ pub(super) fn seed_nodes(text: &str) -> Result<Vec<(String, u16)>, String> {
             Some(_) | None => Err(wrong(text)),
         }
     };
-    items(text).map(place).collect()
+    split_list(text).map(place).collect()
 }
 
 /// Parses a comma-separated list of CIDR networks or single addresses. IPv4-mapped IPv6 networks
 /// are converted to IPv4, as peer addresses are.
-pub fn networks(text: &str) -> Result<Vec<IpNet>, String> {
-    items(text).map(parse_network).collect()
+pub fn parse_networks(text: &str) -> Result<Vec<IpNet>, String> {
+    split_list(text).map(parse_network).collect()
 }
 
 /// Parses a list of host names.
-pub(super) fn host_names(text: &str) -> Result<Vec<String>, String> {
-    items(text).map(host_name).collect()
+pub(super) fn parse_host_names(text: &str) -> Result<Vec<String>, String> {
+    split_list(text).map(parse_host_name).collect()
 }
 
 /// Parses a host name without a port, and removes any trailing dot.
-pub(super) fn host_name(text: &str) -> Result<String, String> {
+pub(super) fn parse_host_name(text: &str) -> Result<String, String> {
     let name = text.strip_suffix('.').unwrap_or(text);
     let letter = |b: u8| b.is_ascii_alphanumeric() || b"-_".contains(&b);
     if name.split('.').all(|label| !label.is_empty() && label.bytes().all(letter)) {
@@ -247,7 +253,7 @@ pub(super) fn host_name(text: &str) -> Result<String, String> {
 
 /// Parses a node or cluster name. The name must be valid unquoted in an HTTP header and short
 /// enough for gossip messages.
-pub(super) fn name(text: &str) -> Result<String, String> {
+pub(super) fn parse_name(text: &str) -> Result<String, String> {
     let fine = |c: char| c.is_ascii_alphanumeric() || "-._~".contains(c);
     if (1..=NAME_MAX).contains(&text.len()) && text.chars().all(fine) {
         Ok(text.to_owned())
@@ -265,12 +271,14 @@ const NAME_MAX: usize = 64;
 const GIB_64: u64 = 64 << 30;
 
 /// Parses a rate in bytes or bits per second, and returns bytes per second.
-pub fn bandwidth(text: &str) -> Result<usize, String> {
+pub fn parse_bandwidth(text: &str) -> Result<usize, String> {
     let amount = text.strip_suffix("/s").unwrap_or(text);
     let bytes = match ["bit", "bps"].iter().find_map(|unit| amount.strip_suffix(unit)) {
-        Some(bits) => size(&format!("{bits}B")).ok().map(|bits| bits / 8),
+        Some(bits) => parse_size(&format!("{bits}B")).ok().map(|bits| bits / 8),
         // `10Mb` can mean bits or bytes.
-        None => size(amount).ok().filter(|_| !amount.ends_with('b') || amount.ends_with("ib")),
+        None => {
+            parse_size(amount).ok().filter(|_| !amount.ends_with('b') || amount.ends_with("ib"))
+        }
     };
     let expected = "expected bytes or bits per second, such as 500kB, 10MiB or 50Mbit";
     bytes.filter(|bytes| *bytes > 0).ok_or_else(|| expected.into())
@@ -282,56 +290,59 @@ mod tests {
 
     #[test]
     fn durations_are_sums_of_numbers_with_units() {
-        assert_eq!(duration("10s"), Ok(Duration::from_secs(10)));
-        assert_eq!(duration("1m30s"), Ok(Duration::from_secs(90)));
-        assert_eq!(duration("100ms"), Ok(Duration::from_millis(100)));
-        assert_eq!(duration("0s"), Ok(Duration::ZERO));
-        assert_eq!(duration("0"), Ok(Duration::ZERO));
-        assert_eq!(duration("1.5h"), Ok(Duration::from_mins(90)));
-        assert_eq!(duration("1d"), Ok(Duration::from_hours(24)));
-        assert_eq!(duration("1y 2w 5min"), Ok(Duration::from_mins(379 * 24 * 60 + 5)));
-        assert_eq!(duration("1 Min 30 S"), Ok(Duration::from_secs(90)));
+        assert_eq!(parse_duration("10s"), Ok(Duration::from_secs(10)));
+        assert_eq!(parse_duration("1m30s"), Ok(Duration::from_secs(90)));
+        assert_eq!(parse_duration("100ms"), Ok(Duration::from_millis(100)));
+        assert_eq!(parse_duration("0s"), Ok(Duration::ZERO));
+        assert_eq!(parse_duration("0"), Ok(Duration::ZERO));
+        assert_eq!(parse_duration("1.5h"), Ok(Duration::from_mins(90)));
+        assert_eq!(parse_duration("1d"), Ok(Duration::from_hours(24)));
+        assert_eq!(parse_duration("1y 2w 5min"), Ok(Duration::from_mins(379 * 24 * 60 + 5)));
+        assert_eq!(parse_duration("1 Min 30 S"), Ok(Duration::from_secs(90)));
         for wrong in
             ["", "10", "s", "1M", "-1s", "1.2345s", "1..5s", "1 0s", "99999999999999999999s"]
         {
-            assert!(duration(wrong).is_err(), "{wrong:?}");
+            assert!(parse_duration(wrong).is_err(), "{wrong:?}");
         }
-        assert!(timeout("0s").is_err());
-        assert_eq!(timeout("off"), Ok(FOREVER));
+        assert!(parse_timeout("0s").is_err());
+        assert_eq!(parse_timeout("off"), Ok(FOREVER));
         let message = "expected off, or a duration with a unit, such as 5s or 5ms";
-        assert_eq!(timeout("5"), Err(message.into()));
+        assert_eq!(parse_timeout("5"), Err(message.into()));
     }
 
     #[test]
     fn sizes_are_bytes_or_carry_a_unit() {
-        assert_eq!(size("65536"), Ok(65536));
-        assert_eq!(size("64KiB"), Ok(65536));
-        assert_eq!(size("64 kB"), Ok(64_000));
-        assert_eq!([size("64k"), size("64Ki"), size("0.5M")], [Ok(65536), Ok(65536), Ok(1 << 19)]);
-        assert_eq!(size("1MiB"), Ok(1 << 20));
+        assert_eq!(parse_size("65536"), Ok(65536));
+        assert_eq!(parse_size("64KiB"), Ok(65536));
+        assert_eq!(parse_size("64 kB"), Ok(64_000));
+        assert_eq!(
+            [parse_size("64k"), parse_size("64Ki"), parse_size("0.5M")],
+            [Ok(65536), Ok(65536), Ok(1 << 19)]
+        );
+        assert_eq!(parse_size("1MiB"), Ok(1 << 20));
         for wrong in ["", "KiB", "1TiB", "-1", "99999999999GiB"] {
-            assert!(size(wrong).is_err(), "{wrong:?}");
+            assert!(parse_size(wrong).is_err(), "{wrong:?}");
         }
     }
 
     #[test]
     fn percentages_have_at_most_one_decimal() {
-        assert_eq!(permille("20%", 1), Ok(200));
-        assert_eq!(permille("0.5%", 1), Ok(5));
-        assert_eq!(permille("1000%", 1), Ok(10_000));
+        assert_eq!(parse_percent_as_permille("20%", 1), Ok(200));
+        assert_eq!(parse_percent_as_permille("0.5%", 1), Ok(5));
+        assert_eq!(parse_percent_as_permille("1000%", 1), Ok(10_000));
         for wrong in ["", "%", "20", "0%", "0.05%", ".5%", "5.%", "-1%", "1001%", "99999%", "a%"] {
-            assert!(permille(wrong, 1).is_err(), "{wrong:?}");
+            assert!(parse_percent_as_permille(wrong, 1).is_err(), "{wrong:?}");
         }
         let message = "expected 10% to 1000%, such as 20%, not \"9.9%\"";
-        assert_eq!(permille("9.9%", 100), Err(message.into()));
+        assert_eq!(parse_percent_as_permille("9.9%", 100), Err(message.into()));
         let message = "expected 0.1% to 1000%, such as 20% or 0.5%, not \"0%\"";
-        assert_eq!(permille("0%", 1), Err(message.into()));
+        assert_eq!(parse_percent_as_permille("0%", 1), Err(message.into()));
     }
 
     #[test]
     fn seed_node_is_a_host_and_port_or_an_srv_name() {
         let text = "node-1:8004, [::1]:8004,10.0.0.1:1,_pico-gossip._tcp.example.com";
-        let found = seed_nodes(text).unwrap();
+        let found = parse_seed_nodes(text).unwrap();
         let meant = [
             ("node-1", 8004),
             ("::1", 8004),
@@ -342,7 +353,7 @@ mod tests {
         for wrong in
             ["node-1", "a:1 b:2", ":8004", "node-1:0", "http://x:1", "_x._tcp.example.com:8004", ""]
         {
-            assert!(seed_nodes(wrong).is_err(), "{wrong:?}");
+            assert!(parse_seed_nodes(wrong).is_err(), "{wrong:?}");
         }
     }
 
@@ -350,25 +361,28 @@ mod tests {
     fn network_is_a_cidr_prefix_or_a_single_address() {
         let written =
             "10.0.0.0/8, 192.0.2.7,fd00::/8,::1, ::ffff:10.0.0.0/104, ::ffff:1.2.3.4,::/0,";
-        let found = networks(written).unwrap();
+        let found = parse_networks(written).unwrap();
         let shown: Vec<_> = found.iter().map(ToString::to_string).collect();
         let meant = "10.0.0.0/8 192.0.2.7/32 fd00::/8 ::1/128 10.0.0.0/8 1.2.3.4/32 ::/0";
         assert_eq!(shown.join(" "), meant);
         for wrong in ["", "10.0.0.0/33", "10/8", "::/129", "localhost", "10.0.0.0/8,,", ",", "0/0"]
         {
-            assert!(networks(wrong).unwrap_err().starts_with("expected a network"), "{wrong:?}");
+            assert!(
+                parse_networks(wrong).unwrap_err().starts_with("expected a network"),
+                "{wrong:?}"
+            );
         }
         let message = "10.1.0.0/8 has host bits set; did you mean 10.0.0.0/8?";
-        assert_eq!(networks("10.1.0.0/8"), Err(message.into()));
+        assert_eq!(parse_networks("10.1.0.0/8"), Err(message.into()));
     }
 
     #[test]
     fn an_address_without_a_host_is_all_interfaces() {
-        assert_eq!(address(":8001"), Ok("[::]:8001".parse().unwrap()));
-        assert_eq!(address("*:8001"), address(":8001"));
-        assert_eq!(address("127.0.0.1:0"), Ok("127.0.0.1:0".parse().unwrap()));
+        assert_eq!(parse_listen_address(":8001"), Ok("[::]:8001".parse().unwrap()));
+        assert_eq!(parse_listen_address("*:8001"), parse_listen_address(":8001"));
+        assert_eq!(parse_listen_address("127.0.0.1:0"), Ok("127.0.0.1:0".parse().unwrap()));
         for wrong in ["", ":", "8001", "127.0.0.1", ":99999", "127.0.0.1:x"] {
-            assert!(address(wrong).is_err(), "{wrong:?}");
+            assert!(parse_listen_address(wrong).is_err(), "{wrong:?}");
         }
     }
 }

@@ -73,7 +73,7 @@ impl<P: Platform> Acceptor<P> {
     }
 
     /// Counts an accept attempt and returns whether it is within the limit for one event loop turn.
-    pub(crate) fn may_accept(&mut self, turn: u64) -> bool {
+    pub(crate) fn consume_accept_budget(&mut self, turn: u64) -> bool {
         if self.accepts_in_turn.0 != turn {
             self.accepts_in_turn = (turn, 0);
         }

@@ -29,7 +29,7 @@ pub(crate) struct Connection<P: Platform> {
     read_waker: Waker,
     write_waker: Waker,
     pub(crate) schedule_state: ScheduleState,
-    tuning: SendTuning,
+    send_tuning: SendTuning,
     close_mode: CloseMode,
     /// How the peer has gone, if that was found out without reading.
     disconnect: Option<Disconnect>,
@@ -52,12 +52,12 @@ pub(crate) enum Socket<P: Platform> {
     Open(P::Stream),
     Pipe(DriverEnd),
     /// A flow of one of the driver's public UDP ports.
-    Flow(ConnId),
-    Udp(Box<ServiceSocket<P>>),
+    UdpFlow(ConnId),
+    UdpService(Box<ServiceSocket<P>>),
 }
 
 /// Adapts a runtime's stream to [`wire::Socket`].
-struct Io<'a, S> {
+struct StreamIo<'a, S> {
     stream: &'a mut S,
     read_waker: &'a Waker,
     write_waker: &'a Waker,
@@ -87,7 +87,7 @@ impl<P: Platform> Connection<P> {
             read_waker: ready.waker(Token::Read(conn)),
             write_waker: ready.waker(Token::Write(conn)),
             schedule_state: ScheduleState::default(),
-            tuning: SendTuning::default(),
+            send_tuning: SendTuning::default(),
             close_mode: CloseMode::Framed,
             disconnect: None,
         }
@@ -109,7 +109,7 @@ impl<P: Platform> Connection<P> {
                 }
             };
             listen::set_low_latency(&stream.socket());
-            let _ = listen::keep_alive(&stream.socket());
+            let _ = listen::enable_keepalive(&stream.socket());
             self.socket = Socket::Open(stream);
             return Ok(self.channel.connected());
         }
@@ -121,12 +121,12 @@ impl<P: Platform> Connection<P> {
             let io = PipeIo { end, waker: &self.read_waker, begins_request: false };
             return self.channel.read(&mut self.schedule_state.usage.meter(turn, io), capacity);
         }
-        if let Socket::Flow(conn) = self.socket {
+        if let Socket::UdpFlow(conn) = self.socket {
             return self
                 .channel
-                .read(&mut self.schedule_state.usage.meter(turn, udp.flow(conn)), capacity);
+                .read(&mut self.schedule_state.usage.meter(turn, udp.flow_socket(conn)), capacity);
         }
-        if let Socket::Udp(service) = &mut self.socket {
+        if let Socket::UdpService(service) = &mut self.socket {
             if !self.channel.is_known() {
                 return Ok(self.channel.connected());
             }
@@ -163,10 +163,10 @@ impl<P: Platform> Connection<P> {
             let io = PipeIo { end, waker: &self.write_waker, begins_request: begins_request() };
             return self.channel.write(&mut self.schedule_state.usage.meter(turn, io), outbox);
         }
-        if let Socket::Flow(conn) = self.socket {
-            return self.channel.write(&mut udp.flow(conn), outbox);
+        if let Socket::UdpFlow(conn) = self.socket {
+            return self.channel.write(&mut udp.flow_socket(conn), outbox);
         }
-        if let Socket::Udp(service) = &mut self.socket {
+        if let Socket::UdpService(service) = &mut self.socket {
             return self.channel.write(&mut service.io(udp, &self.read_waker), outbox);
         }
         let (channel, mut io) = self.io(turn, buffer).ok_or(Stop::Pending)?;
@@ -183,7 +183,7 @@ impl<P: Platform> Connection<P> {
     ) {
         if let Socket::Open(stream) = &self.socket {
             let (Origin::Dialled(peer) | Origin::Accepted(_, peer)) = self.channel.origin();
-            self.tuning.record_write(
+            self.send_tuning.record_write(
                 now,
                 count,
                 peer.ip(),
@@ -247,7 +247,7 @@ impl<P: Platform> Connection<P> {
     /// Call this before dropping a connection that the state machine closes.
     pub(crate) fn reset_on_close(&self) {
         let is_clean = self.channel.is_finished()
-            && (self.close_mode != CloseMode::Raw || self.channel.has_ended());
+            && (self.close_mode != CloseMode::Raw || self.channel.has_peer_closed());
         if let Socket::Open(stream) = &self.socket
             && is_clean == (self.close_mode != CloseMode::Framed)
         {
@@ -265,7 +265,7 @@ impl<P: Platform> Connection<P> {
     pub(super) fn check_disconnect(&mut self) -> Option<Disconnect> {
         self.disconnect = self.disconnect.or_else(|| match &self.socket {
             _ if self.channel.pending_error().is_some() => Some(Disconnect::Reset),
-            Socket::Dialing(_) | Socket::Flow(_) | Socket::Udp(_) => None,
+            Socket::Dialing(_) | Socket::UdpFlow(_) | Socket::UdpService(_) => None,
             Socket::Pipe(end) => end.check_disconnect(),
             // A socket that is still connected can have a transient error from ICMP.
             Socket::Open(stream) if cfg!(unix) && stream.socket().peer_addr().is_ok() => None,
@@ -296,16 +296,16 @@ impl<P: Platform> Connection<P> {
             write_waker,
             schedule_state,
             close_mode,
-            tuning,
+            send_tuning: tuning,
             ..
         } = self;
         let Socket::Open(stream) = socket else { return None };
-        let io = Io { stream, read_waker, write_waker, buffer, close_mode, tuning };
+        let io = StreamIo { stream, read_waker, write_waker, buffer, close_mode, tuning };
         Some((channel, schedule_state.usage.meter(turn, io)))
     }
 }
 
-impl<S: Stream> stream::Socket for Io<'_, S> {
+impl<S: Stream> stream::Socket for StreamIo<'_, S> {
     fn read(&mut self) -> Result<BytesMut, Stop> {
         let space = self.buffer.spare_capacity();
         let context = &mut Context::from_waker(self.read_waker);
@@ -377,7 +377,7 @@ fn retry_interrupted<T>(mut operation: impl FnMut() -> Poll<io::Result<T>>) -> R
 
 /// Returns whether an `accept` error affects only one pending connection, so that the next `accept`
 /// can succeed. Linux reports a pending connection's network errors this way; see accept(2).
-pub(crate) fn is_connection_error(error: &io::Error) -> bool {
+pub(crate) fn is_transient_accept_error(error: &io::Error) -> bool {
     // The Linux values of ENONET, EPROTO, ENOPROTOOPT, EOPNOTSUPP and EHOSTDOWN.
     let known = [64, 71, 92, 95, 112];
     matches!(classify_error(error), Fault::Reset | Fault::TimedOut | Fault::Unreachable)
@@ -436,10 +436,10 @@ mod tests {
         let network = [E::NETDOWN, E::PROTO, E::NOPROTOOPT, E::HOSTDOWN, E::NONET, E::HOSTUNREACH];
         let others = [E::OPNOTSUPP, E::NETUNREACH, E::CONNABORTED, E::INTR, E::PERM];
         for error in network.into_iter().chain(others) {
-            assert!(is_connection_error(&error.into()), "{error}");
+            assert!(is_transient_accept_error(&error.into()), "{error}");
         }
         for error in [E::MFILE, E::NFILE, E::NOMEM, E::BADF] {
-            assert!(!is_connection_error(&error.into()), "{error}");
+            assert!(!is_transient_accept_error(&error.into()), "{error}");
         }
     }
 }

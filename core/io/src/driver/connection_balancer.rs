@@ -17,7 +17,7 @@ use std::time::Duration;
 pub(crate) struct ConnectionBalancer {
     workers: Vec<WorkerLoad>,
     /// Maximum number of connections per worker.
-    limit: usize,
+    connections_per_worker: usize,
     /// Whether any worker has started closing its ports. From then on every worker accepts
     /// connections, because none can rely on another one still listening.
     draining: bool,
@@ -70,7 +70,11 @@ impl ConnectionBalancer {
             is_listening: true,
             waker,
         };
-        Self { workers: wakers.map(idle).collect(), limit: connections, draining: false }
+        Self {
+            workers: wakers.map(idle).collect(),
+            connections_per_worker: connections,
+            draining: false,
+        }
     }
 
     /// Returns whether worker `me` should accept now. Also wakes every other worker that should
@@ -78,13 +82,14 @@ impl ConnectionBalancer {
     fn should_accept(&mut self, me: usize, now: Instant) -> bool {
         let load: u32 = self.workers.iter().map(|worker| worker.load(now)).sum();
         let fewest = self.workers.iter().map(|worker| worker.connections).min().unwrap_or(0);
-        let slack = CONNECTION_LEAD_MAX.min(self.limit / 8);
+        let slack = CONNECTION_LEAD_MAX.min(self.connections_per_worker / 8);
         for one in &mut self.workers {
             one.has_excess_connections = one.connections
                 > fewest + if one.has_excess_connections { slack / 2 } else { slack };
         }
-        let has_capacity =
-            |one: &WorkerLoad| one.connections < self.limit && !one.is_at_handshake_limit;
+        let has_capacity = |one: &WorkerLoad| {
+            one.connections < self.connections_per_worker && !one.is_at_handshake_limit
+        };
         let is_eligible = |one: &WorkerLoad| {
             has_capacity(one) && !one.has_excess_connections && one.load(now) < SATURATED_LOAD
         };
@@ -145,7 +150,7 @@ impl BalancerHandle {
         if now.since(self.last_sample.at) < SAMPLE_PERIOD {
             return None;
         }
-        self.measure(now, Clock::thread_time()?)
+        self.measure(now, Clock::thread_cpu_time()?)
     }
 
     fn measure(&mut self, now: Instant, cpu_time: Duration) -> Option<Instant> {

@@ -22,7 +22,7 @@ pub(crate) struct Datagrams<P: Platform> {
     buffer: Box<[u8]>,
     turn: u64,
     /// The number of datagrams received in the event loop turn numbered `turn`.
-    count: usize,
+    received_in_turn: usize,
 }
 
 impl<P: Platform> Datagrams<P> {
@@ -34,20 +34,20 @@ impl<P: Platform> Datagrams<P> {
         // can be detected.
         let buffer = vec![0; DATAGRAM_MAX + 1].into();
         let is_ipv6 = std_socket.local_addr()?.is_ipv6();
-        Ok(Self { socket, std_socket, is_ipv6, waker, buffer, turn: 0, count: 0 })
+        Ok(Self { socket, std_socket, is_ipv6, waker, buffer, turn: 0, received_in_turn: 0 })
     }
 
     /// Returns the next datagram and its sender. Oversized datagrams are dropped.
     pub(crate) fn receive(&mut self, turn: u64) -> Result<(SocketAddr, BytesMut), Stop> {
         if self.turn != turn {
-            (self.turn, self.count) = (turn, 0);
+            (self.turn, self.received_in_turn) = (turn, 0);
         }
         let context = &mut Context::from_waker(&self.waker);
-        while self.count < DATAGRAMS_PER_TURN {
+        while self.received_in_turn < DATAGRAMS_PER_TURN {
             let Poll::Ready(received) = self.socket.poll_receive(context, &mut self.buffer) else {
                 return Err(Stop::Pending);
             };
-            self.count += 1;
+            self.received_in_turn += 1;
             match received {
                 Ok((count, from)) => {
                     if let Some(bytes) = self.buffer.get(..count).filter(|_| count <= DATAGRAM_MAX)

@@ -48,7 +48,7 @@ impl DisconnectMonitor {
 impl Disconnect {
     /// Returns how long the connection may make no progress before it is reported as lost.
     /// `has_ended` is set if all data up to the FIN has been read.
-    pub(super) const fn timeout(self, has_ended: bool) -> Duration {
+    pub(super) const fn stall_timeout(self, has_ended: bool) -> Duration {
         match (self, has_ended) {
             (Self::Reset | Self::Failed, true) => Duration::ZERO,
             // TCP keep-alive takes this long to notice that a socket was closed.

@@ -30,10 +30,10 @@ pub struct Mailboxes<L> {
     /// If set, receives the messages from [`Self::send`] instead of `mailboxes`.
     forward: Option<Arc<dyn Forward<L>>>,
     /// Receives the events of all state machines in a process.
-    events: Option<Arc<Callback<Event>>>,
+    event_sink: Option<Arc<Callback<Event>>>,
     /// Receives the messages for each [`Recipient`] that has no mailbox.
     dispatch: Option<Arc<Callback<L>>>,
-    in_process: Arc<RwLock<Vec<Arc<Dialer>>>>,
+    in_process_dialers: Arc<RwLock<Vec<Arc<Dialer>>>>,
 }
 
 struct Callback<L>(AssertUnwindSafe<Box<dyn Fn(L) + Send + Sync>>);
@@ -73,14 +73,14 @@ struct State<L> {
 impl<L> Mailboxes<L> {
     /// Creates mailboxes for a node, its token verifier and `workers` workers.
     pub fn new(workers: u16) -> Self {
-        let mailboxes = FIRST_WORKER + usize::from(workers);
+        let mailboxes = FIRST_WORKER_INDEX + usize::from(workers);
         Self {
             slots: Arc::new((0..mailboxes).map(|_| Mailbox::new()).collect()),
             balancer: None,
             forward: None,
-            events: None,
+            event_sink: None,
             dispatch: None,
-            in_process: Arc::default(),
+            in_process_dialers: Arc::default(),
         }
     }
 
@@ -93,7 +93,7 @@ impl<L> Mailboxes<L> {
     /// [events](Event) to `sink`. The sink runs on the drivers' threads and must not block.
     #[must_use]
     pub fn with_events(self, sink: impl Fn(Event) + Send + Sync + 'static) -> Self {
-        Self { events: Some(Arc::new(Callback(AssertUnwindSafe(Box::new(sink))))), ..self }
+        Self { event_sink: Some(Arc::new(Callback(AssertUnwindSafe(Box::new(sink))))), ..self }
     }
 
     /// Makes the returned handle pass the messages for each [`Recipient`] other than the inspector
@@ -104,27 +104,27 @@ impl<L> Mailboxes<L> {
 
     /// Lets every driver that uses the returned handle dial these in-process services.
     pub(crate) fn with_services(self, dialers: &[Arc<Dialer>]) -> Self {
-        Self { in_process: Arc::new(RwLock::new(dialers.into())), ..self }
+        Self { in_process_dialers: Arc::new(RwLock::new(dialers.into())), ..self }
     }
 
     /// Adds an in-process service to this handle and its clones. Returns its index, unless no index
     /// is left.
     pub(crate) fn add_service(&self, dialer: Dialer) -> Option<u16> {
-        let mut dialers = self.in_process.write().unwrap_or_else(PoisonError::into_inner);
+        let mut dialers = self.in_process_dialers.write().unwrap_or_else(PoisonError::into_inner);
         let index = u16::try_from(dialers.len()).ok()?;
         dialers.push(Arc::new(dialer));
         Some(index)
     }
 
     /// Dials the in-process service at `index` on behalf of the client at `peer`.
-    pub(super) fn dial(&self, index: usize, peer: SocketAddr) -> DriverEnd {
-        let dialers = self.in_process.read().unwrap_or_else(PoisonError::into_inner);
+    pub(super) fn dial_in_process(&self, index: usize, peer: SocketAddr) -> DriverEnd {
+        let dialers = self.in_process_dialers.read().unwrap_or_else(PoisonError::into_inner);
         dialers.get(index).map_or_else(|| DriverEnd::refused(peer), |it| it.dial(peer))
     }
 
     /// Passes an event to the sink, if there is one.
     pub(super) fn report_event(&self, event: Event) {
-        if let Some(sink) = &self.events {
+        if let Some(sink) = &self.event_sink {
             (sink.0.0)(event);
         }
     }
@@ -133,9 +133,12 @@ impl<L> Mailboxes<L> {
     /// `connections` connections. Does nothing with a single worker, or if the OS does not report
     /// per-thread CPU time.
     pub(crate) fn with_balancer(self, connections: usize) -> Self {
-        let wakers =
-            self.slots.iter().skip(FIRST_WORKER).map(|one| one.ready.waker(Token::ResumeAccepting));
-        let enabled = wakers.len() > 1 && Clock::thread_time().is_some();
+        let wakers = self
+            .slots
+            .iter()
+            .skip(FIRST_WORKER_INDEX)
+            .map(|one| one.ready.waker(Token::ResumeAccepting));
+        let enabled = wakers.len() > 1 && Clock::thread_cpu_time().is_some();
         let balancer =
             enabled.then(|| Arc::new(Mutex::new(ConnectionBalancer::new(wakers, connections))));
         Self { balancer, ..self }
@@ -145,7 +148,7 @@ impl<L> Mailboxes<L> {
     pub(crate) fn balancer(&self, of: Address) -> Option<BalancerHandle> {
         Some(BalancerHandle::new(
             self.balancer.clone()?,
-            mailbox_index(of).checked_sub(FIRST_WORKER)?,
+            mailbox_index(of).checked_sub(FIRST_WORKER_INDEX)?,
         ))
     }
 
@@ -163,15 +166,17 @@ impl<L> Mailboxes<L> {
     where
         L: Clone,
     {
-        (FIRST_WORKER..self.len())
+        (FIRST_WORKER_INDEX..self.len())
             .for_each(|index| self.deliver(index, &mut vec![message.clone()]));
     }
 
     /// Moves all of `messages` to the mailbox at the given index, leaving the vector empty.
     pub(crate) fn deliver(&self, index: usize, messages: &mut Vec<L>) {
         match (self.slots.get(index), &self.dispatch) {
-            (_, Some(dispatch)) if index == DISPATCH => messages.drain(..).for_each(&*dispatch.0.0),
-            (Some(mailbox), _) if index != DISPATCH => mailbox.deliver(messages),
+            (_, Some(dispatch)) if index == DISPATCH_INDEX => {
+                messages.drain(..).for_each(&*dispatch.0.0);
+            }
+            (Some(mailbox), _) if index != DISPATCH_INDEX => mailbox.deliver(messages),
             _ => messages.clear(),
         }
     }
@@ -198,15 +203,15 @@ impl<L> Mailboxes<L> {
 }
 
 impl Mailboxes<Message> {
-    pub(crate) fn to_control_plane(&self, message: ToControlPlane) {
+    pub(crate) fn send_to_control_plane(&self, message: ToControlPlane) {
         self.send(Address::Node, Message::ControlPlane(message));
     }
 
-    pub(crate) fn to_worker(&self, worker: WorkerId, message: ToWorker) {
+    pub(crate) fn send_to_worker(&self, worker: WorkerId, message: ToWorker) {
         self.send(Address::Worker(worker), Message::Worker(message));
     }
 
-    pub(crate) fn to_verifier(&self, message: ToVerifier) {
+    pub(crate) fn send_to_verifier(&self, message: ToVerifier) {
         self.send(Address::Verifier, Message::Verifier(message));
     }
 }
@@ -218,9 +223,9 @@ impl<L> Clone for Mailboxes<L> {
             slots: Arc::clone(&self.slots),
             balancer,
             forward,
-            events: self.events.clone(),
+            event_sink: self.event_sink.clone(),
             dispatch: self.dispatch.clone(),
-            in_process: Arc::clone(&self.in_process),
+            in_process_dialers: Arc::clone(&self.in_process_dialers),
         }
     }
 }
@@ -294,12 +299,12 @@ pub(crate) fn mailbox_index(of: Address) -> usize {
         (Address::Node, _) => 0,
         (Address::Verifier, _) => 1,
         (_, Some(Recipient::Inspector)) => 2,
-        (_, Some(_)) => DISPATCH,
-        (Address::Worker(worker), None) => usize::from(worker.0) + FIRST_WORKER,
+        (_, Some(_)) => DISPATCH_INDEX,
+        (Address::Worker(worker), None) => usize::from(worker.0) + FIRST_WORKER_INDEX,
     }
 }
 
 /// The index of the messages that go to the `dispatch` callback. It is below the workers'
 /// indexes, so that the workers receive the messages of a turn first.
-const DISPATCH: usize = 3;
-const FIRST_WORKER: usize = 4;
+const DISPATCH_INDEX: usize = 3;
+const FIRST_WORKER_INDEX: usize = 4;

@@ -156,8 +156,8 @@ impl<P: Platform, H: Host> Driver<P, H> {
     }
 
     fn run_once(&mut self, task: &Waker) -> Poll<()> {
-        self.sockets.ready.take(task, &mut self.sources);
-        for token in self.sources.drain(..).map(|source| source.take()) {
+        self.sockets.ready.take_ready(task, &mut self.sources);
+        for token in self.sources.drain(..).map(|source| source.take_token()) {
             if token == Token::Timer {
                 self.timer.poll();
             }
@@ -173,7 +173,7 @@ impl<P: Platform, H: Host> Driver<P, H> {
             self.sockets.messages.mailboxes.report_event(event);
         }
         while let Some(change) = self.host.poll_port_change() {
-            self.sockets.change_port(&self.host, change);
+            self.sockets.change_public_port(&self.host, change);
         }
         self.sockets.udp.publish_drops();
         log::flush();
@@ -205,7 +205,7 @@ impl<P: Platform, H: Host> Future for Driver<P, H> {
 impl<P: Platform, H: Host> Drop for Driver<P, H> {
     fn drop(&mut self) {
         self.sockets.messages.close();
-        self.sockets.ready.take(Waker::noop(), &mut self.sources);
+        self.sockets.ready.take_ready(Waker::noop(), &mut self.sources);
     }
 }
 

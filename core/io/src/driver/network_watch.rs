@@ -40,13 +40,13 @@ impl NetworkMonitor {
     /// Returns `true` if the machine has slept, or a route has appeared or changed its source
     /// address, since the last poll.
     #[cold]
-    pub(super) fn poll(&mut self, now: Instant) -> bool {
+    pub(super) fn poll_changed(&mut self, now: Instant) -> bool {
         self.deadline = Some(now + POLL_INTERVAL);
         self.update(unix_time(), source_address)
     }
 
     fn update(&mut self, unix_time: Duration, source: impl Fn(IpAddr) -> Option<IpAddr>) -> bool {
-        let mut changed = unix_time.saturating_sub(self.unix_time) >= SLEEP_MIN;
+        let mut changed = unix_time.saturating_sub(self.unix_time) >= SLEEP_DETECTION_GAP;
         self.unix_time = unix_time;
         for (server, known) in &mut self.routes {
             let current = source(*server);
@@ -70,7 +70,7 @@ fn source_address(server: IpAddr) -> Option<IpAddr> {
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The time between two polls that counts as sleep. A busy thread is not that late.
-const SLEEP_MIN: Duration = Duration::from_secs(5);
+const SLEEP_DETECTION_GAP: Duration = Duration::from_secs(5);
 /// The maximum number of watched routes. Each costs five system calls per poll.
 const ROUTES_MAX: usize = 8;
 

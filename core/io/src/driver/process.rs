@@ -150,7 +150,9 @@ pub async fn run_until_shutdown<P: Platform>(
     let mut tasks: Vec<_> = tasks.into_iter().map(|task| (task, ChildWaker::new())).collect();
     let mut signal = ChildWaker::new();
     poll_fn(move |cx| {
-        if let (Some(waker), Some((signals, drain))) = (signal.take(cx.waker()), &mut drain) {
+        if let (Some(waker), Some((signals, drain))) =
+            (signal.take_if_woken(cx.waker()), &mut drain)
+        {
             while signals.poll(&mut Context::from_waker(waker)).is_ready()
                 || !draining && super::stop_request::is_sent(waker)
             {
@@ -165,7 +167,7 @@ pub async fn run_until_shutdown<P: Platform>(
         }
         tasks.retain_mut(|(task, own)| {
             let poll = |waker| task.as_mut().poll(&mut Context::from_waker(waker));
-            own.take(cx.waker()).map(poll) != Some(Poll::Ready(()))
+            own.take_if_woken(cx.waker()).map(poll) != Some(Poll::Ready(()))
         });
         if tasks.is_empty() { Poll::Ready(Ok(())) } else { Poll::Pending }
     })
@@ -187,7 +189,7 @@ pub fn random_bytes() -> io::Result<[u8; 32]> {
 }
 
 /// Generates the seed from which the state machines of this process derive all randomness.
-pub(crate) fn seed() -> io::Result<Seed> {
+pub(crate) fn random_seed() -> io::Result<Seed> {
     random_bytes().map(Seed::new)
 }
 

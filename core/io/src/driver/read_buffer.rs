@@ -19,7 +19,7 @@ pub(crate) struct ReadBuffer {
 impl ReadBuffer {
     /// Returns the buffer for the next read. The caller must split off the bytes that it reads.
     pub(crate) fn spare_capacity(&mut self) -> &mut BytesMut {
-        if !self.block.try_reclaim(READ_MAX) && self.block.capacity() < READ_MIN {
+        if !self.block.try_reclaim(READ_MAX) && self.block.capacity() < SPARE_CAPACITY_MIN {
             let free = self.used_blocks.iter_mut().rposition(|block| block.try_reclaim(READ_MAX));
             let free = free.and_then(|at| self.used_blocks.remove(at));
             let next = free.unwrap_or_else(|| BytesMut::with_capacity(READ_MAX));
@@ -38,7 +38,7 @@ impl ReadBuffer {
 }
 
 /// Minimum spare capacity for a read. With less, the pool switches to another block.
-const READ_MIN: usize = 16 * 1024;
+const SPARE_CAPACITY_MIN: usize = 16 * 1024;
 /// Maximum number of used blocks kept for reuse.
 const BLOCKS_KEPT_MAX: usize = 32;
 
@@ -48,7 +48,7 @@ mod tests {
 
     fn read(buffer: &mut ReadBuffer, byte: u8, count: usize) -> BytesMut {
         let space = buffer.spare_capacity();
-        assert!((READ_MIN..=READ_MAX).contains(&space.capacity()));
+        assert!((SPARE_CAPACITY_MIN..=READ_MAX).contains(&space.capacity()));
         space.resize(count, byte);
         space.split()
     }

@@ -59,7 +59,7 @@ impl<T: Send + Sync + 'static> ReadyQueue<T> {
 
     /// Starts a turn of `task` by swapping the ready sources with the empty vector `spare`. Any
     /// source that becomes ready afterwards wakes `task` again.
-    pub(crate) fn take(&self, task: &Waker, spare: &mut Vec<Arc<SourceWaker<T>>>) {
+    pub(crate) fn take_ready(&self, task: &Waker, spare: &mut Vec<Arc<SourceWaker<T>>>) {
         let mut state = lock(&self.0);
         mem::swap(&mut state.sources, spare);
         state.woken = false;
@@ -107,7 +107,7 @@ pub(crate) struct SourceWaker<T = Token> {
 impl<T: Copy> SourceWaker<T> {
     /// Clears the queued flag and returns the source's token. Call this before polling the source,
     /// so that no wakeup is lost.
-    pub(crate) fn take(&self) -> T {
+    pub(crate) fn take_token(&self) -> T {
         self.queued.store(false, Ordering::Release);
         self.token
     }
@@ -132,28 +132,28 @@ pub(crate) struct ChildWaker {
     waker: Waker,
     /// A copy of the parent task's waker in `child`, kept so that it can be compared without
     /// locking.
-    task: Waker,
+    parent_waker: Waker,
 }
 
 struct Child {
     woken: AtomicBool,
-    task: Mutex<Waker>,
+    parent_waker: Mutex<Waker>,
 }
 
 impl ChildWaker {
     /// Creates a waker in the woken state, so that its future gets an initial poll.
     pub(crate) fn new() -> Self {
         let task = Waker::noop().clone();
-        let child = Arc::new(Child { woken: true.into(), task: task.clone().into() });
-        Self { waker: Arc::clone(&child).into(), child, task }
+        let child = Arc::new(Child { woken: true.into(), parent_waker: task.clone().into() });
+        Self { waker: Arc::clone(&child).into(), child, parent_waker: task }
     }
 
     /// Returns the waker to poll the future with, if the future was woken since the last call.
     /// Later wakeups are forwarded to `task`.
-    pub(crate) fn take(&mut self, task: &Waker) -> Option<&Waker> {
-        if !self.task.will_wake(task) {
-            self.task.clone_from(task);
-            lock(&self.child.task).clone_from(task);
+    pub(crate) fn take_if_woken(&mut self, task: &Waker) -> Option<&Waker> {
+        if !self.parent_waker.will_wake(task) {
+            self.parent_waker.clone_from(task);
+            lock(&self.child.parent_waker).clone_from(task);
         }
         self.child.woken.swap(false, Ordering::AcqRel).then_some(&self.waker)
     }
@@ -162,6 +162,6 @@ impl ChildWaker {
 impl Wake for Child {
     fn wake(self: Arc<Self>) {
         self.woken.store(true, Ordering::Release);
-        lock(&self.task).wake_by_ref();
+        lock(&self.parent_waker).wake_by_ref();
     }
 }

@@ -79,7 +79,7 @@ impl<P: Platform> Resolver<P> {
             // The system resolver reports failures only as text, and uses the same text for an
             // unknown host and for running out of file descriptors.
             Err(error) if classify_error(&error) == Fault::Other => {
-                Err(if is_exhausted() { Fault::Exhausted } else { Fault::NoSuchHost })
+                Err(if is_out_of_resources() { Fault::Exhausted } else { Fault::NoSuchHost })
             }
             Err(error) => Err(classify_error(&error)),
         })
@@ -87,7 +87,7 @@ impl<P: Platform> Resolver<P> {
 }
 
 /// Returns whether the process is out of file descriptors or memory, by trying to open a socket.
-fn is_exhausted() -> bool {
+fn is_out_of_resources() -> bool {
     Socket::new(Domain::IPV4, Type::DGRAM, None)
         .is_err_and(|error| classify_error(&error) == Fault::Exhausted)
 }

@@ -33,7 +33,7 @@ impl UserTimeoutUpdater {
         self.deadline = None;
         for (conn, undelivered_since) in retired() {
             self.deadline = Some(now + UPDATE_INTERVAL);
-            set(conn, undelivered_since.map(|since| now.since(since) + MARGIN));
+            set(conn, undelivered_since.map(|since| now.since(since) + USER_TIMEOUT_MARGIN));
         }
     }
 }
@@ -41,7 +41,7 @@ impl UserTimeoutUpdater {
 const UPDATE_INTERVAL: Duration = Duration::from_secs(1);
 /// The least time by which the timeout lies ahead. If the driver does not run for that long during
 /// an outage, the kernel may close the connection.
-const MARGIN: Duration = Duration::from_secs(4);
+const USER_TIMEOUT_MARGIN: Duration = Duration::from_secs(4);
 
 #[cfg(test)]
 mod tests {

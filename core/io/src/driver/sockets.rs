@@ -55,16 +55,16 @@ pub(crate) struct Sockets<P: Platform, L> {
     datagrams: Option<Datagrams<P>>,
     pub(super) udp: Udp<P>,
     /// Set after a UDP receive error. Receiving resumes at this time.
-    receive_after: Option<Instant>,
+    receive_retry_at: Option<Instant>,
     ids: ConnIds,
     /// IDs of closed connections. They become reusable only in the next event loop turn, because
     /// the state machine may still refer to them until then.
     freed_ids: Vec<ConnId>,
     connections: ConnMap<Connection<P>>,
     disconnect_monitor: DisconnectMonitor,
-    network: NetworkMonitor,
+    network_monitor: NetworkMonitor,
     user_timeouts: UserTimeoutUpdater,
-    resets: DelayedResets<P::Stream>,
+    delayed_resets: DelayedResets<P::Stream>,
     transports: TransportFactory,
     handshakes: PendingHandshakes,
     resolver: Resolver<P>,
@@ -74,7 +74,7 @@ pub(crate) struct Sockets<P: Platform, L> {
     /// The wall-clock time last passed to the state machine.
     unix_time: Option<UnixTime>,
     /// When to read the wall clock again.
-    unix_time_due: Instant,
+    unix_time_refresh_at: Instant,
 }
 
 impl<P: Platform, L> Sockets<P, L> {
@@ -101,14 +101,14 @@ impl<P: Platform, L> Sockets<P, L> {
             listeners,
             public_ports: PublicPorts::new(),
             datagrams,
-            receive_after: None,
+            receive_retry_at: None,
             ids: ConnIds::new(Side::Accepted),
             freed_ids: Vec::new(),
             connections: ConnMap::new(),
             disconnect_monitor: DisconnectMonitor::default(),
-            network: NetworkMonitor::default(),
+            network_monitor: NetworkMonitor::default(),
             user_timeouts: UserTimeoutUpdater::default(),
-            resets: DelayedResets::new(),
+            delayed_resets: DelayedResets::new(),
             transports,
             handshakes: PendingHandshakes::default(),
             resolver: Resolver::new(),
@@ -116,7 +116,7 @@ impl<P: Platform, L> Sockets<P, L> {
             log_sink,
             now: Instant::ZERO,
             unix_time: None,
-            unix_time_due: Instant::ZERO,
+            unix_time_refresh_at: Instant::ZERO,
         }
     }
 
@@ -124,11 +124,11 @@ impl<P: Platform, L> Sockets<P, L> {
     pub(crate) fn begin_turn(&mut self, now: Instant, host: &impl Host<Letter = L>) {
         self.scheduler.begin_turn();
         (self.now, self.udp.now) = (now, now);
-        if now >= self.unix_time_due {
-            self.unix_time_due = now + WALL_CLOCK_TTL;
+        if now >= self.unix_time_refresh_at {
+            self.unix_time_refresh_at = now + WALL_CLOCK_TTL;
             let unix_time = Clock::unix_time();
             if self.unix_time.replace(unix_time) != Some(unix_time) {
-                self.scheduler.push(Input::Wall(unix_time));
+                self.scheduler.push_input(Input::Wall(unix_time));
             }
         }
         for conn in self.freed_ids.drain(..) {
@@ -139,23 +139,23 @@ impl<P: Platform, L> Sockets<P, L> {
             self.report_handshake_failure(conn, Some(HandshakeError::Late));
             self.remove_connection(conn);
         }
-        self.resets.tick(now);
+        self.delayed_resets.tick(now);
         self.public_ports.begin_turn(now, &mut self.scheduler);
         if self.disconnect_monitor.deadline().is_some_and(|due| due <= now) {
             self.report_disconnects();
         }
-        if self.network.deadline().is_some_and(|due| due <= now)
-            && self.network.poll(now)
+        if self.network_monitor.deadline().is_some_and(|due| due <= now)
+            && self.network_monitor.poll_changed(now)
             && let Some(message) = host.notice(Notice::NetworkChanged)
         {
-            self.scheduler.push(Input::Letter(message));
+            self.scheduler.push_input(Input::Letter(message));
         }
         if let Some(since) = self.listeners.begin_turn(now, &mut self.scheduler)
             && let Some(message) = host.notice(Notice::Overloaded { since })
         {
-            self.scheduler.push(Input::Letter(message));
+            self.scheduler.push_input(Input::Letter(message));
         }
-        if self.receive_after.take_if(|until| *until <= now).is_some() {
+        if self.receive_retry_at.take_if(|until| *until <= now).is_some() {
             self.scheduler.wake(Token::Datagram);
         }
     }
@@ -171,9 +171,11 @@ impl<P: Platform, L> Sockets<P, L> {
     /// Returns the earliest time at which a failed accept or receive is retried, a handshake times
     /// out, or sockets are polled.
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
-        let retries = self.listeners.deadline().into_iter().chain(self.receive_after);
-        let polls = self.disconnect_monitor.deadline().into_iter().chain(self.resets.deadline());
-        let polls = polls.chain(self.network.deadline()).chain(self.user_timeouts.deadline());
+        let retries = self.listeners.deadline().into_iter().chain(self.receive_retry_at);
+        let polls =
+            self.disconnect_monitor.deadline().into_iter().chain(self.delayed_resets.deadline());
+        let polls =
+            polls.chain(self.network_monitor.deadline()).chain(self.user_timeouts.deadline());
         retries
             .chain(self.public_ports.deadline())
             .chain(self.handshakes.deadline())
@@ -188,14 +190,17 @@ impl<P: Platform, L> Sockets<P, L> {
         self.disconnect_monitor.poll(self.now, |conn, waited| {
             let unread = self.connections.get_mut(conn).filter(|it| !it.channel.is_reading());
             let Some(connection) = unread else { return false };
-            let has_ended = connection.channel.has_ended();
-            if connection.check_disconnect().is_some_and(|how| waited >= how.timeout(has_ended)) {
+            let has_ended = connection.channel.has_peer_closed();
+            if connection
+                .check_disconnect()
+                .is_some_and(|how| waited >= how.stall_timeout(has_ended))
+            {
                 lost.push((conn, connection.channel.pending_error().unwrap_or(Fault::Reset)));
             }
             true
         });
         for (conn, fault) in lost {
-            self.scheduler.push(Input::Lost { conn, fault });
+            self.scheduler.push_input(Input::Lost { conn, fault });
             self.remove_connection(conn);
         }
     }
@@ -206,7 +211,7 @@ impl<P: Platform, L> Sockets<P, L> {
         loop {
             let (connections, handshakes) = (self.connections.len(), self.handshakes.count(port));
             let full = self.transports.is_full(handshakes, connections);
-            let occupancy = Occupancy { connections, handshakes, full };
+            let occupancy = Occupancy { connections, handshakes, is_at_handshake_limit: full };
             let (stream, peer) =
                 self.listeners.accept(self.now, index, occupancy, &mut self.scheduler)?;
             let (conn, channel) = (self.ids.issue(), self.transports.accept_at(index, port, peer));
@@ -223,13 +228,13 @@ impl<P: Platform, L> Sockets<P, L> {
     fn accept_public(&mut self, number: u16) -> Stop {
         loop {
             match self.public_ports.accept(self.now, number, self.scheduler.turn()) {
-                Ok(accepted) => self.add_public(accepted),
+                Ok(accepted) => self.add_public_connection(accepted),
                 Err(stop) => return stop,
             }
         }
     }
 
-    fn add_public(&mut self, (stream, channel): (P::Stream, Channel)) {
+    fn add_public_connection(&mut self, (stream, channel): (P::Stream, Channel)) {
         let conn = self.ids.issue();
         self.handshakes.track(self.now, conn, &channel);
         self.add_connection(conn, Socket::Open(stream), channel);
@@ -237,7 +242,7 @@ impl<P: Platform, L> Sockets<P, L> {
 
     /// Opens or closes a public port, and reports the result in the next turn.
     #[cold]
-    pub(super) fn change_port(&mut self, host: &impl Host<Letter = L>, change: PortChange) {
+    pub(super) fn change_public_port(&mut self, host: &impl Host<Letter = L>, change: PortChange) {
         let (address, endpoint) = (change.address, change.endpoint.clone());
         let result = if change.protocol == Protocol::Udp {
             let flows = self.udp.ports.close(|it| it.port() == address.port());
@@ -251,7 +256,7 @@ impl<P: Platform, L> Sockets<P, L> {
             endpoint.map_or(Ok(()), |it| self.public_ports.open(address, it, &self.ready))
         };
         let notice = Notice::PortChanged(Box::new(change), result.map_err(|it| it.to_string()));
-        host.notice(notice).into_iter().for_each(|it| self.scheduler.push(Input::Letter(it)));
+        host.notice(notice).into_iter().for_each(|it| self.scheduler.push_input(Input::Letter(it)));
         self.scheduler.wake(Token::Mailbox);
     }
 
@@ -259,7 +264,7 @@ impl<P: Platform, L> Sockets<P, L> {
         let (conn, port) = (self.ids.issue(), Port::Proxy);
         let channel = TransportFactory::plain().accept(port, peer);
         self.add_connection(conn, Socket::Pipe(end), channel);
-        self.scheduler.push(Input::Accepted { conn, port, peer });
+        self.scheduler.push_input(Input::Accepted { conn, port, peer });
     }
 
     /// Receives on a public UDP port, and reports the new flows as connections.
@@ -269,16 +274,18 @@ impl<P: Platform, L> Sockets<P, L> {
         for NewFlow { conn, peer, info, evicted } in opened {
             self.close_flows(evicted);
             let (port, notice) = (Port::Proxy, Notice::Accepting { conn, info: Box::new(info) });
-            self.add_connection(conn, Socket::Flow(conn), Channel::for_udp_flow(port, peer));
-            host.notice(notice).into_iter().for_each(|it| self.scheduler.push(Input::Letter(it)));
-            self.scheduler.push(Input::Accepted { conn, port, peer });
+            self.add_connection(conn, Socket::UdpFlow(conn), Channel::for_udp_flow(port, peer));
+            host.notice(notice)
+                .into_iter()
+                .for_each(|it| self.scheduler.push_input(Input::Letter(it)));
+            self.scheduler.push_input(Input::Accepted { conn, port, peer });
         }
         stop
     }
 
     fn close_flows(&mut self, flows: impl IntoIterator<Item = ConnId>) {
         for conn in flows {
-            self.scheduler.push(Input::Lost { conn, fault: Fault::Reset });
+            self.scheduler.push_input(Input::Lost { conn, fault: Fault::Reset });
             self.remove_connection(conn);
         }
     }
@@ -299,7 +306,7 @@ impl<P: Platform, L> Sockets<P, L> {
             self.end_handshake(conn, channel.origin());
         }
         if let Some(stream) = connection.into_unfinished_raw() {
-            self.resets.add(self.now, stream);
+            self.delayed_resets.add(self.now, stream);
         }
         self.listeners.connection_closed(self.connections.len(), &mut self.scheduler);
     }
@@ -315,9 +322,10 @@ impl<P: Platform, L> Sockets<P, L> {
     /// Notifies the state machine if an accepted connection has failed its TLS handshake.
     #[cold]
     fn notify_handshake_failure(&mut self, host: &impl Host<Letter = L>, conn: ConnId) {
-        let notice = self.connections.get_mut(conn).and_then(|it| it.channel.handshake_failure());
+        let notice =
+            self.connections.get_mut(conn).and_then(|it| it.channel.handshake_failure_notice());
         if let Some(message) = notice.and_then(|notice| host.notice(notice)) {
-            self.scheduler.push(Input::Letter(message));
+            self.scheduler.push_input(Input::Letter(message));
         }
     }
 
@@ -325,7 +333,9 @@ impl<P: Platform, L> Sockets<P, L> {
     fn report_handshake_failure(&mut self, conn: ConnId, why: Option<HandshakeError>) {
         let Some(Connection { channel, .. }) = self.connections.get_mut(conn) else { return };
         let timed_out = why == Some(HandshakeError::Late);
-        if let Some((it, suppressed)) = self.handshakes.rejection(self.now, channel, timed_out) {
+        if let Some((it, suppressed)) =
+            self.handshakes.report_preface_rejection(self.now, channel, timed_out)
+        {
             log::connection_rejected(it.port, channel.peer(), (it.reason, it.hint), suppressed);
             return;
         }
@@ -352,10 +362,10 @@ impl<P: Platform, L> Sockets<P, L> {
     }
 
     fn receive_datagram(&mut self) -> Result<Input<L>, Stop> {
-        let datagrams = self.datagrams.as_mut().filter(|_| self.receive_after.is_none());
+        let datagrams = self.datagrams.as_mut().filter(|_| self.receive_retry_at.is_none());
         let received = datagrams.ok_or(Stop::Pending)?.receive(self.scheduler.turn());
         if let Err(Stop::Broken(_)) = received {
-            self.receive_after = Some(self.now + RETRY_DELAY);
+            self.receive_retry_at = Some(self.now + RETRY_DELAY);
         }
         received.map(|(from, bytes)| Input::Datagram { from, bytes })
     }
@@ -401,7 +411,7 @@ impl<P: Platform, H: Host> Io<H> for Sockets<P, H::Letter> {
         if host.is_raw(conn) {
             connection.reset_on_exit();
             // The FIN of a CONNECT client can arrive before its connection counts as forwarded.
-            if connection.channel.has_ended() {
+            if connection.channel.has_peer_closed() {
                 self.disconnect_monitor.watch(self.now, conn);
             }
         }
@@ -457,7 +467,7 @@ impl<P: Platform, H: Host> Io<H> for Sockets<P, H::Letter> {
         self.report_handshake_failure(conn, None);
         if let Some(lost) = self.connections.get(conn).and_then(|one| one.channel.lost(conn, fault))
         {
-            self.scheduler.push(lost);
+            self.scheduler.push_input(lost);
         }
         self.remove_connection(conn);
     }
@@ -473,18 +483,19 @@ impl<P: Platform, H: Host> Driver<H> for Sockets<P, H::Letter> {
             Action::Dial { conn, to, wire: transport } => {
                 let options = host.socket_options(conn);
                 if options.watch_route {
-                    self.network.watch(self.now, to.ip());
+                    self.network_monitor.watch(self.now, to.ip());
                 }
                 let (socket, transport) = match InProcess::index_of(transport) {
-                    Some(index) => {
-                        (Socket::Pipe(self.messages.mailboxes.dial(index, to)), Transport::Plain)
-                    }
+                    Some(index) => (
+                        Socket::Pipe(self.messages.mailboxes.dial_in_process(index, to)),
+                        Transport::Plain,
+                    ),
                     None if let Some(path) = options.unix_path => (
                         Socket::Dialing(Box::pin(unix_socket::connect::<P>(path.into()))),
                         transport,
                     ),
                     None if options.udp => match ServiceSocket::connect(to) {
-                        Ok(socket) => (Socket::Udp(Box::new(socket)), transport),
+                        Ok(socket) => (Socket::UdpService(Box::new(socket)), transport),
                         Err(error) => (Socket::Dialing(Box::pin(async { Err(error) })), transport),
                     },
                     None if options.half_open => {
@@ -497,7 +508,7 @@ impl<P: Platform, H: Host> Driver<H> for Sockets<P, H::Letter> {
             }
             Action::Resolve { ask, host, port } => {
                 match self.resolver.start(ask, host, port, &self.ready) {
-                    Some(result) => self.scheduler.push(Input::Resolved { ask, result }),
+                    Some(result) => self.scheduler.push_input(Input::Resolved { ask, result }),
                     None => self.scheduler.wake(Token::DnsLookup(ask)),
                 }
             }
@@ -517,7 +528,10 @@ impl<P: Platform, H: Host> Driver<H> for Sockets<P, H::Letter> {
                 if port == Port::Proxy {
                     let flows = self.udp.ports.close(|_| true);
                     self.close_flows(flows);
-                    self.public_ports.drain().into_iter().for_each(|it| self.add_public(it));
+                    self.public_ports
+                        .drain()
+                        .into_iter()
+                        .for_each(|it| self.add_public_connection(it));
                 }
                 self.listeners.close_port(self.now, port, &mut self.scheduler);
             }

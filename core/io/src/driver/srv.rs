@@ -31,7 +31,7 @@ pub(crate) fn look_up(
     let failed = sender.clone();
     let thread = spawn("pico-srv", move || {
         // The caller may have abandoned the lookup.
-        let _ = sender.send(find(&service, &name_servers()));
+        let _ = sender.send(resolve_blocking(&service, &name_servers()));
         waker.wake();
     });
     if let Err(error) = thread {
@@ -93,9 +93,9 @@ fn parse_resolv_conf(text: &str) -> Vec<SocketAddr> {
 
 /// Resolves an SRV name to the addresses of all its targets. Priorities are ignored, because the
 /// caller contacts every address anyway.
-fn find(service: &str, servers: &[SocketAddr]) -> io::Result<Vec<SocketAddr>> {
+fn resolve_blocking(service: &str, servers: &[SocketAddr]) -> io::Result<Vec<SocketAddr>> {
     let mut all = Vec::new();
-    for (target, port) in targets(service, servers)? {
+    for (target, port) in query_targets(service, servers)? {
         // Skip a target that does not resolve. Try the fully qualified name first, to bypass the
         // search domains. Then try without the trailing dot, which is the only form that
         // `/etc/hosts` matches.
@@ -111,7 +111,7 @@ fn find(service: &str, servers: &[SocketAddr]) -> io::Result<Vec<SocketAddr>> {
 }
 
 /// Queries the SRV records of `service` and returns their target hosts and ports.
-fn targets(service: &str, servers: &[SocketAddr]) -> io::Result<Vec<(String, u16)>> {
+fn query_targets(service: &str, servers: &[SocketAddr]) -> io::Result<Vec<(String, u16)>> {
     let mut failed = io::Error::from(ErrorKind::NotFound);
     for _ in 0..ATTEMPTS_PER_SERVER {
         for server in servers {
@@ -273,7 +273,7 @@ mod tests {
     #[test]
     fn srv_lookup_returns_the_address_and_port_of_each_record() {
         let at = server("localhost", &[7001, 7002], NOT_TRUNCATED, RCODE::NoError);
-        let found = find(SERVICE, &[at]).expect("the lookup succeeds");
+        let found = resolve_blocking(SERVICE, &[at]).expect("the lookup succeeds");
         for port in [7001, 7002] {
             assert!(found.iter().any(|f| f.port() == port && f.ip().is_loopback()), "{found:?}");
         }
@@ -282,11 +282,14 @@ mod tests {
     #[test]
     fn srv_lookup_of_a_missing_service_finds_nothing() {
         let at = server("localhost", &[], NOT_TRUNCATED, RCODE::NameError);
-        assert_eq!(find(SERVICE, &[at]).expect_err("NXDOMAIN").kind(), ErrorKind::NotFound);
+        assert_eq!(
+            resolve_blocking(SERVICE, &[at]).expect_err("NXDOMAIN").kind(),
+            ErrorKind::NotFound
+        );
         // An SRV record whose target is the DNS root (`.`) also means that the service does not
         // exist.
         let at = server("", &[7001], NOT_TRUNCATED, RCODE::NoError);
-        assert_eq!(find(SERVICE, &[at]).expect("an empty result"), []);
+        assert_eq!(resolve_blocking(SERVICE, &[at]).expect("an empty result"), []);
     }
 
     #[test]
@@ -294,9 +297,9 @@ mod tests {
         for code in [RCODE::ServerFailure, RCODE::Refused] {
             let broken = server("localhost", &[], NOT_TRUNCATED, code);
             let servers = [broken, server("localhost", &[7001], NOT_TRUNCATED, RCODE::NoError)];
-            let found = find(SERVICE, &servers).expect("the lookup succeeds");
+            let found = resolve_blocking(SERVICE, &servers).expect("the lookup succeeds");
             assert!(found.iter().any(|found| found.port() == 7001), "{found:?}");
-            let error = find(SERVICE, &[broken]).expect_err("the only server fails");
+            let error = resolve_blocking(SERVICE, &[broken]).expect_err("the only server fails");
             assert!(error.to_string().contains(&format!("{code:?}")), "{error}");
         }
         // NXDOMAIN is a final answer, so the second name server is not queried.
@@ -304,7 +307,10 @@ mod tests {
             server("localhost", &[], NOT_TRUNCATED, RCODE::NameError),
             server("localhost", &[7001], NOT_TRUNCATED, RCODE::NoError),
         ];
-        assert_eq!(find(SERVICE, &servers).expect_err("NXDOMAIN").kind(), ErrorKind::NotFound);
+        assert_eq!(
+            resolve_blocking(SERVICE, &servers).expect_err("NXDOMAIN").kind(),
+            ErrorKind::NotFound
+        );
     }
 
     #[test]
@@ -329,7 +335,7 @@ mod tests {
                 .write_all(&[&length.to_be_bytes(), &reply[..]].concat())
                 .expect("the send succeeds");
         });
-        let found = find(SERVICE, &[at]).expect("the lookup succeeds");
+        let found = resolve_blocking(SERVICE, &[at]).expect("the lookup succeeds");
         assert!(found.iter().any(|found| found.port() == 7003), "{found:?}");
     }
 

@@ -1,7 +1,7 @@
 //! The handles through which a program controls a client's thread.
 
 use super::callback::{Callback, TokenCallback};
-use super::connection::LazyConfig;
+use super::connection::LazyForwardConfig;
 use super::events::{Events, Subscriber};
 use super::job::{Job, JobKind, Status};
 use super::linger::Linger;
@@ -33,11 +33,11 @@ pub struct ClientOptions {
     /// The TLS settings that are not files.
     pub tls: SuppliedTls,
     /// The URL of the proxy port, if it differs from `connect.url`.
-    pub tcp_server: Option<String>,
+    pub proxy_port_url: Option<String>,
     /// The embedding product, as `name/version`.
     pub product: Option<String>,
     /// How long a tunnel or a connection may take to open.
-    pub timeout: Duration,
+    pub open_timeout: Duration,
 }
 
 /// A handle to a thread that runs tunnels and connections. The thread shuts down gracefully when
@@ -47,8 +47,8 @@ pub struct Client(Arc<Shared>);
 
 struct Shared {
     agent: Agent,
-    forward: Arc<LazyConfig>,
-    last_job: AtomicU64,
+    forward_config: Arc<LazyForwardConfig>,
+    last_job_id: AtomicU64,
     inbox: Inbox,
     linger: Mutex<Linger>,
     exited: Arc<Watch<bool>>,
@@ -73,12 +73,19 @@ struct ExitGuard(Arc<Watch<bool>>, Sender<io::Error>);
 impl Client {
     /// Checks the configuration and starts the thread, without connecting.
     pub fn start<P: Platform>(options: ClientOptions) -> Result<Self, Error> {
-        let ClientOptions { settings, token_callback, tls, tcp_server, product, timeout } = options;
-        let mut agent = load(&settings, &tls)?;
+        let ClientOptions {
+            settings,
+            token_callback,
+            tls,
+            proxy_port_url: tcp_server,
+            product,
+            open_timeout: timeout,
+        } = options;
+        let mut agent = load_agent_config(&settings, &tls)?;
         if let Some(product) = product {
             agent.settings.identity.agent.insert_str(0, &format!("{product} "));
         }
-        agent.instance = Some(process::seed()?.into_rng().next_u64());
+        agent.instance = Some(process::random_seed()?.into_rng().next_u64());
         process::raise_macos_descriptors();
         let source = match (token_callback, agent.token_file.take()) {
             (Some(_), _) if agent.settings.token.is_some() => {
@@ -92,7 +99,8 @@ impl Client {
         };
         let tokens = TokenRefresher::new(source, agent.settings.token.take());
         agent.settings.fresh_tokens = tokens.is_renewable();
-        let forward = Arc::new(LazyConfig::new(forward_settings(&settings, tcp_server), tls));
+        let forward =
+            Arc::new(LazyForwardConfig::new(forward_settings(&settings, tcp_server), tls));
 
         let (inbox, mailbox) = worker::mailbox();
         let (own, exited, (sender, errors)) = (inbox.clone(), Arc::default(), channel());
@@ -109,8 +117,15 @@ impl Client {
             return Err(errors.recv().map_or_else(|_| Error::closed(), Error::from));
         }
         let (last_job, thread) = (AtomicU64::new(0), Some((thread, Mutex::new(errors))));
-        let shared =
-            Shared { agent, forward, last_job, inbox, linger: Mutex::default(), exited, thread };
+        let shared = Shared {
+            agent,
+            forward_config: forward,
+            last_job_id: last_job,
+            inbox,
+            linger: Mutex::default(),
+            exited,
+            thread,
+        };
         Ok(Self(Arc::new(shared)))
     }
 
@@ -120,7 +135,7 @@ impl Client {
         endpoint: &EndpointOptions,
         protocol: Protocol,
     ) -> Result<(Tunnel, Listener), Error> {
-        let mut agent = endpoint.agent(&self.0.agent, protocol, "localhost:80")?;
+        let mut agent = endpoint.build_agent_config(&self.0.agent, protocol, "localhost:80")?;
         let listener = agent.serve_in_process(0, "in-process");
         Ok((self.open_tunnel(&endpoint.name, agent).await?, listener))
     }
@@ -132,16 +147,16 @@ impl Client {
         protocol: Protocol,
         service: &str,
     ) -> Result<Tunnel, Error> {
-        let agent = endpoint.agent(&self.0.agent, protocol, service)?;
+        let agent = endpoint.build_agent_config(&self.0.agent, protocol, service)?;
         self.open_tunnel(&endpoint.name, agent).await
     }
 
     /// Opens a connection to a TCP endpoint.
     pub async fn connect(&self, endpoint: &str) -> Result<Stream, Error> {
-        let id =
-            config::tcp_endpoint(endpoint).map_err(|why| Refusal(format!("endpoint: {why}")))?;
-        let work = JobKind::Connection(Arc::clone(&self.0.forward), id);
-        let (mut job, stream) = self.open(endpoint, work).await?;
+        let id = config::parse_tcp_endpoint(endpoint)
+            .map_err(|why| Refusal(format!("endpoint: {why}")))?;
+        let work = JobKind::Connection(Arc::clone(&self.0.forward_config), id);
+        let (mut job, stream) = self.open_job(endpoint, work).await?;
         // From now on, the connection ends with its stream.
         job.drains_on_drop = false;
         stream.ok_or_else(Error::closed)
@@ -149,7 +164,7 @@ impl Client {
 
     /// Makes the last drop of the client wait for the output of `stream`.
     #[doc(hidden)]
-    pub fn track(&self, stream: &Stream) {
+    pub fn track_output(&self, stream: &Stream) {
         lock(&self.0.linger).track(stream);
     }
 
@@ -169,7 +184,7 @@ impl Client {
     /// Starts an agent with one listener, and waits until it is online.
     async fn open_tunnel(&self, endpoint: &str, agent: Box<Agent>) -> Result<Tunnel, Error> {
         let rule = agent.options().listeners.pop().and_then(|listener| listener.rule);
-        let (mut tunnel, _) = self.open(endpoint, JobKind::Tunnel(agent)).await?;
+        let (mut tunnel, _) = self.open_job(endpoint, JobKind::Tunnel(agent)).await?;
         if let Some(Authentication::Link(link)) = rule.map(|rule| rule.authentication) {
             tunnel.link = Some(*link);
         }
@@ -177,8 +192,12 @@ impl Client {
     }
 
     /// Starts a job and waits until it has opened.
-    async fn open(&self, endpoint: &str, work: JobKind) -> Result<(Tunnel, Option<Stream>), Error> {
-        let (id, status) = (self.0.last_job.fetch_add(1, Ordering::Relaxed), Arc::default());
+    async fn open_job(
+        &self,
+        endpoint: &str,
+        work: JobKind,
+    ) -> Result<(Tunnel, Option<Stream>), Error> {
+        let (id, status) = (self.0.last_job_id.fetch_add(1, Ordering::Relaxed), Arc::default());
         self.0.inbox.send(Input::Start(Box::new(Job::new(
             id,
             endpoint,
@@ -195,8 +214,8 @@ impl Client {
 }
 
 /// Loads the agent's configuration, which may have only the keys that a client uses.
-fn load(settings: &[(String, String)], tls: &SuppliedTls) -> Result<Agent, Refusal> {
-    let sources = AGENT_KEYS.sources_with(None, settings)?.with_tls(tls.clone());
+fn load_agent_config(settings: &[(String, String)], tls: &SuppliedTls) -> Result<Agent, Refusal> {
+    let sources = AGENT_KEYS.sources_with_overrides(None, settings)?.with_tls(tls.clone());
     let applies = |key: &str| {
         key.starts_with("connect.") || key.starts_with("service.") || key == "grace-period"
     };

@@ -24,13 +24,13 @@ pub const NO_ADDRESS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr
 
 /// The configuration of a client's connections. The client's thread loads it for the first
 /// connection, because loading reads TLS files.
-pub(super) struct LazyConfig {
+pub(super) struct LazyForwardConfig {
     settings: Vec<(String, String)>,
     tls: SuppliedTls,
     loaded: OnceLock<Forward>,
 }
 
-impl LazyConfig {
+impl LazyForwardConfig {
     /// `settings` are keys of `pico forward`, with their values.
     pub(super) const fn new(settings: Vec<(String, String)>, tls: SuppliedTls) -> Self {
         Self { settings, tls, loaded: OnceLock::new() }
@@ -40,7 +40,8 @@ impl LazyConfig {
         if let Some(config) = self.loaded.get() {
             return Ok(config.clone());
         }
-        let sources = FORWARD_KEYS.sources_with(None, &self.settings)?.with_tls(self.tls.clone());
+        let sources =
+            FORWARD_KEYS.sources_with_overrides(None, &self.settings)?.with_tls(self.tls.clone());
         let (config, _) = Forward::load(sources)?;
         if !config.secure && !self.tls.is_empty() {
             return Err(Refusal("tcp_server must start with https:// to use TLS options".into()));
@@ -58,9 +59,9 @@ pub fn forwarder<P: Platform>(
     listeners: Vec<std::net::TcpListener>,
 ) -> io::Result<Driver<P, Forwarder>> {
     let limits = Arc::new(config.limits.clone());
-    let machine = Forwarder::new(config.options(endpoint.clone()), process::seed()?, limits);
+    let machine = Forwarder::new(config.options(endpoint.clone()), process::random_seed()?, limits);
     let transports =
-        TransportFactory::plain().with_dial_profiles(config.profile.iter().cloned().collect());
+        TransportFactory::plain().with_dial_profiles(config.dial_profile.iter().cloned().collect());
     let ports = listeners.into_iter().map(|listener| (Port::Proxy, listener)).collect();
     let me = Address::Worker(WorkerId(me));
     Driver::new(
@@ -95,7 +96,7 @@ pub async fn run_reporting<P: Platform>(
     stream: DriverEnd,
     mut on_report: impl FnMut(&Report),
 ) -> Result<(), Failure> {
-    let is_dropped = stream.monitor();
+    let is_dropped = stream.disconnect_checker();
     let report_unacknowledged = stream.progress_reporter();
     driver.accept_in_process(stream, NO_ADDRESS);
     poll_fn(|cx| {

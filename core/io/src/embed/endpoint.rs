@@ -25,7 +25,7 @@ pub enum Protocol {
 
 impl EndpointOptions {
     /// Returns a copy of a client's configuration with one listener, for the service at `addr`.
-    pub(super) fn agent(
+    pub(super) fn build_agent_config(
         &self,
         client: &Agent,
         protocol: Protocol,
@@ -52,7 +52,7 @@ impl EndpointOptions {
         match protocol {
             Protocol::Http => config::parse_listener(&self.name, addr)
                 .and_then(|(listener, tls)| agent.set_only_listener(listener, tls)),
-            Protocol::Tcp => config::tcp_listener(&self.name, addr)
+            Protocol::Tcp => config::parse_tcp_listener(&self.name, addr)
                 .and_then(|listener| agent.set_only_tcp_listener(listener)),
         }
         .map_err(rename)?;
@@ -61,7 +61,7 @@ impl EndpointOptions {
     }
 
     fn apply_settings(&self, agent: &mut Agent) -> Result<(), Refusal> {
-        let sources = AGENT_KEYS.sources_with(None, &self.settings)?;
+        let sources = AGENT_KEYS.sources_with_overrides(None, &self.settings)?;
         let applies = |key: &str| key.starts_with("service.") || TUNNEL_KEYS.contains(&key);
         if let Some((key, _)) = self.settings.iter().find(|(key, _)| !applies(key)) {
             let others = TUNNEL_KEYS.join(", ");

@@ -20,7 +20,7 @@ pub struct Error {
     kind: ErrorKind,
     message: String,
     /// Whether a proxy or gateway denied access.
-    by_gateway: bool,
+    denied_by_gateway: bool,
 }
 
 /// The category of an [`Error`].
@@ -61,7 +61,7 @@ impl Error {
     /// Creates an error. The message may contain untrusted text.
     #[doc(hidden)]
     pub fn new(kind: ErrorKind, message: &str) -> Self {
-        Self { kind, message: log::escape_lines(&redact(message)).into(), by_gateway: false }
+        Self { kind, message: log::escape_lines(&redact(message)).into(), denied_by_gateway: false }
     }
 
     pub(super) fn closed() -> Self {
@@ -73,56 +73,61 @@ impl Error {
         matches!(self.kind, ErrorKind::Unauthorized | ErrorKind::Forbidden)
     }
 
-    pub(super) const fn is_by_gateway(&self) -> bool {
-        self.by_gateway
+    pub(super) const fn is_denied_by_gateway(&self) -> bool {
+        self.denied_by_gateway
     }
 
     /// Describes why an endpoint has no tunnel to `server`.
-    pub(super) fn of_outage(why: DisconnectReason, server: &str, endpoint: &str) -> Self {
+    pub(super) fn from_outage(why: DisconnectReason, server: &str, endpoint: &str) -> Self {
         let kind = match why {
-            DisconnectReason::Fault(fault) => of_fault(fault),
-            DisconnectReason::Status(status) => of_status(status),
+            DisconnectReason::Fault(fault) => kind_from_fault(fault),
+            DisconnectReason::Status(status) => kind_from_status(status),
             DisconnectReason::Reason(Reason::Unauthenticated) => ErrorKind::Unauthorized,
             DisconnectReason::Reason(Reason::Forbidden) => ErrorKind::Forbidden,
             DisconnectReason::Reason(_) => ErrorKind::Unreachable,
         };
-        let by_gateway = matches!(why, DisconnectReason::Fault(fault) if outage::is_denial(fault));
+        let by_gateway =
+            matches!(why, DisconnectReason::Fault(fault) if outage::is_gateway_denial(fault));
         let why = replace_keys_with_methods(&outage::describe_outage(why, endpoint));
         let message = format!("{endpoint}: no tunnel to {server}: {why}{}", token_hint(kind));
-        Self { by_gateway, ..Self::new(kind, &message) }
+        Self { denied_by_gateway: by_gateway, ..Self::new(kind, &message) }
     }
 
     /// Describes the server's permanent rejection of an endpoint.
-    pub(super) fn of_rejection(status: u16, code: &str, endpoint: &str) -> Self {
+    pub(super) fn from_rejection(status: u16, code: &str, endpoint: &str) -> Self {
         let (kind, why) = (
-            of_status(status),
+            kind_from_status(status),
             replace_keys_with_methods(&outage::describe_rejection(status, code, endpoint)),
         );
         Self::new(kind, &format!("{endpoint}: the server returned {why}{}", token_hint(kind)))
     }
 
     /// Describes why a connection to a TCP endpoint could not be opened.
-    pub(super) fn of_connection(failure: &forward::Failure, server: &str, endpoint: &str) -> Self {
+    pub(super) fn from_connect_failure(
+        failure: &forward::Failure,
+        server: &str,
+        endpoint: &str,
+    ) -> Self {
         use forward::Failure as F;
         let by_gateway = failure.gateway_fault().is_some();
         let kind = match failure {
-            F::Unreachable(fault) => of_fault(*fault),
+            F::Unreachable(fault) => kind_from_fault(*fault),
             F::NoResponse | F::Handshake(_) | F::Reset(_) | F::NotResumed(_) => {
                 ErrorKind::Unreachable
             }
             F::Refused { .. } if by_gateway => ErrorKind::Unreachable,
-            F::Refused { status, .. } => of_status(*status),
+            F::Refused { status, .. } => kind_from_status(*status),
             F::Unsupported => ErrorKind::Rejected,
             F::Canceled | F::Stopped => ErrorKind::Closed,
             F::Overloaded | F::AgentReplaced | F::AgentStopped => ErrorKind::Unavailable,
         };
         // The description names flags of `pico forward`.
-        let why = log::forward::describe(failure, server)
+        let why = log::forward::describe_failure(failure, server)
             .replace("(--tls.", "(connect.tls.")
             .replace(" with --token-file", "")
             .replace("--url", "tcp_server");
         Self {
-            by_gateway,
+            denied_by_gateway: by_gateway,
             ..Self::new(kind, &format!("{endpoint}: {}", replace_keys_with_methods(&why)))
         }
     }
@@ -140,12 +145,12 @@ pub(super) fn replace_keys_with_methods(message: &str) -> String {
     names.iter().fold(message.into(), |text, (flag, method)| text.replace(flag, method))
 }
 
-const fn of_fault(fault: Fault) -> ErrorKind {
+const fn kind_from_fault(fault: Fault) -> ErrorKind {
     let is_tls = matches!(fault, Fault::Tls(_) | Fault::Proxy(ProxyError::Tls(_)));
     if is_tls { ErrorKind::Tls } else { ErrorKind::Unreachable }
 }
 
-const fn of_status(status: u16) -> ErrorKind {
+const fn kind_from_status(status: u16) -> ErrorKind {
     match status {
         401 => ErrorKind::Unauthorized,
         403 => ErrorKind::Forbidden,

@@ -77,7 +77,7 @@ impl Events {
     }
 
     fn poll(&self, cx: &Context<'_>) -> Poll<Option<Event>> {
-        self.0.poll_alone(cx.waker(), |queue| {
+        self.0.poll_single_waiter(cx.waker(), |queue| {
             queue.events.pop_front().map(Some).or(queue.ended.then_some(None))
         })
     }

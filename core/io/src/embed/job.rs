@@ -1,6 +1,6 @@
 //! One tunnel or one outgoing connection of a client, from its first attempt until it has closed.
 
-use super::connection::{self, LazyConfig, NO_ADDRESS};
+use super::connection::{self, LazyForwardConfig, NO_ADDRESS};
 use super::events::Event;
 use super::watch::Watch;
 use super::worker::{Inbox, Input};
@@ -34,7 +34,7 @@ pub(super) enum JobKind {
     /// An agent with one listener.
     Tunnel(Box<Agent>),
     /// A connection to a TCP endpoint.
-    Connection(Arc<LazyConfig>, EndpointId),
+    Connection(Arc<LazyForwardConfig>, EndpointId),
 }
 
 /// The state of a job on the client's thread. Dropping it reports the job as closed.
@@ -63,7 +63,7 @@ pub(super) struct Opening {
     /// The token of the last attempt.
     pub(super) token: Option<String>,
     /// Whether the job has needed a new token. It fails if that token is rejected too.
-    pub(super) renewed: bool,
+    pub(super) token_renewed: bool,
     pub(super) awaits_token: bool,
 }
 
@@ -142,7 +142,8 @@ impl Job {
                         }
                     };
                     let ended = connection::run_reporting(driver, end, on_report).await;
-                    let error = ended.err().map(|why| Error::of_connection(&why, &server, &name));
+                    let error =
+                        ended.err().map(|why| Error::from_connect_failure(&why, &server, &name));
                     inbox.send(Input::Ended(id, error.unwrap_or_else(Error::closed)));
                 })))
             }
@@ -204,7 +205,7 @@ impl Job {
     }
 
     /// Returns the error for a job that has not opened in time.
-    pub(super) fn timeout(&mut self) -> Error {
+    pub(super) fn timeout_error(&mut self) -> Error {
         let Opening { error, awaits_token, .. } = self.opening.get_or_insert_default();
         let (kind, cause) = if *awaits_token {
             (ErrorKind::Token, "the token callback")
@@ -236,12 +237,12 @@ impl Job {
             }
             LogEvent::Offline { server, why, retry: retry_in, .. } => {
                 self.has_pending_event = false;
-                let error = Error::of_outage(why, &server, &endpoint);
+                let error = Error::from_outage(why, &server, &endpoint);
                 let event = Event::Reconnecting { endpoint, error: error.clone(), retry_in };
                 (Some(event), Some(error))
             }
             LogEvent::Rejected { status, code, .. } => {
-                (None, Some(Error::of_rejection(status, &code, &endpoint)))
+                (None, Some(Error::from_rejection(status, &code, &endpoint)))
             }
             LogEvent::Draining { calls: in_flight } => {
                 self.has_pending_event = false;
@@ -255,7 +256,7 @@ impl Job {
 
     /// Returns the `Online` event if one is due. The agent reports the URLs separately, so call this
     /// after all of its pending log events.
-    pub(super) fn take_online(&mut self) -> Option<Event> {
+    pub(super) fn take_online_event(&mut self) -> Option<Event> {
         std::mem::take(&mut self.has_pending_event).then(|| {
             self.published = true;
             let urls = self.status.read(|status| status.urls.clone());

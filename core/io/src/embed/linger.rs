@@ -14,7 +14,7 @@ impl Linger {
             // Leave enough room that pruning takes amortized constant time.
             self.0.reserve(self.0.len());
         }
-        self.0.push(stream.output());
+        self.0.push(stream.output_monitor());
     }
 
     /// Waits for the client's thread, until shortly after the output has left the streams or
@@ -22,7 +22,7 @@ impl Linger {
     pub(super) fn wait(&self, exits_within: impl Fn(Duration) -> bool) -> bool {
         let (mut before, mut stalled) = (0, Duration::ZERO);
         while !exits_within(POLL_INTERVAL) {
-            let remaining: usize = self.0.iter().map(OutputMonitor::remaining).sum();
+            let remaining: usize = self.0.iter().map(OutputMonitor::undelivered_bytes).sum();
             stalled = if remaining == before { stalled + POLL_INTERVAL } else { Duration::ZERO };
             before = remaining;
             let timeout = if remaining == 0 { FLUSH_TIMEOUT } else { STALL_TIMEOUT };

@@ -5,10 +5,10 @@ use super::{Error, ErrorKind};
 use crate::config::{SERVER_KEYS, Server};
 use crate::driver::mail::Mailboxes;
 use crate::driver::{LogSink, process};
-use crate::embed::load_balancer::{Backend, Balancer, Directory};
+use crate::embed::load_balancer::{Backend, BackendDirectory, Balancer};
 use crate::log;
 use crate::parse::text;
-use crate::run::server::{Plan, watch_for_exit};
+use crate::run::server::{Plan, watch_fatal_events};
 use crate::sys::listen;
 use crate::sys::platform::Platform;
 use crate::sys::thread::{lock, spawn};
@@ -56,7 +56,7 @@ impl Node {
         // Loading reads files and resolves names, which must not block the caller's executor.
         spawn("pico-start", move || {
             let node = catch_unwind(|| Self::start_blocking::<P>(file.as_deref(), &settings));
-            own.update(|started| *started = Some(node.unwrap_or_else(|_| Err(panicked()))));
+            own.update(|started| *started = Some(node.unwrap_or_else(|_| Err(panic_error()))));
         })?;
         started.wait(Option::take).await
     }
@@ -65,7 +65,7 @@ impl Node {
         file: Option<&str>,
         settings: &[(String, String)],
     ) -> Result<Self, Error> {
-        let loaded = Server::load(SERVER_KEYS.sources_with(file, settings)?, false);
+        let loaded = Server::load(SERVER_KEYS.sources_with_overrides(file, settings)?, false);
         // The next node must see the file as it is then.
         file.inspect(|file| text::forget_cached(Path::new(file)));
         let (mut server, _) = loaded?;
@@ -82,12 +82,12 @@ impl Node {
             }
             log(log_event);
         });
-        let (log_sink, fatal) = watch_for_exit(log_sink, server.join_timeout);
+        let (log_sink, fatal) = watch_fatal_events(log_sink, server.join_timeout);
         let plan = Plan::bind(server, log_sink)?.with_events(|event| log::node_event(&event));
         plan.log_ports()?;
         let [proxy, upstream, admin, gossip] = plan.ports().map(|(_, port)| port.local_addr());
         let (addresses, mailboxes) = ([proxy?, upstream?, admin?, gossip?], plan.mailboxes());
-        let exit = ExitGuard(Arc::clone(&status), Err(panicked()));
+        let exit = ExitGuard(Arc::clone(&status), Err(panic_error()));
         let thread = spawn("pico-node", move || {
             let mut exit = exit;
             exit.1 = plan.run::<P>(false).map_err(Error::from).and_then(|()| {
@@ -109,7 +109,7 @@ impl Node {
 
     /// Starts a graceful shutdown.
     pub fn drain(&self) {
-        self.mailboxes.to_control_plane(ToControlPlane::Drain);
+        self.mailboxes.send_to_control_plane(ToControlPlane::Drain);
     }
 
     /// Waits until the node has stopped.
@@ -124,7 +124,7 @@ impl Node {
     }
 }
 
-fn panicked() -> Error {
+fn panic_error() -> Error {
     Error::new(ErrorKind::Io, "the node panicked")
 }
 
@@ -151,7 +151,7 @@ impl fmt::Debug for Node {
 pub struct FrontProxy {
     /// The address that clients connect to.
     pub address: SocketAddr,
-    directory: Directory,
+    directory: BackendDirectory,
     thread: Option<process::MachineThread<()>>,
 }
 
@@ -172,7 +172,7 @@ impl FrontProxy {
     }
 
     /// Sets the node that receives the new connections of a slot, or empties the slot.
-    pub fn set(&self, slot: usize, node: Option<&Node>) {
+    pub fn set_backend(&self, slot: usize, node: Option<&Node>) {
         let backend = node.map(|&Node { addresses: [proxy, upstream, admin, _], .. }| Backend {
             proxy,
             upstream,

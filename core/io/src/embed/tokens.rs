@@ -40,10 +40,10 @@ pub(super) struct TokenRefresher {
 }
 
 /// What the renewal of a token needs next.
-pub(super) enum Step {
-    /// Run this future, and pass its result to [`TokenRefresher::finish`].
+pub(super) enum RenewalStep {
+    /// Run this future, and pass its result to [`TokenRefresher::finish_renewal`].
     Start(TokenFuture),
-    /// Cancel the future, and pass this result to [`TokenRefresher::finish`].
+    /// Cancel the future, and pass this result to [`TokenRefresher::finish_renewal`].
     Finish(Result<String, String>),
 }
 
@@ -51,7 +51,7 @@ impl TokenRefresher {
     pub(super) fn new(source: Source, current: Option<String>) -> Self {
         let next_renewal_at =
             matches!(source, Source::File(_)).then_some(Instant::ZERO + POLL_INTERVAL);
-        Self { source, current, next_renewal_at, min_interval: PAUSE_MIN, ..Self::default() }
+        Self { source, current, next_renewal_at, min_interval: BACKOFF_MIN, ..Self::default() }
     }
 
     pub(super) fn current(&self) -> Option<&str> {
@@ -63,12 +63,12 @@ impl TokenRefresher {
     }
 
     /// Returns whether the callback has yet to supply a token.
-    pub(super) const fn is_missing(&self) -> bool {
+    pub(super) const fn awaits_first_token(&self) -> bool {
         self.is_renewable() && self.current.is_none()
     }
 
     /// Plans a renewal as early as possible, unless one is in progress.
-    pub(super) fn request(&mut self, now: Instant) {
+    pub(super) fn request_renewal(&mut self, now: Instant) {
         let earliest = match (&self.source, self.renewed_at) {
             _ if self.renewal_deadline.is_some() => return,
             (Source::Fixed, _) => return,
@@ -82,8 +82,9 @@ impl TokenRefresher {
     /// Plans a renewal for an operation that waits for it until `deadline`. This shortens the
     /// backoff, so that the operation fails with the result of a call and not with a timeout.
     pub(super) fn renew_before(&mut self, now: Instant, deadline: Option<Instant>) {
-        self.request(now);
-        let wait = deadline.map_or(WAIT_MAX, |at| WAIT_MAX.min(at.since(now) / 2));
+        self.request_renewal(now);
+        let wait =
+            deadline.map_or(OPERATION_DELAY_MAX, |at| OPERATION_DELAY_MAX.min(at.since(now) / 2));
         self.next_renewal_at = self.next_renewal_at.map(|due| due.min(now + wait));
     }
 
@@ -92,35 +93,37 @@ impl TokenRefresher {
     }
 
     /// Starts a renewal or lets it time out, if the deadline has passed.
-    pub(super) fn tick(&mut self, now: Instant) -> Option<Step> {
+    pub(super) fn tick(&mut self, now: Instant) -> Option<RenewalStep> {
         if self.renewal_deadline.is_some_and(|until| until <= now) {
-            return Some(Step::Finish(Err(format!("no result within {CALLBACK_TIMEOUT:?}"))));
+            return Some(RenewalStep::Finish(Err(format!(
+                "no result within {CALLBACK_TIMEOUT:?}"
+            ))));
         }
         self.next_renewal_at.take_if(|due| *due <= now)?;
         match &self.source {
             Source::Fixed => None,
-            Source::File(file) => Some(Step::Finish(read_token(file))),
+            Source::File(file) => Some(RenewalStep::Finish(read_token(file))),
             Source::Callback(callback) => {
                 self.renewal_deadline = Some(now + CALLBACK_TIMEOUT);
-                let is_soon = self.renewed_at.is_some_and(|at| now.since(at) <= PAUSE_MAX * 2);
+                let is_soon = self.renewed_at.is_some_and(|at| now.since(at) <= BACKOFF_MAX * 2);
                 self.min_interval = if self.is_retry && is_soon {
-                    PAUSE_MAX.min(self.min_interval * 2)
+                    BACKOFF_MAX.min(self.min_interval * 2)
                 } else {
-                    PAUSE_MIN
+                    BACKOFF_MIN
                 };
-                Some(Step::Start(callback.call()))
+                Some(RenewalStep::Start(callback.call()))
             }
         }
     }
 
     /// Ends a renewal and plans the next. Returns whether the token has changed.
-    pub(super) fn finish(
+    pub(super) fn finish_renewal(
         &mut self,
         now: Instant,
         result: Result<String, String>,
     ) -> Result<bool, Error> {
         (self.renewal_deadline, self.renewed_at) = (None, Some(now));
-        let mut result = result.and_then(|token| check(&token));
+        let mut result = result.and_then(|token| parse_token(&token));
         if let Source::File(_) = self.source {
             self.next_renewal_at = Some(now + POLL_INTERVAL);
         } else {
@@ -131,7 +134,7 @@ impl TokenRefresher {
             };
             self.is_retry = delay == Some(Duration::ZERO);
             let delay =
-                delay.map(|it| if self.is_retry { self.min_interval } else { it.max(PAUSE_MIN) });
+                delay.map(|it| if self.is_retry { self.min_interval } else { it.max(BACKOFF_MIN) });
             self.next_renewal_at = delay.map(|delay| now + delay);
         }
         let token = result.map_err(|why| Error::new(ErrorKind::Token, &why))?;
@@ -139,8 +142,8 @@ impl TokenRefresher {
     }
 }
 
-fn check(token: &str) -> Result<String, String> {
-    let invited = invite::token(token, invite::TOKEN)?;
+fn parse_token(token: &str) -> Result<String, String> {
+    let invited = invite::extract_token(token, invite::TOKEN_TAG)?;
     let token = invited.as_deref().unwrap_or(token).trim();
     if token.is_empty() {
         return Err("the token is empty".into());
@@ -160,10 +163,10 @@ fn renewal_delay(token: &str, unix_now: u64) -> Option<Duration> {
 /// The polling interval of the token file.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const CALLBACK_TIMEOUT: Duration = Duration::from_secs(30);
-const PAUSE_MIN: Duration = Duration::from_millis(250);
-const PAUSE_MAX: Duration = Duration::from_secs(30);
+const BACKOFF_MIN: Duration = Duration::from_millis(250);
+const BACKOFF_MAX: Duration = Duration::from_secs(30);
 /// The maximum time for which the backoff delays an operation of the program.
-const WAIT_MAX: Duration = Duration::from_secs(2);
+const OPERATION_DELAY_MAX: Duration = Duration::from_secs(2);
 /// Limits the error of the monotonic clock, which stops while a machine sleeps.
 const RENEWAL_DELAY_MAX: Duration = Duration::from_hours(24);
 
@@ -185,8 +188,8 @@ mod tests {
     /// Runs the planned renewal at its deadline, and returns that time.
     fn renew(tokens: &mut TokenRefresher, result: Result<&str, &str>) -> Instant {
         let now = tokens.deadline().unwrap();
-        assert!(matches!(tokens.tick(now), Some(Step::Start(_))));
-        let finished = tokens.finish(now, result.map(Into::into).map_err(Into::into));
+        assert!(matches!(tokens.tick(now), Some(RenewalStep::Start(_))));
+        let finished = tokens.finish_renewal(now, result.map(Into::into).map_err(Into::into));
         assert_eq!(finished.is_ok(), result.is_ok());
         now
     }
@@ -196,37 +199,37 @@ mod tests {
         let token = token(36_000);
         let mut tokens = tokens();
         assert_eq!(tokens.deadline(), None);
-        tokens.request(Instant::ZERO);
+        tokens.request_renewal(Instant::ZERO);
         renew(&mut tokens, Ok(&token));
         let failed = renew(&mut tokens, Err("down"));
         assert!((17_000..=18_000).contains(&failed.since(Instant::ZERO).as_secs()));
         assert_eq!(tokens.current(), Some(&*token));
-        assert_eq!(renew(&mut tokens, Ok("opaque")), failed + PAUSE_MIN);
+        assert_eq!(renew(&mut tokens, Ok("opaque")), failed + BACKOFF_MIN);
         assert_eq!(tokens.deadline(), None);
     }
 
     #[test]
     fn frequent_renewals_do_not_delay_a_retry() {
         let mut tokens = tokens();
-        tokens.request(Instant::ZERO);
+        tokens.request_renewal(Instant::ZERO);
         for _ in 0..10 {
             renew(&mut tokens, Ok(&token(100)));
         }
         let failed = renew(&mut tokens, Err("down"));
         let retried = renew(&mut tokens, Err("down"));
-        assert_eq!(retried, failed + PAUSE_MIN);
-        assert_eq!(tokens.deadline(), Some(retried + PAUSE_MIN * 2));
+        assert_eq!(retried, failed + BACKOFF_MIN);
+        assert_eq!(tokens.deadline(), Some(retried + BACKOFF_MIN * 2));
     }
 
     #[test]
     fn repeated_token_rejections_back_off_the_renewal_callback() {
         let (mut tokens, mut now, mut gap) = (tokens(), Instant::ZERO, Duration::ZERO);
         for _ in 0..12 {
-            tokens.request(now);
+            tokens.request_renewal(now);
             let before = std::mem::replace(&mut now, renew(&mut tokens, Ok("rejected")));
             gap = now.since(before);
         }
-        assert_eq!(gap, PAUSE_MAX);
+        assert_eq!(gap, BACKOFF_MAX);
     }
 
     #[test]
@@ -245,10 +248,13 @@ mod tests {
     #[test]
     fn a_callback_that_hangs_times_out() {
         let mut tokens = tokens();
-        tokens.request(Instant::ZERO);
-        assert!(matches!(tokens.tick(Instant::ZERO), Some(Step::Start(_))));
-        tokens.request(Instant::ZERO);
+        tokens.request_renewal(Instant::ZERO);
+        assert!(matches!(tokens.tick(Instant::ZERO), Some(RenewalStep::Start(_))));
+        tokens.request_renewal(Instant::ZERO);
         assert!(tokens.tick(Instant::ZERO).is_none());
-        assert!(matches!(tokens.tick(tokens.deadline().unwrap()), Some(Step::Finish(Err(_)))));
+        assert!(matches!(
+            tokens.tick(tokens.deadline().unwrap()),
+            Some(RenewalStep::Finish(Err(_)))
+        ));
     }
 }

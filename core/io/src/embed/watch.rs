@@ -15,7 +15,7 @@ pub(super) struct Watch<T>(Mutex<State<T>>);
 struct State<T> {
     value: T,
     waiters: BTreeMap<u64, Waker>,
-    last_waiter: u64,
+    last_waiter_id: u64,
 }
 
 /// Removes the waker of a wait that has been canceled.
@@ -39,14 +39,14 @@ impl<T> Watch<T> {
     pub(super) async fn wait<R>(&self, mut check: impl FnMut(&mut T) -> Option<R>) -> R {
         let waiter = {
             let mut state = lock(&self.0);
-            state.last_waiter += 1;
-            Waiter(self, state.last_waiter)
+            state.last_waiter_id += 1;
+            Waiter(self, state.last_waiter_id)
         };
         poll_fn(|cx| self.poll(waiter.1, cx.waker(), &mut check)).await
     }
 
     /// Like [`wait`](Self::wait), for a value that only one task waits on.
-    pub(super) fn poll_alone<R>(
+    pub(super) fn poll_single_waiter<R>(
         &self,
         waker: &Waker,
         check: impl FnOnce(&mut T) -> Option<R>,

@@ -2,7 +2,7 @@
 
 use super::events::{Event, Publisher, Subscriber};
 use super::job::Job;
-use super::tokens::{Step, TokenRefresher};
+use super::tokens::{RenewalStep, TokenRefresher};
 use super::{Error, ErrorKind};
 use crate::driver::DeadlineTimer;
 use crate::driver::process::Task;
@@ -45,12 +45,12 @@ pub(super) struct Inbox {
 /// The receiving side of an [`Inbox`].
 pub(super) struct Mailbox {
     inputs: Receiver<Input>,
-    ready: Arc<ReadyQueue<Source>>,
+    ready: Arc<ReadyQueue<WakeSource>>,
 }
 
 /// What has woken a client's thread.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-enum Source {
+enum WakeSource {
     /// The inbox or the timer.
     Control,
     TokenCallback,
@@ -59,7 +59,7 @@ enum Source {
 
 pub(super) fn mailbox() -> (Inbox, Mailbox) {
     let ((sender, inputs), ready) = (channel(), Arc::<ReadyQueue<_>>::default());
-    (Inbox { sender, waker: ready.waker(Source::Control) }, Mailbox { inputs, ready })
+    (Inbox { sender, waker: ready.waker(WakeSource::Control) }, Mailbox { inputs, ready })
 }
 
 impl Inbox {
@@ -79,7 +79,7 @@ impl Drop for Mailbox {
 /// The state of a client's thread. Jobs are declared after tasks, so that they are reported as
 /// closed after their sockets are.
 struct Worker<P: Platform> {
-    tasks: BTreeMap<Source, (Task<'static>, Waker)>,
+    tasks: BTreeMap<WakeSource, (Task<'static>, Waker)>,
     jobs: BTreeMap<u64, Job>,
     /// The jobs that have received log events since the inbox was last empty.
     updated_jobs: Vec<u64>,
@@ -88,7 +88,7 @@ struct Worker<P: Platform> {
     token_error: Option<Error>,
     events: Publisher,
     /// How long a job may take to open.
-    timeout: Duration,
+    open_timeout: Duration,
     stopping: bool,
     clock: Clock,
     timer: DeadlineTimer<P>,
@@ -110,7 +110,7 @@ pub(super) async fn run<P: Platform>(
         tokens,
         token_error: None,
         events: Publisher::default(),
-        timeout,
+        open_timeout: timeout,
         stopping: false,
         clock: Clock::start(),
         timer: DeadlineTimer::new(inbox.waker.clone()),
@@ -122,10 +122,14 @@ pub(super) async fn run<P: Platform>(
 }
 
 impl<P: Platform> Worker<P> {
-    fn poll(&mut self, cx: &Context<'_>, woken: &mut Vec<Arc<SourceWaker<Source>>>) -> Poll<()> {
-        self.mailbox.ready.take(cx.waker(), woken);
-        for source in woken.drain(..).map(|source| source.take()) {
-            if source == Source::Control {
+    fn poll(
+        &mut self,
+        cx: &Context<'_>,
+        woken: &mut Vec<Arc<SourceWaker<WakeSource>>>,
+    ) -> Poll<()> {
+        self.mailbox.ready.take_ready(cx.waker(), woken);
+        for source in woken.drain(..).map(|source| source.take_token()) {
+            if source == WakeSource::Control {
                 self.process_inbox();
             } else if let Some((task, waker)) = self.tasks.get_mut(&source)
                 && task.as_mut().poll(&mut Context::from_waker(waker)).is_ready()
@@ -145,23 +149,23 @@ impl<P: Platform> Worker<P> {
         }
         for id in std::mem::take(&mut self.updated_jobs) {
             let Some(job) = self.jobs.get_mut(&id) else { continue };
-            if let Some(event) = job.take_online() {
+            if let Some(event) = job.take_online_event() {
                 self.events.publish(Some(id), event);
                 job.mark_open();
             }
         }
         match self.tokens.tick(now) {
-            Some(Step::Start(token)) => {
+            Some(RenewalStep::Start(token)) => {
                 let inbox = self.inbox.clone();
                 let task = async move { inbox.send(Input::Token(token.await)) };
-                self.spawn(Source::TokenCallback, Box::pin(task));
+                self.spawn(WakeSource::TokenCallback, Box::pin(task));
             }
-            Some(Step::Finish(result)) => self.on_token(now, result),
+            Some(RenewalStep::Finish(result)) => self.on_token(now, result),
             None => {}
         }
         let deadline = |job: &Job| job.opening.as_ref()?.deadline;
-        for id in self.select(|job| deadline(job).is_some_and(|at| at <= now)) {
-            if let Some(error) = self.jobs.get_mut(&id).map(Job::timeout) {
+        for id in self.matching_job_ids(|job| deadline(job).is_some_and(|at| at <= now)) {
+            if let Some(error) = self.jobs.get_mut(&id).map(Job::timeout_error) {
                 self.end_job(id, error);
             }
         }
@@ -182,7 +186,7 @@ impl<P: Platform> Worker<P> {
             Input::Subscribe(subscriber) => self.events.subscribe(subscriber),
             Input::Shutdown => {
                 self.stopping = true;
-                self.select(|_| true).into_iter().for_each(|id| self.drain(id));
+                self.matching_job_ids(|_| true).into_iter().for_each(|id| self.drain(id));
             }
             Input::Log(id, log_event) => {
                 let Some(job) = self.jobs.get_mut(&id) else { return };
@@ -208,11 +212,11 @@ impl<P: Platform> Worker<P> {
     }
 
     fn start(&mut self, now: Instant, mut job: Job) {
-        let (id, is_missing) = (job.id(), self.tokens.is_missing());
+        let (id, is_missing) = (job.id(), self.tokens.awaits_first_token());
         let opening = job.opening.get_or_insert_default();
-        let deadline = (self.timeout < FOREVER).then(|| now + self.timeout);
+        let deadline = (self.open_timeout < FOREVER).then(|| now + self.open_timeout);
         opening.deadline = deadline;
-        (opening.awaits_token, opening.renewed) = (is_missing, is_missing);
+        (opening.awaits_token, opening.token_renewed) = (is_missing, is_missing);
         self.jobs.insert(id, job);
         if is_missing { self.tokens.renew_before(now, deadline) } else { self.start_attempt(id) }
     }
@@ -220,7 +224,7 @@ impl<P: Platform> Worker<P> {
     fn start_attempt(&mut self, id: u64) {
         let Some(job) = self.jobs.get_mut(&id) else { return };
         match job.start_attempt::<P>(self.tokens.current(), &self.inbox) {
-            Ok(task) => task.into_iter().for_each(|task| self.spawn(Source::Job(id), task)),
+            Ok(task) => task.into_iter().for_each(|task| self.spawn(WakeSource::Job(id), task)),
             Err(error) => self.end_job(id, error),
         }
     }
@@ -239,14 +243,17 @@ impl<P: Platform> Worker<P> {
         let Some(job) = self.jobs.get_mut(&id) else { return };
         // Some gateways verify tokens too.
         let may_renew =
-            (error.is_token_error() || error.is_by_gateway()) && self.tokens.is_renewable();
+            (error.is_token_error() || error.is_denied_by_gateway()) && self.tokens.is_renewable();
         // An agent also retries after these errors, but a caller that is waiting receives them.
         let ends_opening = is_final || error.is_token_error() || error.kind() == ErrorKind::Tls;
         match &mut job.opening {
             Some(opening)
-                if ends_opening && may_renew && (!opening.renewed || opening.awaits_token) =>
+                if ends_opening
+                    && may_renew
+                    && (!opening.token_renewed || opening.awaits_token) =>
             {
-                (opening.renewed, opening.awaits_token, opening.error) = (true, true, Some(error));
+                (opening.token_renewed, opening.awaits_token, opening.error) =
+                    (true, true, Some(error));
                 if opening.token.as_deref() == self.tokens.current() {
                     self.tokens.renew_before(now, opening.deadline);
                 } else {
@@ -260,7 +267,7 @@ impl<P: Platform> Worker<P> {
                     opening.error = Some(error);
                 }
                 if may_renew {
-                    self.tokens.request(now);
+                    self.tokens.request_renewal(now);
                 }
             }
         }
@@ -268,8 +275,8 @@ impl<P: Platform> Worker<P> {
 
     /// Handles the result of renewing the token.
     fn on_token(&mut self, now: Instant, result: Result<String, String>) {
-        self.tasks.remove(&Source::TokenCallback);
-        let result = self.tokens.finish(now, result);
+        self.tasks.remove(&WakeSource::TokenCallback);
+        let result = self.tokens.finish_renewal(now, result);
         if let (Ok(true), Some(token)) = (&result, self.tokens.current()) {
             self.jobs.values().for_each(|job| job.set_token(token));
         }
@@ -278,11 +285,13 @@ impl<P: Platform> Worker<P> {
             log::token_renewal_failed(&error);
             self.events.publish(None, Event::TokenFailed { error });
         }
-        for id in self.select(|job| job.opening.as_ref().is_some_and(|it| it.awaits_token)) {
+        for id in
+            self.matching_job_ids(|job| job.opening.as_ref().is_some_and(|it| it.awaits_token))
+        {
             let rejection = self.jobs.get(&id).and_then(|job| job.opening.as_ref()?.error.clone());
             match (result.clone(), rejection) {
                 // A captive portal also blocks the issuer of tokens.
-                (Err(_), Some(error)) if error.is_by_gateway() => self.end_job(id, error),
+                (Err(_), Some(error)) if error.is_denied_by_gateway() => self.end_job(id, error),
                 (Err(error), _) | (Ok(false), Some(error)) => self.end_job(id, error),
                 (Ok(_), _) => self.start_attempt(id),
             }
@@ -291,19 +300,19 @@ impl<P: Platform> Worker<P> {
 
     /// Removes a job and closes its sockets. A handle that is still waiting receives `error`.
     fn end_job(&mut self, id: u64, error: Error) {
-        self.tasks.remove(&Source::Job(id));
+        self.tasks.remove(&WakeSource::Job(id));
         if let Some(event) = self.jobs.remove(&id).and_then(|job| job.end(error)) {
             self.events.publish(Some(id), event);
         }
     }
 
-    fn spawn(&mut self, source: Source, task: Task<'static>) {
+    fn spawn(&mut self, source: WakeSource, task: Task<'static>) {
         let waker = self.mailbox.ready.waker(source);
         waker.wake_by_ref();
         self.tasks.insert(source, (task, waker));
     }
 
-    fn select(&self, wanted: impl Fn(&Job) -> bool) -> Vec<u64> {
+    fn matching_job_ids(&self, wanted: impl Fn(&Job) -> bool) -> Vec<u64> {
         self.jobs.values().filter(|job| wanted(job)).map(Job::id).collect()
     }
 }

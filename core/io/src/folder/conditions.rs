@@ -17,7 +17,7 @@ pub struct Validators {
 
 /// What to send in response to a request for a file.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Selection {
+pub enum ResponseSelection {
     /// 200, with the whole file.
     Whole,
     /// 206, with these bytes. The range is within the file and not empty.
@@ -32,24 +32,24 @@ pub enum Selection {
 
 /// Evaluates the headers of a GET or HEAD request in the order of RFC 9110, section 13.2.2. Only
 /// GET has ranges.
-pub fn select(fields: &Fields, is_get: bool, file: &Validators) -> Selection {
+pub fn select_response(fields: &Fields, is_get: bool, file: &Validators) -> ResponseSelection {
     let date = |name| single_header(fields, name).and_then(parse_date);
     let is_expected = matches_etag(fields, "if-match", |tag| tag == file.etag.as_bytes())
         .unwrap_or_else(|| date("if-unmodified-since").is_none_or(|date| file.modified <= date));
     if !is_expected {
-        return Selection::PreconditionFailed;
+        return ResponseSelection::PreconditionFailed;
     }
     let is_weakly_equal =
         |tag: &[u8]| tag.strip_prefix(b"W/").unwrap_or(tag) == file.etag.as_bytes();
     let is_cached = matches_etag(fields, "if-none-match", is_weakly_equal)
         .unwrap_or_else(|| date("if-modified-since").is_some_and(|date| file.modified <= date));
     if is_cached {
-        return Selection::NotModified;
+        return ResponseSelection::NotModified;
     }
     let is_current = |it| it == file.etag.as_bytes() || parse_date(it) == Some(file.modified);
     let range =
         single_header(fields, "range").filter(|_| is_get && fields.all("if-range").all(is_current));
-    range.and_then(|range| select_range(range, file.len)).unwrap_or(Selection::Whole)
+    range.and_then(|range| select_range(range, file.len)).unwrap_or(ResponseSelection::Whole)
 }
 
 /// Returns whether the header `name` has `*` or a matching entity tag, or `None` if it is absent.
@@ -70,7 +70,7 @@ fn parse_date(text: &[u8]) -> Option<i64> {
 
 /// Evaluates a `Range` header. Returns `None` for a header that is ignored, because it is malformed,
 /// has another unit or has several ranges.
-fn select_range(header: &[u8], len: u64) -> Option<Selection> {
+fn select_range(header: &[u8], len: u64) -> Option<ResponseSelection> {
     let (unit, range) = str::from_utf8(header).ok()?.split_once('=')?;
     let (first, last) =
         range.trim().split_once('-').filter(|_| unit.eq_ignore_ascii_case("bytes"))?;
@@ -82,7 +82,11 @@ fn select_range(header: &[u8], len: u64) -> Option<Selection> {
         (first, last) if parse_position(first)? > parse_position(last)? => return None,
         (first, last) => parse_position(first)?..parse_position(last)?.saturating_add(1).min(len),
     };
-    Some(if range.is_empty() { Selection::Unsatisfiable } else { Selection::Partial(range) })
+    Some(if range.is_empty() {
+        ResponseSelection::Unsatisfiable
+    } else {
+        ResponseSelection::Partial(range)
+    })
 }
 
 /// Parses a byte position. One that overflows is beyond the end of every file.

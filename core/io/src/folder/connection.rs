@@ -16,7 +16,7 @@ pub(super) fn serve(site: &Site, stream: &Stream) -> io::Result<()> {
         let head = read_head(&mut reader)?;
         let (response, is_last) = match parse(&head) {
             Ok(request) => (Response::for_request(&request, site), has_body(&request.fields)),
-            Err(status) => (Response::plain(status), true),
+            Err(status) => (Response::from_status(status), true),
         };
         let mut writer = BufWriter::with_capacity(CHUNK_BYTES, stream);
         write_head(&mut writer, &response, is_last)?;

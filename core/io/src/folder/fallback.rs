@@ -11,7 +11,7 @@ pub(super) fn is_app_page(target: &Target, fields: &Fields) -> bool {
     if target.segments.first().is_some_and(|name| name == WELL_KNOWN) {
         return false;
     }
-    let name = target.segments.last().filter(|_| !target.has_slash);
+    let name = target.segments.last().filter(|_| !target.has_trailing_slash);
     let extension = name.and_then(|name| name.rsplit_once('.')).map(|(_, extension)| extension);
     let types = || {
         let ranges = fields.all("accept").flat_map(elements);

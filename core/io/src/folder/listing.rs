@@ -1,8 +1,8 @@
 //! The HTML page that lists a directory without an index page.
 
 use super::root::{Root, ServableEntry};
-use super::target::{Target, encode};
-use crate::log::units::size;
+use super::target::{Target, percent_encode};
+use crate::log::units::format_size;
 use pico_core::internal::server::escape_html;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -19,7 +19,9 @@ pub(super) fn render(
     let (mut entries, mut omitted) = (BTreeMap::new(), 0_u64);
     for entry in directory.path.read_dir()? {
         let Ok(name) = entry?.file_name().into_string() else { continue };
-        let Ok(ServableEntry { metadata, .. }) = root.child(directory, &name) else { continue };
+        let Ok(ServableEntry { metadata, .. }) = root.find_child(directory, &name) else {
+            continue;
+        };
         entries.insert((metadata.is_file(), name), metadata.len());
         if entries.len() > ENTRIES_MAX {
             entries.pop_last();
@@ -33,8 +35,8 @@ pub(super) fn render(
         page += "<tr><td><a href=\"../\">../</a><td>\n";
     }
     for ((is_file, name), len) in entries {
-        let (slash, size) = if is_file { ("", size(len)) } else { ("/", String::new()) };
-        let (link, name) = (encode(&name), escape_html(&name));
+        let (slash, size) = if is_file { ("", format_size(len)) } else { ("/", String::new()) };
+        let (link, name) = (percent_encode(&name), escape_html(&name));
         let _ = writeln!(page, "<tr><td><a href=\"{link}{slash}\">{name}{slash}</a><td>{size}");
     }
     page += "</table>\n";

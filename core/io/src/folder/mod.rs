@@ -28,13 +28,13 @@ pub(crate) struct Site {
     /// Whether the folder holds a single-page app, whose `index.html` stands in for missing pages.
     pub(crate) spa: bool,
     /// The prefix of the route that leads to the folder, which every request has.
-    pub(crate) mount: Option<PathPrefix>,
+    pub(crate) mount_prefix: Option<PathPrefix>,
 }
 
 impl Site {
     /// Returns the path at which clients reach the folder, without a trailing slash.
     fn prefix(&self) -> &str {
-        self.mount.as_ref().map_or("", PathPrefix::as_str)
+        self.mount_prefix.as_ref().map_or("", PathPrefix::as_str)
     }
 }
 

@@ -1,6 +1,6 @@
 //! Chooses the response to a request for a folder.
 
-use super::conditions::{Selection, Validators, select};
+use super::conditions::{ResponseSelection, Validators, select_response};
 use super::root::{Root, ServableEntry};
 use super::target::Target;
 use super::{Site, fallback, listing};
@@ -38,30 +38,31 @@ impl Response {
     /// Creates the response to `request` from a folder.
     pub(super) fn for_request(request: &Request, site: &Site) -> Self {
         if !matches!(request.method.as_str(), "GET" | "HEAD") {
-            return Self::plain(StatusCode::METHOD_NOT_ALLOWED).with_header("allow", "GET, HEAD");
+            return Self::from_status(StatusCode::METHOD_NOT_ALLOWED)
+                .with_header("allow", "GET, HEAD");
         }
-        let target = match &site.mount {
+        let target = match &site.mount_prefix {
             Some(prefix) => Target::parse_below(prefix, &request.target),
             None => Target::parse(&request.target),
         };
         // With 404, crawlers and sync clients would conclude that the files were deleted.
         let Ok(root) = Root::new(&site.path) else {
-            return Self::plain(StatusCode::SERVICE_UNAVAILABLE);
+            return Self::from_status(StatusCode::SERVICE_UNAVAILABLE);
         };
         let response = match target {
             None => not_found(&root),
             Some(target) => match look_up(request, site, &root, &target) {
-                Err(error) if status_of(&error) == StatusCode::NOT_FOUND => {
+                Err(error) if status_for_error(&error) == StatusCode::NOT_FOUND => {
                     respond_missing(request, site, &root, &target)
                 }
                 other => other,
             },
         };
-        response.unwrap_or_else(|error| Self::plain(status_of(&error)))
+        response.unwrap_or_else(|error| Self::from_status(status_for_error(&error)))
     }
 
     /// Creates a response whose body only repeats its status.
-    pub(super) fn plain(status: StatusCode) -> Self {
+    pub(super) fn from_status(status: StatusCode) -> Self {
         Self::text(status, "text/plain; charset=utf-8", format!("{status}\n"))
     }
 
@@ -82,40 +83,42 @@ impl Response {
 /// Responds with the file, the page or the directory that the target names.
 fn look_up(request: &Request, site: &Site, root: &Root, target: &Target) -> io::Result<Response> {
     let found = root.find(&target.segments);
-    let last = target.segments.split_last().filter(|_| !target.has_slash);
+    let last = target.segments.split_last().filter(|_| !target.has_trailing_slash);
     if let Some(found) = found.as_ref().ok().filter(|found| found.metadata.is_file()) {
         let (name, _) = last.ok_or(ErrorKind::NotFound)?;
         return serve_file(request, root, found, name);
     }
-    let index = found.as_ref().ok().map(|directory| root.child(directory, INDEX));
+    let index = found.as_ref().ok().map(|directory| root.find_child(directory, INDEX_PAGE));
     let index = index.filter(|index| match index {
         Ok(index) => index.metadata.is_file(),
         Err(error) => error.kind() != ErrorKind::NotFound,
     });
     if index.is_none() {
         // Site generators write `blog.html` next to a directory `blog` without an index page.
-        let page = last.and_then(|(name, parents)| root.file(parents, &format!("{name}.html")));
+        let page =
+            last.and_then(|(name, parents)| root.find_file(parents, &format!("{name}.html")));
         if let Some(page) = page {
-            return serve_file(request, root, &page, INDEX);
+            return serve_file(request, root, &page, INDEX_PAGE);
         }
         // A directory of an app's assets must not hide a page with the same name.
-        if found.is_ok() && site.spa && root.file(&[], INDEX).is_some() {
+        if found.is_ok() && site.spa && root.find_file(&[], INDEX_PAGE).is_some() {
             return Err(ErrorKind::NotFound.into());
         }
     }
     let directory = found?;
-    if !target.has_slash {
+    if !target.has_trailing_slash {
         // Relative links in the directory's page need the slash.
-        let redirect = Response::plain(StatusCode::MOVED_PERMANENTLY);
-        return Ok(
-            redirect.with_header("location", format!("{}{}", site.prefix(), target.with_slash()))
-        );
+        let redirect = Response::from_status(StatusCode::MOVED_PERMANENTLY);
+        return Ok(redirect.with_header(
+            "location",
+            format!("{}{}", site.prefix(), target.with_trailing_slash()),
+        ));
     }
     if let Some(index) = index {
-        return serve_file(request, root, &index?, INDEX);
+        return serve_file(request, root, &index?, INDEX_PAGE);
     }
     let page = listing::render(root, &directory, site.prefix(), target)?;
-    Ok(Response::text(StatusCode::OK, HTML, page))
+    Ok(Response::text(StatusCode::OK, HTML_TYPE, page))
 }
 
 /// Responds to a request for a visible path that does not exist.
@@ -128,18 +131,19 @@ fn respond_missing(
     if !site.spa {
         return not_found(root);
     }
-    let index = root.file(&[], INDEX).filter(|_| fallback::is_app_page(target, &request.fields));
+    let index =
+        root.find_file(&[], INDEX_PAGE).filter(|_| fallback::is_app_page(target, &request.fields));
     let response =
-        index.map_or_else(|| not_found(root), |it| serve_file(request, root, &it, INDEX))?;
+        index.map_or_else(|| not_found(root), |it| serve_file(request, root, &it, INDEX_PAGE))?;
     Ok(response.with_header("vary", fallback::VARY))
 }
 
 /// Responds with 404, and with the folder's own page for that status if it has one.
 fn not_found(root: &Root) -> io::Result<Response> {
-    let page = root.file(&[], NOT_FOUND_PAGE).and_then(|page| root.open(&page).ok());
+    let page = root.find_file(&[], NOT_FOUND_PAGE).and_then(|page| root.open(&page).ok());
     let (file, metadata) = page.ok_or(ErrorKind::NotFound)?;
     let response = Response::new(StatusCode::NOT_FOUND, Body::File(file, 0..metadata.len()));
-    Ok(response.with_header("content-type", HTML))
+    Ok(response.with_header("content-type", HTML_TYPE))
 }
 
 /// Responds with a file that was requested as `name`.
@@ -168,16 +172,20 @@ fn serve_file(
             .with_header("content-type", content_type(name))
             .with_header("accept-ranges", "bytes")
     };
-    let mut response = match select(&request.fields, request.method == "GET", &version) {
-        Selection::Whole => content(StatusCode::OK, 0..len),
-        Selection::Partial(range) => {
+    let mut response = match select_response(&request.fields, request.method == "GET", &version) {
+        ResponseSelection::Whole => content(StatusCode::OK, 0..len),
+        ResponseSelection::Partial(range) => {
             let described = format!("bytes {}-{}/{len}", range.start, range.end - 1);
             content(StatusCode::PARTIAL_CONTENT, range).with_header("content-range", described)
         }
-        Selection::NotModified => Response::new(StatusCode::NOT_MODIFIED, Body::None),
-        Selection::PreconditionFailed => Response::plain(StatusCode::PRECONDITION_FAILED),
-        Selection::Unsatisfiable => Response::plain(StatusCode::RANGE_NOT_SATISFIABLE)
-            .with_header("content-range", format!("bytes */{len}")),
+        ResponseSelection::NotModified => Response::new(StatusCode::NOT_MODIFIED, Body::None),
+        ResponseSelection::PreconditionFailed => {
+            Response::from_status(StatusCode::PRECONDITION_FAILED)
+        }
+        ResponseSelection::Unsatisfiable => {
+            Response::from_status(StatusCode::RANGE_NOT_SATISFIABLE)
+                .with_header("content-range", format!("bytes */{len}"))
+        }
     };
     if let Ok(date) = DateTimePrinter::new().timestamp_to_rfc9110_string(&modified) {
         response = response.with_header("last-modified", date);
@@ -205,7 +213,7 @@ fn content_type(_: &str) -> String {
 }
 
 #[expect(clippy::wildcard_enum_match_arm, reason = "`ErrorKind` has dozens of variants")]
-fn status_of(error: &io::Error) -> StatusCode {
+fn status_for_error(error: &io::Error) -> StatusCode {
     match error.kind() {
         ErrorKind::NotFound | ErrorKind::NotADirectory | ErrorKind::InvalidFilename => {
             StatusCode::NOT_FOUND
@@ -215,7 +223,7 @@ fn status_of(error: &io::Error) -> StatusCode {
     }
 }
 
-const INDEX: &str = "index.html";
+const INDEX_PAGE: &str = "index.html";
 const NOT_FOUND_PAGE: &str = "404.html";
-const HTML: &str = "text/html; charset=utf-8";
+const HTML_TYPE: &str = "text/html; charset=utf-8";
 const UNKNOWN_TYPE: &str = "application/octet-stream";

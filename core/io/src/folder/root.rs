@@ -1,6 +1,6 @@
 //! Access to the files below a folder, and to nothing else.
 
-use super::target::is_visible;
+use super::target::is_servable_name;
 #[cfg(windows)]
 use super::windows::{is_hidden, open_below};
 use std::ffi::OsStr;
@@ -30,12 +30,16 @@ impl Root {
     /// Looks up the path that consists of `names`.
     pub(super) fn find(&self, names: &[String]) -> io::Result<ServableEntry> {
         let top = ServableEntry { metadata: self.0.metadata()?, path: self.0.clone() };
-        names.iter().try_fold(top, |parent, name| self.child(&parent, name))
+        names.iter().try_fold(top, |parent, name| self.find_child(&parent, name))
     }
 
     /// Looks up an entry of a directory. A symbolic link is followed only to a visible path below
     /// the folder. Anything that must not be served is reported as missing.
-    pub(super) fn child(&self, parent: &ServableEntry, name: &str) -> io::Result<ServableEntry> {
+    pub(super) fn find_child(
+        &self,
+        parent: &ServableEntry,
+        name: &str,
+    ) -> io::Result<ServableEntry> {
         let mut path = parent.path.join(name);
         let mut metadata = path.symlink_metadata()?;
         // Windows has short names, such as `GIT~1` for `.git`.
@@ -49,12 +53,12 @@ impl Root {
             return Err(ErrorKind::NotFound.into());
         }
         let is_visible_at = |(depth, name): (usize, &OsStr)| {
-            name.to_str().is_some_and(|name| is_visible(name, depth == 0))
+            name.to_str().is_some_and(|name| is_servable_name(name, depth == 0))
         };
         let is_inside = path
             .strip_prefix(&self.0)
             .is_ok_and(|below| below.iter().enumerate().all(is_visible_at));
-        let is_served = is_visible(name, parent.path == self.0)
+        let is_served = is_servable_name(name, parent.path == self.0)
             && is_inside
             && (metadata.is_file() || metadata.is_dir());
         if is_served {
@@ -65,8 +69,8 @@ impl Root {
     }
 
     /// Looks up the regular file `name` in the directory that consists of `names`.
-    pub(super) fn file(&self, names: &[String], name: &str) -> Option<ServableEntry> {
-        self.child(&self.find(names).ok()?, name).ok().filter(|found| found.metadata.is_file())
+    pub(super) fn find_file(&self, names: &[String], name: &str) -> Option<ServableEntry> {
+        self.find_child(&self.find(names).ok()?, name).ok().filter(|found| found.metadata.is_file())
     }
 
     /// Opens a regular file, and returns its current metadata.

@@ -10,7 +10,7 @@ pub struct Target {
     /// The decoded segments of the path. Each is a single, visible file name.
     pub segments: Vec<String>,
     /// Whether the path ends with a slash.
-    pub has_slash: bool,
+    pub has_trailing_slash: bool,
     /// The query with its question mark, or nothing.
     query: String,
 }
@@ -23,10 +23,14 @@ impl Target {
         let segments = path.strip_prefix('/')?.split('/').filter(|segment| !segment.is_empty());
         let decode = |(depth, segment)| {
             let name = percent_decode_str(segment).decode_utf8().ok()?;
-            is_visible(&name, depth == 0).then(|| name.into_owned())
+            is_servable_name(&name, depth == 0).then(|| name.into_owned())
         };
         let names = segments.enumerate().map(decode).collect::<Option<_>>()?;
-        Some(Self { segments: names, has_slash: path.ends_with('/'), query: query.to_owned() })
+        Some(Self {
+            segments: names,
+            has_trailing_slash: path.ends_with('/'),
+            query: query.to_owned(),
+        })
     }
 
     /// Parses the part of a target after the prefix of a route. The prefix itself is the folder
@@ -36,21 +40,23 @@ impl Target {
         if rest.starts_with('/') {
             return Self::parse(rest);
         }
-        Some(Self { segments: Vec::new(), has_slash: false, query: rest.to_owned() })
+        Some(Self { segments: Vec::new(), has_trailing_slash: false, query: rest.to_owned() })
     }
 
     /// Returns the target with a trailing slash. The result never starts with two slashes, which a
     /// client would take for another host.
-    pub fn with_slash(&self) -> String {
-        let path =
-            self.segments.iter().fold(String::from("/"), |path, it| path + &encode(it) + "/");
+    pub fn with_trailing_slash(&self) -> String {
+        let path = self
+            .segments
+            .iter()
+            .fold(String::from("/"), |path, it| path + &percent_encode(it) + "/");
         path + &self.query
     }
 }
 
 /// Returns whether `name` is a single file name that may be served. `is_top` is set for an entry of
 /// the folder itself.
-pub(super) fn is_visible(name: &str, is_top: bool) -> bool {
+pub(super) fn is_servable_name(name: &str, is_top: bool) -> bool {
     // On Windows, a colon introduces a drive or an alternate data stream.
     let is_special =
         |c: char| matches!(c, '/' | '\\') || c.is_control() || cfg!(windows) && c == ':';
@@ -60,7 +66,7 @@ pub(super) fn is_visible(name: &str, is_top: bool) -> bool {
 
 /// Percent-encodes all but the unreserved characters (RFC 3986, section 2.3), for a path segment
 /// or a query value.
-pub fn encode(name: &str) -> String {
+pub fn percent_encode(name: &str) -> String {
     const RESERVED: &AsciiSet =
         &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
     utf8_percent_encode(name, RESERVED).to_string()

@@ -21,7 +21,7 @@ use std::time::Duration;
 /// Handle to an HTTP client that runs on its own thread. Dropping the handle stops the client.
 pub struct Handle {
     client: MachineThread<Command>,
-    count: u64,
+    last_exchange_id: u64,
 }
 
 /// One request, and the part of its response that has been received so far.
@@ -45,14 +45,14 @@ type Event = Result<http1::Action, Error>;
 /// A command for the client thread. The `u64` is the ID of the exchange.
 enum Command {
     /// Sends a request on a new connection.
-    Send(u64, Box<Pending>),
+    Send(u64, Box<PendingRequest>),
     /// Sends raw bytes on an upgraded connection, followed by a FIN if the flag is set.
-    Raw(u64, BytesMut, bool),
+    SendRaw(u64, BytesMut, bool),
     Stop,
 }
 
 /// A request that waits for a connection.
-struct Pending {
+struct PendingRequest {
     race: AddressRace,
     head: RequestHead,
     body: Option<BytesMut>,
@@ -75,23 +75,24 @@ impl Handle {
             Client { io: Io::default(), limits, transport, has_proxy, pending: BTreeMap::new() };
         let client =
             MachineThread::start::<P, _>("pico-client", Vec::new(), transports, |_| client)?;
-        Ok(Self { client, count: 0 })
+        Ok(Self { client, last_exchange_id: 0 })
     }
 
     /// Sends a request to the address that connects first. A request with an `Upgrade` header asks
     /// for a protocol upgrade, and a gRPC request uses HTTP/2.
     pub fn send(&mut self, to: &[SocketAddr], head: RequestHead, body: Option<&[u8]>) -> Exchange {
-        self.count += 1;
-        let (id, (sender, events)) = (self.count, channel());
+        self.last_exchange_id += 1;
+        let (id, (sender, events)) = (self.last_exchange_id, channel());
         let (race, body) = (AddressRace::new(to), body.map(BytesMut::from));
-        self.client.send(Command::Send(id, Box::new(Pending { race, head, body, events: sender })));
+        self.client
+            .send(Command::Send(id, Box::new(PendingRequest { race, head, body, events: sender })));
         let (body, trailers) = (Vec::new(), Fields::new());
         Exchange { id, head: None, body, trailers, is_complete: false, events }
     }
 
     /// Sends raw bytes on an upgraded connection, followed by a FIN if `end` is set.
     pub fn send_raw(&self, exchange: &Exchange, bytes: &[u8], end: bool) {
-        self.client.send(Command::Raw(exchange.id, BytesMut::from(bytes), end));
+        self.client.send(Command::SendRaw(exchange.id, BytesMut::from(bytes), end));
     }
 }
 
@@ -139,7 +140,7 @@ struct Client {
     limits: Arc<Limits>,
     transport: Transport,
     has_proxy: bool,
-    pending: BTreeMap<u64, Pending>,
+    pending: BTreeMap<u64, PendingRequest>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -154,7 +155,9 @@ impl Client {
     /// Dials the next address, or reports the failure if all attempts have failed.
     fn dial_next(&mut self, exchange: u64) {
         let Self { io, limits, transport, pending, .. } = self;
-        let Some(Pending { race, head, events, .. }) = pending.get_mut(&exchange) else { return };
+        let Some(PendingRequest { race, head, events, .. }) = pending.get_mut(&exchange) else {
+            return;
+        };
         race.start_next(|to| {
             let (now, kind) = (io.clock.now(), head.fields.get("content-type").unwrap_or_default());
             let (http2, tls) =
@@ -179,7 +182,7 @@ impl Client {
             self.on_established(conn);
         } else if self.has_proxy {
             // Repeating wrong credentials at another address could lock the account.
-            self.cancel_others(exchange, conn);
+            self.cancel_other_attempts(exchange, conn);
         } else {
             // The TLS handshake can still stall, for example if large packets are lost.
             let at = self.io.clock.now() + self.limits.slow_dial;
@@ -192,8 +195,10 @@ impl Client {
         let Some(held) = self.io.conns.get(conn) else { return };
         let (exchange, stream) = (held.own.0, held.machine.next_stream().unwrap_or_default());
         self.io.timers.clear(Timer::Connect(conn));
-        self.cancel_others(exchange, conn);
-        let Some(Pending { head, body, .. }) = self.pending.remove(&exchange) else { return };
+        self.cancel_other_attempts(exchange, conn);
+        let Some(PendingRequest { head, body, .. }) = self.pending.remove(&exchange) else {
+            return;
+        };
         let upgrade = head.fields.get("upgrade").is_some();
         let end = body.is_none() && !upgrade;
         let mut say = |input| self.io.say(conn, machine::Input(stream, input));
@@ -205,7 +210,7 @@ impl Client {
         self.run(conn);
     }
 
-    fn cancel_others(&mut self, exchange: u64, conn: ConnId) {
+    fn cancel_other_attempts(&mut self, exchange: u64, conn: ConnId) {
         self.io.timers.clear(Timer::NextAttempt(exchange));
         let Some(pending) = self.pending.get_mut(&exchange) else { return };
         for other in pending.race.cancel_others(conn) {
@@ -245,7 +250,7 @@ impl App for Client {
         if let Input::Letter(Command::Send(exchange, pending)) = input {
             self.pending.insert(exchange, *pending);
             self.dial_next(exchange);
-        } else if let Input::Letter(Command::Raw(exchange, bytes, end)) = input {
+        } else if let Input::Letter(Command::SendRaw(exchange, bytes, end)) = input {
             let of = self.io.conns.iter().find(|(_, held)| held.own.0 == exchange);
             if let Some(conn) = of.map(|(conn, _)| conn) {
                 self.io.say(conn, machine::Input(0, http1::Input::Data { bytes, end }));

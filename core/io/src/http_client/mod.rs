@@ -45,11 +45,11 @@ pub struct Client {
     /// Overrides those variables, unless `use_proxy` is off.
     pub proxy_url: ProxyUrl,
     /// Addresses to use for these host names instead of a DNS lookup.
-    pub hosts: BTreeMap<String, Vec<IpAddr>>,
+    pub host_overrides: BTreeMap<String, Vec<IpAddr>>,
     /// Loaded TLS configurations, kept because the system's list of CAs is large.
-    configs: BTreeMap<ClientTls, Arc<ReloadedConfig>>,
+    tls_configs: BTreeMap<ClientTls, Arc<ReloadedConfig>>,
     resolve: fn(&str, u16) -> io::Result<Vec<SocketAddr>>,
-    start: fn(Option<DialProfile>, Duration) -> io::Result<Handle>,
+    start_thread: fn(Option<DialProfile>, Duration) -> io::Result<Handle>,
 }
 
 /// A final (not 1xx) response with its complete body.
@@ -102,10 +102,10 @@ impl Client {
             redirects_max: 5,
             use_proxy: true,
             proxy_url: ProxyUrl::Unset,
-            hosts: BTreeMap::new(),
-            configs: BTreeMap::new(),
+            host_overrides: BTreeMap::new(),
+            tls_configs: BTreeMap::new(),
             resolve: resolve_blocking::<P>,
-            start: Handle::start::<P>,
+            start_thread: Handle::start::<P>,
         }
     }
 
@@ -141,9 +141,9 @@ impl Client {
         // Divide the time among the addresses, which also bounds the parallel attempts.
         let count = u32::try_from(addresses.len().max(1)).unwrap_or(u32::MAX);
         let share = left().min(self.connect_timeout) / count;
-        let mut handle = (self.start)(profile, share.max(CONNECT_TIMEOUT_MIN))?;
+        let mut handle = (self.start_thread)(profile, share.max(CONNECT_TIMEOUT_MIN))?;
         let body = Some(&*request.body).filter(|body| !body.is_empty());
-        self.read(handle.send(&addresses, request.head(), body), left)
+        self.read_response(handle.send(&addresses, request.head(), body), left)
     }
 
     fn look_up(
@@ -152,7 +152,7 @@ impl Client {
         port: u16,
         timeout: Duration,
     ) -> Result<Vec<SocketAddr>, Error> {
-        if let Some(known) = self.hosts.get(&host) {
+        if let Some(known) = self.host_overrides.get(&host) {
             return Ok(known.iter().map(|ip| SocketAddr::new(*ip, port)).collect());
         }
         // A lookup cannot be canceled, so it runs on a thread that can be abandoned.
@@ -163,7 +163,7 @@ impl Client {
     }
 
     /// Waits for the complete response.
-    fn read(
+    fn read_response(
         &self,
         mut exchange: Exchange,
         left: &impl Fn() -> Duration,
@@ -186,15 +186,15 @@ impl Client {
         tls: &ClientTls,
     ) -> Result<(String, u16, Option<DialProfile>), Error> {
         let (host, port) = (&url.host, url.port);
-        let tls = url.secure.then(|| self.profile(tls, host)).transpose()?;
+        let tls = url.secure.then(|| self.tls_profile(tls, host)).transpose()?;
         let setting = if self.use_proxy { &self.proxy_url } else { &ProxyUrl::Off };
-        let ProxyChoice::By(proxy, _) = setting.choose((host, port), url.secure, env_var) else {
+        let ProxyChoice::Via(proxy, _) = setting.choose((host, port), url.secure, env_var) else {
             return Ok((host.clone(), port, tls.map(DialProfile::Tls)));
         };
         let mut connect =
-            ConnectRequest::new(&format_host_port(host, port), proxy.user.as_deref(), tls);
+            ConnectRequest::new(&format_host_port(host, port), proxy.credentials.as_deref(), tls);
         if proxy.tls {
-            connect = connect.by_tls(self.profile(&self.default_tls_settings(), &proxy.host)?);
+            connect = connect.by_tls(self.tls_profile(&self.default_tls_settings(), &proxy.host)?);
         }
         Ok((proxy.host, proxy.port, Some(DialProfile::Connect(connect))))
     }
@@ -205,10 +205,11 @@ impl Client {
         ClientTls { root_cas: self.tls.root_cas.clone(), ..ClientTls::default() }
     }
 
-    fn profile(&mut self, tls: &ClientTls, host: &str) -> Result<Profile, Error> {
-        let config = self.configs.get(tls).cloned().map_or_else(|| ReloadedConfig::open(tls), Ok);
+    fn tls_profile(&mut self, tls: &ClientTls, host: &str) -> Result<Profile, Error> {
+        let config =
+            self.tls_configs.get(tls).cloned().map_or_else(|| ReloadedConfig::open(tls), Ok);
         let config = config.map_err(|wrong| Error::Tls(wrong.join("; ")))?;
-        self.configs.insert(tls.clone(), Arc::clone(&config));
+        self.tls_configs.insert(tls.clone(), Arc::clone(&config));
         Ok(Profile { config, name: tls.name(host).map_err(Error::Tls)? })
     }
 }

@@ -74,7 +74,7 @@ impl Request {
             self.headers.retain(|name, _| !name.to_ascii_lowercase().starts_with(b"content-"));
         }
         if !url.same_origin(&self.url) {
-            self.headers.retain(|name, _| is_one_of(name, &CROSS_ORIGIN));
+            self.headers.retain(|name, _| is_one_of(name, &CROSS_ORIGIN_HEADERS));
         }
         self.url = url;
         Ok(true)
@@ -89,7 +89,7 @@ fn is_one_of(name: &[u8], names: &[&str]) -> bool {
 const RESERVED_HEADERS: [&str; 6] =
     ["host", "content-length", "transfer-encoding", "connection", "upgrade", "te"];
 /// The headers that follow a redirect to another origin. Any other header may hold a credential.
-const CROSS_ORIGIN: [&str; 5] =
+const CROSS_ORIGIN_HEADERS: [&str; 5] =
     ["accept", "accept-encoding", "content-encoding", "content-type", "user-agent"];
 
 #[cfg(test)]

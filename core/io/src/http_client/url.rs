@@ -1,6 +1,6 @@
 //! The URLs that the HTTP client can request.
 
-use crate::parse::address::{format_host_port, split_tls};
+use crate::parse::address::{format_host_port, split_url};
 use fluent_uri::{Uri, UriRef};
 use pico_core::head::valid_target;
 use std::fmt;
@@ -23,7 +23,7 @@ impl Url {
         }
         let text = text.split('#').next().unwrap_or_default();
         let (text, query) = text.split_at(text.find('?').unwrap_or(text.len()));
-        let ((host, port), path, secure) = split_tls(text, &["http"])?;
+        let ((host, port), path, secure) = split_url(text, &["http"])?;
         let target = format!("{}{query}", if path.is_empty() { "/" } else { path });
         Ok(Self { secure, host: host.to_ascii_lowercase(), port, target })
     }

@@ -43,13 +43,13 @@ pub(crate) fn event(event: &Event) {
 }
 
 /// Logs that new connections get this certificate, whichever node has obtained it.
-pub(crate) fn installed(name: &str, not_after: UnixTime) {
+pub(crate) fn certificate_installed(name: &str, not_after: UnixTime) {
     let expires = Clock::utc(not_after.as_unix());
     info!(target: PROCESS, name, expires, "certificate installed");
 }
 
 /// Logs that a stored certificate cannot be used for TLS.
-pub(crate) fn unusable(name: &str, why: &str) {
+pub(crate) fn certificate_unusable(name: &str, why: &str) {
     let hint = "any previous certificate remains in use";
     error!(target: PROCESS, name, why, hint, "cannot install a certificate");
 }

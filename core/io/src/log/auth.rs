@@ -54,7 +54,7 @@ pub(crate) fn signing_keys_ignored(source: &str, why: &str) {
 }
 
 /// Logs that a thread for password hashes could not be started.
-pub(crate) fn no_password_thread(error: &io::Error) {
+pub(crate) fn password_thread_failed(error: &io::Error) {
     let hint = "logins may time out; raise the process's limit on threads";
     tracing::warn!(target: PROCESS, why = %error, hint, "cannot start a thread to verify passwords");
 }

@@ -30,11 +30,11 @@ pub fn flush() {
 ///
 /// Returns `false` if the reader closed the pipe, which is not an error.
 pub fn write_stdout(text: &str) -> io::Result<bool> {
-    write_stdout_after("", text)
+    write_stdout_with_control("", text)
 }
 
 /// Like [`write_stdout`], but first writes a terminal control sequence.
-pub fn write_stdout_after(control: &str, text: &str) -> io::Result<bool> {
+pub fn write_stdout_with_control(control: &str, text: &str) -> io::Result<bool> {
     let mut out = io::stdout().lock();
     let written =
         writeln!(out, "{control}{}", escape_lines(text.trim_end())).and_then(|()| out.flush());
@@ -103,7 +103,7 @@ pub fn finish() {
 /// A live screen that shares the terminal with the log.
 pub struct Screen {
     /// Displays log lines. Returns `false` if the screen is no longer active.
-    pub scroll: fn(&str) -> bool,
+    pub print_log_lines: fn(&str) -> bool,
     /// Draws the last frame and restores the terminal.
     pub finish: fn(),
 }
@@ -135,7 +135,9 @@ struct StderrWriter {
 impl Write for StderrWriter {
     fn write(&mut self, text: &[u8]) -> io::Result<usize> {
         if self.terminal
-            && SCREEN.get().is_some_and(|screen| (screen.scroll)(&String::from_utf8_lossy(text)))
+            && SCREEN
+                .get()
+                .is_some_and(|screen| (screen.print_log_lines)(&String::from_utf8_lossy(text)))
         {
             return Ok(text.len());
         }

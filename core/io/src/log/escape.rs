@@ -29,7 +29,7 @@ fn escape_except<'a>(text: &'a str, kept: &[char]) -> Cow<'a, str> {
     let mut escaped = String::with_capacity(text.len());
     for c in text.chars() {
         match c {
-            _ if !is_unsafe(c) || kept.contains(&c) => escaped.push(c),
+            _ if !needs_escaping(c) || kept.contains(&c) => escaped.push(c),
             '\n' | '\r' | '\t' => escaped.extend(c.escape_default()),
             _ => _ = write!(escaped, "\\u{:04x}", u32::from(c)),
         }
@@ -39,7 +39,7 @@ fn escape_except<'a>(text: &'a str, kept: &[char]) -> Cow<'a, str> {
 
 /// Returns whether `c` is a C0 or C1 control, DEL, a line or paragraph separator, or has the
 /// Unicode property `Bidi_Control`.
-fn is_unsafe(c: char) -> bool {
+fn needs_escaping(c: char) -> bool {
     c.is_control()
         || matches!(
             c,
@@ -107,7 +107,7 @@ mod tests {
         let text: String = ('\0'..'\u{2100}').collect();
         let json = serde_json::to_string(&text).unwrap();
         let escaped = escape(&json);
-        assert!(!escaped.contains(is_unsafe));
+        assert!(!escaped.contains(needs_escaping));
         assert_eq!(serde_json::from_str::<String>(&escaped).unwrap(), text);
     }
 }

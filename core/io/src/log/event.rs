@@ -43,10 +43,10 @@ pub fn event(event: &LogEvent) {
         }
         LogEvent::Refused { port, peer, reason, suppressed } => {
             let suppressed = Some(*suppressed).filter(|count| *count > 0);
-            refused(*port, *peer, *reason, suppressed);
+            peer_refused(*port, *peer, *reason, suppressed);
         }
         LogEvent::AgentRefused { .. } => agent_refused(event),
-        LogEvent::Denied { .. } => denied(event),
+        LogEvent::Denied { .. } => request_denied(event),
         LogEvent::Online { endpoint, service, node, rtt } => {
             let rtt_ms = millis(*rtt);
             info!(target: TUNNEL, %endpoint, %service, %node, rtt_ms, "online");
@@ -68,7 +68,7 @@ pub fn event(event: &LogEvent) {
             info!(target: TUNNEL, %endpoint, %service, urls = urls.join(" "), "public");
         }
         LogEvent::Rejected { endpoint, service, status, code } => {
-            rejected(endpoint, service, *status, code);
+            endpoint_rejected(endpoint, service, *status, code);
         }
         LogEvent::ServiceUnreachable { endpoint, service, fault } => {
             let fault = super::outage::describe_service_error(service, *fault);
@@ -100,7 +100,7 @@ pub fn event(event: &LogEvent) {
         LogEvent::LinkUp { node, again: true } => info!(target: CLUSTER, %node, "link is back"),
         LogEvent::LinkDown { node, why: Some(why) } => link_lost(node, *why),
         LogEvent::LinkDown { node, why: None } => info!(target: CLUSTER, %node, "link closed"),
-        LogEvent::Joined { nodes, complete } => joined(*nodes, *complete),
+        LogEvent::Joined { nodes, complete } => cluster_joined(*nodes, *complete),
         LogEvent::Rebalancing { held, share } => {
             let hint = "rebalancing tunnels across the cluster";
             info!(
@@ -134,7 +134,7 @@ fn node_departed(node: &str, departure: Departure) {
 }
 
 /// Logs that the node is ready, with a warning if it has not fully joined the cluster.
-fn joined(nodes: usize, complete: bool) {
+fn cluster_joined(nodes: usize, complete: bool) {
     if complete {
         info!(target: CLUSTER, nodes, "ready");
     } else if nodes == 1 {
@@ -152,7 +152,7 @@ fn joined(nodes: usize, complete: bool) {
 }
 
 /// Logs that the server permanently rejected an agent's endpoint.
-fn rejected(endpoint: &str, service: &str, status: u16, code: &str) {
+fn endpoint_rejected(endpoint: &str, service: &str, status: u16, code: &str) {
     let why = describe_rejection(status, code, endpoint);
     let hint = "the server rejected the endpoint permanently, so the agent does not reconnect";
     error!(target: TUNNEL, %endpoint, %service, status, %code, why, hint, "refused for good");
@@ -192,7 +192,7 @@ fn agent_refused(event: &LogEvent) {
 }
 
 /// Logs that an endpoint rule denied a request.
-fn denied(event: &LogEvent) {
+fn request_denied(event: &LogEvent) {
     let LogEvent::Denied { endpoint, rule, client, reason, suppressed } = event else { return };
     let suppressed = Some(*suppressed).filter(|count| *count > 0);
     let code = reason.codes().code;
@@ -203,7 +203,7 @@ fn denied(event: &LogEvent) {
 }
 
 /// Logs a refused peer under the log target that corresponds to the port.
-fn refused(port: Port, peer: SocketAddr, reason: Reason, suppressed: Option<u64>) {
+fn peer_refused(port: Port, peer: SocketAddr, reason: Reason, suppressed: Option<u64>) {
     let (code, reason) = (reason.codes().code, describe_refusal(port, reason));
     for_port!(warn, port, %peer, code, reason, suppressed, "refused");
 }
@@ -247,7 +247,7 @@ fn request_event(request: &Request) {
         bytes_out = request.bytes_out,
         first_ms = request.first.map(millis),
         took_ms = millis(request.took),
-        upstream = request.upstream.map(|at| target(at, request.node.as_deref())),
+        upstream = request.upstream.map(|at| format_target(at, request.node.as_deref())),
         "request"
     );
 }
@@ -269,7 +269,7 @@ fn describe_link_failure(why: DisconnectReason) -> String {
 
 /// Formats a request's target as the status API does: a tunnel by its ID, and a node by its name
 /// or, if the node is gone, by its instance ID.
-fn target(target: Target, node: Option<&str>) -> String {
+fn format_target(target: Target, node: Option<&str>) -> String {
     match (target, node) {
         (Target::Tunnel { worker, conn }, _) => format!("tunnel {}-{}", worker.0, conn.number()),
         (Target::Node(_), Some(name)) => format!("node {name}"),

@@ -62,7 +62,7 @@ pub fn report(endpoint: &EndpointId, full_name: Option<&str>, server: &str, repo
             bytes_received: received,
             failure: Some(failure),
         }) => {
-            let why = describe(failure, server) + &name_hint(failure, full_name);
+            let why = describe_failure(failure, server) + &name_hint(failure, full_name);
             if matches!(failure, Failure::Canceled | Failure::Reset(Reason::ServiceReset)) {
                 info!(target: REQUEST, %endpoint, %peer, sent, received, why, "connection closed");
             } else {
@@ -78,7 +78,7 @@ pub fn report(endpoint: &EndpointId, full_name: Option<&str>, server: &str, repo
 }
 
 /// Explains a failure and, where possible, its remedy. The result may contain untrusted text.
-pub fn describe(failure: &Failure, server: &str) -> String {
+pub fn describe_failure(failure: &Failure, server: &str) -> String {
     match failure {
         Failure::Unreachable(fault) => {
             let why = super::outage::describe_fault(*fault, "").replace("(.tls.", "(--tls.");
@@ -92,9 +92,9 @@ pub fn describe(failure: &Failure, server: &str) -> String {
         }
         Failure::AgentReplaced => "its agent has restarted or has been replaced".into(),
         Failure::AgentStopped => "it was interrupted while its agent was shutting down".into(),
-        Failure::Handshake(_) => format!("{server} sent no valid response; {WRONG_PORT}"),
+        Failure::Handshake(_) => format!("{server} sent no valid response; {WRONG_PORT_HINT}"),
         Failure::Refused { status, body } => match failure.gateway_fault() {
-            Some(fault) => describe(&Failure::Unreachable(fault), server),
+            Some(fault) => describe_failure(&Failure::Unreachable(fault), server),
             None => describe_refusal(*status, body, server),
         },
         Failure::Unsupported => {
@@ -146,7 +146,7 @@ fn describe_interruption(failure: &Failure, server: &str) -> String {
     } else if matches!(failure, Failure::Refused { status: 404, .. }) {
         GONE_MESSAGE.into()
     } else {
-        describe(failure, server)
+        describe_failure(failure, server)
     }
 }
 
@@ -158,8 +158,8 @@ fn describe_refusal(status: u16, body: &[u8], server: &str) -> String {
             );
         }
         return format!(
-            "{server} returned {status} instead of opening a WebSocket; {WRONG_PORT}, and that \
-             any load balancer passes WebSockets"
+            "{server} returned {status} instead of opening a WebSocket; {WRONG_PORT_HINT}, and \
+             that any load balancer passes WebSockets"
         );
     };
     let hint = match status {
@@ -169,7 +169,7 @@ fn describe_refusal(status: u16, body: &[u8], server: &str) -> String {
         }
         401 => "; use a profile from pico login, or pass a valid token with --token-file".into(),
         // The upstream and admin ports do not have the path, and a TLS port rejects plain HTTP.
-        400 | 404 => format!("; {WRONG_PORT}"),
+        400 | 404 => format!("; {WRONG_PORT_HINT}"),
         _ => String::new(),
     };
     format!("{server} returned {status} {code}: {error}{hint}")
@@ -179,7 +179,7 @@ const GONE_MESSAGE: &str =
     "the agent has closed it, for example on shutdown or after service.resume-for";
 const REVOKED_MESSAGE: &str =
     "the node no longer accepts the credentials of this client or of the agent";
-const WRONG_PORT: &str =
+const WRONG_PORT_HINT: &str =
     "check that --url has the right scheme and points to the proxy port of a Pico server";
 
 #[cfg(test)]
@@ -188,21 +188,23 @@ mod tests {
 
     #[test]
     fn gateway_error_does_not_blame_the_url() {
-        assert!(!describe_refusal(502, b"<html>", "lb").contains(WRONG_PORT));
-        assert!(describe_refusal(400, b"<html>", "lb").contains(WRONG_PORT));
+        assert!(!describe_refusal(502, b"<html>", "lb").contains(WRONG_PORT_HINT));
+        assert!(describe_refusal(400, b"<html>", "lb").contains(WRONG_PORT_HINT));
     }
 
     #[test]
     fn crash_during_the_handshake_does_not_blame_the_url() {
         assert!(
-            !describe(&Failure::Handshake(Reason::ConnectionLost), "node").contains(WRONG_PORT)
+            !describe_failure(&Failure::Handshake(Reason::ConnectionLost), "node")
+                .contains(WRONG_PORT_HINT)
         );
     }
 
     #[test]
     fn revocation_is_not_reported_as_a_missing_token() {
         assert!(
-            describe(&Failure::Reset(Reason::Unauthenticated), "node").contains(REVOKED_MESSAGE)
+            describe_failure(&Failure::Reset(Reason::Unauthenticated), "node")
+                .contains(REVOKED_MESSAGE)
         );
     }
 }

@@ -16,7 +16,7 @@ macro_rules! log_event {
             Event::ShortcutOpened { shortcut: Shortcut { endpoint, node, kind, .. }, .. } => {
                 let (node, kind) = (node.as_str(), kind.name());
                 info!(
-                    target: $part.name(), endpoint = %name(endpoint), node, kind,
+                    target: $part.name(), endpoint = %endpoint_name(endpoint), node, kind,
                     "shortcut opened"
                 );
             }
@@ -24,8 +24,8 @@ macro_rules! log_event {
                 let Shortcut { endpoint, node, kind, .. } = shortcut;
                 let (node, kind, code) = (node.as_str(), kind.name(), reason.codes().code);
                 info!(
-                    target: $part.name(), endpoint = %name(endpoint), node, kind, code, %reason,
-                    "shortcut closed"
+                    target: $part.name(), endpoint = %endpoint_name(endpoint), node, kind, code,
+                    %reason, "shortcut closed"
                 );
             }
             _ => {}
@@ -72,12 +72,12 @@ pub fn node_event(event: &Event) {
         let (is_unhealthy, state) = (*state == AgentState::Unhealthy, state.name());
         if is_unhealthy {
             warn!(
-                target: UPSTREAM, endpoint = %name(endpoint), upstream, state,
+                target: UPSTREAM, endpoint = %endpoint_name(endpoint), upstream, state,
                 "upstream state changed"
             );
         } else {
             info!(
-                target: UPSTREAM, endpoint = %name(endpoint), upstream, state,
+                target: UPSTREAM, endpoint = %endpoint_name(endpoint), upstream, state,
                 "upstream state changed"
             );
         }
@@ -85,13 +85,13 @@ pub fn node_event(event: &Event) {
         let subject = Some(subject.as_str()).filter(|subject| !subject.is_empty());
         if *revoked {
             info!(
-                target: UPSTREAM, endpoint = %name(endpoint), %peer, subject,
+                target: UPSTREAM, endpoint = %endpoint_name(endpoint), %peer, subject,
                 "tunnel closed: token revoked"
             );
         } else {
             let hint = "give the agent a new token";
             warn!(
-                target: UPSTREAM, endpoint = %name(endpoint), %peer, subject, hint,
+                target: UPSTREAM, endpoint = %endpoint_name(endpoint), %peer, subject, hint,
                 "tunnel closed: token expired"
             );
         }
@@ -103,18 +103,21 @@ pub fn node_event(event: &Event) {
         let hint = "the event is not retried any more; check webhook.url and its server";
         warn!(target: PROCESS, %endpoint, id, hint, "webhook abandoned");
     } else if let Event::AwaitingAgents { endpoints, examples, .. } = event {
-        info!(target: PROCESS, endpoints, examples = list(examples), "waiting for agents to move");
+        info!(
+            target: PROCESS, endpoints, examples = format_endpoints(examples),
+            "waiting for agents to move"
+        );
     } else if let Event::AgentsMoved { endpoints, .. } = event {
         info!(target: PROCESS, endpoints, "agents moved");
     } else if let Event::AgentsStranded { endpoints, examples, cause, .. } = event {
-        log_unmigrated_endpoints(*endpoints, &list(examples), *cause);
+        log_unmigrated_endpoints(*endpoints, &format_endpoints(examples), *cause);
     } else if let Event::UpstreamEjected { endpoint, upstream, cause, .. } = event {
         warn!(
-            target: UPSTREAM, endpoint = %name(endpoint), upstream, cause = cause.name(),
+            target: UPSTREAM, endpoint = %endpoint_name(endpoint), upstream, cause = cause.name(),
             "upstream ejected"
         );
     } else if let Event::UpstreamRestored { endpoint, upstream, .. } = event {
-        info!(target: UPSTREAM, endpoint = %name(endpoint), upstream, "upstream restored");
+        info!(target: UPSTREAM, endpoint = %endpoint_name(endpoint), upstream, "upstream restored");
     } else {
         log_event!(Part::Upstream, event);
     }
@@ -129,7 +132,10 @@ pub fn agent_event(event: &Event) {
         let hint = "the agent keeps using the last known addresses, and retries the lookup";
         warn!(target: PROCESS, host, %fault, hint, "DNS lookup failed");
     } else if let Event::TunnelStalled { endpoint, node, .. } = event {
-        info!(target: Part::Tunnel.name(), endpoint = %name(endpoint), node, "tunnel stalled");
+        info!(
+            target: Part::Tunnel.name(), endpoint = %endpoint_name(endpoint), node,
+            "tunnel stalled"
+        );
     } else if let Event::ConnectionChanged { endpoint, client, change, .. } = event {
         if *change == ConnectionChange::Suspended {
             info!(target: Part::Tunnel.name(), %endpoint, %client, "connection suspended");
@@ -192,10 +198,10 @@ fn log_unmigrated_endpoints(endpoints: usize, examples: &str, why: StrandedCause
 }
 
 /// Returns the name that users know for an encoded routing key.
-fn name(key: &EndpointId) -> EndpointId {
+fn endpoint_name(key: &EndpointId) -> EndpointId {
     RouteKey::decode(key.clone()).id
 }
 
-fn list(endpoints: &[EndpointId]) -> String {
-    endpoints.iter().map(name).collect::<Vec<_>>().join(",")
+fn format_endpoints(endpoints: &[EndpointId]) -> String {
+    endpoints.iter().map(endpoint_name).collect::<Vec<_>>().join(",")
 }

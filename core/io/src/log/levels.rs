@@ -1,6 +1,6 @@
 //! Logging configuration: levels and format.
 
-use crate::parse::suggest::{keyword, nearest};
+use crate::parse::suggest::{nearest, parse_keyword};
 
 /// Logging configuration.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -169,7 +169,7 @@ impl Part {
 impl Format {
     /// Parses `auto`, `text` or `json`.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
-        keyword(text, &[("auto", Self::Auto), ("text", Self::Text), ("json", Self::Json)])
+        parse_keyword(text, &[("auto", Self::Auto), ("text", Self::Text), ("json", Self::Json)])
     }
 }
 

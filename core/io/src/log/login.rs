@@ -59,7 +59,7 @@ pub(crate) fn event(notice: &LoginEvent) {
             subject = user.subject.as_str(),
             user = user.display_name(),
             denied_by = if *by_agent { "agent" } else { "rule" },
-            allow = join(entries).as_str(),
+            allow = join_truncated(entries).as_str(),
             why = explain_denial(user).as_str(),
             "login denied"
         ),
@@ -67,7 +67,7 @@ pub(crate) fn event(notice: &LoginEvent) {
             target: PROCESS,
             subject = user.subject.as_str(),
             count = user.groups.len(),
-            groups = join(&user.groups).as_str(),
+            groups = join_truncated(&user.groups).as_str(),
             hint = "the service receives only the groups in the allow list, and \
                 X-Forwarded-Groups-Incomplete; limit the groups that the provider sends",
             "groups do not fit into the session"
@@ -94,7 +94,7 @@ fn refused(error: &str, why: &str) {
 /// Explains why neither the addresses nor the groups of a user match a list.
 fn explain_denial(user: &Identity) -> String {
     let quoted: Vec<_> = user.groups.iter().map(|group| format!("'{group}'")).collect();
-    let (emails, groups) = (join(user.emails()), join(&quoted));
+    let (emails, groups) = (join_truncated(user.emails()), join_truncated(&quoted));
     let name = user.github_login.as_deref().unwrap_or_default();
     let unverified = user.unverified_email.as_deref().unwrap_or_default();
     let has_no_groups = groups.is_empty() && !user.are_groups_truncated && !user.are_groups_omitted;
@@ -116,6 +116,6 @@ fn explain_denial(user: &Identity) -> String {
 }
 
 /// Lists names, up to a length that suits a log line.
-fn join<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
+fn join_truncated<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
     format!("{:.2048}", names.into_iter().map(String::as_str).collect::<Vec<_>>().join(", "))
 }

@@ -47,8 +47,8 @@ use tracing_subscriber::{Layer as _, fmt, registry};
 
 /// Installs the global `tracing` subscriber with the configured format and levels.
 pub fn start(logs: Logs) {
-    let levels = Part::ALL.map(|part| (part.name(), filter(logs.levels.of(part))));
-    let wanted = Targets::new().with_default(filter(logs.levels.rest())).with_targets(levels);
+    let levels = Part::ALL.map(|part| (part.name(), level_filter(logs.levels.of(part))));
+    let wanted = Targets::new().with_default(level_filter(logs.levels.rest())).with_targets(levels);
     let terminal = io::stderr().is_terminal();
     let json = match logs.format {
         Format::Auto => !terminal,
@@ -68,7 +68,7 @@ pub fn start(logs: Logs) {
     let _ = registry().with(lines.with_filter(wanted)).try_init();
 }
 
-fn filter(level: Level) -> LevelFilter {
+fn level_filter(level: Level) -> LevelFilter {
     match level {
         Level::Off => LevelFilter::OFF,
         Level::Error => LevelFilter::ERROR,

@@ -21,16 +21,16 @@ pub fn describe_outage(why: DisconnectReason, endpoint: &str) -> String {
         // A connection that closes without any response usually means that the address is not an
         // upstream port.
         DisconnectReason::Reason(Reason::UpstreamLost) => {
-            format!("the connection closed without a response; {WRONG_PORT}")
+            format!("the connection closed without a response; {WRONG_PORT_HINT}")
         }
         DisconnectReason::Reason(Reason::BadResponse) => {
-            format!("the response is not HTTP; {WRONG_PORT}")
+            format!("the response is not HTTP; {WRONG_PORT_HINT}")
         }
         DisconnectReason::Reason(Reason::Unauthenticated) => {
             format!("the server no longer accepts the token{}", diagnose_token(401, endpoint))
         }
-        DisconnectReason::Reason(Reason::NotImplemented) => NO_TCP.into(),
-        DisconnectReason::Reason(Reason::UpgradeRequired) => NO_LOGIN.into(),
+        DisconnectReason::Reason(Reason::NotImplemented) => TCP_UNSUPPORTED_MESSAGE.into(),
+        DisconnectReason::Reason(Reason::UpgradeRequired) => LOGIN_UNSUPPORTED_MESSAGE.into(),
         DisconnectReason::Reason(reason) => match mtu_hint(reason) {
             Some(hint) => format!("{reason} ({hint})"),
             None => reason.to_string(),
@@ -38,14 +38,14 @@ pub fn describe_outage(why: DisconnectReason, endpoint: &str) -> String {
         DisconnectReason::Status(status @ (301 | 308)) => {
             format!("the server returned {status}; {REDIRECTED_MESSAGE}")
         }
-        DisconnectReason::Status(426) => format!("the server returned 426; {NO_UPGRADE}"),
+        DisconnectReason::Status(426) => format!("the server returned 426; {NO_UPGRADE_HINT}"),
         DisconnectReason::Status(502) => {
-            format!("the server returned 502; if its nodes are running, {WRONG_PORT}")
+            format!("the server returned 502; if its nodes are running, {WRONG_PORT_HINT}")
         }
         // An upstream port never answers an agent with one of the statuses below, so the address
         // must be wrong.
         DisconnectReason::Status(status @ (200..=399 | 400 | 404 | 405 | 501)) => {
-            format!("the server returned {status}; {WRONG_PORT}")
+            format!("the server returned {status}; {WRONG_PORT_HINT}")
         }
         DisconnectReason::Status(status @ (401 | 403)) => {
             format!("the server returned {status}{}", diagnose_token(status, endpoint))
@@ -83,7 +83,7 @@ pub fn describe_fault(fault: Fault, prefix: &str) -> String {
     ];
     match keys.iter().find(|(known, _)| fault == *known) {
         Some((_, key)) => format!("{fault} ({prefix}.tls.{key})"),
-        None if is_denial(fault) => {
+        None if is_gateway_denial(fault) => {
             format!("{fault} (if you use no proxy, look for a gateway or a captive portal)")
         }
         None => fault.to_string(),
@@ -96,7 +96,7 @@ pub fn describe_service_error(service: &str, fault: Fault) -> String {
 }
 
 /// Returns whether a proxy, gateway or captive portal has denied access to the server.
-pub(crate) const fn is_denial(fault: Fault) -> bool {
+pub(crate) const fn is_gateway_denial(fault: Fault) -> bool {
     matches!(fault, Fault::Proxy(ProxyError::Status(401 | 403)))
 }
 
@@ -105,13 +105,13 @@ pub fn describe_rejection(status: u16, code: &str, endpoint: &str) -> String {
     let code = escape(code);
     let is = |reason: Reason| code == reason.codes().code;
     let hint = match () {
-        () if is(Reason::MissingEndpoint) => PROXY_PORT.into(),
+        () if is(Reason::MissingEndpoint) => PROXY_PORT_HINT.into(),
         // Pico's agent sends valid requests, so a bad request means that the port expects TLS.
-        () if is(Reason::BadRequest) => TLS_PORT.into(),
+        () if is(Reason::BadRequest) => TLS_PORT_HINT.into(),
         () if is(Reason::Unauthenticated) => diagnose_token(401, endpoint),
         () if is(Reason::Forbidden) => diagnose_token(403, endpoint),
-        () if code == tcp::UNSUPPORTED_ERROR_CODE => format!(": {NO_TCP}"),
-        () if code == LOGIN_UNSUPPORTED => format!(": {NO_LOGIN}"),
+        () if code == tcp::UNSUPPORTED_ERROR_CODE => format!(": {TCP_UNSUPPORTED_MESSAGE}"),
+        () if code == LOGIN_UNSUPPORTED => format!(": {LOGIN_UNSUPPORTED_MESSAGE}"),
         () => String::new(),
     };
     format!("{status} {code}{hint}")
@@ -119,7 +119,7 @@ pub fn describe_rejection(status: u16, code: &str, endpoint: &str) -> String {
 
 /// Sets the function that explains a 401 or 403 response for an endpoint. Only the first call has
 /// an effect: the command line runs one agent per process.
-pub fn diagnose_token_with(diagnose: impl Fn(u16, &str) -> String + Send + Sync + 'static) {
+pub fn set_token_diagnoser(diagnose: impl Fn(u16, &str) -> String + Send + Sync + 'static) {
     let _ = DIAGNOSE.set(Box::new(diagnose));
 }
 
@@ -138,20 +138,21 @@ pub fn micros(span: Duration) -> u64 {
     u64::try_from(span.as_micros()).unwrap_or(u64::MAX)
 }
 
-type Diagnose = Box<dyn Fn(u16, &str) -> String + Send + Sync>;
-static DIAGNOSE: OnceLock<Diagnose> = OnceLock::new();
+type TokenDiagnoser = Box<dyn Fn(u16, &str) -> String + Send + Sync>;
+static DIAGNOSE: OnceLock<TokenDiagnoser> = OnceLock::new();
 
 /// The TLS `certificate_required` alert (RFC 8446, section 6.2).
 pub const CERTIFICATE_REQUIRED: u8 = 116;
-const WRONG_PORT: &str = "check that connect.url points to the upstream port of a Pico server";
+const WRONG_PORT_HINT: &str = "check that connect.url points to the upstream port of a Pico server";
 const REDIRECTED_MESSAGE: &str = "check connect.url, which may need to start with https://";
-const NO_UPGRADE: &str = "any reverse proxy must forward the Upgrade and Connection headers";
-const TLS_PORT: &str = ": if this port uses TLS, connect.url must start with https://";
-const PROXY_PORT: &str = ": this is the proxy port; set connect.url to the upstream port";
-const NO_LOGIN: &str = "the server offers no browser login, which --allow (access.allow) needs; \
-    ask its operator to set login.issuer, or use --private";
-const NO_TCP: &str = "the server does not support TCP or UDP endpoints of this kind; upgrade it \
-    to a newer version (a private endpoint also needs a server that requires tokens from agents)";
+const NO_UPGRADE_HINT: &str = "any reverse proxy must forward the Upgrade and Connection headers";
+const TLS_PORT_HINT: &str = ": if this port uses TLS, connect.url must start with https://";
+const PROXY_PORT_HINT: &str = ": this is the proxy port; set connect.url to the upstream port";
+const LOGIN_UNSUPPORTED_MESSAGE: &str = "the server offers no browser login, which --allow \
+    (access.allow) needs; ask its operator to set login.issuer, or use --private";
+const TCP_UNSUPPORTED_MESSAGE: &str = "the server does not support TCP or UDP endpoints of this \
+    kind; upgrade it to a newer version (a private endpoint also needs a server that requires \
+    tokens from agents)";
 
 #[cfg(test)]
 mod tests {

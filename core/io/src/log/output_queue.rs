@@ -14,7 +14,7 @@ pub(super) struct OutputQueue {
     state: Mutex<State>,
     dirty: AtomicBool,
     /// Whether the writer thread is blocked waiting for output.
-    sleeping: AtomicBool,
+    writer_sleeping: AtomicBool,
     started: Once,
     /// Signaled when there is output to write.
     not_empty: Condvar,
@@ -27,7 +27,7 @@ pub(super) struct OutputQueue {
 struct State {
     text: Vec<u8>,
     /// Number of lines dropped because the queue was full.
-    dropped: u64,
+    dropped_lines: u64,
     writing: bool,
     /// Whether `finish` is waiting for the remaining lines.
     finishing: bool,
@@ -41,7 +41,7 @@ impl OutputQueue {
     pub(super) const fn new(long_batch_delay: Duration) -> Self {
         let state = State {
             text: Vec::new(),
-            dropped: 0,
+            dropped_lines: 0,
             writing: false,
             finishing: false,
             pipe_closed: false,
@@ -50,7 +50,7 @@ impl OutputQueue {
         Self {
             state: Mutex::new(state),
             dirty: AtomicBool::new(false),
-            sleeping: AtomicBool::new(false),
+            writer_sleeping: AtomicBool::new(false),
             started: Once::new(),
             not_empty: Condvar::new(),
             empty: Condvar::new(),
@@ -91,7 +91,7 @@ impl OutputQueue {
                 // dropped.
                 let _ = spawn("pico-log", move || self.write_loop(&mut to()));
             });
-            if self.sleeping.swap(false, Ordering::Relaxed) {
+            if self.writer_sleeping.swap(false, Ordering::Relaxed) {
                 self.not_empty.notify_one();
             }
         }
@@ -103,18 +103,19 @@ impl OutputQueue {
         let mut state = lock(&self.state);
         loop {
             while state.text.is_empty() {
-                self.sleeping.store(true, Ordering::Relaxed);
+                self.writer_sleeping.store(true, Ordering::Relaxed);
                 state = self.not_empty.wait(state).unwrap_or_else(PoisonError::into_inner);
             }
-            self.sleeping.store(false, Ordering::Relaxed);
+            self.writer_sleeping.store(false, Ordering::Relaxed);
             state.writing = true;
             mem::swap(&mut state.text, &mut text);
-            let dropped = mem::take(&mut state.dropped);
+            let dropped = mem::take(&mut state.dropped_lines);
             drop(state);
             // A write error does not stop the writer. A closed pipe is reported to the callback.
             let written = to.write_all(&text).and_then(|()| to.flush());
             let pipe_closed = written.is_err_and(|error| is_broken_pipe(&error));
-            let delay = if text.len() < SCREEN_BYTES { BATCH_DELAY } else { self.long_batch_delay };
+            let delay =
+                if text.len() < LONG_BATCH_THRESHOLD { BATCH_DELAY } else { self.long_batch_delay };
             text.clear();
             text.shrink_to(RETAINED_CAPACITY);
             if dropped > 0 {
@@ -170,7 +171,7 @@ impl State {
                 self.text.extend_from_slice(part);
             }
         } else {
-            self.dropped += 1;
+            self.dropped_lines += 1;
         }
     }
 }
@@ -192,9 +193,10 @@ const QUEUE_MAX: usize = 4 * 1024 * 1024;
 const RETAINED_CAPACITY: usize = 128 * 1024;
 /// How long the writer thread collects lines between two writes when there is little output.
 pub(super) const BATCH_DELAY: Duration = Duration::from_millis(50);
-/// How long the writer thread collects lines after it has written at least `SCREEN_BYTES` bytes.
+/// How long the writer thread collects lines after it has written at least `LONG_BATCH_THRESHOLD`
+/// bytes.
 pub(super) const LONG_BATCH_DELAY: Duration = Duration::from_millis(250);
-const SCREEN_BYTES: usize = 2 * 1024;
+const LONG_BATCH_THRESHOLD: usize = 2 * 1024;
 /// Number of queued bytes at which the writer is woken before its delay ends.
 const WAKE_THRESHOLD: usize = RETAINED_CAPACITY / 2;
 /// Maximum time to wait for the remaining lines when the process exits.
@@ -227,7 +229,7 @@ mod tests {
             .started
             .call_once(|| drop(thread::spawn(|| pending.write_loop(&mut Counted(sender)))));
         let written = || writes.recv_timeout(Duration::from_mins(1)).unwrap();
-        for bytes in [1, SCREEN_BYTES - 1, SCREEN_BYTES] {
+        for bytes in [1, LONG_BATCH_THRESHOLD - 1, LONG_BATCH_THRESHOLD] {
             pending.add(&"x".repeat(bytes - 1));
             pending.flush(io::sink);
             assert_eq!(written(), bytes);

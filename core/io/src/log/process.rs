@@ -72,21 +72,21 @@ pub fn ephemeral_ports_low(endpoints: usize, ports: u64) {
 }
 
 /// Logs that the revocations file could not be written, so a restart may lose revocations.
-pub(crate) fn revocations_unsaved(why: &str) {
+pub(crate) fn revocations_write_failed(why: &str) {
     let hint = "cannot save revocations, so a restart may lose them; make sure that \
         cluster.revocations-file is writable and the disk has free space";
     tracing::warn!(target: PROCESS, why, hint, "what was revoked is not kept for the next start");
 }
 
 /// Logs that a write to the state directory failed.
-pub(crate) fn state_unsaved(why: &str) {
+pub(crate) fn state_write_failed(why: &str) {
     let hint = "a restart may lose recent changes, such as revocations; make sure that state-dir \
         is writable and the disk has free space";
     tracing::error!(target: PROCESS, why, hint, "cannot save state");
 }
 
 /// Logs that a write to the state directory succeeded after a failure.
-pub(crate) fn state_saved() {
+pub(crate) fn state_write_recovered() {
     tracing::info!(target: PROCESS, "saved state after an earlier failure");
 }
 
@@ -111,7 +111,7 @@ pub fn using_config(file: &str) {
 }
 
 /// Logs that the agent was paused or resumed.
-pub fn paused(paused: bool) {
+pub fn pause_changed(paused: bool) {
     let what = if paused { "paused: requests are refused" } else { "resumed" };
     tracing::info!(target: PROCESS, "{what}");
 }

@@ -43,7 +43,7 @@ pub(crate) fn certificates_unusable(port: &str, why: &str) {
 }
 
 /// Logs that a port reloaded its token keys or rules.
-pub(crate) fn tokens_reloaded(port: &str) {
+pub(crate) fn token_policy_reloaded(port: &str) {
     let hint = "reloaded the port's token keys and rules";
     tracing::info!(
         target: PROCESS, port, hint,
@@ -52,7 +52,7 @@ pub(crate) fn tokens_reloaded(port: &str) {
 }
 
 /// Logs that a port's new token keys or rules are invalid and the previous ones remain in effect.
-pub(crate) fn tokens_unusable(port: &str, why: &str) {
+pub(crate) fn token_policy_unusable(port: &str, why: &str) {
     let what =
         "its keys or rules for tokens have changed and cannot be used: it keeps the old ones";
     let hint = "cannot reload the port's token keys or rules, so the previous ones remain in \
@@ -75,7 +75,7 @@ pub(crate) fn endpoints_unusable(why: &str) {
 }
 
 /// Logs that a users file for HTTP Basic authentication was reloaded.
-pub(crate) fn users_changed(file: &Path) {
+pub(crate) fn users_reloaded(file: &Path) {
     let (file, what) = (file.display(), "users-file has changed: its names and passwords hold");
     let hint = "reloaded the users for HTTP Basic authentication";
     tracing::info!(target: PROCESS, %file, hint, "{what}");
@@ -90,7 +90,7 @@ pub(crate) fn users_unusable(why: &str) {
 }
 
 /// Logs that a users file has errors, and that only its valid lines are in effect.
-pub(crate) fn users_invalid(why: &str) {
+pub(crate) fn users_partly_invalid(why: &str) {
     let hint = "only the users on valid lines can log in; fix the file, which is reloaded \
         automatically";
     tracing::warn!(target: PROCESS, why, hint, "users-file has changed and cannot be used in full");

@@ -26,7 +26,7 @@ pub(crate) fn outbound_rejected(peer: SocketAddr, why: &str, hint: &'static str)
     let mut recent = lock(&RECENT);
     recent.retain(|logged| logged.at.abs_diff(now) < REPEAT_AFTER_MS);
     let is_repeated = recent.iter().any(|logged| logged.peer == peer && logged.reason == why);
-    if !is_repeated && recent.len() < RECENT_MAX {
+    if !is_repeated && recent.len() < RECENT_REJECTIONS_MAX {
         recent.push_back(LoggedRejection { at: now, peer, reason: why.into(), hint });
         tracing::warn!(target: PROCESS, %peer, why, hint, "TLS handshake rejected");
     }
@@ -81,4 +81,4 @@ static RECENT: Mutex<VecDeque<LoggedRejection>> = Mutex::new(VecDeque::new());
 
 const REPEAT_AFTER_MS: u64 = 60_000;
 /// Maximum number of different failures that are logged in one minute.
-const RECENT_MAX: usize = 32;
+const RECENT_REJECTIONS_MAX: usize = 32;

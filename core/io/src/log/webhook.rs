@@ -4,7 +4,7 @@ use super::event::PROCESS;
 use pico_core::internal::history::Delivery;
 
 /// Logs the result of one attempt.
-pub(crate) fn attempted(delivery: &Delivery, result: &Result<(), String>) {
+pub(crate) fn delivery_attempted(delivery: &Delivery, result: &Result<(), String>) {
     let Delivery { endpoint, id, is_probe, .. } = delivery;
     match result {
         Ok(()) if *is_probe => tracing::info!(target: PROCESS, "webhook receiver reachable again"),

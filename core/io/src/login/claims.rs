@@ -16,24 +16,25 @@ pub(super) struct ExpectedClaims<'a> {
 }
 
 /// Checks the claims of an ID token (OIDC Core, section 3.1.3.7), and returns its subject.
-pub(super) fn check<'a>(
+pub(super) fn check_id_token<'a>(
     claims: &'a Claims,
     expected: ExpectedClaims<'_>,
 ) -> Result<&'a str, &'static str> {
     let ExpectedClaims { issuer, client_id, nonce, now } = expected;
     // Google documents both spellings.
     let is_issuer = |iss| iss == issuer || issuer == GOOGLE && iss == "accounts.google.com";
-    if !text(claims, "iss").is_some_and(is_issuer) {
+    if !string_claim(claims, "iss").is_some_and(is_issuer) {
         return Err("its issuer (iss) differs from login.issuer");
     }
     if !has_audience(claims, client_id) {
         return Err("its audience (aud) does not include login.client-id");
     }
     let is_shared = claims.get("aud").and_then(Value::as_array).is_some_and(|all| all.len() > 1);
-    if (is_shared || claims.contains_key("azp")) && text(claims, "azp") != Some(client_id) {
+    if (is_shared || claims.contains_key("azp")) && string_claim(claims, "azp") != Some(client_id) {
         return Err("its authorized party (azp) is not login.client-id");
     }
-    if !text(claims, "nonce").is_some_and(|it| it.as_bytes().ct_eq(nonce.as_bytes()).into()) {
+    if !string_claim(claims, "nonce").is_some_and(|it| it.as_bytes().ct_eq(nonce.as_bytes()).into())
+    {
         return Err("its nonce does not belong to this login");
     }
     if numeric_date(claims, "exp").is_none_or(|expiry| expiry.saturating_add(CLOCK_SKEW) <= now) {
@@ -48,18 +49,18 @@ pub(super) fn check<'a>(
             "it is not valid yet (nbf, iat); check the clocks of this node and the provider",
         );
     }
-    text(claims, "sub").ok_or("it has no subject (sub)")
+    string_claim(claims, "sub").ok_or("it has no subject (sub)")
 }
 
 /// Returns whether the claims have an address, and state whether it is verified.
 pub(super) fn has_email_status(claims: &Claims) -> bool {
-    text(claims, "email").is_some()
+    string_claim(claims, "email").is_some()
         && EMAIL_VERIFIED_CLAIMS.iter().any(|name| claims.contains_key(*name))
 }
 
 /// Returns the address in the claims if the provider `issuer` has verified it.
 pub fn verified_email<'a>(issuer: &str, claims: &'a Claims) -> Option<&'a str> {
-    let email = text(claims, "email")?;
+    let email = string_claim(claims, "email")?;
     // Amazon Cognito and Entra ID send some booleans as strings.
     let is_true = |value: &Value| {
         let is_word = value.as_str().is_some_and(|text| text.eq_ignore_ascii_case("true"));
@@ -70,7 +71,7 @@ pub fn verified_email<'a>(issuer: &str, claims: &'a Claims) -> Option<&'a str> {
     // Google verifies the address of a personal account once, and the account outlives the mailbox.
     // Only Gmail and Workspace (`hd`) accounts prove that the user still has the address.
     let is_current = issuer != GOOGLE
-        || text(claims, "hd").is_some()
+        || string_claim(claims, "hd").is_some()
         || ["@gmail.com", "@googlemail.com"]
             .iter()
             .any(|it| email.to_ascii_lowercase().ends_with(it));
@@ -114,7 +115,7 @@ pub(super) fn has_groups_overage(claims: &Claims, name: &str) -> bool {
         || name == "groups" && claims.contains_key("hasgroups")
 }
 
-pub(super) fn text<'a>(claims: &'a Claims, name: &str) -> Option<&'a str> {
+pub(super) fn string_claim<'a>(claims: &'a Claims, name: &str) -> Option<&'a str> {
     claims.get(name)?.as_str().filter(|text| !text.is_empty())
 }
 

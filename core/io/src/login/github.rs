@@ -1,7 +1,7 @@
 //! GitHub, which issues no ID tokens, so that the identity comes from its REST API.
 
 use super::metadata::Metadata;
-use super::requests::{Error, Requests, access_token, secure_url};
+use super::requests::{Error, Requests, access_token, parse_secure_url};
 use crate::http_client::Url;
 use crate::log;
 use pico_core::internal::login::Identity;
@@ -11,8 +11,8 @@ use serde_json::Value;
 pub(super) fn metadata(issuer: &str) -> Result<Metadata, Error> {
     let base = format!("{issuer}/login/oauth");
     Ok(Metadata {
-        authorization: url(&base, "/authorize")?,
-        token: url(&base, "/access_token")?,
+        authorization_url: url(&base, "/authorize")?,
+        token_url: url(&base, "/access_token")?,
         accepts_basic_auth: false,
         account_prompt: "select_account",
         callback_issuer: base,
@@ -32,7 +32,7 @@ pub(super) fn identify(
     // A username can be changed and then taken by someone else, but the ID is permanent.
     let id = user["id"].as_u64().ok_or_else(|| Error::Invalid("the user has no ID".into()))?;
     let mut is_incomplete = false;
-    let mut list = |path| match list(requests, &format!("{api}{path}"), token) {
+    let mut list = |path| match fetch_all_pages(requests, &format!("{api}{path}"), token) {
         // The app may lack the permission for a list that no entry of `allow` needs.
         Err(Error::Invalid(why)) => {
             log::login::userinfo_unavailable(&why);
@@ -80,7 +80,11 @@ fn api_url(issuer: &str) -> String {
 
 /// Fetches the pages of a list. It counts them instead of following `Link` headers, so that the
 /// token is sent to no other URL.
-fn list(requests: &mut Requests<'_>, base: &str, token: &str) -> Result<Vec<Value>, Error> {
+fn fetch_all_pages(
+    requests: &mut Requests<'_>,
+    base: &str,
+    token: &str,
+) -> Result<Vec<Value>, Error> {
     let mut all = Vec::new();
     for page in 1..=PAGES_MAX {
         let url = url(base, &format!("?per_page={PAGE_SIZE}&page={page}"))?;
@@ -97,7 +101,7 @@ fn list(requests: &mut Requests<'_>, base: &str, token: &str) -> Result<Vec<Valu
 }
 
 fn url(base: &str, rest: &str) -> Result<Url, Error> {
-    secure_url(&format!("{base}{rest}")).map_err(Error::Invalid)
+    parse_secure_url(&format!("{base}{rest}")).map_err(Error::Invalid)
 }
 
 pub(super) const ISSUER: &str = "https://github.com";

@@ -6,8 +6,8 @@ use crate::http_client::Url;
 
 /// The endpoints of a provider, and the variations of OAuth 2.0 that it uses.
 pub(super) struct Metadata {
-    pub(super) authorization: Url,
-    pub(super) token: Url,
+    pub(super) authorization_url: Url,
+    pub(super) token_url: Url,
     /// Whether the client secret can be sent in a header instead of the form.
     pub(super) accepts_basic_auth: bool,
     /// The value of `prompt` that lets the user choose another account.

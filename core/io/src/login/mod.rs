@@ -11,7 +11,7 @@ pub(crate) mod secrets;
 mod service;
 mod token_request;
 
-pub(crate) use requests::{Error, secure_url};
+pub(crate) use requests::{Error, parse_secure_url};
 pub(crate) use service::Service;
 
 use crate::http_client::Client;
@@ -38,13 +38,13 @@ pub struct Provider {
     /// The method that the provider has last accepted.
     pub(crate) client_auth: Mutex<Option<ClientAuth>>,
     /// The method with which the next login starts instead, because the last one could not try it.
-    pub(crate) untried_auth: Mutex<Option<ClientAuth>>,
+    pub(crate) next_client_auth: Mutex<Option<ClientAuth>>,
     /// Whether every address counts as verified.
     pub(crate) trusts_email: bool,
     /// The scopes that replace the protocol's own, if any.
     pub(crate) base_scopes: Vec<String>,
     /// The scopes to request in addition.
-    pub(crate) scopes: Vec<String>,
+    pub(crate) extra_scopes: Vec<String>,
     pub(crate) groups_claim: String,
     pub(crate) session_lifetime: Duration,
     pub(crate) tls: ClientTls,
@@ -75,7 +75,11 @@ impl Provider {
 
     /// Checks that the provider responds and does not reject the client, without a user. Returns
     /// the provider's error if it leaves open whether the client is accepted.
-    pub fn check(&self, mut client: Client, redirect_uri: &str) -> Result<Option<String>, Error> {
+    pub fn check_registration(
+        &self,
+        mut client: Client,
+        redirect_uri: &str,
+    ) -> Result<Option<String>, Error> {
         client.tls = self.tls.clone();
         let requests = &mut Requests::new(&mut client, TIMEOUT);
         let metadata = self.discover(requests)?;
@@ -88,8 +92,8 @@ impl Provider {
             redirect_uri,
         };
         let (mut rejection, mut doubt) = (None, None);
-        for method in request.methods(&metadata) {
-            match request.send(requests, &metadata.token, method) {
+        for method in request.auth_methods(&metadata) {
+            match request.send(requests, &metadata.token_url, method) {
                 Ok(_) | Err(Error::CodeRejected(_)) => return Ok(None),
                 // This is the response to a method that the provider does not implement.
                 Err(Error::Refused(why))
@@ -108,7 +112,7 @@ impl Provider {
         let mut settings = Settings::new(self.issuer.clone(), self.client_id.clone(), keys, sha256);
         settings.lifetime = self.session_lifetime;
         settings.provider = metadata.map(|metadata| {
-            let endpoint = metadata.authorization.to_string();
+            let endpoint = metadata.authorization_url.to_string();
             let mut provider = login::Provider::new(endpoint, self.scope());
             provider.account_prompt = Some(metadata.account_prompt.into());
             provider
@@ -123,7 +127,7 @@ impl Provider {
             (Protocol::Github, true) => github::SCOPES.to_vec(),
             (Protocol::Github, false) => Vec::new(),
         };
-        for scope in self.base_scopes.iter().chain(&self.scopes) {
+        for scope in self.base_scopes.iter().chain(&self.extra_scopes) {
             if !all.contains(&scope.as_str()) {
                 all.push(scope);
             }
@@ -139,7 +143,7 @@ impl Provider {
     }
 
     /// Exchanges an authorization code for the identity of the user. The tokens are then discarded.
-    fn redeem(
+    fn redeem_code(
         &self,
         requests: &mut Requests<'_>,
         metadata: &Metadata,
@@ -165,12 +169,13 @@ impl Provider {
         metadata: &Metadata,
         request: &TokenRequest<'_>,
     ) -> Result<Value, Error> {
-        let (mut methods, untried) = (request.methods(metadata), lock(&self.untried_auth).take());
+        let (mut methods, untried) =
+            (request.auth_methods(metadata), lock(&self.next_client_auth).take());
         let first = untried.or(*lock(&self.client_auth));
         methods.sort_by_key(|method| Some(*method) != first);
         let mut errors = Vec::new();
         for method in methods {
-            match request.send(requests, &metadata.token, method) {
+            match request.send(requests, &metadata.token_url, method) {
                 Ok(tokens) => {
                     *lock(&self.client_auth) = Some(method);
                     return Ok(tokens);
@@ -178,7 +183,7 @@ impl Provider {
                 Err(error @ (Error::ClientRejected(_) | Error::Refused(_))) => errors.push(error),
                 Err(error @ Error::CodeRejected(_)) => {
                     // An earlier attempt may have used up the code, so the next login starts here.
-                    *lock(&self.untried_auth) = (!errors.is_empty()).then_some(method);
+                    *lock(&self.next_client_auth) = (!errors.is_empty()).then_some(method);
                     errors.push(error);
                     break;
                 }

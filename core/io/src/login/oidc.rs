@@ -3,7 +3,7 @@
 use super::Provider;
 use super::claims::{self, ExpectedClaims};
 use super::metadata::Metadata;
-use super::requests::{Error, Requests, access_token, secure_url};
+use super::requests::{Error, Requests, access_token, parse_secure_url};
 use crate::auth::{Claims, KeySet, without_bom};
 use crate::http_client::Url;
 use crate::log;
@@ -17,8 +17,8 @@ use std::sync::{Arc, Mutex};
 
 /// The part of a provider's metadata with which a node identifies users.
 pub(super) struct Oidc {
-    userinfo: Option<Url>,
-    jwks: Url,
+    userinfo_url: Option<Url>,
+    jwks_url: Url,
     keys: Mutex<Arc<KeySet>>,
 }
 
@@ -26,7 +26,7 @@ pub(super) struct Oidc {
 pub(super) fn discover(requests: &mut Requests<'_>, issuer: &str) -> Result<Metadata, Error> {
     let at = format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
     let invalid = |why: String| Error::Invalid(format!("{at}: {why}"));
-    let found = requests.get_json(&secure_url(&at).map_err(invalid)?, None)?;
+    let found = requests.get_json(&parse_secure_url(&at).map_err(invalid)?, None)?;
     let named = found["issuer"].as_str().unwrap_or_default();
     if named != issuer {
         let why = format!("the issuer is \"{named:.200}\", and login.issuer must match it exactly");
@@ -34,7 +34,7 @@ pub(super) fn discover(requests: &mut Requests<'_>, issuer: &str) -> Result<Meta
     }
     let url = |name: &str| {
         let text = found[name].as_str().ok_or_else(|| invalid(format!("{name} is missing")))?;
-        secure_url(text).map_err(|why| invalid(format!("{name}: {why:.300}")))
+        parse_secure_url(text).map_err(|why| invalid(format!("{name}: {why:.300}")))
     };
     let lists = |name: &str, item: &str| {
         found[name].as_array().map(|all| all.iter().any(|it| it.as_str() == Some(item)))
@@ -49,13 +49,13 @@ pub(super) fn discover(requests: &mut Requests<'_>, issuer: &str) -> Result<Meta
     let (userinfo, jwks) = (userinfo.transpose()?, url("jwks_uri")?);
     let keys = Mutex::new(fetch_keys(requests, &jwks)?);
     Ok(Metadata {
-        authorization,
-        token,
+        authorization_url: authorization,
+        token_url: token,
         accepts_basic_auth: !is_form_only,
         account_prompt: if has_chooser { "select_account" } else { "login" },
         callback_issuer: issuer.into(),
         sends_issuer: found["authorization_response_iss_parameter_supported"] == true,
-        oidc: Some(Oidc { userinfo, jwks, keys }),
+        oidc: Some(Oidc { userinfo_url: userinfo, jwks_url: jwks, keys }),
     })
 }
 
@@ -72,13 +72,13 @@ impl Oidc {
         let token = tokens["id_token"].as_str().ok_or_else(|| invalid_token("it is missing"))?;
         let id = self.verify_signature(requests, token, invalid_token)?;
         let expected = ExpectedClaims { issuer, client_id, nonce, now: Clock::unix_now() };
-        let subject = claims::check(&id, expected).map_err(invalid_token)?;
+        let subject = claims::check_id_token(&id, expected).map_err(invalid_token)?;
         let has_groups = claims::find(&id, groups_claim).is_some();
         let are_groups_omitted = !has_groups && claims::has_groups_overage(&id, groups_claim);
-        let has_email =
-            claims::has_email_status(&id) || *trusts_email && claims::text(&id, "email").is_some();
+        let has_email = claims::has_email_status(&id)
+            || *trusts_email && claims::string_claim(&id, "email").is_some();
         let is_complete = has_email && (has_groups || are_groups_omitted);
-        let url = self.userinfo.as_ref().filter(|_| !is_complete);
+        let url = self.userinfo_url.as_ref().filter(|_| !is_complete);
         let userinfo = match url.map(|url| self.fetch_userinfo(requests, url, tokens)).transpose() {
             Ok(userinfo) => userinfo,
             // Claims only ever add access, so the login can continue without some.
@@ -88,7 +88,7 @@ impl Oidc {
             }
             Err(why) => return Err(why),
         };
-        if userinfo.as_ref().is_some_and(|it| claims::text(it, "sub") != Some(subject)) {
+        if userinfo.as_ref().is_some_and(|it| claims::string_claim(it, "sub") != Some(subject)) {
             return Err(Error::Invalid("the userinfo response describes another subject".into()));
         }
         // An address and its verification must come from the same source.
@@ -96,7 +96,7 @@ impl Oidc {
         // With `xms_edov`, Entra ID states whether the account's organization owns the domain.
         let is_trusted = *trusts_email && !source.contains_key("xms_edov");
         let email = claims::verified_email(issuer, source)
-            .or_else(|| claims::text(source, "email").filter(|_| is_trusted));
+            .or_else(|| claims::string_claim(source, "email").filter(|_| is_trusted));
         let sources: Vec<_> = std::iter::once(&id).chain(&userinfo).collect();
         let mut user = Identity {
             subject: subject.into(),
@@ -107,8 +107,9 @@ impl Oidc {
             ..Identity::default()
         };
         if email.is_none() {
-            let text =
-                |name| sources.iter().find_map(|it| claims::text(it, name)).map(String::from);
+            let text = |name| {
+                sources.iter().find_map(|it| claims::string_claim(it, name)).map(String::from)
+            };
             user.label = DISPLAY_NAME_CLAIMS.into_iter().find_map(text);
             user.unverified_email = text("email");
         }
@@ -156,7 +157,7 @@ impl Oidc {
         }
         // The provider may have rotated its keys. This needs no rate limit, because the token comes
         // from the provider and not from a client.
-        let keys = fetch_keys(requests, &self.jwks)?;
+        let keys = fetch_keys(requests, &self.jwks_url)?;
         *lock(&self.keys) = Arc::clone(&keys);
         keys.verify(&header, token.as_bytes()).map_err(|_| {
             invalid(&format!("none of the provider's keys verifies its {algorithm:?} signature"))
@@ -165,7 +166,7 @@ impl Oidc {
 }
 
 fn fetch_keys(requests: &mut Requests<'_>, url: &Url) -> Result<Arc<KeySet>, Error> {
-    let keys = KeySet::read(&requests.get(url, None)?, true);
+    let keys = KeySet::parse(&requests.get(url, None)?, true);
     keys.map(Arc::new).map_err(|why| Error::Invalid(format!("{url}: {why}; {SIGNING_ADVICE}")))
 }
 

@@ -65,7 +65,7 @@ impl<'a> Requests<'a> {
         let authorization = token.map(|token| format!("Bearer {token}"));
         let mut attempt = || match self.send(Method::GET, url, authorization.as_deref(), None)? {
             (200, body) => Ok(body),
-            (status, _) => Err(unexpected(url, status)),
+            (status, _) => Err(unexpected_status(url, status)),
         };
         match attempt() {
             Err(error) if token.is_some() => attempt().map_err(|_| error),
@@ -75,7 +75,7 @@ impl<'a> Requests<'a> {
 
     /// Fetches a JSON document.
     pub(super) fn get_json(&mut self, url: &Url, token: Option<&str>) -> Result<Value, Error> {
-        json(url, &self.get(url, token)?)
+        parse_json(url, &self.get(url, token)?)
     }
 
     /// Sends a request, and returns the status and body of the response.
@@ -109,7 +109,7 @@ impl<'a> Requests<'a> {
 }
 
 /// Parses a URL of the provider, which must use HTTPS unless its host is loopback.
-pub(crate) fn secure_url(text: &str) -> Result<Url, String> {
+pub(crate) fn parse_secure_url(text: &str) -> Result<Url, String> {
     let url = Url::parse(text)?;
     let has_scheme = text.starts_with("https://") || text.starts_with("http://");
     if !has_scheme || text.contains('#') || check_url(&url.to_string()).is_err() {
@@ -124,12 +124,12 @@ pub(super) fn access_token(tokens: &Value) -> Result<&str, Error> {
     tokens["access_token"].as_str().ok_or_else(missing)
 }
 
-pub(super) fn json(url: &Url, body: &[u8]) -> Result<Value, Error> {
+pub(super) fn parse_json(url: &Url, body: &[u8]) -> Result<Value, Error> {
     serde_json::from_slice(without_bom(body))
         .map_err(|_| Error::Invalid(format!("{url}: the response is not valid JSON")))
 }
 
-pub(super) fn unexpected(url: &Url, status: u16) -> Error {
+pub(super) fn unexpected_status(url: &Url, status: u16) -> Error {
     let why = format!("{url}: expected status 200, received {status}");
     if status >= 500 || status == 429 { Error::Unavailable(why) } else { Error::Invalid(why) }
 }

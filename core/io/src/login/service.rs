@@ -43,20 +43,20 @@ impl Service {
         let (metadata, new_client) = (Mutex::default(), Client::new::<P>);
         let shared = Arc::new(Shared { provider, metadata, mailboxes, new_client });
         let (discovering, (running, stopped)) = (Arc::clone(&shared), channel());
-        spawn("pico-discovery", move || discovering.discover_until(&stopped))?;
+        spawn("pico-discovery", move || discovering.run_discovery(&stopped))?;
         Ok(Arc::new(Self { shared, pool: Pool::default(), _discovery: running }))
     }
 
     /// Starts to redeem a code. The worker that asked receives the result.
-    pub(crate) fn redeem(&self, redemption: Box<CodeExchange>) {
+    pub(crate) fn redeem_code(&self, redemption: Box<CodeExchange>) {
         let (shared, clock) = (Arc::clone(&self.shared), Clock::start());
         let (deadline, worker, id) = (clock.now() + TIMEOUT, redemption.worker, redemption.id);
         let reply = move |shared: &Shared, result: Result<Identity, Error>| {
-            let result = result.map_err(|error| report(&error));
-            shared.mailboxes.to_worker(worker, ToWorker::CodeRedeemed(id, Box::new(result)));
+            let result = result.map_err(|error| report_failure(&error));
+            shared.mailboxes.send_to_worker(worker, ToWorker::CodeRedeemed(id, Box::new(result)));
         };
         let job = Box::new(move |client: &mut Client| {
-            reply(&shared, shared.redeem(client, &redemption, deadline.since(clock.now())));
+            reply(&shared, shared.redeem_code(client, &redemption, deadline.since(clock.now())));
             log::flush();
         });
         if !self.pool.submit(job, || self.shared.client()) {
@@ -68,7 +68,7 @@ impl Service {
     pub(crate) fn reload_if_changed(&self) -> bool {
         let (key, kept) = ("login.client-secret-file", "the previous secrets remain in use");
         let apply = |_| {
-            self.shared.publish(None);
+            self.shared.publish_settings(None);
             log::file_reloaded(key, None);
         };
         self.shared.provider.secret_file.poll(apply, |why| log::file_unusable(key, kept, why))
@@ -77,12 +77,12 @@ impl Service {
 
 impl Shared {
     /// Repeats discovery, with exponential backoff after a failure, until `stopped` is closed.
-    fn discover_until(&self, stopped: &Receiver<()>) {
+    fn run_discovery(&self, stopped: &Receiver<()>) {
         let (mut client, mut backoff) = (self.client(), RETRY_MIN);
         let (issuer, mut last) = (&self.provider.issuer, None);
         loop {
             let found = self.provider.discover(&mut Requests::new(&mut client, TIMEOUT));
-            let outcome = found.map(|metadata| self.publish(Some(metadata)));
+            let outcome = found.map(|metadata| self.publish_settings(Some(metadata)));
             match &outcome {
                 _ if last.as_ref() == Some(&outcome) => {}
                 Ok(()) => log::login::provider_ready(issuer),
@@ -99,16 +99,16 @@ impl Shared {
     }
 
     /// Sends the current settings to the control plane, after storing `new` if there is one.
-    fn publish(&self, new: Option<Metadata>) {
+    fn publish_settings(&self, new: Option<Metadata>) {
         // The lock keeps an older secret or older metadata from being sent last.
         let mut metadata = lock(&self.metadata);
         *metadata = new.map(Arc::new).or_else(|| metadata.take());
-        self.mailboxes.to_control_plane(ToControlPlane::Login(Arc::new(
+        self.mailboxes.send_to_control_plane(ToControlPlane::Login(Arc::new(
             self.provider.settings(metadata.as_deref()),
         )));
     }
 
-    fn redeem(
+    fn redeem_code(
         &self,
         client: &mut Client,
         redemption: &CodeExchange,
@@ -121,7 +121,7 @@ impl Shared {
         let known = lock(&self.metadata).clone();
         // The login may have started on a node whose discovery has succeeded.
         let metadata = known.map_or_else(|| self.provider.discover(requests).map(Arc::new), Ok)?;
-        self.provider.redeem(requests, &metadata, redemption)
+        self.provider.redeem_code(requests, &metadata, redemption)
     }
 
     fn client(&self) -> Client {
@@ -132,7 +132,7 @@ impl Shared {
 }
 
 /// Logs the cause of a failed login, and returns the part that the browser may see.
-fn report(error: &Error) -> Failure {
+fn report_failure(error: &Error) -> Failure {
     let failure = match error {
         Error::CodeRejected(why) => {
             log::login::code_rejected(why);

@@ -1,7 +1,7 @@
 //! The request that exchanges an authorization code for tokens (RFC 6749, section 4.1.3).
 
 use super::metadata::Metadata;
-use super::requests::{Error, Requests, json, unexpected};
+use super::requests::{Error, Requests, parse_json, unexpected_status};
 use crate::http_client::Url;
 use data_encoding::BASE64;
 use http::Method;
@@ -30,9 +30,9 @@ pub(crate) enum ClientAuth {
 impl TokenRequest<'_> {
     /// Returns the methods to try. Discovery lists those of the provider, but a client can be
     /// registered for only one of them.
-    pub(super) fn methods(&self, metadata: &Metadata) -> Vec<ClientAuth> {
+    pub(super) fn auth_methods(&self, metadata: &Metadata) -> Vec<ClientAuth> {
         let mut all = vec![ClientAuth::Basic, ClientAuth::Form];
-        if [self.client_id, self.secret].iter().any(|text| encode(text) != *text) {
+        if [self.client_id, self.secret].iter().any(|text| percent_encode(text) != *text) {
             all.push(ClientAuth::UnencodedBasic);
         }
         all.retain(|method| metadata.accepts_basic_auth || *method == ClientAuth::Form);
@@ -54,7 +54,9 @@ impl TokenRequest<'_> {
             ("redirect_uri", redirect_uri),
         ];
         let credentials = match method {
-            ClientAuth::Basic => Some(format!("{}:{}", encode(client_id), encode(secret))),
+            ClientAuth::Basic => {
+                Some(format!("{}:{}", percent_encode(client_id), percent_encode(secret)))
+            }
             ClientAuth::UnencodedBasic => Some(format!("{client_id}:{secret}")),
             ClientAuth::Form => {
                 fields.extend([("client_id", client_id), ("client_secret", secret)]);
@@ -62,11 +64,13 @@ impl TokenRequest<'_> {
             }
         };
         let header = credentials.map(|it| format!("Basic {}", BASE64.encode(it.as_bytes())));
-        let form: Vec<_> =
-            fields.iter().map(|(name, value)| format!("{name}={}", encode(value))).collect();
+        let form: Vec<_> = fields
+            .iter()
+            .map(|(name, value)| format!("{name}={}", percent_encode(value)))
+            .collect();
         let (status, body) =
             requests.send(Method::POST, url, header.as_deref(), Some(form.join("&")))?;
-        let body = json(url, &body);
+        let body = parse_json(url, &body);
         let [error, description] = ["error", "error_description"].map(|name| {
             let text = body.as_ref().ok()?[name].as_str()?;
             Some(self.redact(text, header.as_deref().unwrap_or(secret)))
@@ -88,7 +92,7 @@ impl TokenRequest<'_> {
             }
             _ if blames_client => Error::ClientRejected(cause),
             (400, _) | (_, Some(_)) => Error::Refused(cause),
-            _ => unexpected(url, status),
+            _ => unexpected_status(url, status),
         })
     }
 
@@ -108,15 +112,15 @@ impl TokenRequest<'_> {
 
 /// Returns whether `text` contains a part of `secret`, as it is or percent-encoded.
 fn contains_secret(text: &str, secret: &str) -> bool {
-    let length = secret.len().clamp(1, QUOTE_BYTES);
-    [secret, &encode(secret)]
+    let length = secret.len().clamp(1, SECRET_MATCH_MIN_BYTES);
+    [secret, &percent_encode(secret)]
         .iter()
         .flat_map(|it| it.as_bytes().windows(length))
         .any(|part| text.as_bytes().windows(length).any(|it| it == part))
 }
 
 /// Percent-encodes all but the unreserved characters of RFC 3986.
-fn encode(text: &str) -> String {
+fn percent_encode(text: &str) -> String {
     const RESERVED: &AsciiSet =
         &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
     utf8_percent_encode(text, RESERVED).to_string()
@@ -126,5 +130,5 @@ fn encode(text: &str) -> String {
 const CLIENT_ERRORS: [&str; 3] =
     ["invalid_client", "incorrect_client_credentials", "redirect_uri_mismatch"];
 /// The length from which a match with a secret is unlikely to be chance.
-const QUOTE_BYTES: usize = 8;
+const SECRET_MATCH_MIN_BYTES: usize = 8;
 const REDACTED: &str = "[redacted]";

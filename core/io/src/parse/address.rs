@@ -1,6 +1,6 @@
 //! Parsing of addresses written as `host:port` or as a URL.
 
-use super::file_name::expand_text;
+use super::file_name::expand_home_str;
 use pico_core::agent::Service;
 use pico_core::internal::agent::UNIX_SCHEME;
 
@@ -11,8 +11,8 @@ pub fn format_host_port(host: &str, port: u16) -> String {
 
 /// Parses a service address: a local port, `host:port`, a URL or `unix:PATH`. The flag in the
 /// result is true if the service uses TLS.
-pub fn service(addr: &str) -> Result<(Service, bool), String> {
-    if let Some(socket) = unix_service(addr) {
+pub fn parse_service(addr: &str) -> Result<(Service, bool), String> {
+    if let Some(socket) = parse_unix_service(addr) {
         return Ok((socket?, false));
     }
     let port = addr.strip_prefix(':').unwrap_or(addr);
@@ -25,7 +25,7 @@ pub fn service(addr: &str) -> Result<(Service, bool), String> {
         let wrong = || format!("expected a port from 1 to 65535, not {addr:?}");
         (("localhost".to_owned(), port.ok_or_else(wrong)?), false)
     } else {
-        let (authority, path, tls) = split_tls(addr, &["http"])?;
+        let (authority, path, tls) = split_url(addr, &["http"])?;
         if !path.is_empty() {
             return Err(format!("expected an address without a path, not {addr:?}"));
         }
@@ -36,13 +36,14 @@ pub fn service(addr: &str) -> Result<(Service, bool), String> {
 
 /// Parses `unix:PATH` or `unix://PATH`. Returns `None` for other kinds of addresses, including a
 /// port of the host `unix`.
-pub fn unix_service(addr: &str) -> Option<Result<Service, String>> {
+pub fn parse_unix_service(addr: &str) -> Option<Result<Service, String>> {
     let is_port = |rest: &str| rest.trim_end_matches('/').parse::<u16>().is_ok();
     let (scheme, rest) = addr.split_at_checked(UNIX_SCHEME.len())?;
     if !scheme.eq_ignore_ascii_case(UNIX_SCHEME) || is_port(rest) {
         // These are the forms of nginx, Caddy and several HTTP clients.
         let is_foreign = ["://unix:/", "unix//", "+unix:"].iter().any(|form| addr.contains(form));
-        return is_foreign.then(|| Err(format!("{UNIX_FORM}; TLS is not supported on a socket")));
+        return is_foreign
+            .then(|| Err(format!("{UNIX_SYNTAX_MESSAGE}; TLS is not supported on a socket")));
     }
     let path = socket_path(rest.strip_prefix("//").unwrap_or(rest));
     Some(path.map(|path| Service { host: format!("{UNIX_SCHEME}{path}"), port: 0 }))
@@ -52,9 +53,9 @@ fn socket_path(text: &str) -> Result<String, String> {
     if !cfg!(unix) {
         return Err("Unix sockets are not supported on Windows; use a TCP port".into());
     }
-    let path = expand_text(text);
+    let path = expand_home_str(text);
     if !path.contains('/') || path.starts_with('@') || path.contains(char::is_control) {
-        return Err(UNIX_FORM.into());
+        return Err(UNIX_SYNTAX_MESSAGE.into());
     }
     if socket2::SockAddr::unix(&path).is_err() {
         return Err(format!(
@@ -66,13 +67,13 @@ fn socket_path(text: &str) -> Result<String, String> {
     Ok(path)
 }
 
-const UNIX_FORM: &str = "expected a Unix socket as unix:/run/app.sock or unix:./app.sock";
+const UNIX_SYNTAX_MESSAGE: &str = "expected a Unix socket as unix:/run/app.sock or unix:./app.sock";
 
 type HostPort = (String, u16);
 
 /// Splits `[scheme://]host[:port][/path]` into host and port, path, and whether the scheme uses
 /// TLS. The scheme must be `https`, `wss` or one of `schemes`.
-pub fn split_tls<'a>(text: &'a str, schemes: &[&str]) -> Result<(HostPort, &'a str, bool), String> {
+pub fn split_url<'a>(text: &'a str, schemes: &[&str]) -> Result<(HostPort, &'a str, bool), String> {
     let is_name = |name: &&str| name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_');
     if let Some(name) = text.strip_prefix('$').filter(is_name) {
         return Err(format!(
@@ -84,7 +85,7 @@ pub fn split_tls<'a>(text: &'a str, schemes: &[&str]) -> Result<(HostPort, &'a s
     let (rest, port, tls) = match parts.as_ref().map(|(scheme, rest)| (scheme.as_str(), *rest)) {
         // Errors quote only the scheme, because the rest of the URL may contain a password. Text
         // with an `@` is not a real scheme and may contain a password too.
-        Some((scheme, _)) if scheme.contains('@') => return Err(HAS_USERINFO.into()),
+        Some((scheme, _)) if scheme.contains('@') => return Err(HAS_USERINFO_MESSAGE.into()),
         Some(("https" | "wss", rest)) => (rest, Some(443), true),
         Some((scheme, rest)) if schemes.contains(&scheme) => (rest, Some(80), false),
         Some((scheme, _)) => {
@@ -116,7 +117,7 @@ fn split_path(text: &str, port: Option<u16>) -> Result<(HostPort, &str), String>
 /// `default`.
 pub fn parse_authority(text: &str, default: Option<u16>) -> Result<HostPort, String> {
     if text.contains('@') {
-        return Err(HAS_USERINFO.into());
+        return Err(HAS_USERINFO_MESSAGE.into());
     }
     let wrong = || format!("expected host:port, not {text:?}");
     let (host, port) = match text.strip_prefix('[') {
@@ -135,7 +136,7 @@ pub fn parse_authority(text: &str, default: Option<u16>) -> Result<HostPort, Str
 }
 
 /// The error for an address that contains `@`. It omits the address, which may contain a password.
-const HAS_USERINFO: &str = "expected host:port, without a user name or password";
+const HAS_USERINFO_MESSAGE: &str = "expected host:port, without a user name or password";
 
 #[cfg(test)]
 mod tests {
@@ -143,7 +144,7 @@ mod tests {
 
     #[test]
     fn service_address_is_a_port_a_host_and_port_or_a_url() {
-        let authority = |addr| service(addr).map(|(service, _)| (service.host, service.port));
+        let authority = |addr| parse_service(addr).map(|(service, _)| (service.host, service.port));
         let local = |host: &str, port| Ok((host.to_owned(), port));
         assert_eq!(authority("3000"), local("localhost", 3000));
         assert_eq!(authority(":3000"), local("localhost", 3000));

@@ -6,7 +6,7 @@ use pico_core::gossip::{KEYS_MAX, Key, Keyring};
 use std::path::Path;
 
 /// Parses a comma-separated list of secret keys.
-pub(crate) fn keys(text: &str) -> Result<Vec<Key>, String> {
+pub(crate) fn parse_key_list(text: &str) -> Result<Vec<Key>, String> {
     let key = |text: &str| Key::parse(text.trim()).map_err(|error| error.to_string());
     text.split(',').map(key).collect()
 }
@@ -27,7 +27,7 @@ pub(crate) fn parse_key_file(file: &Path, text: &str) -> Result<Vec<Key>, String
             continue;
         }
         found.push(Key::parse(line).map_err(|error| {
-            if line.starts_with(secret::TOKEN) {
+            if line.starts_with(secret::JWT_PREFIX) {
                 format!(
                     "{shown}:{number}: this is a token, not a key; use the file of keys that \
                      signed the token, or generate a key with pico keygen"

@@ -4,8 +4,8 @@
 //! matches some ordinary names, so it may only hide the name in an error that occurs anyway.
 
 use super::invite::contains_invite;
-use super::secret::TOKEN;
-use super::text::invisible_name;
+use super::secret::JWT_PREFIX;
+use super::text::invisible_char_name;
 use crate::sys::draft;
 use pico_core::gossip::Key;
 use std::path::{Path, PathBuf};
@@ -24,7 +24,7 @@ pub fn check_new(path: &Path) -> Result<(), String> {
                     password (not shown); if it is a file name, put ./ before it"
             .into());
     }
-    check_visible(&full)
+    reject_invisible_chars(&full)
 }
 
 /// Replaces a leading `~` with the home directory, which no shell does in a file or after `=`. A
@@ -37,7 +37,7 @@ pub fn expand_home(path: &Path) -> PathBuf {
 }
 
 /// Applies [`expand_home`] to a text.
-pub(crate) fn expand_text(path: &str) -> String {
+pub(crate) fn expand_home_str(path: &str) -> String {
     expand_home(path.as_ref()).to_string_lossy().into()
 }
 
@@ -54,7 +54,7 @@ pub fn resolve(folder: &Path, path: &Path) -> Result<PathBuf, String> {
                 .into(),
         );
     }
-    check_visible(&full)?;
+    reject_invisible_chars(&full)?;
     Ok(full)
 }
 
@@ -64,13 +64,13 @@ pub fn looks_secret(text: &str) -> bool {
         return true;
     }
     let text = unquote(text);
-    if has_file_name_syntax(text) || starts_in_directory(text) {
+    if has_file_name_syntax(text) || starts_with_existing_dir(text) {
         return false;
     }
     let mut words = text.split([' ', ',']);
     text.contains("-----")
         || split_credentials(text).is_some()
-        || words.any(|word| word.starts_with(TOKEN) || looks_random(word))
+        || words.any(|word| word.starts_with(JWT_PREFIX) || looks_random(word))
 }
 
 /// Returns whether Windows opens a device instead of a file with this name, such as `nul.json`.
@@ -83,10 +83,10 @@ pub fn is_windows_device(name: &str) -> bool {
 }
 
 /// Rejects an invisible character in the part of `path` that does not exist.
-fn check_visible(path: &Path) -> Result<(), String> {
+fn reject_invisible_chars(path: &Path) -> Result<(), String> {
     for missing in path.ancestors().take_while(|ancestor| !ancestor.exists()) {
         let name = missing.file_name().unwrap_or_default().to_string_lossy();
-        if let Some(character) = name.chars().find_map(invisible_name) {
+        if let Some(character) = name.chars().find_map(invisible_char_name) {
             return Err(format!("the file name contains {character}; remove it"));
         }
     }
@@ -104,8 +104,8 @@ fn has_secret_format(text: &str) -> bool {
         return false;
     }
     let mut words = text.split([' ', ',']);
-    has_password(text)
-        || is_generated_token(text)
+    looks_like_credentials(text)
+        || looks_like_api_token(text)
         || words.any(|word| Key::parse(word).is_ok() || is_jwt(word) || is_padded_base64(word))
 }
 
@@ -121,7 +121,7 @@ fn has_file_name_syntax(text: &str) -> bool {
 
 /// Returns whether `text` starts with an existing directory. The root does not count, because
 /// base64 can start with a slash.
-fn starts_in_directory(text: &str) -> bool {
+fn starts_with_existing_dir(text: &str) -> bool {
     Path::new(text).ancestors().any(|ancestor| ancestor.file_name().is_some() && ancestor.is_dir())
 }
 
@@ -137,18 +137,18 @@ fn split_credentials(text: &str) -> Option<(&str, &str)> {
 }
 
 /// Returns whether `text` is `name:password`, and not a name with a time, a date or a port.
-fn has_password(text: &str) -> bool {
+fn looks_like_credentials(text: &str) -> bool {
     let Some((name, rest)) = split_credentials(text) else { return false };
     let is_digit = |c: char| c.is_ascii_digit();
     let is_time =
         name.ends_with(is_digit) && rest.chars().take_while(|c| is_digit(*c)).count() == 2;
     let is_number =
         rest.split(['/', '.', '-']).next().is_some_and(|number| number.parse::<u32>().is_ok());
-    !is_time && !is_number && !starts_in_directory(text)
+    !is_time && !is_number && !starts_with_existing_dir(text)
 }
 
 fn is_jwt(word: &str) -> bool {
-    word.starts_with(TOKEN) && word.matches('.').count() >= 2
+    word.starts_with(JWT_PREFIX) && word.matches('.').count() >= 2
 }
 
 fn is_padded_base64(word: &str) -> bool {
@@ -161,7 +161,7 @@ fn is_base64(byte: u8) -> bool {
 
 /// Returns whether `text` is a single long name of random characters in both letter cases, like the
 /// API tokens of other services. A hash or a UUID has only one letter case.
-fn is_generated_token(text: &str) -> bool {
+fn looks_like_api_token(text: &str) -> bool {
     let is_random = |run: &str| run.len() >= 28 && is_mixed_case(run) && lacks_words(run);
     !text.contains('/') && text.bytes().all(is_base64) && text.split(['-', '_']).any(is_random)
 }

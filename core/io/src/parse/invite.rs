@@ -73,16 +73,17 @@ impl Fields {
     }
 }
 
-/// Returns the token with the tag [`TOKEN`] or [`ADMIN_TOKEN`], if `text` contains an invite.
-pub(crate) fn token(text: &str, tag: u8) -> Result<Option<String>, &'static str> {
-    let missing = if tag == ADMIN_TOKEN { NO_ADMIN_TOKEN } else { NO_TOKEN };
+/// Returns the token with the tag [`TOKEN_TAG`] or [`ADMIN_TOKEN_TAG`], if `text` contains an
+/// invite.
+pub(crate) fn extract_token(text: &str, tag: u8) -> Result<Option<String>, &'static str> {
+    let missing = if tag == ADMIN_TOKEN_TAG { NO_ADMIN_TOKEN } else { NO_TOKEN };
     Fields::find(text)?.map(|fields| fields.text(tag).map(str::to_owned).ok_or(missing)).transpose()
 }
 
 /// Returns all tokens, of which the admin token is the last, if `text` contains an invite.
-pub fn tokens(text: &str) -> Result<Option<Vec<String>>, &'static str> {
+pub fn extract_tokens(text: &str) -> Result<Option<Vec<String>>, &'static str> {
     let Some(fields) = Fields::find(text)? else { return Ok(None) };
-    let all = [TOKEN, ADMIN_TOKEN].into_iter().filter_map(|tag| fields.text(tag));
+    let all = [TOKEN_TAG, ADMIN_TOKEN_TAG].into_iter().filter_map(|tag| fields.text(tag));
     let all: Vec<_> = all.map(str::to_owned).collect();
     if all.is_empty() { Err(NO_TOKEN) } else { Ok(Some(all)) }
 }
@@ -95,7 +96,7 @@ pub fn redact(message: &str) -> Cow<'_, str> {
     let mut redacted = message[..start].to_owned();
     for piece in message[start..].split_inclusive(is_separator) {
         let (word, separator) = piece.split_at(piece.find(is_separator).unwrap_or(piece.len()));
-        let is_secret = word.len() >= LONG_WORD || contains_invite(word);
+        let is_secret = word.len() >= WRAPPED_LINE_MIN || contains_invite(word);
         redacted.extend([if is_secret { "[invite]" } else { word }, separator]);
     }
     redacted.into()
@@ -128,19 +129,19 @@ const PREFIX: &str = "pico1";
 const CHECKSUM_BYTES: usize = 4;
 
 /// The field with the URL to which agents connect.
-pub const URL: u8 = 1;
+pub const URL_TAG: u8 = 1;
 /// The field with the user's token.
-pub const TOKEN: u8 = 2;
+pub const TOKEN_TAG: u8 = 2;
 /// The field with the URL to which clients connect.
-pub const PROXY_URL: u8 = 3;
+pub const PROXY_URL_TAG: u8 = 3;
 /// The field with the server's `proxy.public-url`.
-pub const PUBLIC_URL: u8 = 4;
+pub const PUBLIC_URL_TAG: u8 = 4;
 /// The field with the URL of the admin API.
-pub const ADMIN_URL: u8 = 5;
+pub const ADMIN_URL_TAG: u8 = 5;
 /// The field with the token for the admin API.
-pub const ADMIN_TOKEN: u8 = 6;
+pub const ADMIN_TOKEN_TAG: u8 = 6;
 /// A field with the certificate of a trusted CA.
-pub const ROOT_CA: u8 = 7;
+pub const ROOT_CA_TAG: u8 = 7;
 
 /// Maximum number of fields, which exceeds the number of CAs that fit into an invite.
 const FIELDS_MAX: usize = 128;
@@ -149,7 +150,7 @@ const FIELDS_MAX_BYTES: usize = 16 * 1024;
 /// Maximum number of words in a message that resemble an invite. Each is decoded in linear time.
 const CANDIDATES_MAX: usize = 16;
 /// The length from which a word may be a line of a wrapped invite.
-const LONG_WORD: usize = 16;
+const WRAPPED_LINE_MIN: usize = 16;
 
 /// The error message for an invite in an unknown format.
 pub const NEWER_VERSION_MESSAGE: &str =

@@ -14,7 +14,7 @@ use std::path::Path;
 ///
 /// Two strings are used in error messages: `first` is an example of a rule's first line, and
 /// `means` describes the effect of an empty list.
-pub(crate) fn list<T: DeserializeOwned>(
+pub(crate) fn parse_rules<T: DeserializeOwned>(
     text: &str,
     (first, means): (&str, &str),
     flaws: &mut FileErrors,
@@ -26,7 +26,7 @@ pub(crate) fn list<T: DeserializeOwned>(
     for (line, _, why) in yaml_errors::find_invisible_chars(text) {
         flaws.warn(line, why);
     }
-    if let Some(line) = yaml_aliases::find_excess(text, values_max(text)) {
+    if let Some(line) = yaml_aliases::find_excessive_alias(text, values_max(text)) {
         flaws.add(line, yaml_errors::ALIAS_EXPANSION_MESSAGE.into());
         return Vec::new();
     }
@@ -46,15 +46,16 @@ pub(crate) fn list<T: DeserializeOwned>(
             return Vec::new();
         }
         let missing = matches!(error, Error::SerdeMissingField { .. });
-        let begins = rule_lines(&text, line).filter(|_| missing).map_or(line, |(first, _)| first);
-        flaws.add(begins, describe(&error));
+        let begins =
+            rule_line_range(&text, line).filter(|_| missing).map_or(line, |(first, _)| first);
+        flaws.add(begins, describe_error(&error));
         // Remove the invalid key or rule and parse again, to find further errors.
         let key = if let Error::SerdeUnknownField { field, .. } = &error {
-            without_key(&text, line, field)
+            blank_out_key(&text, line, field)
         } else {
             None
         };
-        match key.or_else(|| without_rule(&text, line)).filter(|_| !flaws.is_full()) {
+        match key.or_else(|| blank_out_rule(&text, line)).filter(|_| !flaws.is_full()) {
             Some(rest) => text = rest,
             None => return Vec::new(),
         }
@@ -62,7 +63,10 @@ pub(crate) fn list<T: DeserializeOwned>(
 }
 
 fn read<T: DeserializeOwned>(text: &str, duplicates: DuplicateKeyPolicy) -> Result<T, Error> {
-    serde_saphyr::from_str_with_options(text, yaml::options(text, duplicates, values_max(text)))
+    serde_saphyr::from_str_with_options(
+        text,
+        yaml::parser_options(text, duplicates, values_max(text)),
+    )
 }
 
 fn values_max(text: &str) -> usize {
@@ -72,7 +76,7 @@ fn values_max(text: &str) -> usize {
 
 /// Returns `text` with the key that starts on `line` and its nested values blanked out. Returns
 /// `None` if the key is not the first on its line.
-fn without_key(text: &str, line: u64, key: &str) -> Option<String> {
+fn blank_out_key(text: &str, line: u64, key: &str) -> Option<String> {
     let own = text.lines().nth(usize::try_from(line).ok()?.checked_sub(1)?)?;
     let column = own.len() - own.trim_start_matches([' ', '-']).len();
     let is_below = |text: &str| {
@@ -96,8 +100,8 @@ fn without_key(text: &str, line: u64, key: &str) -> Option<String> {
 
 /// Returns `text` with the rule that contains `line` blanked out. Returns `None` if the rule shares
 /// a line with another rule.
-fn without_rule(text: &str, line: u64) -> Option<String> {
-    let (first, end) = rule_lines(text, line)?;
+fn blank_out_rule(text: &str, line: u64) -> Option<String> {
+    let (first, end) = rule_line_range(text, line)?;
     let mut own = text.lines().zip(1..).filter(|(_, at)| [first, end].contains(at));
     if !own.all(|(text, _)| text.trim_start().starts_with('-')) {
         return None;
@@ -107,7 +111,7 @@ fn without_rule(text: &str, line: u64) -> Option<String> {
 }
 
 /// Returns the first line of the rule that contains `line`, and the first line after that rule.
-fn rule_lines(text: &str, line: u64) -> Option<(u64, u64)> {
+fn rule_line_range(text: &str, line: u64) -> Option<(u64, u64)> {
     let rules: Vec<Spanned<IgnoredAny>> = read(text, DuplicateKeyPolicy::PassThrough).ok()?;
     let begins = |rule: &Spanned<IgnoredAny>| rule.referenced.line();
     let next = rules.iter().position(|rule| begins(rule) > line).unwrap_or(rules.len());
@@ -116,7 +120,7 @@ fn rule_lines(text: &str, line: u64) -> Option<(u64, u64)> {
 }
 
 /// Describes why a rule could not be deserialized.
-fn describe(error: &Error) -> String {
+fn describe_error(error: &Error) -> String {
     if let Error::SerdeUnknownField { field, expected, .. } = error {
         unknown_key_error(field, expected.iter().copied())
     } else if let Error::NullIntoString { .. } = error {
@@ -229,13 +233,13 @@ pub(crate) fn parse_each<T>(
     mut read: impl FnMut(&str) -> Result<T, String>,
 ) -> Vec<T> {
     let with_key = |why| format!("{key}: {why}");
-    items(given)
+    items_with_lines(given)
         .filter_map(|(line, text)| flaws.ok_or_record(line, read(&text).map_err(with_key)))
         .collect()
 }
 
 /// Iterates over the values with their line numbers.
-fn items(all: Spanned<Items>) -> impl Iterator<Item = (u64, String)> {
+fn items_with_lines(all: Spanned<Items>) -> impl Iterator<Item = (u64, String)> {
     let alone = all.referenced.line();
     all.value.0.into_iter().map(move |(line, text)| (line.max(alone), text))
 }

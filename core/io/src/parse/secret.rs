@@ -18,7 +18,7 @@ pub(crate) fn read_secret_line(name: &str, file: &Path) -> Result<String, String
 }
 
 /// Like `read_secret_line`, but returns the whole file if it contains an invite.
-pub fn line_or_invite(name: &str, file: &Path) -> Result<String, String> {
+pub fn read_line_or_invite(name: &str, file: &Path) -> Result<String, String> {
     let text = read(name, file)?;
     if invite::contains_invite(&text) { Ok(text) } else { only_line(name, file, &text) }
 }
@@ -36,28 +36,32 @@ fn only_line(name: &str, file: &Path, text: &str) -> Result<String, String> {
 }
 
 /// Reads a file with the token of an agent or a client, or with an invite.
-pub fn token(name: &str, file: &Path) -> Result<String, String> {
-    read_token(name, file, invite::TOKEN)
+pub fn read_client_token(name: &str, file: &Path) -> Result<String, String> {
+    read_token(name, file, invite::TOKEN_TAG)
 }
 
 /// Reads a file with an admin token, or with an invite that has one or a tenant's credential.
-pub fn admin_token(name: &str, file: &Path) -> Result<String, String> {
-    read_token(name, file, invite::ADMIN_TOKEN)
+pub fn read_admin_token(name: &str, file: &Path) -> Result<String, String> {
+    read_token(name, file, invite::ADMIN_TOKEN_TAG)
 }
 
 /// Stores a configured token, or the token of an invite. An empty text unsets the token.
 pub(crate) fn set_token(token: &mut Option<String>, text: &str) -> Result<(), String> {
-    *token =
-        invite::token(text, invite::TOKEN)?.or_else(|| (!text.is_empty()).then(|| text.into()));
+    *token = invite::extract_token(text, invite::TOKEN_TAG)?
+        .or_else(|| (!text.is_empty()).then(|| text.into()));
     Ok(())
 }
 
 /// Rejects a signing key given by mistake, so that the key is never sent to a server.
 fn read_token(name: &str, file: &Path, tag: u8) -> Result<String, String> {
-    let text = line_or_invite(name, file)?;
-    let credential =
-        || invite::token(&text, invite::TOKEN).ok()?.filter(|it| is_credential(it.as_bytes()));
-    let invited = invite::token(&text, tag).or_else(|why| credential().map(Some).ok_or(why));
+    let text = read_line_or_invite(name, file)?;
+    let credential = || {
+        invite::extract_token(&text, invite::TOKEN_TAG)
+            .ok()?
+            .filter(|it| is_credential(it.as_bytes()))
+    };
+    let invited =
+        invite::extract_token(&text, tag).or_else(|why| credential().map(Some).ok_or(why));
     let invited = invited.map_err(|why| format!("{name}: {}: {why}", file.display()))?;
     let token = invited.unwrap_or(text);
     if Key::parse(&token).is_ok() {
@@ -70,4 +74,4 @@ fn read_token(name: &str, file: &Path, tag: u8) -> Result<String, String> {
 /// Maximum size of a secret file in bytes.
 const FILE_MAX: u64 = 64 * 1024;
 /// The prefix of a JWT, whose header is a JSON object encoded in base64.
-pub(crate) const TOKEN: &str = "eyJ";
+pub(crate) const JWT_PREFIX: &str = "eyJ";

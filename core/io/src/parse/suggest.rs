@@ -6,7 +6,7 @@ pub(crate) fn unknown_key_error<'a>(
     name: &str,
     known: impl Iterator<Item = &'a str> + Clone,
 ) -> String {
-    let below: Vec<&str> = known.clone().filter(|key| has_prefix(key, name, '.')).collect();
+    let below: Vec<&str> = known.clone().filter(|key| has_segment_prefix(key, name, '.')).collect();
     if let Some(first) = below.first() {
         return format!("{name}: expected nested keys, such as {first}");
     }
@@ -20,7 +20,7 @@ pub(crate) fn unknown_key_error<'a>(
 }
 
 /// Returns the value for the name `text`, in any letter case, or suggests a similar name.
-pub(crate) fn one_of<T: Copy>(text: &str, known: &[(&str, T)]) -> Result<T, String> {
+pub(crate) fn parse_or_suggest<T: Copy>(text: &str, known: &[(&str, T)]) -> Result<T, String> {
     let found = known.iter().find(|(name, _)| name.eq_ignore_ascii_case(text));
     found.map(|(_, value)| *value).ok_or_else(|| {
         let names: Vec<_> = known.iter().map(|(name, _)| *name).collect();
@@ -31,14 +31,14 @@ pub(crate) fn one_of<T: Copy>(text: &str, known: &[(&str, T)]) -> Result<T, Stri
 }
 
 /// Parses one of a few keywords, ignoring case. The error lists them all.
-pub(crate) fn keyword<T: Copy>(text: &str, known: &[(&str, T)]) -> Result<T, String> {
+pub(crate) fn parse_keyword<T: Copy>(text: &str, known: &[(&str, T)]) -> Result<T, String> {
     let found = known.iter().find(|(name, _)| name.eq_ignore_ascii_case(text));
-    let names = || alternatives(known.iter().map(|(name, _)| *name));
+    let names = || format_alternatives(known.iter().map(|(name, _)| *name));
     found.map(|(_, value)| *value).ok_or_else(|| format!("expected {}, not {text:?}", names()))
 }
 
 /// Formats names as `a, b or c`.
-pub fn alternatives(names: impl IntoIterator<Item = impl Into<String>>) -> String {
+pub fn format_alternatives(names: impl IntoIterator<Item = impl Into<String>>) -> String {
     match names.into_iter().map(Into::into).collect::<Vec<String>>().as_slice() {
         [others @ .., last] if !others.is_empty() => format!("{} or {last}", others.join(", ")),
         all => all.concat(),
@@ -53,7 +53,7 @@ pub(crate) fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> O
 }
 
 /// Returns whether `name` equals `start`, or starts with `start` followed by a separator.
-pub(crate) fn has_prefix(name: &str, start: &str, separator: char) -> bool {
+pub(crate) fn has_segment_prefix(name: &str, start: &str, separator: char) -> bool {
     name.strip_prefix(start).is_some_and(|rest| rest.is_empty() || rest.starts_with(separator))
 }
 

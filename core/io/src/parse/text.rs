@@ -1,7 +1,7 @@
 //! Reads text files in the encodings that editors commonly produce.
 
 use crate::sys::draft;
-use crate::sys::reload::{self, FILE_MAX, is_special, read_all};
+use crate::sys::reload::{self, FILE_MAX, is_pipe_or_device, read_all};
 use crate::sys::thread::lock;
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -28,24 +28,24 @@ pub(crate) fn read_reloadable(file: &Path) -> Result<String, String> {
 
 /// Reads a configuration file and caches the result for the life of the process, because a pipe can
 /// be read only once.
-pub fn read_once(file: &Path) -> Result<String, String> {
+pub fn read_cached(file: &Path) -> Result<String, String> {
     let mut files = lock(&READ_CACHE);
     files.entry(file.to_owned()).or_insert_with(|| read(file, FILE_MAX)).clone()
 }
 
-/// Replaces the result that [`read_once`] returns for `file`.
+/// Replaces the result that [`read_cached`] returns for `file`.
 pub(crate) fn replace_cached(file: &Path, contents: Result<String, String>) {
     lock(&READ_CACHE).insert(file.to_owned(), contents);
 }
 
-/// Makes the next [`read_once`] read `file` again, unless it is a pipe or a device.
+/// Makes the next [`read_cached`] read `file` again, unless it is a pipe or a device.
 pub(crate) fn forget_cached(file: &Path) {
-    if !is_special(file) {
+    if !is_pipe_or_device(file) {
         lock(&READ_CACHE).remove(file);
     }
 }
 
-/// The cache of [`read_once`].
+/// The cache of [`read_cached`].
 static READ_CACHE: Mutex<BTreeMap<PathBuf, Result<String, String>>> = Mutex::new(BTreeMap::new());
 
 /// Strips a leading byte order mark and trailing line breaks, which remain when a value is copied
@@ -77,7 +77,7 @@ pub fn decode(bytes: &[u8]) -> Result<String, String> {
 }
 
 /// Names `c` if it looks like a space or like nothing, but is not ordinary whitespace.
-pub(crate) fn invisible_name(c: char) -> Option<String> {
+pub(crate) fn invisible_char_name(c: char) -> Option<String> {
     let name = match c {
         ' ' | '\t' | '\r' | '\n' => return None,
         '\u{a0}' | '\u{2007}' | '\u{202f}' => "a non-breaking space",

@@ -44,13 +44,13 @@ pub(crate) struct Entry {
     /// The value as written, with environment variables expanded.
     pub(crate) text: String,
     /// The position of the key.
-    pub(crate) key: Position,
+    pub(crate) key_position: Position,
     /// The position of the value.
-    pub(crate) position: Position,
+    pub(crate) value_position: Position,
     /// Whether the value is an item of a list.
     pub(crate) is_list_item: bool,
     /// Whether the value consists only of environment variables that expanded to nothing.
-    pub(crate) unset: bool,
+    pub(crate) expands_to_empty: bool,
 }
 
 /// A position in a file: line and column, both starting at 1.
@@ -73,7 +73,7 @@ impl fmt::Display for Position {
 pub(crate) fn read(path: &Path) -> Result<Document, String> {
     file_name::check(path).map_err(|why| format!("configuration file: {why}"))?;
     let shown = path.display();
-    let source = text::read_once(path).map_err(|why| format!("cannot read {shown}: {why}"))?;
+    let source = text::read_cached(path).map_err(|why| format!("cannot read {shown}: {why}"))?;
     let invisible = yaml_errors::find_invisible_chars(&source);
     let mut invisible: Vec<_> =
         invisible.map(|(line, column, why)| format!("{shown}:{line}:{column}: {why}")).collect();
@@ -89,11 +89,11 @@ pub(crate) fn read(path: &Path) -> Result<Document, String> {
 type LocatedError = (Position, String);
 
 fn parse(source: &str, env: &dyn Fn(&str) -> Option<String>) -> Result<Document, LocatedError> {
-    if let Some(line) = yaml_aliases::find_excess(source, VALUES_MAX) {
+    if let Some(line) = yaml_aliases::find_excessive_alias(source, VALUES_MAX) {
         return Err((Position(line, 1), yaml_errors::ALIAS_EXPANSION_MESSAGE.into()));
     }
     // Let duplicate keys through the parser, so that they are reported along with all other errors.
-    let options = options(source, DuplicateKeyPolicy::PassThrough, VALUES_MAX);
+    let options = parser_options(source, DuplicateKeyPolicy::PassThrough, VALUES_MAX);
     let root: Spanned<Node> =
         serde_saphyr::from_str_with_options(source, options).map_err(|error| {
             let at = error.location().map_or(Position(1, 1), Position::from);
@@ -113,7 +113,7 @@ fn parse(source: &str, env: &dyn Fn(&str) -> Option<String>) -> Result<Document,
             reader.document.entries = entries;
         }
         Node::List(_) => return Err((root.referenced.into(), NOT_A_MAPPING.into())),
-        Node::Text(_) | Node::Plain => {
+        Node::Text(_) | Node::NumberOrBool => {
             return Err((root.referenced.into(), "expected keys and values".into()));
         }
     }
@@ -123,8 +123,13 @@ fn parse(source: &str, env: &dyn Fn(&str) -> Option<String>) -> Result<Document,
 /// Returns the YAML parser options, with the given policy for duplicate keys.
 ///
 /// `values` limits the size of the document after its aliases are expanded. The caller checks the
-/// aliases with [`yaml_aliases::find_excess`], so the parser's limits on their number are lifted.
-pub(crate) fn options(source: &str, duplicate_keys: DuplicateKeyPolicy, values: usize) -> Options {
+/// aliases with [`yaml_aliases::find_excessive_alias`], so the parser's limits on their number are
+/// lifted.
+pub(crate) fn parser_options(
+    source: &str,
+    duplicate_keys: DuplicateKeyPolicy,
+    values: usize,
+) -> Options {
     let mut budget = Budget::default();
     (budget.max_events, budget.max_nodes) = (3 * values, values);
     (budget.max_aliases, budget.max_anchors, budget.max_merge_keys) = (values, values, values);
@@ -178,12 +183,12 @@ impl Reader<'_> {
                 self.document.errors.push(wrong);
                 continue;
             }
-            if name == LISTENERS && !self.is_in_listener {
+            if name == LISTENERS_KEY && !self.is_in_listener {
                 self.read_listeners(key, node);
                 continue;
             }
-            if is_headers(&name) && !node.value.is_empty() {
-                self.headers(&name, key, node, entries);
+            if is_headers_key(&name) && !node.value.is_empty() {
+                self.read_headers(&name, key, node, entries);
                 continue;
             }
             if is_access_restriction(&name) && node.value.is_empty() {
@@ -202,17 +207,17 @@ impl Reader<'_> {
                 continue;
             }
             match &node.value {
-                Node::Map(_) if FIXED_PORTS.contains(&&*name) => {
+                Node::Map(_) if FIXED_PORT_KEYS.contains(&&*name) => {
                     let why = format!("{name}: expected a list, with a dash before each port");
                     self.document.errors.push((node.referenced.into(), why));
                 }
-                Node::Map(_) if name == ROUTES && self.is_in_listener => {
+                Node::Map(_) if name == ROUTES_KEY && self.is_in_listener => {
                     let why =
                         format!("{name}: expected a list, such as [{{path: /api, addr: 8000}}]");
                     self.document.errors.push((node.referenced.into(), why));
                 }
                 Node::Map(pairs) => self.read_map(&name, pairs, entries),
-                Node::List(items) if name == ROUTES && self.is_in_listener => {
+                Node::List(items) if name == ROUTES_KEY && self.is_in_listener => {
                     self.read_routes(key, items, entries);
                 }
                 Node::List(items) => {
@@ -220,7 +225,7 @@ impl Reader<'_> {
                         self.read_entry(&name, key, item, true, entries);
                     }
                 }
-                Node::Null | Node::Text(_) | Node::Plain => {
+                Node::Null | Node::Text(_) | Node::NumberOrBool => {
                     self.read_entry(&name, key, node, false, entries);
                 }
             }
@@ -236,16 +241,16 @@ impl Reader<'_> {
     ) {
         for (number, item) in items.iter().enumerate() {
             if let Node::Map(pairs) = &item.value {
-                self.read_map(&format!("{ROUTES}[{number}]"), pairs, entries);
+                self.read_map(&format!("{ROUTES_KEY}[{number}]"), pairs, entries);
             } else {
-                self.read_entry(ROUTES, key, item, true, entries);
+                self.read_entry(ROUTES_KEY, key, item, true, entries);
             }
         }
     }
 
     /// Reads header rules, from a mapping or a list. Each becomes an entry with the text
     /// `NAME: VALUE`, which is the form that a flag takes. Errors repeat no text, which is secret.
-    fn headers(
+    fn read_headers(
         &mut self,
         name: &str,
         key: &Spanned<String>,
@@ -254,18 +259,20 @@ impl Reader<'_> {
     ) {
         let rules = match &node.value {
             Node::List(items) => {
-                return items.iter().for_each(|item| self.headers(name, key, item, entries));
+                return items.iter().for_each(|item| self.read_headers(name, key, item, entries));
             }
             Node::Map(pairs) => {
                 pairs.iter().map(|(it, node)| (format!("{}: ", it.value), node)).collect()
             }
-            Node::Null | Node::Text(_) | Node::Plain => vec![(String::new(), node)],
+            Node::Null | Node::Text(_) | Node::NumberOrBool => vec![(String::new(), node)],
         };
         for (start, node) in rules {
             let (key, position) = (key.referenced.into(), node.referenced.into());
             let value = match node.value {
                 Node::Null => Err("expected a value, or \"\" to remove the header".into()),
-                Node::Map(_) | Node::List(_) | Node::Text(_) | Node::Plain => self.text(node, true),
+                Node::Map(_) | Node::List(_) | Node::Text(_) | Node::NumberOrBool => {
+                    self.scalar_text(node, true)
+                }
             };
             match value.map(|value| start + &value) {
                 Ok(text) => {
@@ -273,10 +280,10 @@ impl Reader<'_> {
                     entries.push(Entry {
                         name,
                         text,
-                        key,
-                        position,
+                        key_position: key,
+                        value_position: position,
                         is_list_item: true,
-                        unset: false,
+                        expands_to_empty: false,
                     });
                 }
                 Err(why) => self.document.errors.push((position, format!("{name}: {why}"))),
@@ -294,16 +301,18 @@ impl Reader<'_> {
     ) {
         let (key, position) = (key.referenced.into(), node.referenced.into());
         let expanded = |needed| match &node.value {
-            Node::Map(pairs) if FIXED_PORTS.contains(&name) => self.flatten(pairs, needed),
-            Node::Map(_) | Node::List(_) | Node::Null | Node::Text(_) | Node::Plain => {
-                self.text(node, needed)
+            Node::Map(pairs) if FIXED_PORT_KEYS.contains(&name) => {
+                self.flatten_mapping(pairs, needed)
+            }
+            Node::Map(_) | Node::List(_) | Node::Null | Node::Text(_) | Node::NumberOrBool => {
+                self.scalar_text(node, needed)
             }
         };
         let mut text = expanded(true);
         if let Err(why) = &text
             && !is_security_setting(name)
             // An incomplete path or folder would publish more than was intended.
-            && !name.starts_with(ROUTES)
+            && !name.starts_with(ROUTES_KEY)
         {
             match expanded(false) {
                 // `./${SITE}` must not serve the parent of the intended folder.
@@ -327,10 +336,10 @@ impl Reader<'_> {
                 entries.push(Entry {
                     name: name.to_owned(),
                     text,
-                    key,
-                    position,
+                    key_position: key,
+                    value_position: position,
                     is_list_item,
-                    unset,
+                    expands_to_empty: unset,
                 });
             }
             Err(why) => self.document.errors.push((position, format!("{name}: {why}"))),
@@ -338,14 +347,14 @@ impl Reader<'_> {
     }
 
     /// Writes a mapping as `key=value,key=value`, which is the form that a flag takes.
-    fn flatten(
+    fn flatten_mapping(
         &self,
         pairs: &[(Spanned<String>, Spanned<Node>)],
         needed: bool,
     ) -> Result<String, String> {
         let mut all = Vec::new();
         for (Spanned { value: key, .. }, node) in pairs {
-            let text = self.text(node, needed).map_err(|why| format!("{key}: {why}"))?;
+            let text = self.scalar_text(node, needed).map_err(|why| format!("{key}: {why}"))?;
             if text.contains([',', ';']) {
                 return Err(format!("{key}: expected one value, not {text:?}"));
             }
@@ -360,13 +369,13 @@ impl Reader<'_> {
         let items = match &node.value {
             Node::List(items) if !items.is_empty() => items,
             Node::List(_) | Node::Null => {
-                let why = format!("{LISTENERS}: expected at least one listener");
+                let why = format!("{LISTENERS_KEY}: expected at least one listener");
                 return self.document.errors.push((key.referenced.into(), why));
             }
-            Node::Text(_) | Node::Plain | Node::Map(_) => {
+            Node::Text(_) | Node::NumberOrBool | Node::Map(_) => {
                 let why = format!(
-                    "{LISTENERS}: expected a list of listeners, each starting with a dash, such \
-                     as: - endpoint: my-endpoint"
+                    "{LISTENERS_KEY}: expected a list of listeners, each starting with a dash, \
+                     such as: - endpoint: my-endpoint"
                 );
                 return self.document.errors.push((node.referenced.into(), why));
             }
@@ -389,10 +398,10 @@ impl Reader<'_> {
 
     /// Returns the text of a YAML scalar as written, with environment variables expanded. If
     /// `needed` is set, a variable that is empty and has no default is an error.
-    fn text(&self, node: &Spanned<Node>, needed: bool) -> Result<String, String> {
+    fn scalar_text(&self, node: &Spanned<Node>, needed: bool) -> Result<String, String> {
         let text = match &node.value {
             Node::Text(text) => text::trim_value(text),
-            Node::Plain => self.source_text(node),
+            Node::NumberOrBool => self.source_text(node),
             Node::Map(_) | Node::List(_) | Node::Null => return Err("expected a value".into()),
         };
         expand_variables(text, self.env, needed)
@@ -458,7 +467,7 @@ fn is_access_restriction(name: &str) -> bool {
 }
 
 /// Returns whether a key holds header rules, whose values are secret.
-pub(crate) fn is_headers(name: &str) -> bool {
+pub(crate) fn is_headers_key(name: &str) -> bool {
     matches!(name.rsplit('.').next(), Some("request-headers" | "response-headers"))
 }
 
@@ -474,17 +483,17 @@ const NOT_A_MAPPING: &str = "expected keys and values, not a list. If this is a 
 const EMPTY_RESTRICTION: &str = "expected at least one value; remove the key to allow everything";
 
 /// The key whose value is the list of an agent's listeners.
-pub(crate) const LISTENERS: &str = "listeners";
+pub(crate) const LISTENERS_KEY: &str = "listeners";
 /// The key whose value is the list of a listener's path routes.
-pub(crate) const ROUTES: &str = "routes";
+pub(crate) const ROUTES_KEY: &str = "routes";
 /// The keys whose values are lists of a node's fixed ports, each of which is a mapping.
-const FIXED_PORTS: [&str; 2] = ["proxy.tcp", "proxy.udp"];
+const FIXED_PORT_KEYS: [&str; 2] = ["proxy.tcp", "proxy.udp"];
 
 /// A YAML value.
 enum Node {
     Null,
     /// A number or boolean. The source text is used, not the value that YAML would convert it to.
-    Plain,
+    NumberOrBool,
     Text(String),
     List(Vec<Spanned<Node>>),
     Map(Vec<(Spanned<String>, Spanned<Node>)>),
@@ -497,20 +506,20 @@ impl Node {
             Self::Null => true,
             Self::List(items) => items.is_empty(),
             Self::Map(pairs) => pairs.is_empty(),
-            Self::Plain | Self::Text(_) => false,
+            Self::NumberOrBool | Self::Text(_) => false,
         }
     }
 }
 
 impl<'de> Deserialize<'de> for Node {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(AnyNode)
+        deserializer.deserialize_any(NodeVisitor)
     }
 }
 
-struct AnyNode;
+struct NodeVisitor;
 
-impl<'de> Visitor<'de> for AnyNode {
+impl<'de> Visitor<'de> for NodeVisitor {
     type Value = Node;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -530,27 +539,27 @@ impl<'de> Visitor<'de> for AnyNode {
     }
 
     fn visit_bool<E>(self, _: bool) -> Result<Node, E> {
-        Ok(Node::Plain)
+        Ok(Node::NumberOrBool)
     }
 
     fn visit_i64<E>(self, _: i64) -> Result<Node, E> {
-        Ok(Node::Plain)
+        Ok(Node::NumberOrBool)
     }
 
     fn visit_i128<E>(self, _: i128) -> Result<Node, E> {
-        Ok(Node::Plain)
+        Ok(Node::NumberOrBool)
     }
 
     fn visit_u64<E>(self, _: u64) -> Result<Node, E> {
-        Ok(Node::Plain)
+        Ok(Node::NumberOrBool)
     }
 
     fn visit_u128<E>(self, _: u128) -> Result<Node, E> {
-        Ok(Node::Plain)
+        Ok(Node::NumberOrBool)
     }
 
     fn visit_f64<E>(self, _: f64) -> Result<Node, E> {
-        Ok(Node::Plain)
+        Ok(Node::NumberOrBool)
     }
 
     fn visit_str<E>(self, text: &str) -> Result<Node, E> {
@@ -586,7 +595,11 @@ mod tests {
     fn entries(source: &str) -> Vec<(String, String, String)> {
         let document = parse(source, &env).unwrap();
         assert_eq!(document.errors, []);
-        document.entries.into_iter().map(|e| (e.name, e.text, e.position.to_string())).collect()
+        document
+            .entries
+            .into_iter()
+            .map(|e| (e.name, e.text, e.value_position.to_string()))
+            .collect()
     }
 
     #[test]
@@ -642,7 +655,7 @@ mod tests {
         assert_eq!(entries(&many).len(), 2001);
         let level = |n: u32| format!("a{n}: &a{n} [{}]\n", format!("*a{}, ", n - 1).repeat(9));
         let bomb = "a0: &a0 x\n".to_owned() + &(1..20).map(level).collect::<String>();
-        let options = options(&bomb, DuplicateKeyPolicy::Error, 1000);
+        let options = parser_options(&bomb, DuplicateKeyPolicy::Error, 1000);
         let error = serde_saphyr::from_str_with_options::<Node>(&bomb, options).err().unwrap();
         assert!(yaml_errors::describe(&error).contains("too large"), "{error}");
     }

@@ -7,21 +7,22 @@ use std::collections::BTreeMap;
 /// a number of values that is proportional to the document's own content, up to `values_max`.
 ///
 /// The deserializer's own limits take effect only after it has allocated that many values.
-pub(super) fn find_excess(source: &str, values_max: usize) -> Option<u64> {
+pub(super) fn find_excessive_alias(source: &str, values_max: usize) -> Option<u64> {
     if !source.contains('&') || !source.contains('*') {
         return None;
     }
     // The expanded size of each anchor, and the anchor and start of each open collection.
     let (mut sizes, mut open) = (BTreeMap::new(), Vec::new());
-    let (mut total, mut added, mut allowed) = (0_usize, 0_usize, ALWAYS_ALLOWED);
+    let (mut total, mut added, mut allowed) = (0_usize, 0_usize, BASE_VALUE_BUDGET);
     let options = granit_parser::options! { emit_comments: false };
     // The deserializer stops at the same syntax error, and reports it.
     for (event, span) in Parser::new_from_str_with_options(source, options).map_while(Result::ok) {
         if let Event::Scalar(text, _, anchor, _) = &event {
-            let size = 1 + text.len() / VALUE_BYTES;
+            let size = 1 + text.len() / BYTES_PER_VALUE;
             sizes.insert(*anchor, size);
             total += size;
-            allowed = allowed.saturating_add(ALLOWED_PER_BYTE * text.len().min(COUNTED_BYTES));
+            allowed =
+                allowed.saturating_add(VALUE_BUDGET_PER_BYTE * text.len().min(COUNTED_BYTES_MAX));
         } else if let Event::SequenceStart(_, anchor, _) | Event::MappingStart(_, anchor, _) = event
         {
             open.push((anchor, total));
@@ -42,11 +43,11 @@ pub(super) fn find_excess(source: &str, values_max: usize) -> Option<u64> {
 }
 
 /// The number of values that aliases may add to any document.
-const ALWAYS_ALLOWED: usize = 50_000;
+const BASE_VALUE_BUDGET: usize = 50_000;
 /// The number of further values for each byte of a key or value. It lets every rule of a file refer
 /// to a list of several hundred networks.
-const ALLOWED_PER_BYTE: usize = 32;
+const VALUE_BUDGET_PER_BYTE: usize = 32;
 /// The length of text that counts as one more value.
-const VALUE_BYTES: usize = 48;
+const BYTES_PER_VALUE: usize = 48;
 /// How many bytes of each key or value raise the limit, so that long texts are no padding.
-const COUNTED_BYTES: usize = 16;
+const COUNTED_BYTES_MAX: usize = 16;

@@ -1,6 +1,6 @@
 //! User-facing messages for YAML syntax and structure errors.
 
-use super::text::invisible_name;
+use super::text::invisible_char_name;
 use serde_saphyr::Error;
 use std::net::Ipv6Addr;
 
@@ -43,7 +43,8 @@ pub(crate) fn find_invisible_chars(source: &str) -> impl Iterator<Item = (u64, u
     let lines = (1..).zip(source.lines()).filter(|(_, line)| !line.starts_with('#'));
     let found = lines.filter_map(|(number, line)| {
         let mut code = (1..).zip(line.split(" #").next()?.split("\t#").next()?.chars());
-        let (column, name) = code.find_map(|(column, c)| Some((column, invisible_name(c)?)))?;
+        let (column, name) =
+            code.find_map(|(column, c)| Some((column, invisible_char_name(c)?)))?;
         let why = format!(
             "this line contains {name}, which YAML treats as part of a key or value; remove it, or \
              replace it with a normal space"

@@ -1,6 +1,6 @@
 //! Runs an agent's workers.
 
-use super::agent_reload::{self, Reload};
+use super::agent_reload::{self, ReloadOptions};
 use super::exposed_ports::ExposedPorts;
 use super::folders::Folders;
 use super::merged_sinks::merged_sinks;
@@ -32,7 +32,7 @@ pub struct Plan {
     admin: Option<agent_admin::BoundPort>,
     /// The transport factory, of which each worker gets a clone.
     transports: TransportFactory,
-    reload: Option<Reload>,
+    reload: Option<ReloadOptions>,
     authority: Option<String>,
     folders: Folders,
 }
@@ -51,7 +51,7 @@ impl Plan {
     /// one.
     pub fn new(mut agent: Agent, log_sink: LogSink) -> Result<Self, Failure> {
         let folders = Folders::start(&mut agent)?;
-        let (clock, seed) = (Clock::start(), process::seed()?);
+        let (clock, seed) = (Clock::start(), process::random_seed()?);
         let mailboxes = Mailboxes::new(agent.workers);
         let admin = agent.admin.as_ref().map(agent_admin::BoundPort::new).transpose()?;
         let transports =
@@ -80,7 +80,7 @@ impl Plan {
     /// Makes the agent apply the changes of its configuration file.
     #[doc(hidden)]
     #[must_use]
-    pub fn with_reload(self, reload: Reload) -> Self {
+    pub fn with_reload(self, reload: ReloadOptions) -> Self {
         Self { reload: Some(reload), ..self }
     }
 
@@ -128,7 +128,7 @@ impl Plan {
         self.require_udp_support::<P>()?;
         let drain = signals.then(|| self.drain());
         let mailboxes = self.mailboxes.clone().with_services(&self.agent.in_process.dialers);
-        let mut workers = self.workers(mailboxes.clone())?.into_iter();
+        let mut workers = self.build_workers(mailboxes.clone())?.into_iter();
         let count = u16::try_from(workers.len()).unwrap_or(u16::MAX);
         let exposed = Arc::new(ExposedPorts::new(&self.agent, self.clock));
         let _watchers = self.watch_files(mailboxes, count, signals, &exposed)?;
@@ -169,7 +169,7 @@ impl Plan {
     pub(crate) fn start<P: Platform>(self) -> Result<impl Future<Output = ()>, Failure> {
         let users = users_file::watch(&self.agent.users, self.mailboxes.clone())?;
         let mailboxes = self.mailboxes.clone().with_services(&self.agent.in_process.dialers);
-        let (machine, driver_config) = self.workers(mailboxes)?.swap_remove(0);
+        let (machine, driver_config) = self.build_workers(mailboxes)?.swap_remove(0);
         let driver = Driver::<P, _>::new(machine, driver_config)?;
         let exposed = ExposedPorts::new(&self.agent, self.clock);
         Ok(async move {
@@ -221,14 +221,14 @@ impl Plan {
         #[cfg(unix)]
         if signals {
             let watcher = watcher.clone();
-            crate::sys::hangup::install_handler(move || watcher.trigger())?;
+            crate::sys::hangup::install_handler(move || watcher.force_reload())?;
         }
         Ok(vec![watcher])
     }
 
     /// Creates the workers and assigns listeners round-robin. Each listener belongs to one worker.
     /// Unless listeners can be added later, each worker has at least one listener.
-    fn workers(
+    fn build_workers(
         &self,
         mailboxes: Mailboxes<Message>,
     ) -> Result<Vec<(Machine, DriverConfig<Message>)>, Refusal> {
@@ -248,7 +248,7 @@ impl Plan {
         let worker = |(me, log_sink): (u16, _)| {
             let mut options = shared.clone();
             options.worker = self.admin.is_some().then_some(WorkerId(me));
-            options.capture = self.agent.inspector.capture(WorkerId(me), workers);
+            options.capture = self.agent.inspector.capture_options(WorkerId(me), workers);
             options
                 .listeners
                 .extend(listeners.iter().skip(me.into()).step_by(workers.into()).cloned());

@@ -4,7 +4,7 @@ use super::{acme, domain_lookup};
 use crate::auth::passwords::Hasher;
 use crate::driver::mail::Mailboxes;
 use crate::login;
-use crate::state::Storage;
+use crate::state::StorageHandle;
 use crate::sys::clock::Clock;
 use crate::transport::stream::preface::Passthrough;
 use pico_core::agent;
@@ -18,7 +18,7 @@ use std::sync::mpsc::Sender;
 
 /// The recipients of a node's [`DriverRequest`] messages. A node sends nothing to those that it lacks.
 pub(super) struct Recipients {
-    pub(super) storage: Option<Storage>,
+    pub(super) storage: Option<StorageHandle>,
     pub(super) acme: Option<Sender<acme::Event>>,
     pub(super) webhook: Option<Sender<Delivery>>,
     pub(super) login: Option<Arc<login::Service>>,
@@ -52,7 +52,7 @@ pub(super) fn for_node(
             }
             (DriverRequest::CheckPassword(check), _) => hasher.submit(*check),
             (DriverRequest::RedeemCode(code), Recipients { login: Some(to), .. }) => {
-                to.redeem(code);
+                to.redeem_code(code);
             }
             (DriverRequest::LogLogin(notice), _) => crate::log::login::event(&notice),
             (DriverRequest::PassthroughRules(snapshot), _) => {

@@ -24,7 +24,7 @@ fn look_up(
     DomainLookup { host, proof_name, challenge, cluster, .. }: &DomainLookup,
 ) -> DomainRecords {
     let (aliases, delegations) =
-        (aliases(host), challenge.as_deref().map_or(Some(vec![]), aliases));
+        (query_cnames(host), challenge.as_deref().map_or(Some(vec![]), query_cnames));
     let texts = proof_name.as_ref().and_then(|name| {
         query(name, TYPE::TXT, |record| {
             if let RData::TXT(text) = record.rdata { String::try_from(text).ok() } else { None }
@@ -50,7 +50,7 @@ fn look_up(
 }
 
 /// Returns the targets of a name's own CNAME records, or `None` if the query fails.
-fn aliases(name: &str) -> Option<Vec<String>> {
+fn query_cnames(name: &str) -> Option<Vec<String>> {
     query(name, TYPE::CNAME, |record| {
         let RData::CNAME(target) = record.rdata else { return None };
         record.name.to_string().eq_ignore_ascii_case(name).then(|| target.0.to_string())

@@ -33,7 +33,7 @@ struct Mark {
 impl ExposedPorts {
     pub(super) fn new(agent: &Agent, clock: Clock) -> Self {
         let (inspector_port, linger) =
-            (agent.inspector.bound, agent.settings.grace + HANDOVER_MARGIN);
+            (agent.inspector.bound_port, agent.settings.grace + HANDOVER_MARGIN);
         let exposed = Self { clock, inspector_port, linger, marks: Mutex::default() };
         exposed.update(agent);
         exposed
@@ -57,13 +57,14 @@ impl ExposedPorts {
 
     fn mark(&self, ports: impl Iterator<Item = u16>, now: Instant) {
         let ports = ports.filter(|port| Some(*port) != self.inspector_port);
-        let ports: BTreeSet<_> = ports.map(|port| (!USUAL_PORTS.contains(&port), port)).collect();
+        let ports: BTreeSet<_> =
+            ports.map(|port| (!DEFAULT_INSPECTOR_PORTS.contains(&port), port)).collect();
         let mut marks = lock(&self.marks);
         for mark in marks.values_mut() {
             mark.expires.get_or_insert(now + self.linger);
         }
         for (_, port) in ports.into_iter().take(MARKS_MAX) {
-            let bind = || names(port).find_map(|name| system::mark(&name));
+            let bind = || mark_socket_names(port).find_map(|name| system::mark(&name));
             let mark = marks.entry(port).or_insert_with(|| Mark { _socket: bind(), expires: None });
             mark.expires = None;
         }
@@ -76,11 +77,11 @@ impl ExposedPorts {
 
 /// Returns `true` if an agent on this machine is known to expose `port` as a TCP endpoint.
 pub fn is_exposed(port: u16) -> bool {
-    names(port).any(|name| system::is_marked(&name))
+    mark_socket_names(port).any(|name| system::is_marked(&name))
 }
 
 /// Returns the socket names for a port. There are several, because several agents can expose it.
-fn names(port: u16) -> impl Iterator<Item = String> {
+fn mark_socket_names(port: u16) -> impl Iterator<Item = String> {
     (0..4).map(move |slot| format!("pico/tcp/{port}/{slot}"))
 }
 
@@ -90,13 +91,15 @@ fn needs_mark(host: &str, port: u16) -> bool {
     match host.parse::<IpAddr>().map(|ip| ip.to_canonical()) {
         Ok(ip) => ip.is_loopback() || ip.is_unspecified(),
         Err(_) => {
-            USUAL_PORTS.contains(&port) || host == "localhost" || host.ends_with(".localhost")
+            DEFAULT_INSPECTOR_PORTS.contains(&port)
+                || host == "localhost"
+                || host.ends_with(".localhost")
         }
     }
 }
 
 /// The ports that an inspector tries before it lets the system choose one.
-pub const USUAL_PORTS: Range<u16> = 4040..4140;
+pub const DEFAULT_INSPECTOR_PORTS: Range<u16> = 4040..4140;
 /// Exceeds the 10 seconds for which a replaced listener can serve before its grace period starts.
 const HANDOVER_MARGIN: Duration = Duration::from_secs(15);
 /// The maximum number of marks, each of which needs a file descriptor. The usual ports of an

@@ -42,14 +42,14 @@ impl Folders {
     ) -> io::Result<()> {
         for folder in agent.folders_mut() {
             if let Some((_, index)) = self.0.iter().find(|(site, _)| *site == folder.site) {
-                folder.index = *index;
+                folder.service_index = *index;
                 continue;
             }
-            let (dialer, acceptor) = in_process::service();
+            let (dialer, acceptor) = in_process::service_pair();
             folder::spawn(folder.site.clone(), acceptor)?;
-            folder.index =
+            folder.service_index =
                 add_service(dialer).ok_or_else(|| io::Error::other("too many folders"))?;
-            self.0.push((folder.site.clone(), folder.index));
+            self.0.push((folder.site.clone(), folder.service_index));
         }
         Ok(())
     }

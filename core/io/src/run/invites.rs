@@ -3,7 +3,7 @@
 use crate::config::Server;
 use crate::config::private_ca::read_certificates;
 use crate::parse::address::{format_host_port, parse_authority};
-use crate::parse::invite::{self, PROXY_URL, PUBLIC_URL, ROOT_CA, TOKEN, URL};
+use crate::parse::invite::{self, PROXY_URL_TAG, PUBLIC_URL_TAG, ROOT_CA_TAG, TOKEN_TAG, URL_TAG};
 use crate::sys::thread::lock;
 use pico_core::host::Port;
 use pico_core::internal::management::InviteWriter;
@@ -20,7 +20,7 @@ pub(super) struct Invites {
     upstream: Option<Listener>,
     ca_file: Option<PathBuf>,
     /// The value of `acme.root-cas`.
-    directory_ca_file: Option<PathBuf>,
+    acme_ca_file: Option<PathBuf>,
     root_cas: Mutex<Vec<Vec<u8>>>,
 }
 
@@ -28,7 +28,7 @@ pub(super) struct Invites {
 struct Listener {
     address: SocketAddr,
     /// The DNS names of the port's certificates, or `None` without TLS.
-    names: Option<Vec<String>>,
+    certificate_names: Option<Vec<String>>,
 }
 
 impl Invites {
@@ -42,18 +42,18 @@ impl Invites {
             upstream: (!server.node.agents_at_proxy)
                 .then(|| Listener::new(server, Port::Upstream, upstream)),
             ca_file: server.ca_file.clone(),
-            directory_ca_file: server.acme.as_ref().and_then(|acme| acme.root_cas.clone()),
+            acme_ca_file: server.acme.as_ref().and_then(|acme| acme.root_cas.clone()),
             root_cas: Mutex::default(),
         };
-        invites.reload();
+        invites.reload_root_cas();
         invites
     }
 
     /// Reads the private CA. A private ACME CA usually has one root for its own HTTPS and for what
     /// it issues, so that root is the default.
-    pub(super) fn reload(&self) {
+    pub(super) fn reload_root_cas(&self) {
         let read = |file: Option<&Path>| read_certificates(file.filter(|it| it.is_file())?).ok();
-        let default = || read(self.directory_ca_file.as_deref()).filter(|all| all.len() == 1);
+        let default = || read(self.acme_ca_file.as_deref()).filter(|all| all.len() == 1);
         let root_cas = read(self.ca_file.as_deref()).or_else(default);
         *lock(&self.root_cas) = root_cas.unwrap_or_default();
     }
@@ -63,18 +63,19 @@ impl InviteWriter for Invites {
     fn write(&self, token: &str, host: &str) -> String {
         let public_url = self.public_url.as_deref();
         let domain = public_url.and_then(|url| url.split_once("*.")?.1.split(':').next());
-        let url = |port: &Listener| port.url(&domain.map_or_else(|| port.host(host), String::from));
+        let url =
+            |port: &Listener| port.url(&domain.map_or_else(|| port.guess_host(host), String::from));
         let proxy = public_url.map_or_else(|| url(&self.proxy), |url| url.replacen("*.", "", 1));
         let upstream = self.upstream.as_ref().map(url);
         let texts = [
-            (URL, upstream.as_deref().or(Some(&proxy))),
-            (TOKEN, Some(token)),
-            (PROXY_URL, upstream.as_ref().map(|_| proxy.as_str())),
-            (PUBLIC_URL, public_url),
+            (URL_TAG, upstream.as_deref().or(Some(&proxy))),
+            (TOKEN_TAG, Some(token)),
+            (PROXY_URL_TAG, upstream.as_ref().map(|_| proxy.as_str())),
+            (PUBLIC_URL_TAG, public_url),
         ];
         let root_cas = lock(&self.root_cas);
         let texts = texts.into_iter().filter_map(|(tag, text)| Some((tag, text?.as_bytes())));
-        let all = texts.clone().chain(root_cas.iter().map(|der| (ROOT_CA, &der[..])));
+        let all = texts.clone().chain(root_cas.iter().map(|der| (ROOT_CA_TAG, &der[..])));
         // A bundle that is too large for an invite is not a private CA.
         invite::encode(all).or_else(|| invite::encode(texts)).unwrap_or_default()
     }
@@ -84,20 +85,21 @@ impl Listener {
     fn new(server: &Server, port: Port, address: SocketAddr) -> Self {
         let names = server.tls_ports.iter().find(|tls| tls.port() == port).map(|tls| {
             let acme = server.acme.iter().filter(|acme| acme.ports.contains(&port));
-            let files = tls.files().into_iter().flat_map(|(_, summary)| summary.names);
+            let files =
+                tls.certificate_summaries().into_iter().flat_map(|(_, summary)| summary.names);
             acme.flat_map(|acme| acme.domains.clone()).chain(files).collect()
         });
-        Self { address, names }
+        Self { address, certificate_names: names }
     }
 
     /// Guesses the port's host from the configuration and from the `Host` of an API request.
-    fn host(&self, header: &str) -> String {
+    fn guess_host(&self, header: &str) -> String {
         let is_host = |host: &String| {
             let is_name = host.bytes().all(|it| it.is_ascii_alphanumeric() || b"-._".contains(&it));
             is_name && host.len() <= NAME_MAX || host.parse::<IpAddr>().is_ok()
         };
         let asked = parse_authority(header, Some(1)).ok().map(|(host, _)| host).filter(is_host);
-        let mut names = self.names.iter().flatten();
+        let mut names = self.certificate_names.iter().flatten();
         let is_certified = |host: &String| {
             let wildcard = host.split_once('.').map(|(_, parent)| format!("*.{parent}"));
             names.clone().any(|name| name == host || Some(name) == wildcard.as_ref())
@@ -109,7 +111,7 @@ impl Listener {
     }
 
     fn url(&self, host: &str) -> String {
-        let scheme = if self.names.is_some() { "https" } else { "http" };
+        let scheme = if self.certificate_names.is_some() { "https" } else { "http" };
         format!("{scheme}://{}", format_host_port(host, self.address.port()))
     }
 }

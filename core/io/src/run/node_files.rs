@@ -11,7 +11,7 @@ use crate::login::Service;
 use crate::sys::clock::Clock;
 use crate::sys::reload::POLL_INTERVAL;
 use crate::transport::stream::TransportFactory;
-use crate::transport::tls::{Expiry, Summary, TlsPort, Urgency};
+use crate::transport::tls::{CertificateSummary, Expiry, RenewalUrgency, TlsPort};
 use pico_core::endpoints::Rules;
 use pico_core::gossip::{Key, Keyring};
 use pico_core::host::Address;
@@ -42,13 +42,13 @@ pub(super) fn watch(
     let endpoints = server.endpoints.clone();
     let cluster_keys = server.cluster_keys.clone();
     let error_page = server.error_page.clone();
-    mailboxes.to_control_plane(endpoints_digest(&server.node.endpoints.rules()));
-    mailboxes.to_control_plane(cluster_keys_digest(&server.ring));
+    mailboxes.send_to_control_plane(endpoints_digest(&server.node.endpoints.rules()));
+    mailboxes.send_to_control_plane(cluster_keys_digest(&server.ring));
     auth_ports
         .iter()
-        .flat_map(|port| port.digests())
-        .for_each(|digest| mailboxes.to_control_plane(digest));
-    let mut report_login = login_reporter(server);
+        .flat_map(|port| port.digest_messages())
+        .for_each(|digest| mailboxes.send_to_control_plane(digest));
+    let mut report_login = login_digest_reporter(server);
     report_login(&mailboxes);
     let has_files = endpoints.is_some() || cluster_keys.is_some() || error_page.is_some();
     if ports.is_empty() && auth_ports.is_empty() && login.is_none() && !has_files {
@@ -57,8 +57,9 @@ pub(super) fn watch(
     let mut monitors: Vec<_> = ports.iter().map(|_| ExpiryMonitor::default()).collect();
     let mut unusable = 0;
     // If passthrough is already in use, the node has logged this warning at startup.
-    let mut bypass =
-        server.passthrough_bypass().filter(|_| !server.node.endpoints.rules().uses_passthrough());
+    let mut bypass = server
+        .passthrough_bypass_warning()
+        .filter(|_| !server.node.endpoints.rules().uses_passthrough());
     let mut no_provider =
         server.missing_provider_warning().filter(|_| !server.node.endpoints.rules().uses_login());
     let poll = move || {
@@ -67,18 +68,19 @@ pub(super) fn watch(
             unusable += u64::from(port.reload());
             monitor.check(port, &mailboxes);
         }
-        invites.reload();
-        let rows = Arc::new(file_rows(&ports));
+        invites.reload_root_cas();
+        let rows = Arc::new(certificate_file_rows(&ports));
         if replace(&mut listed, Arc::clone(&rows)) != rows {
-            mailboxes
-                .to_control_plane(ToControlPlane::Certificates(CertificateUpdate::Files(rows)));
+            mailboxes.send_to_control_plane(ToControlPlane::Certificates(
+                CertificateUpdate::Files(rows),
+            ));
         }
         if let Some(file) = &cluster_keys {
             let (key, kept) = ("cluster.keys-file", "the previous keys remain in use");
             let apply = |keys: Keyring| {
                 let count = keys.len();
-                transports.set_keys(&keys);
-                mailboxes.to_control_plane(cluster_keys_digest(&keys));
+                transports.set_cluster_keys(&keys);
+                mailboxes.send_to_control_plane(cluster_keys_digest(&keys));
                 mailboxes.send(Address::Node, Message::set_cluster_keys(keys));
                 log::file_reloaded(key, Some(count));
             };
@@ -92,14 +94,14 @@ pub(super) fn watch(
                 if let Some(warning) = no_provider.take_if(|_| rules.uses_login()) {
                     log::suspicious_setting(&warning);
                 }
-                mailboxes.to_control_plane(endpoints_digest(&rules));
+                mailboxes.send_to_control_plane(endpoints_digest(&rules));
                 mailboxes.send(Address::Node, Message::set_rules(rules));
             });
         }
         if let Some(file) = &error_page {
             let (key, kept) = ("proxy.error-page", "the previous page remains in use");
             let apply = |page| {
-                mailboxes.to_control_plane(ToControlPlane::ErrorPage(page));
+                mailboxes.send_to_control_plane(ToControlPlane::ErrorPage(page));
                 log::file_reloaded(key, None);
             };
             unusable += u64::from(file.poll(apply, |why| log::file_unusable(key, kept, why)));
@@ -108,7 +110,7 @@ pub(super) fn watch(
         report_login(&mailboxes);
         unusable += auth::reload_if_changed(&auth_ports, &mailboxes);
         if unusable != before {
-            mailboxes.to_worker(WorkerId(0), ToWorker::UnusableFiles(unusable));
+            mailboxes.send_to_worker(WorkerId(0), ToWorker::UnusableFiles(unusable));
         }
         // An invalid file is logged only after two polls have seen the same contents, so poll again
         // soon after finding a new one.
@@ -118,14 +120,16 @@ pub(super) fn watch(
 }
 
 /// Returns a function that sends the digests of the login settings if they have changed.
-fn login_reporter(server: &Server) -> impl FnMut(&Mailboxes<Message>) + use<> {
+fn login_digest_reporter(server: &Server) -> impl FnMut(&Mailboxes<Message>) + use<> {
     let (digests, mut reported) = (server.login_digests.clone(), Vec::new());
     move |mailboxes: &Mailboxes<Message>| {
         let current = digests.current();
         if current != reported {
             for (key, digest) in &current {
-                mailboxes
-                    .to_control_plane(ToControlPlane::ConfigDigest((*key).into(), digest.clone()));
+                mailboxes.send_to_control_plane(ToControlPlane::ConfigDigest(
+                    (*key).into(),
+                    digest.clone(),
+                ));
             }
             reported = current;
         }
@@ -142,10 +146,10 @@ fn cluster_keys_digest(keys: &Keyring) -> ToControlPlane {
 }
 
 /// Lists the certificate files for the status API.
-pub(super) fn file_rows(ports: &[Arc<TlsPort>]) -> Vec<Row> {
+pub(super) fn certificate_file_rows(ports: &[Arc<TlsPort>]) -> Vec<Row> {
     let mut rows = BTreeMap::new();
     for port in ports {
-        for (path, Summary { names, validity, expiry }) in port.files() {
+        for (path, CertificateSummary { names, validity, expiry }) in port.certificate_summaries() {
             let file = path.display().to_string();
             let row = Row {
                 // A certificate for IP addresses has no DNS name.
@@ -169,20 +173,22 @@ pub(super) fn file_rows(ports: &[Arc<TlsPort>]) -> Vec<Row> {
 struct ExpiryMonitor {
     reported: Option<Expiry>,
     /// The day of the last check, and the urgency of each certificate at that time.
-    checked: (u64, Vec<Urgency>),
+    last_check: (u64, Vec<RenewalUrgency>),
 }
 
 impl ExpiryMonitor {
     fn check(&mut self, port: &TlsPort, mailboxes: &Mailboxes<Message>) {
-        let certificates = port.files();
+        let certificates = port.certificate_summaries();
         let earliest = certificates.iter().map(|(_, file)| file.expiry);
         let earliest = earliest.chain(port.managed_expiry()).reduce(Expiry::earliest);
         if replace(&mut self.reported, earliest) != earliest {
             // The time 0 removes the port from the metrics.
             let expiry = earliest.unwrap_or(Expiry { expires_at: 0, renew_by: 0 });
-            mailboxes
-                .to_control_plane(ToControlPlane::CertificateRenewal(port.name(), expiry.renew_by));
-            mailboxes.to_worker(
+            mailboxes.send_to_control_plane(ToControlPlane::CertificateRenewal(
+                port.name(),
+                expiry.renew_by,
+            ));
+            mailboxes.send_to_worker(
                 WorkerId(0),
                 ToWorker::CertificateExpiry(port.port(), expiry.expires_at),
             );
@@ -190,11 +196,11 @@ impl ExpiryMonitor {
         // A daily warning alone could miss the last hours of a short-lived certificate.
         let now = Clock::unix_now();
         let urgencies = certificates.iter().map(|(_, file)| file.expiry.urgency(now)).collect();
-        if replace(&mut self.checked, (now / DAY, urgencies)) == self.checked {
+        if replace(&mut self.last_check, (now / DAY, urgencies)) == self.last_check {
             return;
         }
-        for (file, Summary { expiry, .. }) in certificates {
-            if expiry.urgency(now) != Urgency::Fresh {
+        for (file, CertificateSummary { expiry, .. }) in certificates {
+            if expiry.urgency(now) != RenewalUrgency::Fresh {
                 let days = expiry.expires_at.checked_sub(now).map(|left| left / DAY);
                 log::tls::certificate_expiring(port.name(), &file, days);
             }

@@ -129,7 +129,7 @@ impl Plan {
         let mailboxes =
             Mailboxes::new(server.workers).with_balancer(server.node.limits.connections);
         let clock = Clock::start();
-        let seed = process::seed()?;
+        let seed = process::random_seed()?;
         // Generate the instance ID of this process. The ID 0 is reserved to mean no instance.
         let instance = InstanceId(seed.fork("boot").into_rng().next_u64().max(1));
         server.node.boot = instance;
@@ -145,7 +145,7 @@ impl Plan {
         // the first revocation.
         if let Some(file) = &mut server.revocations {
             let records = state.as_ref().map_or(&[][..], |(_, records)| records);
-            let written = file.start(records, Clock::unix_now());
+            let written = file.rewrite_at_startup(records, Clock::unix_now());
             written.map_err(|why| Refusal(format!("cluster.revocations-file: {why}")))?;
         }
         Ok(Self {
@@ -250,7 +250,7 @@ impl Plan {
             .map_err(io::Error::other)?;
         // The verifier must have the revocations before any worker can send it a token.
         if let Some(update) = node.take_revocation_update() {
-            self.mailboxes.to_verifier(update);
+            self.mailboxes.send_to_verifier(update);
         }
         let start = |provider| login::Service::start::<P>(provider, self.mailboxes.clone());
         let login = self.server.login.clone().map(start).transpose()?;
@@ -291,7 +291,7 @@ impl Plan {
         let acme = acme.transpose()?;
         #[cfg(unix)]
         if let Some(watcher) = watcher.clone().filter(|_| signals) {
-            hangup::install_handler(move || watcher.trigger())?;
+            hangup::install_handler(move || watcher.force_reload())?;
         }
         let drain = signals.then(|| self.drain());
         // Drop these handles so that the ports close when the workers drop their copies during a
@@ -316,7 +316,7 @@ impl Plan {
         })??;
         threads.join()?;
         drop((writer, acme, watcher));
-        dispatcher.to_verifier(ToVerifier::Stop);
+        dispatcher.send_to_verifier(ToVerifier::Stop);
         verifier.join().map(|_| ())
     }
 
@@ -326,7 +326,8 @@ impl Plan {
         let mut config = self.server.node_config();
         config.gossip = Some(self.gossip_settings.clone());
         config.acme = self.acme.is_some();
-        config.certificate_files = Arc::new(node_files::file_rows(&self.server.tls_ports));
+        config.certificate_files =
+            Arc::new(node_files::certificate_file_rows(&self.server.tls_ports));
         admin::enable_admin_pages(&mut config);
 
         let (dir, records) = self.state.take().unzip();
@@ -346,7 +347,7 @@ impl Plan {
     fn start_webhook<P: Platform>(&self) -> io::Result<Option<Sender<Delivery>>> {
         let mailboxes = self.mailboxes.clone();
         let report = move |endpoint, outcome| {
-            mailboxes.to_control_plane(ToControlPlane::History(Box::new(
+            mailboxes.send_to_control_plane(ToControlPlane::History(Box::new(
                 history::Input::Delivered(endpoint, outcome),
             )));
         };
@@ -436,7 +437,7 @@ fn gossip_settings(server: &Server, bound: SocketAddr) -> Result<gossip::Setting
 
 /// Wraps an event sink to detect fatal events: a duplicate node ID or a failed join. Returns the
 /// new sink and a cell that receives the error message.
-pub fn watch_for_exit(
+pub fn watch_fatal_events(
     log_sink: LogSink,
     join_timeout: Duration,
 ) -> (LogSink, Arc<OnceLock<String>>) {

@@ -23,11 +23,11 @@ impl Watcher {
         delay: Duration,
         mut poll: impl FnMut() -> Duration + Send + 'static,
     ) -> io::Result<Self> {
-        Self::spawn_with_cause(delay, move |_| poll())
+        Self::spawn_with_reload_flag(delay, move |_| poll())
     }
 
     /// Like [`Self::spawn`], but passes to `poll` whether a reload was requested.
-    pub(super) fn spawn_with_cause(
+    pub(super) fn spawn_with_reload_flag(
         mut delay: Duration,
         mut poll: impl FnMut(bool) -> Duration + Send + 'static,
     ) -> io::Result<Self> {
@@ -58,7 +58,7 @@ impl Watcher {
 
     /// Polls immediately, assuming that all files are completely written.
     #[cfg(unix)]
-    pub(super) fn trigger(&self) {
+    pub(super) fn force_reload(&self) {
         // Sending fails only if the thread has panicked.
         let _ = self.0.send(Trigger::Reload);
     }

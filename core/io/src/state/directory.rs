@@ -35,7 +35,7 @@ impl<F: FileSystem> StateDir<F> {
     pub fn recover(fs: F, path: &Path) -> Result<(Self, Vec<Record>), String> {
         let unwritable = |error| unwritable_error(path, &error);
         let mut dir = Self { fs, path: path.into(), file: None };
-        let file = path.join(FILE);
+        let file = path.join(RECORDS_FILE);
         let bytes = match dir.fs.read(&file) {
             Ok(bytes) => bytes,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -48,7 +48,7 @@ impl<F: FileSystem> StateDir<F> {
             decode(&bytes).map_err(|why| format!("{} {why}", file.display()))?;
         // Compaction needs to create files, so check that now. This also removes the remains of an
         // interrupted compaction.
-        let new = path.join(NEW_FILE);
+        let new = path.join(NEW_RECORDS_FILE);
         dir.fs.create(&new).and_then(|_| dir.fs.remove(&new)).map_err(unwritable)?;
         // The previous process may have died between a compaction's rename and its sync. A power
         // loss would then bring back the old file, without the records that this process appends.
@@ -64,14 +64,16 @@ impl<F: FileSystem> StateDir<F> {
         } else {
             self.append(batch.records())
         };
-        written.map_err(|error| format!("cannot write {}: {error}", self.path.join(FILE).display()))
+        written.map_err(|error| {
+            format!("cannot write {}: {error}", self.path.join(RECORDS_FILE).display())
+        })
     }
 
     fn append(&mut self, records: &[Record]) -> io::Result<()> {
         let (mut file, header) =
             self.file.take().ok_or_else(|| io::Error::other("the previous write failed"))?;
         // A write to a deleted file would succeed, but be lost at the next start.
-        self.fs.check_exists(&self.path.join(FILE))?;
+        self.fs.check_exists(&self.path.join(RECORDS_FILE))?;
         let body = encode(records);
         file.seek(SeekFrom::Start(HEADER_LEN + header.length))?;
         file.write_all(&body)?;
@@ -87,13 +89,13 @@ impl<F: FileSystem> StateDir<F> {
 
     fn replace(&mut self, records: &[Record]) -> io::Result<()> {
         self.file = None;
-        let (new, body) = (self.path.join(NEW_FILE), encode(records));
+        let (new, body) = (self.path.join(NEW_RECORDS_FILE), encode(records));
         let header = Header::EMPTY.extend(&body);
         let mut file = self.fs.create(&new)?;
         file.write_all(&header.encode())?;
         file.write_all(&body)?;
         self.fs.sync_all(&file)?;
-        self.fs.rename(&new, &self.path.join(FILE))?;
+        self.fs.rename(&new, &self.path.join(RECORDS_FILE))?;
         self.fs.sync_dir(&self.path)?;
         self.file = Some((file, header));
         Ok(())
@@ -111,8 +113,13 @@ impl Header {
     }
 
     fn encode(self) -> Vec<u8> {
-        [MAGIC, &FORMAT.to_be_bytes(), &self.length.to_be_bytes(), &self.checksum.to_be_bytes()]
-            .concat()
+        [
+            MAGIC,
+            &FORMAT_VERSION.to_be_bytes(),
+            &self.length.to_be_bytes(),
+            &self.checksum.to_be_bytes(),
+        ]
+        .concat()
     }
 }
 
@@ -136,10 +143,10 @@ fn decode(bytes: &[u8]) -> Result<(Header, Vec<Record>), String> {
     let rest = bytes.strip_prefix(MAGIC).ok_or_else(|| damaged("it has no valid header"))?;
     let (format, rest) = rest.split_first_chunk().ok_or_else(truncated)?;
     let format = u32::from_be_bytes(*format);
-    if format != FORMAT {
+    if format != FORMAT_VERSION {
         return Err(format!(
-            "has format {format}, but this version of Pico reads only format {FORMAT}; run the \
-             version that wrote the file, or choose another directory"
+            "has format {format}, but this version of Pico reads only format {FORMAT_VERSION}; run \
+             the version that wrote the file, or choose another directory"
         ));
     }
     let (length, rest) = rest.split_first_chunk().ok_or_else(truncated)?;
@@ -153,10 +160,10 @@ fn decode(bytes: &[u8]) -> Result<(Header, Vec<Record>), String> {
     Ok((header, Record::decode_all(body).map_err(|_| damaged("it has an invalid record"))?))
 }
 
-const FILE: &str = "records";
-const NEW_FILE: &str = "records.new";
+const RECORDS_FILE: &str = "records";
+const NEW_RECORDS_FILE: &str = "records.new";
 const MAGIC: &[u8] = b"pico-records";
-const FORMAT: u32 = 1;
+const FORMAT_VERSION: u32 = 1;
 const HEADER_LEN: u64 = 32;
 
 #[cfg(test)]
@@ -180,7 +187,7 @@ mod tests {
         fn with_file(name: &str, bytes: &[u8]) -> Self {
             let scratch = Self::new(name);
             fs::create_dir_all(&scratch.0).unwrap();
-            fs::write(scratch.0.join(FILE), bytes).unwrap();
+            fs::write(scratch.0.join(RECORDS_FILE), bytes).unwrap();
             scratch
         }
     }
@@ -216,9 +223,9 @@ mod tests {
         dir.write(&RecordBatch::append(records.clone())).unwrap();
         dir.write(&RecordBatch::replace(records[..1].to_vec())).unwrap();
         dir.write(&RecordBatch::append(records[1..].to_vec())).unwrap();
-        assert_eq!(fs::read(scratch.0.join(FILE)).unwrap(), SAMPLE);
+        assert_eq!(fs::read(scratch.0.join(RECORDS_FILE)).unwrap(), SAMPLE);
         #[cfg(unix)]
-        for (name, mode) in [(".", 0o700), (FILE, 0o600), ("lock", 0o600)] {
+        for (name, mode) in [(".", 0o700), (RECORDS_FILE, 0o600), ("lock", 0o600)] {
             use std::os::unix::fs::MetadataExt as _;
             assert_eq!(fs::metadata(scratch.0.join(name)).unwrap().mode() & 0o777, mode);
         }
@@ -230,7 +237,7 @@ mod tests {
         let (mut dir, found) = StateDir::open(&scratch.0).unwrap();
         assert_eq!(found, sample_records());
         dir.write(&RecordBatch::append(found)).unwrap();
-        assert_eq!(decode(&fs::read(scratch.0.join(FILE)).unwrap()).unwrap().1.len(), 6);
+        assert_eq!(decode(&fs::read(scratch.0.join(RECORDS_FILE)).unwrap()).unwrap().1.len(), 6);
     }
 
     #[test]
@@ -249,7 +256,7 @@ mod tests {
         for (bytes, cause) in [(&newer[..], "format 2"), (&SAMPLE[..40], "damaged")] {
             let scratch = Scratch::with_file("rejected", bytes);
             assert!(StateDir::open(&scratch.0).unwrap_err().contains(cause));
-            assert_eq!(fs::read(scratch.0.join(FILE)).unwrap(), bytes);
+            assert_eq!(fs::read(scratch.0.join(RECORDS_FILE)).unwrap(), bytes);
         }
     }
 
@@ -258,16 +265,18 @@ mod tests {
         let scratch = Scratch::new("locked");
         let _first = StateDir::open(&scratch.0).unwrap();
         assert!(StateDir::open(&scratch.0).unwrap_err().contains("in use"));
-        assert!(StateDir::open(&scratch.0.join(FILE)).unwrap_err().contains("cannot write"));
+        assert!(
+            StateDir::open(&scratch.0.join(RECORDS_FILE)).unwrap_err().contains("cannot write")
+        );
     }
 
     #[test]
     fn a_deleted_file_fails_the_append_and_is_written_again() {
         let scratch = Scratch::new("deleted");
         let (mut dir, _) = StateDir::open(&scratch.0).unwrap();
-        fs::remove_file(scratch.0.join(FILE)).unwrap();
+        fs::remove_file(scratch.0.join(RECORDS_FILE)).unwrap();
         dir.write(&RecordBatch::append(sample_records())).unwrap_err();
         dir.write(&RecordBatch::replace(sample_records())).unwrap();
-        assert_eq!(fs::read(scratch.0.join(FILE)).unwrap(), SAMPLE);
+        assert_eq!(fs::read(scratch.0.join(RECORDS_FILE)).unwrap(), SAMPLE);
     }
 }

@@ -42,7 +42,8 @@ impl LockedDir {
     /// Locks the directory at `path`, creating it if necessary.
     pub(super) fn open(path: &Path) -> Result<Self, String> {
         let shown = path.display();
-        let lock = create_dir(path).and_then(|()| options().create(true).open(path.join("lock")));
+        let lock = create_dir(path)
+            .and_then(|()| private_open_options().create(true).open(path.join("lock")));
         let lock = lock.map_err(|error| unwritable_error(path, &error))?;
         lock.try_lock().map_err(|error| match error {
             TryLockError::WouldBlock => {
@@ -66,11 +67,11 @@ impl FileSystem for LockedDir {
     }
 
     fn open(&self, path: &Path) -> io::Result<File> {
-        options().open(path)
+        private_open_options().open(path)
     }
 
     fn create(&self, path: &Path) -> io::Result<File> {
-        options().create(true).truncate(true).open(path)
+        private_open_options().create(true).truncate(true).open(path)
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
@@ -101,7 +102,7 @@ pub(super) fn unwritable_error(path: &Path, error: &io::Error) -> String {
 }
 
 /// Returns the options to open a file for writing that only its owner can access.
-fn options() -> OpenOptions {
+fn private_open_options() -> OpenOptions {
     let mut options = OpenOptions::new();
     options.write(true);
     #[cfg(unix)]

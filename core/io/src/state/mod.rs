@@ -9,4 +9,4 @@ mod writer;
 pub use directory::StateDir;
 pub use file_system::FileSystem;
 pub(crate) use revocations_file::RevocationsFile;
-pub(crate) use writer::{Storage, Writer};
+pub(crate) use writer::{StorageHandle, Writer};

@@ -54,7 +54,11 @@ impl RevocationsFile {
 
     /// Rewrites the file at startup, with the `records` of the state directory. `now` is in Unix
     /// seconds.
-    pub(crate) fn start(&mut self, records: &[Record], now: u64) -> Result<(), String> {
+    pub(crate) fn rewrite_at_startup(
+        &mut self,
+        records: &[Record],
+        now: u64,
+    ) -> Result<(), String> {
         self.apply(records);
         // Drop expired entries only if there are many, because the clock may be wrong.
         if self.entries.len() > REVOCATIONS_MAX {
@@ -87,7 +91,7 @@ impl RevocationsFile {
             if record.value.is_none() {
                 self.needs_rewrite |= self.entries.remove(&revocation);
             } else if self.entries.insert(revocation.clone()) {
-                added += &line(&revocation);
+                added += &format_line(&revocation);
             }
         }
         added
@@ -106,7 +110,7 @@ impl RevocationsFile {
         let mut new = self.path.clone().into_os_string();
         new.push(".new");
         let mut file = File::create(&new)?;
-        file.write_all(self.entries.iter().map(line).collect::<String>().as_bytes())?;
+        file.write_all(self.entries.iter().map(format_line).collect::<String>().as_bytes())?;
         file.sync_all()?;
         fs::rename(&new, &self.path)?;
         let parent = self.path.parent().filter(|parent| !parent.as_os_str().is_empty());
@@ -114,7 +118,7 @@ impl RevocationsFile {
     }
 }
 
-fn line(revocation: &Revocation) -> String {
+fn format_line(revocation: &Revocation) -> String {
     revocation.key() + "\n"
 }
 
@@ -140,7 +144,7 @@ mod tests {
         };
         fs::write(&path, format!("{}\r\n\n~.s.0000", key("m"))).unwrap();
         let mut file = RevocationsFile::read(path.clone()).unwrap();
-        file.start(&[record("z", true)], 0).unwrap();
+        file.rewrite_at_startup(&[record("z", true)], 0).unwrap();
         check(&["m", "z"]);
         file.write(&RecordBatch::append(vec![record("m", true), record("a@b", true)])).unwrap();
         check(&["m", "z", "a@b"]);

@@ -21,7 +21,7 @@ impl Clock {
     }
 
     /// Returns the CPU time used by the current thread, if the OS reports it.
-    pub(crate) fn thread_time() -> Option<Duration> {
+    pub(crate) fn thread_cpu_time() -> Option<Duration> {
         cfg_select! {
             any(target_os = "linux", target_os = "macos", target_os = "freebsd") => {
                 rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime).try_into().ok()

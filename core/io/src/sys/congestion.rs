@@ -15,14 +15,14 @@ pub(super) enum Congestion {
     #[default]
     System,
     /// BBR has replaced `original`. The last contention was `uncontended_periods` busy periods ago.
-    Bbr { original: LossBased, uncontended_periods: u8 },
+    Bbr { original: LossBasedAlgorithm, uncontended_periods: u8 },
     /// The system refuses BBR, or its administrator has chosen another algorithm.
     Fixed,
 }
 
 /// An algorithm that slows down for every lost packet.
 #[derive(Clone, Copy)]
-pub(super) enum LossBased {
+pub(super) enum LossBasedAlgorithm {
     Cubic,
     Reno,
 }
@@ -32,9 +32,9 @@ impl Congestion {
     pub(super) fn record_contention(&mut self, socket: &Socket, min_rtt: Option<Duration>) {
         match self {
             Self::System if min_rtt >= Some(BBR_RTT_MIN) => {
-                *self = [LossBased::Cubic, LossBased::Reno]
+                *self = [LossBasedAlgorithm::Cubic, LossBasedAlgorithm::Reno]
                     .into_iter()
-                    .find(|original| replace(socket, original.name(), b"bbr"))
+                    .find(|original| replace_algorithm(socket, original.name(), b"bbr"))
                     .map_or(Self::Fixed, |original| Self::Bbr { original, uncontended_periods: 0 });
             }
             Self::Bbr { uncontended_periods, .. } => *uncontended_periods = 0,
@@ -55,13 +55,13 @@ impl Congestion {
     /// Returns to the system's algorithm.
     pub(super) fn restore(&mut self, socket: &Socket) {
         if let Self::Bbr { original, .. } = *self {
-            replace(socket, b"bbr", original.name());
+            replace_algorithm(socket, b"bbr", original.name());
             *self = Self::System;
         }
     }
 }
 
-impl LossBased {
+impl LossBasedAlgorithm {
     const fn name(self) -> &'static [u8] {
         match self {
             Self::Cubic => b"cubic",
@@ -71,7 +71,7 @@ impl LossBased {
 }
 
 /// Selects the algorithm `new` if the socket uses `old`. Returns whether it did.
-fn replace(socket: &Socket, old: &[u8], new: &[u8]) -> bool {
+fn replace_algorithm(socket: &Socket, old: &[u8], new: &[u8]) -> bool {
     #[cfg(target_os = "linux")]
     if socket.tcp_congestion().is_ok_and(|name| name.split(|byte| *byte == 0).next() == Some(old)) {
         return socket.set_tcp_congestion(new).is_ok();

@@ -11,7 +11,7 @@ pub fn addresses() -> io::Result<Vec<IpAddr>> {
 }
 
 /// Returns the source addresses of the default routes for IPv4 and IPv6, as far as they exist.
-pub fn default_sources() -> impl Iterator<Item = IpAddr> {
+pub fn default_source_addresses() -> impl Iterator<Item = IpAddr> {
     // Addresses that are reserved for documentation have no route of their own.
     let v4 = source_ip(Ipv4Addr::UNSPECIFIED.into(), Ipv4Addr::new(192, 0, 2, 1).into());
     let v6 = source_ip(Ipv6Addr::UNSPECIFIED.into(), [0x2001, 0xdb8, 0, 0, 0, 0, 0, 1].into());

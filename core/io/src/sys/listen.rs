@@ -31,7 +31,7 @@ pub(super) fn with_fallback<T>(
 /// Binds a TCP listener and a UDP socket to the same port. For port 0, retries several times to
 /// find a port that is free for both protocols.
 pub fn bind_both(address: SocketAddr) -> io::Result<(TcpListener, UdpSocket)> {
-    let mut attempts = if address.port() == 0 { ATTEMPTS } else { 1 };
+    let mut attempts = if address.port() == 0 { BIND_ATTEMPTS_MAX } else { 1 };
     loop {
         let listener = bind(address)?;
         attempts -= 1;
@@ -70,7 +70,7 @@ fn bind_one(address: SocketAddr) -> io::Result<TcpListener> {
     #[cfg(unix)]
     socket.set_reuse_address(true)?;
     // Accepted sockets inherit these options from the listener.
-    keep_alive(&socket)?;
+    enable_keepalive(&socket)?;
     set_low_latency(&socket);
     socket.bind(&address.into())?;
     socket.listen(BACKLOG)?;
@@ -103,7 +103,7 @@ pub(crate) fn is_low_latency(socket: &Socket) -> bool {
 
 /// Enables TCP keep-alive. This is the only way to detect a dead peer on an upgraded connection,
 /// where both sides may stay idle indefinitely.
-pub(crate) fn keep_alive(socket: &Socket) -> io::Result<()> {
+pub(crate) fn enable_keepalive(socket: &Socket) -> io::Result<()> {
     socket.set_tcp_keepalive(
         &TcpKeepalive::new().with_time(KEEPALIVE_IDLE).with_interval(KEEPALIVE_INTERVAL),
     )
@@ -119,7 +119,7 @@ fn open(address: SocketAddr, kind: Type) -> io::Result<Socket> {
 }
 
 /// Maximum number of ephemeral ports tried when looking for one that is free for both TCP and UDP.
-const ATTEMPTS: usize = 16;
+const BIND_ATTEMPTS_MAX: usize = 16;
 /// Idle time before the first TCP keep-alive probe.
 const KEEPALIVE_IDLE: Duration = Duration::from_mins(1);
 /// The interval between TCP keep-alive probes.

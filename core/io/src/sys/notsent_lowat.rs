@@ -24,10 +24,11 @@ const LOWER_THRESHOLD: u128 = 256 * 1024;
 /// Chooses the `TCP_NOTSENT_LOWAT` value of one socket from its throughput and round-trip time.
 #[derive(Default)]
 pub(crate) struct NotSentLowat {
-    /// Bytes written to the socket in the current measurement interval, which started at `since`.
+    /// Bytes written to the socket in the current measurement interval, which started at
+    /// `interval_start`.
     written: u32,
-    since: Instant,
-    large: bool,
+    interval_start: Instant,
+    is_raised: bool,
 }
 
 impl NotSentLowat {
@@ -42,23 +43,23 @@ impl NotSentLowat {
         if self.written < DEFAULT_LIMIT {
             return None;
         }
-        let (round_trip, span) = (round_trip().unwrap_or_default(), now - self.since);
+        let (round_trip, span) = (round_trip().unwrap_or_default(), now - self.interval_start);
         if span <= round_trip {
             return None;
         }
         let in_flight = u128::from(self.written) * round_trip.as_nanos() / span.as_nanos();
-        let was = self.large;
+        let was = self.is_raised;
         *self = Self {
             written: 0,
-            since: now,
-            large: in_flight >= if was { LOWER_THRESHOLD } else { RAISE_THRESHOLD },
+            interval_start: now,
+            is_raised: in_flight >= if was { LOWER_THRESHOLD } else { RAISE_THRESHOLD },
         };
-        (self.large != was).then_some(if was { DEFAULT_LIMIT } else { LARGE_LIMIT })
+        (self.is_raised != was).then_some(if was { DEFAULT_LIMIT } else { LARGE_LIMIT })
     }
 
     /// Returns the limit while it is raised because much data is in flight.
     pub(crate) fn raised_limit(&self) -> Option<u32> {
-        self.large.then_some(LARGE_LIMIT)
+        self.is_raised.then_some(LARGE_LIMIT)
     }
 }
 

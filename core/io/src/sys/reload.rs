@@ -47,7 +47,7 @@ impl<T: Clone + 'static> Reloadable<T> {
         files: Vec<PathBuf>,
         make: impl Fn() -> Result<T, Vec<String>> + Send + Sync + 'static,
     ) -> Result<Self, Vec<String>> {
-        let state = State { loaded_hash: hash(&files), failed_hash: None };
+        let state = State { loaded_hash: hash_contents(&files), failed_hash: None };
         let value = RwLock::new(make()?);
         Ok(Self { files, loader: Box::new(make), value, state: Mutex::new(state) })
     }
@@ -64,7 +64,7 @@ impl<T: Clone + 'static> Reloadable<T> {
 
     /// Wraps a value that is not backed by any file.
     pub(crate) fn fixed(value: T) -> Self {
-        let state = State { loaded_hash: hash(&[]), failed_hash: None };
+        let state = State { loaded_hash: hash_contents(&[]), failed_hash: None };
         let loader = Box::new(|| Err(Vec::new()));
         Self { files: Vec::new(), loader, value: RwLock::new(value), state: Mutex::new(state) }
     }
@@ -82,7 +82,7 @@ impl<T: Clone + 'static> Reloadable<T> {
     /// Reloads the value if the files have changed. Each change is reported only once.
     pub(crate) fn reload_if_changed(&self) -> Option<Change> {
         let mut state = lock(&self.state);
-        let hash = hash(&self.files);
+        let hash = hash_contents(&self.files);
         if hash == state.loaded_hash {
             // The files again have the contents that the current value was loaded from. If a load
             // failure was reported in between, report that it is resolved.
@@ -142,7 +142,7 @@ pub(crate) fn read(file: &Path) -> Result<Vec<u8>, String> {
     if let Some(bytes) = super::draft::contents(file) {
         return Ok(bytes);
     }
-    if !is_special(file) {
+    if !is_pipe_or_device(file) {
         return read_uncached(file);
     }
     let mut pipes = lock(&PIPES);
@@ -150,7 +150,7 @@ pub(crate) fn read(file: &Path) -> Result<Vec<u8>, String> {
 }
 
 /// Returns whether the path is a pipe or a device, which may be readable only once.
-pub(crate) fn is_special(path: &Path) -> bool {
+pub(crate) fn is_pipe_or_device(path: &Path) -> bool {
     path.metadata().is_ok_and(|it| !it.is_file() && !it.is_dir())
 }
 
@@ -177,7 +177,7 @@ pub fn read_all(source: impl Read, max_bytes: u64) -> io::Result<Vec<u8>> {
     Err(io::Error::new(io::ErrorKind::FileTooLarge, why))
 }
 
-fn hash(files: &[PathBuf]) -> u64 {
+fn hash_contents(files: &[PathBuf]) -> u64 {
     let mut hash = DefaultHasher::new();
     for file in files {
         let Ok(entries) = file.read_dir() else {

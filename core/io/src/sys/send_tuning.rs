@@ -18,11 +18,11 @@ pub struct SendTuning {
     /// The bytes written since the last check of whether the socket is a remote tunnel.
     bytes_since_check: u32,
     /// Present if the socket is a tunnel to another machine.
-    queue: Option<Box<SendQueueLimit>>,
+    queue_limit: Option<Box<SendQueueLimit>>,
     congestion: Congestion,
 }
 
-/// Limits the unsent data in the kernel to what the link sends in [`QUEUE_TIME`].
+/// Limits the unsent data in the kernel to what the link sends in [`TARGET_QUEUE_TIME`].
 struct SendQueueLimit {
     limit: u32,
     /// The start of the current measurement period.
@@ -51,12 +51,12 @@ impl SendTuning {
         let before = self.limit();
         self.lowat.record_write(now, count, &min_rtt);
         let count = u32::try_from(count).unwrap_or(u32::MAX);
-        if let Some(queue) = &mut self.queue {
+        if let Some(queue) = &mut self.queue_limit {
             if self.lowat.raised_limit().is_some() {
                 self.congestion.restore(&socket());
             } else if queue.blocked && is_contended() {
                 self.congestion.record_contention(&socket(), min_rtt());
-            } else if queue.blocked && now - queue.period_start >= PERIOD {
+            } else if queue.blocked && now - queue.period_start >= MEASUREMENT_PERIOD {
                 self.congestion.record_uncontended_period(&socket());
             }
             queue.record_write(now, count);
@@ -64,7 +64,7 @@ impl SendTuning {
             && !peer.to_canonical().is_loopback()
             && min_rtt().is_some()
         {
-            self.queue = Some(Box::new(SendQueueLimit::new(now)));
+            self.queue_limit = Some(Box::new(SendQueueLimit::new(now)));
         }
         if self.limit() != before {
             notsent_lowat::set(&socket(), self.limit());
@@ -73,7 +73,7 @@ impl SendTuning {
 
     /// Records that the socket accepted no data.
     pub fn record_blocked(&mut self) {
-        if let Some(queue) = &mut self.queue {
+        if let Some(queue) = &mut self.queue_limit {
             queue.blocked = true;
         }
     }
@@ -89,7 +89,7 @@ impl SendTuning {
         socket: impl FnOnce() -> SockRef<'a>,
         slices: &[IoSlice<'_>],
     ) -> Option<io::Result<usize>> {
-        let queue = self.queue.as_mut().filter(|queue| queue.limit < DEFAULT_LIMIT)?;
+        let queue = self.queue_limit.as_mut().filter(|queue| queue.limit < DEFAULT_LIMIT)?;
         let count = slices.iter().map(|slice| slice.len()).sum();
         queue.bytes_since_eor = queue.bytes_since_eor.saturating_add(count);
         if queue.bytes_since_eor < EOR_INTERVAL_BYTES {
@@ -110,13 +110,13 @@ impl SendTuning {
 
     /// Returns the socket's `TCP_NOTSENT_LOWAT` value.
     fn limit(&self) -> u32 {
-        let usual = self.queue.as_ref().map_or(DEFAULT_LIMIT, |queue| queue.limit);
+        let usual = self.queue_limit.as_ref().map_or(DEFAULT_LIMIT, |queue| queue.limit);
         self.lowat.raised_limit().unwrap_or(usual)
     }
 
     const fn is_check_due(&mut self, count: u32) -> bool {
         self.bytes_since_check = self.bytes_since_check.saturating_add(count);
-        let is_due = self.bytes_since_check >= CHECK_BYTES;
+        let is_due = self.bytes_since_check >= TUNNEL_CHECK_INTERVAL_BYTES;
         if is_due {
             self.bytes_since_check = 0;
         }
@@ -139,7 +139,7 @@ impl SendQueueLimit {
     /// period, because a period can include a pause.
     fn record_write(&mut self, now: Instant, count: u32) {
         let span = now - self.period_start;
-        if span >= PERIOD {
+        if span >= MEASUREMENT_PERIOD {
             if self.blocked {
                 self.limit = self.measured_limit(span).max(self.limit / 2);
             }
@@ -147,13 +147,13 @@ impl SendQueueLimit {
         }
         self.written = self.written.saturating_add(count);
         if self.limit < DEFAULT_LIMIT {
-            self.limit = self.limit.max(self.measured_limit(PERIOD));
+            self.limit = self.limit.max(self.measured_limit(MEASUREMENT_PERIOD));
         }
     }
 
     /// Returns the limit for a link that needs `span` for this period's bytes.
     fn measured_limit(&self, span: Duration) -> u32 {
-        let bytes = u128::from(self.written) * QUEUE_TIME.as_millis() / span.as_millis();
+        let bytes = u128::from(self.written) * TARGET_QUEUE_TIME.as_millis() / span.as_millis();
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
         (bytes - bytes % LIMIT_STEP).clamp(LIMIT_STEP, DEFAULT_LIMIT)
     }
@@ -172,9 +172,9 @@ fn send_with_eor(_: &Socket, _: &[IoSlice<'_>]) -> io::Result<usize> {
 }
 
 /// The time that the unsent data should last. Linux wakes the writer when half of it is left.
-const QUEUE_TIME: Duration = Duration::from_millis(20);
+const TARGET_QUEUE_TIME: Duration = Duration::from_millis(20);
 /// The minimum length of a throughput measurement period.
-const PERIOD: Duration = Duration::from_millis(100);
+const MEASUREMENT_PERIOD: Duration = Duration::from_millis(100);
 /// The limit on unsent bytes before the first measurement.
 const LIMIT_INITIAL: u32 = 16 * 1024;
 /// The minimum limit on unsent bytes. Measurements are rounded to it, which saves system calls.
@@ -182,4 +182,4 @@ const LIMIT_STEP: u32 = 4 * 1024;
 /// The minimum number of bytes from one `MSG_EOR` to the next.
 const EOR_INTERVAL_BYTES: usize = 4 * 1024;
 /// The number of bytes between checks of whether a socket has become a tunnel.
-const CHECK_BYTES: u32 = 4 * 1024;
+const TUNNEL_CHECK_INTERVAL_BYTES: u32 = 4 * 1024;

@@ -47,7 +47,7 @@ impl Shell {
     }
 
     /// Returns the character that continues a command on the next line.
-    pub const fn continuation(self) -> char {
+    pub const fn line_continuation(self) -> char {
         match self {
             Self::Posix => '\\',
             Self::PowerShell => '`',

@@ -29,7 +29,7 @@ fn entry_matches(entry: &str, host: &str, port: u16) -> bool {
     if let (Ok(network), Ok(address)) = (entry.parse::<IpNet>(), &address) {
         return network.contains(&address.to_canonical());
     }
-    let (name, at) = split(entry);
+    let (name, at) = split_host_port(entry);
     let here = at.is_none_or(|at| at == port);
     here && match (address, name.parse::<IpAddr>()) {
         (Ok(address), Ok(named)) => address.to_canonical() == named.to_canonical(),
@@ -42,7 +42,7 @@ fn entry_matches(entry: &str, host: &str, port: u16) -> bool {
 
 /// Splits an entry into a host and an optional port. The colons of an IPv6 address do not start a
 /// port.
-pub(super) fn split(entry: &str) -> (&str, Option<u16>) {
+pub(super) fn split_host_port(entry: &str) -> (&str, Option<u16>) {
     let (name, port) = match entry.rsplit_once(':') {
         Some((name, port)) if !name.contains(':') || name.ends_with(']') => {
             (name, port.parse().ok())

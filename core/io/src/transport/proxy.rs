@@ -15,7 +15,7 @@ pub struct Proxy {
     /// Whether the connection to the proxy itself uses TLS.
     pub(crate) tls: bool,
     /// The `user:password` credentials for the proxy, if any.
-    pub(crate) user: Option<Vec<u8>>,
+    pub(crate) credentials: Option<Vec<u8>>,
 }
 
 /// The value of `connect.proxy-url`.
@@ -37,7 +37,7 @@ pub enum ProxyChoice {
     #[default]
     Direct,
     /// Connect through a proxy. The string names the key or variable that selected it.
-    By(Proxy, &'static str),
+    Via(Proxy, &'static str),
     /// Connect directly, because a proxy variable is invalid. Contains the variable name and the
     /// reason.
     Unusable(&'static str, String),
@@ -68,7 +68,7 @@ impl Proxy {
             let colon = if user.contains(':') { "" } else { ":" };
             percent_decode_str(user).chain(colon.bytes()).collect()
         });
-        Ok(Self { host, port, tls, user })
+        Ok(Self { host, port, tls, credentials: user })
     }
 }
 
@@ -101,7 +101,7 @@ impl ProxyUrl {
         variable: impl Fn(&str) -> Option<String>,
     ) -> ProxyChoice {
         match self {
-            Self::Given(proxy) => return ProxyChoice::By(proxy.clone(), KEY),
+            Self::Given(proxy) => return ProxyChoice::Via(proxy.clone(), CONFIG_KEY),
             // Use the environment variables only for TLS servers. Many proxies allow CONNECT only
             // to port 443, which plain HTTP does not use.
             Self::Unset if tls => {}
@@ -116,11 +116,12 @@ impl ProxyUrl {
             let text = variable(name)?.trim().to_owned();
             (!text.is_empty()).then_some((*name, text))
         };
-        let system = || Some((SYSTEM, SystemProxy::read()?.address_for(host, port)?.to_owned()));
+        let system =
+            || Some((SYSTEM_SOURCE, SystemProxy::read()?.address_for(host, port)?.to_owned()));
         match VARIABLES.iter().find_map(lookup).or_else(system) {
             None => ProxyChoice::Direct,
             Some((name, text)) => match Proxy::parse(&text) {
-                Ok(proxy) => ProxyChoice::By(proxy, name),
+                Ok(proxy) => ProxyChoice::Via(proxy, name),
                 Err(why) => ProxyChoice::Unusable(name, why),
             },
         }
@@ -133,9 +134,9 @@ pub fn env_var(name: &str) -> Option<String> {
 }
 
 /// The configuration key that overrides all proxy environment variables.
-pub(crate) const KEY: &str = "connect.proxy-url";
+pub(crate) const CONFIG_KEY: &str = "connect.proxy-url";
 /// The name of the source for a proxy from the settings of Windows or macOS.
-const SYSTEM: &str = "system settings";
+const SYSTEM_SOURCE: &str = "system settings";
 const VARIABLES: [&str; 4] = ["https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY"];
 const NO_PROXY: [&str; 2] = ["no_proxy", "NO_PROXY"];
 /// SOCKS URL schemes, which other tools support but Pico does not.
@@ -148,7 +149,7 @@ mod tests {
 
     fn parsed(text: &str) -> Option<(String, u16, Option<String>)> {
         let proxy = Proxy::parse(text).ok()?;
-        let user = proxy.user.map(|user| String::from_utf8(user).unwrap());
+        let user = proxy.credentials.map(|user| String::from_utf8(user).unwrap());
         Some((proxy.host, proxy.port, user))
     }
 
@@ -206,7 +207,7 @@ mod tests {
         };
         match url.choose(server, tls, variable) {
             ProxyChoice::Direct => "direct".to_owned(),
-            ProxyChoice::By(proxy, from) => format!("{} {from}", proxy.host),
+            ProxyChoice::Via(proxy, from) => format!("{} {from}", proxy.host),
             ProxyChoice::Unusable(from, _) => format!("unusable {from}"),
         }
     }

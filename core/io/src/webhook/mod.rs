@@ -74,7 +74,7 @@ impl Receiver {
                 while let Some(delivery) = next() {
                     let result = receiver.send(&mut client, &delivery);
                     let outcome = result.as_ref().err().map_or(Outcome::Accepted, |error| error.0);
-                    log::webhook::attempted(&delivery, &result.map_err(|(_, why)| why));
+                    log::webhook::delivery_attempted(&delivery, &result.map_err(|(_, why)| why));
                     report(delivery.endpoint, outcome);
                 }
             })?;

@@ -6,11 +6,11 @@ use clap::{Arg, ArgMatches, ValueHint};
 use http::Method;
 use pico_core::Reason;
 use pico_core::internal::api;
-use pico_io::config::{Profile, Refusal, Selection};
+use pico_io::config::{Profile, ProfileSelection, Refusal};
 use pico_io::http_client::{Client, Error, Request, Url};
 use pico_io::log::tls::last_outbound_rejection;
 use pico_io::log::{self, escape};
-use pico_io::parse::address::{format_host_port, split_tls};
+use pico_io::parse::address::{format_host_port, split_url};
 use pico_io::parse::secret;
 use pico_io::run::Failure;
 use pico_io::sys::platform::Platform;
@@ -80,7 +80,7 @@ impl Session {
         // The default address can belong to another server than the profile's.
         if let Source::UserProfile(name, profile) = &target.source
             && (!matches.contains_id(TOKEN_FILE_ARG)
-                || matches!(Selection::from_matches(matches), Selection::Flag(_)))
+                || matches!(ProfileSelection::from_matches(matches), ProfileSelection::Flag(_)))
         {
             return Err(io::Error::other(no_admin_access(name, profile)).into());
         }
@@ -94,7 +94,7 @@ impl Session {
             };
         }
         if let Some(file) = matches.get_one::<String>(TOKEN_FILE_ARG) {
-            let token = secret::admin_token("--token-file", file.as_ref()).map_err(Refusal)?;
+            let token = secret::read_admin_token("--token-file", file.as_ref()).map_err(Refusal)?;
             target.credentials = Credentials::Token(token);
         }
         if let Source::Discovered(source) = &target.source {
@@ -226,7 +226,7 @@ impl Session {
 /// Splits the URL of an admin port or a tenant API into its address, its path and whether it uses TLS.
 fn parse_url(url: &str) -> Result<((String, u16), String, bool), Refusal> {
     let refuse = |why| Refusal(format!("--url: {why}"));
-    let ((host, port), path, secure) = split_tls(url, &["http"]).map_err(refuse)?;
+    let ((host, port), path, secure) = split_url(url, &["http"]).map_err(refuse)?;
     let api = Profile::TENANT_API;
     if !path.is_empty() && !path.ends_with(api) {
         return Err(refuse(format!("expected a URL without a path, or with {api}")));

@@ -6,7 +6,7 @@ use clap::{Arg, ArgMatches};
 use pico_core::gossip::Key;
 use pico_core::internal::management::is_credential;
 use pico_io::auth::token::{self, ADMIN};
-use pico_io::config::{Profile, Refusal, Selection, has_server_file};
+use pico_io::config::{Profile, ProfileSelection, Refusal, has_server_file};
 use pico_io::log;
 use pico_io::transport::tls::ClientTls;
 use serde_json::json;
@@ -54,8 +54,8 @@ pub(super) enum Credentials {
 
 /// Returns the flags that select an admin port without naming its URL.
 pub(super) fn arguments() -> [Arg; 2] {
-    let config = local_node::argument().conflicts_with(Selection::FLAG);
-    [config, Selection::argument()].map(|flag| flag.hide_short_help(true))
+    let config = local_node::argument().conflicts_with(ProfileSelection::FLAG);
+    [config, ProfileSelection::argument()].map(|flag| flag.hide_short_help(true))
 }
 
 impl AdminTarget {
@@ -66,8 +66,8 @@ impl AdminTarget {
         url: Option<&str>,
         has_token: bool,
     ) -> Result<Self, Refusal> {
-        let selection = Selection::from_matches(matches);
-        let is_explicit = matches!(selection, Selection::Flag(_));
+        let selection = ProfileSelection::from_matches(matches);
+        let is_explicit = matches!(selection, ProfileSelection::Flag(_));
         let named = LocalNode::from_config_flag(matches)?;
         if let Some(url) = url {
             if is_explicit {

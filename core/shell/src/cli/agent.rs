@@ -67,7 +67,7 @@ pub(super) fn run<P: Platform>(
     if let Some(inspector) = &inspector {
         screen.show_inspector(&inspector.url());
     }
-    if let ProxyChoice::By(proxy, from) = &agent.proxy {
+    if let ProxyChoice::Via(proxy, from) = &agent.proxy {
         screen.show_proxy(&proxy.to_string(), from);
         log::using_proxy(&proxy.to_string(), from);
     }

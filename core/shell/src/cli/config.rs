@@ -6,7 +6,7 @@ use clap::builder::PossibleValuesParser;
 use clap::{Arg, ArgMatches, Command, ValueHint};
 use pico_io::config::{Kind, Refusal, Setting, reference};
 use pico_io::log;
-use pico_io::parse::suggest::alternatives;
+use pico_io::parse::suggest::format_alternatives;
 use pico_io::run::Failure;
 use serde_json::json;
 
@@ -33,7 +33,7 @@ pub(super) fn command() -> Command {
             .about(format!("Print the effective configuration of pico {}", kind.name()))
             .arg(json.clone())
             .args(kind.arguments())
-            .after_help(kind.summary() + EXAMPLES)
+            .after_help(kind.help_summary() + EXAMPLES)
             .after_long_help(EXAMPLES)
     });
     Command::new("config")
@@ -82,7 +82,7 @@ fn check(matches: &ArgMatches) -> Result<String, Refusal> {
     let file = file.map(String::as_str).unwrap_or_default();
     let named = matches.get_one::<String>(FOR_ARG).and_then(|name| kind(name));
     let kind = named.unwrap_or_else(|| Kind::detect(file));
-    kind.settings(&file_flag(kind, file)?, true)?;
+    kind.load_settings(&file_flag(kind, file)?, true)?;
     Ok(format!("{file}: valid configuration for pico {}", kind.name()))
 }
 
@@ -96,12 +96,12 @@ pub(super) fn file_flag(kind: Kind, file: &str) -> Result<ArgMatches, Refusal> {
 fn show(matches: &ArgMatches) -> Result<String, Refusal> {
     let named = matches.subcommand().and_then(|(name, rest)| Some((kind(name)?, rest)));
     let (settings, matches) = if let Some((kind, matches)) = named {
-        (kind.settings(matches, false)?, matches)
+        (kind.load_settings(matches, false)?, matches)
     } else if let Some(file) = matches.get_one::<String>(CONFIG_ARG) {
         let kind = Kind::detect(file);
-        (kind.settings(&file_flag(kind, file)?, false)?, matches)
+        (kind.load_settings(&file_flag(kind, file)?, false)?, matches)
     } else {
-        let names = alternatives(Kind::ALL.iter().map(|kind| kind.name()));
+        let names = format_alternatives(Kind::ALL.iter().map(|kind| kind.name()));
         return Err(Refusal(format!("expected {names}; see pico config show --help")));
     };
     if matches.get_flag(JSON_ARG) {
@@ -161,7 +161,9 @@ mod tests {
         for kind in Kind::ALL {
             let matches =
                 Command::new(SHOW_COMMAND).args(kind.arguments()).get_matches_from([SHOW_COMMAND]);
-            values.extend(kind.settings(&matches, false).unwrap().into_iter().map(|it| it.value));
+            values.extend(
+                kind.load_settings(&matches, false).unwrap().into_iter().map(|it| it.value),
+            );
         }
         for released in [
             "(5s to dial, 10s to shake hands)",

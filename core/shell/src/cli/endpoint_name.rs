@@ -7,7 +7,7 @@ use pico_core::routing::EndpointId;
 use pico_io::auth::token;
 use pico_io::config::Folder;
 use pico_io::driver::process;
-use pico_io::parse::address::{format_host_port, service};
+use pico_io::parse::address::{format_host_port, parse_service};
 use pico_io::parse::file_name::expand_home;
 use serde_json::Value;
 use std::net::IpAddr;
@@ -62,7 +62,7 @@ pub(super) fn service_key(protocol: &str, addr: &str) -> String {
     {
         return format!("{protocol} {}", path.display());
     }
-    let Ok((service, _)) = service(addr) else { return format!("{protocol} {addr}") };
+    let Ok((service, _)) = parse_service(addr) else { return format!("{protocol} {addr}") };
     if let Some(path) = unix_socket_path(&service.host).and_then(|it| std::path::absolute(it).ok())
     {
         return format!("{protocol} {}", path.display());

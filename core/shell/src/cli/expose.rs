@@ -35,12 +35,12 @@ enum ExposedService {
 impl ExposedService {
     fn parse(protocol: &str, endpoint: &str, addr: &str) -> Result<Self, Refusal> {
         if protocol == TCP {
-            config::tcp_listener(endpoint, addr).map(Self::Tcp)
+            config::parse_tcp_listener(endpoint, addr).map(Self::Tcp)
         } else if protocol == UDP {
-            config::udp_listener(endpoint, addr).map(Self::Udp)
+            config::parse_udp_listener(endpoint, addr).map(Self::Udp)
         } else if Folder::is_path(addr) {
             // With nothing else to serve, a missing folder is most likely a typing error.
-            let folder = Folder::parse(addr).and_then(|it| it.check().map(|()| it));
+            let folder = Folder::parse(addr).and_then(|it| it.check_readable().map(|()| it));
             let folder = folder.map_err(|why| Refusal(format!("SERVICE: {why}")))?;
             Ok(Self::Folder(Agent::in_process_listener(endpoint)?, folder))
         } else {
@@ -53,7 +53,7 @@ impl ExposedService {
 pub(super) fn agent_command() -> Command {
     let help = |command: Command| {
         command
-            .after_help(AGENT_KEYS.summary() + AGENT_EXAMPLES)
+            .after_help(AGENT_KEYS.help_summary() + AGENT_EXAMPLES)
             .after_long_help(format!("{AGENT_NOTES}\n\n{AGENT_EXAMPLES}"))
     };
     let start =

@@ -8,10 +8,10 @@ use pico_core::head::valid_target;
 use pico_core::routing::PublicUrl;
 use pico_io::config::Profile;
 pub(super) use pico_io::config::private_ca::read_certificates;
-use pico_io::parse::address::split_tls;
+use pico_io::parse::address::split_url;
 use pico_io::parse::invite::{
-    ADMIN_TOKEN, ADMIN_URL, DAMAGED_MESSAGE, Fields, PROXY_URL, PUBLIC_URL, ROOT_CA, TOKEN, URL,
-    encode,
+    ADMIN_TOKEN_TAG, ADMIN_URL_TAG, DAMAGED_MESSAGE, Fields, PROXY_URL_TAG, PUBLIC_URL_TAG,
+    ROOT_CA_TAG, TOKEN_TAG, URL_TAG, encode,
 };
 use pico_io::transport::tls::x509;
 
@@ -31,15 +31,15 @@ impl Invite {
         let Profile { url, token, proxy_url, public_url, admin_url, admin_token, .. } =
             &self.profile;
         let texts = [
-            (URL, Some(url)),
-            (TOKEN, token.as_ref()),
-            (PROXY_URL, proxy_url.as_ref()),
-            (PUBLIC_URL, public_url.as_ref()),
-            (ADMIN_URL, admin_url.as_ref()),
-            (ADMIN_TOKEN, admin_token.as_ref()),
+            (URL_TAG, Some(url)),
+            (TOKEN_TAG, token.as_ref()),
+            (PROXY_URL_TAG, proxy_url.as_ref()),
+            (PUBLIC_URL_TAG, public_url.as_ref()),
+            (ADMIN_URL_TAG, admin_url.as_ref()),
+            (ADMIN_TOKEN_TAG, admin_token.as_ref()),
         ];
         let texts = texts.into_iter().filter_map(|(tag, text)| Some((tag, text?.as_bytes())));
-        encode(texts.chain(self.root_cas.iter().map(|der| (ROOT_CA, &der[..]))))
+        encode(texts.chain(self.root_cas.iter().map(|der| (ROOT_CA_TAG, &der[..]))))
             .ok_or_else(|| "the invite is too large; include fewer CAs or endpoints".into())
     }
 
@@ -80,13 +80,13 @@ impl Invite {
         for (tag, value) in fields {
             let (profile, text) = (&mut invite.profile, || String::from_utf8(value.clone()).ok());
             match tag {
-                URL => profile.url = text()?,
-                TOKEN => profile.token = Some(text()?),
-                PROXY_URL => profile.proxy_url = Some(text()?),
-                PUBLIC_URL => profile.public_url = Some(text()?),
-                ADMIN_URL => profile.admin_url = Some(text()?),
-                ADMIN_TOKEN => profile.admin_token = Some(text()?),
-                ROOT_CA => invite.root_cas.push(value),
+                URL_TAG => profile.url = text()?,
+                TOKEN_TAG => profile.token = Some(text()?),
+                PROXY_URL_TAG => profile.proxy_url = Some(text()?),
+                PUBLIC_URL_TAG => profile.public_url = Some(text()?),
+                ADMIN_URL_TAG => profile.admin_url = Some(text()?),
+                ADMIN_TOKEN_TAG => profile.admin_token = Some(text()?),
+                ROOT_CA_TAG => invite.root_cas.push(value),
                 // A later version may add optional fields.
                 _ => {}
             }
@@ -101,7 +101,7 @@ pub(super) fn check_url(url: &str) -> Result<String, String> {
     if !has_scheme || !valid_target(url.as_bytes()) || url.contains(['?', '#']) {
         return Err("expected a URL like https://example.com".into());
     }
-    split_tls(url, &["http"]).map(|_| url.trim_end_matches('/').into())
+    split_url(url, &["http"]).map(|_| url.trim_end_matches('/').into())
 }
 
 /// Formats certificates as a PEM file.

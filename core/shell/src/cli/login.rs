@@ -7,9 +7,9 @@ use super::{option, service};
 use clap::{Arg, ArgMatches, Command, ValueHint};
 use pico_core::internal::management::is_credential;
 use pico_io::auth::{self, token};
-use pico_io::config::{PROFILE_NAME_MAX, Profile, Profiles, Refusal, Selection};
+use pico_io::config::{PROFILE_NAME_MAX, Profile, ProfileSelection, Profiles, Refusal};
 use pico_io::log;
-use pico_io::parse::address::split_tls;
+use pico_io::parse::address::split_url;
 use pico_io::parse::{secret, text};
 use pico_io::run::Failure;
 use pico_io::sys::clock::Clock;
@@ -30,7 +30,7 @@ pub(super) fn commands() -> [Command; 3] {
             .value_name("INVITE")
             .num_args(1..)
             .help("The line from pico invite [default: read from standard input]"),
-        name("Name of the profile [default: USER@HOST]").long(Selection::FLAG),
+        name("Name of the profile [default: USER@HOST]").long(ProfileSelection::FLAG),
         option(URL_ARG, "URL", "Log in without an invite: the URL at which agents connect")
             .value_parser(check_url)
             .conflicts_with(INVITE_ARG),
@@ -95,10 +95,10 @@ pub(super) fn login(matches: &ArgMatches) -> Result<(), Failure> {
 /// Runs `pico logout`.
 pub(super) fn logout(matches: &ArgMatches) -> Result<(), Failure> {
     let profiles = Profiles::for_current_user().map_err(Refusal)?;
-    let name = match (matches.get_one::<String>(NAME_ARG), Selection::from_environment()) {
+    let name = match (matches.get_one::<String>(NAME_ARG), ProfileSelection::from_environment()) {
         (Some(name), _) => Some(name.clone()),
-        (None, Selection::Variable(name) | Selection::Flag(name)) => Some(name),
-        (None, Selection::Current) => profiles.current(),
+        (None, ProfileSelection::Variable(name) | ProfileSelection::Flag(name)) => Some(name),
+        (None, ProfileSelection::Current) => profiles.current(),
     };
     let name =
         name.ok_or_else(|| Refusal("no profile is current; see pico profile list".into()))?;
@@ -156,7 +156,8 @@ fn read_invite(matches: &ArgMatches) -> Result<Invite, String> {
     let mut invite = match matches.get_one::<String>(URL_ARG) {
         Some(url) => {
             let file = matches.get_one::<PathBuf>(TOKEN_FILE);
-            let token = file.map(|file| secret::token("--token-file", file)).transpose()?;
+            let token =
+                file.map(|file| secret::read_client_token("--token-file", file)).transpose()?;
             let profile = Profile { url: url.clone(), token, ..Profile::default() };
             Invite { profile, root_cas: Vec::new() }
         }
@@ -190,7 +191,7 @@ fn read_pasted_invite() -> Result<Invite, String> {
 
 /// Returns `USER@HOST`, with a number if a profile for another URL already has that name.
 fn default_name(profiles: &Profiles, profile: &Profile) -> String {
-    let host = split_tls(&profile.url, &["http"]).map(|((host, _), ..)| host).unwrap_or_default();
+    let host = split_url(&profile.url, &["http"]).map(|((host, _), ..)| host).unwrap_or_default();
     let name = subject(profile).map(|user| user + "@").unwrap_or_default() + &host;
     let name = name.replace(|c: char| !c.is_ascii_alphanumeric() && !".@".contains(c), "-");
     let name = name.trim_start_matches(['-', '.', '@']);
@@ -230,7 +231,7 @@ pub(super) fn warn_if_unencrypted(profile: &Profile) {
         (profile.admin_url.as_ref(), &profile.admin_token),
     ];
     for url in urls.into_iter().filter_map(|(url, token)| token.as_ref().and(url)) {
-        if let Ok(((host, _), _, false)) = split_tls(url, &["http"])
+        if let Ok(((host, _), _, false)) = split_url(url, &["http"])
             && host != "localhost"
             && !host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
         {

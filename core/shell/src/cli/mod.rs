@@ -51,7 +51,7 @@ use pico_io::log::{self, Logs};
 use pico_io::parse::address::parse_authority;
 use pico_io::parse::file_name::{self, looks_secret};
 use pico_io::parse::invite::{MISPLACED_MESSAGE, contains_invite};
-use pico_io::parse::suggest::alternatives;
+use pico_io::parse::suggest::format_alternatives;
 use pico_io::run::Failure;
 use pico_io::sys::platform::Platform;
 use std::error::Error as _;
@@ -168,7 +168,7 @@ fn command(runtime: &'static str) -> Command {
         .subcommand(
             Command::new("server")
                 .about("Run a server node that accepts connections from clients and agents")
-                .after_help(settings::SERVER_KEYS.summary() + SERVER_EXAMPLES)
+                .after_help(settings::SERVER_KEYS.help_summary() + SERVER_EXAMPLES)
                 .after_long_help(format!("{SERVER_NOTES}\n\n{SERVER_EXAMPLES}"))
                 .args(settings::SERVER_KEYS.arguments()),
         )
@@ -246,7 +246,7 @@ fn usage_error(error: &clap::Error, pico: &Command) -> Refusal {
         }
         let meant = flags_ending_in(argument, pico);
         if error.kind() == ErrorKind::UnknownArgument && !meant.is_empty() {
-            let meant = alternatives(meant);
+            let meant = format_alternatives(meant);
             return Refusal(format!("unknown flag {argument}; did you mean {meant}?"));
         }
     }
@@ -348,7 +348,7 @@ fn missing_command(error: &clap::Error) -> String {
         && let Some(ContextValue::Strings(known)) = error.get(ContextKind::ValidSubcommand)
     {
         let known = known.iter().filter(|name| *name != "help");
-        return format!("expected {}; see pico {below} --help", alternatives(known));
+        return format!("expected {}; see pico {below} --help", format_alternatives(known));
     }
     "expected a command; see pico --help".into()
 }

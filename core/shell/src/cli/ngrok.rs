@@ -7,7 +7,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, Command};
 use percent_encoding::percent_decode_str;
 use pico_io::config::Folder;
-use pico_io::parse::address::service;
+use pico_io::parse::address::parse_service;
 
 /// Makes `pico http` or `pico tcp` accept ngrok's names for its flags, and `file://` URLs.
 pub(super) fn accept_aliases(command: Command) -> Command {
@@ -30,7 +30,8 @@ pub(super) fn explain(error: &clap::Error, path: &[&str], command: &Command) -> 
         let ContextValue::String(name) = error.get(ContextKind::InvalidSubcommand)? else {
             return None;
         };
-        if matches!(path, [] | ["agent"]) && (Folder::is_path(name) || service(name).is_ok()) {
+        if matches!(path, [] | ["agent"]) && (Folder::is_path(name) || parse_service(name).is_ok())
+        {
             let service = if name.parse::<u16>().is_ok() { name } else { "SERVICE" };
             return Some(format!("expected a command; did you mean pico http {service}?"));
         }

@@ -56,7 +56,7 @@ impl Pause {
         if std::mem::replace(&mut *paused, next) != next {
             self.mailboxes.send_to_workers(Message::Pause(*paused));
             self.screen.show_paused(*paused);
-            log::paused(*paused);
+            log::pause_changed(*paused);
             log::flush();
         }
     }

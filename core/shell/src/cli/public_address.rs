@@ -1,6 +1,6 @@
 //! Determines how the internet reaches this machine, without sending a packet.
 
-use pico_io::sys::interfaces::default_sources;
+use pico_io::sys::interfaces::default_source_addresses;
 use std::fs;
 use std::net::{IpAddr, Ipv6Addr};
 
@@ -11,12 +11,12 @@ pub(super) fn detect() -> Vec<IpAddr> {
         IpAddr::V4(_) => Some(ip),
         IpAddr::V6(ip) => stable_address(ip, &table).map(IpAddr::V6),
     };
-    default_sources().filter(|ip| is_public(*ip)).filter_map(stable).collect()
+    default_source_addresses().filter(|ip| is_public(*ip)).filter_map(stable).collect()
 }
 
 /// Returns this machine's private IPv4 address if it reaches the internet through NAT.
 pub(super) fn behind_nat() -> Option<IpAddr> {
-    default_sources().find(|ip| ip.is_ipv4() && !is_public(*ip))
+    default_source_addresses().find(|ip| ip.is_ipv4() && !is_public(*ip))
 }
 
 /// Returns `false` for private addresses, including the shared range of RFC 6598.

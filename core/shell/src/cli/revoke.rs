@@ -9,11 +9,11 @@ use pico_core::internal::revocations::{CLOCK_SKEW, PERMANENT_SECONDS, contains_j
 use pico_io::admin::json::{Endpoint, Revocation};
 use pico_io::admin::receipt::{Propagation, RemovalReceipt, RevocationReceipt};
 use pico_io::auth::{self, Claims, token};
-use pico_io::config::{Refusal, long_duration};
-use pico_io::folder::target::encode;
+use pico_io::config::{Refusal, parse_long_duration};
+use pico_io::folder::target::percent_encode;
 use pico_io::log;
 use pico_io::parse::invite::{self, contains_invite};
-use pico_io::parse::secret::line_or_invite;
+use pico_io::parse::secret::read_line_or_invite;
 use pico_io::run::Failure;
 use pico_io::sys::clock::Clock;
 use pico_io::sys::platform::Platform;
@@ -26,7 +26,7 @@ use std::time::Duration;
 pub(super) fn command() -> Command {
     let help =
         "Lift the revocation after this time, which makes its tokens valid again [default: never]";
-    let lasts = option(LASTS_ARG, "DURATION", help).value_parser(long_duration);
+    let lasts = option(LASTS_ARG, "DURATION", help).value_parser(parse_long_duration);
     let revoke = subcommands([
         "Revoke one token",
         "Revoke all tokens issued so far to a subject (sub)",
@@ -121,9 +121,9 @@ impl<'a> Target<'a> {
         let issuer = matches.try_get_one::<String>(ISSUER_ARG).ok().flatten();
         let name = matches.get_one::<String>(NAME_ARG).cloned().unwrap_or_default();
         let file = token_file(&name).filter(|_| of == "token" && !contains_invite(&name));
-        let in_file = file.map(|file| line_or_invite("ID", file));
+        let in_file = file.map(|file| read_line_or_invite("ID", file));
         let text = in_file.transpose().map_err(Refusal)?.unwrap_or_else(|| name.clone());
-        let invited = invite::tokens(&text).map_err(|why| Refusal(format!("ID: {why}")))?;
+        let invited = invite::extract_tokens(&text).map_err(|why| Refusal(format!("ID: {why}")))?;
         if invited.is_none() && !contains_jwt(&text) && text == name {
             if is_part_of_invite(&name) {
                 return Err(Refusal(invite::DAMAGED_MESSAGE.into()));
@@ -159,8 +159,14 @@ impl<'a> Target<'a> {
 
     /// Returns the request target for the admin port.
     fn path(&self) -> String {
-        let issuer = self.issuer.as_ref().map(|issuer| format!("&issuer={}", encode(issuer)));
-        format!("/revocations?{}={}{}", self.kind, encode(&self.name), issuer.unwrap_or_default())
+        let issuer =
+            self.issuer.as_ref().map(|issuer| format!("&issuer={}", percent_encode(issuer)));
+        format!(
+            "/revocations?{}={}{}",
+            self.kind,
+            percent_encode(&self.name),
+            issuer.unwrap_or_default()
+        )
     }
 
     /// Returns the number of seconds until the token is no longer accepted, if that is known.
@@ -215,7 +221,7 @@ impl<'a> Target<'a> {
             Some(claims) => auth::has_audience(claims, &token::audience(port)),
             None => self.kind == "endpoint" && *port != token::ADMIN,
         };
-        let mut ports = token::PORTS.into_iter().filter(is_affected).peekable();
+        let mut ports = token::PORT_NAMES.into_iter().filter(is_affected).peekable();
         (ports.peek().is_some() && ports.all(|port| is_open(&port))).then_some(
             "no port that it applies to requires tokens; set upstream.auth.keys-file or \
              proxy.auth.keys-file",
@@ -345,7 +351,7 @@ fn wait_for_next_second() {
 }
 
 pub(super) fn disconnect<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
-    let endpoint = encode(&Target::read("endpoint", matches)?[0].name);
+    let endpoint = percent_encode(&Target::read("endpoint", matches)?[0].name);
     let mut session = Session::open::<P>(matches)?;
     let found = session.get(&format!("/status/endpoints/{endpoint}")).map_err(|error| {
         let is_unknown = error.to_string().contains("not_found");

@@ -7,7 +7,7 @@ use pico_io::driver::connection::classify_error;
 use pico_io::driver::process;
 use pico_io::log;
 use pico_io::run::Failure;
-use pico_io::run::server::{Plan, watch_for_exit};
+use pico_io::run::server::{Plan, watch_fatal_events};
 use pico_io::sys::platform::Platform;
 use std::io;
 
@@ -26,7 +26,7 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     if let Some(descriptors) = process::raise_descriptor_limit() {
         server.fit(descriptors);
     }
-    let (log_sink, end) = watch_for_exit(log::events(), server.join_timeout);
+    let (log_sink, end) = watch_fatal_events(log::events(), server.join_timeout);
     let workers = server.workers;
     let plan = Plan::bind(server, log_sink)?.with_events(|event| log::node_event(&event));
     plan.log_ports()?;

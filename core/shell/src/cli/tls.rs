@@ -39,7 +39,7 @@ pub(crate) fn profile(
             |flag| Refusal(format!("--{flag}: {url} must start with https:// to use TLS options"));
         return flag.map_or(Ok(None), |flag| Err(why(flag)));
     }
-    let mut tls = CLIENT_TLS_KEYS.read(matches)?;
+    let mut tls = CLIENT_TLS_KEYS.read_flags_and_env(matches)?;
     // Only some commands define `--http2`.
     tls.http2 = matches.try_get_one(HTTP2).ok().flatten().copied().unwrap_or_default();
     let refuse = |wrong: Vec<String>| {

@@ -34,7 +34,7 @@ impl PresentedToken {
     pub(crate) fn install_diagnosis(self) -> impl Fn(Self) + Send + Sync {
         let current = Arc::new(Mutex::new(self));
         let shared = Arc::clone(&current);
-        log::outage::diagnose_token_with(move |status, endpoint| {
+        log::outage::set_token_diagnoser(move |status, endpoint| {
             lock(&shared).diagnose(status, endpoint)
         });
         move |new| *lock(&current) = new

@@ -4,7 +4,7 @@ use super::screen::Screen;
 use super::token_hint::PresentedToken;
 use clap::{Arg, ArgMatches};
 use pico_io::config::{AGENT_KEYS, Agent, Refusal};
-use pico_io::run::agent_reload::Reload;
+use pico_io::run::agent_reload::ReloadOptions;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -40,7 +40,7 @@ impl Watch {
         self,
         screen: Arc<Screen>,
         set_token: impl Fn(PresentedToken) + Send + Sync + 'static,
-    ) -> Result<Reload, Refusal> {
+    ) -> Result<ReloadOptions, Refusal> {
         let Self { matches, file, is_automatic } = self;
         let (agent, settings) = Agent::load(AGENT_KEYS.sources(&matches), true)?;
         let profile = agent.login.map(|login| login.name);
@@ -52,7 +52,7 @@ impl Watch {
             }
             Agent::load(sources, true)
         };
-        Ok(Reload {
+        Ok(ReloadOptions {
             file,
             is_automatic,
             settings,

@@ -24,7 +24,7 @@ use pico_io::driver::process::Threads;
 use pico_io::log;
 use pico_io::run::agent::Plan;
 use pico_io::run::agent_admin::RunningServer;
-use pico_io::run::exposed_ports::{self, USUAL_PORTS};
+use pico_io::run::exposed_ports::{self, DEFAULT_INSPECTOR_PORTS};
 use pico_io::run::server::bind;
 use pico_io::sys::clock::Clock;
 use pico_io::sys::listen;
@@ -58,14 +58,14 @@ impl BoundInspector {
                 && !routes.any(|it| it.backend.service.port == *port)
                 && !exposed_ports::is_exposed(*port)
         };
-        let usual = USUAL_PORTS.filter(|_| settings.port.is_none()).filter(is_unused);
+        let usual = DEFAULT_INSPECTOR_PORTS.filter(|_| settings.port.is_none()).filter(is_unused);
         let listener = match usual.map(loopback).find_map(|address| listen::bind(address).ok()) {
             Some(listener) => listener,
             None => bind("inspector.port", loopback(settings.port.unwrap_or(0)), listen::bind)
                 .map_err(Refusal)?,
         };
         let address = listener.local_addr().map_err(|why| Refusal(why.to_string()))?;
-        settings.bound = Some(address.port());
+        settings.bound_port = Some(address.port());
         let options = Options {
             port: address.port(),
             body_bytes: settings.body_bytes,

@@ -19,7 +19,7 @@ struct MetricsCollector(BuildInfo, Status);
 impl Collector for MetricsCollector {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> Result {
         let (Self(build_info, status), mut page) = (self, MetricWriter(encoder));
-        page.process("pico_agent_build", build_info)?;
+        page.process_info("pico_agent_build", build_info)?;
         page.dropped_datagrams("pico_agent_udp_datagrams_dropped")?;
         let help = "1 if the agent is ready, otherwise 0.";
         page.gauge("pico_agent_ready", help, status.not_ready_reason().is_none().into())?;
@@ -46,12 +46,12 @@ impl Collector for MetricsCollector {
         let help = "Requests that received a complete response from a service.";
         page.counter("pico_agent_requests_answered", help, outcomes.completed)?;
         let help = "Requests that ended without a complete service response, by code.";
-        page.by_code("pico_agent_requests_failed", help, &outcomes.failed)?;
+        page.counters_by_code("pico_agent_requests_failed", help, &outcomes.failed)?;
         let help = "Requests currently in flight.";
         page.gauge("pico_agent_requests_in_flight", help, to_u64(status.calls_in_flight))?;
         let help = "Requests in flight that wait for a service to accept connections.";
         page.gauge("pico_agent_requests_held", help, to_u64(status.calls_held_for_retry))?;
         let help = "Final responses from services, by HTTP status code.";
-        page.by_status("pico_agent_responses", help, &outcomes.statuses)
+        page.counters_by_status("pico_agent_responses", help, &outcomes.statuses)
     }
 }

@@ -58,7 +58,7 @@ fn labels(key: Option<&RouteKey>) -> [(&'static str, &str); 2] {
 
 /// Returns the upper bound of each bucket in seconds, and its number of samples.
 fn buckets(counts: &TrafficCounts) -> Vec<(f64, u64)> {
-    let bounds = BOUNDS_MS.map(Duration::from_millis);
+    let bounds = BUCKET_BOUNDS_MS.map(Duration::from_millis);
     let finite = bounds.map(|bound| (bound.as_secs_f64(), counts.latency_samples_up_to(bound)));
     let mut below = 0;
     let all = finite.into_iter().chain([(f64::INFINITY, counts.latency_samples())]);
@@ -66,4 +66,4 @@ fn buckets(counts: &TrafficCounts) -> Vec<(f64, u64)> {
 }
 
 /// The bucket bounds. They are few, because each is a time series for every endpoint.
-const BOUNDS_MS: [u64; 9] = [5, 25, 50, 100, 250, 500, 1_000, 2_500, 10_000];
+const BUCKET_BOUNDS_MS: [u64; 9] = [5, 25, 50, 100, 250, 500, 1_000, 2_500, 10_000];

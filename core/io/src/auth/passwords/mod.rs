@@ -44,7 +44,7 @@ impl Hasher {
             let pool = Arc::clone(self);
             match spawn("pico-passwords", move || pool.run_worker()) {
                 Ok(_) => state.threads += 1,
-                Err(error) => log::no_password_thread(&error),
+                Err(error) => log::password_thread_failed(&error),
             }
         }
     }
@@ -55,7 +55,7 @@ impl Hasher {
         #[cfg(target_os = "linux")]
         let _ = rustix::process::nice(NICENESS);
         let mut state = lock(&self.state);
-        while let Some(check) = state.queue.start(self.clock.now()) {
+        while let Some(check) = state.queue.start_next(self.clock.now()) {
             drop(state);
             let result = check.result(verify(&check.password, &check.hash));
             // Finish first: a check that joined this one after the reply would get no answer.

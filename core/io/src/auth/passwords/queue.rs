@@ -13,7 +13,7 @@ use std::sync::Arc;
 pub(super) struct Queue {
     owners: BTreeMap<Arc<str>, OwnerQueue>,
     /// The parties that have no check running, in the order of their turns.
-    ready: VecDeque<Arc<str>>,
+    ready_owners: VecDeque<Arc<str>>,
 }
 
 #[derive(Default, Debug)]
@@ -28,7 +28,7 @@ impl Queue {
     pub(super) fn push(&mut self, now: Instant, check: PasswordCheck) -> bool {
         let name = owner_of(&check);
         let was_idle = !self.owners.contains_key(name);
-        self.ready.extend(was_idle.then(|| Arc::clone(name)));
+        self.ready_owners.extend(was_idle.then(|| Arc::clone(name)));
         let party = self.owners.entry(Arc::clone(name)).or_default();
         party.waiting.retain(|check| check.deadline > now);
         match party.running.iter_mut().chain(&mut party.waiting).find(|it| it.is_same(&check)) {
@@ -39,8 +39,8 @@ impl Queue {
     }
 
     /// Starts the next check. Its party gets no other turn until [`finish`](Self::finish).
-    pub(super) fn start(&mut self, now: Instant) -> Option<PasswordCheck> {
-        while let Some(name) = self.ready.pop_front() {
+    pub(super) fn start_next(&mut self, now: Instant) -> Option<PasswordCheck> {
+        while let Some(name) = self.ready_owners.pop_front() {
             let mut waiting = self.owners.remove(&name).unwrap_or_default().waiting;
             waiting.retain(|check| check.deadline > now);
             if let Some(check) = waiting.pop_front() {
@@ -56,7 +56,7 @@ impl Queue {
         if let Some(party) = self.owners.get_mut(owner_of(check)) {
             party.running = None;
             party.waiting.make_contiguous().sort_by_key(|it| it.rule == check.rule);
-            self.ready.push_back(Arc::clone(owner_of(check)));
+            self.ready_owners.push_back(Arc::clone(owner_of(check)));
         }
     }
 }
@@ -85,7 +85,8 @@ mod tests {
     }
 
     fn run(queue: &mut Queue, now: u64) -> String {
-        let next = || queue.start(Instant::from_nanos(now)).inspect(|check| queue.finish(check));
+        let next =
+            || queue.start_next(Instant::from_nanos(now)).inspect(|check| queue.finish(check));
         std::iter::from_fn(next).map(|check| char::from(check.password[0])).collect()
     }
 
@@ -106,7 +107,7 @@ mod tests {
         let all = [("a", "1"), ("a", "2"), ("a", "3"), ("b", "x"), ("b", "y")];
         let idle = all.map(|(rule, password)| queue.push(Instant::ZERO, check(rule, password, 9)));
         assert_eq!(idle, [true, false, false, true, false]);
-        let running: Vec<_> = std::iter::from_fn(|| queue.start(Instant::ZERO)).collect();
+        let running: Vec<_> = std::iter::from_fn(|| queue.start_next(Instant::ZERO)).collect();
         assert_eq!(running, [check("a", "1", 9), check("b", "x", 9)]);
         for check in &running {
             queue.finish(check);
@@ -119,7 +120,7 @@ mod tests {
     fn duplicate_checks_run_once_and_expired_checks_are_skipped() {
         let mut queue = Queue::default();
         queue.push(Instant::ZERO, check("a", "1", 9));
-        let running = queue.start(Instant::ZERO).unwrap();
+        let running = queue.start_next(Instant::ZERO).unwrap();
         for (password, deadline) in [("1", 9), ("2", 5), ("3", 5), ("2", 9)] {
             queue.push(Instant::ZERO, check("a", password, deadline));
         }

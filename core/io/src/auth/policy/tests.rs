@@ -12,7 +12,7 @@ use std::path::Path;
 
 const KEY: Key = Key::new([7; 32]);
 const NOW: u64 = 1_800_000_000;
-const AGAIN: Context = Context { now: NOW, is_recheck: true };
+const AGAIN: VerifyContext = VerifyContext { now: NOW, is_recheck: true };
 
 /// Returns a token of the issuer `a`, with additional or replaced claims.
 fn token(more: &Value) -> Token {
@@ -62,7 +62,7 @@ fn a_revoked_subject_is_refused_whatever_form_its_claims_have() {
         (json!({"sub": 42, "iat": (NOW + 1) * 1_000}), true),
         (json!({"sub": 43, "iat": NOW + 30}), true),
     ] {
-        let found = policy.verify(&token(&claims), Context::first_use(NOW + 1), &index);
+        let found = policy.verify(&token(&claims), VerifyContext::first_use(NOW + 1), &index);
         assert_eq!(found.is_ok(), valid, "{claims}");
     }
 }
@@ -99,8 +99,9 @@ fn read_only_audience_is_valid_only_on_the_admin_port() {
 #[test]
 fn every_token_has_an_id_and_a_revocation_can_name_the_issuer() {
     let policy = policy(&(rule("a", &key_set(), "") + &rule("b", &key_set(), "")));
-    let verify =
-        |claims, index: &Index| policy.verify(&token(&claims), Context::first_use(NOW), index);
+    let verify = |claims, index: &Index| {
+        policy.verify(&token(&claims), VerifyContext::first_use(NOW), index)
+    };
     for claims in [json!({"jti": "x"}), json!({"jti": 7}), json!({"jti": ""}), json!({})] {
         let id = verify(claims.clone(), &Index::default()).unwrap().grant.id.unwrap();
         let index = revocations(Revoked::Token, id);
@@ -123,7 +124,7 @@ fn expired_token_in_use_stays_valid_only_while_a_rule_accepts_it() {
     // The log is throttled per category, which must not depend on the token.
     let categories = ["one", "two"].map(|subject| {
         let token = token(&json!({"exp": 5, "sub": subject}));
-        kept.verify(&token, Context::first_use(NOW), &none).unwrap_err().category()
+        kept.verify(&token, VerifyContext::first_use(NOW), &none).unwrap_err().category()
     });
     assert_eq!(categories[0], categories[1]);
 }
@@ -133,12 +134,12 @@ fn token_in_use_is_kept_without_keys_only_during_the_first_jwks_fetch() {
     let policy = policy(&rule("a", "'http://127.0.0.1:1/keys'", "match: {sub: mine}"));
     let reason = |subject: &str| {
         let token = token(&json!({"sub": subject}));
-        policy.verify(&token, AGAIN, &Index::default()).unwrap_err().error().reason()
+        policy.verify(&token, AGAIN, &Index::default()).unwrap_err().to_token_error().reason()
     };
     assert_eq!(reason("mine"), Reason::VerifierUnavailable);
     assert_eq!(reason("other"), Reason::Unauthenticated);
     policy.sources[0].finish_fetch();
-    assert!(policy.sources[0].has_changed());
+    assert!(policy.sources[0].take_changed());
     assert_eq!(reason("mine"), Reason::Unauthenticated);
 }
 

@@ -4,7 +4,7 @@ use super::Agent;
 use crate::config::listener_item::ListenerItem;
 use crate::config::tls::set_file;
 use crate::config::users::read_users_file;
-use crate::config::value::{flag, long_duration};
+use crate::config::value::{flag, parse_long_duration};
 use pico_core::endpoints::{Authentication, Users};
 use pico_core::internal::passwords::add_user;
 use pico_core::internal::rules::{KEYS, Key, RuleKeys, clean_user};
@@ -48,12 +48,12 @@ impl Agent {
         access: &ServiceAccess,
         endpoint: &EndpointId,
     ) -> Result<(), String> {
-        let conflict = match (access.private, access.has("allow"), access.has("users-file")) {
+        let conflict = match (access.private, access.is_set("allow"), access.is_set("users-file")) {
             (true, true, _) => "private: conflicts with access.allow (--allow)",
             (true, false, true) => "private: conflicts with a password (users-file, --basic-auth)",
             (false, true, true) => "allow: conflicts with a password (users-file, --basic-auth)",
             guards => {
-                if guards == (false, false, false) && access.has("public-paths") {
+                if guards == (false, false, false) && access.is_set("public-paths") {
                     self.warnings.push(format!("{endpoint}: access.{NEEDS_AUTHENTICATION}"));
                 }
                 let link = access.private.then(|| access.link_lifetime.unwrap_or(LINK_LIFETIME));
@@ -81,7 +81,7 @@ impl Agent {
         self.warnings.extend(warnings.map(|why| format!("{endpoint}: access.{why}")));
         let rule = keys.validate(endpoint.into(), users.is_some(), false);
         let mut rule = rule.map_err(|why| why.to_string())?;
-        if !access.has("allow") {
+        if !access.is_set("allow") {
             rule.authentication = users.map_or(Authentication::Public, Authentication::Basic);
         }
         let released = self.gates.add(self.settings.listeners.len(), rule, link)?;
@@ -120,14 +120,14 @@ impl ServiceAccess {
             }
             (_, Some(key)) => key.set_lenient(&mut self.keys, text)?,
             ("private", None) => self.private = flag(text)?,
-            ("link-lifetime", None) => self.link_lifetime = Some(long_duration(text)?),
+            ("link-lifetime", None) => self.link_lifetime = Some(parse_long_duration(text)?),
             (_, None) => set_file(&mut self.users_file, text)?,
         }
         Ok(())
     }
 
     /// Applies a listener's own `access` keys, each of which replaces the agent-wide value.
-    pub(super) fn apply_listener(&mut self, item: &ListenerItem) -> Result<(), String> {
+    pub(super) fn apply_listener_overrides(&mut self, item: &ListenerItem) -> Result<(), String> {
         let mut before = BTreeSet::new();
         for entry in &item.entries {
             let Some(key) = entry.name.strip_prefix("access.") else { continue };
@@ -136,7 +136,7 @@ impl ServiceAccess {
             {
                 key.unset(&mut self.keys);
             }
-            self.set(key, &entry.text).map_err(|why| item.error(entry, why))?;
+            self.set(key, &entry.text).map_err(|why| item.value_error(entry, why))?;
         }
         if before.contains("link-lifetime") && !self.private {
             return Err(format!("{}: access.{NEEDS_PRIVATE}", item.location(item.position)));
@@ -145,12 +145,12 @@ impl ServiceAccess {
     }
 
     /// Returns the first key that is set and that only HTTP requests can be checked against.
-    pub(super) fn http_key(&self) -> Option<&'static str> {
-        ["methods", "paths", "users-file", "allow"].into_iter().find(|key| self.has(key))
+    pub(super) fn first_http_only_key(&self) -> Option<&'static str> {
+        ["methods", "paths", "users-file", "allow"].into_iter().find(|key| self.is_set(key))
     }
 
     /// Rejects a lifetime that suggests a private link although the only listener has none.
-    pub(super) fn check_only_listener(&self) -> Result<(), String> {
+    pub(super) fn check_link_lifetime(&self) -> Result<(), String> {
         if self.link_lifetime.is_some() && !self.private {
             Err(NEEDS_PRIVATE.into())
         } else {
@@ -159,7 +159,7 @@ impl ServiceAccess {
     }
 
     /// Returns whether a key of a rule, or else a password, is set.
-    fn has(&self, key: &str) -> bool {
+    fn is_set(&self, key: &str) -> bool {
         let has_users = self.users_file.is_some() || self.users.is_some();
         Key::find(key).map_or(has_users, |key| key.is_set(&self.keys))
     }

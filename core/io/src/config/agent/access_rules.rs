@@ -16,7 +16,7 @@ pub struct ListenerAccessRules {
     /// Each rule with the lifetime of its link, by index in `settings.listeners`.
     rules: BTreeMap<usize, (Rule, Option<Duration>)>,
     /// Listeners that share an endpoint also share its requests, and so need the same link.
-    secrets: BTreeMap<EndpointPattern, Secret>,
+    link_secrets: BTreeMap<EndpointPattern, Secret>,
 }
 
 #[derive(Clone)]
@@ -35,10 +35,10 @@ impl ListenerAccessRules {
         rule: Rule,
         link: Option<Duration>,
     ) -> Result<Option<EndpointRule>, String> {
-        if link.is_some() && !self.secrets.contains_key(&rule.endpoint) {
+        if link.is_some() && !self.link_secrets.contains_key(&rule.endpoint) {
             let random = process::random_bytes();
             let random = random.map_err(|why| format!("private: cannot generate a link: {why}"))?;
-            self.secrets
+            self.link_secrets
                 .insert(rule.endpoint.clone(), Secret { random, created: Clock::unix_now() });
         }
         let mut released = EndpointRule::from(rule.clone());
@@ -57,8 +57,8 @@ impl ListenerAccessRules {
 
     /// Keeps the links of the endpoints that were also private before a reload.
     pub(crate) fn keep_links(&mut self, previous: &Self) {
-        for (endpoint, secret) in &mut self.secrets {
-            if let Some(kept) = previous.secrets.get(endpoint) {
+        for (endpoint, secret) in &mut self.link_secrets {
+            if let Some(kept) = previous.link_secrets.get(endpoint) {
                 secret.clone_from(kept);
             }
         }
@@ -70,16 +70,16 @@ impl ListenerAccessRules {
 
     /// Returns whether any listener has a private link.
     pub fn has_links(&self) -> bool {
-        !self.secrets.is_empty()
+        !self.link_secrets.is_empty()
     }
 
     /// Completes the `released` part of a listener's rule, which a program may have changed.
-    pub(super) fn complete(&self, index: usize, released: Option<Rule>) -> Option<Rule> {
+    pub(super) fn complete_rule(&self, index: usize, released: Option<Rule>) -> Option<Rule> {
         let Some((mut rule, link)) = self.rules.get(&index).cloned() else { return released };
         let part =
             released.unwrap_or_else(|| Rule::new(rule.endpoint.clone(), Authentication::Public));
         if let Some(lifetime) = link {
-            let secret = self.secrets.get(&rule.endpoint).expect("`add` generates the secret");
+            let secret = self.link_secrets.get(&rule.endpoint).expect("`add` generates the secret");
             // Round up, because `created` is rounded down.
             let expires = secret.created.saturating_add(lifetime.as_secs()).saturating_add(1);
             let link = PrivateLink::new(&secret.random, UnixTime::from_unix(expires));

@@ -6,7 +6,7 @@ use crate::config::value::flag;
 use crate::config::{ConfigErrors, Refusal};
 use crate::folder::Site;
 use crate::log;
-use crate::parse::address::service;
+use crate::parse::address::parse_service;
 use crate::parse::file_name::expand_home;
 use crate::parse::yaml::Entry;
 use pico_core::agent::{HostHeader, Listener, ListenerOptions, Service};
@@ -20,7 +20,7 @@ pub struct Folder {
     pub(crate) site: Site,
     /// The index of the folder's in-process service. Until the folder's server has been started,
     /// no service has this index.
-    pub(crate) index: u16,
+    pub(crate) service_index: u16,
     /// The name of the service in events. It contains a path separator, unlike a network address.
     name: String,
 }
@@ -32,7 +32,8 @@ impl Folder {
         let path = Path::new(addr);
         let is_relative = |(first, _): (&str, &str)| {
             let is_host = first.contains([':', '.']) || first == "localhost";
-            service(addr).is_err() && (path.is_dir() || !is_host && service(first).is_err())
+            parse_service(addr).is_err()
+                && (path.is_dir() || !is_host && parse_service(first).is_err())
         };
         path.has_root()
             || [".", "..", "~"].iter().any(|start| path.starts_with(start))
@@ -62,19 +63,19 @@ impl Folder {
             return Err("the root of the file system cannot be served; name a folder in it".into());
         }
         let slash = if addr.contains(std::path::is_separator) { "" } else { "/" };
-        let site = Site { path, spa: false, mount: None };
-        Ok(Self { site, index: u16::MAX, name: format!("{}{slash}", log::escape(addr)) })
+        let site = Site { path, spa: false, mount_prefix: None };
+        Ok(Self { site, service_index: u16::MAX, name: format!("{}{slash}", log::escape(addr)) })
     }
 
     /// Checks that the folder can be read now.
-    pub fn check(&self) -> Result<(), String> {
+    pub fn check_readable(&self) -> Result<(), String> {
         let entries = self.site.path.read_dir();
         entries.map(drop).map_err(|why| format!("cannot read the folder {}: {why}", self.name))
     }
 
     /// Describes why the folder cannot be served as intended at present.
     pub(super) fn warning(&self) -> Option<String> {
-        if let Err(why) = self.check() {
+        if let Err(why) = self.check_readable() {
             return Some(format!("{why}; its requests fail until it is readable"));
         }
         (self.site.spa && !self.site.path.join("index.html").is_file())
@@ -82,7 +83,7 @@ impl Folder {
     }
 
     /// Corrects the error about an invalid service address if a folder or a file has that name.
-    pub(super) fn suggest(addr: &str, why: String) -> String {
+    pub(super) fn add_path_hint(addr: &str, why: String) -> String {
         if Path::new(addr).is_dir() {
             format!("{why}; to serve the folder, write ./{addr}")
         } else if Path::new(addr).is_file() {
@@ -96,11 +97,11 @@ impl Folder {
 
     /// Returns the in-process service that serves the folder.
     pub(super) fn service(&self) -> InProcess {
-        InProcess { index: self.index, name: self.name.clone() }
+        InProcess { index: self.service_index, name: self.name.clone() }
     }
 
     /// Makes a listener's options name this folder.
-    pub(super) fn apply(&self, listener: &mut ListenerOptions) {
+    pub(super) fn apply_to_listener(&self, listener: &mut ListenerOptions) {
         listener.in_process = Some(self.service());
         (listener.tcp, listener.health_check) = (None, None);
         (listener.host_header, listener.forwarded_host) = (HostHeader::Keep, ForwardedHost::Public);
@@ -140,22 +141,26 @@ impl Agent {
         let mut spa = false;
         for entry in &item.entries {
             match entry.name.as_str() {
-                "spa" if !entry.unset => spa = item.parse(entry, errors, flag).unwrap_or(spa),
-                name if super::routes::is_key(name) || super::headers::is_key(name) => {}
+                "spa" if !entry.expands_to_empty => {
+                    spa = item.parse_value(entry, errors, flag).unwrap_or(spa);
+                }
+                name if super::routes::is_route_key(name)
+                    || super::headers::is_header_key(name) => {}
                 name if !KEYS.is_listener_key(name) => {
-                    errors.add(item.unknown_key(entry, KEYS.listener));
+                    errors.add(item.unknown_key_error(entry, KEYS.allowed_in_listener));
                 }
                 "endpoint" | "addr" => {}
-                name if name.starts_with("access.") || entry.unset => {}
-                _ => errors.add(item.error(entry, "does not apply to a folder")),
+                name if name.starts_with("access.") || entry.expands_to_empty => {}
+                _ => errors.add(item.value_error(entry, "does not apply to a folder")),
             }
         }
-        let folder = item.parse(addr, errors, Folder::parse);
-        let id = item.parse(item.require("endpoint", errors)?, errors, super::endpoint_id)?;
+        let folder = item.parse_value(addr, errors, Folder::parse);
+        let id =
+            item.parse_value(item.require("endpoint", errors)?, errors, super::parse_endpoint_id)?;
         let mut folder = folder?;
         folder.site.spa = spa;
         let mut access = self.access.clone();
-        errors.ok_or_record(access.apply_listener(item));
+        errors.ok_or_record(access.apply_listener_overrides(item));
         let guarded = self.apply_http_access(&access, &id);
         errors.ok_or_record(
             guarded.map_err(|why| format!("{}: access.{why}", item.location(item.position))),

@@ -4,7 +4,7 @@ use super::Agent;
 use crate::config::ConfigErrors;
 use crate::config::key::{Key, key};
 use crate::config::listener_item::ListenerItem;
-use crate::parse::yaml::is_headers;
+use crate::parse::yaml::is_headers_key;
 use pico_core::agent::ListenerOptions;
 use pico_core::endpoints::Authentication;
 use pico_core::internal::agent::{HeaderRule, HeaderRules};
@@ -12,7 +12,7 @@ use pico_core::internal::rules::clean;
 
 /// Adds a rule to the list that the key `name` selects. A JSON array holds several rules, for an
 /// environment variable, and an empty text clears the list.
-pub(super) fn set(rules: &mut HeaderRules, name: &str, text: &str) -> Result<(), String> {
+pub(super) fn add_rule(rules: &mut HeaderRules, name: &str, text: &str) -> Result<(), String> {
     let list = if name.ends_with(REQUEST) { &mut rules.request } else { &mut rules.response };
     if text.is_empty() {
         list.clear();
@@ -38,9 +38,9 @@ impl Agent {
         item: &ListenerItem,
         errors: &mut ConfigErrors,
     ) {
-        for entry in item.entries.iter().filter(|entry| is_key(&entry.name)) {
+        for entry in item.entries.iter().filter(|entry| is_header_key(&entry.name)) {
             let rules = self.listener_headers.entry(index).or_default();
-            item.parse(entry, errors, |text| set(rules, &entry.name, text));
+            item.parse_value(entry, errors, |text| add_rule(rules, &entry.name, text));
         }
     }
 
@@ -56,12 +56,12 @@ impl Agent {
 }
 
 /// Returns whether an entry of a listener or route is one of its own header rules.
-pub(super) fn is_key(name: &str) -> bool {
-    is_headers(name) && !name.contains('.')
+pub(super) fn is_header_key(name: &str) -> bool {
+    is_headers_key(name) && !name.contains('.')
 }
 
 /// Returns a warning if anyone can use the credentials that a listener adds to requests.
-pub(super) fn warning(listener: &ListenerOptions) -> Option<String> {
+pub(super) fn exposed_credentials_warning(listener: &ListenerOptions) -> Option<String> {
     let routes = listener.routes.iter().map(|route| &route.backend.headers);
     let logs_in =
         routes.chain([&listener.headers]).any(|rules| rules.sets_request_header("authorization"));
@@ -83,10 +83,10 @@ pub(super) fn warning(listener: &ListenerOptions) -> Option<String> {
 pub(super) const KEYS: &[Key<Agent>] = &[
     key("service.request-headers", "NAME:VALUE...", "")
         .help("Set a header of requests to services. An empty value removes the header")
-        .set(|a, text| set(&mut a.headers, REQUEST, text)),
+        .set(|a, text| add_rule(&mut a.headers, REQUEST, text)),
     key("service.response-headers", "NAME:VALUE...", "")
         .help("Set a header of services' responses. An empty value removes the header")
-        .set(|a, text| set(&mut a.headers, "response-headers", text)),
+        .set(|a, text| add_rule(&mut a.headers, "response-headers", text)),
 ];
 
 const REQUEST: &str = "request-headers";

@@ -3,7 +3,7 @@
 use super::Agent;
 use crate::config::key::{Key, key};
 use crate::config::listener_item::ListenerItem;
-use crate::config::value::{count, positive_duration};
+use crate::config::value::{parse_count, parse_positive_duration};
 use pico_core::agent::{HealthCheck, HealthProbe};
 
 /// The configured health check of a service. Its timing can be set while it is off, because a
@@ -29,16 +29,20 @@ impl ServiceHealth {
                 self.check.probe = probe.unwrap_or(HealthProbe::Tcp);
             }
             "health-check-interval" => {
-                let interval = positive_duration(text)?;
+                let interval = parse_positive_duration(text)?;
                 if interval < HealthCheck::INTERVAL_MIN {
                     let least = HealthCheck::INTERVAL_MIN;
                     return Err(format!("expected at least {least:?}, not {text:?}"));
                 }
                 self.check.interval = interval;
             }
-            "health-check-timeout" => self.check.timeout = positive_duration(text)?,
-            "health-check-failures" => self.check.unhealthy_threshold = count(text, THRESHOLD_MAX)?,
-            "health-check-successes" => self.check.healthy_threshold = count(text, THRESHOLD_MAX)?,
+            "health-check-timeout" => self.check.timeout = parse_positive_duration(text)?,
+            "health-check-failures" => {
+                self.check.unhealthy_threshold = parse_count(text, THRESHOLD_MAX)?;
+            }
+            "health-check-successes" => {
+                self.check.healthy_threshold = parse_count(text, THRESHOLD_MAX)?;
+            }
             _ => unreachable!("{name} is not a health check key"),
         }
         Ok(())
@@ -67,11 +71,11 @@ impl Agent {
         if tcp {
             health.check.probe = HealthProbe::Tcp;
         }
-        let entries = item.entries.iter().filter(|entry| !entry.unset);
+        let entries = item.entries.iter().filter(|entry| !entry.expands_to_empty);
         for entry in entries.filter(|entry| ServiceHealth::has_key(&entry.name)) {
-            health.set(&entry.name, &entry.text).map_err(|why| item.error(entry, why))?;
+            health.set(&entry.name, &entry.text).map_err(|why| item.value_error(entry, why))?;
             if tcp && health.is_http() {
-                return Err(item.error(entry, NOT_FOR_TCP));
+                return Err(item.value_error(entry, NOT_FOR_TCP));
             }
         }
         let index = self.settings.listeners.len();

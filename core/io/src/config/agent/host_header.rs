@@ -5,7 +5,7 @@ use pico_core::agent::HostHeader;
 use rustls::pki_types::{DnsName, ServerName};
 
 /// Parses a `host-header` value: `keep`, `rewrite` or a fixed host.
-pub(super) fn host_header_of(text: &str) -> Result<HostHeader, String> {
+pub(super) fn parse_host_header(text: &str) -> Result<HostHeader, String> {
     let lower = text.to_ascii_lowercase();
     // Treat a keyword with one letter missing as a typo. Other near matches could be real host
     // names.
@@ -30,7 +30,7 @@ pub(super) fn host_header_of(text: &str) -> Result<HostHeader, String> {
 }
 
 /// Returns the name in a fixed `Host` header, if it is a DNS name and so can be sent as SNI.
-pub(super) fn virtual_host(header: &HostHeader) -> Option<ServerName<'static>> {
+pub(super) fn sni_name(header: &HostHeader) -> Option<ServerName<'static>> {
     let HostHeader::Value(value) = header else { return None };
     let name = value.split(':').next()?;
     DnsName::try_from(name.to_owned()).ok().map(ServerName::DnsName)

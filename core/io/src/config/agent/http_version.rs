@@ -32,7 +32,7 @@ impl HttpVersion {
     }
 
     /// Returns `tcp` or `udp`, or `None` for HTTP.
-    pub(super) const fn raw_name(self) -> Option<&'static str> {
+    pub(super) const fn layer4_name(self) -> Option<&'static str> {
         match self {
             Self::Auto | Self::Http1 | Self::Http2 => None,
             Self::Tcp => Some("tcp"),

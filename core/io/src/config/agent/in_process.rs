@@ -12,7 +12,7 @@ use std::sync::Arc;
 #[derive(Clone, Default, Debug)]
 pub(crate) struct InProcessServices {
     /// The service of each in-process listener, by index in `settings.listeners`.
-    pub(super) of_listener: BTreeMap<usize, InProcess>,
+    pub(super) by_listener: BTreeMap<usize, InProcess>,
     pub(crate) dialers: Vec<Arc<Dialer>>,
 }
 
@@ -26,8 +26,8 @@ impl Agent {
     /// Makes the listener at `index` connect to the returned acceptor instead of to its service.
     /// `name` is the name of the service in events.
     pub(crate) fn serve_in_process(&mut self, index: usize, name: &str) -> in_process::Listener {
-        let (dialer, acceptor) = in_process::service();
-        let InProcessServices { of_listener, dialers } = &mut self.in_process;
+        let (dialer, acceptor) = in_process::service_pair();
+        let InProcessServices { by_listener: of_listener, dialers } = &mut self.in_process;
         let number = dialers.len().try_into().expect("an agent has few in-process services");
         of_listener.insert(index, InProcess { index: number, name: name.to_owned() });
         dialers.push(Arc::new(dialer));

@@ -2,7 +2,7 @@
 
 use super::Agent;
 use crate::config::key::{Key, key};
-use crate::config::value::{flag, size};
+use crate::config::value::{flag, parse_size};
 use pico_core::id::WorkerId;
 use pico_core::internal::capture::CaptureOptions;
 
@@ -14,7 +14,7 @@ pub struct InspectorSettings {
     /// The port to listen on, or `None` for the first free port from 4040.
     pub port: Option<u16>,
     /// The port on which the inspector listens, once it does.
-    pub bound: Option<u16>,
+    pub bound_port: Option<u16>,
     pub body_bytes: usize,
     memory_bytes: usize,
 }
@@ -24,11 +24,11 @@ impl InspectorSettings {
     ///
     /// Each worker fills one batch while the inspector holds another, so all batches together use a
     /// quarter of the memory.
-    pub(crate) fn capture(&self, worker: WorkerId, workers: u16) -> Option<CaptureOptions> {
+    pub(crate) fn capture_options(&self, worker: WorkerId, workers: u16) -> Option<CaptureOptions> {
         let batch_bytes = self.memory_bytes / 8 / usize::from(workers);
         Some(CaptureOptions {
             worker,
-            inspector_port: self.bound?,
+            inspector_port: self.bound_port?,
             body_bytes_max: self.body_bytes,
             batch_bytes_max: batch_bytes,
         })
@@ -40,7 +40,7 @@ impl InspectorSettings {
     }
 
     /// Checks that the memory has room for several whole bodies.
-    pub(super) fn check(&self) -> Result<(), String> {
+    pub(super) fn check_memory_limit(&self) -> Result<(), String> {
         let least = self.body_bytes.saturating_mul(32).max(MIB);
         if self.memory_bytes < least {
             let least = least.div_ceil(MIB);
@@ -54,7 +54,13 @@ impl InspectorSettings {
 
 impl Default for InspectorSettings {
     fn default() -> Self {
-        Self { enabled: None, port: None, bound: None, body_bytes: MIB, memory_bytes: 64 * MIB }
+        Self {
+            enabled: None,
+            port: None,
+            bound_port: None,
+            body_bytes: MIB,
+            memory_bytes: 64 * MIB,
+        }
     }
 }
 
@@ -73,10 +79,10 @@ pub(super) const KEYS: &[Key<Agent>] = &[
             "Maximum size that the inspector captures of each body. A longer body is forwarded \
                in full, but shown truncated, and its request cannot be replayed",
         )
-        .set(|a, text| size(text).map(|found| a.inspector.body_bytes = found)),
+        .set(|a, text| parse_size(text).map(|found| a.inspector.body_bytes = found)),
     key("inspector.limit.memory", "SIZE", "64MiB")
         .help("Maximum memory for captured requests. The inspector discards the oldest first")
-        .set(|a, text| size(text).map(|found| a.inspector.memory_bytes = found)),
+        .set(|a, text| parse_size(text).map(|found| a.inspector.memory_bytes = found)),
 ];
 
 const MIB: usize = 1024 * 1024;

@@ -1,17 +1,18 @@
 //! The configuration keys of `pico agent`.
 
 use super::{
-    AdminAddress, Agent, HttpVersion, headers, health_check, host_header_of, inspector, tcp,
+    AdminAddress, Agent, HttpVersion, headers, health_check, inspector, parse_host_header, tcp,
 };
 use crate::config::key::{Key, Keys, key};
 use crate::config::tls::{self, client_tls, set_file};
 use crate::config::value::{
-    address, count, duration, flag, optional, positive_duration, timeout, workers,
+    flag, parse_count, parse_duration, parse_listen_address, parse_optional,
+    parse_positive_duration, parse_timeout, parse_worker_count,
 };
 use crate::log::{Format, Levels, Part};
-use crate::parse::address::split_tls;
+use crate::parse::address::split_url;
 use crate::parse::secret::set_token;
-use crate::parse::suggest::keyword;
+use crate::parse::suggest::parse_keyword;
 use crate::transport::proxy::{self, ProxyUrl};
 use pico_core::Limits;
 use pico_core::agent::{Server, TUNNELS_MAX};
@@ -45,8 +46,13 @@ pub static KEYS: Keys<Agent> = Keys {
         ("access-log.file", "Append one line per request to this file"),
         ("log.level", "off, error, warn, info or debug"),
     ],
-    secret: &["connect.token", proxy::KEY, "service.request-headers", "service.response-headers"],
-    listener: &[
+    secret_names: &[
+        "connect.token",
+        proxy::CONFIG_KEY,
+        "service.request-headers",
+        "service.response-headers",
+    ],
+    allowed_in_listener: &[
         "endpoint",
         "addr",
         "routes",
@@ -87,7 +93,7 @@ const SERVER: &[Key<Agent>] = &[
     key("connect.url", "URL", "http://localhost:8002")
         .help("URL of the server's upstream port")
         .set(|a, text| {
-            let ((host, port), path, tls) = split_tls(text, &["http", "ws"])?;
+            let ((host, port), path, tls) = split_url(text, &["http", "ws"])?;
             let prefix = path.trim_end_matches('/').to_owned();
             a.secure = tls;
             a.settings.server = Server { host, port, prefix };
@@ -105,11 +111,13 @@ const SERVER: &[Key<Agent>] = &[
     key("connect.timeout", "DURATION", "(5s to connect, 10s for the handshake)")
         .help("Timeout for connecting to one server address and, separately, for the handshake")
         .set(|a, text| {
-            let found = positive_duration(text)?;
+            let found = parse_positive_duration(text)?;
             (a.limits.dial_timeout, a.limits.handshake_timeout) = (found, found);
             Ok(())
         }),
-    Key::proxy_url(proxy::KEY, |a, text| ProxyUrl::parse(text).map(|found| a.proxy_url = found)),
+    Key::proxy_url(proxy::CONFIG_KEY, |a, text| {
+        ProxyUrl::parse(text).map(|found| a.proxy_url = found)
+    }),
 ];
 
 /// Keys that control how requests are sent to services.
@@ -122,13 +130,13 @@ const SERVICE: &[Key<Agent>] = &[
         .set(|a, text| HttpVersion::parse(text).map(|found| a.http_version = found)),
     key("service.proxy-protocol", "off|v1|v2", "off")
         .help("Send TCP services a PROXY protocol header with the client's address")
-        .set(|a, text| tcp::proxy_protocol(text).map(|found| a.tcp.proxy_protocol = found)),
+        .set(|a, text| tcp::parse_proxy_protocol(text).map(|found| a.tcp.proxy_protocol = found)),
     key("service.host-header", "keep|rewrite|HOST", "keep")
         .help(
             "Host header to send to services: the client's (keep), the service's own address \
                (rewrite), or a fixed value, which is also the default for SNI",
         )
-        .set(|a, text| host_header_of(text).map(|found| a.host_header = found)),
+        .set(|a, text| parse_host_header(text).map(|found| a.host_header = found)),
     key("service.forwarded-host", "public|local", "public")
         .help(
             "Origin to send in X-Forwarded-Host and X-Forwarded-Proto: the one that the client \
@@ -147,7 +155,7 @@ const SERVICE: &[Key<Agent>] = &[
             "Maximum time to keep an interrupted TCP connection open for pico forward to resume \
                it; 0s disables resumption",
         )
-        .set(|a, text| duration(text).map(|found| a.resume_timeout = found)),
+        .set(|a, text| parse_duration(text).map(|found| a.resume_timeout = found)),
 ];
 
 /// The key that disables certificate verification. It exists only for connections to services, not
@@ -161,16 +169,16 @@ const SKIP_VERIFY: &[Key<Agent>] =
 const SERVICE_CONNECTIONS: &[Key<Agent>] = &[
     key("service.timeout.body", "DURATION", "1h")
         .help("Maximum time to wait for more of a response body, or off")
-        .set(|a, text| timeout(text).map(|found| a.limits.stall_timeout = found)),
+        .set(|a, text| parse_timeout(text).map(|found| a.limits.stall_timeout = found)),
     key("service.timeout.write", "DURATION", "5m")
         .help("Maximum time to wait for a service that has stopped reading a request, or off")
-        .set(|a, text| timeout(text).map(|found| a.limits.write_timeout = found)),
+        .set(|a, text| parse_timeout(text).map(|found| a.limits.write_timeout = found)),
     key("service.timeout.unresponsive", "DURATION", "20s")
         .help(
             "Maximum time for a service to acknowledge a liveness probe before its open gRPC \
                streams fail, or off",
         )
-        .set(|a, text| timeout(text).map(|found| a.unresponsive_timeout = found)),
+        .set(|a, text| parse_timeout(text).map(|found| a.unresponsive_timeout = found)),
     key("service.keep-alive", "true|false", "true")
         .help("Reuse connections to services for multiple requests. Required for NTLM")
         .set(|a, text| {
@@ -230,25 +238,25 @@ const TUNNEL: &[Key<Agent>] = &[
                without incoming data. Only with the default, its TCP connections and WebSockets \
                survive an outage of 90s",
         )
-        .set(|a, text| positive_duration(text).map(|found| a.limits.heartbeat = found)),
+        .set(|a, text| parse_positive_duration(text).map(|found| a.limits.heartbeat = found)),
     key("connect.write-timeout", "DURATION", "30s")
         .help(
             "Maximum time to wait for a server that has stopped reading from a tunnel, or off. A \
                value of 30s or more can be extended for an agent's TCP connections and WebSockets",
         )
-        .set(|a, text| timeout(text).map(|found| a.limits.tunnel_write_timeout = found)),
+        .set(|a, text| parse_timeout(text).map(|found| a.limits.tunnel_write_timeout = found)),
     key("connect.tunnels", "NUMBER", "2")
         .help(
             "Maximum number of tunnels per endpoint. Additional tunnels go to other nodes for \
                failover, or let requests bypass large bodies on a high-latency link",
         )
-        .set(|a, text| count(text, TUNNELS_MAX).map(|found| a.settings.tunnels = found)),
+        .set(|a, text| parse_count(text, TUNNELS_MAX).map(|found| a.settings.tunnels = found)),
     key("connect.limit.streams", "NUMBER", "1024")
         .help("Maximum number of concurrent requests per tunnel")
-        .set(|a, text| count(text, 2048).map(|found| a.limits.streams = found)),
+        .set(|a, text| parse_count(text, 2048).map(|found| a.limits.streams = found)),
     key("connect.limit.dials", "NUMBER", "256")
         .help("Maximum number of concurrent registration attempts per worker")
-        .set(|a, text| count(text, 65_536).map(|found| a.limits.dials = found)),
+        .set(|a, text| parse_count(text, 65_536).map(|found| a.limits.dials = found)),
 ];
 
 /// The key that enables the admin port.
@@ -260,7 +268,7 @@ const ADMIN: &[Key<Agent>] = &[key("admin.bind-addr", "HOST:PORT^", "")
     .set(|a, text| {
         let named = text.rsplit_once(':').filter(|_| text.parse::<SocketAddr>().is_err());
         let name = named.map(|(host, _)| host.to_owned());
-        let address = optional(text, address)?;
+        let address = parse_optional(text, parse_listen_address)?;
         a.admin = address.map(|address| AdminAddress { address, name });
         Ok(())
     })];
@@ -271,7 +279,7 @@ const SHUTDOWN: &[Key<Agent>] = &[key("grace-period", "DURATION", "1m")
         "Maximum time for in-flight requests to finish after a shutdown signal. For pico http \
            and pico tcp on a terminal, the default is 1s",
     )
-    .set(|a, text| duration(text).map(|found| a.settings.grace = found))];
+    .set(|a, text| parse_duration(text).map(|found| a.settings.grace = found))];
 
 /// Keys for the log and the access log.
 const LOGGING: &[Key<Agent>] = &[
@@ -288,7 +296,8 @@ const LOGGING: &[Key<Agent>] = &[
         .set(|a, text| set_file(&mut a.access_log.file, text)),
     key("access-log.format", "text|json", "text").help("Format of the access log").set(
         |a, text| {
-            keyword(text, &[("text", false), ("json", true)]).map(|found| a.access_log.json = found)
+            parse_keyword(text, &[("text", false), ("json", true)])
+                .map(|found| a.access_log.json = found)
         },
     ),
     key("access-log.query", "true|false", "false")
@@ -305,7 +314,7 @@ const WORKERS: &[Key<Agent>] = &[key("workers", "NUMBER", "1")
         "Number of worker threads. Listeners are divided among the workers, so the agent \
            starts at most one worker per listener",
     )
-    .set(|a, text| workers(text).map(|found| a.workers = found))];
+    .set(|a, text| parse_worker_count(text).map(|found| a.workers = found))];
 
 /// The log components that an agent has.
 const LOG_COMPONENTS: [Part; 4] = [Part::Request, Part::Tunnel, Part::Service, Part::Process];

@@ -1,7 +1,7 @@
 //! The TLS and proxy profiles with which the agent connects to its server and its services.
 
 use super::Agent;
-use super::host_header::virtual_host;
+use super::host_header::sni_name;
 use crate::config::{ConfigErrors, Setting};
 use crate::parse::address::format_host_port;
 use crate::transport::proxy::{self, ProxyChoice, ProxyUrl};
@@ -15,7 +15,7 @@ use std::sync::Arc;
 impl Agent {
     /// Returns the TLS profile of a transport, or `None` if the transport is not a direct TLS
     /// connection.
-    pub(super) fn tls_of(&self, transport: Transport) -> Option<&Profile> {
+    pub(super) fn tls_profile_for(&self, transport: Transport) -> Option<&Profile> {
         let Transport::Profile(number) = transport else { return None };
         match self.profiles.get(usize::try_from(number).ok()?)? {
             DialProfile::Tls(profile) => Some(profile),
@@ -44,16 +44,16 @@ impl Agent {
         host_header: &HostHeader,
     ) -> Result<Transport, Vec<String>> {
         let dialed = tls.name(&service.host).map_err(|why| vec![why])?;
-        let profile = match virtual_host(host_header) {
+        let profile = match sni_name(host_header) {
             Some(name) if tls.server_name.is_none() => {
                 Profile { config: self.tls_config(tls, Some(dialed))?, name }
             }
             Some(_) | None => Profile { config: self.tls_config(tls, None)?, name: dialed },
         };
-        Ok(self.add(DialProfile::Tls(profile)))
+        Ok(self.add_dial_profile(DialProfile::Tls(profile)))
     }
 
-    fn profile(&self, tls: &ClientTls, host: &str) -> Result<Profile, Vec<String>> {
+    fn build_tls_profile(&self, tls: &ClientTls, host: &str) -> Result<Profile, Vec<String>> {
         let name = tls.name(host).map_err(|why| vec![why])?;
         Ok(Profile { config: self.tls_config(tls, None)?, name })
     }
@@ -76,40 +76,43 @@ impl Agent {
         config.map_or_else(|| ReloadedConfig::open_with_alias(tls, alias), Ok)
     }
 
-    fn add(&mut self, profile: DialProfile) -> Transport {
+    fn add_dial_profile(&mut self, profile: DialProfile) -> Transport {
         self.profiles.push(profile);
         Transport::Profile(u32::try_from(self.profiles.len() - 1).unwrap_or(u32::MAX))
     }
 
     /// Selects the HTTP proxy and the TLS settings for the connection to the server.
-    pub(super) fn check_server(&mut self, errors: &mut ConfigErrors) {
+    pub(super) fn select_server_transport(&mut self, errors: &mut ConfigErrors) {
         let Server { host, port, .. } = self.settings.server.clone();
         self.proxy = self.proxy_url.choose((&host, port), self.secure, proxy::env_var);
         let mut open = |profile| errors.ok_or_record_all("connect.tls.", profile);
         let tls = self.secure.then(|| {
             if self.supplied_tls.is_empty() {
-                self.profile(&self.tls, &host)
+                self.build_tls_profile(&self.tls, &host)
             } else {
                 Profile::open_with(&self.tls, &host, &self.supplied_tls)
             }
         });
         let tls = tls.and_then(&mut open);
         if let Some(profile) = tls.clone() {
-            self.settings.wire = self.add(DialProfile::Tls(profile));
+            self.settings.wire = self.add_dial_profile(DialProfile::Tls(profile));
         }
         // An HTTPS proxy is verified against the same root CAs as the server.
         let roots = ClientTls { root_cas: self.tls.root_cas.clone(), ..ClientTls::default() };
         let mut used = self.secure;
-        if let ProxyChoice::By(proxy, _) = self.proxy.clone() {
-            let mut request =
-                ConnectRequest::new(&format_host_port(&host, port), proxy.user.as_deref(), tls);
+        if let ProxyChoice::Via(proxy, _) = self.proxy.clone() {
+            let mut request = ConnectRequest::new(
+                &format_host_port(&host, port),
+                proxy.credentials.as_deref(),
+                tls,
+            );
             if proxy.tls {
                 used |= self.tls == roots;
-                if let Some(profile) = open(self.profile(&roots, &proxy.host)) {
+                if let Some(profile) = open(self.build_tls_profile(&roots, &proxy.host)) {
                     request = request.by_tls(profile);
                 }
             }
-            let transport = self.add(DialProfile::Connect(request));
+            let transport = self.add_dial_profile(DialProfile::Connect(request));
             self.settings.proxy =
                 Some(Proxy { host: proxy.host, port: proxy.port, wire: transport });
         }
@@ -122,14 +125,14 @@ impl Agent {
 
 /// Replaces the masked value of `connect.proxy-url` in `settings` with the effective proxy URL,
 /// without credentials.
-pub(super) fn show_proxy(choice: &ProxyChoice, url: &ProxyUrl, settings: &mut [Setting]) {
-    let Some(setting) = settings.iter_mut().find(|setting| setting.key == proxy::KEY) else {
+pub(super) fn show_effective_proxy(choice: &ProxyChoice, url: &ProxyUrl, settings: &mut [Setting]) {
+    let Some(setting) = settings.iter_mut().find(|setting| setting.key == proxy::CONFIG_KEY) else {
         return;
     };
     match choice {
-        ProxyChoice::By(proxy, from) => {
+        ProxyChoice::Via(proxy, from) => {
             setting.value = proxy.to_string();
-            if *from != proxy::KEY {
+            if *from != proxy::CONFIG_KEY {
                 (*from).clone_into(&mut setting.from);
             }
         }

@@ -5,8 +5,8 @@ mod draft;
 use super::{Agent, Folder, HttpVersion, NEEDS_HTTPS, headers};
 use crate::config::listener_item::ListenerItem;
 use crate::config::{ConfigErrors, Refusal};
-use crate::parse::address::service;
-use crate::parse::yaml::{Entry, ROUTES};
+use crate::parse::address::parse_service;
+use crate::parse::yaml::{Entry, ROUTES_KEY};
 use draft::UnvalidatedRoute;
 use pico_core::agent::{PathPrefix, Protocol, RouteOptions, Service};
 use pico_core::endpoints::EndpointRule;
@@ -16,9 +16,9 @@ use std::collections::BTreeMap;
 #[derive(Clone, Default, Debug)]
 pub(super) struct Routes {
     /// The routes of each listener that has any, by index in `settings.listeners`.
-    of_listener: BTreeMap<usize, Vec<Route>>,
+    by_listener: BTreeMap<usize, Vec<Route>>,
     /// The routes from the command line, until their listener is set.
-    flags: Vec<UnvalidatedRoute>,
+    from_flags: Vec<UnvalidatedRoute>,
 }
 
 #[derive(Clone, Debug)]
@@ -30,7 +30,7 @@ struct Route {
 impl Routes {
     /// Removes the routes of all listeners.
     pub(super) fn clear(&mut self) {
-        self.of_listener.clear();
+        self.by_listener.clear();
     }
 
     /// Returns the options of the routes of the listener at `index`.
@@ -44,31 +44,31 @@ impl Routes {
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &RouteOptions> {
-        self.of_listener.values().flatten().map(|route| &route.options)
+        self.by_listener.values().flatten().map(|route| &route.options)
     }
 
     pub(super) fn folders(&self) -> impl Iterator<Item = &Folder> {
-        self.of_listener.values().flatten().filter_map(|route| route.folder.as_ref())
+        self.by_listener.values().flatten().filter_map(|route| route.folder.as_ref())
     }
 
     pub(super) fn folders_mut(&mut self) -> impl Iterator<Item = &mut Folder> {
-        self.of_listener.values_mut().flatten().filter_map(|route| route.folder.as_mut())
+        self.by_listener.values_mut().flatten().filter_map(|route| route.folder.as_mut())
     }
 
     /// Returns whether a route from the command line leads to an HTTPS service.
-    pub(super) fn has_tls_flag(&self) -> bool {
-        let addresses = self.flags.iter().filter_map(|draft| draft.addr.as_deref());
-        addresses.map(service).any(|found| matches!(found, Ok((_, true))))
+    pub(super) fn has_https_flag_route(&self) -> bool {
+        let addresses = self.from_flags.iter().filter_map(|draft| draft.addr.as_deref());
+        addresses.map(parse_service).any(|found| matches!(found, Ok((_, true))))
     }
 
     fn for_listener(&self, index: usize) -> &[Route] {
-        self.of_listener.get(&index).map_or(&[], Vec::as_slice)
+        self.by_listener.get(&index).map_or(&[], Vec::as_slice)
     }
 }
 
 /// Returns whether an entry of a listener belongs to its `routes`.
-pub(super) fn is_key(name: &str) -> bool {
-    name == ROUTES || name.strip_prefix(ROUTES).is_some_and(|rest| rest.starts_with('['))
+pub(super) fn is_route_key(name: &str) -> bool {
+    name == ROUTES_KEY || name.strip_prefix(ROUTES_KEY).is_some_and(|rest| rest.starts_with('['))
 }
 
 impl Agent {
@@ -76,14 +76,14 @@ impl Agent {
     #[doc(hidden)]
     pub fn add_route_flag(&mut self, text: &str) -> Result<(), Refusal> {
         let mut draft = self.new_route(None);
-        draft.set_all(text).map_err(|why| flag_error(&why))?;
-        self.routes.flags.push(draft);
+        draft.apply_flag(text).map_err(|why| flag_error(&why))?;
+        self.routes.from_flags.push(draft);
         Ok(())
     }
 
     /// Gives the routes from the command line to the only listener.
     pub(super) fn apply_route_flags(&mut self) -> Result<(), Refusal> {
-        let mut drafts = std::mem::take(&mut self.routes.flags).into_iter();
+        let mut drafts = std::mem::take(&mut self.routes.from_flags).into_iter();
         drafts.try_for_each(|draft| self.add_route(0, draft)).map_err(|why| flag_error(&why))
     }
 
@@ -96,13 +96,13 @@ impl Agent {
         }
         let mut first_of_endpoint = BTreeMap::new();
         for (index, item) in items.iter().enumerate() {
-            if self.is_tcp(item) && !self.folders.contains_key(&index) {
+            if self.is_tcp_or_udp(item) && !self.folders.contains_key(&index) {
                 continue;
             }
             self.add_header_item(index, item, errors);
-            let entries: Vec<_> = item.entries.iter().filter(|it| is_key(&it.name)).collect();
+            let entries: Vec<_> = item.entries.iter().filter(|it| is_route_key(&it.name)).collect();
             let is_same_route = |a: &&Entry, b: &&Entry| {
-                a.name != ROUTES && a.name.split('.').next() == b.name.split('.').next()
+                a.name != ROUTES_KEY && a.name.split('.').next() == b.name.split('.').next()
             };
             for route in entries.chunk_by(is_same_route) {
                 errors.ok_or_record(self.add_route_item(index, item, route));
@@ -123,19 +123,20 @@ impl Agent {
         entries: &[&Entry],
     ) -> Result<(), String> {
         let mut draft = self.new_route(Some(index));
-        for entry in entries.iter().filter(|entry| !entry.unset) {
+        for entry in entries.iter().filter(|entry| !entry.expands_to_empty) {
             let result = match entry.name.split_once('.') {
-                None => draft.set_all(&entry.text),
-                Some((_, key)) if headers::is_key(key) => {
-                    headers::set(&mut draft.headers, key, &entry.text)
+                None => draft.apply_flag(&entry.text),
+                Some((_, key)) if headers::is_header_key(key) => {
+                    headers::add_rule(&mut draft.headers, key, &entry.text)
                 }
                 Some(_) if entry.is_list_item => Err("expected one value, not a list".into()),
                 Some((_, key)) => draft.set(key, &entry.text),
             };
-            result.map_err(|why| item.error(entry, why))?;
+            result.map_err(|why| item.value_error(entry, why))?;
         }
-        let location = item.location(entries.first().map_or(item.position, |entry| entry.position));
-        self.add_route(index, draft).map_err(|why| format!("{location}: {ROUTES}: {why}"))
+        let location =
+            item.location(entries.first().map_or(item.position, |entry| entry.value_position));
+        self.add_route(index, draft).map_err(|why| format!("{location}: {ROUTES_KEY}: {why}"))
     }
 
     /// Returns a route with the settings that it inherits from the agent and from its listener.
@@ -143,7 +144,7 @@ impl Agent {
         let listener = listener.filter(|index| !self.folders.contains_key(index));
         let host_header = listener.map(|index| &self.settings.listeners[index].host_header);
         let forwarding = listener.and_then(|index| self.listener_forwarding.get(&index));
-        let is_http = self.http_version.raw_name().is_none();
+        let is_http = self.http_version.layer4_name().is_none();
         UnvalidatedRoute {
             host_header: host_header.unwrap_or(&self.host_header).clone(),
             forwarding: *forwarding.unwrap_or(&self.forwarding),
@@ -170,7 +171,7 @@ impl Agent {
             self.service_route(index, &prefix, &addr, draft)
         };
         let route = route.map_err(|why| format!("{prefix}: {why}"))?;
-        self.routes.of_listener.entry(index).or_default().push(route);
+        self.routes.by_listener.entry(index).or_default().push(route);
         Ok(())
     }
 
@@ -181,7 +182,8 @@ impl Agent {
         addr: &str,
         draft: UnvalidatedRoute,
     ) -> Result<Route, String> {
-        let (service, secure) = service(addr).map_err(|why| Folder::suggest(addr, why))?;
+        let (service, secure) =
+            parse_service(addr).map_err(|why| Folder::add_path_hint(addr, why))?;
         if draft.spa {
             return Err(super::folder::SPA_NEEDS_FOLDER.into());
         }
@@ -228,7 +230,7 @@ impl Agent {
             )
         };
         if !is_same_set(prefixes.each_ref().map(Vec::as_slice)) {
-            return Err(describe(ROUTES) + "; give both listeners the same routes");
+            return Err(describe(ROUTES_KEY) + "; give both listeners the same routes");
         }
         // Releases have accepted files with these differences, so they are only warnings.
         if !is_same_set(paths) {
@@ -256,7 +258,7 @@ fn folder_route(
         return Err("strip-prefix: a route to a folder always strips its prefix".into());
     }
     let mut folder = Folder::parse(addr)?;
-    (folder.site.mount, folder.site.spa) = (Some(prefix.clone()), draft.spa);
+    (folder.site.mount_prefix, folder.site.spa) = (Some(prefix.clone()), draft.spa);
     let placeholder = Service { host: "localhost".into(), port: 80 };
     let mut options = RouteOptions::new(prefix.clone(), placeholder);
     options.backend.protocol = Some(Protocol::Http1);

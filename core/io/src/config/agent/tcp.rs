@@ -2,11 +2,11 @@
 
 use super::access::ServiceAccess;
 use super::health_check::{NOT_FOR_TCP, ServiceHealth};
-use super::{Agent, HttpVersion, KEYS, endpoint_id};
+use super::{Agent, HttpVersion, KEYS, parse_endpoint_id};
 use crate::config::listener_item::ListenerItem;
 use crate::config::{ConfigErrors, Refusal};
-use crate::parse::address::{parse_authority, service, unix_service};
-use crate::parse::suggest::keyword;
+use crate::parse::address::{parse_authority, parse_service, parse_unix_service};
+use crate::parse::suggest::parse_keyword;
 use crate::transport::tls::ClientTls;
 use pico_core::agent::{HostHeader, Listener, ListenerOptions, Service, TcpOptions};
 use pico_core::internal::agent::ProxyProtocol;
@@ -22,7 +22,7 @@ pub(super) struct TcpListeners {
     /// The options of each TCP listener, by endpoint, host and port.
     options: BTreeMap<(EndpointId, String, u16), TcpOptions>,
     /// The indexes of the UDP listeners, which can have the address of a TCP listener.
-    udp: BTreeSet<usize>,
+    udp_indexes: BTreeSet<usize>,
     /// Those of [`HTTP_KEYS`] that the user has set.
     pub(super) http_keys: Vec<&'static str>,
 }
@@ -30,7 +30,7 @@ pub(super) struct TcpListeners {
 impl TcpListeners {
     /// Returns the options of a listener, or `None` if it serves HTTP.
     pub(super) fn get(&self, index: usize, listener: &ListenerOptions) -> Option<TcpOptions> {
-        if self.udp.contains(&index) {
+        if self.udp_indexes.contains(&index) {
             let mut options = TcpOptions::default();
             options.udp = true;
             return Some(options);
@@ -45,16 +45,16 @@ impl TcpListeners {
 
     pub(super) fn clear(&mut self) {
         self.options.clear();
-        self.udp.clear();
+        self.udp_indexes.clear();
     }
 
     /// Rejects agent-wide keys that apply to none of the `total` listeners.
-    pub(super) fn check(&self, total: usize) -> Vec<String> {
+    pub(super) fn reject_unused_keys(&self, total: usize) -> Vec<String> {
         let unused = self.proxy_protocol.filter(|_| self.options.is_empty());
         let http_keys = self
             .http_keys
             .iter()
-            .filter(|_| self.options.len() + self.udp.len() == total && total > 0);
+            .filter(|_| self.options.len() + self.udp_indexes.len() == total && total > 0);
         let unused = unused.map(|_| format!("service.proxy-protocol: {ONLY_TCP}"));
         unused.into_iter().chain(http_keys.map(|key| format!("{key}: {ONLY_HTTP}"))).collect()
     }
@@ -73,7 +73,7 @@ impl Agent {
         self.clear_listeners();
         self.health_checks.extend(self.health.to_check().map(|check| (0, check)));
         let access = self.access.clone();
-        self.serve_tcp(listener, &access, self.tcp.proxy_protocol)
+        self.add_tcp_listener(listener, &access, self.tcp.proxy_protocol)
             .map_err(|why| Refusal(format!("service.{why}")))?;
         self.check_only_raw_listener()
     }
@@ -89,16 +89,17 @@ impl Agent {
         }
         self.clear_listeners();
         let access = self.access.clone();
-        self.serve_udp(listener, &access).map_err(|why| Refusal(format!("service.{why}")))?;
+        self.add_udp_listener(listener, &access)
+            .map_err(|why| Refusal(format!("service.{why}")))?;
         self.check_only_raw_listener()
     }
 
     pub(crate) fn has_udp_listeners(&self) -> bool {
-        !self.tcp.udp.is_empty()
+        !self.tcp.udp_indexes.is_empty()
     }
 
     fn check_only_raw_listener(&self) -> Result<(), Refusal> {
-        let mut unused = self.tcp.check(1);
+        let mut unused = self.tcp.reject_unused_keys(1);
         if self.service_tls != ClientTls::default() {
             unused.push(format!("service.tls: {ONLY_HTTP}"));
         }
@@ -106,17 +107,18 @@ impl Agent {
     }
 
     /// Returns whether an item of the `listeners` list is a TCP or UDP listener.
-    pub(super) fn is_tcp(&self, item: &ListenerItem) -> bool {
-        self.protocol_of(item).raw_name().is_some()
+    pub(super) fn is_tcp_or_udp(&self, item: &ListenerItem) -> bool {
+        self.protocol_of(item).layer4_name().is_some()
     }
 
     pub(super) fn protocol_of(&self, item: &ListenerItem) -> HttpVersion {
-        let find = |name| item.entries.iter().find(|entry| entry.name == name && !entry.unset);
+        let find =
+            |name| item.entries.iter().find(|entry| entry.name == name && !entry.expands_to_empty);
         let scheme =
             find("addr").and_then(|addr| HttpVersion::parse(addr.text.split_once("://")?.0).ok());
         match find("protocol") {
             Some(entry) => HttpVersion::parse(&entry.text).unwrap_or_default(),
-            None => scheme.filter(|it| it.raw_name().is_some()).unwrap_or(self.http_version),
+            None => scheme.filter(|it| it.layer4_name().is_some()).unwrap_or(self.http_version),
         }
     }
 
@@ -130,15 +132,16 @@ impl Agent {
         let is_udp = self.protocol_of(item) == HttpVersion::Udp;
         for entry in &item.entries {
             match entry.name.as_str() {
-                "proxy-protocol" | "retry-for" if entry.unset => {}
+                "proxy-protocol" | "retry-for" if entry.expands_to_empty => {}
                 name if is_udp && (name == "proxy-protocol" || ServiceHealth::has_key(name)) => {
-                    errors.add(item.error(entry, NOT_FOR_UDP));
+                    errors.add(item.value_error(entry, NOT_FOR_UDP));
                 }
                 "retry-for" => {
-                    item.parse(entry, errors, |text| forwarding.set_retry_for(text));
+                    item.parse_value(entry, errors, |text| forwarding.set_retry_for(text));
                 }
                 "proxy-protocol" => {
-                    version = item.parse(entry, errors, proxy_protocol).unwrap_or(version);
+                    version =
+                        item.parse_value(entry, errors, parse_proxy_protocol).unwrap_or(version);
                 }
                 "endpoint"
                 | "addr"
@@ -147,31 +150,35 @@ impl Agent {
                 | "access.networks"
                 | "access.deny-networks" => {}
                 other if ServiceHealth::has_key(other) => {}
-                other if KEYS.is_listener_key(other) || super::routes::is_key(other) => {
-                    errors.add(item.error(entry, ONLY_HTTP));
+                other if KEYS.is_listener_key(other) || super::routes::is_route_key(other) => {
+                    errors.add(item.value_error(entry, ONLY_HTTP));
                 }
-                _ => errors.add(item.unknown_key(entry, KEYS.listener)),
+                _ => errors.add(item.unknown_key_error(entry, KEYS.allowed_in_listener)),
             }
         }
         let [endpoint, addr] = ["endpoint", "addr"].map(|name| item.require(name, errors));
         let (endpoint, addr) = (endpoint?, addr?);
-        let id = item.parse(endpoint, errors, tcp_endpoint);
-        let service = item.parse(addr, errors, if is_udp { udp_service } else { tcp_service });
+        let id = item.parse_value(endpoint, errors, parse_tcp_endpoint);
+        let service = item.parse_value(
+            addr,
+            errors,
+            if is_udp { parse_udp_service } else { parse_tcp_service },
+        );
         let listener = Listener { endpoint: id?, service: service?, host_header: HostHeader::Keep };
         let mut access = self.access.clone();
-        errors.ok_or_record(access.apply_listener(item));
+        errors.ok_or_record(access.apply_listener_overrides(item));
         self.listener_forwarding.insert(self.settings.listeners.len(), forwarding);
         if is_udp {
-            let added = self.serve_udp(listener.clone(), &access);
+            let added = self.add_udp_listener(listener.clone(), &access);
             errors.ok_or_record(
                 added.map_err(|why| format!("{}: {why}", item.location(item.position))),
             );
             return Some(listener);
         }
         errors.ok_or_record(self.add_health_check(item, true));
-        let added = self.serve_tcp(listener.clone(), &access, version);
+        let added = self.add_tcp_listener(listener.clone(), &access, version);
         // The listener's own HTTP restrictions were reported above.
-        if self.access.http_key().is_some() {
+        if self.access.first_http_only_key().is_some() {
             errors.ok_or_record(
                 added.map_err(|why| format!("{}: service.{why}", item.location(item.position))),
             );
@@ -180,13 +187,13 @@ impl Agent {
     }
 
     /// Adds a TCP listener. Fails if `access` has a restriction that raw bytes would bypass.
-    fn serve_tcp(
+    fn add_tcp_listener(
         &mut self,
         listener: Listener,
         access: &ServiceAccess,
         proxy_protocol: Option<ProxyProtocol>,
     ) -> Result<(), String> {
-        if let Some(key) = access.http_key() {
+        if let Some(key) = access.first_http_only_key() {
             return Err(format!("access.{key}: cannot be enforced on a TCP listener"));
         }
         let mut options = TcpOptions::default();
@@ -200,48 +207,54 @@ impl Agent {
     }
 
     /// Adds a UDP listener. Fails if `access` has a restriction that needs credentials.
-    fn serve_udp(&mut self, listener: Listener, access: &ServiceAccess) -> Result<(), String> {
-        if let Some(key) = access.http_key().or(access.private.then_some("private")) {
+    fn add_udp_listener(
+        &mut self,
+        listener: Listener,
+        access: &ServiceAccess,
+    ) -> Result<(), String> {
+        if let Some(key) = access.first_http_only_key().or(access.private.then_some("private")) {
             return Err(format!(
                 "access.{key}: cannot be enforced on a UDP listener; use access.networks"
             ));
         }
         self.set_access_rule(access, &listener.endpoint, None)?;
-        self.tcp.udp.insert(self.settings.listeners.len());
+        self.tcp.udp_indexes.insert(self.settings.listeners.len());
         self.add_listener(listener, None, HttpVersion::Udp).map_err(|why| why.concat())
     }
 }
 
 /// Builds a TCP listener from the `ENDPOINT` and `SERVICE` arguments.
-pub fn tcp_listener(endpoint: &str, addr: &str) -> Result<Listener, Refusal> {
-    let (endpoint, service) = super::parse_arguments(tcp_endpoint(endpoint), tcp_service(addr))?;
+pub fn parse_tcp_listener(endpoint: &str, addr: &str) -> Result<Listener, Refusal> {
+    let (endpoint, service) =
+        super::parse_arguments(parse_tcp_endpoint(endpoint), parse_tcp_service(addr))?;
     Ok(Listener { endpoint, service, host_header: HostHeader::Keep })
 }
 
 /// Builds a UDP listener from the `ENDPOINT` and `SERVICE` arguments.
-pub fn udp_listener(endpoint: &str, addr: &str) -> Result<Listener, Refusal> {
-    let (endpoint, service) = super::parse_arguments(tcp_endpoint(endpoint), udp_service(addr))?;
+pub fn parse_udp_listener(endpoint: &str, addr: &str) -> Result<Listener, Refusal> {
+    let (endpoint, service) =
+        super::parse_arguments(parse_tcp_endpoint(endpoint), parse_udp_service(addr))?;
     Ok(Listener { endpoint, service, host_header: HostHeader::Keep })
 }
 
 /// Parses a `proxy-protocol` value.
-pub(super) fn proxy_protocol(text: &str) -> Result<Option<ProxyProtocol>, String> {
+pub(super) fn parse_proxy_protocol(text: &str) -> Result<Option<ProxyProtocol>, String> {
     let (v1, v2) = (Some(ProxyProtocol::V1), Some(ProxyProtocol::V2));
-    keyword(text, &[("off", None), ("v1", v1), ("v2", v2)])
+    parse_keyword(text, &[("off", None), ("v1", v1), ("v2", v2)])
 }
 
 /// Parses the ID of a TCP endpoint.
-pub fn tcp_endpoint(text: &str) -> Result<EndpointId, String> {
-    let id = endpoint_id(text)?;
+pub fn parse_tcp_endpoint(text: &str) -> Result<EndpointId, String> {
+    let id = parse_endpoint_id(text)?;
     let wrong = "the ID of a TCP endpoint has at most 123 characters and does not start with '~'";
     RouteKey::new(Protocol::Tcp, id).map(|key| key.id).map_err(|_| wrong.into())
 }
 
 /// Parses the address of a TCP service: a local port, `host:port` or `unix:PATH`, with an optional
 /// `tcp://`.
-fn tcp_service(text: &str) -> Result<Service, String> {
+fn parse_tcp_service(text: &str) -> Result<Service, String> {
     let addr = without_scheme(text, "tcp");
-    if let Some(socket) = unix_service(addr) {
+    if let Some(socket) = parse_unix_service(addr) {
         return socket;
     }
     if addr.starts_with(['/', '.']) {
@@ -254,16 +267,16 @@ fn tcp_service(text: &str) -> Result<Service, String> {
     if !addr.bytes().all(|byte| byte.is_ascii_digit()) && !addr.starts_with(':') {
         parse_authority(addr, None)?;
     }
-    Ok(service(addr)?.0)
+    Ok(parse_service(addr)?.0)
 }
 
 /// Parses the address of a UDP service: a local port, or `host:port` with an optional `udp://`.
-fn udp_service(text: &str) -> Result<Service, String> {
+fn parse_udp_service(text: &str) -> Result<Service, String> {
     let addr = without_scheme(text, "udp");
-    if addr.contains('/') || unix_service(addr).is_some() {
+    if addr.contains('/') || parse_unix_service(addr).is_some() {
         return Err("expected a port or HOST:PORT for a UDP service".into());
     }
-    tcp_service(addr)
+    parse_tcp_service(addr)
 }
 
 fn without_scheme<'a>(addr: &'a str, scheme: &str) -> &'a str {

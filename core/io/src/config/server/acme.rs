@@ -2,7 +2,9 @@
 
 use super::Server;
 use crate::config::key::{Key, key};
-use crate::config::value::{address, flag, host_name, items, optional};
+use crate::config::value::{
+    flag, parse_host_name, parse_listen_address, parse_optional, split_list,
+};
 use crate::config::{ConfigErrors, tls};
 use crate::http_client::Url;
 use crate::parse::secret::read_secret_line;
@@ -72,12 +74,12 @@ pub(super) const KEYS: &[Key<Server>] = &[
                *.example.com, and enable HTTPS on the proxy port",
         )
         .set(|s, text| {
-            let domains = &mut s.acme_keys.domains;
+            let domains = &mut s.raw_acme.domains;
             if text.is_empty() {
                 domains.clear();
                 return Ok(());
             }
-            for name in items(text).map(parse_certificate_name) {
+            for name in split_list(text).map(parse_certificate_name) {
                 let name = name?;
                 if !domains.contains(&name) {
                     domains.push(name);
@@ -90,68 +92,72 @@ pub(super) const KEYS: &[Key<Server>] = &[
             "Agree to the CA's terms of service, which is required. Exact hosts in endpoint \
                rules then get certificates too",
         )
-        .set(|s, text| flag(text).map(|found| s.acme_keys.accept_terms = found)),
+        .set(|s, text| flag(text).map(|found| s.raw_acme.accept_terms = found)),
     key("acme.email", "EMAIL", "")
         .help("Contact address for the account at the CA")
-        .set(|s, text| optional(text, parse_email).map(|found| s.acme_keys.email = found)),
+        .set(|s, text| parse_optional(text, parse_email).map(|found| s.raw_acme.email = found)),
     key("acme.directory", "URL", LETS_ENCRYPT).help("Directory URL of the ACME CA").set(
         |s, text| {
-            tls::name(&mut s.acme_keys.directory, if text == LETS_ENCRYPT { "" } else { text })
+            tls::name(&mut s.raw_acme.directory, if text == LETS_ENCRYPT { "" } else { text })
         },
     ),
     key("acme.root-cas", "FILE", "")
         .help("CA certificates to trust for acme.directory, in addition to the system's root CAs")
-        .set(|s, text| tls::set_file(&mut s.acme_keys.root_cas, text)),
+        .set(|s, text| tls::set_file(&mut s.raw_acme.root_cas, text)),
     key("acme.profile", "NAME", "")
         .help("Certificate profile to request, such as shortlived. If not set, the CA chooses")
-        .set(|s, text| tls::name(&mut s.acme_keys.profile, text)),
+        .set(|s, text| tls::name(&mut s.raw_acme.profile, text)),
     key("acme.eab.key-id", "NAME", "")
         .help("Key ID for external account binding (EAB), if the CA requires it")
-        .set(|s, text| tls::name(&mut s.acme_keys.key_id, text)),
+        .set(|s, text| tls::name(&mut s.raw_acme.key_id, text)),
     key("acme.eab.hmac-key", "KEY", "")
         .help("HMAC key for external account binding, in base64url as the CA provides it")
         .set(|s, text| {
-            s.acme_keys.hmac_key = (!text.is_empty()).then(|| Secret(text.into()));
+            s.raw_acme.hmac_key = (!text.is_empty()).then(|| Secret(text.into()));
             Ok(())
         }),
     key("acme.eab.hmac-key-file", "FILE", "")
         .help("File with the HMAC key, instead of acme.eab.hmac-key")
-        .set(|s, text| tls::set_file(&mut s.acme_keys.hmac_key_file, text)),
+        .set(|s, text| tls::set_file(&mut s.raw_acme.hmac_key_file, text)),
     key("acme.dns.bind-addr", "HOST:PORT", "")
         .help(
             "Address on which to answer DNS challenges (UDP and TCP), usually :53. Delegate \
                _acme-challenge.DOMAIN to the nodes with an NS record",
         )
-        .set(|s, text| optional(text, address).map(|found| s.acme_keys.dns_address = found)),
+        .set(|s, text| {
+            parse_optional(text, parse_listen_address).map(|found| s.raw_acme.dns_address = found)
+        }),
     key("acme.dns.name-server", "NAME", "(the domain itself)")
         .help("Host name to which that NS record points")
-        .set(|s, text| optional(text, name_server).map(|found| s.acme_keys.name_server = found)),
+        .set(|s, text| {
+            parse_optional(text, parse_name_server).map(|found| s.raw_acme.name_server = found)
+        }),
     key("acme.dns.command", "COMMAND", "")
         .help(
             "Program that publishes DNS challenges, instead of acme.dns.bind-addr. It receives \
                the arguments present or cleanup, the name of the TXT record, and its value",
         )
-        .set(|s, text| parse_command(text).map(|found| s.acme_keys.dns_command = found)),
+        .set(|s, text| parse_command(text).map(|found| s.raw_acme.dns_command = found)),
     key("acme.export-dir", "DIR", "")
         .help(
             "Directory that receives each certificate with its private key as NAME.pem, for a \
                web server in front of the node",
         )
-        .set(|s, text| tls::set_file(&mut s.acme_keys.export_dir, text)),
+        .set(|s, text| tls::set_file(&mut s.raw_acme.export_dir, text)),
 ];
 
 pub(super) const UPSTREAM: &[Key<Server>] = &[key("upstream.tls.acme", "true|false", "false")
     .help("Enable TLS with the automatic certificates of acme.domains")
-    .set(|s, text| flag(text).map(|found| s.acme_keys.upstream = found))];
+    .set(|s, text| flag(text).map(|found| s.raw_acme.upstream = found))];
 
 pub(super) const ADMIN: &[Key<Server>] = &[key("admin.tls.acme", "true|false", "false")
     .help("Enable TLS with the automatic certificates of acme.domains")
-    .set(|s, text| flag(text).map(|found| s.acme_keys.admin = found))];
+    .set(|s, text| flag(text).map(|found| s.raw_acme.admin = found))];
 
 impl Server {
     /// Validates the ACME keys, and sets `acme` if they enable automatic certificates.
     pub(super) fn check_acme(&mut self, errors: &mut ConfigErrors) {
-        let keys = std::mem::take(&mut self.acme_keys);
+        let keys = std::mem::take(&mut self.raw_acme);
         let is_managed = self.auth.admin.keys.is_some() || self.auth.admin.rules.is_some();
         let for_rules = keys.accept_terms && (self.endpoints_file.is_some() || is_managed);
         // An invalid name was already reported, and must not cause errors about a missing one.
@@ -360,7 +366,7 @@ fn parse_email(text: &str) -> Result<String, String> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"!$'*+-._~=".contains(&byte);
     match text.split_once('@') {
         Some((user, host))
-            if !user.is_empty() && user.bytes().all(is_plain) && host_name(host).is_ok() =>
+            if !user.is_empty() && user.bytes().all(is_plain) && parse_host_name(host).is_ok() =>
         {
             Ok(text.into())
         }
@@ -368,7 +374,7 @@ fn parse_email(text: &str) -> Result<String, String> {
     }
 }
 
-fn name_server(text: &str) -> Result<String, String> {
+fn parse_name_server(text: &str) -> Result<String, String> {
     let name = parse_certificate_name(text).ok().filter(|name| !name.starts_with('*'));
     name.ok_or_else(|| format!("expected a host name like ns.example.com, not {text:?}"))
 }

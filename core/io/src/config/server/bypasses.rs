@@ -22,25 +22,27 @@ impl Server {
 
     /// Describes each bypass that is allowed, because it can be intended.
     pub(super) fn bypass_warnings(&self) -> impl Iterator<Item = String> {
-        let fixed = self.client_ca_bypass("the ports in proxy.tcp");
+        let fixed = self.client_ca_bypass_warning("the ports in proxy.tcp");
         let all = [
             fixed.filter(|_| !self.fixed_ports.is_empty()),
-            self.client_ca_bypass("the ports in proxy.udp").filter(|_| !self.udp_ports.is_empty()),
-            self.client_ca_bypass("the ports in proxy.ports")
+            self.client_ca_bypass_warning("the ports in proxy.udp")
+                .filter(|_| !self.udp_ports.is_empty()),
+            self.client_ca_bypass_warning("the ports in proxy.ports")
                 .filter(|_| self.options.public_ports.is_some()),
-            self.passthrough_bypass().filter(|_| self.node.endpoints.rules().uses_passthrough()),
-            self.agent_ca_bypass(),
-            self.gossip_bypass(),
+            self.passthrough_bypass_warning()
+                .filter(|_| self.node.endpoints.rules().uses_passthrough()),
+            self.agent_ca_bypass_warning(),
+            self.gossip_bypass_warning(),
         ];
         all.into_iter().flatten()
     }
 
     /// Returns the warning that applies once a rule enables TLS passthrough.
-    pub(crate) fn passthrough_bypass(&self) -> Option<String> {
-        self.client_ca_bypass("endpoints with TLS passthrough")
+    pub(crate) fn passthrough_bypass_warning(&self) -> Option<String> {
+        self.client_ca_bypass_warning("endpoints with TLS passthrough")
     }
 
-    fn client_ca_bypass(&self, what: &str) -> Option<String> {
+    fn client_ca_bypass_warning(&self, what: &str) -> Option<String> {
         self.tls.proxy.client_ca.is_some().then(|| {
             format!(
                 "proxy.tls.client-ca does not apply to {what}, which accept clients without a \
@@ -50,7 +52,7 @@ impl Server {
         })
     }
 
-    fn agent_ca_bypass(&self) -> Option<String> {
+    fn agent_ca_bypass_warning(&self) -> Option<String> {
         let (proxy, upstream) = (&self.tls.proxy, &self.tls.upstream);
         let is_same_ca = upstream.client_ca == proxy.client_ca;
         let is_same_crl = upstream.crl.is_none() || upstream.crl == proxy.crl;
@@ -64,7 +66,7 @@ impl Server {
     }
 
     /// A node that requires tokens logs `Warning::TokensWithoutKeys` instead.
-    fn gossip_bypass(&self) -> Option<String> {
+    fn gossip_bypass_warning(&self) -> Option<String> {
         let has_mtls = self.tls.ports().iter().any(|(.., files)| files.client_ca.is_some());
         let is_open = self.insecure && self.ring.is_empty() && self.auth_ports.is_empty();
         (is_open && (has_mtls || self.endpoints.is_some())).then(|| {

@@ -2,7 +2,7 @@
 
 use super::Server;
 use crate::config::ConfigErrors;
-use crate::config::value::{address, flag};
+use crate::config::value::{flag, parse_listen_address};
 use crate::parse::suggest::unknown_key_error;
 use pico_core::internal::server::{Protocol, RouteKey};
 use pico_core::routing::EndpointId;
@@ -20,7 +20,7 @@ pub(crate) struct FixedPort {
 }
 
 /// Appends ports that are separated by semicolons. An empty text clears the list.
-pub(super) fn set(ports: &mut Vec<FixedPort>, text: &str) -> Result<(), String> {
+pub(super) fn append_ports(ports: &mut Vec<FixedPort>, text: &str) -> Result<(), String> {
     if text.is_empty() {
         ports.clear();
     }
@@ -39,8 +39,10 @@ impl FixedPort {
             let (key, value) = pair.split_once('=').ok_or_else(wrong)?;
             let (key, value) = (key.trim(), value.trim());
             let is_repeated = match key {
-                "bind-addr" => address(value).map(|it| bind_addr.replace(it).is_some()),
-                "endpoint" => endpoint(value).map(|it| id.replace(it).is_some()),
+                "bind-addr" => {
+                    parse_listen_address(value).map(|it| bind_addr.replace(it).is_some())
+                }
+                "endpoint" => parse_endpoint(value).map(|it| id.replace(it).is_some()),
                 "proxy-protocol" => flag(value).map(|it| proxy_protocol.replace(it).is_some()),
                 _ => return Err(unknown_key_error(key, KEYS.into_iter())),
             };
@@ -57,7 +59,7 @@ impl FixedPort {
     }
 }
 
-fn endpoint(text: &str) -> Result<EndpointId, String> {
+fn parse_endpoint(text: &str) -> Result<EndpointId, String> {
     text.parse().and_then(|id| RouteKey::new(Protocol::Tcp, id)).map(|key| key.id).map_err(|_| {
         format!("expected 1 to 123 letters, digits, '-', '.', '_' or '~' (not first), not {text:?}")
     })
@@ -91,7 +93,7 @@ impl Server {
     }
 
     /// Describes each fixed port whose connections the current rules would all reject.
-    pub(super) fn unusable_fixed_ports(&self) -> impl Iterator<Item = String> {
+    pub(super) fn fixed_port_warnings(&self) -> impl Iterator<Item = String> {
         let tcp = self.fixed_ports.iter().map(|port| ("proxy.tcp", port));
         let all = tcp.chain(self.udp_ports.iter().map(|port| ("proxy.udp", port)));
         let rules = self.node.endpoints.rules();
@@ -118,7 +120,9 @@ fn check_ports(
     let mut taken: Vec<_> =
         own.into_iter().map(|(address, key)| (address, key.to_owned())).collect();
     for FixedPort { address, endpoint, text, .. } in ports {
-        if let Some((_, owner)) = taken.iter().find(|(other, _)| overlap(*address, *other)) {
+        if let Some((_, owner)) =
+            taken.iter().find(|(other, _)| addresses_conflict(*address, *other))
+        {
             errors
                 .add(format!("{key}: {text}: {owner} already uses this port; choose another port"));
         }
@@ -127,7 +131,7 @@ fn check_ports(
 }
 
 /// Returns whether two listen addresses conflict. `[::]` includes all IPv4 addresses.
-fn overlap(a: SocketAddr, b: SocketAddr) -> bool {
+fn addresses_conflict(a: SocketAddr, b: SocketAddr) -> bool {
     let covers =
         |all: IpAddr, one: IpAddr| all.is_unspecified() && (all.is_ipv6() || one.is_ipv4());
     let shares_ip = a.ip() == b.ip() || covers(a.ip(), b.ip()) || covers(b.ip(), a.ip());
@@ -144,7 +148,7 @@ mod tests {
 
     fn load(text: &str) -> Result<Vec<FixedPort>, String> {
         let (mut server, mut errors) = (Server::default(), ConfigErrors::default());
-        set(&mut server.fixed_ports, text)?;
+        append_ports(&mut server.fixed_ports, text)?;
         server.validate(&mut errors);
         errors.finish().map(|()| server.fixed_ports).map_err(|refusal| refusal.0)
     }

@@ -2,9 +2,9 @@
 
 use super::Server;
 use crate::config::key::{Key, key};
-use crate::config::value::{append, duration, flag, items};
+use crate::config::value::{append_parsed, flag, parse_duration, split_list};
 use crate::config::{ConfigErrors, tls};
-use crate::parse::suggest::one_of;
+use crate::parse::suggest::parse_or_suggest;
 use crate::webhook::{self, Receiver};
 use pico_core::auth::EndpointPattern;
 use pico_core::internal::history::{Cause, Options, WebhookOptions};
@@ -15,7 +15,7 @@ use std::time::Duration;
 #[derive(Clone, Debug)]
 pub(crate) struct History {
     retention: Duration,
-    url: String,
+    webhook_url: String,
     secret_file: Option<PathBuf>,
     root_cas: Option<PathBuf>,
     webhook: WebhookOptions,
@@ -30,7 +30,7 @@ pub(super) const KEYS: &[Key<Server>] = &[
                list of agents and the webhook",
         )
         .set(|s, text| {
-            let found = duration(text)?;
+            let found = parse_duration(text)?;
             if !found.is_zero() && !(RETENTION_MIN..=RETENTION_MAX).contains(&found) {
                 return Err(format!("expected 0, or a duration from 1s to 1y, not {text:?}"));
             }
@@ -40,7 +40,7 @@ pub(super) const KEYS: &[Key<Server>] = &[
     key("webhook.url", "URL", "")
         .help("URL that receives a POST request when an endpoint goes offline or comes back")
         .set(|s, text| {
-            s.history.url = text.into();
+            s.history.webhook_url = text.into();
             Ok(())
         }),
     key("webhook.secret-file", "FILE!", "")
@@ -52,7 +52,7 @@ pub(super) const KEYS: &[Key<Server>] = &[
     key("webhook.delay", "DURATION", "30s")
         .help("How long an endpoint must stay offline or online before the change is reported")
         .set(|s, text| {
-            let found = duration(text)?;
+            let found = parse_duration(text)?;
             if found > DELAY_MAX {
                 return Err(format!("expected a duration of at most 1d, not {text:?}"));
             }
@@ -61,13 +61,15 @@ pub(super) const KEYS: &[Key<Server>] = &[
         }),
     key("webhook.endpoints", "PATTERN...", "")
         .help("Report only endpoints that match this pattern, such as customer-*")
-        .set(|s, text| append(&mut s.history.webhook.endpoints, text, patterns)),
+        .set(|s, text| append_parsed(&mut s.history.webhook.endpoints, text, parse_patterns)),
     key("webhook.ignore-endpoints", "PATTERN...", "")
         .help("Do not report endpoints that match this pattern, such as preview-*")
-        .set(|s, text| append(&mut s.history.webhook.ignored_endpoints, text, patterns)),
+        .set(|s, text| {
+            append_parsed(&mut s.history.webhook.ignored_endpoints, text, parse_patterns)
+        }),
     key("webhook.ignore-reasons", "REASON...", "")
         .help("Do not report outages with this reason, such as shutdown")
-        .set(|s, text| append(&mut s.history.webhook.ignored_reasons, text, reasons)),
+        .set(|s, text| append_parsed(&mut s.history.webhook.ignored_reasons, text, parse_reasons)),
     key("webhook.text-only", "true|false", "false")
         .help(
             "Send only the text field, for chats that reject the other fields, such as Mattermost",
@@ -80,8 +82,8 @@ pub(super) const KEYS: &[Key<Server>] = &[
 
 impl History {
     /// Checks the webhook's settings and its files.
-    pub(super) fn check(&mut self, errors: &mut ConfigErrors) {
-        if self.url.is_empty() || errors.mentions("webhook.secret-file") {
+    pub(super) fn check_webhook(&mut self, errors: &mut ConfigErrors) {
+        if self.webhook_url.is_empty() || errors.mentions("webhook.secret-file") {
             return;
         }
         if self.retention <= self.webhook.delay {
@@ -91,7 +93,7 @@ impl History {
                     .into(),
             );
         }
-        let url = errors.ok_or_record(webhook::parse_url(&self.url));
+        let url = errors.ok_or_record(webhook::parse_url(&self.webhook_url));
         let Some(secret_file) = self.secret_file.clone() else {
             return errors.add(
                 "webhook.url: requests must be signed; set webhook.secret-file to a file with a \
@@ -117,7 +119,7 @@ impl Default for History {
     fn default() -> Self {
         Self {
             retention: Options::default().retention,
-            url: String::new(),
+            webhook_url: String::new(),
             secret_file: None,
             root_cas: None,
             webhook: WebhookOptions { delay: Duration::from_secs(30), ..WebhookOptions::default() },
@@ -126,14 +128,14 @@ impl Default for History {
     }
 }
 
-fn patterns(text: &str) -> Result<Vec<EndpointPattern>, String> {
+fn parse_patterns(text: &str) -> Result<Vec<EndpointPattern>, String> {
     let invalid = |item| format!("expected an endpoint ID with at most one *, not {item:?}");
-    items(text).map(|item| EndpointPattern::parse(item).map_err(|_| invalid(item))).collect()
+    split_list(text).map(|item| EndpointPattern::parse(item).map_err(|_| invalid(item))).collect()
 }
 
-fn reasons(text: &str) -> Result<Vec<Cause>, String> {
+fn parse_reasons(text: &str) -> Result<Vec<Cause>, String> {
     let known: Vec<_> = Cause::ALL.iter().map(|cause| (cause.name(), *cause)).collect();
-    items(text).map(|item| one_of(item, &known)).collect()
+    split_list(text).map(|item| parse_or_suggest(item, &known)).collect()
 }
 
 const RETENTION_MIN: Duration = Duration::from_secs(1);

@@ -5,13 +5,14 @@ use crate::config::auth::port_auth;
 use crate::config::key::{Key, Keys, key};
 use crate::config::tls::{self, port_tls};
 use crate::config::value::{
-    FOREVER, add_off_to_error, address, append, count, duration, flag, host_name, host_names, name,
-    networks, optional, permille, positive_duration, reachable_address, seed_nodes, size, timeout,
-    workers,
+    FOREVER, add_off_to_error, append_parsed, flag, parse_count, parse_duration, parse_host_name,
+    parse_host_names, parse_listen_address, parse_name, parse_networks, parse_optional,
+    parse_percent_as_permille, parse_positive_duration, parse_reachable_address, parse_seed_nodes,
+    parse_size, parse_timeout, parse_worker_count,
 };
 use crate::log::{Format, Levels, Part};
-use crate::parse::cluster_keys::keys;
-use crate::parse::suggest::keyword;
+use crate::parse::cluster_keys::parse_key_list;
+use crate::parse::suggest::parse_keyword;
 use pico_core::Limits;
 use pico_core::routing::PublicUrl;
 use std::net::SocketAddr;
@@ -66,8 +67,8 @@ pub static KEYS: Keys<Server> = Keys {
         ("cluster.keys-file", "Keys that encrypt traffic between nodes"),
         ("log.level", "off, error, warn, info or debug"),
     ],
-    secret: &["webhook.url", "cluster.keys", "acme.eab.hmac-key"],
-    listener: &[],
+    secret_names: &["webhook.url", "cluster.keys", "acme.eab.hmac-key"],
+    allowed_in_listener: &[],
     unsupported: &[
         "gossip.tls",
         "proxy.advertise-addr",
@@ -80,13 +81,13 @@ pub static KEYS: Keys<Server> = Keys {
 const PROXY: &[Key<Server>] = &[
     key("proxy.bind-addr", "HOST:PORT", ":8001")
         .help("Address to listen on for clients")
-        .set(|s, text| address(text).map(|found| s.proxy = found)),
+        .set(|s, text| parse_listen_address(text).map(|found| s.proxy = found)),
     key("proxy.redirect-addr", "HOST:PORT", "")
         .help(
             "Address of an additional plain HTTP port that redirects clients to HTTPS and \
                answers ACME HTTP challenges",
         )
-        .set(|s, text| optional(text, address).map(|found| s.redirect = found)),
+        .set(|s, text| parse_optional(text, parse_listen_address).map(|found| s.redirect = found)),
     key("proxy.redirect-port", "NUMBER", "(the port of proxy.bind-addr)")
         .help(
             "HTTPS port to use in redirects, if the public port differs from the port in \
@@ -109,14 +110,14 @@ const PROXY: &[Key<Server>] = &[
             "Fixed port whose connections all go to one TCP endpoint. Add proxy-protocol=true to \
                require a PROXY protocol header. In a file, each port is a mapping with these keys",
         )
-        .set(|s, text| fixed_ports::set(&mut s.fixed_ports, text)),
+        .set(|s, text| fixed_ports::append_ports(&mut s.fixed_ports, text)),
     key("proxy.udp", "bind-addr=HOST:PORT,endpoint=NAME...", "")
         .help("Fixed port whose datagrams all go to one UDP endpoint")
-        .set(|s, text| fixed_ports::set(&mut s.udp_ports, text)),
+        .set(|s, text| fixed_ports::append_ports(&mut s.udp_ports, text)),
     key("proxy.udp-reply-rate", "RATE", "100Mbit")
         .help("Limit on the UDP replies to one IP address, beyond three times what it has sent")
         .set(|s, text| {
-            crate::config::bandwidth(text).map(|found| s.options.udp_reply_rate = found)
+            crate::config::parse_bandwidth(text).map(|found| s.options.udp_reply_rate = found)
         }),
     key("proxy.public-url", "https://*.DOMAIN", "")
         .help(
@@ -135,40 +136,41 @@ const PROXY: &[Key<Server>] = &[
 const PROXY_TIMEOUTS: &[Key<Server>] = &[
     key("proxy.timeout.head", "DURATION", "10s")
         .help("Maximum time to receive the request line and headers")
-        .set(|s, text| timeout(text).map(|found| s.limits.head_timeout = found)),
+        .set(|s, text| parse_timeout(text).map(|found| s.limits.head_timeout = found)),
     key("proxy.timeout.response", "DURATION", "10m")
         .help(
             "Maximum time to wait for a response to start after the last byte of the request \
                was forwarded",
         )
-        .set(|s, text| timeout(text).map(|found| s.limits.response_timeout = found)),
+        .set(|s, text| parse_timeout(text).map(|found| s.limits.response_timeout = found)),
     key("proxy.timeout.body", "DURATION", "5m")
         .help("Maximum time to wait for more of a request body")
-        .set(|s, text| timeout(text).map(|found| s.limits.body_timeout = found)),
+        .set(|s, text| parse_timeout(text).map(|found| s.limits.body_timeout = found)),
     key("proxy.timeout.write", "DURATION", "5m")
         .help("Maximum time to wait for a client that has stopped reading")
-        .set(|s, text| timeout(text).map(|found| s.limits.write_timeout = found)),
+        .set(|s, text| parse_timeout(text).map(|found| s.limits.write_timeout = found)),
     key("proxy.timeout.idle", "DURATION", "11m")
         .help(
             "Maximum time that a client connection may stay idle between requests (keep-alive \
                timeout)",
         )
-        .set(|s, text| timeout(text).map(|found| s.limits.idle_timeout = found)),
+        .set(|s, text| parse_timeout(text).map(|found| s.limits.idle_timeout = found)),
     key("proxy.timeout.tcp-idle", "DURATION", "off")
         .help("Reset a connection to a TCP endpoint after it has carried no data for this long")
         .set(|s, text| {
             let is_off = text.eq_ignore_ascii_case("off");
-            s.options.tcp_idle_timeout = Some(timeout(text)?).filter(|_| !is_off);
+            s.options.tcp_idle_timeout = Some(parse_timeout(text)?).filter(|_| !is_off);
             Ok(())
         }),
     key("proxy.timeout.udp-idle", "DURATION", "2m")
         .help("End a UDP flow after it has carried no datagram for this long")
         .set(|s, text| {
-            crate::config::positive_duration(text).map(|found| s.options.udp_idle_timeout = found)
+            crate::config::parse_positive_duration(text)
+                .map(|found| s.options.udp_idle_timeout = found)
         }),
     key("proxy.timeout.discard", "DURATION", "1m")
         .help("Maximum time to discard the rest of a request body after the response has been sent")
-        .set(|s, text| timeout(text).map(|found| s.limits.discard_timeout = found)),
+        .set(|s, text| parse_timeout(text).map(|found| s.limits.discard_timeout = found)),
     key("proxy.half-close", "abort|keep", "abort")
         .help(
             "What to do if a client half-closes its connection (sends FIN) and the response \
@@ -176,7 +178,7 @@ const PROXY_TIMEOUTS: &[Key<Server>] = &[
         )
         .set(|s, text| {
             let known = [("abort", Limits::default().half_close_timeout), ("keep", FOREVER)];
-            keyword(text, &known).map(|found| s.limits.half_close_timeout = found)
+            parse_keyword(text, &known).map(|found| s.limits.half_close_timeout = found)
         }),
 ];
 
@@ -184,7 +186,7 @@ const PROXY_TIMEOUTS: &[Key<Server>] = &[
 const PROXY_LIMITS: &[Key<Server>] = &[
     key("proxy.limit.connections", "NUMBER", "65536")
         .help("Maximum number of connections per worker, across all ports")
-        .set(|s, text| count(text, 1 << 24).map(|found| s.limits.connections = found)),
+        .set(|s, text| parse_count(text, 1 << 24).map(|found| s.limits.connections = found)),
     key("proxy.limit.head", "SIZE", "64KiB")
         .help("Maximum size of the start line and headers of a request or response")
         .set(|s, text| {
@@ -192,13 +194,13 @@ const PROXY_LIMITS: &[Key<Server>] = &[
         }),
     key("proxy.limit.headers", "NUMBER", "1000")
         .help("Maximum number of headers in a request or response")
-        .set(|s, text| count(text, FIELDS_MAX).map(|found| s.limits.head_fields = found)),
+        .set(|s, text| parse_count(text, FIELDS_MAX).map(|found| s.limits.head_fields = found)),
     key("proxy.limit.streams", "NUMBER", "1024")
         .help(
             "Maximum number of concurrent requests per HTTP/2 connection, capped at \
                upstream.limit.streams",
         )
-        .set(|s, text| count(text, 4096).map(|found| s.limits.client_streams = found)),
+        .set(|s, text| parse_count(text, 4096).map(|found| s.limits.client_streams = found)),
 ];
 
 /// Keys that control how the proxy port accepts and forwards requests.
@@ -208,14 +210,14 @@ const PROXY_FORWARDING: &[Key<Server>] = &[
             "Network (CIDR) of an HTTP proxy or load balancer whose X-Forwarded-* headers are \
                trusted",
         )
-        .set(|s, text| append(&mut s.node.trusted_proxies, text, networks)),
+        .set(|s, text| append_parsed(&mut s.node.trusted_proxies, text, parse_networks)),
     key("proxy.forwarded-for", "append|client", "append")
         .help(
             "X-Forwarded-For for services behind trusted proxies: append adds the proxy's address \
                to the header, and client sends only the client's address",
         )
         .set(|s, text| {
-            let found = keyword(text, &[("append", false), ("client", true)]);
+            let found = parse_keyword(text, &[("append", false), ("client", true)]);
             found.map(|only| s.options.forwards_only_client = only)
         }),
     key("proxy.layer4-proxies", "NETWORK...", "(proxy.trusted-proxies)")
@@ -223,7 +225,7 @@ const PROXY_FORWARDING: &[Key<Server>] = &[
             "Network (CIDR) of a layer 4 (TCP) load balancer. Its PROXY protocol headers are \
                trusted, and its health checks of fixed ports do not reach services",
         )
-        .set(|s, text| append(&mut s.options.layer4_proxies, text, networks)),
+        .set(|s, text| append_parsed(&mut s.options.layer4_proxies, text, parse_networks)),
     key("proxy.proxy-protocol", "true|false", "false")
         .help(
             "Read the client's address from a PROXY protocol header (version 1 or 2) on the \
@@ -274,7 +276,7 @@ const CLIENT_CERT: &[Key<Server>] = &[key("proxy.tls.forward-client-cert", "true
 const UPSTREAM: &[Key<Server>] = &[
     key("upstream.bind-addr", "HOST:PORT", ":8002")
         .help("Address to listen on for agents")
-        .set(|s, text| address(text).map(|found| s.upstream = found)),
+        .set(|s, text| parse_listen_address(text).map(|found| s.upstream = found)),
     key("upstream.proxy-protocol", "true|false", "false")
         .help(
             "Read the agent's address from a PROXY protocol header (version 1 or 2). Only \
@@ -287,16 +289,16 @@ const UPSTREAM: &[Key<Server>] = &[
                without incoming data. Only with the default, its TCP connections and WebSockets \
                survive an outage of 90s",
         )
-        .set(|s, text| positive_duration(text).map(|found| s.limits.heartbeat = found)),
+        .set(|s, text| parse_positive_duration(text).map(|found| s.limits.heartbeat = found)),
     key("upstream.timeout.write", "DURATION", "30s")
         .help(
             "Maximum time to wait for an agent or another node that has stopped reading. A \
                value of 30s or more can be extended for an agent's TCP connections and WebSockets",
         )
-        .set(|s, text| timeout(text).map(|found| s.limits.tunnel_write_timeout = found)),
+        .set(|s, text| parse_timeout(text).map(|found| s.limits.tunnel_write_timeout = found)),
     key("upstream.limit.streams", "NUMBER", "1024")
         .help("Maximum number of concurrent requests per tunnel")
-        .set(|s, text| count(text, 1 << 20).map(|found| s.limits.streams = found)),
+        .set(|s, text| parse_count(text, 1 << 20).map(|found| s.limits.streams = found)),
     key("upstream.limit.stream-window", "SIZE", "16MiB")
         .help("Maximum flow-control window (bytes in flight) per request")
         .set(|s, text| {
@@ -323,7 +325,7 @@ const REBALANCE: &[Key<Server>] = &[
         .set(|s, text| {
             s.node.rebalance.threshold_permille = match text.to_ascii_lowercase().as_str() {
                 "off" => None,
-                _ => Some(permille(text, 100).map_err(add_off_to_error)?),
+                _ => Some(parse_percent_as_permille(text, 100).map_err(add_off_to_error)?),
             };
             Ok(())
         }),
@@ -332,11 +334,13 @@ const REBALANCE: &[Key<Server>] = &[
             "Maximum share of this node's tunnels to move per second. The limit is never below \
                one tunnel per second",
         )
-        .set(|s, text| permille(text, 1).map(|found| s.node.rebalance.rate_permille = found)),
+        .set(|s, text| {
+            parse_percent_as_permille(text, 1).map(|found| s.node.rebalance.rate_permille = found)
+        }),
     key("upstream.rebalance.min", "NUMBER", "50")
         .help("Do not rebalance while this node has this many tunnels or fewer")
         .set(|s, text| {
-            let least = count(text, 2_usize.saturating_pow(32))?;
+            let least = parse_count(text, 2_usize.saturating_pow(32))?;
             s.node.rebalance.least = u64::try_from(least).unwrap_or(u64::MAX);
             Ok(())
         }),
@@ -347,9 +351,9 @@ const ADMIN: &[Key<Server>] = &[
     key("admin.bind-addr", "HOST:PORT", "127.0.0.1:8003")
         .help("Address to listen on for health checks, metrics and the status API")
         .set(|s, text| {
-            s.admin = address(text)?;
+            s.admin = parse_listen_address(text)?;
             let named = text.rsplit_once(':').filter(|_| text.parse::<SocketAddr>().is_err());
-            s.admin_name = named.and_then(|(host, _)| host_name(host).ok());
+            s.admin_host_name = named.and_then(|(host, _)| parse_host_name(host).ok());
             Ok(())
         }),
     key("admin.slow-request", "DURATION", "1s")
@@ -358,7 +362,7 @@ const ADMIN: &[Key<Server>] = &[
                request as slow",
         )
         .set(|s, text| {
-            s.options.slow_request = timeout(text)?;
+            s.options.slow_request = parse_timeout(text)?;
             Ok(())
         }),
     key("admin.endpoint-metrics", "NUMBER", "off")
@@ -366,7 +370,7 @@ const ADMIN: &[Key<Server>] = &[
         .set(|s, text| {
             let is_off = text.eq_ignore_ascii_case("off");
             s.options.endpoint_metrics =
-                if is_off { 0 } else { count(text, 10_000).map_err(add_off_to_error)? };
+                if is_off { 0 } else { parse_count(text, 10_000).map_err(add_off_to_error)? };
             Ok(())
         }),
     key("admin.allowed-hosts", "NAME...!", "")
@@ -379,7 +383,7 @@ const ADMIN: &[Key<Server>] = &[
                 s.options.admin_hosts = None;
                 return Ok(());
             }
-            host_names(text)
+            parse_host_names(text)
                 .map(|found| s.options.admin_hosts.get_or_insert_default().extend(found))
         }),
 ];
@@ -388,13 +392,15 @@ const ADMIN: &[Key<Server>] = &[
 const GOSSIP: &[Key<Server>] = &[
     key("gossip.bind-addr", "HOST:PORT", "127.0.0.1:8004")
         .help("Address to listen on for other nodes (TCP and UDP)")
-        .set(|s, text| address(text).map(|found| s.gossip = found)),
+        .set(|s, text| parse_listen_address(text).map(|found| s.gossip = found)),
     key("gossip.advertise-addr", "HOST:PORT", "(the bound address)")
         .help(
             "Address at which other nodes reach the gossip port, if it differs from \
                gossip.bind-addr. Must be an IP address, not a host name",
         )
-        .set(|s, text| reachable_address(text).map(|found| s.gossip_advertised = Some(found))),
+        .set(|s, text| {
+            parse_reachable_address(text).map(|found| s.gossip_advertised = Some(found))
+        }),
 ];
 
 /// Keys for cluster identity, discovery and encryption.
@@ -402,25 +408,25 @@ const CLUSTER: &[Key<Server>] = &[
     key("cluster.node-id", "NAME", "(pico- and a random suffix)")
         .help("Unique ID of this node, at most 64 characters. Generated randomly if not set")
         .set(|s, text| {
-            s.node.node_id = name(text)?;
+            s.node.node_id = parse_name(text)?;
             s.named = true;
             Ok(())
         }),
     key("cluster.name", "NAME", "pico")
         .help("Name of the cluster, at most 64 characters")
-        .set(|s, text| name(text).map(|found| s.cluster = found)),
+        .set(|s, text| parse_name(text).map(|found| s.cluster = found)),
     key("cluster.join", "HOST:PORT...", "")
         .help(
             "Gossip address of a node to join. May also be a host name that resolves to \
                several nodes, or a DNS SRV name (_service._tcp.example.com) without a port",
         )
-        .set(|s, text| append(&mut s.join, text, seed_nodes)),
+        .set(|s, text| append_parsed(&mut s.join, text, parse_seed_nodes)),
     key("cluster.join-timeout", "DURATION", "10s")
         .help(
             "Maximum time to spend joining the cluster. After that, the node becomes ready \
                with the routes that it has received so far",
         )
-        .set(|s, text| positive_duration(text).map(|found| s.join_timeout = found)),
+        .set(|s, text| parse_positive_duration(text).map(|found| s.join_timeout = found)),
     key("cluster.abort-if-join-fails", "true|false", "false")
         .help("Exit with status 1 if no other node is found within cluster.join-timeout")
         .set(|s, text| flag(text).map(|found| s.abort = found)),
@@ -431,7 +437,7 @@ const CLUSTER: &[Key<Server>] = &[
         )
         .set(|s, text| {
             let off = text == "0" || text.eq_ignore_ascii_case("off");
-            let many = if off { 0 } else { count(text, 1_000_000_000)? };
+            let many = if off { 0 } else { parse_count(text, 1_000_000_000)? };
             s.node.shortcut_requests = u32::try_from(many).unwrap_or(u32::MAX);
             Ok(())
         }),
@@ -440,7 +446,7 @@ const CLUSTER: &[Key<Server>] = &[
             "Shared key from pico keygen that encrypts and authenticates traffic between \
                nodes. The first key encrypts, and all keys are accepted",
         )
-        .set(|s, text| append(&mut s.keys, text, keys)),
+        .set(|s, text| append_parsed(&mut s.keys, text, parse_key_list)),
     key("cluster.keys-file", "FILE!", "")
         .help("File with cluster keys, one per line, used in addition to cluster.keys")
         .set(|s, text| tls::set_file(&mut s.keys_file, text)),
@@ -471,16 +477,16 @@ const PROCESS: &[Key<Server>] = &[
             "After a shutdown signal, keep serving until no new request has arrived for this \
                long, but for at most half of grace-period",
         )
-        .set(|s, text| duration(text).map(|found| s.node.drain_delay = found)),
+        .set(|s, text| parse_duration(text).map(|found| s.node.drain_delay = found)),
     key("grace-period", "DURATION", "1m")
         .help(
             "Maximum time for a graceful shutdown, including drain-delay. Requests still in \
                flight are then aborted, and closing takes up to 5s more",
         )
-        .set(|s, text| duration(text).map(|found| s.node.grace_period = found)),
+        .set(|s, text| parse_duration(text).map(|found| s.node.grace_period = found)),
     key("workers", "NUMBER", "(one per core, up to 16)")
         .help("Number of worker threads that handle requests")
-        .set(|s, text| workers(text).map(|found| s.workers = found)),
+        .set(|s, text| parse_worker_count(text).map(|found| s.workers = found)),
 ];
 
 /// Logging keys.
@@ -499,7 +505,7 @@ const LOG_COMPONENTS: [Part; 4] = [Part::Request, Part::Upstream, Part::Cluster,
 
 /// Parses a size between `min` and `max` bytes, inclusive.
 fn parse_size_within(text: &str, min: usize, max: usize) -> Result<usize, String> {
-    let bytes = size(text)?;
+    let bytes = parse_size(text)?;
     if (min..=max).contains(&bytes) {
         Ok(bytes)
     } else {

@@ -2,10 +2,10 @@
 
 use super::Server;
 use crate::config::key::{Key, key};
-use crate::config::value::{append, flag, items, long_duration, optional};
+use crate::config::value::{append_parsed, flag, parse_long_duration, parse_optional, split_list};
 use crate::config::{ConfigErrors, tls};
-use crate::login::{Protocol, Provider, claims, secrets, secure_url};
-use crate::parse::suggest::keyword;
+use crate::login::{Protocol, Provider, claims, parse_secure_url, secrets};
+use crate::parse::suggest::parse_keyword;
 use crate::sys::reload::Reloadable;
 use crate::transport::tls::{ClientTls, ReloadedConfig};
 use pico_core::internal::login;
@@ -33,38 +33,40 @@ pub(super) struct RawSettings {
 pub(super) const KEYS: &[Key<Server>] = &[
     key("login.issuer", "URL!", "")
         .help("Issuer URL of the OpenID Connect provider for browser login, or https://github.com")
-        .set(|s, text| tls::name(&mut s.login_keys.issuer, text)),
+        .set(|s, text| tls::name(&mut s.raw_login.issuer, text)),
     key("login.client-id", "NAME", "")
         .help("Client ID of the application that is registered at the provider")
-        .set(|s, text| optional(text, word).map(|found| s.login_keys.client_id = found)),
+        .set(|s, text| {
+            parse_optional(text, parse_ascii_word).map(|found| s.raw_login.client_id = found)
+        }),
     key("login.client-secret-file", "FILE!", "")
         .help(
             "File with the application's client secret, which also protects the session cookies. \
                Further lines keep the sessions of earlier secrets valid",
         )
-        .set(|s, text| tls::set_file(&mut s.login_keys.secret_file, text)),
+        .set(|s, text| tls::set_file(&mut s.raw_login.secret_file, text)),
     key("login.session-lifetime", "DURATION", "12h")
         .help("How long a login lasts before the provider is asked again")
         .set(|s, text| {
-            let found = long_duration(text)?;
+            let found = parse_long_duration(text)?;
             if !(LIFETIME_MIN..=LIFETIME_MAX).contains(&found) {
                 return Err(format!("expected a duration from 5s to 30d, not {text:?}"));
             }
-            s.login_keys.session_lifetime = found;
+            s.raw_login.session_lifetime = found;
             Ok(())
         }),
     key("login.trust-email", "true|false", "false")
         .help("Treat every email address as verified. Safe only if users cannot choose theirs")
-        .set(|s, text| flag(text).map(|found| s.login_keys.trusts_email = found)),
+        .set(|s, text| flag(text).map(|found| s.raw_login.trusts_email = found)),
     key("login.base-scopes", "NAME...", "")
         .help("Scopes to request instead of email and profile, or GitHub's user:email and read:org")
-        .set(|s, text| append(&mut s.login_keys.base_scopes, text, scopes)),
+        .set(|s, text| append_parsed(&mut s.raw_login.base_scopes, text, parse_scopes)),
     key("login.scopes", "NAME...", "")
         .help("Scopes to request in addition to openid, email and profile, such as groups")
-        .set(|s, text| append(&mut s.login_keys.scopes, text, scopes)),
+        .set(|s, text| append_parsed(&mut s.raw_login.scopes, text, parse_scopes)),
     key("login.groups-claim", "NAME", "groups")
         .help("Claim with the groups of a user, or its path, such as realm_access.roles")
-        .set(|s, text| word(text).map(|found| s.login_keys.groups_claim = found)),
+        .set(|s, text| parse_ascii_word(text).map(|found| s.raw_login.groups_claim = found)),
     key("login.protocol", "auto|oidc|github", "auto")
         .help(
             "Protocol of the provider. auto selects github only for https://github.com, so set \
@@ -76,11 +78,11 @@ pub(super) const KEYS: &[Key<Server>] = &[
                 ("oidc", Some(Protocol::Oidc)),
                 ("github", Some(Protocol::Github)),
             ];
-            keyword(text, &known).map(|found| s.login_keys.protocol = found)
+            parse_keyword(text, &known).map(|found| s.raw_login.protocol = found)
         }),
     key("login.tls.root-cas", "FILE!", "")
         .help("PEM file with CAs to trust for the provider, in addition to the system's")
-        .set(|s, text| tls::set_file(&mut s.login_keys.root_cas, text)),
+        .set(|s, text| tls::set_file(&mut s.raw_login.root_cas, text)),
 ];
 
 impl Server {
@@ -89,7 +91,7 @@ impl Server {
         if errors.mentions("login.") {
             return;
         }
-        self.login = self.login_keys.open(errors).map(Arc::new);
+        self.login = self.raw_login.load_provider(errors).map(Arc::new);
         self.options.login = self.login.as_ref().map(|it| Arc::new(it.initial_settings()));
         if self.login.is_some() && self.public_url().is_none() && !errors.mentions("public-url") {
             errors.add(
@@ -102,7 +104,7 @@ impl Server {
 
     /// Returns the warnings about browser login.
     pub(super) fn login_warnings(&self) -> impl Iterator<Item = String> {
-        let is_plain = self.login_callback().is_some_and(|url| secure_url(&url).is_err());
+        let is_plain = self.login_callback().is_some_and(|url| parse_secure_url(&url).is_err());
         let plain = is_plain.then(|| {
             "login.issuer: proxy.public-url uses http://, so session cookies can be intercepted, \
              and one endpoint can set them for another; use https://"
@@ -136,7 +138,7 @@ impl Server {
 }
 
 impl RawSettings {
-    fn open(&self, errors: &mut ConfigErrors) -> Option<Provider> {
+    fn load_provider(&self, errors: &mut ConfigErrors) -> Option<Provider> {
         let (Some(issuer), Some(client_id), Some(secret_file)) =
             (&self.issuer, &self.client_id, &self.secret_file)
         else {
@@ -166,10 +168,10 @@ impl RawSettings {
             client_id: client_id.clone(),
             secret_file: secret_file?,
             client_auth: Mutex::default(),
-            untried_auth: Mutex::default(),
+            next_client_auth: Mutex::default(),
             trusts_email: self.trusts_email,
             base_scopes: self.base_scopes.clone(),
-            scopes: self.scopes.clone(),
+            extra_scopes: self.scopes.clone(),
             groups_claim: self.groups_claim.clone(),
             session_lifetime: self.session_lifetime,
             tls,
@@ -212,7 +214,7 @@ fn parse_issuer(text: &str, protocol: Protocol) -> Result<String, String> {
     let (scheme, rest) =
         text.split_once("://").ok_or("expected a URL that starts with https://")?;
     let text = &format!("{}://{rest}", scheme.to_ascii_lowercase());
-    secure_url(text)?;
+    parse_secure_url(text)?;
     if text.contains('?') {
         return Err("expected a URL without a query".into());
     }
@@ -230,11 +232,11 @@ fn parse_issuer(text: &str, protocol: Protocol) -> Result<String, String> {
     })
 }
 
-fn scopes(text: &str) -> Result<Vec<String>, String> {
-    items(text).flat_map(str::split_whitespace).map(word).collect()
+fn parse_scopes(text: &str) -> Result<Vec<String>, String> {
+    split_list(text).flat_map(str::split_whitespace).map(parse_ascii_word).collect()
 }
 
-fn word(text: &str) -> Result<String, String> {
+fn parse_ascii_word(text: &str) -> Result<String, String> {
     let text = clean(text);
     let is_word = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic());
     is_word.then_some(text).ok_or_else(|| "expected ASCII text without spaces".into())

@@ -4,7 +4,7 @@
 use super::{KEYS, Server};
 use crate::config::key::Key;
 use crate::config::layers::Layers;
-use crate::config::value::{flag, items, long_duration};
+use crate::config::value::{flag, parse_long_duration, split_list};
 use crate::login::{Protocol, Provider};
 use crate::sys::reload::read;
 use pico_core::internal::digests::digest;
@@ -34,13 +34,14 @@ impl LoginDigests {
             return Self([("login.issuer", Source::Unset)].into());
         };
         let keys = KEYS.iter().filter(|key| key.name.starts_with("login."));
-        let mut all: BTreeMap<_, _> = keys.map(|key| (key.name, Source::of(key, layers))).collect();
+        let mut all: BTreeMap<_, _> =
+            keys.map(|key| (key.name, Source::for_key(key, layers))).collect();
         // The effect of these keys depends on other keys.
         all.extend([
-            ("login.issuer", Source::value(&json!(provider.issuer))),
-            ("login.protocol", Source::value(&json!(provider.protocol == Protocol::Github))),
+            ("login.issuer", Source::from_value(&json!(provider.issuer))),
+            ("login.protocol", Source::from_value(&json!(provider.protocol == Protocol::Github))),
             ("login.client-secret-file", Source::Secrets(Arc::clone(provider))),
-            ("proxy.public-url", Source::value(&json!(server.login_callback()))),
+            ("proxy.public-url", Source::from_value(&json!(server.login_callback()))),
         ]);
         Self(all)
     }
@@ -53,27 +54,27 @@ impl LoginDigests {
 
 impl Source {
     /// Reduces a key's value to a form that does not depend on its spelling.
-    fn of(key: &Key<Server>, layers: &Layers) -> Self {
+    fn for_key(key: &Key<Server>, layers: &Layers) -> Self {
         let texts =
-            layers.assignments.get(key.name).map(|it| it.texts.as_slice()).unwrap_or_default();
+            layers.assignments.get(key.name).map(|it| it.values.as_slice()).unwrap_or_default();
         // An empty value clears the values before it.
         let given = texts.rsplit(String::is_empty).next().unwrap_or_default().join(",");
         let text = if given.is_empty() { key.default } else { given.as_str() };
-        Self::value(&match key.placeholder() {
+        Self::from_value(&match key.placeholder() {
             _ if text.is_empty() => return Self::Unset,
             _ if key.is_list() => {
-                let words = items(text).flat_map(str::split_whitespace);
+                let words = split_list(text).flat_map(str::split_whitespace);
                 json!(words.map(clean).collect::<BTreeSet<_>>())
             }
             "FILE" => return Self::File(text.into()),
             "true|false" => json!(flag(text).ok()),
-            "DURATION" => json!(long_duration(text).ok().map(|it| it.as_secs_f64())),
+            "DURATION" => json!(parse_long_duration(text).ok().map(|it| it.as_secs_f64())),
             keywords if keywords.contains('|') => json!(clean(text).to_ascii_lowercase()),
             _ => json!(clean(text)),
         })
     }
 
-    fn value(canonical: &Value) -> Self {
+    fn from_value(canonical: &Value) -> Self {
         Self::Digest(digest(canonical))
     }
 

@@ -2,7 +2,7 @@
 
 use super::Server;
 use crate::config::ConfigErrors;
-use crate::config::value::address;
+use crate::config::value::parse_listen_address;
 use crate::driver::process::ephemeral_ports;
 use pico_core::node::PortRange;
 
@@ -19,7 +19,9 @@ pub(super) fn parse(text: &str) -> Result<Option<PortRange>, String> {
     // Firewalls write a range as `FIRST:LAST`, and a resolver would take the number for an address.
     let is_number = host.is_some_and(|it| it.parse::<u32>().is_ok());
     let numbers = numbers.filter(|_| !is_number).ok_or_else(wrong)?;
-    let ip = host.map(|host| address(&format!("{host}:{}", numbers.start()))).transpose()?;
+    let ip = host
+        .map(|host| parse_listen_address(&format!("{host}:{}", numbers.start())))
+        .transpose()?;
     Ok(Some(PortRange::new(ip.map(|address| address.ip()), numbers)))
 }
 

@@ -3,7 +3,7 @@
 
 use super::Server;
 use crate::config::key::{Key, key};
-use crate::config::value::{add_off_to_error, count};
+use crate::config::value::{add_off_to_error, parse_count};
 use pico_core::quotas::Quota;
 
 /// Defines the configuration key for a `Quota` variant, with its help text.
@@ -37,7 +37,7 @@ fn set(server: &mut Server, quota: Quota, text: &str) -> Result<(), String> {
         most.remove(&quota);
         return Ok(());
     }
-    let number = count(text, 1_000_000_000).map_err(add_off_to_error)?;
+    let number = parse_count(text, 1_000_000_000).map_err(add_off_to_error)?;
     most.insert(quota, u32::try_from(number).unwrap_or(u32::MAX));
     Ok(())
 }

@@ -14,12 +14,12 @@ impl Server {
         all.extend(self.endpoints.iter().flat_map(|file| file.warnings()).map(Warning::Setting));
         let ports = self.auth_ports.iter().filter(|_| self.node.public_url.is_some());
         all.extend(ports.flat_map(|port| port.subdomain_warnings()).map(Warning::Setting));
-        all.extend(self.unauthenticated_agents().map(Warning::Setting));
-        all.extend(self.plain_text_tokens().map(Warning::Setting));
-        all.extend(self.unusable_fixed_ports().map(Warning::Setting));
+        all.extend(self.describe_open_agent_ports().map(Warning::Setting));
+        all.extend(self.plaintext_token_warnings().map(Warning::Setting));
+        all.extend(self.fixed_port_warnings().map(Warning::Setting));
         all.extend(self.public_port_warnings().into_iter().map(Warning::Setting));
         all.extend(self.bypass_warnings().map(Warning::Setting));
-        all.extend(self.forgeable_headers().map(Warning::Setting));
+        all.extend(self.forgeable_headers_warning().map(Warning::Setting));
         all.extend(self.acme_warnings().into_iter().map(Warning::Setting));
         all.extend(self.login_warnings().map(Warning::Setting));
         let plain = self.tls_ports.iter().filter(|port| port.accepts_plain());
@@ -32,7 +32,7 @@ impl Server {
 
     /// Describes each port beyond loopback on which an agent needs neither a token nor a client
     /// certificate.
-    pub(in crate::config) fn unauthenticated_agents(&self) -> impl Iterator<Item = String> {
+    pub(in crate::config) fn describe_open_agent_ports(&self) -> impl Iterator<Item = String> {
         let is_open = !self.node.tokens.contains(&Port::Upstream)
             && !requires_certificate(&self.tls.upstream);
         let is_proxy_open =
@@ -51,7 +51,7 @@ impl Server {
     }
 
     /// Describes each port that accepts tokens without TLS on a public address.
-    fn plain_text_tokens(&self) -> impl Iterator<Item = String> {
+    fn plaintext_token_warnings(&self) -> impl Iterator<Item = String> {
         let requires = |port| self.node.tokens.contains(&port);
         let agents = self.node.agents_at_proxy && requires(Port::Upstream);
         let ports = [

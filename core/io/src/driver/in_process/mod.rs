@@ -32,13 +32,13 @@ struct Backlog {
     /// The connections that wait to be accepted. Each belongs to a call and has a connect timeout,
     /// which bounds their number.
     streams: VecDeque<Stream>,
-    acceptor: Option<Waker>,
+    accept_waker: Option<Waker>,
     /// Whether the listener or the dialer has been dropped.
     closed: bool,
 }
 
 /// Creates the two sides of an in-process service.
-pub(crate) fn service() -> (Dialer, Listener) {
+pub(crate) fn service_pair() -> (Dialer, Listener) {
     let backlog = Arc::<Mutex<Backlog>>::default();
     (Dialer(Arc::clone(&backlog)), Listener(backlog))
 }
@@ -62,7 +62,7 @@ impl Listener {
         if backlog.closed {
             return Poll::Ready(None);
         }
-        backlog.acceptor = Some(cx.waker().clone());
+        backlog.accept_waker = Some(cx.waker().clone());
         Poll::Pending
     }
 
@@ -77,11 +77,11 @@ impl Dialer {
     pub(crate) fn dial(&self, peer: SocketAddr) -> DriverEnd {
         let (driver, stream) = pipe::new(peer);
         let mut backlog = lock(&self.0);
-        while backlog.streams.pop_front_if(|oldest| oldest.is_abandoned()).is_some() {}
+        while backlog.streams.pop_front_if(|oldest| oldest.is_driver_closed()).is_some() {}
         if !backlog.closed {
             backlog.streams.push_back(stream);
         }
-        let acceptor = backlog.acceptor.take();
+        let acceptor = backlog.accept_waker.take();
         drop(backlog);
         acceptor.into_iter().for_each(Waker::wake);
         driver
@@ -102,7 +102,7 @@ impl Drop for Dialer {
 
 fn close(backlog: &Mutex<Backlog>) {
     let old = mem::replace(&mut *lock(backlog), Backlog { closed: true, ..Backlog::default() });
-    old.acceptor.into_iter().for_each(Waker::wake);
+    old.accept_waker.into_iter().for_each(Waker::wake);
 }
 
 /// Parks the thread until `poll` is ready.

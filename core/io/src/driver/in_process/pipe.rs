@@ -58,11 +58,11 @@ struct Direction {
     /// What the reader receives after the last chunk.
     end: Option<End>,
     /// Whether the reader has received a clean end.
-    drained: bool,
+    eof_delivered: bool,
     /// Whether the reader is gone.
     is_reader_closed: bool,
-    reader: Option<Waker>,
-    writer: Option<Waker>,
+    read_waker: Option<Waker>,
+    write_waker: Option<Waker>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -119,7 +119,7 @@ impl Stream {
         });
     }
 
-    pub(crate) fn output(&self) -> OutputMonitor {
+    pub(crate) fn output_monitor(&self) -> OutputMonitor {
         OutputMonitor(Arc::downgrade(&self.pipe.0))
     }
 
@@ -127,13 +127,13 @@ impl Stream {
     pub(super) fn accept(&self) -> bool {
         self.pipe.with_lock(|state| {
             state.accepted = true;
-            state.pending_wakers[0] = state.to_driver.reader.take();
+            state.pending_wakers[0] = state.to_driver.read_waker.take();
             !state.to_driver.is_reader_closed
         })
     }
 
     /// Returns whether the driver has closed its end.
-    pub(super) fn is_abandoned(&self) -> bool {
+    pub(super) fn is_driver_closed(&self) -> bool {
         self.pipe.with_lock(|state| state.to_driver.is_reader_closed)
     }
 }
@@ -146,13 +146,13 @@ impl OutputMonitor {
 
     /// Returns how much of a finished output the driver has yet to deliver. The end counts as one
     /// byte, because the driver reads it only after it has passed on the last chunk.
-    pub(crate) fn remaining(&self) -> usize {
+    pub(crate) fn undelivered_bytes(&self) -> usize {
         let Some(pipe) = self.0.upgrade().map(Pipe) else { return 0 };
         pipe.with_lock(|state| match state.to_driver {
             Direction {
                 len,
                 end: Some(End::Finish),
-                drained: false,
+                eof_delivered: false,
                 is_reader_closed: false,
                 ..
             } => len + 1 + state.unacknowledged,
@@ -226,7 +226,7 @@ impl DriverEnd {
             } else if state.to_program.is_reader_closed {
                 Poll::Ready(Err(ErrorKind::ConnectionRefused.into()))
             } else {
-                state.to_driver.reader = Some(cx.waker().clone());
+                state.to_driver.read_waker = Some(cx.waker().clone());
                 Poll::Pending
             }
         })
@@ -263,7 +263,7 @@ impl DriverEnd {
     }
 
     /// Returns a function that checks whether the program has dropped or reset its end.
-    pub(crate) fn monitor(&self) -> impl Fn() -> bool + use<> {
+    pub(crate) fn disconnect_checker(&self) -> impl Fn() -> bool + use<> {
         let pipe = self.0.clone();
         move || pipe.with_lock(|state| state.to_program.is_reader_closed)
     }
@@ -323,19 +323,19 @@ impl Direction {
         if let Some(bytes) = whole.or_else(|| Some(self.chunks.front_mut()?.split_to(most))) {
             self.len -= bytes.len();
             // Wake the writer only when it can write much, so that it is woken rarely.
-            *woken = self.writer.take_if(|_| self.len <= CAPACITY / 2);
+            *woken = self.write_waker.take_if(|_| self.len <= CAPACITY / 2);
             return Poll::Ready(Ok(bytes));
         }
         match self.end {
             _ if self.is_reader_closed => Poll::Ready(Err(ErrorKind::ConnectionReset.into())),
             Some(End::Reset) => Poll::Ready(Err(ErrorKind::ConnectionReset.into())),
             Some(End::Finish) => {
-                self.drained = true;
+                self.eof_delivered = true;
                 Poll::Ready(Ok(BytesMut::new()))
             }
             None if most == 0 => Poll::Ready(Ok(BytesMut::new())),
             None => {
-                self.reader = Some(cx.waker().clone());
+                self.read_waker = Some(cx.waker().clone());
                 Poll::Pending
             }
         }
@@ -353,7 +353,7 @@ impl Direction {
         let offered = slices.iter().fold(0, |sum, slice| slice.len().saturating_add(sum));
         let count = offered.min(CAPACITY - self.len);
         if count == 0 && offered > 0 {
-            self.writer = Some(cx.waker().clone());
+            self.write_waker = Some(cx.waker().clone());
             return Poll::Pending;
         }
         let mut left = count;
@@ -371,20 +371,20 @@ impl Direction {
             }
         }
         self.len += count;
-        *woken = self.reader.take_if(|_| count > 0);
+        *woken = self.read_waker.take_if(|_| count > 0);
         Poll::Ready(Ok(count))
     }
 
     /// Ends the writer's side, unless it has ended before. Returns the reader to wake.
     fn close(&mut self, end: End) -> Option<Waker> {
         self.end.get_or_insert(end);
-        self.reader.take()
+        self.read_waker.take()
     }
 
     /// Ends the reader's side and discards the unread bytes. Returns the writer to wake.
     fn close_reader(&mut self) -> Option<Waker> {
         (self.is_reader_closed, self.len, self.chunks) = (true, 0, VecDeque::new());
-        self.writer.take()
+        self.write_waker.take()
     }
 }
 

@@ -87,7 +87,7 @@ fn closed_connection_counts_as_refused_only_if_the_request_is_unread() {
 
 #[test]
 fn a_dial_completes_when_it_is_accepted_and_fails_when_the_listener_is_dropped() {
-    let (dialer, listener) = service();
+    let (dialer, listener) = service_pair();
     drop(dialer.dial(PEER));
     let (first, second) = (dialer.dial(PEER), dialer.dial(PEER));
     assert!(now(|cx| first.poll_connect(cx)).is_pending());
@@ -102,7 +102,7 @@ fn a_dial_completes_when_it_is_accepted_and_fails_when_the_listener_is_dropped()
 
 #[test]
 fn accept_returns_none_when_the_dialer_is_dropped() {
-    let (dialer, listener) = service();
+    let (dialer, listener) = service_pair();
     let acceptor = thread::spawn(move || listener.accept_blocking());
     drop(dialer);
     assert!(acceptor.join().unwrap().is_none());

@@ -3,7 +3,7 @@
 use super::RETRY_DELAY;
 use super::scheduler::Scheduler;
 use crate::driver::acceptor::Acceptor;
-use crate::driver::connection::{classify_error, is_connection_error};
+use crate::driver::connection::{classify_error, is_transient_accept_error};
 use crate::driver::connection_balancer::BalancerHandle;
 use crate::driver::ready::Token;
 use crate::log;
@@ -31,7 +31,7 @@ pub(super) struct Listeners<P: Platform> {
     /// Rate limit for logging `accept` failures.
     error_throttle: Throttle,
     /// Ports whose listeners are closed but that still have handshakes in progress.
-    closed: Vec<Port>,
+    closed_ports: Vec<Port>,
 }
 
 /// The driver's occupancy, as it concerns one port.
@@ -40,7 +40,7 @@ pub(super) struct Occupancy {
     pub(super) connections: usize,
     pub(super) handshakes: usize,
     /// Whether the port has no capacity for another handshake.
-    pub(super) full: bool,
+    pub(super) is_at_handshake_limit: bool,
 }
 
 impl<P: Platform> Listeners<P> {
@@ -53,7 +53,7 @@ impl<P: Platform> Listeners<P> {
             is_accepting: true,
             retry_at: None,
             error_throttle,
-            closed: Vec::new(),
+            closed_ports: Vec::new(),
         }
     }
 
@@ -93,7 +93,7 @@ impl<P: Platform> Listeners<P> {
             && let Some(slot) = self.acceptors.get_mut(index)
             && let Some(acceptor) = slot
         {
-            if !acceptor.may_accept(queues.turn()) {
+            if !acceptor.consume_accept_budget(queues.turn()) {
                 return Err(Stop::Later);
             }
             match acceptor.poll_accept() {
@@ -102,13 +102,13 @@ impl<P: Platform> Listeners<P> {
                     *slot = None;
                     // Fixed ports are additional listeners of the proxy port.
                     if self.acceptors_on(port).next().is_none() {
-                        self.closed.push(port);
+                        self.closed_ports.push(port);
                         self.handshake_ended(port, occupancy.handshakes, queues);
                     }
                 }
                 Poll::Pending => break,
                 Poll::Ready(Ok(accepted)) => return Ok(accepted),
-                Poll::Ready(Err(error)) if is_connection_error(&error) => {}
+                Poll::Ready(Err(error)) if is_transient_accept_error(&error) => {}
                 Poll::Ready(Err(error)) => {
                     self.retry_at = Some(now + RETRY_DELAY);
                     if self.error_throttle.admit(now, LOG_INTERVAL).is_some() {
@@ -131,7 +131,7 @@ impl<P: Platform> Listeners<P> {
         queues: &mut Scheduler<L>,
     ) -> bool {
         let Some(Some(acceptor)) = self.acceptors.get_mut(index) else { return false };
-        acceptor.paused = occupancy.full && !acceptor.closing;
+        acceptor.paused = occupancy.is_at_handshake_limit && !acceptor.closing;
         let has_capacity = !acceptor.paused;
         let Some(handle) = self.balancer.as_ref().filter(|_| acceptor.is_shared()) else {
             return has_capacity;
@@ -154,8 +154,8 @@ impl<P: Platform> Listeners<P> {
         left: usize,
         queues: &mut Scheduler<L>,
     ) {
-        for port in self.closed.extract_if(.., |closed| *closed == port && left == 0) {
-            queues.push(Input::Unlistened(port));
+        for port in self.closed_ports.extract_if(.., |closed| *closed == port && left == 0) {
+            queues.push_input(Input::Unlistened(port));
         }
         for (index, acceptor) in self.acceptors_on(port) {
             if mem::take(&mut acceptor.paused) {
@@ -181,7 +181,7 @@ impl<P: Platform> Listeners<P> {
     pub(super) fn close_port<L>(&mut self, now: Instant, port: Port, queues: &mut Scheduler<L>) {
         self.balancer.iter().for_each(|handle| handle.drain(now));
         if self.acceptors_on(port).next().is_none() {
-            queues.push(Input::Unlistened(port));
+            queues.push_input(Input::Unlistened(port));
         }
         for (index, acceptor) in self.acceptors_on(port) {
             acceptor.closing = true;

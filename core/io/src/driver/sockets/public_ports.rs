@@ -6,7 +6,7 @@ use super::RETRY_DELAY;
 use super::listeners::LOG_INTERVAL;
 use super::scheduler::Scheduler;
 use crate::driver::acceptor::Acceptor;
-use crate::driver::connection::{classify_error, is_connection_error};
+use crate::driver::connection::{classify_error, is_transient_accept_error};
 use crate::driver::ready::{ReadyQueue, Token};
 use crate::log;
 use crate::sys::listen;
@@ -35,7 +35,7 @@ pub(super) struct PublicPorts<P: Platform> {
 
 struct Listener<P: Platform> {
     acceptor: Acceptor<P>,
-    endpoint: Arc<dyn Preface>,
+    endpoint_preface: Arc<dyn Preface>,
 }
 
 impl<P: Platform> PublicPorts<P> {
@@ -58,7 +58,7 @@ impl<P: Platform> PublicPorts<P> {
         let acceptor = Acceptor::open(token, Port::Proxy, listen::bind(address)?, ready)?;
         self.open.insert(
             address.port(),
-            Listener { acceptor, endpoint: Arc::new(FixedEndpoint(endpoint)) },
+            Listener { acceptor, endpoint_preface: Arc::new(FixedEndpoint(endpoint)) },
         );
         ready.waker(token).wake();
         Ok(())
@@ -75,7 +75,7 @@ impl<P: Platform> PublicPorts<P> {
         for mut listener in mem::take(&mut self.open).into_values() {
             listener.acceptor.closing = true;
             let backlog = std::iter::from_fn(|| listener.accept().ok()?);
-            accepted.extend(backlog.take(BACKLOG_MAX));
+            accepted.extend(backlog.take(DRAIN_ACCEPTS_MAX));
         }
         accepted
     }
@@ -88,10 +88,10 @@ impl<P: Platform> PublicPorts<P> {
         turn: u64,
     ) -> Result<(P::Stream, Channel), Stop> {
         let listener = self.open.get_mut(&number).ok_or(Stop::Pending)?;
-        while listener.acceptor.may_accept(turn) {
+        while listener.acceptor.consume_accept_budget(turn) {
             match listener.accept() {
                 Ok(accepted) => return accepted.ok_or(Stop::Pending),
-                Err(error) if is_connection_error(&error) => {}
+                Err(error) if is_transient_accept_error(&error) => {}
                 Err(error) => {
                     if self.error_throttle.admit(now, LOG_INTERVAL).is_some() {
                         log::accept_failed(classify_error(&error));
@@ -123,10 +123,10 @@ impl<P: Platform> Listener<P> {
     fn accept(&mut self) -> io::Result<Option<(P::Stream, Channel)>> {
         let Poll::Ready((stream, peer)) = self.acceptor.poll_accept()? else { return Ok(None) };
         let (origin, prefaces) =
-            (Origin::Accepted(Port::Proxy, peer), [Arc::clone(&self.endpoint)]);
+            (Origin::Accepted(Port::Proxy, peer), [Arc::clone(&self.endpoint_preface)]);
         Ok(Some((stream, Channel::with_prefaces(origin, Transport::Plain, prefaces.into()))))
     }
 }
 
 /// The number of connections that a closing port still accepts, so that a flood cannot keep it open.
-const BACKLOG_MAX: usize = 4_096;
+const DRAIN_ACCEPTS_MAX: usize = 4_096;

@@ -57,9 +57,9 @@ pub struct Scheduler<L> {
     /// The connections of the current batch, whose results the state machine has not received yet.
     batch: Vec<ConnId>,
     /// Connections whose reading was paused in this turn for lack of read capacity.
-    paused: Vec<ConnId>,
+    paused_reads: Vec<ConnId>,
     /// Connections whose reading is postponed until the data read so far has been written.
-    deferred: VecDeque<ConnId>,
+    deferred_reads: VecDeque<ConnId>,
     /// The bytes read in the current burst.
     burst_bytes: usize,
     burst_max: usize,
@@ -78,7 +78,7 @@ pub struct ScheduleState {
     in_batch: bool,
     /// Whether reading is postponed to a later burst. Writes also wait, because the unread input
     /// may contain the peer's FIN.
-    deferred: bool,
+    is_read_deferred: bool,
 }
 
 impl<L> Scheduler<L> {
@@ -91,8 +91,8 @@ impl<L> Scheduler<L> {
             next_turn: Vec::new(),
             pending_writes: VecDeque::new(),
             batch: Vec::new(),
-            paused: Vec::new(),
-            deferred: VecDeque::new(),
+            paused_reads: Vec::new(),
+            deferred_reads: VecDeque::new(),
             burst_bytes: 0,
             burst_max,
             needs_poll: false,
@@ -103,7 +103,7 @@ impl<L> Scheduler<L> {
     /// Starts a turn.
     pub fn begin_turn(&mut self) {
         self.turn += 1;
-        self.paused.clear();
+        self.paused_reads.clear();
         (self.burst_bytes, self.handshake_steps) = (0, 0);
     }
 
@@ -129,7 +129,7 @@ impl<L> Scheduler<L> {
     }
 
     /// Queues an input for the state machine.
-    pub fn push(&mut self, input: Input<L>) {
+    pub fn push_input(&mut self, input: Input<L>) {
         self.inputs.push_back(input);
     }
 
@@ -170,7 +170,7 @@ pub fn next_input<H: Host>(io: &mut impl Io<H>, host: &H) -> Option<Input<H::Let
             None if resume_paused(io, host) => {}
             None => {
                 let queues = io.scheduler();
-                if mem::take(&mut queues.needs_poll) || queues.deferred.is_empty() {
+                if mem::take(&mut queues.needs_poll) || queues.deferred_reads.is_empty() {
                     return None;
                 }
                 queues.burst_bytes = 0;
@@ -188,7 +188,11 @@ pub fn resume_reading<H: Host>(io: &mut impl Io<H>, conn: ConnId) {
 
 /// Sends a FIN after the last byte of the connection's outbox.
 pub fn shutdown_write<H: Host>(io: &mut impl Io<H>, host: &H, conn: ConnId) {
-    let Some((channel, &mut ScheduleState { deferred, .. })) = io.connection(conn) else { return };
+    let Some((channel, &mut ScheduleState { is_read_deferred: deferred, .. })) =
+        io.connection(conn)
+    else {
+        return;
+    };
     channel.finish();
     // Send the FIN now if possible, so that the shutdown is clean even if the state machine closes
     // the connection next or has already dropped it.
@@ -236,7 +240,7 @@ fn read<H: Host>(io: &mut impl Io<H>, host: &H, conn: ConnId) -> Result<Option<u
     // TLS handshakes that have already started get a larger budget per turn than new ones.
     // Otherwise, when many clients connect at once, all handshakes would advance slowly and time
     // out.
-    let most = if channel.has_read() { 8 } else { 1 } * HANDSHAKE_STEPS;
+    let most = if channel.has_read() { 8 } else { 1 } * HANDSHAKE_STEPS_PER_TURN;
     if is_handshaking && handshake_steps >= most {
         return Err(Stop::Later);
     }
@@ -255,20 +259,20 @@ fn read<H: Host>(io: &mut impl Io<H>, host: &H, conn: ConnId) -> Result<Option<u
     let queues = io.scheduler();
     queues.handshake_steps += usize::from(stepped);
     if paused {
-        queues.paused.push(conn);
+        queues.paused_reads.push(conn);
     }
     if write {
         queues.queue_write(conn);
     }
     if let Some(message) = notice.and_then(|notice| host.notice(notice)) {
-        queues.push(Input::Letter(message));
+        queues.push_input(Input::Letter(message));
     }
     let size = input.map(|input| {
         let size =
             if let Input::Received { bytes, .. } = &input { Some(bytes.len()) } else { None };
         queues.burst_bytes += size.unwrap_or(0);
         queues.batch.push(conn);
-        queues.push(input);
+        queues.push_input(input);
         size
     });
     if opened {
@@ -289,18 +293,18 @@ fn defer_read<H: Host>(io: &mut impl Io<H>, conn: ConnId) -> bool {
     }
     let Some((_, slot)) = io.connection(conn) else { return false };
     let deferred = slot.usage.bytes_read_in(turn) >= burst_max / 8;
-    slot.deferred = deferred;
-    io.scheduler().deferred.extend(deferred.then_some(conn));
+    slot.is_read_deferred = deferred;
+    io.scheduler().deferred_reads.extend(deferred.then_some(conn));
     deferred
 }
 
 /// Resumes reading from the next postponed connection, unless the burst is complete. Returns
 /// whether a connection was resumed.
 fn read_deferred<H: Host>(io: &mut impl Io<H>) -> bool {
-    let Scheduler { burst_bytes, burst_max, deferred, .. } = io.scheduler();
+    let Scheduler { burst_bytes, burst_max, deferred_reads: deferred, .. } = io.scheduler();
     let Some(conn) = deferred.pop_front_if(|_| burst_bytes < burst_max) else { return false };
     if let Some((_, slot)) = io.connection(conn) {
-        slot.deferred = false;
+        slot.is_read_deferred = false;
         io.scheduler().wake(Token::Read(conn));
         io.scheduler().queue_write(conn);
     }
@@ -311,11 +315,11 @@ fn read_deferred<H: Host>(io: &mut impl Io<H>) -> bool {
 /// state machine may not have noticed so short a pause, in which case it does not request a read
 /// with `Action::Read`.
 fn resume_paused<H: Host>(io: &mut impl Io<H>, host: &H) -> bool {
-    let mut paused = mem::take(&mut io.scheduler().paused);
+    let mut paused = mem::take(&mut io.scheduler().paused_reads);
     for conn in paused.extract_if(.., |conn| host.read_capacity(*conn) > 0) {
         resume_reading(io, conn);
     }
-    io.scheduler().paused = paused;
+    io.scheduler().paused_reads = paused;
     !io.scheduler().is_idle()
 }
 
@@ -327,7 +331,7 @@ fn write_batch<H: Host>(io: &mut impl Io<H>, host: &H) {
     {
         // Skip a connection that is already in this batch: the state machine has not advanced its
         // outbox yet, so the same bytes would be sent twice.
-        if io.connection(conn).is_some_and(|(_, slot)| !slot.in_batch && !slot.deferred) {
+        if io.connection(conn).is_some_and(|(_, slot)| !slot.in_batch && !slot.is_read_deferred) {
             write(io, host, conn);
         }
     }
@@ -345,7 +349,7 @@ fn write<H: Host>(io: &mut impl Io<H>, host: &H, conn: ConnId) {
             // Mark the written bytes as committed, so that the state machine does not change them
             // or treat them as unsent. It handles other inputs before it is notified of this write.
             outbox.inspect(|outbox| outbox.commit(count));
-            io.scheduler().push(Input::Sent { conn, count });
+            io.scheduler().push_input(Input::Sent { conn, count });
             io.scheduler().batch.push(conn);
         }
         Err(Stop::Pending) => {}
@@ -377,4 +381,4 @@ pub const BURST_BYTES: usize = 512 * 1024;
 const BATCH_BYTES: usize = crate::sys::platform::READ_MAX;
 /// The number of TLS handshake steps (reads that advance a handshake) per turn, after which new
 /// handshakes wait. A step takes up to 1 ms, during which the worker serves no other connection.
-const HANDSHAKE_STEPS: usize = 8;
+const HANDSHAKE_STEPS_PER_TURN: usize = 8;

@@ -244,9 +244,9 @@ impl Worker {
     fn turn(&mut self) {
         let mut sources = Vec::new();
         mock_platform::wake_ready();
-        self.sockets.ready.take(Waker::noop(), &mut sources);
+        self.sockets.ready.take_ready(Waker::noop(), &mut sources);
         for source in sources {
-            self.sockets.scheduler.wake(source.take());
+            self.sockets.scheduler.wake(source.take_token());
         }
         self.sockets.begin_turn(Instant::ZERO, &self.host);
         drive(&mut self.host, Instant::ZERO, &mut self.sockets);

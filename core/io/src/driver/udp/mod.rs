@@ -46,7 +46,7 @@ impl<P: Platform> Udp<P> {
 }
 
 /// Iterates over the number of datagrams that the process has dropped, by cause.
-pub(crate) fn dropped() -> impl Iterator<Item = (&'static str, u64)> {
+pub(crate) fn drop_counts() -> impl Iterator<Item = (&'static str, u64)> {
     DropReason::NAMES.into_iter().zip(DROPPED.iter().map(|count| count.load(Ordering::Relaxed)))
 }
 

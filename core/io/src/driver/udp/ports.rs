@@ -33,7 +33,7 @@ pub struct UdpPort {
 pub(crate) struct Ports<P: Platform> {
     /// The ports by index. No index is used twice, so a flow cannot outlive its endpoint.
     open: BTreeMap<usize, Port<P>>,
-    added: usize,
+    next_index: usize,
     flows: Option<Box<Flows>>,
     ready: Arc<ReadyQueue>,
 }
@@ -57,17 +57,17 @@ pub(crate) struct NewFlow {
 
 impl<P: Platform> Ports<P> {
     pub(super) fn new(ready: &Arc<ReadyQueue>) -> Self {
-        Self { open: BTreeMap::new(), added: 0, flows: None, ready: Arc::clone(ready) }
+        Self { open: BTreeMap::new(), next_index: 0, flows: None, ready: Arc::clone(ready) }
     }
 
     pub(crate) fn open(&mut self, port: UdpPort) -> io::Result<()> {
         let UdpPort { socket: PublicSocket { socket, state, address }, endpoint, limits } = port;
         let socket = support::register::<P>(socket)?;
-        let waker = self.ready.waker(Token::Udp(self.added));
+        let waker = self.ready.waker(Token::Udp(self.next_index));
         waker.wake_by_ref();
         self.flows.get_or_insert_with(|| Box::new(Flows::new(limits.0, limits.1)));
-        self.open.insert(self.added, Port { socket, state, address, endpoint, waker });
-        self.added += 1;
+        self.open.insert(self.next_index, Port { socket, state, address, endpoint, waker });
+        self.next_index += 1;
         Ok(())
     }
 
@@ -98,11 +98,14 @@ impl<P: Platform> Udp<P> {
         else {
             return (opened, Stop::Pending);
         };
-        let (space, mut metas) =
-            (batch_buffer(&mut self.buffer, BATCH), [RecvMeta::default(); BATCH]);
-        for _ in 0..DATAGRAMS_PER_TURN / BATCH {
+        let (space, mut metas) = (
+            batch_buffer(&mut self.buffer, RECEIVE_BATCH_SIZE),
+            [RecvMeta::default(); RECEIVE_BATCH_SIZE],
+        );
+        for _ in 0..DATAGRAMS_PER_TURN / RECEIVE_BATCH_SIZE {
             let mut slots = space.chunks_mut(DATAGRAM_BYTES);
-            let mut slots = [(); BATCH].map(|()| IoSliceMut::new(slots.next().unwrap_or_default()));
+            let mut slots = [(); RECEIVE_BATCH_SIZE]
+                .map(|()| IoSliceMut::new(slots.next().unwrap_or_default()));
             let cx = &mut Context::from_waker(&port.waker);
             let read = &mut |it: socket2::SockRef<'_>| {
                 port.state.recv((&*it).into(), &mut slots, &mut metas)
@@ -124,7 +127,12 @@ impl<P: Platform> Udp<P> {
                         ReceiveOutcome::Opened { conn, evicted } => {
                             let peer =
                                 SocketAddr::new(key.peer.ip().to_canonical(), key.peer.port());
-                            opened.push(NewFlow { conn, peer, info: port.info(&key), evicted });
+                            opened.push(NewFlow {
+                                conn,
+                                peer,
+                                info: port.connection_info(&key),
+                                evicted,
+                            });
                         }
                     }
                 }
@@ -134,7 +142,7 @@ impl<P: Platform> Udp<P> {
     }
 
     /// Returns the socket of a flow's connection.
-    pub(crate) fn flow(&mut self, conn: ConnId) -> impl stream::Socket {
+    pub(crate) fn flow_socket(&mut self, conn: ConnId) -> impl stream::Socket {
         Flow { udp: self, conn }
     }
 
@@ -144,7 +152,7 @@ impl<P: Platform> Udp<P> {
 }
 
 impl<P: Platform> Port<P> {
-    fn info(&self, key: &FlowKey) -> ConnectionInfo {
+    fn connection_info(&self, key: &FlowKey) -> ConnectionInfo {
         let local = key.local_ip.unwrap_or(self.address.ip()).to_canonical();
         let mut info = ConnectionInfo::default();
         info.local = Some((local, self.address.port()).into());
@@ -190,4 +198,4 @@ impl<P: Platform> stream::Socket for Flow<'_, P> {
 }
 
 /// The number of datagrams that one system call receives.
-const BATCH: usize = 16;
+const RECEIVE_BATCH_SIZE: usize = 16;

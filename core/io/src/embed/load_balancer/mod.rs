@@ -19,23 +19,23 @@ use std::time::Duration;
 /// A layer 4 load balancer that forwards connections to the nodes that are ready.
 ///
 /// The balancer probes each node's `/ready` route once per second. After a node stops being ready,
-/// it still receives new connections for the deregistration delay (`retires_late`).
+/// it still receives new connections for the deregistration delay (`deregistration_delay`).
 ///
 /// Connections are distributed round-robin. A failed connect is retried a few times, on another
 /// node if possible, and then the incoming connection is reset. Any message stops the balancer.
 #[derive(Debug)]
 pub struct Balancer {
     nodes: Vec<Node>,
-    retires_late: Duration,
+    deregistration_delay: Duration,
     /// The index of the next node in round-robin order.
     next_index: usize,
     /// The source of `nodes`, if the balancer does not probe them.
-    directory: Option<Directory>,
+    directory: Option<BackendDirectory>,
     io: Io<Self>,
 }
 
 /// The nodes that are ready, as maintained by the code that starts and stops them.
-pub(crate) type Directory = Arc<Mutex<Vec<Option<Backend>>>>;
+pub(crate) type BackendDirectory = Arc<Mutex<Vec<Option<Backend>>>>;
 
 /// The listen addresses of a node behind the load balancer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -64,7 +64,8 @@ impl Balancer {
     /// probe. `retires_late` is the deregistration delay.
     pub fn new(now: Instant, backends: Vec<Backend>, retires_late: Duration) -> Self {
         let (nodes, io) = (Vec::new(), Io::default());
-        let mut balancer = Self { nodes, retires_late, next_index: 0, directory: None, io };
+        let mut balancer =
+            Self { nodes, deregistration_delay: retires_late, next_index: 0, directory: None, io };
         let now = balancer.io.clock.advance(now);
         for (at, backend) in backends.into_iter().enumerate() {
             balancer.nodes.push(Node { backend, ready: false, serve_until: now, probe: None });
@@ -74,13 +75,13 @@ impl Balancer {
     }
 
     /// Creates a load balancer that uses the nodes in `directory`, without probing them.
-    pub(crate) fn with_directory(now: Instant, directory: Directory) -> Self {
+    pub(crate) fn with_directory(now: Instant, directory: BackendDirectory) -> Self {
         Self { directory: Some(directory), ..Self::new(now, Vec::new(), Duration::ZERO) }
     }
 
     /// Returns whether the node with this zero-based index currently receives new connections.
     pub fn uses(&self, node: usize) -> bool {
-        self.nodes.get(node).is_some_and(|node| node.is_used(self.io.clock.now()))
+        self.nodes.get(node).is_some_and(|node| node.is_in_rotation(self.io.clock.now()))
     }
 
     /// Returns the incoming connection for which the backend connection `back` was dialed.
@@ -104,7 +105,7 @@ impl Balancer {
 
     /// Records the result of a readiness probe. An unanswered probe counts as not ready.
     fn set_ready(&mut self, at: usize, ready: bool) {
-        let late = self.io.clock.now() + self.retires_late;
+        let late = self.io.clock.now() + self.deregistration_delay;
         let Some(node) = self.nodes.get_mut(at) else { return };
         if node.ready && !ready {
             node.serve_until = late;
@@ -115,7 +116,7 @@ impl Balancer {
     /// Chooses the next node in round-robin order, preferring one that is not in `tried`, the nodes
     /// already dialed for this connection. A node is dialed a second time only if fewer than
     /// [`DIALS_MAX`] attempts have been made.
-    fn choose(&mut self, tried: &[usize]) -> Option<usize> {
+    fn choose_node(&mut self, tried: &[usize]) -> Option<usize> {
         if let Some(directory) = &self.directory {
             let ready =
                 |&backend| Node { backend, ready: true, serve_until: Instant::ZERO, probe: None };
@@ -140,7 +141,7 @@ impl Balancer {
 }
 
 impl Node {
-    fn is_used(&self, now: Instant) -> bool {
+    fn is_in_rotation(&self, now: Instant) -> bool {
         self.ready || now < self.serve_until
     }
 }
@@ -215,4 +216,4 @@ const CONNS_MAX: usize = 1 << 17;
 /// The request of a readiness probe, for a node's admin port.
 pub const PROBE_REQUEST: &[u8] = b"GET /ready HTTP/1.1\r\nHost: node\r\nConnection: close\r\n\r\n";
 /// The start of the response if the node is ready.
-pub const PROBE_READY: &[u8] = b"HTTP/1.1 200 ";
+pub const READY_RESPONSE_PREFIX: &[u8] = b"HTTP/1.1 200 ";

@@ -1,6 +1,6 @@
 //! Connection handling of the load balancer: relaying bytes and running readiness probes.
 
-use super::{Backend, Balancer, CONNECT_TIMEOUT, CONNS_MAX, PROBE_READY, PROBE_REQUEST};
+use super::{Backend, Balancer, CONNECT_TIMEOUT, CONNS_MAX, PROBE_REQUEST, READY_RESPONSE_PREFIX};
 use pico_core::Outbox;
 use pico_core::host::{App as _, Held, Port, Raw};
 use pico_core::id::ConnId;
@@ -58,7 +58,7 @@ impl Balancer {
             return;
         };
         let (port, mut tried) = (*port, tried.clone());
-        let chosen = self.choose(&tried).and_then(|at| {
+        let chosen = self.choose_node(&tried).and_then(|at| {
             let Backend { proxy, upstream, admin } = self.nodes.get(at)?.backend;
             match port {
                 Port::Proxy => Some((at, proxy)),
@@ -112,7 +112,7 @@ impl Balancer {
                 // the rest.
                 answer.extend_from_slice(bytes);
                 if answer.contains(&b'\n') {
-                    let (node, ready) = (*node, answer.starts_with(PROBE_READY));
+                    let (node, ready) = (*node, answer.starts_with(READY_RESPONSE_PREFIX));
                     end.own = Kind::Probe { node, response: None };
                     self.set_ready(node, ready);
                 }

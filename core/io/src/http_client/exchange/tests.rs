@@ -22,7 +22,7 @@ impl Scene {
         let addresses: Vec<_> = addresses.iter().map(|text| text.parse().unwrap()).collect();
         let head = RequestHead::new(http::Method::POST, b"/", Fields::new());
         let pending =
-            Pending { race: AddressRace::new(&addresses), head, body: None, events: sender };
+            PendingRequest { race: AddressRace::new(&addresses), head, body: None, events: sender };
         scene.handle(Input::Letter(Command::Send(1, Box::new(pending))));
         scene
     }

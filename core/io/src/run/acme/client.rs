@@ -36,7 +36,7 @@ pub(crate) enum Event {
 pub(super) struct Outputs {
     pub(super) mailboxes: Mailboxes<Message>,
     /// Reports the expiry of each port's certificates.
-    pub(super) watcher: Option<Watcher>,
+    pub(super) expiry_watcher: Option<Watcher>,
     pub(super) dns: Option<DnsServer>,
     pub(super) events: Sender<Event>,
 }
@@ -124,7 +124,9 @@ impl Client {
         while let Some(action) = self.machine.poll() {
             match action {
                 Action::ToControlPlane(update) => {
-                    self.outputs.mailboxes.to_control_plane(ToControlPlane::Certificates(update));
+                    self.outputs
+                        .mailboxes
+                        .send_to_control_plane(ToControlPlane::Certificates(update));
                 }
                 Action::Request(id, request) => {
                     let requests = Arc::clone(&self.requests);
@@ -138,10 +140,10 @@ impl Client {
                 }
                 Action::Zones(zones) => {
                     if let Some(dns) = &self.outputs.dns {
-                        dns.serve(zones);
+                        dns.set_zones(zones);
                     }
                 }
-                Action::Install => self.install(),
+                Action::Install => self.install_certificates(),
                 Action::Event(event) => log::acme::event(&event),
                 Action::HostSkipped(host) => log::acme::host_skipped(&host),
                 Action::WriteFailed(why) => log::acme::write_failed(&why),
@@ -164,7 +166,7 @@ impl Client {
         }
     }
 
-    fn install(&mut self) {
+    fn install_certificates(&mut self) {
         let mut before = mem::take(&mut self.installed);
         for certificate in self.machine.manager().certificates() {
             let (name, chain) = (&certificate.name, &certificate.chain);
@@ -172,20 +174,20 @@ impl Client {
             if current.as_ref().is_none_or(|(known, _)| known != chain) {
                 match ManagedCertificate::new(chain, &certificate.key) {
                     Ok(new) => {
-                        log::acme::installed(name, certificate.not_after);
+                        log::acme::certificate_installed(name, certificate.not_after);
                         if let Some(export) = &mut self.export {
                             export.add(name, chain, &certificate.key);
                         }
                         current = Some((chain.clone(), new));
                     }
-                    Err(why) => log::acme::unusable(name, &why),
+                    Err(why) => log::acme::certificate_unusable(name, &why),
                 }
             }
             self.installed.extend(current.map(|current| (name.clone(), current)));
         }
         let all = self.installed.iter().map(|(name, (_, loaded))| (name.clone(), loaded.clone()));
         self.settings.certificates.replace(all.collect());
-        self.outputs.watcher.iter().for_each(Watcher::wake);
+        self.outputs.expiry_watcher.iter().for_each(Watcher::wake);
     }
 }
 

@@ -1,6 +1,6 @@
 //! Runs the DNS responder on threads of its own, so that a flood of queries delays no worker.
 
-use super::dns_port::{DnsPort, Scanner, Sockets};
+use super::dns_port::{AddressScanner, DnsPort, Sockets};
 use crate::driver::DriverConfig;
 use crate::driver::mail::Mailboxes;
 use crate::driver::process::Threads;
@@ -23,7 +23,7 @@ use std::{io, mem};
 pub(super) struct DnsServer {
     listeners: Arc<Mutex<Listeners>>,
     /// The thread that looks for new addresses, and the channel that stops it.
-    scanning: Option<(Sender<()>, JoinHandle<()>)>,
+    scan_thread: Option<(Sender<()>, JoinHandle<()>)>,
 }
 
 /// The listeners on all addresses, and the zones that they serve.
@@ -49,17 +49,19 @@ impl DnsServer {
             Listeners { clock, zones: Arc::default(), udp: Arc::default(), all: Vec::new() };
         port.sockets.into_iter().try_for_each(|sockets| listeners.add::<P>(sockets))?;
         let listeners = Arc::new(Mutex::new(listeners));
-        let Some(mut scanner) = port.scanner else { return Ok(Self { listeners, scanning: None }) };
+        let Some(mut scanner) = port.scanner else {
+            return Ok(Self { listeners, scan_thread: None });
+        };
         let (shared, (stop, stopped)) = (Arc::clone(&listeners), channel());
         let thread = spawn("pico-dns-scan", move || {
             while stopped.recv_timeout(SCAN_INTERVAL) == Err(RecvTimeoutError::Timeout) {
                 lock(&shared).update::<P>(&mut scanner);
             }
         })?;
-        Ok(Self { listeners, scanning: Some((stop, thread)) })
+        Ok(Self { listeners, scan_thread: Some((stop, thread)) })
     }
 
-    pub(super) fn serve(&self, zones: Zones) {
+    pub(super) fn set_zones(&self, zones: Zones) {
         let (mut listeners, zones) = (lock(&self.listeners), Arc::new(zones));
         lock(&listeners.udp).handle(listeners.clock.now(), Input::Letter(Arc::clone(&zones)));
         for listener in &listeners.all {
@@ -71,7 +73,7 @@ impl DnsServer {
 
 impl Drop for DnsServer {
     fn drop(&mut self) {
-        if let Some((stop, thread)) = self.scanning.take() {
+        if let Some((stop, thread)) = self.scan_thread.take() {
             drop(stop);
             _ = thread.join();
         }
@@ -80,7 +82,7 @@ impl Drop for DnsServer {
 
 impl Listeners {
     /// Adds and removes listeners to match the machine's addresses.
-    fn update<P: Platform>(&mut self, scanner: &mut Scanner) {
+    fn update<P: Platform>(&mut self, scanner: &mut AddressScanner) {
         for sockets in scanner.scan() {
             let Ok(address) = sockets.0.local_addr() else { continue };
             match self.add::<P>(sockets) {

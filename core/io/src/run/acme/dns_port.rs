@@ -13,16 +13,16 @@ pub(super) type Sockets = (TcpListener, UdpSocket);
 pub(super) struct DnsPort {
     pub(super) sockets: Vec<Sockets>,
     /// Present if each address has its own sockets, instead of one pair for all interfaces.
-    pub(super) scanner: Option<Scanner>,
+    pub(super) scanner: Option<AddressScanner>,
 }
 
 /// Binds each address of the machine separately, as addresses appear.
-pub(super) struct Scanner {
+pub(super) struct AddressScanner {
     wildcard: SocketAddr,
     bound: BTreeSet<IpAddr>,
     /// The addresses at which another program has the port. They are not tried again, because that
     /// program must get its port back after a restart.
-    in_use: BTreeSet<IpAddr>,
+    used_by_others: BTreeSet<IpAddr>,
 }
 
 impl DnsPort {
@@ -36,11 +36,15 @@ impl DnsPort {
         if error.kind() != ErrorKind::AddrInUse || !address.ip().is_unspecified() {
             return Err(error);
         }
-        let mut scanner =
-            Scanner { wildcard: address, bound: BTreeSet::new(), in_use: BTreeSet::new() };
+        let mut scanner = AddressScanner {
+            wildcard: address,
+            bound: BTreeSet::new(),
+            used_by_others: BTreeSet::new(),
+        };
         let sockets = scanner.scan();
         // The other program would receive the CA's queries.
-        let is_displaced = interfaces::default_sources().any(|ip| scanner.in_use.contains(&ip));
+        let is_displaced =
+            interfaces::default_source_addresses().any(|ip| scanner.used_by_others.contains(&ip));
         if sockets.is_empty() || is_displaced {
             return Err(error);
         }
@@ -55,17 +59,20 @@ impl DnsPort {
     }
 }
 
-impl Scanner {
+impl AddressScanner {
     /// Forgets the addresses that the machine has lost, and returns sockets for the new addresses.
     pub(super) fn scan(&mut self) -> Vec<Sockets> {
         let Ok(listed) = interfaces::addresses() else { return Vec::new() };
         // The main addresses come first, in case there are too many.
-        let mut all: Vec<_> = interfaces::default_sources().chain(listed).collect();
+        let mut all: Vec<_> = interfaces::default_source_addresses().chain(listed).collect();
         all.retain(|ip| ip.is_ipv4() || self.wildcard.is_ipv6());
         self.bound.retain(|ip| all.contains(ip));
         let mut new = Vec::new();
         for ip in all {
-            if self.is_bound(ip) || self.in_use.contains(&ip) || self.bound.len() >= ADDRESSES_MAX {
+            if self.is_bound(ip)
+                || self.used_by_others.contains(&ip)
+                || self.bound.len() >= ADDRESSES_MAX
+            {
                 continue;
             }
             match listen::bind_both((ip, self.wildcard.port()).into()) {
@@ -73,7 +80,9 @@ impl Scanner {
                     self.bound.insert(ip);
                     new.push(sockets);
                 }
-                Err(error) if error.kind() == ErrorKind::AddrInUse => _ = self.in_use.insert(ip),
+                Err(error) if error.kind() == ErrorKind::AddrInUse => {
+                    _ = self.used_by_others.insert(ip);
+                }
                 // A new IPv6 address is unavailable until duplicate address detection ends.
                 Err(_) => {}
             }

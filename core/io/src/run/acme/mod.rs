@@ -69,7 +69,8 @@ impl BoundClient {
         let events = self.events;
         let receiver = self.receiver.into_inner().unwrap_or_else(PoisonError::into_inner);
         let dns = self.dns.map(|sockets| DnsServer::start::<P>(clock, sockets)).transpose()?;
-        let outputs = client::Outputs { mailboxes, watcher, dns, events: events.clone() };
+        let outputs =
+            client::Outputs { mailboxes, expiry_watcher: watcher, dns, events: events.clone() };
         let client = Client::new::<P>(server, (clock, seed), outputs, node);
         let thread = spawn("pico-acme", move || client.run(&receiver))?;
         Ok(RunningClient { events, thread: Some(thread) })

@@ -31,7 +31,7 @@ enum State {
 impl WatchedFile {
     /// Tracks the file from which the configuration was loaded at startup.
     pub(super) fn new(path: PathBuf) -> Self {
-        Self { last_contents: text::read_once(&path), path, state: State::Applied }
+        Self { last_contents: text::read_cached(&path), path, state: State::Applied }
     }
 
     /// Calls `load` if the file has new contents that have settled, and logs its error. Returns the
@@ -81,7 +81,7 @@ mod tests {
             fs::write(&path, contents).unwrap();
             let mut loaded = None;
             file.poll(|| {
-                loaded = text::read_once(&path).ok();
+                loaded = text::read_cached(&path).ok();
                 if succeeds { Ok(()) } else { Err("invalid".into()) }
             });
             loaded

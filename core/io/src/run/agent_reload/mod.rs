@@ -24,10 +24,10 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use table::{Difference, Entry, Table};
+use table::{Difference, Entry, ListenerTable};
 
 /// How to reload an agent's configuration.
-pub struct Reload {
+pub struct ReloadOptions {
     /// The configuration file.
     pub file: PathBuf,
     /// Whether changes of the file apply without SIGHUP.
@@ -35,13 +35,13 @@ pub struct Reload {
     /// The effective value of each key at startup.
     pub settings: Vec<Setting>,
     /// Loads the configuration as it was loaded at startup.
-    pub load: Box<dyn Fn() -> Loaded + Send + Sync>,
+    pub load: Box<dyn Fn() -> LoadResult + Send + Sync>,
     /// Receives each new configuration and its changed listeners, before the workers do.
-    pub notify: Box<Notify>,
+    pub notify: Box<ReloadCallback>,
 }
 
-type Loaded = Result<(Agent, Vec<Setting>), Refusal>;
-type Notify = dyn Fn(&Agent, &[(Change, &ListenerOptions)]) + Send + Sync;
+type LoadResult = Result<(Agent, Vec<Setting>), Refusal>;
+type ReloadCallback = dyn Fn(&Agent, &[(Change, &ListenerOptions)]) + Send + Sync;
 
 /// What a reload does to a listener.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -56,9 +56,9 @@ pub enum Change {
 
 /// The state of a running agent that follows its configuration file.
 struct Reloader {
-    reload: Reload,
+    reload: ReloadOptions,
     mailboxes: Mailboxes<Message>,
-    table: Table,
+    table: ListenerTable,
     profiles: Profiles,
     folders: Folders,
     access_rules: ListenerAccessRules,
@@ -77,7 +77,7 @@ struct TokenSource {
 /// Watches the configuration file, the token file and the users files of an agent whose `workers`
 /// workers use clones of `transports`.
 pub(super) fn watch(
-    reload: Reload,
+    reload: ReloadOptions,
     agent: &Agent,
     exposed_ports: Arc<ExposedPorts>,
     folders: Folders,
@@ -86,7 +86,7 @@ pub(super) fn watch(
     let mut file = WatchedFile::new(reload.file.clone());
     let mut profiles = Profiles::new(transports, &agent.profiles);
     let mut reloader = Reloader {
-        table: Table::new(entries(agent, &mut profiles), workers),
+        table: ListenerTable::new(listener_entries(agent, &mut profiles), workers),
         users: UsersFiles::new(&agent.users),
         token: TokenSource::watch(agent, &mailboxes)?,
         reload,
@@ -96,7 +96,7 @@ pub(super) fn watch(
         access_rules: agent.gates.clone(),
         exposed_ports,
     };
-    Watcher::spawn_with_cause(Duration::ZERO, move |is_requested| {
+    Watcher::spawn_with_reload_flag(Duration::ZERO, move |is_requested| {
         reloader.users.poll(&reloader.mailboxes);
         reloader.exposed_ports.remove_expired();
         let is_due = is_requested || reloader.reload.is_automatic;
@@ -109,14 +109,14 @@ impl Reloader {
     fn reload(&mut self) -> Result<(), String> {
         let (mut agent, settings) = (self.reload.load)().map_err(|Refusal(why)| why)?;
         agent.gates.keep_links(&self.access_rules);
-        let mut fixed = changed_fixed_keys(&self.reload.settings, &settings);
+        let mut fixed = keys_requiring_restart(&self.reload.settings, &settings);
         self.folders.reload(&mut agent, &self.mailboxes).map_err(|why| why.to_string())?;
-        let entries = entries(&agent, &mut self.profiles);
+        let entries = listener_entries(&agent, &mut self.profiles);
         // A token for another server must not be sent to this one.
         if fixed.contains(&"connect.url") || agent.settings.token.is_none() {
             if self.token.differs(&agent) {
                 let has_file = self.token.file.is_some() || agent.token_file.is_some();
-                fixed.push(if has_file { TOKEN_FILE } else { TOKEN });
+                fixed.push(if has_file { TOKEN_FILE_KEY } else { TOKEN_KEY });
             }
             agent.settings.token.clone_from(&self.token.token);
             agent.token_file.clone_from(&self.token.file);
@@ -129,7 +129,7 @@ impl Reloader {
         }
         self.access_rules.clone_from(&agent.gates);
         self.users.track_only(&agent.users);
-        let differences = self.table.update(entries);
+        let differences = self.table.reconcile(entries);
         let changes: Vec<_> =
             differences.iter().map(|(_, difference)| change(difference)).collect();
         self.exposed_ports.update(&agent);
@@ -174,9 +174,9 @@ impl TokenSource {
 }
 
 /// Returns the listeners of a configuration in comparable form.
-fn entries(agent: &Agent, profiles: &mut Profiles) -> Vec<Entry> {
+fn listener_entries(agent: &Agent, profiles: &mut Profiles) -> Vec<Entry> {
     let entry = |mut options: ListenerOptions| {
-        profiles.translate(&mut options, &agent.profiles);
+        profiles.remap_transports(&mut options, &agent.profiles);
         let mut users_file = None;
         if let Some(Authentication::Basic(users)) =
             options.rule.as_mut().map(|rule| &mut rule.authentication)
@@ -198,17 +198,17 @@ const fn change(difference: &Difference) -> (Change, &ListenerOptions) {
 }
 
 /// Returns the keys that cannot change at run time, and whose values differ from those at startup.
-fn changed_fixed_keys<'a>(startup: &[Setting], new: &'a [Setting]) -> Vec<&'a str> {
+fn keys_requiring_restart<'a>(startup: &[Setting], new: &'a [Setting]) -> Vec<&'a str> {
     let is_fixed = |setting: &&Setting| {
         let key = setting.key.as_str();
         let is_default =
             key.strip_prefix("service.").is_some_and(|name| AGENT_KEYS.is_listener_key(name));
-        !(is_default || key.starts_with("listeners[") || key == TOKEN || key == TOKEN_FILE)
+        !(is_default || key.starts_with("listeners[") || key == TOKEN_KEY || key == TOKEN_FILE_KEY)
     };
     let before: BTreeMap<_, _> = startup.iter().map(|it| (&it.key, &it.value)).collect();
     let changed = new.iter().filter(is_fixed).filter(|it| before.get(&it.key) != Some(&&it.value));
     changed.map(|it| it.key.as_str()).collect()
 }
 
-const TOKEN: &str = "connect.token";
-const TOKEN_FILE: &str = "connect.token-file";
+const TOKEN_KEY: &str = "connect.token";
+const TOKEN_FILE_KEY: &str = "connect.token-file";

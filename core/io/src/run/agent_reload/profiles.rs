@@ -28,7 +28,11 @@ impl Profiles {
     }
 
     /// Translates the transports of a listener and its routes, which are indexes into `profiles`.
-    pub(super) fn translate(&mut self, listener: &mut ListenerOptions, profiles: &[DialProfile]) {
+    pub(super) fn remap_transports(
+        &mut self,
+        listener: &mut ListenerOptions,
+        profiles: &[DialProfile],
+    ) {
         let mut translate = |transport: &mut Transport| {
             let Transport::Profile(number) = *transport else { return };
             let profile = usize::try_from(number).ok().and_then(|at| profiles.get(at));

@@ -28,14 +28,14 @@ pub(super) enum Difference {
 }
 
 /// The running listeners.
-pub(super) struct Table {
+pub(super) struct ListenerTable {
     running: Vec<(Location, Entry)>,
     /// The number of listeners of each worker.
-    counts: Vec<usize>,
+    listeners_per_worker: Vec<usize>,
     next_id: u64,
 }
 
-impl Table {
+impl ListenerTable {
     /// Creates the table for an agent that has divided `entries` round-robin among its workers.
     pub(super) fn new(entries: Vec<Entry>, workers: u16) -> Self {
         let locations =
@@ -46,14 +46,14 @@ impl Table {
             counts[usize::from(worker.0)] += 1;
         }
         let next_id = running.last().map_or(0, |((_, id), _)| id.0 + 1);
-        Self { running, counts, next_id }
+        Self { running, listeners_per_worker: counts, next_id }
     }
 
     /// Makes `wanted` the running listeners, and returns what the workers must do for that.
     ///
     /// A listener is *changed* if it keeps its endpoint and protocol. Among the listeners of one
     /// endpoint, those that keep their service are paired first.
-    pub(super) fn update(&mut self, wanted: Vec<Entry>) -> Vec<(Location, Difference)> {
+    pub(super) fn reconcile(&mut self, wanted: Vec<Entry>) -> Vec<(Location, Difference)> {
         let same_service = |entry: &Entry| (endpoint(entry), entry.options.service_name());
         let (mut pairs, old, new) =
             match_listeners(mem::take(&mut self.running), wanted, same_service);
@@ -67,11 +67,12 @@ impl Table {
             self.running.push((location, new));
         }
         for (location, entry) in removed {
-            self.counts[usize::from(location.0.0)] -= 1;
+            self.listeners_per_worker[usize::from(location.0.0)] -= 1;
             differences.push((location, Difference::Removed(entry)));
         }
         for entry in added {
-            let least_busy = (0..).zip(&mut self.counts).min_by_key(|(_, count)| **count);
+            let least_busy =
+                (0..).zip(&mut self.listeners_per_worker).min_by_key(|(_, count)| **count);
             let (worker, count) = least_busy.expect("an agent has a worker");
             *count += 1;
             let location = (WorkerId(worker), ListenerId(self.next_id));
@@ -87,15 +88,15 @@ fn endpoint(entry: &Entry) -> (EndpointId, Option<bool>) {
     (entry.options.endpoint.clone(), entry.options.tcp.map(|tcp| tcp.udp))
 }
 
-type Running = (Location, Entry);
+type RunningListener = (Location, Entry);
 
 /// Pairs old and new listeners that have the same key. Also returns the rest of each list.
 fn match_listeners<K: Ord>(
-    old: Vec<Running>,
+    old: Vec<RunningListener>,
     new: Vec<Entry>,
     key: impl Fn(&Entry) -> K,
-) -> (Vec<(Running, Entry)>, Vec<Running>, Vec<Entry>) {
-    let mut by_key: BTreeMap<K, VecDeque<Running>> = BTreeMap::new();
+) -> (Vec<(RunningListener, Entry)>, Vec<RunningListener>, Vec<Entry>) {
+    let mut by_key: BTreeMap<K, VecDeque<RunningListener>> = BTreeMap::new();
     for running in old {
         by_key.entry(key(&running.1)).or_default().push_back(running);
     }
@@ -130,10 +131,10 @@ mod tests {
 
     #[test]
     fn reload_sends_only_changed_listeners_to_workers() {
-        let mut table = Table::new(vec![entry("a", 1), entry("b", 1), entry("a", 2)], 2);
-        assert_eq!(table.update(vec![entry("a", 2), entry("a", 1), entry("b", 1)]), []);
+        let mut table = ListenerTable::new(vec![entry("a", 1), entry("b", 1), entry("a", 2)], 2);
+        assert_eq!(table.reconcile(vec![entry("a", 2), entry("a", 1), entry("b", 1)]), []);
         assert_eq!(
-            table.update(vec![entry("a", 3), entry("a", 1), entry("c", 1)]),
+            table.reconcile(vec![entry("a", 3), entry("a", 1), entry("c", 1)]),
             [
                 (at(0, 1), Changed(entry("a", 3))),
                 (at(1, 0), Removed(entry("b", 1))),
@@ -144,7 +145,7 @@ mod tests {
         let mut tcp = entry("c", 1);
         tcp.options.tcp = Some(TcpOptions::default());
         assert_eq!(
-            table.update(vec![entry("a", 3), protected.clone(), tcp.clone()]),
+            table.reconcile(vec![entry("a", 3), protected.clone(), tcp.clone()]),
             [
                 (at(0, 0), Changed(protected)),
                 (at(1, 2), Removed(entry("c", 1))),

@@ -59,7 +59,7 @@ pub enum Origin {
 pub struct Channel {
     transport: Transport,
     /// The outer TLS session, if the connection goes through an HTTPS proxy.
-    proxy: Option<Box<ProxyTls>>,
+    proxy_tls: Option<Box<ProxyTls>>,
     /// The preface stage, until it has finished.
     preface: Option<Box<Stage>>,
     /// The facts that the prefaces found, until the state machine is notified.
@@ -130,7 +130,7 @@ impl Channel {
         let proxy = proxy.map(Box::new);
         Self {
             transport,
-            proxy,
+            proxy_tls: proxy,
             preface,
             info: None,
             origin,
@@ -161,12 +161,14 @@ impl Channel {
                 return Ok(Event::Open);
             }
         }
-        if self.proxy.as_mut().is_some_and(|proxy| mem::take(&mut proxy.has_pending_expiry)) {
+        if self.proxy_tls.as_mut().is_some_and(|proxy| mem::take(&mut proxy.has_pending_expiry)) {
             return Ok(Event::Expiring);
         }
-        let Some(mut proxy) = self.proxy.take() else { return self.read_from(socket, capacity) };
+        let Some(mut proxy) = self.proxy_tls.take() else {
+            return self.read_from(socket, capacity);
+        };
         let found = self.read_from(&mut proxy.wrap(socket), capacity);
-        self.proxy = Some(proxy);
+        self.proxy_tls = Some(proxy);
         found
     }
 
@@ -212,7 +214,7 @@ impl Channel {
                 return Err(self.write_error.map_or(Stop::Pending, Stop::Broken));
             }
             if self.read_state == ReadState::Discard {
-                return Err(discard(socket));
+                return Err(discard_input(socket));
             }
             let Some(session) = self.transport.session() else {
                 if !self.read_ahead.is_empty() {
@@ -273,7 +275,7 @@ impl Channel {
                 Err(why) => {
                     // Send any queued alert, so that the peer can see why the connection failed.
                     let _ = self.flush(socket);
-                    return Err(Stop::Broken(fault(why)));
+                    return Err(Stop::Broken(handshake_fault(why)));
                 }
             }
         }
@@ -289,9 +291,9 @@ impl Channel {
         if let Some(stage) = &mut self.preface {
             stage.flush(socket)?;
         }
-        let Some(mut proxy) = self.proxy.take() else { return self.write_to(socket, outbox) };
+        let Some(mut proxy) = self.proxy_tls.take() else { return self.write_to(socket, outbox) };
         let written = self.write_to(&mut proxy.wrap(socket), outbox);
-        self.proxy = Some(proxy);
+        self.proxy_tls = Some(proxy);
         written
     }
 
@@ -398,7 +400,7 @@ impl Channel {
     }
 
     /// Returns the notice about an accepted connection whose TLS handshake has failed.
-    pub(crate) fn handshake_failure(&mut self) -> Option<Notice> {
+    pub(crate) fn handshake_failure_notice(&mut self) -> Option<Notice> {
         let (Origin::Accepted(port, peer), Transport::Tls(tls), false) =
             (self.origin, &mut self.transport, self.is_announced)
         else {
@@ -417,7 +419,7 @@ impl Channel {
     pub(crate) fn tls_rejection(&self) -> Option<&tls::Rejection> {
         let own =
             if let Transport::Tls(tls) = &self.transport { tls.rejection.as_deref() } else { None };
-        own.or_else(|| self.proxy.as_ref()?.rejection())
+        own.or_else(|| self.proxy_tls.as_ref()?.rejection())
     }
 
     /// Returns whether the transport session has received any bytes.
@@ -484,14 +486,14 @@ impl Channel {
     }
 
     /// Returns what to log about a connection that has ended in its preface stage.
-    pub(super) fn rejection(&self, timed_out: bool) -> Option<Rejection> {
+    pub(super) fn preface_rejection(&self, timed_out: bool) -> Option<Rejection> {
         self.preface.as_ref()?.rejection(timed_out)
     }
 
     /// Returns whether all of the transport's own buffered output has been written to the socket.
     pub fn is_flushed(&mut self) -> bool {
         self.transport.session().is_none_or(|session| session.outbox().is_empty())
-            && self.proxy.as_ref().is_none_or(|proxy| proxy.is_flushed())
+            && self.proxy_tls.as_ref().is_none_or(|proxy| proxy.is_flushed())
     }
 
     /// Returns whether reading is active: it is not paused, and the stream has not ended.
@@ -500,7 +502,7 @@ impl Channel {
     }
 
     /// Returns whether the peer has closed its side of the stream.
-    pub(crate) fn has_ended(&self) -> bool {
+    pub(crate) fn has_peer_closed(&self) -> bool {
         self.read_state == ReadState::Ended
     }
 
@@ -570,7 +572,7 @@ impl Channel {
 }
 
 /// Converts a handshake or authentication error to the I/O error reported to the state machine.
-const fn fault(why: HandshakeError) -> Fault {
+const fn handshake_fault(why: HandshakeError) -> Fault {
     match why {
         HandshakeError::Tls(why) => Fault::Tls(why),
         HandshakeError::Proxy(why) => Fault::Proxy(why),
@@ -584,7 +586,7 @@ const fn fault(why: HandshakeError) -> Fault {
 }
 
 /// Discards input from a rejected peer until it closes the connection.
-fn discard(socket: &mut impl Socket) -> Stop {
+fn discard_input(socket: &mut impl Socket) -> Stop {
     loop {
         match socket.read() {
             Ok(bytes) if !bytes.is_empty() => {}

@@ -84,7 +84,7 @@ impl Connect {
         Self {
             request,
             stage: Stage::AwaitingResponse,
-            header_bytes_remaining: HEADS_MAX,
+            header_bytes_remaining: HEADER_BYTES_MAX,
             input: InputBuffer::default(),
             outbox,
         }
@@ -118,7 +118,7 @@ impl Connect {
     fn read_head(&mut self) -> Result<Option<Stage>, ProxyError> {
         let received = &self.input.bytes;
         let text = received.get(..self.header_bytes_remaining).unwrap_or(received);
-        let mut fields = [httparse::EMPTY_HEADER; FIELDS_MAX];
+        let mut fields = [httparse::EMPTY_HEADER; HEADER_COUNT_MAX];
         let mut head = Response::new(&mut fields);
         // Parse leniently, because only the status code and `Proxy-Authenticate` matter.
         let mut config = ParserConfig::default();
@@ -208,6 +208,6 @@ fn offered_schemes(fields: &[Header<'_>]) -> AuthSchemes {
 }
 
 /// Maximum total size of a proxy's response headers in bytes, including interim (1xx) responses.
-const HEADS_MAX: usize = 16 * 1024;
+const HEADER_BYTES_MAX: usize = 16 * 1024;
 /// Maximum number of headers in one proxy response.
-const FIELDS_MAX: usize = 100;
+const HEADER_COUNT_MAX: usize = 100;

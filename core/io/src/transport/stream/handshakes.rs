@@ -23,11 +23,11 @@ use std::time::Duration;
 #[derive(Default, Debug)]
 pub struct PendingHandshakes {
     /// The deadlines of the pending Noise (cluster) handshakes, oldest first.
-    waiting: VecDeque<(Instant, ConnId)>,
+    noise_deadlines: VecDeque<(Instant, ConnId)>,
     /// The deadlines of the pending TLS handshakes on each port, oldest first.
-    tls: BTreeMap<Port, VecDeque<(Instant, ConnId)>>,
+    tls_deadlines: BTreeMap<Port, VecDeque<(Instant, ConnId)>>,
     /// Rate limit for reporting failed Noise handshakes.
-    throttle: Throttle,
+    noise_throttle: Throttle,
     /// Rate limits for reporting failed TLS handshakes, per port and error.
     tls_throttles: BTreeMap<(Port, TlsError), Throttle>,
     /// Rate limits for reporting the rejections of prefaces.
@@ -48,27 +48,27 @@ impl PendingHandshakes {
 
     /// Starts the timeout of an inbound Noise (cluster) handshake.
     pub fn begin(&mut self, now: Instant, conn: ConnId) {
-        self.waiting.push_back((now + NOISE_TIMEOUT, conn));
+        self.noise_deadlines.push_back((now + NOISE_TIMEOUT, conn));
     }
 
     /// Starts the timeout of an inbound TLS handshake on `port`.
     pub fn begin_tls(&mut self, now: Instant, port: Port, conn: ConnId) {
-        self.tls.entry(port).or_default().push_back((now + TLS_TIMEOUT, conn));
+        self.tls_deadlines.entry(port).or_default().push_back((now + TLS_TIMEOUT, conn));
     }
 
     /// Removes a connection that has completed its handshake or has closed.
     pub fn forget(&mut self, conn: ConnId) {
-        for waiting in self.tls.values_mut().chain([&mut self.waiting]) {
+        for waiting in self.tls_deadlines.values_mut().chain([&mut self.noise_deadlines]) {
             if let Some(at) = waiting.iter().position(|(_, waiting)| *waiting == conn) {
                 waiting.remove(at);
             }
         }
-        self.tls.retain(|_, waiting| !waiting.is_empty());
+        self.tls_deadlines.retain(|_, waiting| !waiting.is_empty());
     }
 
     /// Returns the number of TLS handshakes in progress on `port`.
     pub fn count(&self, port: Port) -> usize {
-        self.tls.get(&port).map_or(0, VecDeque::len)
+        self.tls_deadlines.get(&port).map_or(0, VecDeque::len)
     }
 
     /// Returns a connection to drop: one whose handshake has timed out, or the oldest Noise
@@ -77,9 +77,9 @@ impl PendingHandshakes {
         if self.is_empty() {
             return None;
         }
-        let full = self.waiting.len() > NOISE_HANDSHAKES_MAX;
+        let full = self.noise_deadlines.len() > NOISE_HANDSHAKES_MAX;
         let due = |(due, conn): &(Instant, ConnId)| (*due <= now).then_some(*conn);
-        let node = self.waiting.front().filter(|_| full).map(|(_, conn)| *conn);
+        let node = self.noise_deadlines.front().filter(|_| full).map(|(_, conn)| *conn);
         node.or_else(|| self.oldest().find_map(due))
     }
 
@@ -89,11 +89,11 @@ impl PendingHandshakes {
     }
 
     fn is_empty(&self) -> bool {
-        self.waiting.is_empty() && self.tls.is_empty()
+        self.noise_deadlines.is_empty() && self.tls_deadlines.is_empty()
     }
 
     fn oldest(&self) -> impl Iterator<Item = &(Instant, ConnId)> {
-        self.tls.values().chain([&self.waiting]).filter_map(VecDeque::front)
+        self.tls_deadlines.values().chain([&self.noise_deadlines]).filter_map(VecDeque::front)
     }
 
     /// Returns the event to log for a connection that broke, or that the driver drops because of
@@ -117,27 +117,27 @@ impl PendingHandshakes {
             let suppressed = throttle.admit(now, REPORT_INTERVAL)?;
             return Some(LogEvent::TlsFailed { port, peer, why, suppressed });
         }
-        let suppressed = self.record_failure(now)?;
+        let suppressed = self.record_noise_failure(now)?;
         Some(LogEvent::Untrusted { peer: channel.peer(), why, suppressed })
     }
 
     /// Returns what to log about a connection that has ended in its preface stage, and the number
     /// of similar rejections that rate limiting has suppressed since the last report.
-    pub(crate) fn rejection(
+    pub(crate) fn report_preface_rejection(
         &mut self,
         now: Instant,
         channel: &Channel,
         timed_out: bool,
     ) -> Option<(Rejection, u64)> {
-        let rejection = channel.rejection(timed_out)?;
+        let rejection = channel.preface_rejection(timed_out)?;
         let throttle = self.preface_throttles.entry(rejection).or_default();
         Some((rejection, throttle.admit(now, REPORT_INTERVAL)?))
     }
 
     /// Records a failed Noise handshake. Returns `None` if it should not be logged, or else the
     /// number of failures suppressed since the last report.
-    pub(crate) fn record_failure(&mut self, now: Instant) -> Option<u64> {
-        self.throttle.admit(now, REPORT_INTERVAL)
+    pub(crate) fn record_noise_failure(&mut self, now: Instant) -> Option<u64> {
+        self.noise_throttle.admit(now, REPORT_INTERVAL)
     }
 }
 

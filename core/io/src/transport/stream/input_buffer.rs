@@ -16,7 +16,7 @@ pub(super) struct InputBuffer {
     /// Whether `bytes` has been copied out of the driver's read buffer.
     copied: bool,
     /// Input received after `bytes` and not yet appended to it.
-    next: BytesMut,
+    queued: BytesMut,
 }
 
 impl InputBuffer {
@@ -24,10 +24,10 @@ impl InputBuffer {
     pub(super) fn push(&mut self, bytes: BytesMut) {
         if self.bytes.is_empty() {
             (self.bytes, self.copied) = (bytes, false);
-        } else if self.next.is_empty() {
-            self.next = bytes;
+        } else if self.queued.is_empty() {
+            self.queued = bytes;
         } else {
-            self.next.extend_from_slice(&bytes);
+            self.queued.extend_from_slice(&bytes);
         }
     }
 
@@ -38,22 +38,22 @@ impl InputBuffer {
     /// missing part of that record is appended, or all queued input if the record is already
     /// complete.
     pub(super) fn refill(&mut self, length: impl Fn(&[u8]) -> usize) -> bool {
-        if self.next.is_empty() {
+        if self.queued.is_empty() {
             if !mem::replace(&mut self.copied, true) {
                 self.bytes = BytesMut::from(&self.bytes[..]);
             }
             return false;
         }
         if self.bytes.is_empty() {
-            (self.bytes, self.copied) = (mem::take(&mut self.next), false);
+            (self.bytes, self.copied) = (mem::take(&mut self.queued), false);
             return true;
         }
         let missing = length(&self.bytes).checked_sub(self.bytes.len()).filter(|more| *more > 0);
-        let missing = missing.map_or(self.next.len(), |missing| missing.min(self.next.len()));
-        self.bytes.extend_from_slice(&self.next.split_to(missing));
-        if self.next.is_empty() {
+        let missing = missing.map_or(self.queued.len(), |missing| missing.min(self.queued.len()));
+        self.bytes.extend_from_slice(&self.queued.split_to(missing));
+        if self.queued.is_empty() {
             // Even an empty slice would keep the read buffer allocated.
-            self.next = BytesMut::new();
+            self.queued = BytesMut::new();
         }
         true
     }
@@ -61,7 +61,7 @@ impl InputBuffer {
     /// Takes all buffered bytes, to hand them to the next transport.
     pub(super) fn take(&mut self) -> BytesMut {
         let mut all = mem::take(&mut self.bytes);
-        all.unsplit(mem::take(&mut self.next));
+        all.unsplit(mem::take(&mut self.queued));
         all
     }
 }

@@ -118,17 +118,17 @@ pub enum Event {
 #[derive(Clone, Debug)]
 pub struct TransportFactory {
     /// Shared by all drivers of a node, so that they switch to new keys together.
-    cluster: Option<Arc<RwLock<ClusterSecrets>>>,
+    cluster_secrets: Option<Arc<RwLock<ClusterSecrets>>>,
     seed: Seed,
     created_count: u64,
-    tls: Vec<Arc<TlsPort>>,
+    tls_ports: Vec<Arc<TlsPort>>,
     /// The prefaces of all ports, in the order in which they run.
     prefaces: Vec<(Port, Arc<dyn Preface>)>,
     /// The prefaces of the listeners that do not use their port's prefaces and transport, by the
     /// listener's position in the driver's list.
-    listeners: BTreeMap<usize, VecDeque<Arc<dyn Preface>>>,
+    listener_prefaces: BTreeMap<usize, VecDeque<Arc<dyn Preface>>>,
     /// The settings for outbound connections, indexed by profile number. Shared by all clones.
-    profiles: Arc<RwLock<Vec<DialProfile>>>,
+    dial_profiles: Arc<RwLock<Vec<DialProfile>>>,
     /// The driver's connection limit, which includes connections that are still in their handshake.
     connection_limit: usize,
 }
@@ -146,13 +146,13 @@ impl TransportFactory {
     /// unencrypted one.
     pub fn plain() -> Self {
         Self {
-            cluster: None,
+            cluster_secrets: None,
             seed: Seed::new([0; 32]),
             created_count: 0,
-            tls: Vec::new(),
+            tls_ports: Vec::new(),
             prefaces: Vec::new(),
-            listeners: BTreeMap::new(),
-            profiles: Arc::default(),
+            listener_prefaces: BTreeMap::new(),
+            dial_profiles: Arc::default(),
             connection_limit: 0,
         }
     }
@@ -162,18 +162,18 @@ impl TransportFactory {
     pub fn of(keys: &Keyring, name: &str, seed: Seed) -> Self {
         let prologue = [PROLOGUE, name.as_bytes()].concat().into();
         let cluster = (!keys.is_empty()).then(|| ClusterSecrets { keys: keys.clone(), prologue });
-        Self { cluster: cluster.map(RwLock::new).map(Arc::new), seed, ..Self::plain() }
+        Self { cluster_secrets: cluster.map(RwLock::new).map(Arc::new), seed, ..Self::plain() }
     }
 
     /// Creates a factory for another driver, which shares only the cluster keys with this one.
     pub(crate) fn clone_for_driver(&self, seed: Seed) -> Self {
-        Self { cluster: self.cluster.clone(), seed, ..Self::plain() }
+        Self { cluster_secrets: self.cluster_secrets.clone(), seed, ..Self::plain() }
     }
 
     /// Replaces the cluster keys for new connections of this factory and its forks. Encryption is
     /// never turned on or off.
-    pub(crate) fn set_keys(&self, keys: &Keyring) {
-        if let Some(cluster) = self.cluster.as_ref().filter(|_| !keys.is_empty()) {
+    pub(crate) fn set_cluster_keys(&self, keys: &Keyring) {
+        if let Some(cluster) = self.cluster_secrets.as_ref().filter(|_| !keys.is_empty()) {
             cluster.write().unwrap_or_else(PoisonError::into_inner).keys = keys.clone();
         }
     }
@@ -181,7 +181,7 @@ impl TransportFactory {
     /// Enables TLS on the given ports. `connection_limit` is the driver's connection limit.
     #[must_use]
     pub fn with_tls(self, tls: Vec<Arc<TlsPort>>, connection_limit: usize) -> Self {
-        Self { tls, connection_limit, ..self }
+        Self { tls_ports: tls, connection_limit, ..self }
     }
 
     /// Appends a preface to those of `port`. `connection_limit` is the driver's connection limit.
@@ -201,7 +201,7 @@ impl TransportFactory {
     #[doc(hidden)]
     #[must_use]
     pub fn with_listener(mut self, index: usize, prefaces: Vec<Arc<dyn Preface>>) -> Self {
-        self.listeners.insert(index, prefaces.into());
+        self.listener_prefaces.insert(index, prefaces.into());
         self
     }
 
@@ -210,12 +210,12 @@ impl TransportFactory {
     #[must_use]
     #[expect(clippy::needless_pass_by_value, reason = "a released signature")]
     pub fn with_dial_profiles(self, profiles: Arc<[DialProfile]>) -> Self {
-        Self { profiles: Arc::new(RwLock::new(profiles.to_vec())), ..self }
+        Self { dial_profiles: Arc::new(RwLock::new(profiles.to_vec())), ..self }
     }
 
     /// Adds a profile to this factory and its clones, and returns the transport that selects it.
     pub(crate) fn add_profile(&self, profile: DialProfile) -> host::Transport {
-        let mut profiles = self.profiles.write().unwrap_or_else(PoisonError::into_inner);
+        let mut profiles = self.dial_profiles.write().unwrap_or_else(PoisonError::into_inner);
         let number = u32::try_from(profiles.len()).expect("memory bounds the number of profiles");
         profiles.push(profile);
         host::Transport::Profile(number)
@@ -239,7 +239,7 @@ impl TransportFactory {
             host::Transport::Plain => Transport::Plain,
             host::Transport::Cluster => self.noise(Noise::dial),
             host::Transport::Profile(number) => {
-                let profiles = self.profiles.read().unwrap_or_else(PoisonError::into_inner);
+                let profiles = self.dial_profiles.read().unwrap_or_else(PoisonError::into_inner);
                 let profile = usize::try_from(number).ok().and_then(|at| profiles.get(at));
                 match profile.expect("the state machine dials only configured profiles") {
                     DialProfile::Tls(profile) => Transport::Tls(Box::new(profile.dial())),
@@ -263,23 +263,25 @@ impl TransportFactory {
         if self.accepts_plain(port) {
             prefaces.push_back(Arc::new(PlainHttp));
         }
-        Channel::with_prefaces(Origin::Accepted(port, peer), self.transport(port), prefaces)
+        Channel::with_prefaces(Origin::Accepted(port, peer), self.default_transport(port), prefaces)
     }
 
     /// Creates the channel for a connection accepted by the driver's listener at `index`.
     #[doc(hidden)]
     pub fn accept_at(&mut self, index: usize, port: Port, peer: SocketAddr) -> Channel {
-        let Some(prefaces) = self.listeners.get(&index) else { return self.accept(port, peer) };
+        let Some(prefaces) = self.listener_prefaces.get(&index) else {
+            return self.accept(port, peer);
+        };
         Channel::with_prefaces(Origin::Accepted(port, peer), Transport::Plain, prefaces.clone())
     }
 
     pub(crate) fn accepts_plain(&self, port: Port) -> bool {
-        self.tls.iter().any(|tls_port| tls_port.port() == port && tls_port.accepts_plain())
+        self.tls_ports.iter().any(|tls_port| tls_port.port() == port && tls_port.accepts_plain())
     }
 
     /// Creates the transport that connections to `port` use unless a preface selects another.
-    pub(crate) fn transport(&mut self, port: Port) -> Transport {
-        if let Some(tls_port) = self.tls.iter().find(|tls_port| tls_port.port() == port) {
+    pub(crate) fn default_transport(&mut self, port: Port) -> Transport {
+        if let Some(tls_port) = self.tls_ports.iter().find(|tls_port| tls_port.port() == port) {
             let tls = Tls::accept(tls_port.config()).expect("a loaded TLS config is valid");
             return Transport::Tls(Box::new(tls));
         }
@@ -290,7 +292,7 @@ impl TransportFactory {
     }
 
     fn noise(&mut self, make: fn(&ClusterSecrets, Seed) -> Noise) -> Transport {
-        let Some(cluster) = &self.cluster else { return Transport::Plain };
+        let Some(cluster) = &self.cluster_secrets else { return Transport::Plain };
         self.created_count += 1;
         let cluster = cluster.read().unwrap_or_else(PoisonError::into_inner).clone();
         Transport::Noise(Box::new(make(&cluster, self.seed.fork_at("wire", self.created_count))))

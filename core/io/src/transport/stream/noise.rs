@@ -58,7 +58,7 @@ impl Noise {
         let mut first = [0; HANDSHAKE_LEN];
         let length = state.write_message(&[], &mut first).expect("the handshake message fits");
         let mut noise = Self::new(Stage::Initiating(Box::new(state)));
-        noise.put(&first[..length]);
+        noise.queue_handshake_message(&first[..length]);
         noise
     }
 
@@ -192,11 +192,11 @@ impl Noise {
     fn process_record(&mut self, body: &[u8]) -> Result<(), HandshakeError> {
         match &mut self.stage {
             Stage::Accepting(cluster, seed) => {
-                let Some((transport, answer)) = respond(cluster, seed, body) else {
+                let Some((transport, answer)) = respond_to_handshake(cluster, seed, body) else {
                     return self.fail(HandshakeError::Key);
                 };
                 self.stage = Stage::Established(Box::new(Established::new(transport, false)));
-                self.put(&answer);
+                self.queue_handshake_message(&answer);
             }
             Stage::Initiating(state) => {
                 let read = state.read_message(body, &mut [0; HANDSHAKE_LEN]).is_ok();
@@ -218,7 +218,7 @@ impl Noise {
         Ok(())
     }
 
-    fn put(&mut self, message: &[u8]) {
+    fn queue_handshake_message(&mut self, message: &[u8]) {
         let length = u16::try_from(message.len()).expect("a handshake length fits in u16");
         self.outbox.put(&length.to_be_bytes());
         self.outbox.put(message);
@@ -303,7 +303,7 @@ fn record_length(record: &[u8]) -> usize {
 
 /// Tries each cluster key on the initiator's handshake message. Returns the transport keys and the
 /// handshake response if a key matches.
-fn respond(
+fn respond_to_handshake(
     cluster: &ClusterSecrets,
     seed: &Seed,
     first: &[u8],
@@ -321,7 +321,7 @@ fn respond(
 
 fn builder<'a>(cluster: &'a ClusterSecrets, key: &'a Key, seed: Seed) -> Builder<'a> {
     let params = PROTOCOL.parse().expect("the Noise protocol name is valid");
-    let builder = Builder::with_resolver(params, Box::new(Resolver(seed)));
+    let builder = Builder::with_resolver(params, Box::new(SeededCryptoResolver(seed)));
     builder.prologue(&cluster.prologue).and_then(|one| one.psk(0, key.bytes())).expect(VALID_PARAMS)
 }
 
@@ -330,9 +330,9 @@ fn builder<'a>(cluster: &'a ClusterSecrets, key: &'a Key, seed: Seed) -> Builder
 const VALID_PARAMS: &str = "the Noise handshake parameters are valid";
 
 /// Provides snow's default cryptographic primitives with an RNG derived from a seed.
-struct Resolver(Seed);
+struct SeededCryptoResolver(Seed);
 
-impl CryptoResolver for Resolver {
+impl CryptoResolver for SeededCryptoResolver {
     fn resolve_rng(&self) -> Option<Box<dyn Random>> {
         Some(Box::new(SeededRng(self.0.fork("noise").into_rng())))
     }

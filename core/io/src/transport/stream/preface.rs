@@ -70,14 +70,14 @@ pub enum Verdict {
     /// Consume this many bytes, and continue with the next preface or the port's transport.
     Continue(usize),
     /// Consume this many bytes, skip the remaining prefaces, and use this transport.
-    Select(usize, Transport),
+    SelectTransport(usize, Transport),
     /// Consume the inspected bytes, send this reply, and inspect what follows. The peer must wait for
     /// the reply.
     Reply(&'static [u8]),
     /// Close the connection, and log why.
     Reject(Rejection),
     /// Like `Reject`, after one attempt to send this error message.
-    RejectWith(Rejection, Vec<u8>),
+    RejectWithReply(Rejection, Vec<u8>),
 }
 
 /// The reason why a [`Preface`] closed a connection, as it appears in the log.
@@ -110,7 +110,7 @@ impl Preface for PlainHttp {
     fn inspect(&self, bytes: &[u8], _: &mut ConnectionMetadata) -> Verdict {
         match bytes {
             [] => Verdict::NeedBytes(1),
-            _ if Self::matches(bytes) => Verdict::Select(0, Transport::Plain),
+            _ if Self::matches(bytes) => Verdict::SelectTransport(0, Transport::Plain),
             _ => Verdict::Continue(0),
         }
     }
@@ -119,12 +119,12 @@ impl Preface for PlainHttp {
 /// The progress of one connection through its port's prefaces.
 #[derive(Debug)]
 pub(super) struct Stage {
-    remaining: VecDeque<Arc<dyn Preface>>,
+    remaining_prefaces: VecDeque<Arc<dyn Preface>>,
     input: InputBuffer,
     /// The reply that the socket has not accepted yet.
     outbox: Outbox,
     /// The number of bytes that the current preface waits for.
-    needed: usize,
+    bytes_needed: usize,
     rejection: Option<Rejection>,
     pub(super) metadata: ConnectionMetadata,
 }
@@ -133,10 +133,10 @@ impl Stage {
     pub(super) fn new(remaining: VecDeque<Arc<dyn Preface>>, peer: SocketAddr) -> Self {
         let metadata = ConnectionMetadata { peer, info: ConnectionInfo::default() };
         Self {
-            remaining,
+            remaining_prefaces: remaining,
             input: InputBuffer::default(),
             outbox: Outbox::new(),
-            needed: 0,
+            bytes_needed: 0,
             rejection: None,
             metadata,
         }
@@ -144,7 +144,8 @@ impl Stage {
 
     /// Returns what to log about a connection that has ended in this stage.
     pub(super) fn rejection(&self, timed_out: bool) -> Option<Rejection> {
-        let waiting = self.remaining.front().filter(|_| timed_out || !self.input.bytes.is_empty());
+        let waiting =
+            self.remaining_prefaces.front().filter(|_| timed_out || !self.input.bytes.is_empty());
         self.rejection.or_else(|| waiting?.incomplete_rejection())
     }
 
@@ -165,12 +166,12 @@ impl Stage {
         transport: &mut Transport,
     ) -> Result<BytesMut, Stop> {
         const REJECTED: Stop = Stop::Broken(Fault::Reset);
-        while let Some(preface) = self.remaining.front() {
+        while let Some(preface) = self.remaining_prefaces.front() {
             let limit = preface.limit();
-            if self.needed > limit {
+            if self.bytes_needed > limit {
                 return Err(REJECTED);
             }
-            while self.input.bytes.len() < self.needed {
+            while self.input.bytes.len() < self.bytes_needed {
                 if !self.input.refill(|_| 0) {
                     let bytes = socket.read()?;
                     if bytes.is_empty() || !self.outbox.is_empty() {
@@ -183,24 +184,24 @@ impl Stage {
             let bytes = self.input.bytes.get(..limit).unwrap_or(&self.input.bytes);
             let consumed = match preface.inspect(bytes, &mut self.metadata) {
                 Verdict::NeedBytes(total) => {
-                    self.needed = total.max(bytes.len() + 1);
+                    self.bytes_needed = total.max(bytes.len() + 1);
                     continue;
                 }
                 Verdict::Continue(consumed) => consumed,
-                Verdict::Select(consumed, selected) => {
+                Verdict::SelectTransport(consumed, selected) => {
                     *transport = selected;
-                    self.remaining.clear();
+                    self.remaining_prefaces.clear();
                     consumed
                 }
                 Verdict::Reply(reply) => {
                     self.input.bytes.advance(bytes.len());
-                    self.needed = 1;
+                    self.bytes_needed = 1;
                     self.outbox.put(reply);
                     // If the socket is not ready, the next write of the channel sends the reply.
                     let _ = self.flush(socket);
                     continue;
                 }
-                Verdict::RejectWith(rejection, message) => {
+                Verdict::RejectWithReply(rejection, message) => {
                     self.rejection = Some(rejection);
                     self.outbox.put(&message);
                     let _ = self.flush(socket);
@@ -216,8 +217,8 @@ impl Stage {
                 return Err(REJECTED);
             }
             self.input.bytes.advance(consumed);
-            self.remaining.pop_front();
-            self.needed = 0;
+            self.remaining_prefaces.pop_front();
+            self.bytes_needed = 0;
         }
         // Even an empty slice would keep the driver's read buffer allocated.
         Ok(Some(self.input.take()).filter(|rest| !rest.is_empty()).unwrap_or_default())

@@ -66,7 +66,7 @@ enum Stage {
 enum Output<'a> {
     Nothing,
     Bytes(&'a Outbox),
-    End,
+    CloseNotify,
 }
 
 /// The outcome of one step of the rustls state machine.
@@ -76,7 +76,7 @@ enum Step {
     /// rustls encrypted this much output and is now waiting for more input.
     Idle(EncryptedAmount),
     /// The peer has sent `close_notify`.
-    End,
+    PeerClosed,
 }
 
 /// The amount of plaintext encrypted in one step.
@@ -97,7 +97,7 @@ impl Tls {
     pub fn dial(config: Arc<ClientConfig>, name: ServerName<'static>) -> Result<Self, Error> {
         let client = UnbufferedClientConnection::new(config, name)?;
         let mut tls = Self::new(Side::Client(client));
-        tls.run(Output::Nothing);
+        tls.process_records(Output::Nothing);
         Ok(tls)
     }
 
@@ -150,7 +150,7 @@ impl Session for Tls {
                 self.input = InputBuffer::default();
                 return Ok(None);
             }
-            self.run(Output::Nothing);
+            self.process_records(Output::Nothing);
             if self.events.is_empty() && !matches!(self.stage, Stage::Failed(_)) {
                 // rustls waits for a complete message, however many records it spans, so limit the
                 // buffered input.
@@ -169,12 +169,12 @@ impl Session for Tls {
         if !self.outbox.is_empty() || !self.is_open() || self.has_sent_close_notify {
             return 0;
         }
-        self.run(Output::Bytes(outbox))
+        self.process_records(Output::Bytes(outbox))
     }
 
     fn finish(&mut self) {
         if self.is_open() && !self.has_sent_close_notify {
-            self.run(Output::End);
+            self.process_records(Output::CloseNotify);
             self.has_sent_close_notify = true;
         }
     }
@@ -205,7 +205,7 @@ impl Tls {
     /// Processes the received records and then encrypts the given output. Input comes first because
     /// it may require a reply, such as a key update, ahead of the output. Returns the number of
     /// plaintext bytes consumed.
-    fn run(&mut self, output: Output<'_>) -> usize {
+    fn process_records(&mut self, output: Output<'_>) -> usize {
         // Merge the plaintext of all records into one event, as a read without TLS would.
         let (mut bytes, mut end) = (BytesMut::new(), false);
         let sealed = loop {
@@ -226,13 +226,13 @@ impl Tls {
             if self.stage == Stage::Handshake && !self.common_state().is_handshaking() {
                 (self.stage, self.server_name) = (Stage::Open, ParseResult::NoServerName);
                 self.records_left = self.records_max() / 2;
-                let certificate = self.certificate();
+                let certificate = self.client_certificate();
                 self.events.extend([Event::Open, Event::Negotiated(certificate)]);
             }
             match step {
                 Ok(Step::Continue) => {}
                 Ok(Step::Idle(sealed)) => break sealed,
-                Ok(Step::End) => end = true,
+                Ok(Step::PeerClosed) => end = true,
                 Err(error) => {
                     // After a TLS error, run rustls only to collect the alert for the peer, because
                     // processing more input would fail on the same bytes again. Send nothing if the
@@ -244,8 +244,8 @@ impl Tls {
                         send_alert = self.step(Output::Nothing, &mut BytesMut::new()).is_ok();
                     }
                     let is_client = matches!(self.side, Side::Client(_));
-                    self.rejection = Rejection::of_session(&error, is_client).map(Box::new);
-                    self.fail(reason(&error));
+                    self.rejection = Rejection::from_session_error(&error, is_client).map(Box::new);
+                    self.fail(classify_error(&error));
                     break EncryptedAmount::default();
                 }
             }
@@ -272,7 +272,7 @@ impl Tls {
 
     fn reject_plain_http(&mut self) {
         if matches!(self.side, Side::Server(_)) {
-            self.outbox.put(USE_HTTPS.as_bytes());
+            self.outbox.put(USE_HTTPS_RESPONSE.as_bytes());
         }
         self.fail(TlsError::Clear);
     }
@@ -295,7 +295,7 @@ impl Tls {
     }
 
     /// Returns the client's leaf certificate, if the client presented one.
-    fn certificate(&self) -> Option<Bytes> {
+    fn client_certificate(&self) -> Option<Bytes> {
         let Side::Server(server) = &self.side else { return None };
         server.peer_certificates()?.first().map(|leaf| Bytes::copy_from_slice(leaf))
     }
@@ -354,7 +354,9 @@ fn handle_state<D>(
             }
             Ok(Step::Continue)
         }
-        ConnectionState::EncodeTlsData(message) => encode(message, outbox).map(|()| Step::Continue),
+        ConnectionState::EncodeTlsData(message) => {
+            encode_handshake(message, outbox).map(|()| Step::Continue)
+        }
         ConnectionState::TransmitTlsData(message) => {
             message.done();
             Ok(Step::Continue)
@@ -362,12 +364,12 @@ fn handle_state<D>(
         ConnectionState::WriteTraffic(mut traffic) => match output {
             Output::Nothing => Ok(Step::Idle(EncryptedAmount::default())),
             Output::Bytes(bytes) => encrypt_records(&mut traffic, bytes, outbox).map(Step::Idle),
-            Output::End => {
+            Output::CloseNotify => {
                 append_record(outbox, ALERT_LEN, |capacity| traffic.queue_close_notify(capacity))?;
                 Ok(Step::Idle(EncryptedAmount::default()))
             }
         },
-        ConnectionState::PeerClosed => Ok(Step::End),
+        ConnectionState::PeerClosed => Ok(Step::PeerClosed),
         ConnectionState::BlockedHandshake | ConnectionState::Closed => {
             Ok(Step::Idle(EncryptedAmount::default()))
         }
@@ -388,7 +390,10 @@ fn record_length(records: &[u8]) -> usize {
 
 /// Encodes a handshake message into `outbox`. rustls reports the required size only through an
 /// error, so the first attempt uses an empty buffer.
-fn encode<D>(mut message: EncodeTlsData<'_, D>, outbox: &mut Outbox) -> Result<(), Error> {
+fn encode_handshake<D>(
+    mut message: EncodeTlsData<'_, D>,
+    outbox: &mut Outbox,
+) -> Result<(), Error> {
     let Err(EncodeError::InsufficientSize(size)) = message.encode(&mut []) else { return Ok(()) };
     let mut bytes = BytesMut::zeroed(size.required_size);
     let length = message.encode(&mut bytes).map_err(|error| Error::General(error.to_string()))?;
@@ -441,7 +446,7 @@ fn append_record(
     length: usize,
     mut write: impl FnMut(&mut [u8]) -> Result<usize, EncryptError>,
 ) -> Result<(), Error> {
-    let mut bytes = BytesMut::zeroed(length + OVERHEAD);
+    let mut bytes = BytesMut::zeroed(length + RECORD_OVERHEAD_MAX);
     let mut written = write(&mut bytes);
     if let Err(EncryptError::InsufficientSize(size)) = written {
         bytes = BytesMut::zeroed(size.required_size);
@@ -456,7 +461,7 @@ fn append_record(
 
 /// Maps a rustls error to the error that is reported to the user.
 #[expect(clippy::wildcard_enum_match_arm, reason = "rustls errors are non-exhaustive")]
-fn reason(error: &Error) -> TlsError {
+fn classify_error(error: &Error) -> TlsError {
     match error {
         Error::AlertReceived(alert) => TlsError::Refused(u8::from(*alert)),
         Error::NoCertificatesPresented => TlsError::NoCertificate,
@@ -489,13 +494,13 @@ const RECORD_MAX: usize = 16 * 1024;
 /// Maximum plaintext bytes encrypted ahead of writing to the socket.
 const ENCRYPT_AHEAD: usize = 4 * RECORD_MAX;
 /// An upper bound on the bytes that a record adds to its plaintext, in any TLS version.
-const OVERHEAD: usize = 64;
+const RECORD_OVERHEAD_MAX: usize = 64;
 /// Segments up to this size are copied into a shared record instead of getting their own.
 const COALESCE_MAX: usize = 4 * 1024;
 /// The payload size of a TLS alert.
 const ALERT_LEN: usize = 2;
 /// The response to a client that sends plain HTTP to a TLS port, in the format of `spec/errors.md`.
-const USE_HTTPS: &str = "HTTP/1.1 400 Bad Request\r\n\
+const USE_HTTPS_RESPONSE: &str = "HTTP/1.1 400 Bad Request\r\n\
     content-type: application/json\r\n\
     content-length: 101\r\n\
     connection: close\r\n\

@@ -3,7 +3,7 @@
 #[cfg(windows)]
 mod windows;
 
-use super::no_proxy::split;
+use super::no_proxy::split_host_port;
 use crate::parse::address::format_host_port;
 use ipnet::IpNet;
 use std::collections::BTreeMap;
@@ -76,7 +76,8 @@ impl SystemProxy {
             }
         }
         let is_set = |key| values.get(key) == Some(&"1");
-        exceptions.extend(is_set("ExcludeSimpleHostnames").then(|| SIMPLE_NAMES.to_owned()));
+        exceptions
+            .extend(is_set("ExcludeSimpleHostnames").then(|| DOTLESS_HOSTS_EXCEPTION.to_owned()));
         let (host, port) = (values.get("HTTPSProxy")?, values.get("HTTPSPort")?.parse().ok()?);
         is_set("HTTPSEnable").then(|| Self { address: format_host_port(host, port), exceptions })
     }
@@ -90,7 +91,7 @@ impl SystemProxy {
     pub fn address_for(&self, host: &str, port: u16) -> Option<&str> {
         let host = host.trim_end_matches('.').to_ascii_lowercase();
         let is_exception =
-            |entry: &String| matches(&entry.trim().to_ascii_lowercase(), &host, port);
+            |entry: &String| matches_exception(&entry.trim().to_ascii_lowercase(), &host, port);
         (!self.exceptions.iter().any(is_exception)).then_some(&self.address)
     }
 }
@@ -106,15 +107,16 @@ fn split_text(bytes: &[u8]) -> Option<(&str, &[u8])> {
 }
 
 /// Returns whether an exception applies. Unlike in `NO_PROXY`, a name excludes its subdomains.
-fn matches(entry: &str, host: &str, port: u16) -> bool {
+fn matches_exception(entry: &str, host: &str, port: u16) -> bool {
     let address = host.parse::<IpAddr>().ok();
-    if entry == SIMPLE_NAMES {
+    if entry == DOTLESS_HOSTS_EXCEPTION {
         return address.is_none() && !host.contains('.');
     }
-    if let Some(network) = network(entry) {
+    if let Some(network) = parse_network(entry) {
         return address.is_some_and(|address| network.contains(&address));
     }
-    let (pattern, only_port) = split(entry.trim_start_matches("https://").trim_end_matches('/'));
+    let (pattern, only_port) =
+        split_host_port(entry.trim_start_matches("https://").trim_end_matches('/'));
     let matches_host = if pattern.starts_with('.') {
         host.ends_with(pattern)
     } else {
@@ -124,7 +126,7 @@ fn matches(entry: &str, host: &str, port: u16) -> bool {
 }
 
 /// Parses a network. macOS omits the final zeros of an IPv4 address, as in `169.254/16`.
-fn network(entry: &str) -> Option<IpNet> {
+fn parse_network(entry: &str) -> Option<IpNet> {
     let (address, bits) = entry.split_once('/')?;
     (0..4).find_map(|zeros| format!("{address}{}/{bits}", ".0".repeat(zeros)).parse().ok())
 }
@@ -140,4 +142,4 @@ fn matches_wildcards(pattern: &str, text: &str) -> bool {
 }
 
 /// The exception for host names without a dot.
-const SIMPLE_NAMES: &str = "<local>";
+const DOTLESS_HOSTS_EXCEPTION: &str = "<local>";

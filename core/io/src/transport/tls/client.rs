@@ -65,7 +65,7 @@ impl Profile {
         supplied: &SuppliedTls,
     ) -> Result<Self, Vec<String>> {
         let name = tls.name(host).map_err(|why| vec![why])?;
-        supplied.check(tls).map_err(|why| vec![why.into()])?;
+        supplied.check_conflicts(tls).map_err(|why| vec![why.into()])?;
         let Some(config) = supplied.config.clone() else {
             return Ok(Self { config: ReloadedConfig::load(tls, None, supplied.clone())?, name });
         };
@@ -175,7 +175,7 @@ impl ClientTls {
         let mut take = |key, file: &Option<PathBuf>| {
             let file = file.as_ref()?;
             let bytes = read(file);
-            let pem = bytes.as_ref().map_err(String::as_str).and_then(|bytes| Pem::read(bytes));
+            let pem = bytes.as_ref().map_err(String::as_str).and_then(|bytes| Pem::parse(bytes));
             pem.map_err(|why| wrong.push(file_error(key, file, why))).ok()
         };
         let (roots, cert, key) =
@@ -212,7 +212,7 @@ impl ClientTls {
             let pinned = roots.iter().flat_map(|pem| &pem.certificates).chain(&supplied.cas);
             let pinned = pinned.cloned().collect();
             let roots = self.roots(roots, supplied)?;
-            let uses_system = !supplied.skips_system_cas && named_ca_paths().is_empty();
+            let uses_system = !supplied.skips_system_cas && ca_paths_from_env().is_empty();
             let system = verifier::system_verifier(&provider).filter(|_| uses_system);
             if roots.is_empty() && system.is_none() {
                 return Err(NO_ROOTS.into());
@@ -222,7 +222,8 @@ impl ClientTls {
         let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
         let identity = match (cert, &self.cert) {
             (Some(cert), Some(file)) => Some(
-                identity(&cert, key, &provider).map_err(|why| file_error("cert", file, &why))?,
+                build_client_identity(&cert, key, &provider)
+                    .map_err(|why| file_error("cert", file, &why))?,
             ),
             _ if key.is_some() => {
                 return Err("cert is missing: a key requires its certificate".into());
@@ -265,20 +266,21 @@ impl ClientTls {
 }
 
 /// Pairs the client certificate with its matching private key.
-pub(super) fn identity(
+pub(super) fn build_client_identity(
     cert: &Pem,
     key: Option<&Pem>,
     provider: &CryptoProvider,
 ) -> Result<CertifiedKey, String> {
     let keys = cert.keys.iter().chain(key.into_iter().flat_map(|pem| &pem.keys));
-    let keys = keys.map(|key| pair::key(key, provider)).collect::<Result<Vec<_>, _>>()?;
+    let keys =
+        keys.map(|key| pair::load_signing_key(key, provider)).collect::<Result<Vec<_>, _>>()?;
     pair::build_certified_key(&cert.certificates, &keys)
 }
 
 /// Returns the files and directories from which the system's CAs are loaded, as far as they are
 /// known. The trust stores of macOS and Windows are not files.
 fn system_ca_paths() -> Vec<PathBuf> {
-    let named = named_ca_paths();
+    let named = ca_paths_from_env();
     if !named.is_empty() {
         return named;
     }
@@ -286,7 +288,7 @@ fn system_ca_paths() -> Vec<PathBuf> {
 }
 
 /// Returns the paths in the environment variables that replace the system's CAs.
-fn named_ca_paths() -> Vec<PathBuf> {
+fn ca_paths_from_env() -> Vec<PathBuf> {
     let directories = env::var_os("SSL_CERT_DIR").unwrap_or_default();
     let directories = env::split_paths(&directories).filter(|path| !path.as_os_str().is_empty());
     directories.chain(env::var_os("SSL_CERT_FILE").map(Into::into)).collect()

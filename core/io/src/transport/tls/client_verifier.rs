@@ -19,7 +19,7 @@ use webpki::{Cert, EndEntityCert, KeyUsage, VerifiedPath, spki_for_anchor};
 #[derive(Debug)]
 pub(super) struct ClientVerifier {
     /// Checks everything except revocation.
-    chains: Arc<dyn ClientCertVerifier>,
+    chain_verifier: Arc<dyn ClientCertVerifier>,
     roots: Arc<RootCertStore>,
     crls: Crls,
 }
@@ -41,7 +41,7 @@ impl ClientVerifier {
         if optional {
             chains = chains.allow_unauthenticated();
         }
-        Some(Self { chains: chains.build().ok()?, roots, crls })
+        Some(Self { chain_verifier: chains.build().ok()?, roots, crls })
     }
 
     fn check_path(&self, path: &VerifiedPath<'_>) -> Result<(), webpki::Error> {
@@ -62,7 +62,7 @@ impl ClientCertVerifier for ClientVerifier {
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         let chain = once(end_entity).chain(intermediates);
-        let verified = self.chains.verify_client_cert(end_entity, intermediates, now);
+        let verified = self.chain_verifier.verify_client_cert(end_entity, intermediates, now);
         let verified = verified
             .map_err(|error| attribute_to_unsupported_key(error, chain, Some(&self.roots)))?;
         if !self.crls.lists_serial(end_entity)
@@ -86,11 +86,11 @@ impl ClientCertVerifier for ClientVerifier {
     }
 
     fn client_auth_mandatory(&self) -> bool {
-        self.chains.client_auth_mandatory()
+        self.chain_verifier.client_auth_mandatory()
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.chains.root_hint_subjects()
+        self.chain_verifier.root_hint_subjects()
     }
 
     fn verify_tls12_signature(
@@ -99,7 +99,7 @@ impl ClientCertVerifier for ClientVerifier {
         cert: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.chains
+        self.chain_verifier
             .verify_tls12_signature(message, cert, signed)
             .map_err(|error| attribute_to_unsupported_key(error, [cert], None))
     }
@@ -110,13 +110,13 @@ impl ClientCertVerifier for ClientVerifier {
         cert: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.chains
+        self.chain_verifier
             .verify_tls13_signature(message, cert, signed)
             .map_err(|error| attribute_to_unsupported_key(error, [cert], None))
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.chains.supported_verify_schemes()
+        self.chain_verifier.supported_verify_schemes()
     }
 }
 

@@ -5,7 +5,7 @@
 //! lists, and decides itself which of them apply.
 
 use super::provider;
-use super::x509::{EXPLICIT_0, SEQUENCE, contents, elements, key_id};
+use super::x509::{EXPLICIT_0, SEQUENCE, der_contents, find_authority_key_id, sequence_elements};
 use rustls::pki_types::{CertificateDer, SubjectPublicKeyInfoDer, TrustAnchor};
 use std::collections::BTreeMap;
 use webpki::{
@@ -29,7 +29,8 @@ struct Crl {
 impl Crls {
     /// Adds a DER list, or describes why it cannot be used. `roots` are the trusted CAs.
     pub(super) fn add(&mut self, der: &[u8], roots: &[TrustAnchor<'_>]) -> Result<(), String> {
-        let entries = OwnedCertRevocationList::from_der(der).map_err(|error| describe(&error, der));
+        let entries =
+            OwnedCertRevocationList::from_der(der).map_err(|error| describe_error(&error, der));
         let entries = CertRevocationList::from(entries?);
         let signed = SignedData::parse(der).ok_or(MALFORMED_MESSAGE)?;
         let named = roots.iter().filter(|root| *root.subject == *entries.issuer());
@@ -90,12 +91,12 @@ struct SignedData {
 
 impl SignedData {
     fn parse(der: &[u8]) -> Option<Self> {
-        let [message, algorithm, signature] = elements(der)?.try_into().ok()?;
+        let [message, algorithm, signature] = sequence_elements(der)?.try_into().ok()?;
         #[expect(clippy::redundant_closure_for_method_calls, reason = "the lifetimes differ")]
         let (signature, _) = yasna::parse_der(&signature, |der| der.read_bitvec_bytes()).ok()?;
         Some(Self {
-            key_id: key_id(&message),
-            algorithm: contents(&algorithm)?,
+            key_id: find_authority_key_id(&message),
+            algorithm: der_contents(&algorithm)?,
             message,
             signature,
         })
@@ -111,8 +112,9 @@ impl SignedData {
 
 /// Describes why webpki rejected the list `der`.
 #[expect(clippy::wildcard_enum_match_arm, reason = "all other errors mean a malformed list")]
-fn describe(error: &Error, der: &[u8]) -> String {
-    let Some(fields) = elements(der).and_then(|parts| elements(parts.first()?)) else {
+fn describe_error(error: &Error, der: &[u8]) -> String {
+    let Some(fields) = sequence_elements(der).and_then(|parts| sequence_elements(parts.first()?))
+    else {
         return MALFORMED_MESSAGE.into();
     };
     let tag = |index: usize| fields.get(index).and_then(|field| field.first().copied());
@@ -139,7 +141,7 @@ fn describe(error: &Error, der: &[u8]) -> String {
         _ if tag(0) == Some(SEQUENCE) || *error == Error::UnsupportedCrlVersion => {
             "version 1 CRLs are not supported: create a CRL with a number (crlnumber in openssl.cnf)"
         }
-        _ if !matches!(tag(NEXT_UPDATE), Some(UTC_TIME | GENERALIZED_TIME)) => {
+        _ if !matches!(tag(NEXT_UPDATE_INDEX), Some(UTC_TIME | GENERALIZED_TIME)) => {
             "a CRL has no next update time (nextUpdate): create it with one (openssl ca -crldays)"
         }
         _ if tag(fields.len() - 1) != Some(EXPLICIT_0) => {
@@ -157,6 +159,6 @@ fn describe(error: &Error, der: &[u8]) -> String {
 const MALFORMED_MESSAGE: &str = "a CRL is truncated, is not valid DER, or is followed by other \
     data: download it again. To combine several CRLs in one file, use PEM";
 /// The position of `nextUpdate` in a version 2 list.
-const NEXT_UPDATE: usize = 4;
+const NEXT_UPDATE_INDEX: usize = 4;
 const UTC_TIME: u8 = 0x17;
 const GENERALIZED_TIME: u8 = 0x18;

@@ -16,7 +16,7 @@ pub struct Expiry {
 
 /// How urgently a certificate needs to be renewed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Urgency {
+pub enum RenewalUrgency {
     /// The certificate needs no attention.
     Fresh,
     /// The certificate should already have been renewed.
@@ -43,7 +43,7 @@ impl Expiry {
 
     /// Adapts the deadlines to an automatic certificate with this validity. Its renewal can be
     /// planned for when a sixth of the lifetime remains, so it is overdue only at an eighth.
-    pub(super) fn for_automatic(self, (start, end): (u64, u64)) -> Self {
+    pub(super) fn for_automatic_renewal(self, (start, end): (u64, u64)) -> Self {
         let notice = (end.saturating_sub(start) / 8).min(WARNING_PERIOD_MAX);
         Self { renew_by: self.expires_at.saturating_sub(notice), ..self }
     }
@@ -56,13 +56,13 @@ impl Expiry {
         }
     }
 
-    pub(crate) const fn urgency(self, now: u64) -> Urgency {
+    pub(crate) const fn urgency(self, now: u64) -> RenewalUrgency {
         if now > self.expires_at {
-            Urgency::Expired
+            RenewalUrgency::Expired
         } else if now >= self.renew_by {
-            Urgency::Overdue
+            RenewalUrgency::Overdue
         } else {
-            Urgency::Fresh
+            RenewalUrgency::Fresh
         }
     }
 }
@@ -135,7 +135,12 @@ mod tests {
         ] {
             let expiry = Expiry::from_chain(&[certificate(lifetime, 0)]).unwrap();
             let urgency = [END - notice - 1, END - notice, END, END + 1].map(|t| expiry.urgency(t));
-            let expected = [Urgency::Fresh, Urgency::Overdue, Urgency::Overdue, Urgency::Expired];
+            let expected = [
+                RenewalUrgency::Fresh,
+                RenewalUrgency::Overdue,
+                RenewalUrgency::Overdue,
+                RenewalUrgency::Expired,
+            ];
             assert_eq!(urgency, expected, "with a lifetime of {lifetime} s");
         }
     }
@@ -144,9 +149,9 @@ mod tests {
     fn the_latest_planned_renewal_of_an_automatic_certificate_is_not_overdue() {
         for lifetime in [160 * HOUR, 45 * DAY, 90 * DAY] {
             let expiry = Expiry::from_chain(&[certificate(lifetime, 0)]).unwrap();
-            let expiry = expiry.for_automatic((END - lifetime, END));
+            let expiry = expiry.for_automatic_renewal((END - lifetime, END));
             let urgency = [6, 8].map(|part| expiry.urgency(END - lifetime / part));
-            assert_eq!(urgency, [Urgency::Fresh, Urgency::Overdue]);
+            assert_eq!(urgency, [RenewalUrgency::Fresh, RenewalUrgency::Overdue]);
         }
     }
 

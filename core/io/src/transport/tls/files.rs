@@ -46,13 +46,13 @@ pub enum ClientAuth {
 pub(super) type Managed = Option<Arc<ManagedCertificates>>;
 
 /// The result of loading a port's TLS files.
-pub(super) struct Loaded {
+pub(super) struct LoadedConfig {
     pub(super) config: Arc<ServerConfig>,
     /// Each certificate's file and summary.
-    pub(super) files: Vec<(PathBuf, pair::Summary)>,
+    pub(super) files: Vec<(PathBuf, pair::CertificateSummary)>,
 }
 
-impl Loaded {
+impl LoadedConfig {
     /// Wraps a configuration that was not loaded from files.
     pub(super) fn from_config(config: Arc<ServerConfig>) -> Arc<Self> {
         Arc::new(Self { config, files: Vec::new() })
@@ -68,7 +68,8 @@ impl Files {
                 "client-ca is missing: client-auth and crl require a CA for client certificates",
             );
         }
-        if self.accept_plain && self.client_ca.is_some() && self.client_auth != OPTIONAL {
+        if self.accept_plain && self.client_ca.is_some() && self.client_auth != OPTIONAL_CLIENT_AUTH
+        {
             return Err(
                 "accept-plain: plain HTTP would bypass the required client certificate: set \
                  client-auth to optional, or remove accept-plain",
@@ -88,7 +89,7 @@ impl Files {
     pub fn expired(&self, now: u64) -> impl Iterator<Item = &PathBuf> {
         self.cert.iter().filter(move |file| {
             let bytes = read(file).unwrap_or_default();
-            let found = Pem::read(&bytes).unwrap_or_default().certificates;
+            let found = Pem::parse(&bytes).unwrap_or_default().certificates;
             found.iter().filter_map(super::validity).any(|(_, end)| end < now)
         })
     }
@@ -103,17 +104,20 @@ impl Files {
     }
 
     /// Loads the files into a reloadable configuration, or returns all errors.
-    pub(super) fn open(&self, managed: Managed) -> Result<Reloadable<Arc<Loaded>>, Vec<String>> {
+    pub(super) fn open(
+        &self,
+        managed: Managed,
+    ) -> Result<Reloadable<Arc<LoadedConfig>>, Vec<String>> {
         let (files, all) = (self.clone(), self.all().map(|(_, file)| file.clone()));
         Reloadable::open(all.collect(), move || files.load(managed.clone()).map(Arc::new))
     }
 
-    fn load(&self, managed: Managed) -> Result<Loaded, Vec<String>> {
+    fn load(&self, managed: Managed) -> Result<LoadedConfig, Vec<String>> {
         let mut wrong = Vec::new();
         let mut pems = Vec::new();
         for (key, file) in self.all() {
             let bytes = read(file);
-            let parse = if key == CRL { Pem::read_crls } else { Pem::read };
+            let parse = if key == CRL { Pem::parse_crls } else { Pem::parse };
             let pem = bytes.as_ref().map_err(String::as_str).and_then(|bytes| parse(bytes));
             match pem {
                 Ok(pem) => pems.push((key, file, pem)),
@@ -130,7 +134,7 @@ impl Files {
         &self,
         pems: Vec<(&'static str, &PathBuf, Pem)>,
         managed: Managed,
-    ) -> Result<Loaded, Vec<String>> {
+    ) -> Result<LoadedConfig, Vec<String>> {
         let provider = provider();
         let (mut chains, mut keys) = (Vec::new(), Vec::new());
         let (mut cas, mut roots, mut crls) = (Vec::new(), RootCertStore::empty(), Crls::default());
@@ -145,7 +149,7 @@ impl Files {
                 take(Err(pair::NOT_A_KEY.into()));
             }
             for key in &pem.keys {
-                take(pair::key(key, &provider).map(|key| keys.push(key)));
+                take(pair::load_signing_key(key, &provider).map(|key| keys.push(key)));
             }
             match name {
                 CERT => chains.push((file, pem.certificates)),
@@ -158,13 +162,13 @@ impl Files {
                         cas.push(certificate);
                     }
                 }
-                CRL if pem.revoked.is_empty() => {
+                CRL if pem.crls.is_empty() => {
                     take(Err("the file contains no X509 CRL: expected a revocation list".into()));
                 }
                 _ => {}
             }
             // Apply the lists in any file, because bundles often contain both CAs and their lists.
-            for list in &pem.revoked {
+            for list in &pem.crls {
                 take(crls.add(list, &roots.roots));
             }
         }
@@ -187,15 +191,15 @@ impl Files {
             return Err(wrong);
         }
         let verifier = self.client_ca.as_ref().map(|file| {
-            ClientVerifier::new(cas, crls, self.client_auth == OPTIONAL)
+            ClientVerifier::new(cas, crls, self.client_auth == OPTIONAL_CLIENT_AUTH)
                 .ok_or_else(|| vec![file_error(CLIENT_CA, file, ALL_REVOKED)])
         });
-        self.config(SniResolver { files: pairs, managed }, verifier.transpose()?)
-            .map(|config| Loaded { config: Arc::new(config), files })
+        self.build_server_config(SniResolver { files: pairs, managed }, verifier.transpose()?)
+            .map(|config| LoadedConfig { config: Arc::new(config), files })
             .map_err(|why| vec![why])
     }
 
-    fn config(
+    fn build_server_config(
         &self,
         resolver: SniResolver,
         verifier: Option<ClientVerifier>,
@@ -229,7 +233,7 @@ pub(super) fn file_error(key: &str, file: &Path, why: &str) -> String {
 }
 
 const ALL_REVOKED: &str = "all of its CAs are revoked: add a valid CA";
-const OPTIONAL: Option<ClientAuth> = Some(ClientAuth::Optional);
+const OPTIONAL_CLIENT_AUTH: Option<ClientAuth> = Some(ClientAuth::Optional);
 const CERT: &str = "cert";
 const KEY: &str = "key";
 const CLIENT_CA: &str = "client-ca";

@@ -1,6 +1,6 @@
 //! The certificates that a node obtains by itself, as opposed to those in files.
 
-use super::pair::{self, CertifiedPair, Summary};
+use super::pair::{self, CertificateSummary, CertifiedPair};
 use super::pem::Pem;
 use super::{Expiry, provider};
 use rustls::pki_types::PrivateKeyDer;
@@ -13,7 +13,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 /// connections.
 pub(crate) struct ManagedCertificates {
     /// The names whose certificates may be presented for an unknown name, in order of preference.
-    defaults: Vec<String>,
+    fallback_names: Vec<String>,
     by_name: RwLock<BTreeMap<String, ManagedCertificate>>,
 }
 
@@ -21,14 +21,14 @@ pub(crate) struct ManagedCertificates {
 #[derive(Clone)]
 pub(crate) struct ManagedCertificate {
     certified: Arc<CertifiedKey>,
-    pub(crate) summary: Summary,
+    pub(crate) summary: CertificateSummary,
 }
 
 impl ManagedCertificate {
     /// Pairs a chain in PEM with a key in PKCS #8.
     pub(crate) fn new(chain: &str, key: &[u8]) -> Result<Self, String> {
-        let chain = Pem::read(chain.as_bytes())?.certificates;
-        let key = pair::key(&PrivateKeyDer::Pkcs8(key.to_vec().into()), &provider())?;
+        let chain = Pem::parse(chain.as_bytes())?.certificates;
+        let key = pair::load_signing_key(&PrivateKeyDer::Pkcs8(key.to_vec().into()), &provider())?;
         let CertifiedPair { certified, summary } = CertifiedPair::new(&chain, &[key])?;
         Ok(Self { certified, summary })
     }
@@ -42,7 +42,7 @@ impl ManagedCertificate {
 impl ManagedCertificates {
     /// Creates an empty set.
     pub(crate) fn new(defaults: Vec<String>) -> Self {
-        Self { defaults, by_name: RwLock::default() }
+        Self { fallback_names: defaults, by_name: RwLock::default() }
     }
 
     /// Replaces all certificates. Each key is a name or a wildcard in lowercase.
@@ -59,7 +59,7 @@ impl ManagedCertificates {
         let by_name = self.by_name.read().unwrap_or_else(PoisonError::into_inner);
         by_name
             .values()
-            .map(|one| one.summary.expiry.for_automatic(one.summary.validity))
+            .map(|one| one.summary.expiry.for_automatic_renewal(one.summary.validity))
             .reduce(Expiry::earliest)
     }
 
@@ -73,7 +73,7 @@ impl ManagedCertificates {
     /// Returns the certificate for a client that sends an unknown name or none.
     pub(super) fn fallback(&self) -> Option<Arc<CertifiedKey>> {
         let by_name = self.by_name.read().unwrap_or_else(PoisonError::into_inner);
-        let found = self.defaults.iter().find_map(|name| by_name.get(name));
+        let found = self.fallback_names.iter().find_map(|name| by_name.get(name));
         found.map(|found| Arc::clone(&found.certified))
     }
 }
@@ -81,6 +81,6 @@ impl ManagedCertificates {
 /// Omits the private keys.
 impl fmt::Debug for ManagedCertificates {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("ManagedCertificates").field(&self.defaults).finish()
+        f.debug_tuple("ManagedCertificates").field(&self.fallback_names).finish()
     }
 }

@@ -19,17 +19,17 @@ pub mod x509;
 
 pub(crate) use client::ReloadedConfig;
 pub use client::{ClientTls, Profile};
-pub use expiry::{Expiry, Urgency, validity};
+pub use expiry::{Expiry, RenewalUrgency, validity};
 pub use files::{ClientAuth, Files};
 pub(crate) use managed::{ManagedCertificate, ManagedCertificates};
-pub(crate) use pair::Summary;
+pub(crate) use pair::CertificateSummary;
 pub use pem::parse_certificates;
 pub(crate) use rejection::Rejection;
 pub use supplied::SuppliedTls;
 
 use crate::log;
 use crate::sys::reload::Reloadable;
-use files::Loaded;
+use files::LoadedConfig;
 use pico_core::host::Port;
 use rustls::ServerConfig;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
@@ -55,7 +55,7 @@ pub struct TlsPort {
     name: &'static str,
     port: Port,
     accept_plain: bool,
-    loaded: Reloadable<Arc<Loaded>>,
+    loaded: Reloadable<Arc<LoadedConfig>>,
     managed: Option<Arc<ManagedCertificates>>,
 }
 
@@ -87,13 +87,13 @@ impl TlsPort {
 
     /// Creates a TLS port from an existing rustls configuration instead of files.
     pub fn ready(port: Port, config: Arc<ServerConfig>) -> Arc<Self> {
-        let loaded = Reloadable::fixed(Loaded::from_config(config));
+        let loaded = Reloadable::fixed(LoadedConfig::from_config(config));
         Arc::new(Self { name: "", port, accept_plain: false, loaded, managed: None })
     }
 
     /// Replaces the configuration used for new connections.
     pub fn renew(&self, config: Arc<ServerConfig>) {
-        self.loaded.set(Loaded::from_config(config));
+        self.loaded.set(LoadedConfig::from_config(config));
     }
 
     /// Returns the port that this configuration applies to.
@@ -123,7 +123,7 @@ impl TlsPort {
     }
 
     /// Returns each certificate file and its summary.
-    pub(crate) fn files(&self) -> Vec<(PathBuf, Summary)> {
+    pub(crate) fn certificate_summaries(&self) -> Vec<(PathBuf, CertificateSummary)> {
         self.loaded.get().files.clone()
     }
 

@@ -15,12 +15,12 @@ use webpki::EndEntityCert;
 #[derive(Debug)]
 pub(super) struct CertifiedPair {
     pub(super) certified: Arc<CertifiedKey>,
-    pub(super) summary: Summary,
+    pub(super) summary: CertificateSummary,
 }
 
 /// The public facts about a server certificate.
 #[derive(Clone, Debug)]
-pub(crate) struct Summary {
+pub(crate) struct CertificateSummary {
     /// The certificate's DNS names in lowercase, including wildcards that start with `*.`.
     pub(crate) names: Vec<String>,
     /// The start and the end of the first certificate's validity, in Unix seconds.
@@ -36,12 +36,15 @@ impl CertifiedPair {
         keys: &[Arc<dyn SigningKey>],
     ) -> Result<Self, String> {
         let leaf = chain.first().ok_or(NO_CERTIFICATE)?;
-        let first = EndEntityCert::try_from(leaf).map_err(|error| describe(&error))?;
+        let first = EndEntityCert::try_from(leaf).map_err(|error| describe_error(&error))?;
         let names = first.valid_dns_names().map(str::to_ascii_lowercase).collect();
         let expiry = Expiry::from_chain(chain).ok_or(BAD_DATES)?;
         let validity = validity(leaf).unwrap_or((0, expiry.expires_at));
         let certified = build_certified_key(chain, keys)?;
-        Ok(Self { certified: Arc::new(certified), summary: Summary { names, validity, expiry } })
+        Ok(Self {
+            certified: Arc::new(certified),
+            summary: CertificateSummary { names, validity, expiry },
+        })
     }
 
     /// Returns how the certificate matches an SNI name: exactly, by a wildcard in the first label,
@@ -72,27 +75,27 @@ pub(super) fn build_certified_key(
     keys: &[Arc<dyn SigningKey>],
 ) -> Result<CertifiedKey, String> {
     let public = x509::public_key(chain.first().ok_or(NO_CERTIFICATE)?);
-    let public = public.ok_or_else(|| describe(&webpki::Error::BadDer))?;
+    let public = public.ok_or_else(|| describe_error(&webpki::Error::BadDer))?;
     if let Some(key) = keys.iter().find(|key| key.public_key().is_some_and(|own| *own == *public)) {
         return Ok(CertifiedKey::new(chain.to_vec(), Arc::clone(key)));
     }
-    Err(match x509::unsupported_public_key(&public) {
-        Some(key) => Rejection::of_key("the certificate", &key).to_string(),
+    Err(match x509::describe_unsupported_public_key(&public) {
+        Some(key) => Rejection::unsupported_key("the certificate", &key).to_string(),
         None if keys.is_empty() => NO_KEY.into(),
         None => NO_MATCHING_KEY.into(),
     })
 }
 
 /// Loads a private key for signing.
-pub(super) fn key(
+pub(super) fn load_signing_key(
     key: &PrivateKeyDer<'static>,
     provider: &CryptoProvider,
 ) -> Result<Arc<dyn SigningKey>, String> {
     provider.key_provider.load_private_key(key.clone_key()).map_err(|_| {
-        match (x509::unsupported_private_key(key.secret_der()), key) {
-            (Some(key), _) => Rejection::of_key("the file", &key).to_string(),
+        match (x509::describe_unsupported_private_key(key.secret_der()), key) {
+            (Some(key), _) => Rejection::unsupported_key("the file", &key).to_string(),
             (None, PrivateKeyDer::Sec1(_)) => {
-                Rejection::of_key("the file", "a malformed EC key or one on another curve")
+                Rejection::unsupported_key("the file", "a malformed EC key or one on another curve")
                     .to_string()
             }
             (None, _) => "the private key is malformed: check it with openssl pkey -check".into(),
@@ -102,13 +105,13 @@ pub(super) fn key(
 
 /// Adds a CA certificate to `roots`, or describes why it is invalid.
 pub(super) fn add_root(roots: &mut RootCertStore, ca: &CertificateDer<'_>) -> Result<(), String> {
-    let anchor = webpki::anchor_from_trusted_cert(ca).map_err(|error| describe(&error))?;
+    let anchor = webpki::anchor_from_trusted_cert(ca).map_err(|error| describe_error(&error))?;
     roots.roots.push(anchor.to_owned());
     Ok(())
 }
 
-fn describe(error: &webpki::Error) -> String {
-    Rejection::of_webpki(error).to_string()
+fn describe_error(error: &webpki::Error) -> String {
+    Rejection::from_webpki_error(error).to_string()
 }
 
 /// The error message for a `cert` file without a certificate.

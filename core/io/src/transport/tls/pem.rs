@@ -9,19 +9,19 @@ use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKey
 pub(super) struct Pem {
     pub(super) certificates: Vec<CertificateDer<'static>>,
     pub(super) keys: Vec<PrivateKeyDer<'static>>,
-    pub(super) revoked: Vec<CertificateRevocationListDer<'static>>,
+    pub(super) crls: Vec<CertificateRevocationListDer<'static>>,
 }
 
 impl Pem {
     /// Parses a PEM file, or describes what is wrong with it.
-    pub(super) fn read(bytes: &[u8]) -> Result<Self, &'static str> {
+    pub(super) fn parse(bytes: &[u8]) -> Result<Self, &'static str> {
         let mut pem = Self::default();
         let mut unsupported = None;
         for Section { label, text } in sections(lines(bytes)?)? {
             pem.add(label, &text)?;
             unsupported = unsupported.or_else(|| unsupported_format(label));
         }
-        let is_empty = pem.certificates.is_empty() && pem.keys.is_empty() && pem.revoked.is_empty();
+        let is_empty = pem.certificates.is_empty() && pem.keys.is_empty() && pem.crls.is_empty();
         match unsupported {
             Some(why) if is_empty => Err(why),
             Some(_) | None => Ok(pem),
@@ -29,17 +29,17 @@ impl Pem {
     }
 
     /// Parses a file of CRLs, which may also be a single list in DER.
-    pub(super) fn read_crls(bytes: &[u8]) -> Result<Self, &'static str> {
+    pub(super) fn parse_crls(bytes: &[u8]) -> Result<Self, &'static str> {
         match bytes {
             [0x30, 0x80..=0x84, ..] => {
-                Ok(Self { revoked: vec![bytes.to_vec().into()], ..Self::default() })
+                Ok(Self { crls: vec![bytes.to_vec().into()], ..Self::default() })
             }
             // A DER list would be skipped like the text around PEM sections. Every list contains
             // this byte, as the tag of its object identifiers.
             _ if bytes.contains(&6) => {
                 Err("the file mixes PEM and DER: convert each CRL with openssl crl -inform der")
             }
-            _ => Self::read(bytes),
+            _ => Self::parse(bytes),
         }
     }
 
@@ -57,13 +57,13 @@ impl Pem {
                  openssl x509 -in OLD -out NEW",
             );
         }
-        let der = || BASE64.decode(text).map_err(|_| DAMAGED);
+        let der = || BASE64.decode(text).map_err(|_| INVALID_BASE64_MESSAGE);
         match label {
             b"CERTIFICATE" | b"X509 CERTIFICATE" => self.certificates.push(der()?.into()),
             b"PRIVATE KEY" => self.keys.push(PrivateKeyDer::Pkcs8(der()?.into())),
             b"RSA PRIVATE KEY" => self.keys.push(PrivateKeyDer::Pkcs1(der()?.into())),
             b"EC PRIVATE KEY" => self.keys.push(PrivateKeyDer::Sec1(der()?.into())),
-            b"X509 CRL" | b"CRL" => self.revoked.push(der()?.into()),
+            b"X509 CRL" | b"CRL" => self.crls.push(der()?.into()),
             // Ignore other sections, such as EC parameters and public keys, which are redundant.
             _ => {}
         }
@@ -78,11 +78,11 @@ pub fn parse_certificates(bytes: &[u8]) -> Result<Vec<CertificateDer<'static>>, 
     for Section { mut text, .. } in sections(certificate_lines(lines(bytes)?))? {
         text.retain(|byte| !byte.is_ascii_whitespace());
         let encoding = if text.ends_with(b"=") { &BASE64 } else { &BASE64_NOPAD };
-        certificates.push(encoding.decode(&text).map_err(|_| DAMAGED)?.into());
+        certificates.push(encoding.decode(&text).map_err(|_| INVALID_BASE64_MESSAGE)?.into());
     }
     if certificates.is_empty() {
         // The rest of the file may explain why.
-        certificates = Pem::read(bytes)?.certificates;
+        certificates = Pem::parse(bytes)?.certificates;
     }
     if certificates.is_empty() { Err("the file contains no certificate") } else { Ok(certificates) }
 }
@@ -123,14 +123,18 @@ fn sections<'a>(
     let mut complete = Vec::new();
     let mut open = None;
     for line in lines {
-        match (&mut open, mark(line)?) {
+        match (&mut open, parse_boundary(line)?) {
             (None, None) => {}
-            (None, Some(Mark::Begin(label))) => open = Some(Section { label, text: Vec::new() }),
+            (None, Some(Boundary::Begin(label))) => {
+                open = Some(Section { label, text: Vec::new() });
+            }
             (Some(section), None) => section.text.extend_from_slice(line),
-            (Some(section), Some(Mark::End(label))) if section.label == label => {
+            (Some(section), Some(Boundary::End(label))) if section.label == label => {
                 complete.extend(open.take());
             }
-            (None, Some(Mark::End(_))) | (Some(_), Some(_)) => return Err(UNPAIRED),
+            (None, Some(Boundary::End(_))) | (Some(_), Some(_)) => {
+                return Err(UNPAIRED_BOUNDARY_MESSAGE);
+            }
         }
     }
     if open.is_some() {
@@ -181,34 +185,35 @@ fn lines(bytes: &[u8]) -> Result<impl Iterator<Item = &[u8]>, &'static str> {
     Ok(lines.map(<[u8]>::trim_ascii).filter(|line| !line.is_empty()))
 }
 
-enum Mark<'a> {
+enum Boundary<'a> {
     Begin(&'a [u8]),
     End(&'a [u8]),
 }
 
 /// Parses a BEGIN or END line. Returns `None` for any other line.
-fn mark(line: &[u8]) -> Result<Option<Mark<'_>>, &'static str> {
+fn parse_boundary(line: &[u8]) -> Result<Option<Boundary<'_>>, &'static str> {
     let (rest, make): (_, fn(_) -> _) = if let Some(rest) = line.strip_prefix(BEGIN) {
-        (rest, Mark::Begin)
+        (rest, Boundary::Begin)
     } else if let Some(rest) = line.strip_prefix(END) {
-        (rest, Mark::End)
+        (rest, Boundary::End)
     } else if line.windows(DASHES.len()).any(|part| part == DASHES) {
-        return Err(JOINED);
+        return Err(JOINED_LINES_MESSAGE);
     } else {
         return Ok(None);
     };
-    let label = rest.strip_suffix(DASHES).ok_or(JOINED)?;
-    if label.contains(&b'-') { Err(JOINED) } else { Ok(Some(make(label))) }
+    let label = rest.strip_suffix(DASHES).ok_or(JOINED_LINES_MESSAGE)?;
+    if label.contains(&b'-') { Err(JOINED_LINES_MESSAGE) } else { Ok(Some(make(label))) }
 }
 
 const BEGIN: &[u8] = b"-----BEGIN ";
 const END: &[u8] = b"-----END ";
 const DASHES: &[u8] = b"-----";
-const UNPAIRED: &str = "the BEGIN and END lines do not match: part of the file is missing";
-const DAMAGED: &str = "the file is damaged: the text between BEGIN and END is not valid base64; \
-    copy it again from its source";
-const JOINED: &str = "the file has lost its line breaks, which often happens in environment \
-    variables and templates: put BEGIN and END on separate lines";
+const UNPAIRED_BOUNDARY_MESSAGE: &str =
+    "the BEGIN and END lines do not match: part of the file is missing";
+const INVALID_BASE64_MESSAGE: &str = "the file is damaged: the text between BEGIN and END is not \
+    valid base64; copy it again from its source";
+const JOINED_LINES_MESSAGE: &str = "the file has lost its line breaks, which often happens in \
+    environment variables and templates: put BEGIN and END on separate lines";
 
 #[cfg(test)]
 mod tests {
@@ -218,7 +223,7 @@ mod tests {
     const KEY: &str = "-----BEGIN PRIVATE KEY-----\nc2VjcmV0\n-----END PRIVATE KEY-----\n";
 
     fn read(text: &str) -> (usize, usize) {
-        let pem = Pem::read(text.as_bytes()).unwrap();
+        let pem = Pem::parse(text.as_bytes()).unwrap();
         (pem.certificates.len(), pem.keys.len())
     }
 
@@ -238,7 +243,7 @@ mod tests {
 
     #[test]
     fn certificates_are_found_whatever_surrounds_them() {
-        let expected = Pem::read(CERT.as_bytes()).unwrap().certificates;
+        let expected = Pem::parse(CERT.as_bytes()).unwrap().certificates;
         for text in [
             KEY.replace("PRIVATE", "ENCRYPTED PRIVATE") + CERT,
             CERT.replace("CERT", "TRUSTED CERT") + CERT,
@@ -264,7 +269,7 @@ mod tests {
     #[test]
     fn crls_are_pem_or_der_but_not_both() {
         let (pem, der) = (CERT.replace("CERTIFICATE", "X509 CRL").into_bytes(), [0x30, 0x81, 6]);
-        let count = |bytes: &[u8]| Pem::read_crls(bytes).map(|pem| pem.revoked.len());
+        let count = |bytes: &[u8]| Pem::parse_crls(bytes).map(|pem| pem.crls.len());
         assert_eq!((count(&pem.repeat(2)), count(&der)), (Ok(2), Ok(1)));
         assert!(count(&[&pem[..], &der].concat()).unwrap_err().contains("mixes"));
     }
@@ -291,10 +296,10 @@ mod tests {
             (&CERT.replace("CERT", "TRUSTED CERT"), "TRUSTED CERTIFICATE"),
         ];
         for (text, wanted) in cases {
-            let why = Pem::read(text.as_bytes()).err().unwrap_or("nothing");
+            let why = Pem::parse(text.as_bytes()).err().unwrap_or("nothing");
             assert!(why.contains(wanted) && !why.contains("c2V"), "{text:?}: {why}");
         }
-        assert!(Pem::read(&[0xff, 0xfe, 0x2d, 0]).err().unwrap().contains("UTF-16"));
-        assert!(Pem::read(&[0x30, 0x82, 1, 0]).err().unwrap().contains("DER"));
+        assert!(Pem::parse(&[0xff, 0xfe, 0x2d, 0]).err().unwrap().contains("UTF-16"));
+        assert!(Pem::parse(&[0x30, 0x82, 1, 0]).err().unwrap().contains("DER"));
     }
 }

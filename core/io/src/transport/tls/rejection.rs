@@ -27,19 +27,19 @@ impl Rejection {
     /// Explains the failure of a session in which Pico is the client or the server. Returns `None`
     /// if no certificate or setting caused the error.
     #[expect(clippy::wildcard_enum_match_arm, reason = "rustls errors are non-exhaustive")]
-    pub(crate) fn of_session(error: &Error, is_client: bool) -> Option<Self> {
+    pub(crate) fn from_session_error(error: &Error, is_client: bool) -> Option<Self> {
         Some(match error {
             Error::InvalidCertificate(CertificateError::UnknownIssuer) => Self::new(
                 "the certificate is self-signed or its issuer is not trusted",
-                if is_client { TRUST_SERVER } else { TRUST_CLIENT },
+                if is_client { TRUST_SERVER_HINT } else { TRUST_CLIENT_HINT },
             ),
-            Error::InvalidCertificate(error) => Self::of_certificate(error)?,
+            Error::InvalidCertificate(error) => Self::from_certificate_error(error)?,
             Error::NoCertificatesPresented => Self::new(
                 "the client presented no certificate",
                 "give the client a certificate from a CA in tls.client-ca, or set tls.client-auth \
                  to optional",
             ),
-            Error::PeerIncompatible(error) => Self::of_incompatibility(error),
+            Error::PeerIncompatible(error) => Self::from_incompatibility(error),
             Error::PeerMisbehaved(PeerMisbehaved::SelectedUnofferedCipherSuite) => {
                 Self::new("the peer selected an unsupported cipher suite", CIPHERS_HINT)
             }
@@ -50,7 +50,7 @@ impl Rejection {
             Error::General(why) if why == "no server certificate chain resolved" => {
                 Self::new(NOT_ISSUED, "see pico status certificates for the progress and any error")
             }
-            Error::AlertReceived(alert) => Self::of_alert(*alert)?,
+            Error::AlertReceived(alert) => Self::from_alert(*alert)?,
             _ => return None,
         })
     }
@@ -61,19 +61,22 @@ impl Rejection {
     }
 
     /// Explains that `owner` has the unsupported `key`.
-    pub(super) fn of_key(owner: &str, key: &str) -> Self {
+    pub(super) fn unsupported_key(owner: &str, key: &str) -> Self {
         Self::new(format!("{owner} has {key}, which is not supported"), KEY_TYPES_HINT)
     }
 
     #[expect(clippy::wildcard_enum_match_arm, reason = "rustls errors are non-exhaustive")]
-    fn of_certificate(error: &CertificateError) -> Option<Self> {
+    fn from_certificate_error(error: &CertificateError) -> Option<Self> {
         Some(match error {
             CertificateError::ExpiredContext { not_after, .. } => Self::new(
-                format!("the certificate or an intermediate CA expired at {}", date(*not_after)),
+                format!(
+                    "the certificate or an intermediate CA expired at {}",
+                    format_date(*not_after)
+                ),
                 "renew the certificate, or correct this machine's clock",
             ),
             CertificateError::NotValidYetContext { not_before, .. } => Self::new(
-                format!("the certificate is not valid before {}", date(*not_before)),
+                format!("the certificate is not valid before {}", format_date(*not_before)),
                 "correct the clock of this machine or of the CA",
             ),
             CertificateError::Expired => {
@@ -92,7 +95,7 @@ impl Rejection {
             CertificateError::NotValidForNameContext { .. } | CertificateError::NotValidForName => {
                 return None;
             }
-            CertificateError::BadEncoding => Self::of_webpki(&webpki::Error::BadDer),
+            CertificateError::BadEncoding => Self::from_webpki_error(&webpki::Error::BadDer),
             CertificateError::BadSignature => Self::new(
                 "a signature of the certificate chain or the handshake is wrong",
                 "check that the trusted CA is not another CA with the same name, and that the \
@@ -104,7 +107,7 @@ impl Rejection {
             } => Self::new(
                 format!(
                     "the certificate or an intermediate CA is signed with {}, which is not supported",
-                    x509::signature_algorithm(algorithm)
+                    x509::signature_algorithm_name(algorithm)
                 ),
                 "reissue it with an RSA or ECDSA signature that uses SHA-256, SHA-384 or SHA-512",
             ),
@@ -117,7 +120,7 @@ impl Rejection {
                  client",
             ),
             CertificateError::Other(OtherError(other)) => match other.downcast_ref() {
-                Some(error) => Self::of_webpki(error),
+                Some(error) => Self::from_webpki_error(error),
                 None => other.downcast_ref::<Self>()?.clone(),
             },
             other => Self::new(format!("the certificate is invalid ({other})"), REISSUE_HINT),
@@ -126,7 +129,7 @@ impl Rejection {
 
     /// Explains why webpki rejected a certificate.
     #[expect(clippy::wildcard_enum_match_arm, reason = "webpki errors are non-exhaustive")]
-    pub(super) fn of_webpki(error: &webpki::Error) -> Self {
+    pub(super) fn from_webpki_error(error: &webpki::Error) -> Self {
         use webpki::Error as E;
         let (reason, remedy) = match error {
             E::UnsupportedCertVersion => (
@@ -170,7 +173,7 @@ impl Rejection {
     }
 
     #[expect(clippy::wildcard_enum_match_arm, reason = "rustls errors are non-exhaustive")]
-    fn of_incompatibility(error: &PeerIncompatible) -> Self {
+    fn from_incompatibility(error: &PeerIncompatible) -> Self {
         use PeerIncompatible as P;
         match error {
             // The signature algorithms extension was introduced in TLS 1.2.
@@ -199,7 +202,7 @@ impl Rejection {
     }
 
     #[expect(clippy::wildcard_enum_match_arm, reason = "other alerts have no specific remedy")]
-    fn of_alert(alert: AlertDescription) -> Option<Self> {
+    fn from_alert(alert: AlertDescription) -> Option<Self> {
         use AlertDescription as A;
         let (reason, remedy) = match alert {
             A::HandshakeFailure | A::InsufficientSecurity => (
@@ -266,12 +269,13 @@ pub(super) fn attribute_to_unsupported_key<'a>(
         keys.extend(named.map(|root| ("the trusted CA", webpki::spki_for_anchor(root))));
     }
     let found = keys.iter().find_map(|(owner, key)| {
-        x509::unsupported_public_key(key).map(|key| Rejection::of_key(owner, &key))
+        x509::describe_unsupported_public_key(key)
+            .map(|key| Rejection::unsupported_key(owner, &key))
     });
     found.map_or(error, |found| CertificateError::Other(OtherError(Arc::new(found))).into())
 }
 
-fn date(time: UnixTime) -> String {
+fn format_date(time: UnixTime) -> String {
     Clock::utc(time.as_secs()).unwrap_or_else(|| "the end of 9999".into())
 }
 
@@ -285,7 +289,7 @@ const TLS_VERSIONS_HINT: &str = "enable TLS 1.2 or TLS 1.3 on the peer";
 const CIPHERS_HINT: &str = "enable TLS 1.3 on the peer, or TLS 1.2 with ECDHE and AES-GCM or \
     ChaCha20; CBC ciphers, DHE and RSA key exchange are not supported";
 const ALPN_HINT: &str = "configure both sides for the same HTTP version in ALPN (http/1.1 or h2)";
-const TRUST_SERVER: &str = "add the CA or the self-signed certificate to the trusted CAs, such as \
-    tls.root-cas, and make the peer send its intermediate CAs";
-const TRUST_CLIENT: &str = "add the CA to tls.client-ca, and make the client send its \
+const TRUST_SERVER_HINT: &str = "add the CA or the self-signed certificate to the trusted CAs, \
+    such as tls.root-cas, and make the peer send its intermediate CAs";
+const TRUST_CLIENT_HINT: &str = "add the CA to tls.client-ca, and make the client send its \
     intermediate CAs";

@@ -1,6 +1,6 @@
 //! TLS settings for the server that come from memory: from an invite or an embedding program.
 
-use super::client::{ClientTls, identity};
+use super::client::{ClientTls, build_client_identity};
 use super::pem::Pem;
 use super::{pair, provider};
 use rustls::pki_types::CertificateDer;
@@ -28,9 +28,9 @@ impl SuppliedTls {
 
     /// Trusts the certificates in `pem`.
     pub fn add_pem_cas(&mut self, pem: &[u8]) -> Result<(), String> {
-        let cas = Pem::read(pem).map_err(describe)?.certificates;
+        let cas = Pem::parse(pem).map_err(reword_file_error)?.certificates;
         if cas.is_empty() {
-            return Err(describe(pair::NO_CA));
+            return Err(reword_file_error(pair::NO_CA));
         }
         cas.iter().try_for_each(|ca| pair::add_root(&mut RootCertStore::empty(), ca))?;
         self.cas.extend(cas);
@@ -39,9 +39,12 @@ impl SuppliedTls {
 
     /// Sets the client certificate and its private key, both in PEM format.
     pub fn set_identity(&mut self, cert: &[u8], key: &[u8]) -> Result<(), String> {
-        let read = |name, pem| Pem::read(pem).map_err(|why| format!("{name}: {}", describe(why)));
-        let identity = identity(&read("cert", cert)?, Some(&read("key", key)?), &provider());
-        self.identity = Some(Arc::new(identity.map_err(|why| describe(&why))?));
+        let read = |name, pem| {
+            Pem::parse(pem).map_err(|why| format!("{name}: {}", reword_file_error(why)))
+        };
+        let identity =
+            build_client_identity(&read("cert", cert)?, Some(&read("key", key)?), &provider());
+        self.identity = Some(Arc::new(identity.map_err(|why| reword_file_error(&why))?));
         Ok(())
     }
 
@@ -59,14 +62,15 @@ impl SuppliedTls {
     }
 
     pub(crate) const fn is_empty(&self) -> bool {
-        self.config.is_none() && !self.has_parts()
+        self.config.is_none() && !self.has_individual_settings()
     }
 
     /// Rejects combinations in which a setting would have no effect. An error starts with the name
     /// of a setting of `files`.
-    pub(super) fn check(&self, files: &ClientTls) -> Result<(), &'static str> {
+    pub(super) fn check_conflicts(&self, files: &ClientTls) -> Result<(), &'static str> {
         let has_cert_file = files.cert.is_some() || files.key.is_some();
-        if self.config.is_some() && (self.has_parts() || has_cert_file || files.root_cas.is_some())
+        if self.config.is_some()
+            && (self.has_individual_settings() || has_cert_file || files.root_cas.is_some())
         {
             Err("*: tls_config replaces all CAs and client certificates; remove the other settings")
         } else if self.identity.is_some() && has_cert_file {
@@ -78,7 +82,7 @@ impl SuppliedTls {
         }
     }
 
-    const fn has_parts(&self) -> bool {
+    const fn has_individual_settings(&self) -> bool {
         !self.cas.is_empty() || self.identity.is_some() || self.skips_system_cas
     }
 }
@@ -91,6 +95,6 @@ impl fmt::Debug for SuppliedTls {
 }
 
 /// Adapts an error about a file to the arguments of a function.
-fn describe(why: &str) -> String {
+fn reword_file_error(why: &str) -> String {
     why.replace(" file", " data").replace("tls.", "")
 }

@@ -3,7 +3,7 @@
 use super::crl::Crls;
 use super::pair::{self, CertifiedPair};
 use super::verifier::Verifier;
-use super::x509::elements;
+use super::x509::sequence_elements;
 use super::{provider, sni_resolver::SniResolver};
 use crate::transport::stream::{Session as _, Tls};
 use bytes::BytesMut;
@@ -34,13 +34,14 @@ impl Ca {
         let key = KeyPair::generate().unwrap();
         let chain = vec![params.signed_by(&key, &self.1).unwrap().der().clone()];
         let key = PrivateKeyDer::Pkcs8(key.serialize_der().into());
-        CertifiedKey::new(chain, pair::key(&key, &provider()).unwrap())
+        CertifiedKey::new(chain, pair::load_signing_key(&key, &provider()).unwrap())
     }
 
     /// Issues a certificate and edits its signed fields, which invalidates the CA's signature.
     fn edited(&self, edit: impl FnOnce(&mut Vec<Vec<u8>>)) -> CertifiedKey {
         let mut issued = self.issue(|_| {});
-        let mut fields = elements(&elements(&issued.cert[0]).unwrap()[0]).unwrap();
+        let mut fields =
+            sequence_elements(&sequence_elements(&issued.cert[0]).unwrap()[0]).unwrap();
         edit(&mut fields);
         let algorithm = fields.iter().find(|field| field[0] == 0x30).unwrap();
         issued.cert = vec![signed(&fields, algorithm).into()];
@@ -93,7 +94,7 @@ fn handshake(
     let client = client.unwrap().dangerous().with_custom_certificate_verifier(Arc::new(verifier));
     let pair = CertifiedPair {
         certified: Arc::new(certified),
-        summary: super::Summary {
+        summary: super::CertificateSummary {
             names: Vec::new(),
             validity: (0, 0),
             expiry: super::Expiry { expires_at: 0, renew_by: 0 },

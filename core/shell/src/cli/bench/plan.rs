@@ -5,8 +5,8 @@ use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint};
 use http::Method;
 use pico_core::head::{Fields, RequestHead};
 use pico_core::host::Transport;
-use pico_io::config::{Refusal, count, positive_duration, size};
-use pico_io::parse::address::{format_host_port, split_tls};
+use pico_io::config::{Refusal, parse_count, parse_positive_duration, parse_size};
+use pico_io::parse::address::{format_host_port, split_url};
 use pico_io::transport::tls::Profile;
 use std::time::Duration;
 
@@ -52,10 +52,10 @@ impl Plan {
         let word = |name: &str| matches.get_one::<String>(name).map_or("", String::as_str);
         let flag_error = |name: &'static str| move |why| Refusal(format!("--{name}: {why}"));
         let ((host, port), target, secure) =
-            split_tls(word(URL_ARG), &["http"]).map_err(|why| Refusal(format!("URL: {why}")))?;
+            split_url(word(URL_ARG), &["http"]).map_err(|why| Refusal(format!("URL: {why}")))?;
         let tls = tls::profile(matches, &host, secure, "URL")?;
         let target = if target.is_empty() { "/" } else { target }.to_owned();
-        let body = size(word(BODY_ARG)).map_err(flag_error(BODY_ARG))?;
+        let body = parse_size(word(BODY_ARG)).map_err(flag_error(BODY_ARG))?;
         if body > BODY_MAX {
             return Err(Refusal(format!("--{BODY_ARG}: expected at most {BODY_MAX} bytes")));
         }
@@ -73,14 +73,14 @@ impl Plan {
         for text in matches.get_many::<String>(HEADER_ARG).into_iter().flatten() {
             fields.push(parse_header(text).map_err(flag_error(HEADER_ARG))?);
         }
-        let rate = matches.get_one::<String>(RATE_ARG).map(|text| count(text, RATE_MAX));
+        let rate = matches.get_one::<String>(RATE_ARG).map(|text| parse_count(text, RATE_MAX));
         let rate = rate.transpose().map_err(flag_error(RATE_ARG))?;
-        let workers = count(word(WORKERS_ARG), 64).map_err(flag_error(WORKERS_ARG))?;
+        let workers = parse_count(word(WORKERS_ARG), 64).map_err(flag_error(WORKERS_ARG))?;
         let connections =
-            count(word(CONNECTIONS_ARG), 65_536).map_err(flag_error(CONNECTIONS_ARG))?;
+            parse_count(word(CONNECTIONS_ARG), 65_536).map_err(flag_error(CONNECTIONS_ARG))?;
         let streams = match word(STREAMS_ARG) {
             "" => usize::from(matches.get_flag(tls::HTTP2)),
-            text => count(text, 1000).map_err(flag_error(STREAMS_ARG))?,
+            text => parse_count(text, 1000).map_err(flag_error(STREAMS_ARG))?,
         };
         Ok(Self {
             host,
@@ -94,8 +94,9 @@ impl Plan {
             connections,
             streams,
             rate: rate.map(|rate| u64::try_from(rate).unwrap_or(u64::MAX)),
-            duration: positive_duration(word(DURATION_ARG)).map_err(flag_error(DURATION_ARG))?,
-            timeout: positive_duration(word(TIMEOUT_ARG)).map_err(flag_error(TIMEOUT_ARG))?,
+            duration: parse_positive_duration(word(DURATION_ARG))
+                .map_err(flag_error(DURATION_ARG))?,
+            timeout: parse_positive_duration(word(TIMEOUT_ARG)).map_err(flag_error(TIMEOUT_ARG))?,
             workers: u16::try_from(workers.min(connections)).unwrap_or(1),
             json: matches.get_flag(JSON_ARG),
         })

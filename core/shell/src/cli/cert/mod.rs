@@ -130,7 +130,7 @@ fn next_steps(subject: &Subject, ca: &Path, cert: &Path, key: &Path) -> String {
     let host = host.unwrap_or_else(|| "localhost".into());
     let [clients, agents] =
         [8001, 8002].map(|port| format!("https://{}", format_host_port(&host, port)));
-    let (shell, more) = (Shell::NATIVE, Shell::NATIVE.continuation());
+    let (shell, more) = (Shell::NATIVE, Shell::NATIVE.line_continuation());
     let agent = format!(
         "pico agent http my-endpoint 3000 --connect.url {agents} {more}\n    \
          --connect.tls.root-cas {ca}"

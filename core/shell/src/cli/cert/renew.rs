@@ -7,8 +7,8 @@ use pico_core::Instant;
 use pico_core::internal::acme::{RenewalState, parse_certificate_name};
 use pico_core::internal::certificates::{Page, RenewalReceipt, Row};
 use pico_core::internal::revocations::contains_jwt;
-use pico_io::config::{Refusal, long_duration};
-use pico_io::folder::target::encode;
+use pico_io::config::{Refusal, parse_long_duration};
+use pico_io::folder::target::percent_encode;
 use pico_io::log::{self, escape};
 use pico_io::run::Failure;
 use pico_io::sys::clock::Clock;
@@ -23,7 +23,7 @@ pub(super) fn command() -> Command {
         .about("Order a new automatic (ACME) certificate now, and wait for the result")
         .after_help(HELP)
         .arg(Arg::new(NAME_ARG).value_name("NAME").required(true).help(help))
-        .arg(timeout.default_value("10m").value_parser(long_duration))
+        .arg(timeout.default_value("10m").value_parser(parse_long_duration))
         .args(admin::arguments())
 }
 
@@ -49,7 +49,7 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
 }
 
 fn request(session: &mut Session, name: &str) -> io::Result<RenewalReceipt> {
-    match session.post(&format!("/certificates/renew?name={}", encode(name))) {
+    match session.post(&format!("/certificates/renew?name={}", percent_encode(name))) {
         Ok(text) => serde_json::from_slice(text.as_bytes()).map_err(io::Error::other),
         // An unknown path has the same error code as an unknown name.
         Err(error)
@@ -68,7 +68,7 @@ fn await_result(
     receipt: &RenewalReceipt,
     timeout: Duration,
 ) -> io::Result<Row> {
-    let (name, node) = (encode(&receipt.name), encode(&receipt.node));
+    let (name, node) = (percent_encode(&receipt.name), percent_encode(&receipt.node));
     let clock = Clock::start();
     loop {
         let text = session.get(&format!("/status/certificates?name={name}&node={node}"))?;

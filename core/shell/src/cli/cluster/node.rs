@@ -1,7 +1,7 @@
 //! One node of a local cluster: its child process and its last known state.
 
 use pico_io::config::Cluster;
-use pico_io::embed::load_balancer::{Backend, PROBE_READY, PROBE_REQUEST};
+use pico_io::embed::load_balancer::{Backend, PROBE_REQUEST, READY_RESPONSE_PREFIX};
 use pico_io::sys::listen;
 use rustix::process::{Pid, Signal, kill_process};
 use serde::Deserialize;
@@ -84,7 +84,7 @@ impl Node {
         }
         command.args(["--cluster.node-id", &self.name, "--cluster.join", &join.join(",")]);
         command.args(["--drain-delay", &format!("{}ms", settings.drain_delay.as_millis())]);
-        command.arg("--config").arg(settings.node_file());
+        command.arg("--config").arg(settings.node_config_file());
         command.args(["--workers", "1", "--log.format", "json", "--log.level", "info,request=off"]);
         // Do not pass on variables that apply to `pico cluster` itself or to a single node.
         command.env_remove("PICO_CONFIG").env_remove("PICO_GOSSIP_ADVERTISE_ADDR");
@@ -270,9 +270,9 @@ fn check_ready(admin: SocketAddr) -> &'static str {
         let mut stream = TcpStream::connect_timeout(&admin, READY_TIMEOUT)?;
         stream.set_read_timeout(Some(READY_TIMEOUT))?;
         stream.write_all(PROBE_REQUEST)?;
-        let mut start = [0; PROBE_READY.len()];
+        let mut start = [0; READY_RESPONSE_PREFIX.len()];
         stream.read_exact(&mut start)?;
-        Ok(start == PROBE_READY)
+        Ok(start == READY_RESPONSE_PREFIX)
     };
     match ask() {
         Ok(true) => "ready",

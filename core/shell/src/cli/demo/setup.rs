@@ -183,8 +183,10 @@ impl Agent {
         settings.settings.server.port = server.port();
         settings.settings.identity.id = name.into();
         if endpoint == tcp::ENDPOINT {
-            settings
-                .set_only_tcp_listener(config::tcp_listener(endpoint, &service.to_string())?)?;
+            settings.set_only_tcp_listener(config::parse_tcp_listener(
+                endpoint,
+                &service.to_string(),
+            )?)?;
         } else {
             settings.settings.listeners = vec![listener];
         }

@@ -1,7 +1,7 @@
 //! The demo's TCP check: an agent for a TCP endpoint, `pico forward`, and a client.
 
 use crate::cli::forward::Ports;
-use pico_io::config::{Forward, tcp_endpoint};
+use pico_io::config::{Forward, parse_tcp_endpoint};
 use pico_io::sys::platform::Platform;
 use pico_io::sys::thread::spawn;
 use std::io::{self, Read as _, Write as _};
@@ -24,7 +24,7 @@ impl Forwarder {
     pub(super) fn start<P: Platform>(proxy: SocketAddr) -> io::Result<Self> {
         let mut config = Forward::default();
         (config.server.host, config.server.port) = (proxy.ip().to_string(), proxy.port());
-        let endpoint = tcp_endpoint(ENDPOINT).map_err(io::Error::other)?;
+        let endpoint = parse_tcp_endpoint(ENDPOINT).map_err(io::Error::other)?;
         config.listeners.push((endpoint, vec![(Ipv4Addr::LOCALHOST, 0).into()]));
         let ports = Ports::bind(config)?;
         let (address, drain) = (ports.addresses()?[0], Box::new(ports.drain()));

@@ -97,10 +97,10 @@ impl Context {
     pub(super) fn skip_if_proxied(&self) -> Option<Outcome> {
         let Origin { host, port, secure, .. } = &self.origins[0];
         match ProxyUrl::Unset.choose((host, *port), *secure, env_var) {
-            ProxyChoice::By(proxy, _) if self.resolver.is_system() => {
+            ProxyChoice::Via(proxy, _) if self.resolver.is_system() => {
                 Some(Outcome::Skipped(format!("connections go through the proxy {proxy}")))
             }
-            ProxyChoice::By(..) | ProxyChoice::Direct | ProxyChoice::Unusable(..) => None,
+            ProxyChoice::Via(..) | ProxyChoice::Direct | ProxyChoice::Unusable(..) => None,
         }
     }
 

@@ -13,7 +13,7 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
         return Ok(Outcome::Skipped("login.issuer is not set".into()));
     };
     let register = format!("the callback URL to register is {callback}");
-    match provider.check((cx.new_client)(), &callback) {
+    match provider.check_registration((cx.new_client)(), &callback) {
         Ok(Some(why)) => Ok(Outcome::Passed(format!(
             "{} responds, but only a login can confirm the client secret, because a made-up code \
              yields {why:?}; {register}",

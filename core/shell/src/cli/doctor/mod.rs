@@ -24,7 +24,7 @@ use super::{local_node, option, tls};
 use clap::{ArgMatches, Command};
 use context::Context;
 use dns::Resolver;
-use pico_io::config::Selection;
+use pico_io::config::ProfileSelection;
 use pico_io::log::{self, escape};
 use pico_io::run::Failure;
 use pico_io::sys::platform::Platform;
@@ -69,8 +69,8 @@ pub(super) fn command() -> Command {
         .about("Check DNS, ports, certificate, clock, cluster and a tunnel")
         .after_help(HELP)
         .args([
-            local_node::argument().conflicts_with(Selection::FLAG),
-            Selection::argument(),
+            local_node::argument().conflicts_with(ProfileSelection::FLAG),
+            ProfileSelection::argument(),
             option(DNS_SERVER_ARG, "IP[:PORT]", help).value_parser(dns_server),
         ])
         .args(tls::arguments().filter(|flag| IDENTITY.contains(&flag.get_id().as_str())))

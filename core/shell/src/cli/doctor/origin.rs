@@ -3,7 +3,7 @@
 use super::dns::{PROPAGATION_HINT, Resolver, resolver_failed};
 use super::{Problem, list};
 use pico_io::config::Refusal;
-use pico_io::parse::address::{format_host_port, split_tls};
+use pico_io::parse::address::{format_host_port, split_url};
 use std::net::IpAddr;
 
 /// A scheme, host and port of the server.
@@ -19,7 +19,7 @@ pub(super) struct Origin {
 
 impl Origin {
     pub(super) fn parse(url: &str) -> Result<Self, Refusal> {
-        let ((host, port), _, secure) = split_tls(url, &["http"]).map_err(Refusal)?;
+        let ((host, port), _, secure) = split_url(url, &["http"]).map_err(Refusal)?;
         let host = host.to_ascii_lowercase();
         Ok(Self { name: host.clone(), host, port, secure, addresses: Vec::new() })
     }

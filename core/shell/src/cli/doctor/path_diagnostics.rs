@@ -57,7 +57,7 @@ impl PathDiagnostics<'_> {
     fn port_conflict(&self, server: &Server) -> Option<Problem> {
         let all = interfaces::addresses().unwrap_or_default();
         // The DNS responder shares its port with local resolvers.
-        let main: Vec<_> = interfaces::default_sources().collect();
+        let main: Vec<_> = interfaces::default_source_addresses().collect();
         let ports = [
             ("proxy.bind-addr", Some(server.proxy), &all, SHARE_HTTPS),
             ("proxy.redirect-addr", server.redirect, &all, SHARE_HTTP),

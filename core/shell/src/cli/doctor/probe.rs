@@ -31,7 +31,7 @@ pub(super) fn identify(mut client: Client, host: &str, to: SocketAddr, secure: b
     (client.redirects_max, client.use_proxy, client.timeout) = (0, false, TIMEOUT);
     // The request has no credentials, and another program is unlikely to have a valid certificate.
     client.tls.insecure = true;
-    client.hosts.insert(host.into(), vec![to.ip()]);
+    client.host_overrides.insert(host.into(), vec![to.ip()]);
     let (scheme, authority) =
         (if secure { "https" } else { "http" }, format_host_port(host, to.port()));
     let Ok(url) = Url::parse(&format!("{scheme}://{authority}{PATH}")) else {

@@ -43,7 +43,7 @@ impl Requester {
     ) -> Result<Response, Error> {
         self.client.tls.server_name = self.is_on_demand.then(|| web_server::stable_host(origin));
         if !origin.addresses.is_empty() {
-            self.client.hosts.insert(origin.host.clone(), origin.addresses.clone());
+            self.client.host_overrides.insert(origin.host.clone(), origin.addresses.clone());
         }
         let request = Url::parse(&(origin.url() + path)).and_then(|url| {
             let request = Request::new(Method::GET, url);
@@ -67,7 +67,7 @@ pub(super) fn get_directory(cx: &Context) -> Result<Response, Problem> {
     if !cx.resolver.is_system() {
         let host = Origin::parse(url).map_err(|why| problem(why.0))?.host;
         let addresses = cx.resolver.addresses(&host).map_err(|why| problem(why.to_string()))?;
-        client.hosts.insert(host, addresses);
+        client.host_overrides.insert(host, addresses);
         client.use_proxy = false;
     }
     let request = Request::new(Method::GET, Url::parse(url).map_err(problem)?);

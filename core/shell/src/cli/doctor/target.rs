@@ -5,7 +5,7 @@ use crate::cli::local_node::LocalNode;
 use crate::cli::token::issue_token;
 use clap::ArgMatches;
 use pico_io::auth::token::audience;
-use pico_io::config::{Profile, Refusal, Selection};
+use pico_io::config::{Profile, ProfileSelection, Refusal};
 use pico_io::log;
 use pico_io::run::Failure;
 use pico_io::transport::tls::ClientTls;
@@ -34,10 +34,10 @@ impl TargetServer {
         if let Some(node) = LocalNode::from_config_flag(matches)? {
             return Self::of_node(node);
         }
-        let selection = Selection::from_matches(matches);
+        let selection = ProfileSelection::from_matches(matches);
         let found = match selection {
-            Selection::Current => LocalNode::discover(),
-            Selection::Flag(_) | Selection::Variable(_) => Ok(None),
+            ProfileSelection::Current => LocalNode::discover(),
+            ProfileSelection::Flag(_) | ProfileSelection::Variable(_) => Ok(None),
         };
         // The Debian package installs a configuration on every machine, also for agents.
         let is_set_up = |node: &LocalNode| node.public_url().is_some();

@@ -14,7 +14,7 @@ use pico_io::config::{self, Agent, Sources};
 use pico_io::driver::LogSink;
 use pico_io::http_client::Response;
 use pico_io::log::outage::{describe_outage, describe_rejection};
-use pico_io::parse::address::{format_host_port, split_tls};
+use pico_io::parse::address::{format_host_port, split_url};
 use pico_io::run::Failure;
 use pico_io::run::agent::Plan;
 use pico_io::sys::platform::Platform;
@@ -152,7 +152,7 @@ impl TestTunnel {
     ) -> Result<Self, Failure> {
         let profile = &subject.profile;
         let ((host, port), path, secure) =
-            split_tls(&profile.url, &["http"]).map_err(io::Error::other)?;
+            split_url(&profile.url, &["http"]).map_err(io::Error::other)?;
         let mut keys = vec![("connect.tunnels", "1".to_owned())];
         keys.extend(profile.token.clone().map(|token| ("connect.token", token)));
         let root_cas = profile.root_cas.as_ref().filter(|_| secure);
@@ -176,7 +176,7 @@ impl TestTunnel {
         // The service responds with the Host header that it receives.
         let secret = endpoint_name::random(None)?;
         let (service_address, service) = serve::<P, Service>("doctor-service")?;
-        let mut agent = Agent::load(Sources::values(keys), false)?.0;
+        let mut agent = Agent::load(Sources::from_values(keys), false)?.0;
         let (mut listener, _) = config::parse_listener(endpoint, &service_address.to_string())?;
         listener.host_header = HostHeader::Value(secret.clone());
         agent.settings.listeners = vec![listener];

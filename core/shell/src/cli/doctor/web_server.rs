@@ -71,7 +71,7 @@ impl WebServer {
             let is_open = |ip: &&IpAddr| connect((**ip, self.port).into()).is_ok();
             let Some(ip) = origin.addresses.iter().find(is_open) else { continue };
             let host = stable_host(origin);
-            client.hosts.insert(host.clone(), vec![*ip]);
+            client.host_overrides.insert(host.clone(), vec![*ip]);
             let url = Url::parse(&(Origin { host, ..origin.clone() }.url() + "/pico-doctor"));
             let url = url.map_err(|why| Error::Io(io::Error::other(why)));
             let response = url.and_then(|url| client.send(Request::new(Method::GET, url)));

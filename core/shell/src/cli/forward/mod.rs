@@ -8,7 +8,9 @@ pub(super) use ports::Ports;
 use super::{endpoint_name, flag};
 use clap::{Arg, ArgMatches, Command};
 use pico_core::routing::EndpointId;
-use pico_io::config::{FORWARD_KEYS, Forward, Refusal, Warning, local_addresses, tcp_endpoint};
+use pico_io::config::{
+    FORWARD_KEYS, Forward, Refusal, Warning, parse_local_addresses, parse_tcp_endpoint,
+};
 use pico_io::driver::process;
 use pico_io::log;
 use pico_io::run::Failure;
@@ -21,7 +23,7 @@ pub(super) fn command() -> Command {
     let stdio = "Forward one connection over standard input and output";
     Command::new("forward")
         .about("Connect a local port to a TCP endpoint")
-        .after_help(FORWARD_KEYS.summary() + EXAMPLES)
+        .after_help(FORWARD_KEYS.help_summary() + EXAMPLES)
         .after_long_help(format!("{NOTES}\n\n{EXAMPLES}"))
         .arg(Arg::new(ENDPOINT_ARG).value_name("ENDPOINT").help("Name of the TCP endpoint"))
         .arg(Arg::new(ADDR_ARG).value_name("PORT").help(addr))
@@ -54,7 +56,7 @@ pub(super) fn set_listeners(config: &mut Forward, matches: &ArgMatches) -> Resul
         let addr = matches
             .get_one::<String>(ADDR_ARG)
             .ok_or_else(|| Refusal(INCOMPLETE_MESSAGE.into()))?;
-        let addr = local_addresses(addr).map_err(|why| Refusal(format!("PORT: {why}")))?;
+        let addr = parse_local_addresses(addr).map_err(|why| Refusal(format!("PORT: {why}")))?;
         config.listeners = vec![(endpoint, addr)];
     }
     if config.listeners.is_empty() {
@@ -64,7 +66,7 @@ pub(super) fn set_listeners(config: &mut Forward, matches: &ArgMatches) -> Resul
 }
 
 fn endpoint(matches: &ArgMatches) -> Result<Option<EndpointId>, Refusal> {
-    let endpoint = matches.get_one::<String>(ENDPOINT_ARG).map(|name| tcp_endpoint(name));
+    let endpoint = matches.get_one::<String>(ENDPOINT_ARG).map(|name| parse_tcp_endpoint(name));
     endpoint.transpose().map_err(|why| Refusal(format!("ENDPOINT: {why}")))
 }
 

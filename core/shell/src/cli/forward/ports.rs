@@ -84,7 +84,7 @@ pub(super) fn watch_token(
     let (mailboxes, mut current) = (mailboxes.clone(), config.token.clone());
     let poll = move || {
         // Ignore read errors: the file may be in the middle of an update.
-        if let Ok(token) = secret::token("token-file", &file)
+        if let Ok(token) = secret::read_client_token("token-file", &file)
             && current.as_ref() != Some(&token)
         {
             mailboxes.send_to_workers(Message::Token(BearerToken(token.clone())));

@@ -62,7 +62,7 @@ pub(super) fn run<P: Platform>(config: &Forward, endpoint: &EndpointId) -> Resul
         Err(forward::Failure::Stopped) => "the client exited during an outage".into(),
         Err(failure) => {
             let full_name = super::full_name(config, endpoint);
-            log::forward::describe(&failure, &config.server_name())
+            log::forward::describe_failure(&failure, &config.server_name())
                 + &log::forward::name_hint(&failure, full_name.as_deref())
         }
     };

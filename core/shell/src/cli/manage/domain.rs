@@ -9,7 +9,7 @@ use crate::cli::table::Table;
 use clap::{ArgMatches, Command};
 use pico_core::internal::api::management::Domain;
 use pico_core::internal::management::{owning_tenant, parse_tenant_name};
-use pico_io::folder::target::encode;
+use pico_io::folder::target::percent_encode;
 use pico_io::log::escape;
 use pico_io::run::Failure;
 use serde_json::{Value, json};
@@ -40,7 +40,7 @@ pub(super) fn command() -> Command {
 
 pub(super) fn run(verb: &str, matches: &ArgMatches, session: &mut Session) -> Result<(), Failure> {
     let host = text(matches, "host").unwrap_or_default();
-    let target = format!("/domains/{}", encode(host));
+    let target = format!("/domains/{}", percent_encode(host));
     let response = match verb {
         "list" => return output::list::<Domain>(session, "/domains", &["tenant"], matches),
         "remove" => {

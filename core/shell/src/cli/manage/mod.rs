@@ -17,7 +17,7 @@ use super::{flag, option};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Arg, ArgMatches, Command};
 use pico_core::internal::management::parse_tenant_name;
-use pico_io::config::count;
+use pico_io::config::parse_count;
 use pico_io::run::Failure;
 use pico_io::sys::platform::Platform;
 
@@ -91,7 +91,7 @@ fn list(about: &'static str, selector: Arg, states: &[&'static str]) -> Command 
 
 fn row_limit() -> Arg {
     option("limit", "NUMBER", "Maximum number of rows [default: all]")
-        .value_parser(|text: &str| count(text, 1_000_000_000))
+        .value_parser(|text: &str| parse_count(text, 1_000_000_000))
 }
 
 /// Returns the value of an argument, which the subcommand need not define.

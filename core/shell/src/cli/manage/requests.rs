@@ -5,7 +5,7 @@ use crate::cli::admin::{Session, error_code};
 use clap::ArgMatches;
 use http::Method;
 use pico_core::internal::api::management::Warnings;
-use pico_io::folder::target::encode;
+use pico_io::folder::target::percent_encode;
 use pico_io::log;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -86,7 +86,7 @@ pub(super) fn fetch_pages(
     filters: &[&str],
     matches: &ArgMatches,
 ) -> io::Result<Value> {
-    let parameter = |name: &str, value: &str| format!("&{name}={}", encode(value));
+    let parameter = |name: &str, value: &str| format!("&{name}={}", percent_encode(value));
     let query: String =
         filters.iter().filter_map(|name| Some(parameter(name, text(matches, name)?))).collect();
     let limit = matches.get_one::<usize>("limit").copied().unwrap_or(usize::MAX);

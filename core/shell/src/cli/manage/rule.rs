@@ -9,8 +9,8 @@ use clap::builder::NonEmptyStringValueParser;
 use clap::{Arg, ArgAction, ArgGroup, ArgMatches, Command, ValueHint};
 use console::Term;
 use pico_core::internal::rules::{AccessMode, KEYS, RuleKeys, clean, clean_user};
-use pico_io::config::{Refusal, user_line};
-use pico_io::folder::target::encode;
+use pico_io::config::{Refusal, parse_user_line};
+use pico_io::folder::target::percent_encode;
 use pico_io::parse::secret;
 use pico_io::run::Failure;
 use serde::Deserialize;
@@ -77,7 +77,7 @@ pub(super) fn run(verb: &str, matches: &ArgMatches, session: &mut Session) -> Re
 }
 
 fn path(endpoint: &str) -> String {
-    format!("/rules/{}", encode(endpoint))
+    format!("/rules/{}", percent_encode(endpoint))
 }
 
 fn set(name: &str, matches: &ArgMatches, session: &mut Session) -> Result<(), Failure> {
@@ -185,7 +185,7 @@ fn read_users(file: &str) -> Result<Vec<String>, String> {
     let text =
         secret::read("--users-file", if file == "-" { "/dev/stdin" } else { file }.as_ref())?;
     let lines = text.lines().map(str::trim).filter(|it| !it.is_empty() && !it.starts_with('#'));
-    let users: Option<Vec<_>> = lines.map(|line| user_line(line).ok()).collect();
+    let users: Option<Vec<_>> = lines.map(|line| parse_user_line(line).ok()).collect();
     let expected = "--users-file: expected one or more lines, each with NAME:PASSWORD";
     users.filter(|all| !all.is_empty()).ok_or_else(|| expected.into())
 }

@@ -9,7 +9,7 @@ use clap::{Arg, ArgAction, ArgMatches, Command};
 use http::Method;
 use pico_core::internal::api::management::Tenant;
 use pico_core::internal::management::parse_tenant_name;
-use pico_io::config::{Refusal, bandwidth, count};
+use pico_io::config::{Refusal, parse_bandwidth, parse_count};
 use pico_io::log::{self, units};
 use pico_io::run::Failure;
 use serde_json::{Map, Value, json};
@@ -45,14 +45,15 @@ pub(super) fn command() -> Command {
 
 fn settings() -> [Arg; 6] {
     let number = |name, help| {
-        option(name, "NUMBER", help).value_parser(|it: &str| limit(it, |it| count(it, COUNT_MAX)))
+        option(name, "NUMBER", help)
+            .value_parser(|it: &str| limit(it, |it| parse_count(it, COUNT_MAX)))
     };
     [
         number("endpoints", "Maximum number of online endpoints, or off"),
         number("tunnels", "Maximum number of tunnels, or off"),
         number("requests", "Maximum requests per second, or off"),
         option("bandwidth", "RATE", "Maximum data per second, such as 10MiB or 50Mbit, or off")
-            .value_parser(|it: &str| limit(it, bandwidth)),
+            .value_parser(|it: &str| limit(it, parse_bandwidth)),
         option("ports", "NUMBER", "Number of public ports to reserve for the tenant").value_parser(
             |it: &str| {
                 it.parse::<u16>().map_err(
@@ -164,7 +165,7 @@ impl Row for Tenant {
             self.limits.endpoints.map(|it| format!("{it} endpoints")),
             self.limits.tunnels.map(|it| format!("{it} tunnels")),
             self.limits.requests.map(|it| format!("{it} requests/s")),
-            self.limits.bandwidth.map(|it| units::size(it) + "/s"),
+            self.limits.bandwidth.map(|it| units::format_size(it) + "/s"),
             self.port_ranges.as_ref().map(|it| format!("ports {it}")),
         ];
         let limits = limits.into_iter().flatten().reduce(|all, one| all + ", " + &one);

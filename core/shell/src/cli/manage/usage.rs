@@ -57,8 +57,8 @@ impl Row for Usage {
             self.period.clone(),
             self.requests.to_string(),
             self.connections.to_string(),
-            units::size(self.bytes_in),
-            units::size(self.bytes_out),
+            units::format_size(self.bytes_in),
+            units::format_size(self.bytes_out),
         ]
     }
 }

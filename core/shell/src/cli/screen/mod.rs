@@ -106,7 +106,10 @@ impl Screen {
                             .with_keys(io::stdin().is_terminal()),
                     )
                 {
-                    log::attach_screen(log::Screen { scroll: live::scroll, finish: live::finish });
+                    log::attach_screen(log::Screen {
+                        print_log_lines: live::scroll,
+                        finish: live::finish,
+                    });
                     return Self::Live(live);
                 }
                 // Fall back to plain lines without a suitable terminal, or if the drawing thread

@@ -14,7 +14,7 @@ use pico_core::event::{ListenerAccess, Restriction};
 use pico_core::log_event::{LogEvent, Request};
 use pico_core::{Instant, Reason};
 use pico_io::log::escape;
-use pico_io::log::units::size;
+use pico_io::log::units::format_size;
 use pico_io::sys::shell::Shell;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -293,7 +293,7 @@ impl StatusPanel {
             if curl.len() + clients.len() + 3 <= viewport.width {
                 lines.push(format!("{curl} {clients}"));
             } else {
-                let first = format!("{curl} {}", shell.continuation());
+                let first = format!("{curl} {}", shell.line_continuation());
                 lines.extend([first, format!("           {clients}")]);
             }
         }
@@ -311,7 +311,7 @@ impl StatusPanel {
             viewport.width.saturating_sub(FIXED_WIDTH - RESULT_WIDTH + PATH_MIN_WIDTH + of.len());
         // On a narrow screen, omit the response size to leave more space for the path.
         let size = || {
-            if viewport.width < SIZE_MIN_WIDTH { String::new() } else { size(*bytes_out) }
+            if viewport.width < SIZE_MIN_WIDTH { String::new() } else { format_size(*bytes_out) }
         };
         let end = reason.map_or_else(size, |reason| describe_reason(reason, most));
         let colour = match status {

@@ -13,8 +13,8 @@ use crate::cli::{cert::quoted, daemon, forward};
 use clap::ArgMatches;
 use pico_core::agent::ListenerOptions;
 use pico_io::config::{
-    AGENT_KEYS, Agent, FORWARD_KEYS, Forward, Kind, Refusal, Selection, Setting, WRITTEN_FILES,
-    Warning, positive_duration,
+    AGENT_KEYS, Agent, FORWARD_KEYS, Forward, Kind, OUTPUT_FILE_KEYS, ProfileSelection, Refusal,
+    Setting, Warning, parse_positive_duration,
 };
 use pico_io::log;
 use pico_io::run::Failure;
@@ -150,7 +150,7 @@ pub(super) fn report(matches: &ArgMatches) -> Result<(), Failure> {
         ["agent", name] => agent(name, CommandForm::Long, matches)?,
         [name @ ("http" | "tcp" | "udp")] => agent(name, CommandForm::Short, matches)?,
         _ => {
-            let settings = Kind::Server.settings(matches, true)?;
+            let settings = Kind::Server.load_settings(matches, true)?;
             let protection = vec![Protection::of_server(&settings)];
             (settings, Requirements { protection, ..Requirements::default() })
         }
@@ -168,10 +168,10 @@ pub(super) fn report(matches: &ArgMatches) -> Result<(), Failure> {
         paths,
         drains_briefly: daemon::grace_period(&settings).is_some(),
         grace_period: value("grace-period")
-            .and_then(|it| positive_duration(it).ok())
+            .and_then(|it| parse_positive_duration(it).ok())
             .unwrap_or_default(),
         state_directory,
-        writable: WRITTEN_FILES.into_iter().filter_map(parent).chain(exported).collect(),
+        writable: OUTPUT_FILE_KEYS.into_iter().filter_map(parent).chain(exported).collect(),
         lowest_port: ports.filter(|port| *port != 0).min(),
         uses_tmp: settings.iter().any(|it| it.value.contains("/tmp/")),
         ..needs
@@ -206,7 +206,7 @@ fn agent(
     agent.warnings().iter().for_each(Warning::print);
     let profile = agent.login.as_ref().map(|login| login.name.clone());
     let url = profile.clone().filter(|_| name == "http").and_then(|profile| {
-        let pattern = Selection::Variable(profile).load().ok()??.1.public_url?;
+        let pattern = ProfileSelection::Variable(profile).load().ok()??.1.public_url?;
         Some(pattern.replacen('*', agent.settings.listeners.first()?.endpoint.as_str(), 1))
     });
     let listeners = agent.options().listeners;

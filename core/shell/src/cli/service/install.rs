@@ -13,7 +13,7 @@ use super::{
 use crate::cli::daemon;
 use crate::cli::screen::report::Endpoint;
 use clap::{ArgMatches, Command};
-use pico_io::config::{FILE_NAME, Kind, Refusal, SYSTEM_DIRECTORY, Selection};
+use pico_io::config::{FILE_NAME, Kind, ProfileSelection, Refusal, SYSTEM_DIRECTORY};
 use pico_io::log;
 use pico_io::run::Failure;
 use pico_io::sys::clock::Clock;
@@ -151,7 +151,7 @@ fn validate(
     }
     // A later `pico login` must not move the service to another server.
     if let Some(profile) = &requirements.profile {
-        let flag = format!("--{}={profile}", Selection::FLAG);
+        let flag = format!("--{}={profile}", ProfileSelection::FLAG);
         if !command.arguments.contains(&flag) {
             command.arguments.push(flag);
         }

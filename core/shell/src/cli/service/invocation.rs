@@ -6,7 +6,7 @@ use clap::{Arg, ArgMatches, Command, ValueHint};
 use pico_io::config::{
     AGENT_KEYS, FILE_NAME, FORWARD_KEYS, Refusal, SERVER_KEYS, SYSTEM_DIRECTORY, server_sources,
 };
-use pico_io::parse::suggest::alternatives;
+use pico_io::parse::suggest::format_alternatives;
 use pico_io::parse::{file_name, text};
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -28,7 +28,7 @@ pub(super) struct Invocation {
 /// Parses a command that a service can run. `pico` is the definition of the whole program.
 pub(super) fn parse(pico: &Command, words: &[String]) -> Result<ArgMatches, Refusal> {
     if !words.first().is_some_and(|name| COMMANDS.contains(&name.as_str())) {
-        let commands = alternatives(COMMANDS);
+        let commands = format_alternatives(COMMANDS);
         return Err(Refusal(format!("COMMAND: expected {commands}; see pico service --help")));
     }
     let parser = Command::new("pico")
@@ -218,7 +218,7 @@ fn environment(
     if !named.iter().all(|name| name.chars().all(is_name) && env::var_os(name).is_some()) {
         return Err(Refusal(format!("--{ENV_ARG}: expected the name of a variable that is set")));
     }
-    let file = config.and_then(|file| text::read_once(file).ok()).unwrap_or_default();
+    let file = config.and_then(|file| text::read_cached(file).ok()).unwrap_or_default();
     let expanded = file.split("${").skip(1).filter_map(|rest| rest.split(|c| !is_name(c)).next());
     let own: Vec<_> = env::vars_os().filter_map(|(name, _)| name.into_string().ok()).collect();
     let own = own.iter().filter(|name| name.starts_with("PICO_") && name.chars().all(is_name));

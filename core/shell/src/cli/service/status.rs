@@ -7,7 +7,7 @@ use crate::cli::screen::report::{Endpoint, Report, Status};
 use crate::cli::sudo;
 use crate::cli::table::Table;
 use clap::ArgMatches;
-use pico_io::config::{Refusal, Selection};
+use pico_io::config::{ProfileSelection, Refusal};
 use pico_io::log;
 use pico_io::run::Failure;
 use pico_io::sys::reload::read_all;
@@ -104,7 +104,7 @@ pub(super) fn find<'a>(
 /// Returns the services that use a profile, each with the command that applies `verb` to it.
 pub(in crate::cli) fn using_profile(profile: &str, verb: &str) -> Vec<(String, String)> {
     select(|service, record| {
-        (record.flag(Selection::FLAG)? == profile)
+        (record.flag(ProfileSelection::FLAG)? == profile)
             .then(|| (service.name.clone(), service.command(verb)))
     })
 }

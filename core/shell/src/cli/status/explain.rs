@@ -11,7 +11,7 @@ use pico_core::internal::api::Envelope;
 use pico_core::internal::api::traffic::{Hop, Request, Requests};
 use pico_io::config::Refusal;
 use pico_io::log;
-use pico_io::log::units::latency;
+use pico_io::log::units::format_latency;
 use pico_io::run::Failure;
 use pico_io::sys::clock::Clock;
 use pico_io::sys::platform::Platform;
@@ -73,7 +73,8 @@ fn describe(request: &Request) -> String {
         None => lines.push(("attempt", "none: the request was not sent to an agent".into())),
         Some(last) if last.error.is_some() && request.response_ms.is_none() => {
             let wait = request.total_ms - (last.start_ms + last.duration_ms);
-            let line = format!("none further, after {} of waiting for an agent", latency(wait));
+            let line =
+                format!("none further, after {} of waiting for an agent", format_latency(wait));
             lines.extend((wait >= WAIT_SHOWN_MS).then_some(("attempt", line)));
         }
         Some(_) => {}
@@ -81,8 +82,9 @@ fn describe(request: &Request) -> String {
     let upload = (request.bytes_in != 0 && !is_tcp).then_some(request.upload_ms);
     let (response, end) = (request.response_ms, Some(request.total_ms));
     let times = [("request body", upload), ("response headers", response), ("end", end)];
-    let times =
-        times.iter().filter_map(|(name, ms)| Some(format!("{name} after {}", latency((*ms)?))));
+    let times = times
+        .iter()
+        .filter_map(|(name, ms)| Some(format!("{name} after {}", format_latency((*ms)?))));
     let (received, sent) = (size(request.bytes_in), size(request.bytes_out));
     lines.extend([
         ("timing", times.collect::<Vec<_>>().join(", ")),
@@ -105,7 +107,7 @@ fn describe_attempt(attempt: &Hop, request: &Request) -> String {
         None if request.response_ms.is_none() => "no response",
         None => "response",
     };
-    let (start, took) = (latency(attempt.start_ms), latency(attempt.duration_ms));
+    let (start, took) = (format_latency(attempt.start_ms), format_latency(attempt.duration_ms));
     format!("{route}, started at {start}: {result} after {took}")
 }
 

@@ -14,7 +14,7 @@ use pico_core::internal::api::history::{
 use pico_core::internal::api::{Envelope, Text};
 use pico_core::internal::history::Cause;
 use pico_core::routing::EndpointId;
-use pico_io::config::{Refusal, long_duration};
+use pico_io::config::{Refusal, parse_long_duration};
 use pico_io::log::escape;
 use pico_io::log::units::format_seconds;
 use pico_io::sys::clock::Clock;
@@ -115,7 +115,7 @@ impl Query {
             add(name, "true");
         }
         for name in ["since", "expires-within"] {
-            let found = text(name).map(|value| long_duration(value)).transpose();
+            let found = text(name).map(|value| parse_long_duration(value)).transpose();
             let found = found.map_err(|why| Refusal(format!("--{name}: {why}")))?;
             found.inspect(|span| add(&name.replace('-', "_"), &span.as_secs().max(1).to_string()));
         }

@@ -117,7 +117,7 @@ fn show(
         if terminal && pico_io::sys::console::enable_escapes() { "\x1b[H\x1b[2J" } else { "" };
     // This channel never receives a message. It is only used to wait for a timeout.
     let (_keep, clock) = channel::<()>();
-    while log::write_stdout_after(clear, &text)? {
+    while log::write_stdout_with_control(clear, &text)? {
         let _ = clock.recv_timeout(WATCH_INTERVAL);
         text = fetch(&mut session).unwrap_or_else(|failure| format!("pico: {failure}\n"));
     }

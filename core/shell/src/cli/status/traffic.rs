@@ -5,7 +5,7 @@ use super::{endpoint_access, is_name_byte, missing, problems, view};
 use crate::cli::admin::Session;
 use crate::cli::option;
 use crate::cli::table::{Table, entries, wrapped};
-use pico_io::config::{Refusal, count, positive_duration};
+use pico_io::config::{Refusal, parse_count, parse_positive_duration};
 
 use clap::{Arg, ArgMatches, Command};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -83,7 +83,7 @@ impl Query {
             (Some(_), None) if is_list => (View::List, "traffic/endpoints".into(), (None, 1_000)),
             (Some(_), None) => (View::Top, "traffic".into(), (Some(5), 50)),
         };
-        let limit = given("limit").map(|text| count(&text, rows_max)).transpose();
+        let limit = given("limit").map(|text| parse_count(&text, rows_max)).transpose();
         let limit = limit.map_err(|why| Refusal(format!("--limit: {why}")))?.or(rows);
         let parameters = [
             ("limit", limit.map(|limit| limit.to_string())),
@@ -167,7 +167,7 @@ pub(super) fn problems(session: &mut Session, search: &str) -> Problems {
 /// Converts the value of `--since` to seconds.
 fn window(since: &str) -> Result<String, Refusal> {
     let seconds =
-        positive_duration(since).map_err(|why| Refusal(format!("--since: {why}")))?.as_secs();
+        parse_positive_duration(since).map_err(|why| Refusal(format!("--since: {why}")))?.as_secs();
     if !(10..=900).contains(&seconds) {
         return Err(Refusal(format!("--since: expected 10s to 15m, not {since:?}")));
     }

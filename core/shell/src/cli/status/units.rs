@@ -5,7 +5,7 @@ use std::time::Duration;
 
 /// Formats milliseconds as in `0.4ms`, `12ms` or `2.1s`, and a missing value as `-`.
 pub(super) fn latency(millis: Option<f64>) -> String {
-    millis.map_or("-".into(), units::latency)
+    millis.map_or("-".into(), units::format_latency)
 }
 
 /// Formats a rate, with a decimal place if it is small.
@@ -23,7 +23,7 @@ pub(super) fn percent(ratio: f64) -> String {
 
 /// Formats a number of bytes as one word, such as `512B` or `1.5MiB`.
 pub(super) fn size(bytes: u64) -> String {
-    units::size(bytes).replace(' ', "")
+    units::format_size(bytes).replace(' ', "")
 }
 
 /// Formats an age in milliseconds in its largest unit, rounded down.

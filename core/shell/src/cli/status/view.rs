@@ -8,7 +8,7 @@ use crate::cli::table::{Table, entries};
 use pico_io::admin::json::{
     Cluster, Endpoint, Endpoints, Gossip, Links, Nodes, Revocations, Tunnels,
 };
-use pico_io::log::units::{format_seconds, latency};
+use pico_io::log::units::{format_latency, format_seconds};
 use pico_io::sys::clock::Clock;
 use serde::de::DeserializeOwned;
 use std::fmt::{Display, Write as _};
@@ -43,7 +43,7 @@ pub(super) fn nodes(fetch: Fetch<'_>, limit: Limit, width: Width) -> io::Result<
                 node.address.unwrap_or_default(),
                 node.version.unwrap_or_default(),
                 node.endpoints.to_string(),
-                node.rtt_ms.map(latency).unwrap_or_default(),
+                node.rtt_ms.map(format_latency).unwrap_or_default(),
                 format_counts([("up", up), ("dialing", dialing), ("avoided", avoided)]),
                 node.age_seconds.map(format_seconds).unwrap_or_default(),
             ]);
@@ -146,7 +146,7 @@ pub(super) fn tunnels(fetch: Fetch<'_>, limit: Limit, width: Width) -> io::Resul
                 tunnel.peer,
                 tunnel.subject.unwrap_or_default(),
                 tunnel.calls.to_string(),
-                tunnel.rtt_ms.map(latency).unwrap_or_default(),
+                tunnel.rtt_ms.map(format_latency).unwrap_or_default(),
                 format_seconds(tunnel.age_seconds),
             ]);
         }

@@ -10,8 +10,8 @@ use clap::{Arg, ArgMatches, Command, ValueHint};
 use data_encoding::HEXLOWER;
 use pico_core::auth::{EndpointPattern, TOKEN_MAX};
 use pico_core::gossip::Key;
-use pico_io::auth::token::{self, ADMIN, ADMIN_READ, PORTS};
-use pico_io::config::{Refusal, long_duration};
+use pico_io::auth::token::{self, ADMIN, ADMIN_READ, PORT_NAMES};
+use pico_io::config::{Refusal, parse_long_duration};
 use pico_io::driver::process;
 use pico_io::log;
 use pico_io::parse::cluster_keys::read_key_file;
@@ -42,7 +42,7 @@ pub(super) fn command() -> Command {
             .long(KEYS_FILE)
             .required(true),
         option(PORT_ARG, "PORT", port)
-            .value_parser(PossibleValuesParser::new(PORTS).map(|it| it.to_ascii_lowercase()))
+            .value_parser(PossibleValuesParser::new(PORT_NAMES).map(|it| it.to_ascii_lowercase()))
             .ignore_case(true)
             .default_value("upstream"),
         option(SCOPE_ARG, "SCOPE", "What an admin token allows [default: full]")
@@ -147,7 +147,7 @@ pub(super) fn pattern(text: &str) -> Result<EndpointPattern, &'static str> {
 
 /// Parses the lifetime of a token.
 pub(super) fn lifetime(text: &str) -> Result<Duration, String> {
-    let span = long_duration(text)?;
+    let span = parse_long_duration(text)?;
     if span.as_secs() == 0 { Err("expected at least 1s".into()) } else { Ok(span) }
 }
 

@@ -27,7 +27,8 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     let keys_file = matches.get_one::<PathBuf>(KEYS_FILE);
     let keys =
         keys_file.map(|file| read_key_file("--keys-file", file)).transpose().map_err(Refusal)?;
-    let invited = invite::tokens(&text).map_err(|why| Refusal(why.into()))?.unwrap_or_default();
+    let invited =
+        invite::extract_tokens(&text).map_err(|why| Refusal(why.into()))?.unwrap_or_default();
     let text = invited.first().unwrap_or(&text).trim();
     let claims = token::unverified_claims(text).ok_or_else(|| {
         let why = "expected one JSON Web Token (JWT): three parts separated by dots";
@@ -47,7 +48,7 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         return if wants_check { Err(io::Error::other(why).into()) } else { Ok(()) };
     }
     if let Some(rules) = matches.get_one::<PathBuf>(RULES_FILE) {
-        let found = auth::explain::<P>(rules, text, Clock::unix_now());
+        let found = auth::explain_token::<P>(rules, text, Clock::unix_now());
         let found = found.map_err(|why| Refusal(format!("--rules-file: {why}")))?;
         let taken = append_rule_results(&mut output, &found);
         log::write_stdout(&output)?;
@@ -113,7 +114,7 @@ fn read(file: &Path) -> Result<String, Failure> {
         return Ok(text.into());
     }
     if file.as_os_str() != "-" {
-        return Ok(secret::line_or_invite("FILE", file).map_err(Refusal)?);
+        return Ok(secret::read_line_or_invite("FILE", file).map_err(Refusal)?);
     }
     let bytes = read_all(io::stdin().lock(), STDIN_MAX).map_err(|error| error.to_string());
     let text = bytes.and_then(|bytes| decode(&bytes));
@@ -163,7 +164,7 @@ fn format_value(value: &Value) -> String {
             "the admin port (read-only)".into()
         }
         Value::String(text) => {
-            let port = token::PORTS.into_iter().find(|port| token::audience(port) == *text);
+            let port = token::PORT_NAMES.into_iter().find(|port| token::audience(port) == *text);
             port.map_or_else(|| text.clone(), |port| format!("the {port} port"))
         }
         Value::Array(all) => all.iter().map(format_value).collect::<Vec<_>>().join(", "),

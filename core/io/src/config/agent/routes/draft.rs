@@ -1,7 +1,7 @@
 //! The syntax of one route: its keys, and the short form `PATH=SERVICE,OPTION`.
 
 use crate::config::agent::forwarding::Forwarding;
-use crate::config::agent::host_header::host_header_of;
+use crate::config::agent::host_header::parse_host_header;
 use crate::config::agent::http_version::HttpVersion;
 use crate::config::tls::{name, set_file};
 use crate::config::value::flag;
@@ -30,7 +30,7 @@ pub(super) struct UnvalidatedRoute {
 impl UnvalidatedRoute {
     /// Applies `PATH=SERVICE`, followed by options after commas. An option is `KEY=VALUE`, or `KEY`
     /// for `KEY=true`.
-    pub(super) fn set_all(&mut self, text: &str) -> Result<(), String> {
+    pub(super) fn apply_flag(&mut self, text: &str) -> Result<(), String> {
         let text = clean(text);
         let mut parts = text.split(',').map(str::trim);
         let route = parts.next().and_then(|first| first.split_once('='));
@@ -52,7 +52,8 @@ impl UnvalidatedRoute {
                 }
                 Some(("path" | "addr", _)) => return Err("expected one PATH=SERVICE".into()),
                 Some((key, value)) => {
-                    self.set(key.trim(), &clean(value)).map_err(|why| with_key(key.trim(), why))?;
+                    self.set(key.trim(), &clean(value))
+                        .map_err(|why| add_key_to_error(key.trim(), why))?;
                 }
                 None if KEYS.contains(&option) && !SWITCHES.contains(&option) => {
                     return Err(format!("expected {option}=VALUE"));
@@ -80,11 +81,11 @@ impl UnvalidatedRoute {
 
     fn set_service_key(&mut self, key: &str, text: &str) -> Result<(), String> {
         match key {
-            "host-header" => host_header_of(text).map(|found| self.host_header = found),
+            "host-header" => parse_host_header(text).map(|found| self.host_header = found),
             "forwarded-host" => self.forwarding.set_host(text),
             "retry-for" => self.forwarding.set_retry_for(text),
             "protocol" => {
-                let version = HttpVersion::parse(text).ok().filter(|it| it.raw_name().is_none());
+                let version = HttpVersion::parse(text).ok().filter(|it| it.layer4_name().is_none());
                 let wrong = || format!("expected auto, http1, h2c or h2, not {text:?}");
                 version.map(|found| self.http_version = found).ok_or_else(wrong)
             }
@@ -102,7 +103,7 @@ impl UnvalidatedRoute {
 }
 
 /// Adds an option's key to an error that does not name it.
-fn with_key(key: &str, why: String) -> String {
+fn add_key_to_error(key: &str, why: String) -> String {
     if why.contains(key) { why } else { format!("{key}: {why}") }
 }
 

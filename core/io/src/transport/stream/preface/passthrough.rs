@@ -15,7 +15,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 pub struct Passthrough {
     rules: RwLock<Arc<Rules>>,
     /// Whether any rule enables passthrough, so that other nodes never take the lock.
-    is_used: AtomicBool,
+    has_enabled_rule: AtomicBool,
     public_url: Option<PublicUrl>,
 }
 
@@ -24,7 +24,7 @@ impl Passthrough {
     pub fn new(config: &NodeConfig) -> Self {
         Self {
             rules: RwLock::new(Arc::clone(&config.rules)),
-            is_used: config.rules.uses_passthrough().into(),
+            has_enabled_rule: config.rules.uses_passthrough().into(),
             public_url: config.public_url.clone(),
         }
     }
@@ -33,13 +33,13 @@ impl Passthrough {
     pub fn set_rules(&self, rules: &Arc<Rules>) {
         let is_used = rules.uses_passthrough();
         *self.rules.write().unwrap_or_else(PoisonError::into_inner) = Arc::clone(rules);
-        self.is_used.store(is_used, Ordering::Release);
+        self.has_enabled_rule.store(is_used, Ordering::Release);
     }
 }
 
 impl Preface for Passthrough {
     fn is_enabled(&self) -> bool {
-        self.is_used.load(Ordering::Acquire)
+        self.has_enabled_rule.load(Ordering::Acquire)
     }
 
     fn limit(&self) -> usize {
@@ -68,7 +68,7 @@ impl Preface for Passthrough {
             return otherwise;
         };
         (facts.info.endpoint, facts.info.server_name) = (Some(endpoint), Some(name));
-        Verdict::Select(0, Transport::Plain)
+        Verdict::SelectTransport(0, Transport::Plain)
     }
 }
 
@@ -78,7 +78,7 @@ fn negotiate_postgres(bytes: &[u8], facts: &mut ConnectionMetadata) -> Option<Ve
     Some(match postgres::parse(bytes) {
         FirstMessage::Other => return None,
         FirstMessage::Incomplete => Verdict::NeedBytes(bytes.len() + 1),
-        FirstMessage::Plaintext => Verdict::RejectWith(PLAINTEXT, error_response()),
+        FirstMessage::Plaintext => Verdict::RejectWithReply(PLAINTEXT, postgres_error_response()),
         // Someone on the path may have injected these bytes (CVE-2021-23214).
         FirstMessage::Tls | FirstMessage::Gssapi
             if bytes.len() > postgres::ENCRYPTION_REQUEST_BYTES =>
@@ -95,7 +95,7 @@ fn negotiate_postgres(bytes: &[u8], facts: &mut ConnectionMetadata) -> Option<Ve
 
 /// Builds the `ErrorResponse` for a client without TLS. By default, clients also retry without TLS
 /// after any failed handshake, so the message covers those failures too.
-fn error_response() -> Vec<u8> {
+fn postgres_error_response() -> Vec<u8> {
     const FIELDS: &[u8] = b"SFATAL\0VFATAL\0C08004\0\
         MPico routes PostgreSQL connections by their TLS server name\0\
         HConnect with TLS to the host name of a passthrough endpoint. Its agent must be online, \
