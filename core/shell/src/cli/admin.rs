@@ -1,6 +1,6 @@
 //! The HTTP client that commands use to call a node's admin API.
 
-use super::admin_target::{self, AdminTarget, Credentials, Source, no_admin_access};
+use super::admin_target::{self, AdminTarget, Credentials, UrlSource, no_admin_access_message};
 use super::{option, tls};
 use clap::{Arg, ArgMatches, ValueHint};
 use http::Method;
@@ -37,37 +37,37 @@ pub(super) fn arguments() -> impl Iterator<Item = Arg> {
 /// A client for the admin port of one node.
 pub(super) struct Session {
     client: Client,
-    secure: bool,
+    uses_tls: bool,
     host: String,
     /// The path of the tenant API, or empty for an admin port.
-    prefix: String,
+    path_prefix: String,
     credentials: Credentials,
     /// What to do if the port is unreachable.
-    hint: String,
+    unreachable_hint: String,
 }
 
 /// An error response of a node.
 #[derive(Debug, thiserror::Error)]
 #[error("{message}")]
-struct Rejection {
+struct ErrorResponse {
     code: String,
     message: String,
 }
 
 /// Returns the `code` of an error that a node has sent.
 pub(super) fn error_code(error: &io::Error) -> Option<&str> {
-    Some(&error.get_ref()?.downcast_ref::<Rejection>()?.code)
+    Some(&error.get_ref()?.downcast_ref::<ErrorResponse>()?.code)
 }
 
 impl Session {
     /// Creates a client for the admin port that the flags, the profile or the local node's
     /// configuration select.
     pub(super) fn open<P: Platform>(matches: &ArgMatches) -> Result<Self, Failure> {
-        Self::open_target::<P>(matches, Self::target(matches)?)
+        Self::open_target::<P>(matches, Self::select_target(matches)?)
     }
 
     /// Returns the admin port that [`open`](Self::open) would use.
-    pub(super) fn target(matches: &ArgMatches) -> Result<AdminTarget, Refusal> {
+    pub(super) fn select_target(matches: &ArgMatches) -> Result<AdminTarget, Refusal> {
         let url = matches.get_one::<String>(URL_ARG).map(String::as_str);
         AdminTarget::select(matches, url, matches.contains_id(TOKEN_FILE_ARG))
     }
@@ -78,14 +78,14 @@ impl Session {
         mut target: AdminTarget,
     ) -> Result<Self, Failure> {
         // The default address can belong to another server than the profile's.
-        if let Source::UserProfile(name, profile) = &target.source
+        if let UrlSource::ProfileWithoutAdmin(name, profile) = &target.source
             && (!matches.contains_id(TOKEN_FILE_ARG)
                 || matches!(ProfileSelection::from_matches(matches), ProfileSelection::Flag(_)))
         {
-            return Err(io::Error::other(no_admin_access(name, profile)).into());
+            return Err(io::Error::other(no_admin_access_message(name, profile)).into());
         }
         let ((host, _), _, secure) = parse_url(&target.url)?;
-        if let Some(profile) = tls::profile(matches, &host, secure, "--url")? {
+        if let Some(profile) = tls::build_profile(matches, &host, secure, "--url")? {
             let given = profile.config.tls.clone();
             target.tls = ClientTls {
                 root_cas: given.root_cas.or(target.tls.root_cas),
@@ -97,9 +97,9 @@ impl Session {
             let token = secret::read_admin_token("--token-file", file.as_ref()).map_err(Refusal)?;
             target.credentials = Credentials::Token(token);
         }
-        if let Source::Discovered(source) = &target.source {
+        if let UrlSource::Discovered(source) = &target.source {
             log::write_stderr(&format!("using {source}"));
-        } else if let Source::Tenant(name, _) = &target.source {
+        } else if let UrlSource::TenantProfile(name, _) = &target.source {
             log::write_stderr(&format!("using profile {name}"));
         }
         Self::connect::<P>(target)
@@ -110,17 +110,26 @@ impl Session {
         let ((host, port), prefix, secure) = parse_url(&target.url)?;
         let mut client = Client::new::<P>();
         client.tls = target.tls;
-        (client.timeout, client.body_max) = (TIMEOUT, RESPONSE_MAX);
+        (client.timeout, client.body_max) = (RESPONSE_TIMEOUT, RESPONSE_BYTES_MAX);
         (client.redirects_max, client.use_proxy) = (0, false);
         let hint = match &target.source {
-            Source::FlagOrDefault | Source::UserProfile(..) => {
+            UrlSource::FlagOrDefault | UrlSource::ProfileWithoutAdmin(..) => {
                 "check --url and that the node is running".into()
             }
-            Source::Discovered(_) => "check that the node is running".into(),
-            Source::Tenant(..) | Source::Agent => "run pico doctor to find the cause".into(),
+            UrlSource::Discovered(_) => "check that the node is running".into(),
+            UrlSource::TenantProfile(..) | UrlSource::AgentServer => {
+                "run pico doctor to find the cause".into()
+            }
         };
         let host = format_host_port(&host, port);
-        Ok(Self { client, secure, host, prefix, credentials: target.credentials, hint })
+        Ok(Self {
+            client,
+            uses_tls: secure,
+            host,
+            path_prefix: prefix,
+            credentials: target.credentials,
+            unreachable_hint: hint,
+        })
     }
 
     /// Makes requests use an HTTP proxy, as an agent with this `connect.proxy-url` does.
@@ -153,30 +162,30 @@ impl Session {
         body: Option<String>,
     ) -> io::Result<String> {
         let content_type = body.as_ref().map(|_| ("Content-Type", "application/json"));
-        let mut request = self.build(method, target);
+        let mut request = self.build_request(method, target);
         for (name, value) in header.into_iter().chain(content_type) {
             request = request.and_then(|it| it.header(name, value));
         }
-        let request = request.map_err(|why| self.failure(&why))?.body(body.unwrap_or_default());
+        let request =
+            request.map_err(|why| self.request_error(&why))?.body(body.unwrap_or_default());
         match self.client.send(request) {
             Ok(response) => self.parse_response(response.head.status.as_u16(), response.body),
             Err(Error::Connect(fault) | Error::Transport(fault)) => {
                 let hint = last_outbound_rejection();
-                let hint = hint.as_deref().unwrap_or(&self.hint);
-                let why = format!("cannot connect to {}: {fault}; {hint}", self.describe());
+                let hint = hint.as_deref().unwrap_or(&self.unreachable_hint);
+                let why = format!("cannot connect to {}: {fault}; {hint}", self.describe_target());
                 Err(io::Error::other(why))
             }
-            Err(Error::TooLarge(_)) => {
-                Err(self
-                    .failure("the response is too large; check that --url points to an admin port"))
-            }
-            Err(error) => Err(self.failure(&error.to_string())),
+            Err(Error::TooLarge(_)) => Err(self.request_error(
+                "the response is too large; check that --url points to an admin port",
+            )),
+            Err(error) => Err(self.request_error(&error.to_string())),
         }
     }
 
-    fn build(&self, method: Method, target: &str) -> Result<Request, String> {
-        let scheme = if self.secure { "https" } else { "http" };
-        let url = Url::parse(&format!("{scheme}://{}{}{target}", self.host, self.prefix))?;
+    fn build_request(&self, method: Method, target: &str) -> Result<Request, String> {
+        let scheme = if self.uses_tls { "https" } else { "http" };
+        let url = Url::parse(&format!("{scheme}://{}{}{target}", self.host, self.path_prefix))?;
         let request = Request::new(method, url).header("Accept", "application/json")?;
         match self.credentials.token().map_err(|why| why.to_string())? {
             Some(token) => request.header("Authorization", &format!("Bearer {token}")),
@@ -187,11 +196,11 @@ impl Session {
     fn parse_response(&self, status: u16, body: Vec<u8>) -> io::Result<String> {
         if let 200 | 201 = status {
             return String::from_utf8(body)
-                .map_err(|_| self.failure("the response is not valid UTF-8"));
+                .map_err(|_| self.request_error("the response is not valid UTF-8"));
         }
         Err(match serde_json::from_slice::<api::Error>(&body) {
             Ok(api::Error { code, .. })
-                if !self.prefix.is_empty() && code == Reason::MissingEndpoint.codes().code =>
+                if !self.path_prefix.is_empty() && code == Reason::MissingEndpoint.codes().code =>
             {
                 io::Error::new(io::ErrorKind::Unsupported, NO_TENANT_API)
             }
@@ -203,22 +212,22 @@ impl Session {
                 // prefix alone, because the rest of the message differs between versions.
                 let lacks =
                     code == Reason::Unauthenticated.codes().code && !error.contains("admin.auth.");
-                let hint = if lacks { self.credentials.hint() } else { String::new() };
+                let hint = if lacks { self.credentials.unauthorized_hint() } else { String::new() };
                 let message = format!("{} ({}){hint}", escape(&error), escape(&code));
-                io::Error::new(kind, Rejection { code: (*code).to_owned(), message })
+                io::Error::new(kind, ErrorResponse { code: (*code).to_owned(), message })
             }
-            Err(_) => self.failure(&format!(
+            Err(_) => self.request_error(&format!(
                 "unexpected response with status {status}; check that --url points to an admin port"
             )),
         })
     }
 
-    fn failure(&self, why: &str) -> io::Error {
-        io::Error::other(format!("request to {} failed: {why}", self.describe()))
+    fn request_error(&self, why: &str) -> io::Error {
+        io::Error::other(format!("request to {} failed: {why}", self.describe_target()))
     }
 
-    fn describe(&self) -> String {
-        let what = if self.prefix.is_empty() { "admin port" } else { "tenant API" };
+    fn describe_target(&self) -> String {
+        let what = if self.path_prefix.is_empty() { "admin port" } else { "tenant API" };
         format!("the {what} at {}", self.host)
     }
 }
@@ -239,6 +248,6 @@ const NO_TENANT_API: &str = "the server does not offer the API to tenants; ask i
 const URL_ARG: &str = "admin.url";
 const TOKEN_FILE_ARG: &str = "token-file";
 /// Maximum time to wait for a response. Longer than a node's own timeout for querying another node.
-const TIMEOUT: Duration = Duration::from_secs(15);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Maximum size of a response body in bytes. No page of a list is larger.
-const RESPONSE_MAX: usize = 4 << 20;
+const RESPONSE_BYTES_MAX: usize = 4 << 20;

@@ -20,21 +20,21 @@ pub(super) struct AdminTarget {
     pub(super) credentials: Credentials,
     /// The TLS settings that apply unless flags override them.
     pub(super) tls: ClientTls,
-    pub(super) source: Source,
+    pub(super) source: UrlSource,
 }
 
 /// Where the URL of an [`AdminTarget`] comes from.
-pub(super) enum Source {
+pub(super) enum UrlSource {
     /// A flag or a variable, or the default.
     FlagOrDefault,
     /// A profile or a configuration file, as this text describes it.
     Discovered(String),
     /// The default, because the selected profile, which is attached, has no admin URL.
-    UserProfile(String, Box<Profile>),
+    ProfileWithoutAdmin(String, Box<Profile>),
     /// The tenant API of the selected profile, which is attached.
-    Tenant(String, Box<Profile>),
+    TenantProfile(String, Box<Profile>),
     /// The tenant API of the server to which an agent connects.
-    Agent,
+    AgentServer,
 }
 
 /// How a command authenticates to the admin port.
@@ -49,12 +49,12 @@ pub(super) enum Credentials {
     /// A tenant's credential, from a profile.
     Tenant(String),
     /// The node's signing key. Each request gets a new short-lived token.
-    Key(Key),
+    SigningKey(Key),
 }
 
 /// Returns the flags that select an admin port without naming its URL.
 pub(super) fn arguments() -> [Arg; 2] {
-    let config = local_node::argument().conflicts_with(ProfileSelection::FLAG);
+    let config = local_node::config_flag().conflicts_with(ProfileSelection::FLAG);
     [config, ProfileSelection::argument()].map(|flag| flag.hide_short_help(true))
 }
 
@@ -76,12 +76,15 @@ impl AdminTarget {
             let target = named.map(|node| Self::of_node(&node, has_token)).transpose()?;
             return Ok(Self {
                 url: url.into(),
-                source: Source::FlagOrDefault,
+                source: UrlSource::FlagOrDefault,
                 ..target.unwrap_or_default()
             });
         }
         if let Some(node) = named {
-            return Ok(Self { source: Source::FlagOrDefault, ..Self::of_node(&node, has_token)? });
+            return Ok(Self {
+                source: UrlSource::FlagOrDefault,
+                ..Self::of_node(&node, has_token)?
+            });
         }
         let profile = selection.load().map_err(Refusal)?;
         if let Some(target) = profile.as_ref().and_then(|(name, it)| Self::of_profile(name, it)) {
@@ -90,11 +93,11 @@ impl AdminTarget {
         // A file that was only found must not direct a token to another machine.
         let is_usable = |node: &LocalNode| {
             local_node::reachable_address(node.server.admin).ip().is_loopback()
-                && node.get("admin.auth.keys-file").is_some()
+                && node.config_value("admin.auth.keys-file").is_some()
         };
         if !is_explicit
             && !has_token
-            && let Ok(Some(node)) = LocalNode::discover().inspect_err(warn_if_ignored)
+            && let Ok(Some(node)) = LocalNode::discover().inspect_err(warn_if_config_ignored)
             && is_usable(&node)
         {
             return Self::of_node(&node, false);
@@ -109,8 +112,8 @@ impl AdminTarget {
         {
             return Self::of_node(&node, false);
         }
-        let user = |(name, profile)| Source::UserProfile(name, Box::new(profile));
-        Ok(Self { source: profile.map_or(Source::FlagOrDefault, user), ..Self::default() })
+        let user = |(name, profile)| UrlSource::ProfileWithoutAdmin(name, Box::new(profile));
+        Ok(Self { source: profile.map_or(UrlSource::FlagOrDefault, user), ..Self::default() })
     }
 
     /// Returns the admin port of the node on this machine. Reads its signing key unless the user
@@ -119,13 +122,16 @@ impl AdminTarget {
         let key = if has_token { None } else { node.signing_key(ADMIN)? };
         Ok(Self {
             url: node.local_url(ADMIN, node.server.admin),
-            credentials: key.map_or(Credentials::None, Credentials::Key),
+            credentials: key.map_or(Credentials::None, Credentials::SigningKey),
             tls: ClientTls {
                 root_cas: node.private_ca(),
                 server_name: node.domain(),
                 ..ClientTls::default()
             },
-            source: Source::Discovered(format!("the node configured in {}", node.path.display())),
+            source: UrlSource::Discovered(format!(
+                "the node configured in {}",
+                node.config_path.display()
+            )),
         })
     }
 
@@ -136,7 +142,7 @@ impl AdminTarget {
         Some(Self {
             credentials: profile.admin_token.clone().map_or(Credentials::None, credentials),
             tls: ClientTls { root_cas: profile.root_cas.clone(), ..ClientTls::default() },
-            source: Source::Discovered(format!("profile {name} ({url})")),
+            source: UrlSource::Discovered(format!("profile {name} ({url})")),
             url,
         })
     }
@@ -149,13 +155,13 @@ impl AdminTarget {
             url: profile.tenant_api()?,
             credentials: Credentials::Tenant(token),
             tls: ClientTls { root_cas: profile.root_cas.clone(), ..ClientTls::default() },
-            source: Source::Tenant(name.into(), Box::new(profile.clone())),
+            source: UrlSource::TenantProfile(name.into(), Box::new(profile.clone())),
         })
     }
 }
 
 /// Reports an invalid `pico.yaml`, because the command then continues with other credentials.
-fn warn_if_ignored(Refusal(why): &Refusal) {
+fn warn_if_config_ignored(Refusal(why): &Refusal) {
     if has_server_file() {
         log::write_stderr(&format!("warning: ignoring the configuration: {}", log::escape(why)));
     }
@@ -164,13 +170,13 @@ fn warn_if_ignored(Refusal(why): &Refusal) {
 impl Default for AdminTarget {
     fn default() -> Self {
         let (url, tls) = ("http://127.0.0.1:8003".into(), ClientTls::default());
-        Self { url, credentials: Credentials::None, tls, source: Source::FlagOrDefault }
+        Self { url, credentials: Credentials::None, tls, source: UrlSource::FlagOrDefault }
     }
 }
 
 impl Credentials {
     /// Returns what to do if the admin port requires another token, as a suffix for its error.
-    pub(super) fn hint(&self) -> String {
+    pub(super) fn unauthorized_hint(&self) -> String {
         match self {
             Self::None => "; pass an admin token with --token-file".into(),
             Self::Profile { name, .. } => format!(
@@ -180,7 +186,7 @@ impl Credentials {
             Self::Tenant(_) => {
                 "; to replace the credential, run pico login with a new invite".into()
             }
-            Self::Token(_) | Self::Key(_) => String::new(),
+            Self::Token(_) | Self::SigningKey(_) => String::new(),
         }
     }
 
@@ -191,7 +197,7 @@ impl Credentials {
             Self::Token(token) | Self::Tenant(token) | Self::Profile { token, .. } => {
                 Ok(Some(token.clone()))
             }
-            Self::Key(key) => {
+            Self::SigningKey(key) => {
                 // The subject appears in the audit log. With a colon, it is no invited user's name.
                 let user =
                     ["SUDO_USER", "USER", "USERNAME"].iter().find_map(|it| env::var(it).ok());
@@ -204,7 +210,7 @@ impl Credentials {
 }
 
 /// Explains that the profile `name` cannot query the admin port.
-pub(super) fn no_admin_access(name: &str, profile: &Profile) -> String {
+pub(super) fn no_admin_access_message(name: &str, profile: &Profile) -> String {
     let credential = profile.token.as_deref().filter(|it| is_credential(it.as_bytes()));
     match credential.and_then(token::unverified_claims).as_ref().map(token::credential_scope) {
         Some("connect") => format!(

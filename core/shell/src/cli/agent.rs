@@ -1,11 +1,11 @@
 //! `pico agent`: runs an agent that opens tunnels to a server.
 
-use super::cert::quoted;
-use super::pause::Pause;
+use super::cert::shell_quote_path;
+use super::pause::PauseControl;
 use super::public_port::PortRequest;
-use super::screen::{OutputMode, Screen, access_line, report};
+use super::screen::{OutputMode, Screen, access_log_line, report};
 use super::token_hint::PresentedToken;
-use super::watch::Watch;
+use super::watch::ConfigWatch;
 use crate::inspector;
 use pico_core::agent::Settings;
 use pico_core::event::Event;
@@ -25,7 +25,7 @@ use std::sync::Arc;
 pub(super) fn run<P: Platform>(
     mut agent: Agent,
     show: OutputMode,
-    watch: Option<Watch>,
+    watch: Option<ConfigWatch>,
     port: Option<PortRequest>,
 ) -> Result<(), Failure> {
     log::start(agent.logs);
@@ -57,7 +57,7 @@ pub(super) fn run<P: Platform>(
             // With `--url`, `pico forward` uses neither the profile's token nor its CAs.
             let server = match agent.root_cas().filter(|_| url.starts_with("https://")) {
                 _ if tcp.private => String::new(),
-                Some(file) => format!(" --url {url} --tls.root-cas {}", quoted(file)),
+                Some(file) => format!(" --url {url} --tls.root-cas {}", shell_quote_path(file)),
                 None => format!(" --url {url}"),
             };
             screen.show_hint(&format!("Connect    pico forward {endpoint} LOCAL_PORT{server}"));
@@ -74,9 +74,9 @@ pub(super) fn run<P: Platform>(
     let shown = Arc::clone(&screen);
     let log_sink: LogSink = Arc::new(move |log_event| {
         if let (LogEvent::Request(request), Some(_)) = (&log_event, &access_log.file) {
-            AccessFile::add(&access_line(request, access_log.json));
+            AccessFile::add(&access_log_line(request, access_log.json));
         }
-        shown.show(&log_event);
+        shown.show_event(&log_event);
         log::event(&log_event);
     });
     let shown = Arc::clone(&screen);
@@ -84,12 +84,12 @@ pub(super) fn run<P: Platform>(
         if let Event::AccessChanged { endpoint, service, access, .. } = &event {
             shown.show_access(endpoint.as_str(), service, access);
         } else if let Event::LinkChanged { endpoint, service, url, link, .. } = &event {
-            shown.show_link(endpoint.as_str(), service, url, link);
+            shown.show_private_link(endpoint.as_str(), service, url, link);
         } else if let Event::LinkExpired { endpoint, service, .. } = &event {
-            shown.show_link_expired(endpoint.as_str(), service);
+            shown.show_private_link_expired(endpoint.as_str(), service);
         }
         if let Event::ServiceMismatch { endpoint, service, mismatch, role, .. } = &event {
-            shown.show_mismatch(endpoint.as_str(), service, *mismatch, *role);
+            shown.show_service_mismatch(endpoint.as_str(), service, *mismatch, *role);
         }
         log::agent_event(&event);
     });
@@ -98,7 +98,7 @@ pub(super) fn run<P: Platform>(
     }
     let _inspector = inspector.map(|inspector| inspector.run::<P>(&plan)).transpose()?;
     log::on_stdout_closed(plan.drain());
-    let pause = Pause::listen_for_signals(plan.mailboxes(), screen)?;
+    let pause = PauseControl::listen_for_signals(plan.mailboxes(), screen)?;
     // Read the keyboard only after the signal handlers are installed. An earlier signal would exit
     // without restoring the terminal.
     let ended = plan.run_with_hook::<P>(true, || pause.listen_for_keys());
@@ -154,7 +154,7 @@ fn curl_target(agent: &Agent) -> Option<String> {
         (Transport::Plain | Transport::Cluster, _) => format!("http://{authority}/"),
         (Transport::Profile(_), None) => format!("https://{authority}/"),
         (Transport::Profile(_), Some(file)) => {
-            format!("--cacert {} https://{authority}/", quoted(file))
+            format!("--cacert {} https://{authority}/", shell_quote_path(file))
         }
     })
 }

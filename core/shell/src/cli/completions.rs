@@ -37,8 +37,8 @@ fn for_completion(command: &Command) -> Command {
     let seen = |argument: &&Arg| !argument.is_hide_set();
     let arguments = command.get_arguments().filter(seen).cloned().map(|argument| {
         match argument.get_value_names() {
-            Some([shape]) if !keywords(shape).is_empty() => {
-                let keywords = PossibleValuesParser::new(keywords(shape));
+            Some([shape]) if !placeholder_keywords(shape).is_empty() => {
+                let keywords = PossibleValuesParser::new(placeholder_keywords(shape));
                 argument.value_parser(keywords)
             }
             Some(_) | None => argument,
@@ -55,7 +55,7 @@ fn for_completion(command: &Command) -> Command {
 
 /// Returns the keywords in a value placeholder, such as `off` in `NUMBER|off`. Keywords are the
 /// lowercase alternatives.
-fn keywords(shape: &str) -> Vec<String> {
+fn placeholder_keywords(shape: &str) -> Vec<String> {
     match shape {
         "LEVEL" => Level::ALL.map(|level| level.name().to_owned()).into(),
         _ => shape

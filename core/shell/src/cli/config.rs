@@ -80,26 +80,26 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), Failure> {
 fn check(matches: &ArgMatches) -> Result<String, Refusal> {
     let file = matches.get_one::<String>(FILE_ARG).or_else(|| matches.get_one(CONFIG_ARG));
     let file = file.map(String::as_str).unwrap_or_default();
-    let named = matches.get_one::<String>(FOR_ARG).and_then(|name| kind(name));
+    let named = matches.get_one::<String>(FOR_ARG).and_then(|name| parse_kind(name));
     let kind = named.unwrap_or_else(|| Kind::detect(file));
-    kind.load_settings(&file_flag(kind, file)?, true)?;
+    kind.load_settings(&matches_for_file(kind, file)?, true)?;
     Ok(format!("{file}: valid configuration for pico {}", kind.name()))
 }
 
 /// Returns the command line of `kind` that names only the configuration file.
-pub(super) fn file_flag(kind: Kind, file: &str) -> Result<ArgMatches, Refusal> {
+pub(super) fn matches_for_file(kind: Kind, file: &str) -> Result<ArgMatches, Refusal> {
     let flags = Command::new(CHECK_COMMAND).args(kind.arguments());
     let given = flags.try_get_matches_from([CHECK_COMMAND, &format!("--config={file}")]);
     given.map_err(|error| Refusal(error.to_string()))
 }
 
 fn show(matches: &ArgMatches) -> Result<String, Refusal> {
-    let named = matches.subcommand().and_then(|(name, rest)| Some((kind(name)?, rest)));
+    let named = matches.subcommand().and_then(|(name, rest)| Some((parse_kind(name)?, rest)));
     let (settings, matches) = if let Some((kind, matches)) = named {
         (kind.load_settings(matches, false)?, matches)
     } else if let Some(file) = matches.get_one::<String>(CONFIG_ARG) {
         let kind = Kind::detect(file);
-        (kind.load_settings(&file_flag(kind, file)?, false)?, matches)
+        (kind.load_settings(&matches_for_file(kind, file)?, false)?, matches)
     } else {
         let names = format_alternatives(Kind::ALL.iter().map(|kind| kind.name()));
         return Err(Refusal(format!("expected {names}; see pico config show --help")));
@@ -114,7 +114,7 @@ fn show(matches: &ArgMatches) -> Result<String, Refusal> {
     for Setting { key, value, from } in settings {
         table.add_row([key, value, from]);
     }
-    Ok(table.text(None))
+    Ok(table.render(None))
 }
 
 /// Returns a setting's value for `--json`, in which the descriptions of computed defaults keep the
@@ -130,7 +130,7 @@ fn json_value(value: &str) -> &str {
     }
 }
 
-fn kind(name: &str) -> Option<Kind> {
+fn parse_kind(name: &str) -> Option<Kind> {
     Kind::ALL.iter().copied().find(|kind| kind.name().eq_ignore_ascii_case(name))
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 /// Returns the file for an agent's status, or `None` if no service manager runs this process.
 pub(super) fn status_file() -> Option<PathBuf> {
-    env::var_os(VARIABLE).filter(|file| !file.is_empty()).map(PathBuf::from)
+    env::var_os(STATUS_FILE_VARIABLE).filter(|file| !file.is_empty()).map(PathBuf::from)
 }
 
 /// Returns the `grace-period` that replaces the default of an agent or a server.
@@ -23,7 +23,7 @@ pub(super) fn grace_period(settings: &[Setting]) -> Option<Duration> {
 }
 
 /// The variable that `pico service` and the packaged units set.
-pub(super) const VARIABLE: &str = "PICO_DAEMON_STATUS_FILE";
+pub(super) const STATUS_FILE_VARIABLE: &str = "PICO_DAEMON_STATUS_FILE";
 const AGENT_GRACE: Duration = Duration::from_secs(3);
 /// The first half is the default `drain-delay`.
 const SERVER_GRACE: Duration = Duration::from_secs(10);

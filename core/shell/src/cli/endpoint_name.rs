@@ -16,15 +16,15 @@ use std::{env, io};
 /// Generates an unguessable endpoint name. If the agent's token lists endpoints, returns the first
 /// one, with any `*` replaced by a random name.
 pub(super) fn random(token: Option<&str>) -> io::Result<String> {
-    let words = words()?;
-    let pattern = patterns(token).into_iter().next();
+    let words = random_words()?;
+    let pattern = allowed_patterns(token).into_iter().next();
     Ok(pattern.map_or_else(|| words.clone(), |pattern| pattern.as_str().replace('*', &words)))
 }
 
 /// Generates a random name that no service uses. Returns `None` if the token allows only fixed
 /// names.
 pub(super) fn temporary(token: Option<&str>) -> io::Result<Option<String>> {
-    let (words, patterns) = (words()?, patterns(token));
+    let (words, patterns) = (random_words()?, allowed_patterns(token));
     let pattern = patterns.iter().find(|pattern| !pattern.is_single());
     let name = pattern.map(|pattern| pattern.as_str().replace('*', &words));
     Ok(name.or(patterns.is_empty().then_some(words)))
@@ -44,7 +44,7 @@ pub(super) fn stable(token: Option<&str>, key: &str) -> String {
     let hash = digest(&SHA256, format!("{identity}\n{key}").as_bytes());
     let letter = |byte: &u8| char::from(SUFFIX_LETTERS[usize::from(*byte) % SUFFIX_LETTERS.len()]);
     let suffix: String = hash.as_ref().iter().take(4).map(letter).collect();
-    let patterns = patterns(token);
+    let patterns = allowed_patterns(token);
     match patterns.iter().find(|pattern| !pattern.is_single()).or(patterns.first()) {
         Some(pattern) if pattern.as_str() != "*" => pattern.as_str().replace('*', &suffix),
         Some(_) | None => {
@@ -76,7 +76,7 @@ pub(super) fn service_key(protocol: &str, addr: &str) -> String {
 
 /// Returns `name` if the token allows it. Otherwise inserts `name` into the token's first pattern,
 /// so that `shop` becomes `alice-shop`.
-pub(super) fn chosen(token: Option<&str>, name: &str) -> Result<String, String> {
+pub(super) fn resolve_requested(token: Option<&str>, name: &str) -> Result<String, String> {
     let is_label = |label: &str| {
         let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
         let has_outer_hyphen = label.starts_with('-') || label.ends_with('-');
@@ -89,7 +89,7 @@ pub(super) fn chosen(token: Option<&str>, name: &str) -> Result<String, String> 
         let id = name.parse::<EndpointId>().ok().filter(|_| name.split('.').all(is_label));
         id.ok_or_else(|| invalid(name))
     };
-    let (id, patterns) = (check(name)?, patterns(token));
+    let (id, patterns) = (check(name)?, allowed_patterns(token));
     let id = match patterns.iter().find(|pattern| !pattern.is_single()) {
         Some(first) if !patterns.iter().any(|pattern| pattern.fits(&id)) => {
             check(&first.as_str().replace('*', name))?
@@ -105,7 +105,7 @@ pub(super) fn chosen(token: Option<&str>, name: &str) -> Result<String, String> 
 }
 
 /// Returns the endpoint patterns in the `endpoints` claim of a token that Pico issued.
-pub(super) fn patterns(token: Option<&str>) -> Vec<EndpointPattern> {
+pub(super) fn allowed_patterns(token: Option<&str>) -> Vec<EndpointPattern> {
     let claims = token.and_then(token::unverified_claims).unwrap_or_default();
     let listed = claims.get("endpoints").and_then(Value::as_array).into_iter().flatten();
     listed.filter_map(|text| EndpointPattern::parse(text.as_str()?).ok()).collect()
@@ -113,15 +113,15 @@ pub(super) fn patterns(token: Option<&str>) -> Vec<EndpointPattern> {
 
 /// Returns three pronounceable words (proquints) of 16 random bits each. See D. Wilkerson, "A
 /// Proposal for Proquints".
-fn words() -> io::Result<String> {
+fn random_words() -> io::Result<String> {
     let random = process::random_bytes()?;
     let (pairs, _) = random.as_chunks();
-    let words = pairs.iter().take(3).map(|bits| word(u16::from_be_bytes(*bits)));
+    let words = pairs.iter().take(3).map(|bits| encode_proquint(u16::from_be_bytes(*bits)));
     Ok(words.collect::<Vec<_>>().join("-"))
 }
 
 /// Encodes 16 bits as a proquint: four bits per consonant and two per vowel.
-fn word(bits: u16) -> String {
+fn encode_proquint(bits: u16) -> String {
     let letter = |letters: &str, shift: u16| {
         let place = usize::from(bits >> shift) % letters.len();
         char::from(letters.as_bytes()[place])
@@ -147,7 +147,7 @@ mod tests {
     #[test]
     fn generated_names_are_random_proquints() {
         // The proquint proposal encodes 127.0.0.1 as lusab-babad.
-        assert_eq!([0x7f00, 0x0001].map(word), ["lusab", "babad"]);
+        assert_eq!([0x7f00, 0x0001].map(encode_proquint), ["lusab", "babad"]);
         assert_ne!(random(None).unwrap(), random(None).unwrap());
     }
 
@@ -196,11 +196,11 @@ mod tests {
         for (name, endpoint) in
             [("Shop", "alice-shop"), ("alice-x", "alice-x"), ("alice", "alice"), ("docs", "docs")]
         {
-            assert_eq!(chosen(Some(&alice), name).unwrap(), endpoint);
+            assert_eq!(resolve_requested(Some(&alice), name).unwrap(), endpoint);
         }
-        assert_eq!(chosen(None, "shop").unwrap(), "shop");
+        assert_eq!(resolve_requested(None, "shop").unwrap(), "shop");
         for wrong in ["", "a b", "a*", "a..b", "a.b", "~a", "x-", "-x", &"x".repeat(60)] {
-            assert!(chosen(Some(&alice), wrong).is_err(), "{wrong}");
+            assert!(resolve_requested(Some(&alice), wrong).is_err(), "{wrong}");
         }
     }
 }

@@ -3,7 +3,7 @@
 
 use super::public_port::{self, PortRequest};
 use super::screen::OutputMode;
-use super::watch::Watch;
+use super::watch::ConfigWatch;
 use super::{agent, endpoint_name, flag, option};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use pico_core::agent::Listener;
@@ -76,7 +76,7 @@ pub(super) fn agent_command() -> Command {
                 .about("Expose one UDP service, such as WireGuard or a game server")
                 .after_help(UDP_EXAMPLES),
         )
-        .subcommand(help(start).arg(Watch::flag()).args(options()))
+        .subcommand(help(start).arg(ConfigWatch::flag()).args(common_flags()))
 }
 
 /// Defines `pico http`, `pico tcp` and `pico udp`.
@@ -130,7 +130,7 @@ fn single_service_command(protocol: &'static str, form: CommandForm) -> Command 
         .args((protocol != HTTP).then(public_port::argument))
         .args(access_flags(protocol))
         .args([route, spa].into_iter().filter(|_| protocol == HTTP))
-        .args(options())
+        .args(common_flags())
 }
 
 /// Defines the short forms of `service.access` keys.
@@ -170,7 +170,7 @@ fn access_flags(protocol: &str) -> Vec<Arg> {
 }
 
 /// Applies the flags of [`access_flags`].
-fn set_access(agent: &mut Agent, name: &str, matches: &ArgMatches) -> Result<(), Refusal> {
+fn apply_access_flags(agent: &mut Agent, name: &str, matches: &ArgMatches) -> Result<(), Refusal> {
     if matches!(matches.try_get_one::<bool>(PRIVATE_ARG), Ok(Some(true))) {
         if name == TCP && agent.settings.token.is_none() {
             let why = "--private requires a token; run pico login, or set connect.token-file";
@@ -188,7 +188,7 @@ fn set_access(agent: &mut Agent, name: &str, matches: &ArgMatches) -> Result<(),
 }
 
 /// Explains a `flag` that `command` lacks because it belongs to the other protocol.
-pub(super) fn wrong_protocol(command: &Command, flag: &str) -> Option<&'static str> {
+pub(super) fn wrong_protocol_hint(command: &Command, flag: &str) -> Option<&'static str> {
     let has = |name: &str| command.get_arguments().any(|it| it.get_id() == name);
     match flag.strip_prefix("--")? {
         ALLOW_ARG | BASIC_AUTH_ARG | PRIVATE_ARG if command.get_name() == UDP => {
@@ -221,7 +221,7 @@ pub(super) fn wrong_protocol(command: &Command, flag: &str) -> Option<&'static s
 }
 
 /// Returns the flags of every command that starts an agent.
-fn options() -> Vec<Arg> {
+fn common_flags() -> Vec<Arg> {
     let mut all = vec![
         flag(JSON_ARG, "Print events as JSON, one object per line"),
         flag(QUIET_ARG, "Print only the log").conflicts_with(JSON_ARG),
@@ -259,17 +259,17 @@ pub(super) fn run<P: Platform>(
                    service.access.networks, or --private for TCP";
         return Err(Refusal(why.into()).into());
     }
-    let (mut agent, show) = settings(name, form, matches)?;
+    let (mut agent, show) = load_settings(name, form, matches)?;
     if let (HTTP, CommandForm::Short) = (name, form) {
         agent.password_wins = true;
         agent.inspector.enabled.get_or_insert_with(|| io::stdout().is_terminal());
     }
     let port = PortRequest::from_matches(&agent, matches)?;
-    agent::run::<P>(agent, show, Watch::from_matches(matches)?, port)
+    agent::run::<P>(agent, show, ConfigWatch::from_matches(matches)?, port)
 }
 
 /// Loads the configuration for the command `name`, which is `http`, `tcp` or `start`.
-pub(super) fn settings(
+pub(super) fn load_settings(
     name: &str,
     form: CommandForm,
     matches: &ArgMatches,
@@ -277,7 +277,7 @@ pub(super) fn settings(
     let loaded = Agent::load(AGENT_KEYS.sources(matches), name == START_COMMAND);
     let token = loaded.as_ref().ok().and_then(|(agent, _)| agent.settings.token.as_deref());
     let named = matches.try_get_one::<String>(ADDR_ARG).ok().flatten().map(|addr| {
-        let endpoint = endpoint(name, form, matches, addr, token)?;
+        let endpoint = choose_endpoint_name(name, form, matches, addr, token)?;
         ExposedService::parse(name, &endpoint, addr)
     });
     let ((mut agent, effective), named) = match (loaded, named.transpose()) {
@@ -290,7 +290,7 @@ pub(super) fn settings(
     {
         agent.add_user(credentials).map_err(|why| Refusal(format!("--{BASIC_AUTH_ARG}: {why}")))?;
     }
-    set_access(&mut agent, name, matches)?;
+    apply_access_flags(&mut agent, name, matches)?;
     for route in matches.try_get_many::<String>(ROUTE_ARG).ok().flatten().unwrap_or_default() {
         agent.add_route_flag(route)?;
     }
@@ -332,7 +332,7 @@ pub(super) fn settings(
 }
 
 /// Returns the endpoint name for the service at `addr`.
-fn endpoint(
+fn choose_endpoint_name(
     protocol: &str,
     form: CommandForm,
     matches: &ArgMatches,
@@ -341,16 +341,15 @@ fn endpoint(
 ) -> Result<String, Refusal> {
     match (form, matches.get_one::<String>(ENDPOINT_ARG)) {
         (CommandForm::Long, Some(name)) => Ok(name.clone()),
-        (CommandForm::Long, None) if public_port::is_given(matches) => Err(Refusal(
+        (CommandForm::Long, None) if public_port::is_requested(matches) => Err(Refusal(
             "--public-port: a random name would take another port in every run; name the endpoint"
                 .into(),
         )),
         (CommandForm::Long, None) => {
             endpoint_name::random(token).map_err(|why| Refusal(why.to_string()))
         }
-        (CommandForm::Short, Some(name)) => {
-            endpoint_name::chosen(token, name).map_err(|why| Refusal(format!("--name: {why}")))
-        }
+        (CommandForm::Short, Some(name)) => endpoint_name::resolve_requested(token, name)
+            .map_err(|why| Refusal(format!("--name: {why}"))),
         (CommandForm::Short, None) => {
             Ok(endpoint_name::stable(token, &endpoint_name::service_key(protocol, addr)))
         }

@@ -5,8 +5,8 @@ use super::admin_target::AdminTarget;
 use super::invite_format::{Invite, check_url, read_certificates};
 use super::local_node::{self, CA_FILE_NAME, LocalNode};
 use super::login::{describe_token, warn_if_unencrypted};
-use super::manage::requests::{call, ensure_tenant, parse, warn, warnings};
-use super::token::{issue_token, lifetime, pattern};
+use super::manage::requests::{ensure_tenant, parse, send_unconditional, warn, warnings};
+use super::token::{issue_token, parse_lifetime, parse_pattern};
 use super::{flag, option};
 use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint};
 use http::Method;
@@ -30,9 +30,9 @@ pub(super) fn command() -> Command {
         .args([
             name.help("Name of the user, who may register the endpoints NAME and NAME-*"),
             option(LIFETIME_ARG, "DURATION", "Time until expiry [default: never, or 1y if signed]")
-                .value_parser(lifetime),
+                .value_parser(parse_lifetime),
             option(ENDPOINT_ARG, "PATTERN", "Also allow this endpoint; * matches any characters")
-                .value_parser(pattern)
+                .value_parser(parse_pattern)
                 .action(ArgAction::Append),
             flag(PLAIN_NAMES_ARG, "Also allow every name that no other tenant owns, such as git")
                 .conflicts_with(ENDPOINT_ARG),
@@ -49,7 +49,7 @@ pub(super) fn command() -> Command {
             )
             .value_hint(ValueHint::FilePath)
             .value_parser(super::path_parser()),
-            local_node::argument(),
+            local_node::config_flag(),
         ])
 }
 
@@ -60,7 +60,7 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     let node = node.map_or_else(LocalNode::of_service, |it| Ok(Some(it)))?;
     let node = node.ok_or_else(|| Refusal(NO_CONFIGURATION.into()))?;
     let unset = |key: &str, fix: &str| {
-        Refusal(format!("{} does not set {key}; {fix}", node.path.display()))
+        Refusal(format!("{} does not set {key}; {fix}", node.config_path.display()))
     };
     let key = |port| {
         let fix = "set it to a file from pico keygen, or start with pico init";
@@ -70,7 +70,8 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     let profile = node.profile(text(URL_ARG));
     let mut profile = profile.ok_or_else(|| unset("proxy.public-url", "set it, or pass --url"))?;
     let name = text(NAME_ARG).unwrap_or_default();
-    let lifetime = matches.get_one::<Duration>(LIFETIME_ARG).copied().unwrap_or(SIGNED_LIFETIME);
+    let lifetime =
+        matches.get_one::<Duration>(LIFETIME_ARG).copied().unwrap_or(SIGNED_TOKEN_LIFETIME);
     let more = matches.get_many::<EndpointPattern>(ENDPOINT_ARG).unwrap_or_default();
     let mut endpoints = vec![format!("{name}-*"), name.to_owned()];
     endpoints.extend(more.map(|pattern| pattern.as_str().to_owned()));
@@ -84,7 +85,7 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
             Some(text(ADMIN_URL_ARG).map_or_else(|| admin_url(&node), str::to_owned));
     }
     let issuer_ca = matches.get_one::<PathBuf>(ROOT_CAS_ARG).cloned().or_else(|| node.private_ca());
-    let ca_file = issuer_ca.clone().or_else(|| directory_ca(&node));
+    let ca_file = issuer_ca.clone().or_else(|| acme_directory_ca(&node));
     let is_guessed = ca_file != issuer_ca;
     let root_cas = ca_file.as_deref().map(read_certificates).transpose().map_err(Refusal)?;
     let mut invite = Invite { profile, root_cas: root_cas.unwrap_or_default() };
@@ -120,7 +121,7 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
             "warning: that CA is from acme.root-cas, and may not be the root of the issued \
              certificates; if it is not, pass that root as --{ROOT_CAS_ARG}, or save it as {} (as \
              pico init --issuer-ca does)",
-            node.path.with_file_name(CA_FILE_NAME).display()
+            node.config_path.with_file_name(CA_FILE_NAME).display()
         ));
     }
     warn_if_unencrypted(profile);
@@ -154,17 +155,18 @@ fn create_credential<P: Platform>(
     if matches.get_flag(PLAIN_NAMES_ARG) {
         body["plain_names"] = true.into();
     }
-    let created = call(session, Method::POST, &format!("/tenants/{name}/credentials"), &body)?;
+    let created =
+        send_unconditional(session, Method::POST, &format!("/tenants/{name}/credentials"), &body)?;
     warnings(&created).for_each(warn);
     let ports = tenant["port_ranges"].as_str().map(String::from);
-    let ports =
-        ports.or_else(|| node.get("proxy.ports").and_then(|_| reserve_ports(session, name)));
+    let ports = ports
+        .or_else(|| node.config_value("proxy.ports").and_then(|_| reserve_ports(session, name)));
     Ok((parse(&created["id"])?, parse(&created["token"])?, ports))
 }
 
 /// Reserves public ports for a tenant, and returns them. The invite is useful without ports too.
 fn reserve_ports(session: &mut Session, name: &str) -> Option<String> {
-    let tenant = call(
+    let tenant = send_unconditional(
         session,
         Method::PATCH,
         &format!("/tenants/{name}"),
@@ -190,8 +192,8 @@ fn credential_unavailable_reason(
         return Some(format!("the tenant's names {name} and {name}-* do not cover {pattern}"));
     }
     let required = ["state-dir", "admin.auth.keys-file"];
-    if let Some(key) = required.into_iter().find(|key| node.get(key).is_none()) {
-        return Some(format!("{} does not set {key}", node.path.display()));
+    if let Some(key) = required.into_iter().find(|key| node.config_value(key).is_none()) {
+        return Some(format!("{} does not set {key}", node.config_path.display()));
     }
     // A file that was only found must not direct an admin token to another machine.
     let is_local = local_node::reachable_address(node.server.admin).ip().is_loopback();
@@ -211,9 +213,9 @@ fn admin_url(node: &LocalNode) -> String {
 
 /// Returns `acme.root-cas` if that file has one certificate. A private ACME CA usually has one root
 /// for its own HTTPS and for what it issues.
-fn directory_ca(node: &LocalNode) -> Option<PathBuf> {
+fn acme_directory_ca(node: &LocalNode) -> Option<PathBuf> {
     let is_one_root = |file: &PathBuf| read_certificates(file).is_ok_and(|all| all.len() == 1);
-    node.get("acme.root-cas").map(PathBuf::from).filter(is_one_root)
+    node.config_value("acme.root-cas").map(PathBuf::from).filter(is_one_root)
 }
 
 const NAME_ARG: &str = "name";
@@ -226,7 +228,7 @@ const ROOT_CAS_ARG: &str = "root-cas";
 /// The number of public ports that an invited user gets.
 const PORTS_PER_INVITE: usize = 16;
 /// The default lifetime of a signed token.
-const SIGNED_LIFETIME: Duration = Duration::from_hours(365 * 24);
+const SIGNED_TOKEN_LIFETIME: Duration = Duration::from_hours(365 * 24);
 
 const NO_CONFIGURATION: &str = "found no pico.yaml here or in /etc/pico; run this command on the \
     server, in the directory that pico init wrote, or pass --config";

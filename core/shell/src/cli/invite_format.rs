@@ -46,7 +46,8 @@ impl Invite {
     /// Finds an invite in `text`, which may be a whole message with line breaks in the invite.
     /// Errors never quote the text.
     pub(super) fn decode(text: &str) -> Result<Self, String> {
-        let invite = Self::parse(Fields::find(text)?.ok_or(NOT_FOUND)?).ok_or(DAMAGED_MESSAGE)?;
+        let invite =
+            Self::parse(Fields::find(text)?.ok_or(NO_INVITE_MESSAGE)?).ok_or(DAMAGED_MESSAGE)?;
         invite.check().map_err(|why| format!("the invite is invalid: {why}"))?;
         Ok(invite)
     }
@@ -115,8 +116,8 @@ pub(super) fn to_pem(certificates: &[Vec<u8>]) -> String {
     text
 }
 
-const NOT_FOUND: &str = "expected an invite, which starts with pico1; ask the server's operator \
-    to run pico invite";
+const NO_INVITE_MESSAGE: &str = "expected an invite, which starts with pico1; ask the server's \
+    operator to run pico invite";
 
 #[cfg(test)]
 mod tests {

@@ -15,15 +15,15 @@ use std::{env, io};
 
 /// A node's configuration file. The files that it names are not opened until they are needed.
 pub(super) struct LocalNode {
-    pub(super) path: PathBuf,
+    pub(super) config_path: PathBuf,
     pub(super) server: Server,
     settings: Vec<Setting>,
     /// The node's working directory, or an empty path for the current one.
-    directory: PathBuf,
+    working_directory: PathBuf,
 }
 
 /// Defines the flag that names the node's configuration file.
-pub(super) fn argument() -> Arg {
+pub(super) fn config_flag() -> Arg {
     let help = "The node's configuration file [default: pico.yaml, here or in /etc/pico]";
     option(CONFIG_ARG, "FILE", help)
         .value_hint(ValueHint::FilePath)
@@ -46,23 +46,30 @@ impl LocalNode {
 
     /// Reads the configuration file of the server that `pico service` has installed.
     pub(super) fn of_service() -> Result<Option<Self>, Refusal> {
-        let read = |(file, directory): (PathBuf, _)| Ok(Self { directory, ..Self::read(&file)? });
-        super::service::server_config().map(read).transpose()
+        let read = |(file, directory): (PathBuf, _)| {
+            Ok(Self { working_directory: directory, ..Self::read(&file)? })
+        };
+        super::service::installed_server_config().map(read).transpose()
     }
 
     /// Reads a file. Environment variables override it, as they do for `pico server`.
     fn read(path: &Path) -> Result<Self, Refusal> {
-        let (server, settings) = SERVER_KEYS.parse(sources(path)?)?;
-        Ok(Self { path: path.to_owned(), server, settings, directory: PathBuf::new() })
+        let (server, settings) = SERVER_KEYS.parse(config_sources(path)?)?;
+        Ok(Self {
+            config_path: path.to_owned(),
+            server,
+            settings,
+            working_directory: PathBuf::new(),
+        })
     }
 
     /// Validates the configuration and opens the files that it names, as `pico config check` does.
-    pub(super) fn load(&self) -> Result<Server, Refusal> {
-        Ok(Server::load(sources(&self.path)?, true)?.0)
+    pub(super) fn load_and_validate(&self) -> Result<Server, Refusal> {
+        Ok(Server::load(config_sources(&self.config_path)?, true)?.0)
     }
 
     /// Returns the value of a key as the operator wrote it, or `None` if the key is not set.
-    pub(super) fn get(&self, key: &str) -> Option<&str> {
+    pub(super) fn config_value(&self, key: &str) -> Option<&str> {
         let row = self.settings.iter().find(|row| row.key == key && row.from != "default")?;
         Some(row.value.as_str()).filter(|value| !value.is_empty())
     }
@@ -75,32 +82,37 @@ impl LocalNode {
 
     /// Returns the names in `acme.domains`.
     pub(super) fn acme_domains(&self) -> impl Iterator<Item = &str> {
-        self.get("acme.domains").into_iter().flat_map(|all| all.split(',')).map(str::trim)
+        self.config_value("acme.domains").into_iter().flat_map(|all| all.split(',')).map(str::trim)
     }
 
     /// Returns the key that signs tokens for `port`, or `None` if the port has no keys file.
     pub(super) fn signing_key(&self, port: &str) -> Result<Option<Key>, Refusal> {
         let name = format!("{port}.auth.keys-file");
-        let Some(file) = self.get(&name) else { return Ok(None) };
-        let file = file_name::resolve(&self.directory, Path::new(file))
+        let Some(file) = self.config_value(&name) else { return Ok(None) };
+        let file = file_name::resolve(&self.working_directory, Path::new(file))
             .map_err(|why| Refusal(format!("{name}: {why}")))?;
         let keys = read_key_file(&name, &file).map_err(|why| {
             let is_denied = std::fs::File::open(&file)
                 .is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied);
-            Refusal(if is_denied { format!("{why}; {}", super::sudo::advice()) } else { why })
+            Refusal(if is_denied {
+                format!("{why}; {}", super::sudo::privilege_advice())
+            } else {
+                why
+            })
         })?;
         Ok(keys.first().copied())
     }
 
     /// Returns the file with the private CA that issues the node's certificates, if there is one.
     pub(super) fn private_ca(&self) -> Option<PathBuf> {
-        Some(self.path.with_file_name(CA_FILE_NAME)).filter(|file| file.is_file())
+        Some(self.config_path.with_file_name(CA_FILE_NAME)).filter(|file| file.is_file())
     }
 
     /// Returns the value of `proxy.public-url`, which defaults to the first wildcard that has an
     /// automatic certificate.
     pub(super) fn public_url(&self) -> Option<String> {
-        let configured = self.get("proxy.public-url").map(|url| url.trim_end_matches('/').into());
+        let configured =
+            self.config_value("proxy.public-url").map(|url| url.trim_end_matches('/').into());
         configured.or_else(|| {
             let wildcard = self.acme_domains().find(|name| name.starts_with("*."))?;
             Some(https_url(wildcard, self.server.node.redirect.unwrap_or(self.server.proxy.port())))
@@ -137,15 +149,16 @@ impl LocalNode {
     /// Returns the URL of the port `name` at `host` and `port`.
     pub(super) fn url(&self, name: &str, host: &str, port: u16) -> String {
         let is_on = |value: &str| !["false", "no", "off", "0"].contains(&&*value.to_lowercase());
-        let has_tls = self.get(&format!("{name}.tls.cert")).is_some()
-            || self.get(&format!("{name}.tls.acme")).is_some_and(is_on)
-            || name == "proxy" && self.get("acme.domains").is_some();
+        let has_tls = self.config_value(&format!("{name}.tls.cert")).is_some()
+            || self.config_value(&format!("{name}.tls.acme")).is_some_and(is_on)
+            || name == "proxy" && self.config_value("acme.domains").is_some();
         format!("{}://{}", if has_tls { "https" } else { "http" }, format_host_port(host, port))
     }
 }
 
-fn sources(path: &Path) -> Result<Sources, Refusal> {
-    Ok(SERVER_KEYS.sources(&super::config::file_flag(Kind::Server, &path.to_string_lossy())?))
+fn config_sources(path: &Path) -> Result<Sources, Refusal> {
+    Ok(SERVER_KEYS
+        .sources(&super::config::matches_for_file(Kind::Server, &path.to_string_lossy())?))
 }
 
 /// Returns the address at which this machine reaches a socket that listens on `bound`.

@@ -1,6 +1,6 @@
 //! `pico login`, `pico logout` and `pico profile`: manage the user's profiles.
 
-use super::endpoint_name::patterns;
+use super::endpoint_name::allowed_patterns;
 use super::invite_format::{Invite, check_url, read_certificates};
 use super::table::Table;
 use super::{option, service};
@@ -34,10 +34,10 @@ pub(super) fn commands() -> [Command; 3] {
         option(URL_ARG, "URL", "Log in without an invite: the URL at which agents connect")
             .value_parser(check_url)
             .conflicts_with(INVITE_ARG),
-        file(TOKEN_FILE, "File with the token for --url")
+        file(TOKEN_FILE_ARG, "File with the token for --url")
             .requires(URL_ARG)
             .conflicts_with(INVITE_ARG),
-        file(ROOT_CAS, "CA certificates to trust for this server"),
+        file(ROOT_CAS_ARG, "CA certificates to trust for this server"),
     ]);
     let logout = Command::new("logout")
         .about("Delete a profile and its token from this machine")
@@ -60,16 +60,17 @@ pub(super) fn login(matches: &ArgMatches) -> Result<(), Failure> {
     let profile = &invite.profile;
     // Only the server knows whether a credential was extended.
     let credential = profile.token.as_deref().filter(|it| is_credential(it.as_bytes()));
-    if let Some(at) = expiry(profile).filter(|at| *at <= Clock::unix_now() && credential.is_none())
+    if let Some(at) =
+        token_expiry(profile).filter(|at| *at <= Clock::unix_now() && credential.is_none())
     {
         let (at, fix) = (Clock::utc(at).unwrap_or_default(), "ask for a new invite");
         return Err(Refusal(format!("the token expired at {at}; {fix}")).into());
     }
     let name = matches.get_one::<String>(NAME_ARG).cloned();
-    let name = name.unwrap_or_else(|| default_name(&profiles, profile));
+    let name = name.unwrap_or_else(|| default_profile_name(&profiles, profile));
     let file = profiles.save(&name, profile, invite.root_cas_pem().as_deref()).map_err(Refusal)?;
     profiles.set_current(&name).map_err(io::Error::other)?;
-    let user = subject(profile).map(|user| format!(" as {}", log::escape(&user)));
+    let user = token_subject(profile).map(|user| format!(" as {}", log::escape(&user)));
     let ca = if invite.root_cas.is_empty() { "" } else { ", with the server's private CA" };
     let next =
         match credential.and_then(token::unverified_claims).as_ref().map(token::credential_scope) {
@@ -83,7 +84,7 @@ pub(super) fn login(matches: &ArgMatches) -> Result<(), Failure> {
         describe_token(profile),
         file.display(),
     ))?;
-    for (name, restart) in service::using_profile(&name, "restart") {
+    for (name, restart) in service::services_using_profile(&name, "restart") {
         log::write_stdout(&format!(
             "The service {name} keeps the previous login until you run: {restart}"
         ))?;
@@ -109,7 +110,7 @@ pub(super) fn logout(matches: &ArgMatches) -> Result<(), Failure> {
         text += "\nNo profile is current; select one with pico profile use.";
     }
     log::write_stdout(&text)?;
-    for (name, uninstall) in service::using_profile(&name, "uninstall") {
+    for (name, uninstall) in service::services_using_profile(&name, "uninstall") {
         log::write_stdout(&format!(
             "The service {name} uses this profile. If it is running, it stays online, but it \
              cannot start again. Log in again, or run: {uninstall}"
@@ -119,7 +120,7 @@ pub(super) fn logout(matches: &ArgMatches) -> Result<(), Failure> {
 }
 
 /// Runs `pico profile`.
-pub(super) fn profile(matches: &ArgMatches) -> Result<(), Failure> {
+pub(super) fn run_profile(matches: &ArgMatches) -> Result<(), Failure> {
     let profiles = Profiles::for_current_user().map_err(Refusal)?;
     let text = match matches.subcommand_matches("use").and_then(|it| it.get_one::<String>(NAME_ARG))
     {
@@ -129,24 +130,24 @@ pub(super) fn profile(matches: &ArgMatches) -> Result<(), Failure> {
             format!("The current profile is {name} ({url}).")
         }
         None if profiles.names().is_empty() => "No profiles; add one with pico login.".into(),
-        None => list(&profiles),
+        None => format_profiles(&profiles),
     };
     log::write_stdout(&text)?;
     Ok(())
 }
 
-fn list(profiles: &Profiles) -> String {
+fn format_profiles(profiles: &Profiles) -> String {
     let mut table = Table::new(&["CURRENT", "PROFILE", "URL", "USER", "EXPIRES"]);
     let current = profiles.current();
     for name in profiles.names() {
         let mark = if current.as_ref() == Some(&name) { "*" } else { "" };
         let profile = profiles.load(&name).inspect_err(|why| log::write_stderr(why));
         let profile = profile.unwrap_or_default();
-        let expires = expiry(&profile).and_then(Clock::utc).unwrap_or_default();
-        let user = subject(&profile).unwrap_or_default();
+        let expires = token_expiry(&profile).and_then(Clock::utc).unwrap_or_default();
+        let user = token_subject(&profile).unwrap_or_default();
         table.add_row([mark.to_owned(), name, profile.url, user, expires]);
     }
-    table.text(None)
+    table.render(None)
 }
 
 /// Builds the invite from the arguments, the flags or standard input.
@@ -155,7 +156,7 @@ fn read_invite(matches: &ArgMatches) -> Result<Invite, String> {
     let words = words.cloned().collect::<Vec<_>>().join(" ");
     let mut invite = match matches.get_one::<String>(URL_ARG) {
         Some(url) => {
-            let file = matches.get_one::<PathBuf>(TOKEN_FILE);
+            let file = matches.get_one::<PathBuf>(TOKEN_FILE_ARG);
             let token =
                 file.map(|file| secret::read_client_token("--token-file", file)).transpose()?;
             let profile = Profile { url: url.clone(), token, ..Profile::default() };
@@ -168,7 +169,7 @@ fn read_invite(matches: &ArgMatches) -> Result<Invite, String> {
             Invite::decode(&text::decode(&bytes.map_err(|why| format!("standard input: {why}"))?)?)?
         }
     };
-    if let Some(file) = matches.get_one::<PathBuf>(ROOT_CAS) {
+    if let Some(file) = matches.get_one::<PathBuf>(ROOT_CAS_ARG) {
         invite
             .root_cas
             .extend(read_certificates(file).map_err(|why| format!("--root-cas: {why}"))?);
@@ -190,9 +191,9 @@ fn read_pasted_invite() -> Result<Invite, String> {
 }
 
 /// Returns `USER@HOST`, with a number if a profile for another URL already has that name.
-fn default_name(profiles: &Profiles, profile: &Profile) -> String {
+fn default_profile_name(profiles: &Profiles, profile: &Profile) -> String {
     let host = split_url(&profile.url, &["http"]).map(|((host, _), ..)| host).unwrap_or_default();
-    let name = subject(profile).map(|user| user + "@").unwrap_or_default() + &host;
+    let name = token_subject(profile).map(|user| user + "@").unwrap_or_default() + &host;
     let name = name.replace(|c: char| !c.is_ascii_alphanumeric() && !".@".contains(c), "-");
     let name = name.trim_start_matches(['-', '.', '@']);
     let name: String = name.chars().take(PROFILE_NAME_MAX - 8).collect();
@@ -206,14 +207,14 @@ pub(super) fn describe_token(profile: &Profile) -> String {
     if profile.token.is_none() {
         return "no token".into();
     }
-    let patterns = patterns(profile.token.as_deref());
+    let patterns = allowed_patterns(profile.token.as_deref());
     let is_stored = profile.token.as_ref().is_some_and(|it| is_credential(it.as_bytes()));
     let names = patterns.iter().map(pico_core::auth::EndpointPattern::as_str);
     let names: Vec<_> =
         names.map(|it| if is_stored && it == "*" { "plain names" } else { it }).collect();
     let names = if names.is_empty() { String::new() } else { format!(" for {}", names.join(", ")) };
     let caveat = profile.token.as_deref().map_or("", token::expiry_caveat);
-    match expiry(profile).and_then(|at| Some((at <= Clock::unix_now(), Clock::utc(at)?))) {
+    match token_expiry(profile).and_then(|at| Some((at <= Clock::unix_now(), Clock::utc(at)?))) {
         Some((true, at)) => format!("the token{names} expired at {at}{caveat}"),
         Some((false, at)) => format!("the token{names} expires at {at}"),
         None if is_stored => {
@@ -242,20 +243,20 @@ pub(super) fn warn_if_unencrypted(profile: &Profile) {
     }
 }
 
-fn subject(profile: &Profile) -> Option<String> {
+fn token_subject(profile: &Profile) -> Option<String> {
     Some(token::unverified_claims(profile.token.as_ref()?)?.get("sub")?.as_str()?.to_owned())
 }
 
 /// Returns when a profile's token expires, in Unix seconds, if the token reveals that.
-fn expiry(profile: &Profile) -> Option<u64> {
+fn token_expiry(profile: &Profile) -> Option<u64> {
     auth::numeric_date(&token::unverified_claims(profile.token.as_ref()?)?, "exp")
 }
 
 const INVITE_ARG: &str = "invite";
 const NAME_ARG: &str = "name";
 const URL_ARG: &str = "url";
-const TOKEN_FILE: &str = "token-file";
-const ROOT_CAS: &str = "root-cas";
+const TOKEN_FILE_ARG: &str = "token-file";
+const ROOT_CAS_ARG: &str = "root-cas";
 /// Maximum size of standard input in bytes.
 const INPUT_MAX: u64 = 64 * 1024;
 

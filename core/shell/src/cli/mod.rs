@@ -109,7 +109,7 @@ fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         Some(("invite", matches)) => invite::run::<P>(matches),
         Some(("login", matches)) => login::login(matches),
         Some(("logout", matches)) => login::logout(matches),
-        Some(("profile", matches)) => login::profile(matches),
+        Some(("profile", matches)) => login::run_profile(matches),
         Some(("doctor", matches)) => doctor::run::<P>(matches),
         Some(("forward", matches)) => forward::run::<P>(matches),
         Some(("service", matches)) => service::run::<P>(matches),
@@ -178,7 +178,7 @@ fn command(runtime: &'static str) -> Command {
         .subcommand(status::command())
         .subcommand(status::explain::command())
         .subcommands(manage::commands())
-        .subcommand(bench::command().mut_subcommand("http", notes_in_long_help))
+        .subcommand(bench::command().mut_subcommand("http", move_notes_to_long_help))
         .subcommand(config::command())
         .subcommand(cert::command())
         .subcommand(completions::command())
@@ -199,13 +199,13 @@ fn command(runtime: &'static str) -> Command {
         );
     #[cfg(unix)]
     let pico = pico
-        .mut_subcommand("server", |server| server.arg(cluster::parent_flag()))
+        .mut_subcommand("server", |server| server.arg(cluster::parent_pid_flag()))
         .subcommand(cluster::command());
     help::group_commands(pico)
 }
 
 /// Moves a command's notes and examples to `--help`, so that `-h` fits on one screen.
-fn notes_in_long_help(command: Command) -> Command {
+fn move_notes_to_long_help(command: Command) -> Command {
     let notes = command.get_after_help().cloned().unwrap_or_default();
     command.after_long_help(notes).after_help("Use --help for details and examples.")
 }
@@ -225,22 +225,25 @@ fn usage_error(error: &clap::Error, pico: &Command) -> Refusal {
     if error.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand
         || error.kind() == ErrorKind::MissingSubcommand
     {
-        return Refusal(missing_command(error));
+        return Refusal(missing_command_message(error));
     }
-    let (path, typed) = typed_path(pico);
-    if let Some(why) = without_secret(error).or_else(|| ngrok::explain(error, &path, typed)) {
+    let (path, typed) = invoked_subcommands(pico);
+    if let Some(why) =
+        redacted_error_message(error).or_else(|| ngrok::explain_unsupported(error, &path, typed))
+    {
         return Refusal(why);
     }
     if let Some(ContextValue::String(argument)) = error.get(ContextKind::InvalidArg) {
         if argument.contains("gossip.tls.") {
             return Refusal(format!("{argument} {}", settings::UNAVAILABLE_MESSAGE));
         }
-        if argument == "--config" && typed_command(argument, pico).get_name() == "agent" {
+        if argument == "--config" && subcommand_before_flag(argument, pico).get_name() == "agent" {
             let why = "expected a subcommand; did you mean pico agent start --config FILE?";
             return Refusal(why.into());
         }
         if error.kind() == ErrorKind::UnknownArgument
-            && let Some(why) = expose::wrong_protocol(typed_command(argument, pico), argument)
+            && let Some(why) =
+                expose::wrong_protocol_hint(subcommand_before_flag(argument, pico), argument)
         {
             return Refusal(why.into());
         }
@@ -271,7 +274,7 @@ fn usage_error(error: &clap::Error, pico: &Command) -> Refusal {
         message.push_str(line);
     }
     if let Some(ContextValue::String(name)) = error.get(ContextKind::InvalidSubcommand)
-        && typed_command("--", pico).get_name() == "revoke"
+        && subcommand_before_flag("--", pico).get_name() == "revoke"
     {
         // The word may instead be a misspelled subcommand.
         let name = error.get(ContextKind::SuggestedSubcommand).map_or(name.as_str(), |_| "NAME");
@@ -282,7 +285,7 @@ fn usage_error(error: &clap::Error, pico: &Command) -> Refusal {
 }
 
 /// Describes an error about an argument that looks like a secret, which clap would repeat.
-fn without_secret(error: &clap::Error) -> Option<String> {
+fn redacted_error_message(error: &clap::Error) -> Option<String> {
     let text = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
     let (argument, value) = (text(ContextKind::InvalidArg), text(ContextKind::InvalidValue));
     // The shell splits a wrapped invite into arguments that cannot be recognized on their own.
@@ -300,7 +303,7 @@ fn without_secret(error: &clap::Error) -> Option<String> {
 }
 
 /// Returns the parser for an argument that names a file or directory that the command may create.
-fn new_path_parser() -> impl TypedValueParser<Value = PathBuf> {
+fn creatable_path_parser() -> impl TypedValueParser<Value = PathBuf> {
     PathBufValueParser::new()
         .try_map(|path| file_name::check_new(&path).map(|()| file_name::expand_home(&path)))
 }
@@ -316,21 +319,21 @@ fn path_parser() -> impl TypedValueParser<Value = PathBuf> {
 /// would miss such flags.
 fn flags_ending_in(flag: &str, pico: &Command) -> Vec<String> {
     let Some(end) = flag.strip_prefix("--").map(|name| format!(".{name}")) else { return vec![] };
-    let typed = typed_command(flag, pico);
+    let typed = subcommand_before_flag(flag, pico);
     let shown = typed.get_arguments().filter(|flag| !flag.is_hide_set()).filter_map(Arg::get_long);
     let is_meant = |name: &&str| name.trim_end_matches('s').ends_with(end.trim_end_matches('s'));
     shown.filter(is_meant).map(|name| format!("--{name}")).collect()
 }
 
 /// Returns the subcommand that the command line names before `flag`.
-fn typed_command<'a>(flag: &str, pico: &'a Command) -> &'a Command {
+fn subcommand_before_flag<'a>(flag: &str, pico: &'a Command) -> &'a Command {
     let is_other = |word: &OsString| !word.as_encoded_bytes().starts_with(flag.as_bytes());
     let words = std::env::args_os().skip(1).take_while(is_other);
     words.fold(pico, |command, word| command.find_subcommand(word).unwrap_or(command))
 }
 
 /// Returns the names of the subcommands at the start of the command line, and the last subcommand.
-fn typed_path(pico: &Command) -> (Vec<&str>, &Command) {
+fn invoked_subcommands(pico: &Command) -> (Vec<&str>, &Command) {
     let (mut path, mut command) = (Vec::new(), pico);
     for word in std::env::args_os().skip(1) {
         let Some(next) = command.find_subcommand(word) else { break };
@@ -341,7 +344,7 @@ fn typed_path(pico: &Command) -> (Vec<&str>, &Command) {
 }
 
 /// Returns the error message for a missing command or subcommand.
-fn missing_command(error: &clap::Error) -> String {
+fn missing_command_message(error: &clap::Error) -> String {
     if let Some(ContextValue::String(command)) = error.get(ContextKind::InvalidSubcommand)
         // Skip the first word, which is the name of the executable.
         && let Some((_, below)) = command.split_once(' ')

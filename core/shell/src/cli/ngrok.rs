@@ -14,7 +14,7 @@ pub(super) fn accept_aliases(command: Command) -> Command {
     let is_http = command.get_name() == "http";
     command.mut_args(|arg: Arg| {
         if is_http && arg.is_positional() {
-            return arg.value_parser(folder_of_url);
+            return arg.value_parser(file_url_to_path);
         }
         match ALIASES.iter().find(|(_, own)| arg.get_long() == Some(*own)) {
             Some((alias, _)) => arg.alias(*alias),
@@ -25,7 +25,11 @@ pub(super) fn accept_aliases(command: Command) -> Command {
 
 /// Returns the error message for a flag or subcommand of ngrok that `command` does not have. `path`
 /// has the names of the subcommands that lead to `command`.
-pub(super) fn explain(error: &clap::Error, path: &[&str], command: &Command) -> Option<String> {
+pub(super) fn explain_unsupported(
+    error: &clap::Error,
+    path: &[&str],
+    command: &Command,
+) -> Option<String> {
     if error.kind() == ErrorKind::InvalidSubcommand {
         let ContextValue::String(name) = error.get(ContextKind::InvalidSubcommand)? else {
             return None;
@@ -36,7 +40,8 @@ pub(super) fn explain(error: &clap::Error, path: &[&str], command: &Command) -> 
             return Some(format!("expected a command; did you mean pico http {service}?"));
         }
         let typed = [path, &[name.as_str()]].concat().join(" ");
-        let (_, advice) = COMMANDS.iter().find(|(own, _)| own.split('|').any(|it| it == typed))?;
+        let (_, advice) =
+            UNSUPPORTED_COMMANDS.iter().find(|(own, _)| own.split('|').any(|it| it == typed))?;
         return Some(format!("unknown command {typed}; {advice}"));
     }
     let ContextValue::String(flag) = error.get(ContextKind::InvalidArg)? else { return None };
@@ -59,8 +64,8 @@ pub(super) fn explain(error: &clap::Error, path: &[&str], command: &Command) -> 
         (
             ["tcp" | "udp"] | ["agent", "tcp" | "udp"],
             "url" | "remote-addr" | "remote-port" | "port",
-        ) => TCP_ADDRESS.into(),
-        (["http"], "url" | "domain" | "hostname") => public_name(flag),
+        ) => TCP_ADDRESS_ADVICE.into(),
+        (["http"], "url" | "domain" | "hostname") => public_url_advice(flag),
         (["agent", "http"], "domain" | "hostname" | "subdomain") => {
             "give the endpoint's name before the service, as in pico agent http shop 3000".into()
         }
@@ -79,12 +84,12 @@ fn flag_advice(name: &str, command: &Command) -> Option<String> {
         Some(prefix) => name.starts_with(prefix),
         None => name == *pattern,
     };
-    let (_, advice) = FLAGS.iter().find(|(patterns, _)| patterns.iter().any(fits))?;
+    let (_, advice) = UNSUPPORTED_FLAGS.iter().find(|(patterns, _)| patterns.iter().any(fits))?;
     Some((*advice).into())
 }
 
 /// Explains how to choose the public URL. The example uses the first label of the flag's value.
-fn public_name(flag: &str) -> String {
+fn public_url_advice(flag: &str) -> String {
     let mut words = std::env::args_os().map(|word| word.to_string_lossy().into_owned());
     let value = words.find_map(|word| match word.strip_prefix(flag)? {
         "" => Some(None),
@@ -106,7 +111,7 @@ fn public_name(flag: &str) -> String {
 }
 
 /// Converts a `file://` URL to a path (RFC 8089). Returns any other address unchanged.
-fn folder_of_url(address: &str) -> Result<String, String> {
+fn file_url_to_path(address: &str) -> Result<String, String> {
     let Some(path) = address.strip_prefix("file://") else { return Ok(address.into()) };
     let path = path.strip_prefix("localhost").filter(|it| it.starts_with('/')).unwrap_or(path);
     // On Windows, a drive letter follows the slash, as in `file:///C:/site`.
@@ -132,7 +137,7 @@ const ALIASES: &[(&str, &str)] = &[
 ];
 
 /// The other flags of ngrok, in which `*` stands for any ending, and the alternatives.
-const FLAGS: &[(&[&str], &str)] = &[
+const UNSUPPORTED_FLAGS: &[(&[&str], &str)] = &[
     (
         &["auth", "pass", "password", "user", "username"],
         "use --basic-auth USER:PASSWORD for HTTP, or --private",
@@ -182,9 +187,9 @@ const FLAGS: &[(&[&str], &str)] = &[
 ];
 
 /// The commands of ngrok, and the alternatives.
-const COMMANDS: &[(&str, &str)] = &[
-    ("authtoken", LOG_IN),
-    ("config add-authtoken", LOG_IN),
+const UNSUPPORTED_COMMANDS: &[(&str, &str)] = &[
+    ("authtoken", LOGIN_ADVICE),
+    ("config add-authtoken", LOGIN_ADVICE),
     ("config add-connect-url", "run pico login, or pico login --url URL --token-file FILE"),
     ("config edit", "edit the file that you pass to --config, and test it with pico config check"),
     ("diagnose", "run pico doctor"),
@@ -199,7 +204,7 @@ const COMMANDS: &[(&str, &str)] = &[
     ("version", "run pico --version"),
 ];
 
-const LOG_IN: &str = "run pico login, and paste the invite from the server's operator";
+const LOGIN_ADVICE: &str = "run pico login, and paste the invite from the server's operator";
 
-const TCP_ADDRESS: &str = "for a port on the server, use --public-port or --public-port=NUMBER; to \
-    select the server, use --connect.url";
+const TCP_ADDRESS_ADVICE: &str = "for a port on the server, use --public-port or \
+    --public-port=NUMBER; to select the server, use --connect.url";

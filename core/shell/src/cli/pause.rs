@@ -9,13 +9,13 @@ use std::io;
 use std::sync::{Arc, Mutex};
 
 /// The agent's paused state, and the workers and screen to notify when it changes.
-pub(super) struct Pause {
+pub(super) struct PauseControl {
     paused: Mutex<bool>,
     mailboxes: Mailboxes<Message>,
     screen: Arc<Screen>,
 }
 
-impl Pause {
+impl PauseControl {
     /// On Unix, starts a thread that pauses the agent on SIGUSR1 and resumes it on SIGUSR2. Call
     /// this before the runtime installs its signal handlers.
     #[cfg_attr(
@@ -33,7 +33,7 @@ impl Pause {
             let mut signals = signal_hook::iterator::Signals::new([SIGUSR1, SIGUSR2])?;
             let pause = Arc::clone(&pause);
             let handle = move || {
-                signals.forever().for_each(|signal| pause.change(|_| signal == SIGUSR1));
+                signals.forever().for_each(|signal| pause.update_paused(|_| signal == SIGUSR1));
             };
             pico_io::sys::thread::spawn("pico-pause", handle)?;
         }
@@ -45,12 +45,12 @@ impl Pause {
         let screen = Arc::clone(&self.screen);
         screen.on_key_press(move |key| {
             if key.eq_ignore_ascii_case(&'p') {
-                self.change(|paused| !paused);
+                self.update_paused(|paused| !paused);
             }
         });
     }
 
-    fn change(&self, next: impl FnOnce(bool) -> bool) {
+    fn update_paused(&self, next: impl FnOnce(bool) -> bool) {
         let mut paused = lock(&self.paused);
         let next = next(*paused);
         if std::mem::replace(&mut *paused, next) != next {

@@ -15,7 +15,7 @@ pub(super) fn detect() -> Vec<IpAddr> {
 }
 
 /// Returns this machine's private IPv4 address if it reaches the internet through NAT.
-pub(super) fn behind_nat() -> Option<IpAddr> {
+pub(super) fn address_behind_nat() -> Option<IpAddr> {
     default_source_addresses().find(|ip| ip.is_ipv4() && !is_public(*ip))
 }
 
@@ -36,14 +36,14 @@ fn stable_address(source: Ipv6Addr, table: &str) -> Option<Ipv6Addr> {
     let parse = |line: &str| {
         let mut fields = line.split_whitespace().map(|hex| u128::from_str_radix(hex, 16).ok());
         let (bits, flags) = (fields.next()??, fields.nth(3)??);
-        let is_usable = flags & TEMPORARY == 0 && bits >> 64 == source.to_bits() >> 64;
+        let is_usable = flags & TEMPORARY_ADDRESS_FLAG == 0 && bits >> 64 == source.to_bits() >> 64;
         is_usable.then_some(Ipv6Addr::from_bits(bits))
     };
     table.lines().filter_map(parse).min_by_key(|ip| *ip != source)
 }
 
 /// Linux's `IFA_F_TEMPORARY`.
-const TEMPORARY: u128 = 1;
+const TEMPORARY_ADDRESS_FLAG: u128 = 1;
 
 #[cfg(test)]
 mod tests {

@@ -1,7 +1,7 @@
 //! `--public-port`: requests a public port for an agent's endpoint (`spec/ports.md`).
 
 use super::admin::{Session, error_code};
-use super::admin_target::{AdminTarget, Credentials, Source};
+use super::admin_target::{AdminTarget, Credentials, UrlSource};
 use super::manage::port;
 use super::manage::requests::{warn, warnings};
 use super::option;
@@ -26,7 +26,8 @@ pub(super) struct PortRequest {
 }
 
 pub(super) fn argument() -> Arg {
-    let parse = |text: &str| if text == ANY { Ok(None) } else { port::number(text).map(Some) };
+    let parse =
+        |text: &str| if text == ANY { Ok(None) } else { port::parse_port_number(text).map(Some) };
     option(FLAG, "NUMBER", "Open a port on the server, to which anybody can connect")
         .num_args(0..=1)
         .require_equals(true)
@@ -34,7 +35,7 @@ pub(super) fn argument() -> Arg {
         .value_parser(parse)
 }
 
-pub(super) fn is_given(matches: &ArgMatches) -> bool {
+pub(super) fn is_requested(matches: &ArgMatches) -> bool {
     matches!(matches.try_get_one::<Option<u16>>(FLAG), Ok(Some(_)))
 }
 
@@ -74,7 +75,7 @@ impl PortRequest {
                 url,
                 credentials: Credentials::Tenant(token),
                 tls,
-                source: Source::Agent,
+                source: UrlSource::AgentServer,
             },
             proxy,
             body: json!({ "endpoint": endpoint.as_str(), "protocols": [protocol], "port": number }),
@@ -94,7 +95,7 @@ impl PortRequest {
             io::Result::Ok(())
         };
         let Err(error) = attempt() else { return Ok(()) };
-        if !is_transient(&error) {
+        if !is_transient_error(&error) {
             return Err(io::Error::other(format!("--{FLAG}: {error}")).into());
         }
         warn(&format!("--{FLAG}: {error}; retrying in the background"));
@@ -102,7 +103,7 @@ impl PortRequest {
             for earlier in 0.. {
                 thread::park_timeout(RETRY_BACKOFF.delay(earlier));
                 match attempt() {
-                    Err(error) if is_transient(&error) => {}
+                    Err(error) if is_transient_error(&error) => {}
                     Err(error) => return warn(&format!("--{FLAG}: {error}")),
                     Ok(()) => return,
                 }
@@ -112,7 +113,7 @@ impl PortRequest {
     }
 }
 
-fn is_transient(error: &io::Error) -> bool {
+fn is_transient_error(error: &io::Error) -> bool {
     let codes = ["not_ready", "overloaded", "quota_exceeded", "node_timeout", "internal"];
     error_code(error).map_or(error.kind() == io::ErrorKind::Other, |code| codes.contains(&code))
 }

@@ -1,7 +1,7 @@
 //! `pico revoke` and `pico disconnect`: revoke tokens or close tunnels on all nodes.
 
 use super::admin::{self, Session};
-use super::cert::quoted;
+use super::cert::shell_quote_path;
 use super::option;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Arg, ArgMatches, Command};
@@ -85,7 +85,7 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     let Some((of, matches)) = removal.unwrap_or(matches).subcommand() else {
         return Err(Refusal("expected pico revoke token, subject or endpoint".into()).into());
     };
-    let targets = Target::read(of, matches)?;
+    let targets = Target::from_matches(of, matches)?;
     let asked = matches.try_get_one::<Duration>(LASTS_ARG).ok().flatten();
     let asked = asked.map(|lasts| lasts.as_secs().max(1));
     if asked.is_some() && targets.iter().any(|target| asked < target.seconds_remaining()) {
@@ -97,7 +97,7 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     // A failure for one token of an invite must not leave the other token valid.
     for target in &targets {
         result = result.and(match removal {
-            Some(_) => remove(target, &mut session),
+            Some(_) => remove_revocation(target, &mut session),
             None => revoke(target, asked, &mut session),
         });
     }
@@ -117,7 +117,7 @@ struct Target<'a> {
 impl<'a> Target<'a> {
     /// Returns one target, or one for each token of an invite. An admin token comes last, because
     /// the command itself may be using it.
-    fn read(of: &'a str, matches: &ArgMatches) -> Result<Vec<Self>, Refusal> {
+    fn from_matches(of: &'a str, matches: &ArgMatches) -> Result<Vec<Self>, Refusal> {
         let issuer = matches.try_get_one::<String>(ISSUER_ARG).ok().flatten();
         let name = matches.get_one::<String>(NAME_ARG).cloned().unwrap_or_default();
         let file = token_file(&name).filter(|_| of == "token" && !contains_invite(&name));
@@ -125,7 +125,7 @@ impl<'a> Target<'a> {
         let text = in_file.transpose().map_err(Refusal)?.unwrap_or_else(|| name.clone());
         let invited = invite::extract_tokens(&text).map_err(|why| Refusal(format!("ID: {why}")))?;
         if invited.is_none() && !contains_jwt(&text) && text == name {
-            if is_part_of_invite(&name) {
+            if looks_like_invite_fragment(&name) {
                 return Err(Refusal(invite::DAMAGED_MESSAGE.into()));
             }
             return Ok(vec![Self { kind: of, name, issuer: issuer.cloned(), claims: None }]);
@@ -158,7 +158,7 @@ impl<'a> Target<'a> {
     }
 
     /// Returns the request target for the admin port.
-    fn path(&self) -> String {
+    fn request_path(&self) -> String {
         let issuer =
             self.issuer.as_ref().map(|issuer| format!("&issuer={}", percent_encode(issuer)));
         format!(
@@ -182,7 +182,7 @@ impl<'a> Target<'a> {
     /// Returns the warning for a name that matches no tunnel, with what the user may have meant.
     fn unmatched_warning(&self) -> String {
         let user = self.name.split_once('@').map(|(user, _)| user);
-        let subject = quoted(Path::new(user.unwrap_or(&self.name)));
+        let subject = shell_quote_path(Path::new(user.unwrap_or(&self.name)));
         let advice = match (self.kind, user) {
             ("token", None) if self.name.contains(['.', '/']) => {
                 "no such file exists, so the argument was used as a token ID; check the path".into()
@@ -230,7 +230,7 @@ impl<'a> Target<'a> {
 }
 
 /// Returns whether `name` is base32 and too long for an ID, like an invite that has lost its start.
-fn is_part_of_invite(name: &str) -> bool {
+fn looks_like_invite_fragment(name: &str) -> bool {
     name.split(|c| !matches!(c, 'a'..='z' | '2'..='7'))
         .any(|run| run.len() > 256 && run.contains(char::is_numeric))
 }
@@ -249,7 +249,7 @@ fn token_file(argument: &str) -> Option<&Path> {
 }
 
 fn revoke(target: &Target<'_>, asked: Option<u64>, session: &mut Session) -> Result<(), Failure> {
-    let mut path = target.path();
+    let mut path = target.request_path();
     if let Some(lasts) = asked
         .or(target.seconds_remaining().filter(|remaining| *remaining > PERMANENT_SECONDS.into()))
     {
@@ -264,7 +264,7 @@ fn revoke(target: &Target<'_>, asked: Option<u64>, session: &mut Session) -> Res
         return Err(io::Error::other(error).into());
     }
     if target.kind != "token" {
-        check_time(revocation.at.into(), sent)?;
+        check_clock_skew(revocation.at.into(), sent)?;
         wait_for_next_second();
     }
     let closed = match tunnels {
@@ -297,7 +297,7 @@ fn revoke(target: &Target<'_>, asked: Option<u64>, session: &mut Session) -> Res
 
 /// Compares the time of a revocation with this machine's clock, because a node without peers cannot
 /// detect that its own clock is late.
-fn check_time(at: u64, sent: u64) -> io::Result<()> {
+fn check_clock_skew(at: u64, sent: u64) -> io::Result<()> {
     let late = sent.saturating_sub(at);
     let why = format!(
         "the revocation covers only tokens issued up to {}, because the node's clock is {} behind \
@@ -313,8 +313,8 @@ fn check_time(at: u64, sent: u64) -> io::Result<()> {
     Ok(())
 }
 
-fn remove(target: &Target<'_>, session: &mut Session) -> Result<(), Failure> {
-    let answer = session.delete(&target.path())?;
+fn remove_revocation(target: &Target<'_>, session: &mut Session) -> Result<(), Failure> {
+    let answer = session.delete(&target.request_path())?;
     let RemovalReceipt { removed, extent } =
         serde_json::from_slice(answer.as_bytes()).map_err(io::Error::other)?;
     if let Some(revocation) = removed.first() {
@@ -351,7 +351,7 @@ fn wait_for_next_second() {
 }
 
 pub(super) fn disconnect<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
-    let endpoint = percent_encode(&Target::read("endpoint", matches)?[0].name);
+    let endpoint = percent_encode(&Target::from_matches("endpoint", matches)?[0].name);
     let mut session = Session::open::<P>(matches)?;
     let found = session.get(&format!("/status/endpoints/{endpoint}")).map_err(|error| {
         let is_unknown = error.to_string().contains("not_found");
@@ -403,7 +403,7 @@ mod tests {
 
     #[test]
     fn a_revocation_that_is_dated_long_before_its_request_is_an_error() {
-        assert!(check_time(1_000, 1_600).is_err());
-        assert!(check_time(1_000, 1_001).is_ok() && check_time(1_600, 1_000).is_ok());
+        assert!(check_clock_skew(1_000, 1_600).is_err());
+        assert!(check_clock_skew(1_000, 1_001).is_ok() && check_clock_skew(1_600, 1_000).is_ok());
     }
 }

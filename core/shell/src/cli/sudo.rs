@@ -1,6 +1,6 @@
 //! Spells the commands that need root.
 
-use super::cert::quoted;
+use super::cert::shell_quote_path;
 use std::env;
 use std::path::Path;
 
@@ -8,7 +8,7 @@ use std::path::Path;
 ///
 /// `sudo` searches only the system's directories, where `pico` can be missing, an older version or,
 /// as on Debian, the editor nano. Some systems do not even search `/usr/local/bin`.
-pub(super) fn pico() -> String {
+pub(super) fn pico_as_root() -> String {
     let Ok(program) = env::current_exe() else { return format!("{}pico", prefix()) };
     let is_own = |path: &str| Path::new(path).canonicalize().ok().map(|it| it == program);
     let is_found =
@@ -16,7 +16,7 @@ pub(super) fn pico() -> String {
     format!(
         "{}{}",
         prefix(),
-        if is_found || cfg!(windows) { "pico".into() } else { quoted(&program) }
+        if is_found || cfg!(windows) { "pico".into() } else { shell_quote_path(&program) }
     )
 }
 
@@ -27,9 +27,9 @@ pub(super) fn prefix() -> &'static str {
 }
 
 /// Returns the advice for a command that lacks privileges.
-pub(super) fn advice() -> String {
+pub(super) fn privilege_advice() -> String {
     if cfg!(windows) {
         return "run this command in a terminal opened as administrator".into();
     }
-    format!("run this command as root, starting with {}", pico())
+    format!("run this command as root, starting with {}", pico_as_root())
 }

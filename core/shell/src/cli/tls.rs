@@ -7,7 +7,7 @@ use pico_io::config::{AGENT_KEYS, CLIENT_TLS_KEYS, Refusal};
 use pico_io::transport::tls::Profile;
 
 /// The flag that enables HTTP/2, in commands that support it.
-pub(crate) const HTTP2: &str = "http2";
+pub(crate) const HTTP2_ARG: &str = "http2";
 
 pub(crate) fn arguments() -> impl Iterator<Item = Arg> {
     CLIENT_TLS_KEYS.flags().map(with_agent_alias)
@@ -22,7 +22,7 @@ pub(super) fn with_agent_alias(flag: Arg) -> Arg {
 
 /// Builds the TLS profile for connecting to `host`, or returns `None` if the URL does not use TLS.
 /// `url` is the name of the URL argument, for error messages.
-pub(crate) fn profile(
+pub(crate) fn build_profile(
     matches: &ArgMatches,
     host: &str,
     secure: bool,
@@ -41,7 +41,7 @@ pub(crate) fn profile(
     }
     let mut tls = CLIENT_TLS_KEYS.read_flags_and_env(matches)?;
     // Only some commands define `--http2`.
-    tls.http2 = matches.try_get_one(HTTP2).ok().flatten().copied().unwrap_or_default();
+    tls.http2 = matches.try_get_one(HTTP2_ARG).ok().flatten().copied().unwrap_or_default();
     let refuse = |wrong: Vec<String>| {
         let lines = wrong.into_iter().map(|why| format!("--tls.{why}"));
         Refusal(lines.collect::<Vec<_>>().join("\n"))

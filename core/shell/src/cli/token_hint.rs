@@ -16,7 +16,7 @@ pub(crate) struct PresentedToken {
     /// The file from which the agent reloads its token.
     pub(crate) file: Option<PathBuf>,
     /// Whether the agent uses a profile.
-    is_logged_in: bool,
+    uses_profile: bool,
 }
 
 impl PresentedToken {
@@ -25,7 +25,7 @@ impl PresentedToken {
         Self {
             initial_token: agent.settings.token.clone(),
             file: agent.token_file.clone(),
-            is_logged_in: agent.login.is_some(),
+            uses_profile: agent.login.is_some(),
         }
     }
 
@@ -60,17 +60,21 @@ impl PresentedToken {
         let now = Clock::unix_now();
         let why = token::diagnose(&token, endpoint, now).unwrap_or_else(|| {
             match endpoint.rsplit_once('.') {
-                _ if status == 401 && is_credential(token.as_bytes()) => DELETED_MESSAGE.into(),
-                _ if status == 401 => UNKNOWN_MESSAGE.into(),
-                Some((_, parent)) => format!("{NOT_ALLOWED}, which is a name below {parent}"),
-                None => NOT_ALLOWED.into(),
+                _ if status == 401 && is_credential(token.as_bytes()) => {
+                    CREDENTIAL_DELETED_MESSAGE.into()
+                }
+                _ if status == 401 => UNKNOWN_TOKEN_MESSAGE.into(),
+                Some((_, parent)) => {
+                    format!("{ENDPOINT_NOT_ALLOWED_MESSAGE}, which is a name below {parent}")
+                }
+                None => ENDPOINT_NOT_ALLOWED_MESSAGE.into(),
             }
         });
         match &self.file {
             Some(file) => {
                 format!(": {why}; write a valid token to {} (no restart needed)", file.display())
             }
-            None if self.is_logged_in && status == 401 => {
+            None if self.uses_profile && status == 401 => {
                 format!(": {why}; ask for a new invite, run pico login, and restart the agent")
             }
             None => format!(": {why}"),
@@ -78,7 +82,8 @@ impl PresentedToken {
     }
 }
 
-const NOT_ALLOWED: &str = "the token does not allow this endpoint";
-const DELETED_MESSAGE: &str = "the credential was deleted or revoked, or belongs to another server";
-const UNKNOWN_MESSAGE: &str =
+const ENDPOINT_NOT_ALLOWED_MESSAGE: &str = "the token does not allow this endpoint";
+const CREDENTIAL_DELETED_MESSAGE: &str =
+    "the credential was deleted or revoked, or belongs to another server";
+const UNKNOWN_TOKEN_MESSAGE: &str =
     "the token is revoked or signed with an unknown key (see the server's log)";

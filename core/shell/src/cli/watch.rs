@@ -9,13 +9,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 /// The command line of an agent that watches its configuration file.
-pub(super) struct Watch {
+pub(super) struct ConfigWatch {
     matches: ArgMatches,
     file: PathBuf,
-    is_automatic: bool,
+    reloads_on_change: bool,
 }
 
-impl Watch {
+impl ConfigWatch {
     /// Defines the flag.
     pub(super) fn flag() -> Arg {
         super::flag(WATCH_ARG, "Apply changes to the file's listeners without a restart")
@@ -32,7 +32,11 @@ impl Watch {
             return Err(Refusal("--watch: --config must name a regular file, not a pipe".into()));
         }
         let file = file.filter(|_| is_automatic || super::daemon::status_file().is_some());
-        Ok(file.map(|file| Self { matches: matches.clone(), file, is_automatic }))
+        Ok(file.map(|file| Self {
+            matches: matches.clone(),
+            file,
+            reloads_on_change: is_automatic,
+        }))
     }
 
     /// Describes how to reload the configuration, and keeps the screen and the token hints current.
@@ -41,7 +45,7 @@ impl Watch {
         screen: Arc<Screen>,
         set_token: impl Fn(PresentedToken) + Send + Sync + 'static,
     ) -> Result<ReloadOptions, Refusal> {
-        let Self { matches, file, is_automatic } = self;
+        let Self { matches, file, reloads_on_change: is_automatic } = self;
         let (agent, settings) = Agent::load(AGENT_KEYS.sources(&matches), true)?;
         let profile = agent.login.map(|login| login.name);
         let load = move || {

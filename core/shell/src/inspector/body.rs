@@ -1,9 +1,9 @@
 //! Interprets a captured body: decompresses it, detects its format and masks its credentials.
 
 use super::decompress::{self, DECOMPRESSED_MAX, decompress};
-use super::json::text;
-use super::mask::{Mask, PLACEHOLDERS_MAX, pairs};
-use super::parts::{self, Message, Section};
+use super::json::to_string_lossy;
+use super::mask::{Mask, PLACEHOLDERS_MAX, form_pairs};
+use super::parts::{self, Message, MultipartSection};
 use super::reply::serialized_len;
 use super::route::form_decode;
 use super::store::Entry;
@@ -14,12 +14,12 @@ use serde_json::{Value, json};
 use std::borrow::Cow;
 
 /// A captured body without its content encoding.
-pub(super) struct Content<'a> {
+pub(super) struct DecodedBody<'a> {
     body: &'a Body,
     is_complete: bool,
     pub(super) bytes: Cow<'a, [u8]>,
     /// Why `bytes` is not the whole decompressed body, if it is not.
-    error: Option<decompress::Error>,
+    decompress_error: Option<decompress::Error>,
     format: Format<'a>,
 }
 
@@ -34,7 +34,7 @@ enum Format<'a> {
     WebSocket,
 }
 
-impl<'a> Content<'a> {
+impl<'a> DecodedBody<'a> {
     pub(super) fn of_request(entry: &'a Entry) -> Self {
         let (body, fields) = (&entry.progress.request, &entry.start.head.fields);
         Self::new(entry, body, fields, entry.is_request_complete())
@@ -52,27 +52,27 @@ impl<'a> Content<'a> {
         } else {
             Format::detect(&bytes, fields)
         };
-        Self { body, is_complete, bytes, error, format }
+        Self { body, is_complete, bytes, decompress_error: error, format }
     }
 
     /// Returns the body object of the API.
-    pub(super) fn describe(&self, mask: &mut Mask) -> Value {
+    pub(super) fn to_json(&self, mask: &mut Mask) -> Value {
         let is_text = matches!(self.format, Format::Json | Format::Form | Format::Text);
-        let is_exact = self.error.is_none() && str::from_utf8(&self.bytes).is_ok();
+        let is_exact = self.decompress_error.is_none() && str::from_utf8(&self.bytes).is_ok();
         let mut value = json!({
             "size": self.body.forwarded_bytes,
             "captured": self.body.bytes.len(),
             "truncated": self.body.truncated,
             "complete": self.is_complete,
             "decompressed": matches!(self.bytes, Cow::Owned(_)).then_some(self.bytes.len()),
-            "warning": self.error.map(|error| error.to_string()),
+            "warning": self.decompress_error.map(|error| error.to_string()),
             "format": self.format.name(),
             "editable": is_text && is_exact,
         });
-        let mut capacity = SHOWN_MAX.max(self.body.bytes.len().saturating_mul(6));
+        let mut capacity = SHOWN_BYTES_MAX.max(self.body.bytes.len().saturating_mul(6));
         if is_text {
             let (mut shown, is_exhausted) =
-                mask.with_placeholder_limit(|mask| text(&self.masked(mask)));
+                mask.with_placeholder_limit(|mask| to_string_lossy(&self.masked(mask)));
             if is_exhausted {
                 value["warning"] = too_many_credentials();
             }
@@ -89,7 +89,7 @@ impl<'a> Content<'a> {
             value["base64"] = BASE64.encode(&self.bytes).into();
         }
         if let (Some((parts, has_more)), is_exhausted) =
-            mask.with_placeholder_limit(|mask| self.parts(mask, capacity))
+            mask.with_placeholder_limit(|mask| self.parts_json(mask, capacity))
         {
             if has_more {
                 value["warning"] = format!("only the first {} parts are shown", parts.len()).into();
@@ -98,7 +98,7 @@ impl<'a> Content<'a> {
             }
             value["parts"] = parts.into();
         }
-        if mask.reveals() {
+        if mask.reveals_secrets() {
             value["raw_base64"] = BASE64.encode(&self.body.bytes).into();
         }
         value
@@ -107,18 +107,18 @@ impl<'a> Content<'a> {
     /// Returns the content with its credentials masked.
     pub(super) fn masked(&self, mask: &mut Mask) -> Vec<u8> {
         match self.format {
-            Format::Json | Format::Text => mask.text(&self.bytes),
+            Format::Json | Format::Text => mask.mask_text(&self.bytes),
             Format::Form => mask.mask_form(&self.bytes),
             Format::Multipart { boundary } => {
                 let (mut masked, mut copied) = (Vec::new(), 0);
-                for section in parts::sections(&self.bytes, boundary) {
-                    masked.extend_from_slice(&self.bytes[copied..section.content.start]);
+                for section in parts::multipart_sections(&self.bytes, boundary) {
+                    masked.extend_from_slice(&self.bytes[copied..section.content_range.start]);
                     if mask.is_exhausted() {
-                        masked.extend(mask.mask_value(&self.bytes[section.content.start..]));
+                        masked.extend(mask.mask_value(&self.bytes[section.content_range.start..]));
                         return masked;
                     }
                     masked.extend(self.masked_section(&section, mask));
-                    copied = section.content.end;
+                    copied = section.content_range.end;
                 }
                 masked.extend_from_slice(&self.bytes[copied..]);
                 masked
@@ -127,36 +127,41 @@ impl<'a> Content<'a> {
         }
     }
 
-    fn masked_section(&self, section: &Section<'_>, mask: &mut Mask) -> Vec<u8> {
+    fn masked_section(&self, section: &MultipartSection<'_>, mask: &mut Mask) -> Vec<u8> {
         let (name, content) =
-            (section.name.unwrap_or_default(), &self.bytes[section.content.clone()]);
-        if is_text(content) { mask.mask_field(name, content) } else { content.to_vec() }
+            (section.name.unwrap_or_default(), &self.bytes[section.content_range.clone()]);
+        if looks_like_text(content) {
+            mask.mask_form_field(name, content)
+        } else {
+            content.to_vec()
+        }
     }
 
     /// Describes up to [`PARTS_MAX`] parts in `capacity` bytes of JSON, if the format has parts.
     /// The flag is true if the body has more parts.
-    fn parts(&self, mask: &mut Mask, mut capacity: usize) -> Option<(Vec<Value>, bool)> {
+    fn parts_json(&self, mask: &mut Mask, mut capacity: usize) -> Option<(Vec<Value>, bool)> {
         let bytes = &*self.bytes;
         let parts: Box<dyn Iterator<Item = Value>> = match self.format {
             Format::Json | Format::Text | Format::Binary => return None,
-            Format::Form => Box::new(pairs(bytes).map(|(name, value)| {
+            Format::Form => Box::new(form_pairs(bytes).map(|(name, value)| {
                 let (name, value) = (form_decode(name), form_decode(value.unwrap_or_default()));
-                part(&mask.text(&name), value.len(), &mask.mask_field(&name, &value))
+                part_json(&mask.mask_text(&name), value.len(), &mask.mask_form_field(&name, &value))
             })),
             Format::Multipart { boundary } => {
-                Box::new(parts::sections(bytes, boundary).map(|it| {
+                Box::new(parts::multipart_sections(bytes, boundary).map(|it| {
                     let content = self.masked_section(&it, mask);
-                    let mut value = part(it.name.unwrap_or_default(), it.content.len(), &content);
-                    value["filename"] = it.filename.map(text).into();
-                    value["content_type"] = it.content_type.map(text).into();
+                    let mut value =
+                        part_json(it.name.unwrap_or_default(), it.content_range.len(), &content);
+                    value["filename"] = it.filename.map(to_string_lossy).into();
+                    value["content_type"] = it.content_type.map(to_string_lossy).into();
                     value
                 }))
             }
             Format::Grpc { encoding } => {
-                Box::new(parts::grpc_messages(bytes, encoding).map(|it| message(&it, mask)))
+                Box::new(parts::grpc_messages(bytes, encoding).map(|it| message_json(&it, mask)))
             }
             Format::WebSocket => {
-                Box::new(parts::websocket_messages(bytes).map(|it| message(&it, mask)))
+                Box::new(parts::websocket_messages(bytes).map(|it| message_json(&it, mask)))
             }
         };
         let mut shown = Vec::new();
@@ -178,16 +183,16 @@ impl<'a> Format<'a> {
         let kind = header.split(|byte| *byte == b';').next().unwrap_or_default();
         let kind = kind.trim_ascii().to_ascii_lowercase();
         let boundary =
-            parts::parameter(header, "boundary").filter(|it| (1..=200).contains(&it.len()));
+            parts::header_parameter(header, "boundary").filter(|it| (1..=200).contains(&it.len()));
         if let Some(boundary) = boundary.filter(|_| kind.starts_with(b"multipart/"))
-            && parts::sections(bytes, boundary).next().is_some()
+            && parts::multipart_sections(bytes, boundary).next().is_some()
         {
             Self::Multipart { boundary }
-        } else if kind.starts_with(b"application/grpc") && !is_text(bytes) {
+        } else if kind.starts_with(b"application/grpc") && !looks_like_text(bytes) {
             Self::Grpc { encoding: fields.get("grpc-encoding").unwrap_or_default() }
-        } else if !is_text(bytes) {
+        } else if !looks_like_text(bytes) {
             Self::Binary
-        } else if is_json(bytes) {
+        } else if looks_like_json(bytes) {
             // Check this first, because curl sends JSON as a form unless it is told otherwise.
             Self::Json
         } else if kind == b"application/x-www-form-urlencoded" {
@@ -237,31 +242,42 @@ fn too_many_credentials() -> Value {
     format!("after {PLACEHOLDERS_MAX} credentials, the rest is masked as a whole").into()
 }
 
-fn message(Message { kind, bytes }: &Message, mask: &mut Mask) -> Value {
-    let content = if is_text(bytes) { Cow::Owned(mask.text(bytes)) } else { Cow::from(bytes) };
-    part(kind.as_bytes(), bytes.len(), &content)
+fn message_json(Message { kind, bytes }: &Message, mask: &mut Mask) -> Value {
+    let content =
+        if looks_like_text(bytes) { Cow::Owned(mask.mask_text(bytes)) } else { Cow::from(bytes) };
+    part_json(kind.as_bytes(), bytes.len(), &content)
 }
 
 /// Describes a part whose content had `size` bytes before it was masked.
-fn part(name: &[u8], size: usize, content: &[u8]) -> Value {
-    if is_text(content) {
-        let format = if is_json(content) { "json" } else { "text" };
-        json!({ "name": text(name), "size": size, "format": format, "text": text(content) })
+fn part_json(name: &[u8], size: usize, content: &[u8]) -> Value {
+    if looks_like_text(content) {
+        let format = if looks_like_json(content) { "json" } else { "text" };
+        json!({
+            "name": to_string_lossy(name),
+            "size": size,
+            "format": format,
+            "text": to_string_lossy(content),
+        })
     } else {
-        json!({ "name": text(name), "size": size, "format": "binary", "base64": BASE64.encode(content) })
+        json!({
+            "name": to_string_lossy(name),
+            "size": size,
+            "format": "binary",
+            "base64": BASE64.encode(content),
+        })
     }
 }
 
 /// Returns `true` unless the bytes contain control characters that text does not have, or more
 /// invalid UTF-8 than a truncated character or another encoding of mostly ASCII text explains.
-fn is_text(bytes: &[u8]) -> bool {
+fn looks_like_text(bytes: &[u8]) -> bool {
     let is_binary = |byte: &u8| *byte < 0x20 && !b"\t\n\r\x0c\x1b".contains(byte);
     let invalid = || bytes.utf8_chunks().map(|chunk| chunk.invalid().len()).sum::<usize>();
     !bytes.iter().any(is_binary) && invalid() <= bytes.len() / 8
 }
 
 /// Returns `true` for a JSON object or array, or the beginning of one, or a sequence of them.
-fn is_json(bytes: &[u8]) -> bool {
+fn looks_like_json(bytes: &[u8]) -> bool {
     let mut values =
         serde_json::Deserializer::from_slice(bytes).into_iter::<serde::de::IgnoredAny>();
     matches!(bytes.trim_ascii_start().first(), Some(b'{' | b'['))
@@ -270,7 +286,7 @@ fn is_json(bytes: &[u8]) -> bool {
 
 /// The maximum size of the text and the parts of a small body, in bytes of JSON. A form appears as
 /// both, and JSON needs up to six bytes for one.
-const SHOWN_MAX: usize = DECOMPRESSED_MAX * 9 / 4;
+const SHOWN_BYTES_MAX: usize = DECOMPRESSED_MAX * 9 / 4;
 /// The maximum number of parts that are shown of one body.
 const PARTS_MAX: usize = 1000;
 /// The maximum number of content encodings of one body that are removed.

@@ -1,6 +1,6 @@
 //! Formats a captured request as a curl command for a POSIX shell or PowerShell.
 
-use super::body::Content;
+use super::body::DecodedBody;
 use super::mask::Mask;
 use super::powershell::{CurlOption, powershell_command};
 use super::store::Entry;
@@ -15,11 +15,11 @@ pub(super) fn command(entry: &Entry, mask: &mut Mask, shell: Shell) -> Option<St
         return None;
     }
     let (start, fields) = (&entry.start, &entry.start.head.fields);
-    let content = Content::of_request(entry);
+    let content = DecodedBody::of_request(entry);
     let masked = Some(mask.with_placeholder_limit(|mask| content.masked(mask)).0)
         .filter(|masked| *masked != *content.bytes);
     let body = masked.as_ref().unwrap_or(&entry.progress.request.bytes);
-    let (options, url) = request_line(entry, &mask.url(start.head.target()), body);
+    let (options, url) = request_options_and_url(entry, &mask.mask_url(start.head.target()), body);
     let mut headers = Vec::new();
     if start.origin.is_none() && start.public_url.is_none() {
         headers.push(format!("x-pico-endpoint: {}", start.endpoint).into_bytes());
@@ -43,8 +43,8 @@ pub(super) fn command(entry: &Entry, mask: &mut Mask, shell: Shell) -> Option<St
     let absent = own.filter(|name| fields.get(&name.to_ascii_lowercase()).is_none());
     headers.extend(absent.map(|name| format!("{name}:").into_bytes()));
     Some(match shell {
-        Shell::Posix => posix(&options, &url, &headers, body),
-        Shell::PowerShell => powershell(options, url, headers, body),
+        Shell::Posix => format_for_posix(&options, &url, &headers, body),
+        Shell::PowerShell => format_for_powershell(options, url, headers, body),
     })
 }
 
@@ -54,7 +54,7 @@ enum Url {
     Path(Vec<u8>),
 }
 
-fn powershell(
+fn format_for_powershell(
     mut options: Vec<CurlOption>,
     url: Url,
     headers: Vec<Vec<u8>>,
@@ -72,7 +72,7 @@ fn powershell(
     powershell_command(&options, body)
 }
 
-fn posix(options: &[CurlOption], url: &Url, headers: &[Vec<u8>], body: &[u8]) -> String {
+fn format_for_posix(options: &[CurlOption], url: &Url, headers: &[Vec<u8>], body: &[u8]) -> String {
     let mut words = vec!["curl".to_owned()];
     for (name, value) in options {
         words.push((*name).to_owned());
@@ -80,12 +80,12 @@ fn posix(options: &[CurlOption], url: &Url, headers: &[Vec<u8>], body: &[u8]) ->
     }
     words.push(match url {
         Url::Complete(url) => quote(url),
-        Url::Path(path) => UNKNOWN_ORIGIN.to_owned() + &quote(path),
+        Url::Path(path) => ORIGIN_PLACEHOLDER.to_owned() + &quote(path),
     });
     let mut lines = vec![words.join(" ")];
     lines.extend(headers.iter().map(|header| format!("-H {}", quote(header))));
     let mut input = String::new();
-    if body.len() <= ARGUMENT_MAX && is_printable(body) {
+    if body.len() <= INLINE_BODY_BYTES_MAX && is_printable(body) {
         lines.extend((!body.is_empty()).then(|| format!("--data-raw {}", quote(body))));
     } else {
         input = format!("printf %s '{}' | base64 -d |\n", BASE64.encode(body));
@@ -95,7 +95,7 @@ fn posix(options: &[CurlOption], url: &Url, headers: &[Vec<u8>], body: &[u8]) ->
 }
 
 /// Returns the options and the URL that select the method, the target and the protocol.
-fn request_line(entry: &Entry, target: &[u8], body: &[u8]) -> (Vec<CurlOption>, Url) {
+fn request_options_and_url(entry: &Entry, target: &[u8], body: &[u8]) -> (Vec<CurlOption>, Url) {
     let head = &entry.start.head;
     let mut options = Vec::new();
     match (head.method.as_str(), body.is_empty()) {
@@ -144,6 +144,6 @@ fn is_printable(bytes: &[u8]) -> bool {
 }
 
 /// Makes the shell take the origin from a variable, and fail if the variable is not set.
-const UNKNOWN_ORIGIN: &str = r#""${PICO_URL:?set it to the URL of the proxy port}""#;
+const ORIGIN_PLACEHOLDER: &str = r#""${PICO_URL:?set it to the URL of the proxy port}""#;
 /// The largest body that is passed as an argument. Linux limits an argument to 128 KiB.
-const ARGUMENT_MAX: usize = 64 * 1024;
+const INLINE_BODY_BYTES_MAX: usize = 64 * 1024;

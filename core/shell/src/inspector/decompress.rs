@@ -24,21 +24,23 @@ pub(super) fn decompress(
     limit: usize,
 ) -> Result<(), Error> {
     match &*encoding.to_ascii_lowercase() {
-        b"gzip" | b"x-gzip" => read(MultiGzDecoder::new(input), output, limit),
-        b"deflate" if has_zlib_header(input) => read(ZlibDecoder::new(input), output, limit),
+        b"gzip" | b"x-gzip" => read_limited(MultiGzDecoder::new(input), output, limit),
+        b"deflate" if has_zlib_header(input) => {
+            read_limited(ZlibDecoder::new(input), output, limit)
+        }
         // Some servers omit the zlib header (RFC 9110, section 8.4.1.2).
-        b"deflate" => read(DeflateDecoder::new(input), output, limit),
+        b"deflate" => read_limited(DeflateDecoder::new(input), output, limit),
         // The decoder would allocate up to 1 GiB for a large window, which is not valid in HTTP.
         b"br" if input.first().is_some_and(|byte| byte & 0x7f == BROTLI_LARGE_WINDOW) => {
             Err(Error::Invalid)
         }
-        b"br" => read(brotli_decompressor::Decompressor::new(input, 4096), output, limit),
+        b"br" => read_limited(brotli_decompressor::Decompressor::new(input, 4096), output, limit),
         b"zstd" => {
             let mut frames = input;
             while !frames.is_empty() {
                 let frame =
                     StreamingDecoder::new_with_max_window_size(&mut frames, ZSTD_WINDOW_MAX);
-                read(frame.map_err(|_| Error::Invalid)?, output, limit)?;
+                read_limited(frame.map_err(|_| Error::Invalid)?, output, limit)?;
             }
             Ok(())
         }
@@ -46,7 +48,7 @@ pub(super) fn decompress(
     }
 }
 
-fn read(mut decoder: impl Read, output: &mut Vec<u8>, limit: usize) -> Result<(), Error> {
+fn read_limited(mut decoder: impl Read, output: &mut Vec<u8>, limit: usize) -> Result<(), Error> {
     let mut piece = [0; 4096];
     loop {
         let count = decoder.read(&mut piece).map_err(|_: io::Error| Error::Invalid)?;

@@ -22,7 +22,7 @@ struct Edits {
 }
 
 /// Returns the replay of `entry` with `edits`, which is empty or a JSON object.
-pub(super) fn replay(
+pub(super) fn build_replay(
     entry: &Entry,
     ids: ReplayIds,
     edits: &[u8],
@@ -37,11 +37,11 @@ pub(super) fn replay(
             .map_err(|why| Error::bad_request(format!("the edits are invalid: {why}")))?,
     };
     let mut mask = Mask::new(false);
-    json::with_request(entry, &mut mask);
+    json::detail_without_response(entry, &mut mask);
     let (original, captured) = (&entry.start.head, &entry.progress.request);
-    let method = edits.method.as_deref().map_or(Ok(original.method.clone()), method)?;
-    let target = edits.target.as_deref().map(|text| target(text, &mask)).transpose()?;
-    let fields = edits.headers.as_deref().map(|list| headers(list, &mask)).transpose()?;
+    let method = edits.method.as_deref().map_or(Ok(original.method.clone()), edited_method)?;
+    let target = edits.target.as_deref().map(|text| edited_target(text, &mask)).transpose()?;
+    let fields = edits.headers.as_deref().map(|list| edited_headers(list, &mask)).transpose()?;
     let mut fields = fields.unwrap_or_else(|| original.fields.clone());
     let body = edited_body(&edits, &mask, body_max)?.unwrap_or_else(|| captured.bytes.clone());
     let had_length = fields.get("content-length").is_some();
@@ -64,15 +64,15 @@ pub(super) fn replay(
     })
 }
 
-fn method(text: &str) -> Result<Method, Error> {
+fn edited_method(text: &str) -> Result<Method, Error> {
     let method = text.parse().ok().filter(|method| *method != Method::CONNECT && text.len() <= 64);
     method.ok_or_else(|| Error::bad_request("method: expected an HTTP method other than CONNECT"))
 }
 
 /// Accepts only a path, because a service that is a proxy would follow an absolute URL.
-fn target(text: &str, mask: &Mask) -> Result<Vec<u8>, Error> {
+fn edited_target(text: &str, mask: &Mask) -> Result<Vec<u8>, Error> {
     let is_valid = |it: &Vec<u8>| it.starts_with(b"/") && valid_target(it) && !it.contains(&b'#');
-    mask.restore(text.as_bytes(), HEAD_MAX).filter(is_valid).ok_or_else(|| {
+    mask.unmask(text.as_bytes(), HEAD_MAX).filter(is_valid).ok_or_else(|| {
         Error::bad_request(
             "target: expected a path that starts with /; percent-encode spaces, # and non-ASCII \
              characters",
@@ -80,14 +80,14 @@ fn target(text: &str, mask: &Mask) -> Result<Vec<u8>, Error> {
     })
 }
 
-fn headers(list: &[(String, String)], mask: &Mask) -> Result<Fields, Error> {
+fn edited_headers(list: &[(String, String)], mask: &Mask) -> Result<Fields, Error> {
     let (mut fields, mut capacity) = (Fields::new(), HEAD_MAX);
     for (name, value) in list {
         let wrong = |why| Error::bad_request(format!("headers: {name:?} {why}"));
         if !valid_name(name.as_bytes()) {
             return Err(wrong("is not a valid header name"));
         }
-        let value = mask.restore(value.as_bytes().trim_ascii(), capacity);
+        let value = mask.unmask(value.as_bytes().trim_ascii(), capacity);
         let value = value.filter(|value| name.len() + value.len() < capacity);
         let value = value.ok_or_else(|| wrong("makes the headers too large"))?;
         if !valid_value(&value) {
@@ -103,7 +103,7 @@ fn edited_body(edits: &Edits, mask: &Mask, limit: usize) -> Result<Option<Vec<u8
     let body = match (&edits.body, &edits.body_base64) {
         (None, None) => return Ok(None),
         (Some(_), Some(_)) => return Err(Error::bad_request("set body or body_base64, not both")),
-        (Some(text), None) => mask.restore(text.as_bytes(), limit),
+        (Some(text), None) => mask.unmask(text.as_bytes(), limit),
         (None, Some(text)) => {
             let wrong = |why| Error::bad_request(format!("body_base64: {why}"));
             Some(BASE64.decode(text.as_bytes()).map_err(wrong)?).filter(|it| it.len() <= limit)

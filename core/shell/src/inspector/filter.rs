@@ -1,7 +1,7 @@
 //! The query parameters that select requests for a list.
 
 use super::reply::Error;
-use super::route::{boolean, form_decode, unknown_parameter};
+use super::route::{form_decode, parse_bool, unknown_parameter};
 use super::store::Entry;
 use pico_core::head::Fields;
 use std::ops::RangeInclusive;
@@ -11,16 +11,16 @@ use std::time::Duration;
 #[derive(Default, Debug)]
 pub(super) struct Filter {
     /// Select only requests that changed after this version, and wait for one.
-    pub(super) since: Option<u64>,
+    pub(super) since_version: Option<u64>,
     pub(super) limit: usize,
-    pub(super) reveal: bool,
-    before: Option<u64>,
+    pub(super) reveal_secrets: bool,
+    before_id: Option<u64>,
     endpoint: Option<String>,
     method: Option<String>,
     path: Option<String>,
     status: Option<Status>,
     min_duration: Option<Duration>,
-    text: Option<String>,
+    search_text: Option<String>,
 }
 
 #[derive(Debug)]
@@ -29,7 +29,7 @@ enum Status {
     /// A status from 400, or a call that failed.
     Error,
     /// A call in flight.
-    Open,
+    InFlight,
 }
 
 impl Filter {
@@ -39,13 +39,13 @@ impl Filter {
             let wrong = |expected| Error::bad_request(format!("{name}: expected {expected}"));
             let number = || value.parse::<u64>().map_err(|_| wrong("a whole number"));
             match name.as_str() {
-                "since" => filter.since = Some(number()?),
-                "before" => filter.before = Some(number()?),
+                "since" => filter.since_version = Some(number()?),
+                "before" => filter.before_id = Some(number()?),
                 "limit" => {
                     let limit = value.parse().ok().filter(|limit| (1..=1000).contains(limit));
                     filter.limit = limit.ok_or_else(|| wrong("a number from 1 to 1000"))?;
                 }
-                "reveal" => filter.reveal = boolean(&name, &value)?,
+                "reveal" => filter.reveal_secrets = parse_bool(&name, &value)?,
                 "endpoint" => filter.endpoint = Some(value),
                 "method" => filter.method = Some(value),
                 "path" => filter.path = Some(value),
@@ -54,7 +54,7 @@ impl Filter {
                     filter.status = Some(Status::parse(&value).ok_or_else(|| wrong(expected))?);
                 }
                 "min_ms" => filter.min_duration = Some(Duration::from_millis(number()?)),
-                "q" => filter.text = Some(value),
+                "q" => filter.search_text = Some(value),
                 _ => return Err(unknown_parameter(&name)),
             }
         }
@@ -65,8 +65,8 @@ impl Filter {
         let (start, end) = (&entry.start, entry.progress.end.as_ref());
         let path = || start.head.target().split(|byte| *byte == b'?').next().unwrap_or_default();
         let is_method = |method: &String| method.eq_ignore_ascii_case(start.head.method.as_str());
-        self.since.is_none_or(|version| entry.version > version)
-            && self.before.is_none_or(|id| entry.id < id)
+        self.since_version.is_none_or(|version| entry.version > version)
+            && self.before_id.is_none_or(|id| entry.id < id)
             && self.endpoint.as_ref().is_none_or(|name| name == start.endpoint.as_str())
             && self.method.as_ref().is_none_or(is_method)
             && self.path.as_ref().is_none_or(|prefix| path().starts_with(prefix.as_bytes()))
@@ -74,7 +74,7 @@ impl Filter {
             && self
                 .min_duration
                 .is_none_or(|min| end.is_some_and(|end| end.time - start.time >= min))
-            && self.text.as_ref().is_none_or(|text| mentions(entry, text.as_bytes()))
+            && self.search_text.as_ref().is_none_or(|text| entry_contains(entry, text.as_bytes()))
     }
 }
 
@@ -82,7 +82,7 @@ impl Status {
     fn parse(text: &str) -> Option<Self> {
         match text.to_ascii_lowercase().as_bytes() {
             b"error" => Some(Self::Error),
-            b"open" => Some(Self::Open),
+            b"open" => Some(Self::InFlight),
             [class @ b'1'..=b'9', b'x', b'x'] => {
                 let first = u16::from(class - b'0') * 100;
                 Some(Self::Codes(first..=first + 99))
@@ -97,13 +97,13 @@ impl Status {
         match self {
             Self::Codes(codes) => status.is_some_and(|status| codes.contains(&status)),
             Self::Error => entry.has_failed() || status >= Some(400),
-            Self::Open => entry.progress.end.is_none(),
+            Self::InFlight => entry.progress.end.is_none(),
         }
     }
 }
 
 /// Returns `true` if `text` occurs in the target, a header or a body, ignoring ASCII case.
-fn mentions(entry: &Entry, text: &[u8]) -> bool {
+fn entry_contains(entry: &Entry, text: &[u8]) -> bool {
     let has = |bytes: &[u8]| contains(bytes, text);
     let in_fields = |fields: &Fields| fields.iter().any(|(name, value)| has(name) || has(value));
     let head = &entry.start.head;

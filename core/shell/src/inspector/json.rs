@@ -1,6 +1,6 @@
 //! The JSON objects of the inspector's API.
 
-use super::body::Content;
+use super::body::DecodedBody;
 use super::curl;
 use super::filter::Filter;
 use super::mask::Mask;
@@ -13,23 +13,23 @@ use pico_io::sys::shell::Shell;
 use serde_json::{Value, json};
 
 /// Lists the newest requests that match `filter`.
-pub(super) fn list(store: &Store, filter: &Filter, started_ms: u64) -> Value {
-    let mut matching = store.newest().filter(|entry| filter.matches(entry));
+pub(super) fn list_requests(store: &Store, filter: &Filter, started_ms: u64) -> Value {
+    let mut matching = store.newest_first().filter(|entry| filter.matches(entry));
     let (mut requests, mut len) = (Vec::new(), 0);
     while requests.len() < filter.limit
-        && len < LIST_MAX
+        && len < LIST_BYTES_MAX
         && let Some(entry) = matching.next()
     {
-        let request = summary(entry, &mut Mask::new(filter.reveal));
+        let request = summary(entry, &mut Mask::new(filter.reveal_secrets));
         len += serialized_len(&request);
         requests.push(request);
     }
     json!({
         "requests": requests,
         "more": matching.next().is_some(),
-        "total": store.newest().len(),
-        "bytes": store.bytes(),
-        "missed": store.missed(),
+        "total": store.newest_first().len(),
+        "bytes": store.memory_usage(),
+        "missed": store.uncaptured_count(),
         "version": store.version(),
         "started_ms": started_ms,
     })
@@ -38,14 +38,14 @@ pub(super) fn list(store: &Store, filter: &Filter, started_ms: u64) -> Value {
 /// Describes a request with its headers and bodies.
 pub(super) fn detail(entry: &Entry, reveal: bool) -> Value {
     let mut mask = Mask::new(reveal);
-    let mut value = with_request(entry, &mut mask);
+    let mut value = detail_without_response(entry, &mut mask);
     value["response"] = Value::from(entry.response().map(|head| {
         let body = &entry.progress.response;
         json!({
-            "reason": text(head.phrase()),
-            "headers": fields(Some(&head.fields), &mut mask),
-            "body": Content::of_response(entry, &head.fields).describe(&mut mask),
-            "trailers": fields(body.trailers.as_ref(), &mut mask),
+            "reason": to_string_lossy(head.phrase()),
+            "headers": header_pairs(Some(&head.fields), &mut mask),
+            "body": DecodedBody::of_response(entry, &head.fields).to_json(&mut mask),
+            "trailers": header_pairs(body.trailers.as_ref(), &mut mask),
         })
     }));
     value["not_replayable"] = entry.not_replayable_reason().into();
@@ -59,12 +59,12 @@ pub(super) fn detail(entry: &Entry, reveal: bool) -> Value {
 
 /// Describes a request without its response. The placeholders in the result depend only on the
 /// request, so an edit that contains them can be resolved later.
-pub(super) fn with_request(entry: &Entry, mask: &mut Mask) -> Value {
+pub(super) fn detail_without_response(entry: &Entry, mask: &mut Mask) -> Value {
     let mut value = summary(entry, mask);
     value["request"] = json!({
-        "headers": fields(Some(&entry.start.head.fields), mask),
-        "body": Content::of_request(entry).describe(mask),
-        "trailers": fields(entry.progress.request.trailers.as_ref(), mask),
+        "headers": header_pairs(Some(&entry.start.head.fields), mask),
+        "body": DecodedBody::of_request(entry).to_json(mask),
+        "trailers": header_pairs(entry.progress.request.trailers.as_ref(), mask),
     });
     value
 }
@@ -83,18 +83,18 @@ fn summary(entry: &Entry, mask: &mut Mask) -> Value {
     json!({
         "id": entry.id,
         "version": entry.version,
-        "time_ms": entry.unix_ms,
+        "time_ms": entry.arrived_unix_ms,
         "endpoint": start.endpoint.as_str(),
         "service": start.origin.as_ref().filter(|_| unix_socket_path(&start.service).is_none()).unwrap_or(&start.service),
         "client": start.client.map(|ip| ip.to_string()),
         "user": start.user,
-        "request_id": start.head.fields.get("x-request-id").map(text),
+        "request_id": start.head.fields.get("x-request-id").map(to_string_lossy),
         "replay_of": start.replay.map(|ids| ids.original),
         "http": if start.http2 { 2 } else { 1 },
         "method": start.head.method.as_str(),
-        "target": text(&mask.url(start.head.target())),
+        "target": to_string_lossy(&mask.mask_url(start.head.target())),
         "status": entry.response().map(|head| head.status.as_u16()),
-        "grpc_status": grpc_status.and_then(|status| text(status).parse::<u8>().ok()),
+        "grpc_status": grpc_status.and_then(|status| to_string_lossy(status).parse::<u8>().ok()),
         "error": error,
         "bytes_in": progress.request.forwarded_bytes,
         "bytes_out": progress.response.forwarded_bytes,
@@ -105,15 +105,18 @@ fn summary(entry: &Entry, mask: &mut Mask) -> Value {
 }
 
 /// Lists headers or trailers as pairs of name and value.
-fn fields(fields: Option<&Fields>, mask: &mut Mask) -> Value {
+fn header_pairs(fields: Option<&Fields>, mask: &mut Mask) -> Value {
     let all = fields.into_iter().flat_map(Fields::iter);
-    all.map(|(name, value)| json!([text(name), text(&mask.mask_header(name, value))])).collect()
+    all.map(|(name, value)| {
+        json!([to_string_lossy(name), to_string_lossy(&mask.mask_header(name, value))])
+    })
+    .collect()
 }
 
 /// Converts bytes to a string, replacing invalid UTF-8.
-pub(super) fn text(bytes: &[u8]) -> String {
+pub(super) fn to_string_lossy(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
 /// The size in bytes at which a list ends, even if it has fewer requests than its limit.
-const LIST_MAX: usize = 4 * 1024 * 1024;
+const LIST_BYTES_MAX: usize = 4 * 1024 * 1024;

@@ -6,12 +6,12 @@ use flate2::{Decompress, FlushDecompress};
 use std::ops::Range;
 
 /// A section of a multipart body.
-pub(super) struct Section<'a> {
+pub(super) struct MultipartSection<'a> {
     pub(super) name: Option<&'a [u8]>,
     pub(super) filename: Option<&'a [u8]>,
     pub(super) content_type: Option<&'a [u8]>,
     /// The position of the content in the body.
-    pub(super) content: Range<usize>,
+    pub(super) content_range: Range<usize>,
 }
 
 /// A gRPC or WebSocket message.
@@ -21,15 +21,18 @@ pub(super) struct Message {
 }
 
 /// Iterates over the sections of a multipart body (RFC 2046, section 5.1.1).
-pub(super) fn sections<'a>(body: &'a [u8], boundary: &[u8]) -> impl Iterator<Item = Section<'a>> {
+pub(super) fn multipart_sections<'a>(
+    body: &'a [u8],
+    boundary: &[u8],
+) -> impl Iterator<Item = MultipartSection<'a>> {
     let delimiter = [b"\r\n--", boundary].concat();
-    let mut next = find(body, &delimiter[2..]).map(|at| at + delimiter.len() - 2);
+    let mut next = find_bytes(body, &delimiter[2..]).map(|at| at + delimiter.len() - 2);
     std::iter::from_fn(move || {
         let start = next.take().filter(|at| !body[*at..].starts_with(b"--"))?;
-        let end = find(&body[start..], &delimiter).map(|len| start + len);
+        let end = find_bytes(&body[start..], &delimiter).map(|len| start + len);
         next = end.map(|end| end + delimiter.len());
         let end = end.unwrap_or(body.len());
-        let head_len = find(&body[start..end], b"\r\n\r\n").unwrap_or(end - start);
+        let head_len = find_bytes(&body[start..end], b"\r\n\r\n").unwrap_or(end - start);
         let header = |wanted: &[u8]| {
             body[start..start + head_len].split(|byte| *byte == b'\n').find_map(|line| {
                 let (name, value) = line.split_at_checked(wanted.len())?;
@@ -37,17 +40,17 @@ pub(super) fn sections<'a>(body: &'a [u8], boundary: &[u8]) -> impl Iterator<Ite
             })
         };
         let disposition = header(b"content-disposition:").unwrap_or_default();
-        Some(Section {
-            name: parameter(disposition, "name"),
-            filename: parameter(disposition, "filename"),
+        Some(MultipartSection {
+            name: header_parameter(disposition, "name"),
+            filename: header_parameter(disposition, "filename"),
             content_type: header(b"content-type:"),
-            content: (start + head_len + 4).min(end)..end,
+            content_range: (start + head_len + 4).min(end)..end,
         })
     })
 }
 
 /// Returns a parameter of a header such as `Content-Type`, without its quotes.
-pub(super) fn parameter<'a>(header: &'a [u8], wanted: &str) -> Option<&'a [u8]> {
+pub(super) fn header_parameter<'a>(header: &'a [u8], wanted: &str) -> Option<&'a [u8]> {
     let mut quoted = false;
     let parameters = header.split(|byte| {
         quoted ^= *byte == b'"';
@@ -91,16 +94,16 @@ pub(super) fn websocket_messages(mut stream: &[u8]) -> impl Iterator<Item = Mess
     let mut partial: Option<(u8, Vec<u8>)> = None;
     std::iter::from_fn(move || {
         while let Some((flags, payload)) = next_frame(&mut stream) {
-            if flags & CONTROL != 0 {
+            if flags & CONTROL_FRAME_BIT != 0 {
                 return Some(Message { kind: opcode_name(flags), bytes: payload });
             }
             partial.get_or_insert((flags, Vec::new())).1.extend(payload);
-            if flags & FIN != 0 {
+            if flags & FIN_BIT != 0 {
                 break;
             }
         }
         let (flags, mut bytes) = partial.take()?;
-        if flags & COMPRESSED == 0 {
+        if flags & COMPRESSED_BIT == 0 {
             return Some(Message { kind: opcode_name(flags), bytes });
         }
         bytes.extend([0, 0, 0xff, 0xff]);
@@ -160,10 +163,10 @@ fn split_at_most(bytes: &[u8], len: u64) -> (&[u8], &[u8]) {
 }
 
 /// Returns the position of the first occurrence of `part`, which must not be empty.
-pub(super) fn find(bytes: &[u8], part: &[u8]) -> Option<usize> {
+pub(super) fn find_bytes(bytes: &[u8], part: &[u8]) -> Option<usize> {
     bytes.windows(part.len()).position(|window| window == part)
 }
 
-const FIN: u8 = 0x80;
-const COMPRESSED: u8 = 0x40;
-const CONTROL: u8 = 0x08;
+const FIN_BIT: u8 = 0x80;
+const COMPRESSED_BIT: u8 = 0x40;
+const CONTROL_FRAME_BIT: u8 = 0x08;

@@ -14,15 +14,15 @@ pub type CurlOption = (&'static str, Option<Vec<u8>>);
 pub fn powershell_command(options: &[CurlOption], body: &[u8]) -> String {
     let (mut config, mut files) = (Vec::new(), Vec::new());
     for (name, value) in options {
-        push_line(&mut config, name, value.as_deref());
+        push_config_line(&mut config, name, value.as_deref());
     }
     let has_url = options.iter().any(|(name, _)| *name == "--url");
     let mut arguments = String::from(if has_url { "" } else { " --url $env:PICO_URL" });
-    if body.len() > INLINE_MAX || !is_plain(body) {
+    if body.len() > INLINE_BODY_BYTES_MAX || !is_plain(body) {
         files.push(("$body", body));
         arguments += " --data-binary \"@$body\"";
     } else if !body.is_empty() {
-        push_line(&mut config, "--data-raw", Some(body));
+        push_config_line(&mut config, "--data-raw", Some(body));
     }
     let run = if is_plain(&config) {
         // Every line starts with an option, so none can end the here-string.
@@ -42,7 +42,7 @@ pub fn powershell_command(options: &[CurlOption], body: &[u8]) -> String {
 }
 
 /// Appends an option in the syntax of `curl --config`.
-fn push_line(config: &mut Vec<u8>, name: &str, value: Option<&[u8]>) {
+fn push_config_line(config: &mut Vec<u8>, name: &str, value: Option<&[u8]>) {
     config.extend(name.bytes());
     if let Some(value) = value {
         config.extend(b" \"");
@@ -64,4 +64,4 @@ fn is_plain(bytes: &[u8]) -> bool {
 }
 
 /// The largest body in the configuration, whose lines older versions of curl limit to 100 KiB.
-const INLINE_MAX: usize = 32 * 1024;
+const INLINE_BODY_BYTES_MAX: usize = 32 * 1024;

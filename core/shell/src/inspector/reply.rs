@@ -20,7 +20,7 @@ pub(super) struct Error {
     code: &'static str,
     message: String,
     /// The methods that the path allows, if the request has another.
-    allow: Option<&'static str>,
+    allowed_methods: Option<&'static str>,
 }
 
 impl Reply {
@@ -52,7 +52,7 @@ impl Reply {
 
 impl Error {
     pub(super) fn new(status: StatusCode, code: &'static str, message: impl Into<String>) -> Self {
-        Self { status, code, message: message.into(), allow: None }
+        Self { status, code, message: message.into(), allowed_methods: None }
     }
 
     pub(super) fn bad_request(message: impl Into<String>) -> Self {
@@ -74,12 +74,12 @@ impl Error {
     pub(super) fn method_not_allowed(allow: &'static str) -> Self {
         let message = format!("this path allows only {allow}");
         let error = Self::new(StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed", message);
-        Self { allow: Some(allow), ..error }
+        Self { allowed_methods: Some(allow), ..error }
     }
 }
 
 impl From<Error> for Reply {
-    fn from(Error { status, code, message, allow }: Error) -> Self {
+    fn from(Error { status, code, message, allowed_methods: allow }: Error) -> Self {
         let mut reply = Self::json(status, &json!({ "code": code, "error": message }));
         if let Some(allow) = allow {
             reply.head.fields.push(b"Allow", allow.as_bytes());

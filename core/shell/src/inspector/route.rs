@@ -11,7 +11,7 @@ use pico_io::admin::{BASE_STYLE, FORMAT_SCRIPT};
 #[derive(Debug)]
 pub(super) enum Route {
     /// A part of the page: its content type and its content.
-    File(&'static str, &'static [&'static str]),
+    StaticFile(&'static str, &'static [&'static str]),
     List(Filter),
     Show {
         id: u64,
@@ -28,34 +28,36 @@ pub(super) enum Route {
 
 /// Returns the route of a request that comes directly from a local program or from the page.
 pub(super) fn route(head: &RequestHead) -> Result<Route, Error> {
-    check_source(head)?;
+    check_local_origin(head)?;
     let target = String::from_utf8_lossy(head.target());
     let (path, query) = target.split_once('?').unwrap_or((&target, ""));
     let method = head.method.as_str();
     let Some(rest) = path.strip_prefix("/api/requests") else {
-        let file = FILES.iter().find(|(name, ..)| *name == path).ok_or_else(unknown_path)?;
+        let file = STATIC_FILES.iter().find(|(name, ..)| *name == path).ok_or_else(unknown_path)?;
         return match method {
-            "GET" | "HEAD" => Ok(Route::File(file.1, file.2)),
+            "GET" | "HEAD" => Ok(Route::StaticFile(file.1, file.2)),
             _ => Err(Error::method_not_allowed("GET, HEAD")),
         };
     };
     // Another site may link to the page, but must not even load the API as an image or a script.
     if head.fields.all("sec-fetch-site").any(|site| site != b"same-origin" && site != b"none") {
-        return Err(Error::forbidden(CROSS_SITE));
+        return Err(Error::forbidden(CROSS_SITE_MESSAGE));
     }
     let id = |text: &str| text.parse::<u64>().map_err(|_| unknown_path());
     match (method, &*rest.split('/').collect::<Vec<_>>()) {
         ("GET" | "HEAD", [""]) => {
             Filter::parse(Parameters::from_form(query).into_pairs()).map(Route::List)
         }
-        ("DELETE", [""]) => flags(query, []).map(|[]| Route::Delete(None)),
+        ("DELETE", [""]) => parse_query_flags(query, []).map(|[]| Route::Delete(None)),
         ("GET" | "HEAD", ["", text]) => {
-            let [reveal] = flags(query, [("reveal", false)])?;
+            let [reveal] = parse_query_flags(query, [("reveal", false)])?;
             Ok(Route::Show { id: id(text)?, reveal })
         }
-        ("DELETE", ["", text]) => flags(query, []).and(id(text)).map(|id| Route::Delete(Some(id))),
+        ("DELETE", ["", text]) => {
+            parse_query_flags(query, []).and(id(text)).map(|id| Route::Delete(Some(id)))
+        }
         ("POST", ["", text, "replay"]) => {
-            let [reveal, wait] = flags(query, [("reveal", false), ("wait", true)])?;
+            let [reveal, wait] = parse_query_flags(query, [("reveal", false), ("wait", true)])?;
             Ok(Route::Replay { id: id(text)?, reveal, wait })
         }
         (_, [""] | ["", _]) => Err(Error::method_not_allowed("GET, HEAD, DELETE")),
@@ -65,7 +67,7 @@ pub(super) fn route(head: &RequestHead) -> Result<Route, Error> {
 }
 
 /// Rejects requests through a tunnel or proxy, after DNS rebinding, and from other sites.
-fn check_source(head: &RequestHead) -> Result<(), Error> {
+fn check_local_origin(head: &RequestHead) -> Result<(), Error> {
     if FORWARDING_HEADERS.iter().any(|name| head.fields.get(name).is_some()) {
         return Err(Error::forbidden("the inspector cannot be reached through a tunnel or proxy"));
     }
@@ -78,7 +80,7 @@ fn check_source(head: &RequestHead) -> Result<(), Error> {
         return Err(Error::forbidden("the inspector accepts only 127.0.0.1 or localhost as Host"));
     }
     if head.fields.all("origin").any(|origin| origin.strip_prefix(b"http://") != Some(&host)) {
-        return Err(Error::forbidden(CROSS_SITE));
+        return Err(Error::forbidden(CROSS_SITE_MESSAGE));
     }
     Ok(())
 }
@@ -90,15 +92,18 @@ pub(super) fn form_decode(text: &[u8]) -> Vec<u8> {
 }
 
 /// Parses a query that may have only the boolean parameters in `known`, each with its default.
-fn flags<const N: usize>(query: &str, mut known: [(&str, bool); N]) -> Result<[bool; N], Error> {
+fn parse_query_flags<const N: usize>(
+    query: &str,
+    mut known: [(&str, bool); N],
+) -> Result<[bool; N], Error> {
     for (name, value) in Parameters::from_form(query).into_pairs() {
         let found = known.iter_mut().find(|(other, _)| *other == name);
-        found.ok_or_else(|| unknown_parameter(&name))?.1 = boolean(&name, &value)?;
+        found.ok_or_else(|| unknown_parameter(&name))?.1 = parse_bool(&name, &value)?;
     }
     Ok(known.map(|(_, value)| value))
 }
 
-pub(super) fn boolean(name: &str, value: &str) -> Result<bool, Error> {
+pub(super) fn parse_bool(name: &str, value: &str) -> Result<bool, Error> {
     match value {
         "" | "1" | "true" => Ok(true),
         "0" | "false" => Ok(false),
@@ -117,10 +122,10 @@ fn unknown_path() -> Error {
 /// A node adds `X-Forwarded-For` to every request, and no client or agent setting removes it.
 const FORWARDING_HEADERS: [&str; 4] = ["x-forwarded-for", "x-forwarded-host", "forwarded", "via"];
 
-const CROSS_SITE: &str = "the inspector does not accept requests from other sites";
+const CROSS_SITE_MESSAGE: &str = "the inspector does not accept requests from other sites";
 
 /// The path, content type and parts of each file of the page.
-const FILES: [(&str, &str, &[&str]); 6] = [
+const STATIC_FILES: [(&str, &str, &[&str]); 6] = [
     ("/", "text/html; charset=utf-8", &[include_str!("page/index.html")]),
     ("/icon.svg", "image/svg+xml", &[include_str!("page/icon.svg")]),
     ("/app.js", "text/javascript; charset=utf-8", &[include_str!("page/app.js")]),

@@ -47,7 +47,7 @@ pub struct Options {
 pub struct Client {
     /// The time of the accept or of the last request.
     last_active: Instant,
-    is_head: bool,
+    is_head_request: bool,
     state: State,
 }
 
@@ -57,7 +57,7 @@ enum State {
     #[default]
     Idle,
     /// The request's body is arriving.
-    Reading(Route, Vec<u8>),
+    ReadingBody(Route, Vec<u8>),
     /// The request waits for a change that matches the filter.
     LongPolling(Filter),
     /// The request waits for the start of a replay, and with `wait` for its end.
@@ -75,12 +75,12 @@ impl Server {
         }
     }
 
-    fn on_batch(&mut self, worker: WorkerId, batch: Batch) {
+    fn on_capture_batch(&mut self, worker: WorkerId, batch: Batch) {
         let (now, unix_ms) = (self.io.clock.now(), (self.options.unix_ms)());
         let age_ms = |at: Instant| u64::try_from(now.since(at).as_millis()).unwrap_or(u64::MAX);
-        self.store.apply(worker, batch, |at| unix_ms.saturating_sub(age_ms(at)));
-        self.send(worker, Message::CaptureAck);
-        self.check_within(CHECK_DELAY);
+        self.store.apply_batch(worker, batch, |at| unix_ms.saturating_sub(age_ms(at)));
+        self.send_to_worker(worker, Message::CaptureAck);
+        self.schedule_reply_check(REPLY_CHECK_DELAY);
     }
 
     fn on_replay_refused(&mut self, refused: u64) {
@@ -95,7 +95,7 @@ impl Server {
     fn on_request(&mut self, conn: ConnId, head: &RequestHead, has_body: bool) {
         let now = self.io.clock.now();
         if let Some(client) = self.io.conns.get_mut(conn) {
-            (client.last_active, client.is_head) = (now, head.method == Method::HEAD);
+            (client.last_active, client.is_head_request) = (now, head.method == Method::HEAD);
         }
         let is_exposed = (self.options.is_exposed)(self.options.port);
         if is_exposed {
@@ -109,7 +109,7 @@ impl Server {
                     let head = ResponseHead::new(StatusCode::CONTINUE, b"Continue", Fields::new());
                     self.io.say(conn, http1::Input::Respond { head, end: false });
                 }
-                self.set_state(conn, State::Reading(route, Vec::new()));
+                self.set_state(conn, State::ReadingBody(route, Vec::new()));
                 self.io.say(conn, http1::Input::Credit(usize::MAX));
             }
             Ok(route) => self.execute(conn, route, &[]),
@@ -117,7 +117,7 @@ impl Server {
     }
 
     fn on_data(&mut self, conn: ConnId, bytes: &[u8], end: bool) {
-        let State::Reading(route, mut body) = self.set_state(conn, State::Idle) else { return };
+        let State::ReadingBody(route, mut body) = self.set_state(conn, State::Idle) else { return };
         body.extend_from_slice(bytes);
         // JSON needs more bytes than the body that it contains, and it also contains the headers.
         if body.len() > self.options.body_bytes.saturating_mul(4).saturating_add(1024 * 1024) {
@@ -126,24 +126,24 @@ impl Server {
         } else if end {
             self.execute(conn, route, &body);
         } else {
-            self.set_state(conn, State::Reading(route, body));
+            self.set_state(conn, State::ReadingBody(route, body));
         }
     }
 
     fn execute(&mut self, conn: ConnId, route: Route, body: &[u8]) {
         let reply = match route {
-            Route::File(kind, parts) => {
+            Route::StaticFile(kind, parts) => {
                 Ok(Reply::new(StatusCode::OK, kind, parts.concat().as_bytes()))
             }
-            Route::List(filter) if filter.since.is_some() => {
-                return self.wait(conn, State::LongPolling(filter));
+            Route::List(filter) if filter.since_version.is_some() => {
+                return self.defer_reply(conn, State::LongPolling(filter));
             }
             Route::List(filter) => Ok(self.list(&filter)),
             Route::Show { id, reveal } => self
                 .entry(id)
                 .map(|entry| Reply::json(StatusCode::OK, &json::detail(entry, reveal))),
             Route::Replay { id, reveal, wait } => match self.start_replay(id, body) {
-                Ok(id) => return self.wait(conn, State::Replaying { id, reveal, wait }),
+                Ok(id) => return self.defer_reply(conn, State::Replaying { id, reveal, wait }),
                 Err(error) => Err(error),
             },
             Route::Delete(id) => self.delete(id),
@@ -152,7 +152,7 @@ impl Server {
     }
 
     fn list(&self, filter: &Filter) -> Reply {
-        Reply::json(StatusCode::OK, &json::list(&self.store, filter, self.started_ms))
+        Reply::json(StatusCode::OK, &json::list_requests(&self.store, filter, self.started_ms))
     }
 
     fn entry(&self, id: u64) -> Result<&Entry, Error> {
@@ -163,7 +163,7 @@ impl Server {
     fn delete(&mut self, id: Option<u64>) -> Result<Reply, Error> {
         id.map(|id| self.entry(id)).transpose()?;
         self.store.delete(id);
-        self.check_within(Duration::ZERO);
+        self.schedule_reply_check(Duration::ZERO);
         Ok(Reply::new(StatusCode::NO_CONTENT, "", &[]))
     }
 
@@ -171,30 +171,30 @@ impl Server {
     fn start_replay(&mut self, original: u64, edits: &[u8]) -> Result<u64, Error> {
         let entry = self.entry(original)?;
         let (worker, ids) = (entry.worker, ReplayIds { id: 0, original });
-        let mut replay = edit::replay(entry, ids, edits, self.options.body_bytes)?;
+        let mut replay = edit::build_replay(entry, ids, edits, self.options.body_bytes)?;
         let id = self.store.issue_id();
         replay.ids.id = id;
-        self.send(worker, Message::Replay(Box::new(replay)));
+        self.send_to_worker(worker, Message::Replay(Box::new(replay)));
         Ok(id)
     }
 
-    fn wait(&mut self, conn: ConnId, state: State) {
+    fn defer_reply(&mut self, conn: ConnId, state: State) {
         self.set_state(conn, state);
-        self.check_within(Duration::ZERO);
+        self.schedule_reply_check(Duration::ZERO);
     }
 
     /// Returns the response to a waiting request, if it is ready or has waited long enough.
     fn reply_if_due(&self, client: &Client) -> Option<Reply> {
-        let is_late = client.last_active + WAIT_MAX <= self.io.clock.now();
+        let is_late = client.last_active + LONG_POLL_TIMEOUT <= self.io.clock.now();
         match client.state {
-            State::Idle | State::Reading(..) => None,
+            State::Idle | State::ReadingBody(..) => None,
             State::LongPolling(ref filter) => {
                 // A version from the future belongs to an earlier run of the agent.
                 let is_outdated =
                     |since| self.store.has_deleted_since(since) || since > self.store.version();
                 let is_due = is_late
-                    || filter.since.is_some_and(is_outdated)
-                    || self.store.newest().any(|entry| filter.matches(entry));
+                    || filter.since_version.is_some_and(is_outdated)
+                    || self.store.newest_first().any(|entry| filter.matches(entry));
                 is_due.then(|| self.list(filter))
             }
             State::Replaying { id, reveal, wait } => match self.store.get(id) {
@@ -208,7 +208,7 @@ impl Server {
         }
     }
 
-    fn check_within(&mut self, delay: Duration) {
+    fn schedule_reply_check(&mut self, delay: Duration) {
         let due = self.io.clock.now() + delay;
         if self.io.timers.get(()).is_none_or(|earlier| due < earlier) {
             self.io.timers.set((), due);
@@ -217,7 +217,8 @@ impl Server {
 
     fn respond(&mut self, conn: ConnId, Reply { head, body }: Reply) {
         self.set_state(conn, State::Idle);
-        let end = body.is_empty() || self.io.conns.get(conn).is_some_and(|client| client.is_head);
+        let end =
+            body.is_empty() || self.io.conns.get(conn).is_some_and(|client| client.is_head_request);
         self.io.say(conn, http1::Input::Respond { head, end });
         if !end {
             self.io.say(conn, http1::Input::Data { bytes: body, end: true });
@@ -230,7 +231,7 @@ impl Server {
         client.map(|client| mem::replace(&mut client.state, state)).unwrap_or_default()
     }
 
-    fn send(&mut self, worker: WorkerId, message: Message) {
+    fn send_to_worker(&mut self, worker: WorkerId, message: Message) {
         self.io.actions.push_back(Action::Letter { to: Address::Worker(worker), letter: message });
     }
 }
@@ -251,11 +252,14 @@ impl App for Server {
 
     fn react(&mut self, input: Input<Message>) {
         if let Input::Accepted { conn, .. } = input {
-            let client =
-                Client { last_active: self.io.clock.now(), is_head: false, state: State::Idle };
+            let client = Client {
+                last_active: self.io.clock.now(),
+                is_head_request: false,
+                state: State::Idle,
+            };
             accept_http(self, conn, client, |client| client.last_active);
         } else if let Input::Letter(Message::Captured(worker, batch)) = input {
-            self.on_batch(worker, *batch);
+            self.on_capture_batch(worker, *batch);
         } else if let Input::Letter(Message::ReplayRefused(id)) = input {
             self.on_replay_refused(id);
         } else if let Input::Letter(Message::Drain) = input {
@@ -288,16 +292,18 @@ impl App for Server {
                 self.respond(conn, reply);
                 self.run(conn);
             } else if matches!(client.state, State::LongPolling(_) | State::Replaying { .. }) {
-                self.check_within((client.last_active + WAIT_MAX).since(self.io.clock.now()));
+                self.schedule_reply_check(
+                    (client.last_active + LONG_POLL_TIMEOUT).since(self.io.clock.now()),
+                );
             }
         }
     }
 }
 
 /// How long a request waits for a change or for the end of a replay.
-const WAIT_MAX: Duration = Duration::from_secs(30);
+const LONG_POLL_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long after a batch the waiting requests are checked, so that one check covers many batches.
-const CHECK_DELAY: Duration = Duration::from_millis(20);
+const REPLY_CHECK_DELAY: Duration = Duration::from_millis(20);
 
 const EXPOSED_MESSAGE: &str =
     "the inspector is disabled while a Pico agent exposes its port as a TCP endpoint";

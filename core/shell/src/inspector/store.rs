@@ -12,16 +12,16 @@ use std::collections::BTreeMap;
 pub(super) struct Store {
     entries: BTreeMap<u64, Box<Entry>>,
     /// The IDs of the calls in flight, by worker and call number.
-    open: BTreeMap<(WorkerId, u64), u64>,
+    in_flight_ids: BTreeMap<(WorkerId, u64), u64>,
     last_id: u64,
-    bytes: usize,
-    bytes_max: usize,
-    body_bytes: usize,
+    memory_usage: usize,
+    memory_max: usize,
+    body_bytes_max: usize,
     /// A counter that increases with every change.
     version: u64,
     /// The version of the latest deletion.
     last_deletion_version: u64,
-    missed: u64,
+    uncaptured_count: u64,
 }
 
 /// A captured request.
@@ -31,47 +31,55 @@ pub(super) struct Entry {
     /// The store's version at the latest change of this request.
     pub(super) version: u64,
     /// When the request arrived, in milliseconds since the Unix epoch.
-    pub(super) unix_ms: u64,
+    pub(super) arrived_unix_ms: u64,
     pub(super) worker: WorkerId,
-    number: u64,
+    call_number: u64,
     pub(super) start: Start,
     pub(super) progress: Progress,
 }
 
 impl Store {
     pub(super) fn new(bytes_max: usize, body_bytes: usize) -> Self {
-        Self { bytes_max, body_bytes, ..Self::default() }
+        Self { memory_max: bytes_max, body_bytes_max: body_bytes, ..Self::default() }
     }
 
     /// Adds a worker's batch. `unix_ms` converts an instant to wall-clock time.
-    pub(super) fn apply(
+    pub(super) fn apply_batch(
         &mut self,
         worker: WorkerId,
         batch: Batch,
         unix_ms: impl Fn(Instant) -> u64,
     ) {
         self.version += 1;
-        self.missed += batch.missed_calls;
+        self.uncaptured_count += batch.missed_calls;
         for (number, Update { start, progress }) in batch.updates {
             if let Some(start) = start {
                 let id = start.replay.map_or_else(|| self.issue_id(), |ids| ids.id);
                 let (unix_ms, start, progress) = (unix_ms(start.time), *start, Progress::default());
-                let entry = Entry { id, version: 0, unix_ms, worker, number, start, progress };
-                self.bytes += entry.memory_usage();
+                let entry = Entry {
+                    id,
+                    version: 0,
+                    arrived_unix_ms: unix_ms,
+                    worker,
+                    call_number: number,
+                    start,
+                    progress,
+                };
+                self.memory_usage += entry.memory_usage();
                 self.entries.insert(id, Box::new(entry));
-                self.open.insert((worker, number), id);
+                self.in_flight_ids.insert((worker, number), id);
             }
             // A call in flight can have been deleted or discarded.
-            let id = self.open.get(&(worker, number));
+            let id = self.in_flight_ids.get(&(worker, number));
             let Some(entry) = id.and_then(|id| self.entries.get_mut(id)) else { continue };
-            self.bytes -= entry.memory_usage();
-            entry.progress.merge(progress, self.body_bytes);
+            self.memory_usage -= entry.memory_usage();
+            entry.progress.merge(progress, self.body_bytes_max);
             entry.version = self.version;
-            self.bytes += entry.memory_usage();
+            self.memory_usage += entry.memory_usage();
             if entry.progress.end.is_some() {
-                self.open.remove(&(worker, number));
+                self.in_flight_ids.remove(&(worker, number));
             }
-            while self.bytes > self.bytes_max
+            while self.memory_usage > self.memory_max
                 && let Some(oldest) = self.entries.keys().next().copied()
             {
                 self.remove(oldest);
@@ -92,8 +100,8 @@ impl Store {
         if let Some(id) = id {
             return self.remove(id);
         }
-        (self.entries, self.open) = (BTreeMap::new(), BTreeMap::new());
-        (self.bytes, self.missed) = (0, 0);
+        (self.entries, self.in_flight_ids) = (BTreeMap::new(), BTreeMap::new());
+        (self.memory_usage, self.uncaptured_count) = (0, 0);
     }
 
     pub(super) fn get(&self, id: u64) -> Option<&Entry> {
@@ -101,7 +109,7 @@ impl Store {
     }
 
     /// Iterates over the requests, newest first.
-    pub(super) fn newest(&self) -> impl ExactSizeIterator<Item = &Entry> {
+    pub(super) fn newest_first(&self) -> impl ExactSizeIterator<Item = &Entry> {
         self.entries.values().rev().map(|entry| &**entry)
     }
 
@@ -114,19 +122,19 @@ impl Store {
     }
 
     /// Returns the number of requests that the workers did not capture.
-    pub(super) const fn missed(&self) -> u64 {
-        self.missed
+    pub(super) const fn uncaptured_count(&self) -> u64 {
+        self.uncaptured_count
     }
 
     /// Returns the memory that the requests use, in bytes.
-    pub(super) const fn bytes(&self) -> usize {
-        self.bytes
+    pub(super) const fn memory_usage(&self) -> usize {
+        self.memory_usage
     }
 
     fn remove(&mut self, id: u64) {
         if let Some(entry) = self.entries.remove(&id) {
-            self.bytes -= entry.memory_usage();
-            self.open.remove(&(entry.worker, entry.number));
+            self.memory_usage -= entry.memory_usage();
+            self.in_flight_ids.remove(&(entry.worker, entry.call_number));
         }
     }
 }

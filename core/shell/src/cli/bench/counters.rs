@@ -65,8 +65,8 @@ impl Counters {
 
     /// Records a failure under an error code.
     pub fn error(&mut self, code: &str) {
-        let known = self.errors.len() < CODES_MAX || self.errors.contains_key(code);
-        let code = if known { code } else { OTHER };
+        let known = self.errors.len() < ERROR_CODES_MAX || self.errors.contains_key(code);
+        let code = if known { code } else { OTHER_ERROR_CODE };
         *self.errors.entry(code.to_owned()).or_default() += 1;
     }
 
@@ -114,8 +114,8 @@ impl Counters {
 const LATENCY_MAX_MICROS: u64 = 3_600_000_000;
 /// Maximum number of distinct error codes. The server controls the codes, so further ones count as
 /// `other`.
-const CODES_MAX: usize = 64;
-const OTHER: &str = "other";
+const ERROR_CODES_MAX: usize = 64;
+const OTHER_ERROR_CODE: &str = "other";
 
 #[cfg(test)]
 mod tests {
@@ -139,7 +139,7 @@ mod tests {
         for number in 0..1000 {
             counters.error(&number.to_string());
         }
-        assert_eq!(counters.errors.len(), CODES_MAX + 1);
+        assert_eq!(counters.errors.len(), ERROR_CODES_MAX + 1);
         assert_eq!(counters.failures(), 1000);
     }
 }

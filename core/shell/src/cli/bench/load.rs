@@ -71,13 +71,13 @@ pub struct Load {
     io: Io<Self>,
     /// Connections that can send a request, longest idle first. A connection appears once per free
     /// stream.
-    idle: VecDeque<ConnId>,
+    idle_connections: VecDeque<ConnId>,
     /// For each HTTP/2 connection, the number of requests held back by the server's limit on
     /// concurrent streams.
-    blocked: BTreeMap<ConnId, usize>,
+    blocked_requests: BTreeMap<ConnId, usize>,
     /// The scheduled times of pending connection attempts.
-    pending_dials: VecDeque<Instant>,
-    dialing: usize,
+    scheduled_dials: VecDeque<Instant>,
+    dials_in_progress: usize,
     /// Connections that are established but have not finished the TLS handshake.
     handshaking: BTreeSet<ConnId>,
     /// Number of finished connection attempts, successful or not.
@@ -91,7 +91,7 @@ pub struct Load {
     next_report_at: Instant,
     reports: Sender<Report>,
     /// Total number of failed connection attempts.
-    failures: usize,
+    failed_dials: usize,
     /// Number of failed connection attempts since the last successful one.
     consecutive_failures: usize,
 }
@@ -117,7 +117,7 @@ pub struct Asked {
     sent_at: Instant,
     status: u16,
     /// The start of an error response's body, which may contain an error code.
-    body: Vec<u8>,
+    error_body: Vec<u8>,
 }
 
 impl Load {
@@ -126,17 +126,17 @@ impl Load {
     pub fn new(share: Share, reports: Sender<Report>) -> Self {
         let limits = Limits {
             response_timeout: share.plan.timeout,
-            idle_timeout: FOREVER,
+            idle_timeout: NO_IDLE_TIMEOUT,
             ..Limits::default()
         };
         Self {
             share,
             limits: Arc::new(limits),
             io: Io::default(),
-            idle: VecDeque::new(),
-            blocked: BTreeMap::new(),
-            pending_dials: VecDeque::new(),
-            dialing: 0,
+            idle_connections: VecDeque::new(),
+            blocked_requests: BTreeMap::new(),
+            scheduled_dials: VecDeque::new(),
+            dials_in_progress: 0,
             handshaking: BTreeSet::new(),
             finished_dials: 0,
             stage: Stage::New,
@@ -145,7 +145,7 @@ impl Load {
             counters: Counters::default(),
             next_report_at: Instant::ZERO,
             reports,
-            failures: 0,
+            failed_dials: 0,
             consecutive_failures: 0,
         }
     }
@@ -155,7 +155,7 @@ impl Load {
             let now = self.io.clock.now();
             self.stage = Stage::Opening(now + OPENING_TIMEOUT);
             self.next_report_at = now + REPORT_INTERVAL;
-            self.pending_dials = std::iter::repeat_n(now, self.share.connections).collect();
+            self.scheduled_dials = std::iter::repeat_n(now, self.share.connections).collect();
         }
     }
 
@@ -183,7 +183,7 @@ impl Load {
             self.counters.error(UNANSWERED);
         }
         self.stage = Stage::Done;
-        self.count();
+        self.send_report();
         for conn in self.io.conns.ids().collect::<Vec<_>>() {
             self.io.forget(conn);
         }
@@ -191,7 +191,7 @@ impl Load {
     }
 
     /// Returns whether sending has stopped, so that responses no longer count toward throughput.
-    fn is_late(&self) -> bool {
+    fn has_stopped_sending(&self) -> bool {
         matches!(self.stage, Stage::Draining(_))
     }
 
@@ -200,7 +200,7 @@ impl Load {
         self.io.conns.iter().map(|(_, conn)| conn.len()).sum()
     }
 
-    fn count(&mut self) {
+    fn send_report(&mut self) {
         let counters = std::mem::take(&mut self.counters);
         let late = if let Stage::Draining(until) = self.stage {
             Some(Late { answers: self.in_flight(), patience: until.since(self.io.clock.now()) })
@@ -224,7 +224,7 @@ impl Load {
     fn advance(&mut self) {
         let now = self.io.clock.now();
         if self.stage != Stage::New && self.stage != Stage::Done && self.next_report_at <= now {
-            self.count();
+            self.send_report();
             self.next_report_at = now + REPORT_INTERVAL;
         }
         self.dial(now);
@@ -238,7 +238,7 @@ impl Load {
             if now >= to {
                 self.stop_sending(to);
             } else {
-                self.send(now);
+                self.send_due_requests(now);
             }
         }
         if let Stage::Draining(until) = self.stage
@@ -250,12 +250,15 @@ impl Load {
 
     fn dial(&mut self, now: Instant) {
         if matches!(self.stage, Stage::Draining(_) | Stage::Done) {
-            self.pending_dials.clear();
+            self.scheduled_dials.clear();
         }
-        while self.dialing < DIALS_MAX && self.pending_dials.front().is_some_and(|at| *at <= now) {
-            self.pending_dials.pop_front();
+        while self.dials_in_progress < CONCURRENT_DIALS_MAX
+            && self.scheduled_dials.front().is_some_and(|at| *at <= now)
+        {
+            self.scheduled_dials.pop_front();
             let addresses = &self.share.places;
-            let Some(to) = addresses.get(self.failures % addresses.len().max(1)).copied() else {
+            let Some(to) = addresses.get(self.failed_dials % addresses.len().max(1)).copied()
+            else {
                 return;
             };
             let transport = self.share.plan.transport();
@@ -263,20 +266,20 @@ impl Load {
             let http = Client::new(now, Arc::clone(&self.limits), http2, tls);
             let conn = self.io.reserve(http, BTreeMap::new());
             self.io.actions.push_back(Action::Dial { conn, to, wire: transport });
-            self.dialing += 1;
+            self.dials_in_progress += 1;
         }
     }
 
     fn on_connected(&mut self, id: ConnId) {
-        self.dialing -= 1;
+        self.dials_in_progress -= 1;
         self.finished_dials += 1;
         self.consecutive_failures = 0;
-        self.idle.extend(std::iter::repeat_n(id, self.share.plan.streams.max(1)));
+        self.idle_connections.extend(std::iter::repeat_n(id, self.share.plan.streams.max(1)));
     }
 
     fn on_dial_failed(&mut self, id: ConnId, fault: Fault) {
-        self.dialing -= 1;
-        self.failures += 1;
+        self.dials_in_progress -= 1;
+        self.failed_dials += 1;
         self.finished_dials += 1;
         if let Fault::Tls(why) = fault {
             // The server is reachable, so report the specific TLS error, which the user can fix.
@@ -292,21 +295,21 @@ impl Load {
         self.schedule_reconnect(id, BACKOFF.delay(rounds));
     }
 
-    fn send(&mut self, now: Instant) {
-        while let Some(id) = self.idle.front().copied() {
+    fn send_due_requests(&mut self, now: Instant) {
+        while let Some(id) = self.idle_connections.front().copied() {
             let scheduled_at = self.next_request_at().unwrap_or(now);
             if scheduled_at > now {
                 return;
             }
-            self.idle.pop_front();
+            self.idle_connections.pop_front();
             let conn = self.io.conns.get_mut(id);
             let Some((conn, stream)) =
                 conn.and_then(|conn| conn.machine.next_stream().map(|stream| (conn, stream)))
             else {
-                *self.blocked.entry(id).or_default() += 1;
+                *self.blocked_requests.entry(id).or_default() += 1;
                 continue;
             };
-            let asked = Asked { scheduled_at, sent_at: now, status: 0, body: Vec::new() };
+            let asked = Asked { scheduled_at, sent_at: now, status: 0, error_body: Vec::new() };
             conn.insert(stream, asked);
             let plan = Arc::clone(&self.share.plan);
             let (me, all) = self.share.me;
@@ -314,13 +317,13 @@ impl Load {
             let count = u64::try_from(plan.endpoints.len()).unwrap_or(u64::MAX);
             let turn = number.checked_rem(count).and_then(|turn| usize::try_from(turn).ok());
             let endpoint = turn.and_then(|turn| plan.endpoints.get(turn));
-            let head = plan.head(endpoint.map(String::as_str));
+            let head = plan.request_head(endpoint.map(String::as_str));
             self.next_sequence += 1;
             let end = plan.body == 0;
             self.counters.bytes_out += u64::try_from(plan.body).unwrap_or(u64::MAX);
             let mut say = |input| self.io.say(id, machine::Input(stream, input));
             say(http1::Input::Request { head, end, upgrade: false });
-            say(http1::Input::Credit(CREDIT));
+            say(http1::Input::Credit(RESPONSE_CREDIT_BYTES));
             if !end {
                 say(http1::Input::Data { bytes: BytesMut::zeroed(plan.body), end: true });
             }
@@ -329,33 +332,33 @@ impl Load {
     }
 
     /// Returns the request in flight on a stream.
-    fn request_on(&mut self, id: ConnId, stream: StreamId) -> Option<&mut Asked> {
+    fn request_in_flight(&mut self, id: ConnId, stream: StreamId) -> Option<&mut Asked> {
         self.io.conns.get_mut(id)?.get_mut(&stream)
     }
 
-    fn response(&mut self, id: ConnId, stream: StreamId, head: &ResponseHead, end: bool) {
-        if let Some(asked) = self.request_on(id, stream)
+    fn on_response_head(&mut self, id: ConnId, stream: StreamId, head: &ResponseHead, end: bool) {
+        if let Some(asked) = self.request_in_flight(id, stream)
             && !head.status.is_informational()
         {
             asked.status = head.status.as_u16();
             if end {
-                self.on_response(id, stream);
+                self.on_response_complete(id, stream);
             }
         }
     }
 
-    fn on_response(&mut self, id: ConnId, stream: StreamId) {
+    fn on_response_complete(&mut self, id: ConnId, stream: StreamId) {
         let now = self.io.clock.now();
         let asked = self.io.conns.get_mut(id).and_then(|conn| conn.remove(&stream));
         let Some(asked) = asked else { return };
         self.counters.answer(asked.status, now.since(asked.scheduled_at), now.since(asked.sent_at));
-        if self.is_late() {
+        if self.has_stopped_sending() {
             self.counters.late += 1;
         } else {
             self.counters.span = self.counters.span.max(now.since(self.started_at));
         }
         if asked.status >= 400 {
-            let text = String::from_utf8_lossy(&asked.body);
+            let text = String::from_utf8_lossy(&asked.error_body);
             let named = text.split_once("\"code\":\"").and_then(|(_, rest)| rest.split('"').next());
             let plain = |code: &&str| {
                 code.len() <= 40 && code.chars().all(|c| c.is_ascii_lowercase() || c == '_')
@@ -368,11 +371,11 @@ impl Load {
     }
 
     /// Records a request that got no response or an incomplete one.
-    fn on_failure(&mut self, id: ConnId, stream: StreamId, reason: Reason) {
+    fn on_request_failed(&mut self, id: ConnId, stream: StreamId, reason: Reason) {
         let Some(conn) = self.io.conns.get_mut(id) else { return };
         let Some(asked) = conn.remove(&stream) else { return };
         if conn.machine.is_reusable_after_failure() {
-            self.idle.push_back(id);
+            self.idle_connections.push_back(id);
         }
         // The response is truncated if its headers arrived and the connection closed before the
         // body ended.
@@ -387,20 +390,24 @@ impl Load {
 
     /// Schedules a new connection to replace a closed or failed one.
     fn schedule_reconnect(&mut self, id: ConnId, after: Duration) {
-        self.idle.retain(|idle| *idle != id);
-        self.blocked.remove(&id);
-        self.pending_dials.push_back(self.io.clock.now() + after);
+        self.idle_connections.retain(|idle| *idle != id);
+        self.blocked_requests.remove(&id);
+        self.scheduled_dials.push_back(self.io.clock.now() + after);
     }
 
     /// Returns the next time at which the machine has scheduled work.
     fn next_wakeup(&self) -> Option<Instant> {
         let stage = match self.stage {
             Stage::New | Stage::Done => return None,
-            Stage::Sending(to) if self.idle.is_empty() => to,
+            Stage::Sending(to) if self.idle_connections.is_empty() => to,
             Stage::Sending(to) => self.next_request_at().map_or(to, |due| due.min(to)),
             Stage::Opening(until) | Stage::Draining(until) => until,
         };
-        let dial = self.pending_dials.front().copied().filter(|_| self.dialing < DIALS_MAX);
+        let dial = self
+            .scheduled_dials
+            .front()
+            .copied()
+            .filter(|_| self.dials_in_progress < CONCURRENT_DIALS_MAX);
         Some(dial.unwrap_or(stage).min(stage).min(self.next_report_at))
     }
 }
@@ -443,27 +450,28 @@ impl App for Load {
     }
 
     fn act(&mut self, id: ConnId, machine::Action(stream, action): machine::Action) {
-        let more = self.blocked.remove(&id).unwrap_or_default();
-        self.idle.extend(std::iter::repeat_n(id, more));
+        let more = self.blocked_requests.remove(&id).unwrap_or_default();
+        self.idle_connections.extend(std::iter::repeat_n(id, more));
         match action {
-            http1::Action::Response { head, end } => self.response(id, stream, &head, end),
+            http1::Action::Response { head, end } => self.on_response_head(id, stream, &head, end),
             http1::Action::Data { bytes, end } => {
                 let count = u64::try_from(bytes.len()).unwrap_or(u64::MAX);
                 self.counters.bytes_in += count;
-                self.counters.late_bytes_in += if self.is_late() { count } else { 0 };
+                self.counters.late_bytes_in += if self.has_stopped_sending() { count } else { 0 };
                 self.io.say(id, machine::Input(stream, http1::Input::Credit(bytes.len())));
-                if let Some(asked) = self.request_on(id, stream).filter(|asked| asked.status >= 400)
+                if let Some(asked) =
+                    self.request_in_flight(id, stream).filter(|asked| asked.status >= 400)
                 {
-                    let capacity = BODY_KEPT.saturating_sub(asked.body.len());
-                    asked.body.extend(bytes.iter().take(capacity));
+                    let capacity = ERROR_BODY_BYTES_MAX.saturating_sub(asked.error_body.len());
+                    asked.error_body.extend(bytes.iter().take(capacity));
                 }
                 if end {
-                    self.on_response(id, stream);
+                    self.on_response_complete(id, stream);
                 }
             }
-            http1::Action::Trailers(_) => self.on_response(id, stream),
-            http1::Action::Failed { reason, .. } => self.on_failure(id, stream, reason),
-            http1::Action::Idle => self.idle.push_back(id),
+            http1::Action::Trailers(_) => self.on_response_complete(id, stream),
+            http1::Action::Failed { reason, .. } => self.on_request_failed(id, stream, reason),
+            http1::Action::Idle => self.idle_connections.push_back(id),
             http1::Action::Closed(_) if self.handshaking.remove(&id) => {
                 let fault = self.io.conns.get(id).and_then(|conn| conn.fault);
                 self.on_dial_failed(id, fault.unwrap_or(Fault::Reset));
@@ -486,7 +494,7 @@ impl App for Load {
 
 /// Maximum number of concurrent connection attempts, to avoid overflowing the server's listen
 /// backlog.
-const DIALS_MAX: usize = 128;
+const CONCURRENT_DIALS_MAX: usize = 128;
 /// Maximum time to wait for the initial connections before sending starts.
 const OPENING_TIMEOUT: Duration = Duration::from_secs(5);
 /// The delay after a failed connection attempt.
@@ -494,11 +502,11 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from
 /// Interval between a worker's reports.
 const REPORT_INTERVAL: Duration = Duration::from_millis(250);
 /// Flow-control credit for each response, in bytes.
-const CREDIT: usize = 1 << 20;
+const RESPONSE_CREDIT_BYTES: usize = 1 << 20;
 /// Number of bytes of an error response's body that are searched for an error code.
-const BODY_KEPT: usize = 512;
+const ERROR_BODY_BYTES_MAX: usize = 512;
 /// An idle timeout long enough that idle connections are never closed.
-const FOREVER: Duration = Duration::from_hours(24 * 365);
+const NO_IDLE_TIMEOUT: Duration = Duration::from_hours(24 * 365);
 const NANOS_PER_SECOND: u128 = 1_000_000_000;
 const UNREACHABLE: &str = "unreachable";
 /// The error code for a truncated response.

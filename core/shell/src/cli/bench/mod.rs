@@ -44,7 +44,7 @@ pub(crate) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     let Some(("http", matches)) = matches.subcommand() else {
         return Err(Refusal("expected pico bench http".into()).into());
     };
-    let plan = Arc::new(Plan::read(matches)?);
+    let plan = Arc::new(Plan::from_matches(matches)?);
     if cfg!(debug_assertions) {
         log::write_stderr(
             "warning: this is an unoptimized debug build, which is several times slower; \
@@ -78,7 +78,8 @@ pub(crate) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     }
     drop(sender);
     let theirs = Arc::clone(&plan);
-    let gathering = spawn("pico-report", move || report::gather(&reports, clock, &theirs))?;
+    let gathering =
+        spawn("pico-report", move || report::collect_reports(&reports, clock, &theirs))?;
     mailboxes.send_to_workers(Control::Start);
     P::block_on(async {
         let stop = (P::signals()?, || mailboxes.send_to_workers(Control::Stop));
@@ -89,7 +90,7 @@ pub(crate) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     let counters = gathering
         .join()
         .map_err(|_| io::Error::other("cannot report results: the reporting thread panicked"))?;
-    log::write_stdout(&report::text(&counters, &plan))?;
+    log::write_stdout(&report::format_result(&counters, &plan))?;
     match (counters.answers(), counters.successes()) {
         (0, _) => {
             let hint = log::tls::last_outbound_rejection();

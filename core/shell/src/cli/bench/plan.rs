@@ -48,12 +48,12 @@ pub struct Plan {
 }
 
 impl Plan {
-    pub(super) fn read(matches: &ArgMatches) -> Result<Self, Refusal> {
+    pub(super) fn from_matches(matches: &ArgMatches) -> Result<Self, Refusal> {
         let word = |name: &str| matches.get_one::<String>(name).map_or("", String::as_str);
         let flag_error = |name: &'static str| move |why| Refusal(format!("--{name}: {why}"));
         let ((host, port), target, secure) =
             split_url(word(URL_ARG), &["http"]).map_err(|why| Refusal(format!("URL: {why}")))?;
-        let tls = tls::profile(matches, &host, secure, "URL")?;
+        let tls = tls::build_profile(matches, &host, secure, "URL")?;
         let target = if target.is_empty() { "/" } else { target }.to_owned();
         let body = parse_size(word(BODY_ARG)).map_err(flag_error(BODY_ARG))?;
         if body > BODY_MAX {
@@ -67,7 +67,7 @@ impl Plan {
         };
         let mut endpoints = Vec::new();
         for text in matches.get_many::<String>(ENDPOINT_ARG).into_iter().flatten() {
-            endpoints.extend(expand_range(text).map_err(flag_error(ENDPOINT_ARG))?);
+            endpoints.extend(expand_endpoint_range(text).map_err(flag_error(ENDPOINT_ARG))?);
         }
         let mut fields = Vec::new();
         for text in matches.get_many::<String>(HEADER_ARG).into_iter().flatten() {
@@ -79,7 +79,7 @@ impl Plan {
         let connections =
             parse_count(word(CONNECTIONS_ARG), 65_536).map_err(flag_error(CONNECTIONS_ARG))?;
         let streams = match word(STREAMS_ARG) {
-            "" => usize::from(matches.get_flag(tls::HTTP2)),
+            "" => usize::from(matches.get_flag(tls::HTTP2_ARG)),
             text => parse_count(text, 1000).map_err(flag_error(STREAMS_ARG))?,
         };
         Ok(Self {
@@ -108,7 +108,7 @@ impl Plan {
     }
 
     /// Builds the request line and headers for an endpoint.
-    pub(super) fn head(&self, endpoint: Option<&str>) -> RequestHead {
+    pub(super) fn request_head(&self, endpoint: Option<&str>) -> RequestHead {
         let mut fields = Fields::new();
         if !self.fields.iter().any(|(name, _)| name.eq_ignore_ascii_case("host")) {
             fields.push(b"Host", format_host_port(&self.host, self.port).as_bytes());
@@ -127,7 +127,7 @@ impl Plan {
 }
 
 /// Expands an endpoint range: `shop-{1..100}` yields 100 names, and `shop` yields one.
-fn expand_range(text: &str) -> Result<Vec<String>, String> {
+fn expand_endpoint_range(text: &str) -> Result<Vec<String>, String> {
     let wrong = || format!("expected a name or a range such as shop-{{1..100}}, not {text:?}");
     let Some((before, rest)) = text.split_once('{') else { return Ok(vec![text.to_owned()]) };
     let (range, after) = rest.split_once('}').ok_or_else(wrong)?;
@@ -177,9 +177,9 @@ pub(super) fn command() -> Command {
             )
             .action(ArgAction::Append),
             option(CONNECTIONS_ARG, "NUMBER", "Number of connections").default_value("64"),
-            flag(tls::HTTP2, "Use HTTP/2"),
+            flag(tls::HTTP2_ARG, "Use HTTP/2"),
             option(STREAMS_ARG, "NUMBER", "Concurrent requests per HTTP/2 connection [default: 1]")
-                .requires(tls::HTTP2),
+                .requires(tls::HTTP2_ARG),
             option(RATE_ARG, "NUMBER", "Fixed rate in requests per second [default: unlimited]"),
             option(DURATION_ARG, "DURATION", "How long to send requests").default_value("10s"),
             option(METHOD_ARG, "METHOD", "HTTP method [default: GET, or POST with a body]"),
@@ -243,10 +243,10 @@ mod tests {
 
     #[test]
     fn numeric_range_expands_to_several_endpoint_names() {
-        assert_eq!(expand_range("shop"), Ok(vec!["shop".to_owned()]));
-        assert_eq!(expand_range("a{1..3}b").unwrap(), ["a1b", "a2b", "a3b"]);
+        assert_eq!(expand_endpoint_range("shop"), Ok(vec!["shop".to_owned()]));
+        assert_eq!(expand_endpoint_range("a{1..3}b").unwrap(), ["a1b", "a2b", "a3b"]);
         for wrong in ["{", "a{1}", "a{3..1}", "a{x..y}", "a{0..1000000}"] {
-            assert!(expand_range(wrong).is_err(), "{wrong:?}");
+            assert!(expand_endpoint_range(wrong).is_err(), "{wrong:?}");
         }
     }
 

@@ -1,6 +1,6 @@
 //! Formats benchmark results as text or JSON.
 
-use super::tls_errors::label;
+use super::tls_errors::error_label;
 use super::{Counters, Late, Plan, Report};
 use hdrhistogram::Histogram;
 use pico_io::sys::clock::Clock;
@@ -14,7 +14,7 @@ use std::time::Duration;
 /// Merges the workers' reports until all workers finish. On a terminal, shows live progress.
 /// Without a terminal, prints a single line if responses are still outstanding after sending has
 /// stopped.
-pub(super) fn gather(reports: &Receiver<Report>, clock: Clock, plan: &Plan) -> Counters {
+pub(super) fn collect_reports(reports: &Receiver<Report>, clock: Clock, plan: &Plan) -> Counters {
     let (mut counters, mut recent) = (Counters::default(), Counters::default());
     let mut late = BTreeMap::new();
     let began = clock.now();
@@ -26,11 +26,11 @@ pub(super) fn gather(reports: &Receiver<Report>, clock: Clock, plan: &Plan) -> C
         recent.add(&report.tally);
         late.insert(report.worker, report.late);
         let now = clock.now();
-        let waiting = waiting_line(&late);
+        let waiting = format_pending_responses(&late);
         // Ignore write errors: the benchmark continues if the terminal is closed.
         if terminal && now.since(shown) >= SECOND {
             let line = waiting.unwrap_or_else(|| {
-                progress_line(&recent, now.since(shown), now.since(began), plan)
+                format_progress(&recent, now.since(shown), now.since(began), plan)
             });
             let _ = write!(io::stderr(), "\r\u{1b}[K{line}");
             (shown, recent) = (now, Counters::default());
@@ -46,7 +46,7 @@ pub(super) fn gather(reports: &Receiver<Report>, clock: Clock, plan: &Plan) -> C
 }
 
 /// Returns a progress line if all workers have stopped sending and responses are outstanding.
-fn waiting_line(late: &BTreeMap<u64, Option<Late>>) -> Option<String> {
+fn format_pending_responses(late: &BTreeMap<u64, Option<Late>>) -> Option<String> {
     let late = late.values().copied().collect::<Option<Vec<Late>>>()?;
     let answers: usize = late.iter().map(|late| late.answers).sum();
     let patience = late.iter().map(|late| late.patience).max()?.as_secs();
@@ -54,9 +54,9 @@ fn waiting_line(late: &BTreeMap<u64, Option<Late>>) -> Option<String> {
     (answers > 0).then(|| format!("waiting for {answers} late {word}, {patience} s at most"))
 }
 
-fn progress_line(recent: &Counters, span: Duration, since: Duration, plan: &Plan) -> String {
+fn format_progress(recent: &Counters, span: Duration, since: Duration, plan: &Plan) -> String {
     let rate = per_second(recent.answers(), span);
-    let quantile = |q| millis(&recent.latency, recent.latency.value_at_quantile(q));
+    let quantile = |q| format_latency(&recent.latency, recent.latency.value_at_quantile(q));
     let (p50, p99) = (quantile(0.5), quantile(0.99));
     let failed = recent.failures();
     let (at, of) = (since.as_secs(), plan.duration.as_secs());
@@ -64,8 +64,8 @@ fn progress_line(recent: &Counters, span: Duration, since: Duration, plan: &Plan
 }
 
 /// Formats the result as text or, with `--json`, as JSON.
-pub(super) fn text(counters: &Counters, plan: &Plan) -> String {
-    if plan.json { json(counters, plan).to_string() } else { format_text(counters, plan) }
+pub(super) fn format_result(counters: &Counters, plan: &Plan) -> String {
+    if plan.json { result_json(counters, plan).to_string() } else { format_text(counters, plan) }
 }
 
 fn format_text(counters: &Counters, plan: &Plan) -> String {
@@ -77,7 +77,8 @@ fn format_text(counters: &Counters, plan: &Plan) -> String {
     }
     let statuses = counters.statuses.iter().map(|(status, count)| format!("{status}: {count}"));
     let _ = writeln!(text, "Statuses   {}", join_or_none(statuses));
-    let errors = counters.errors.iter().map(|(key, count)| format!("{}: {count}", label(key)));
+    let errors =
+        counters.errors.iter().map(|(key, count)| format!("{}: {count}", error_label(key)));
     let _ = writeln!(text, "Failures   {}", join_or_none(errors));
     if counters.unsent > 0 {
         let unsent = counters.unsent;
@@ -87,14 +88,14 @@ fn format_text(counters: &Counters, plan: &Plan) -> String {
     let (sent, received) =
         (mib(counters.bytes_out), mib(counters.bytes_in - counters.late_bytes_in));
     let _ = writeln!(text, "Bodies     {sent} MiB/s sent, {received} MiB/s received");
-    let _ = writeln!(text, "Latency    {}", quantiles(&counters.latency));
+    let _ = writeln!(text, "Latency    {}", format_quantiles(&counters.latency));
     if plan.rate.is_some() {
-        let _ = writeln!(text, "  as sent  {}", quantiles(&counters.service));
+        let _ = writeln!(text, "  as sent  {}", format_quantiles(&counters.service));
     }
     text
 }
 
-fn json(counters: &Counters, plan: &Plan) -> Value {
+fn result_json(counters: &Counters, plan: &Plan) -> Value {
     json!({
         "seconds": counters.span.as_secs_f64().max(0.001),
         "connections": plan.connections,
@@ -119,11 +120,11 @@ fn join_or_none(parts: impl Iterator<Item = String>) -> String {
     if all.is_empty() { "none".into() } else { all.join("   ") }
 }
 
-fn quantiles(histogram: &Histogram<u64>) -> String {
+fn format_quantiles(histogram: &Histogram<u64>) -> String {
     let parts = QUANTILES.iter().map(|(name, quantile)| {
-        format!("{name} {}", millis(histogram, histogram.value_at_quantile(*quantile)))
+        format!("{name} {}", format_latency(histogram, histogram.value_at_quantile(*quantile)))
     });
-    format!("{}   max {}", join_or_none(parts), millis(histogram, histogram.max()))
+    format!("{}   max {}", join_or_none(parts), format_latency(histogram, histogram.max()))
 }
 
 fn latency_json(histogram: &Histogram<u64>) -> Value {
@@ -145,7 +146,7 @@ fn per_second(count: u64, span: Duration) -> f64 {
 }
 
 /// Formats a latency in milliseconds, or as a dash if the histogram is empty.
-fn millis(histogram: &Histogram<u64>, micros: u64) -> String {
+fn format_latency(histogram: &Histogram<u64>, micros: u64) -> String {
     if histogram.is_empty() {
         return "-".into();
     }

@@ -34,7 +34,7 @@ pub(super) const fn key(error: TlsError) -> &'static str {
 }
 
 /// Returns the terminal label for an error key: the message if it is a TLS error, or else the key.
-pub(super) fn label(error_key: &str) -> String {
+pub(super) fn error_label(error_key: &str) -> String {
     let local = [
         TlsError::Clear,
         TlsError::Expired,
@@ -58,8 +58,8 @@ mod tests {
     #[test]
     fn tls_errors_are_labeled_with_their_message_and_other_codes_are_unchanged() {
         for error in [TlsError::UnknownIssuer, TlsError::Refused(116)] {
-            assert_eq!(label(key(error)), error.to_string());
+            assert_eq!(error_label(key(error)), error.to_string());
         }
-        assert_eq!(label("no_upstream"), "no_upstream");
+        assert_eq!(error_label("no_upstream"), "no_upstream");
     }
 }

@@ -3,7 +3,7 @@
 //! The CA's name is derived from its key, so signing does not require parsing the name out of the
 //! CA certificate.
 
-use super::subject::{Name, Subject};
+use super::subject::{AltName, Subject};
 use pico_io::transport::tls::{parse_certificates, validity};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
@@ -20,7 +20,7 @@ pub(super) struct Authority {
 }
 
 /// A certificate and its private key, in PEM format.
-pub(super) struct Issued {
+pub(super) struct IssuedCertificate {
     pub(super) cert: String,
     pub(super) key: String,
     /// The expiration time of the certificate, in seconds since the Unix epoch.
@@ -29,33 +29,36 @@ pub(super) struct Issued {
 
 impl Authority {
     /// Generates a CA and returns it with its self-signed certificate and key.
-    pub(super) fn new(now: u64) -> Result<(Self, Issued), rcgen::Error> {
+    pub(super) fn new(now: u64) -> Result<(Self, IssuedCertificate), rcgen::Error> {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         let expires = now + CA_LIFETIME;
-        let params = params(&key, now, expires);
-        let issued =
-            Issued { cert: params.self_signed(&key)?.pem(), key: key.serialize_pem(), expires };
+        let params = ca_params(&key, now, expires);
+        let issued = IssuedCertificate {
+            cert: params.self_signed(&key)?.pem(),
+            key: key.serialize_pem(),
+            expires,
+        };
         Ok((Self { issuer: Issuer::new(params, key), expires }, issued))
     }
 
     /// Loads an existing CA from its PEM certificate and key. The error identifies the unusable
     /// file.
-    pub(super) fn read(cert: &str, key: &str, now: u64) -> Result<Self, InvalidFile> {
+    pub(super) fn from_pem(cert: &str, key: &str, now: u64) -> Result<Self, InvalidCaFile> {
         let certificates = parse_certificates(cert.as_bytes()).unwrap_or_default();
-        let own = certificates.into_iter().next().ok_or(InvalidFile::Cert(
+        let own = certificates.into_iter().next().ok_or(InvalidCaFile::Cert(
             "no PEM certificate found; restore the file, or create a new CA with another --dir",
         ))?;
         // Discard the library's error message, which may quote part of the private key.
         let key = KeyPair::from_pem(key).map_err(|_| {
-            InvalidFile::Key(
+            InvalidCaFile::Key(
                 "no PEM private key found; restore the file, or create a new CA with another --dir",
             )
         })?;
-        let (_, expires) = validity(&own).ok_or(InvalidFile::Cert(
+        let (_, expires) = validity(&own).ok_or(InvalidCaFile::Cert(
             "the CA certificate is malformed; restore the file, or create a new CA with another \
              --dir",
         ))?;
-        let params = params(&key, now, expires);
+        let params = ca_params(&key, now, expires);
         let same = params.self_signed(&key).ok().is_some_and(|same| {
             let [own, same] = [&own, same.der()].map(anchor_from_trusted_cert);
             own.is_ok_and(|own| {
@@ -66,13 +69,13 @@ impl Authority {
             })
         });
         if !same {
-            return Err(InvalidFile::Cert(
+            return Err(InvalidCaFile::Cert(
                 "the CA certificate does not match ca.key or was not created by pico cert; \
                  create a new CA with another --dir",
             ));
         }
         if expires <= now {
-            return Err(InvalidFile::Cert(
+            return Err(InvalidCaFile::Cert(
                 "the CA certificate has expired; create a new CA with another --dir",
             ));
         }
@@ -86,12 +89,12 @@ impl Authority {
         subject: &Subject,
         now: u64,
         lifetime: Duration,
-    ) -> Result<Issued, rcgen::Error> {
+    ) -> Result<IssuedCertificate, rcgen::Error> {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         let expires = self.expires.min(now + lifetime.as_secs());
         let (common_name, names, usage) = match subject {
             Subject::Server(names) => (
-                names.first().map(Name::to_string).unwrap_or_default(),
+                names.first().map(AltName::to_string).unwrap_or_default(),
                 names.iter().map(subject_alt_name).collect::<Result<_, _>>()?,
                 ExtendedKeyUsagePurpose::ServerAuth,
             ),
@@ -111,25 +114,25 @@ impl Authority {
         params.extended_key_usages = vec![usage];
         params.use_authority_key_identifier_extension = true;
         let cert = params.signed_by(&key, &self.issuer)?.pem();
-        Ok(Issued { cert, key: key.serialize_pem(), expires })
+        Ok(IssuedCertificate { cert, key: key.serialize_pem(), expires })
     }
 }
 
 /// Identifies which file of a CA is unusable, and why.
-pub(super) enum InvalidFile {
+pub(super) enum InvalidCaFile {
     Cert(&'static str),
     Key(&'static str),
 }
 
-fn subject_alt_name(name: &Name) -> Result<SanType, rcgen::Error> {
+fn subject_alt_name(name: &AltName) -> Result<SanType, rcgen::Error> {
     Ok(match name {
-        Name::Dns(name) => SanType::DnsName(name.as_str().try_into()?),
-        Name::Ip(ip) => SanType::IpAddress(*ip),
+        AltName::Dns(name) => SanType::DnsName(name.as_str().try_into()?),
+        AltName::Ip(ip) => SanType::IpAddress(*ip),
     })
 }
 
 /// Returns the certificate parameters of the CA that has this key.
-fn params(key: &KeyPair, now: u64, expires: u64) -> CertificateParams {
+fn ca_params(key: &KeyPair, now: u64, expires: u64) -> CertificateParams {
     let mut params = params_with_validity(now, expires);
     let digits = params.key_identifier(key);
     let digits = data_encoding::HEXLOWER.encode(digits.get(..4).unwrap_or_default());
@@ -143,11 +146,11 @@ fn params_with_validity(now: u64, expires: u64) -> CertificateParams {
     let at = |seconds| date_time_ymd(1970, 1, 1) + Duration::from_secs(seconds);
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
-    (params.not_before, params.not_after) = (at(now.saturating_sub(BACKDATE)), at(expires));
+    (params.not_before, params.not_after) = (at(now.saturating_sub(BACKDATE_SECONDS)), at(expires));
     params
 }
 
 /// The validity period of a CA in seconds: ten years.
 const CA_LIFETIME: u64 = 3_650 * 24 * 60 * 60;
 /// The number of seconds by which certificates are backdated to tolerate clock skew.
-const BACKDATE: u64 = 60 * 60;
+const BACKDATE_SECONDS: u64 = 60 * 60;

@@ -8,7 +8,7 @@ use std::path::Path;
 
 /// Writes a file atomically by renaming a temporary file. A new `secret` file is readable only by
 /// its owner.
-pub(super) fn write(file: &Path, text: &str, secret: bool) -> io::Result<()> {
+pub(super) fn write_atomically(file: &Path, text: &str, secret: bool) -> io::Result<()> {
     let mut new = file.as_os_str().to_owned();
     new.push(".new");
     // Remove any temporary file left by a previous run that was killed.
@@ -16,7 +16,8 @@ pub(super) fn write(file: &Path, text: &str, secret: bool) -> io::Result<()> {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         Ok(()) | Err(_) => {}
     }
-    let created = if secret { private::create(new.as_ref()) } else { create_public(new.as_ref()) };
+    let created =
+        if secret { private::create(new.as_ref()) } else { create_world_readable(new.as_ref()) };
     let written = created.and_then(|mut new| new.write_all(text.as_bytes()));
     // A server that runs as another user must still be able to read a replaced file. This fails if
     // there is no such file, or if it is not permitted.
@@ -24,7 +25,7 @@ pub(super) fn write(file: &Path, text: &str, secret: bool) -> io::Result<()> {
     written.and_then(|()| fs::rename(&new, file)).inspect_err(|_| drop(fs::remove_file(&new)))
 }
 
-fn create_public(file: &Path) -> io::Result<File> {
+fn create_world_readable(file: &Path) -> io::Result<File> {
     let mut options = File::options();
     #[cfg(unix)]
     std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o644);
@@ -32,6 +33,6 @@ fn create_public(file: &Path) -> io::Result<File> {
 }
 
 /// Quotes a path for use in a shell command, if necessary.
-pub(in crate::cli) fn quoted(file: &Path) -> String {
+pub(in crate::cli) fn shell_quote_path(file: &Path) -> String {
     Shell::NATIVE.quote(&file.display().to_string())
 }

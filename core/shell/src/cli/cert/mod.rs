@@ -7,10 +7,10 @@ mod renew;
 mod subject;
 
 use super::{flag, option};
-use authority::{Authority, InvalidFile, Issued};
+use authority::{Authority, InvalidCaFile, IssuedCertificate};
 use clap::{Arg, ArgMatches, Command, ValueHint, value_parser};
-pub(super) use files::quoted;
-use files::write;
+pub(super) use files::shell_quote_path;
+use files::write_atomically;
 use pico_io::config::Refusal;
 use pico_io::log;
 use pico_io::parse::address::format_host_port;
@@ -23,13 +23,13 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use subject::{Name, Subject};
+use subject::{AltName, Subject};
 
 pub(super) fn command() -> Command {
     let dir = option(DIR_ARG, "DIR", "Directory for the CA, certificate and key files")
         .value_hint(ValueHint::DirPath)
         .default_value(CURRENT_DIR)
-        .value_parser(super::new_path_parser());
+        .value_parser(super::creatable_path_parser());
     let days = option(DAYS_ARG, "NUMBER", "Validity period in days")
         .default_value("365")
         .value_parser(value_parser!(u64).range(1..=825));
@@ -85,7 +85,8 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     fs::create_dir_all(&dir).map_err(|error| file_error(&dir, &error))?;
     let mut output = String::new();
     let Some(subject) = subject else {
-        if let Some(file) = [CA_CERT, CA_KEY].map(|name| dir.join(name)).iter().find(|f| f.exists())
+        if let Some(file) =
+            [CA_CERT_FILE, CA_KEY_FILE].map(|name| dir.join(name)).iter().find(|f| f.exists())
         {
             let why = "already exists, and the certificates that this CA issued depend on it; \
                        use another --dir for a new CA";
@@ -93,7 +94,11 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         }
         load_ca(&dir, &mut output)?;
         let there = if dir.as_os_str().is_empty() { "" } else { " --dir " };
-        let _ = writeln!(output, "\nNext:\n  pico cert server localhost{there}{}", quoted(&dir));
+        let _ = writeln!(
+            output,
+            "\nNext:\n  pico cert server localhost{there}{}",
+            shell_quote_path(&dir)
+        );
         log::write_stdout(&output)?;
         return Ok(());
     };
@@ -109,23 +114,23 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     let issued =
         authority.issue(&subject, Clock::unix_now(), Duration::from_secs(days * 24 * 60 * 60));
     let issued = issued.map_err(io::Error::other)?;
-    list_file(
+    append_file_line(
         &mut output,
         &cert,
         &format!("certificate for {subject}, expires {}", format_date(issued.expires)),
     );
-    list_file(&mut output, &key, "private key");
+    append_file_line(&mut output, &key, "private key");
     save(&issued, &cert, &key)?;
-    output.push_str(&next_steps(&subject, &dir.join(CA_CERT), &cert, &key));
+    output.push_str(&next_steps(&subject, &dir.join(CA_CERT_FILE), &cert, &key));
     log::write_stdout(&output)?;
     Ok(())
 }
 
 /// Returns example commands that use the new certificate.
 fn next_steps(subject: &Subject, ca: &Path, cert: &Path, key: &Path) -> String {
-    let [ca, cert, key] = [ca, cert, key].map(quoted);
+    let [ca, cert, key] = [ca, cert, key].map(shell_quote_path);
     let names = if let Subject::Server(names) = subject { &names[..] } else { &[] };
-    let host = names.iter().map(Name::to_string).find(|name| !name.contains('*'));
+    let host = names.iter().map(AltName::to_string).find(|name| !name.contains('*'));
     let host = host.or_else(|| names.first().map(|name| name.to_string().replace('*', "pico")));
     let host = host.unwrap_or_else(|| "localhost".into());
     let [clients, agents] =
@@ -146,7 +151,7 @@ fn next_steps(subject: &Subject, ca: &Path, cert: &Path, key: &Path) -> String {
              {curl} --cert {cert} --key {key} {more}\n    {ask}\n"
         ),
         Subject::Server(names) => {
-            let wide = names.iter().find(|name| name.is_too_wide());
+            let wide = names.iter().find(|name| name.is_top_level_wildcard());
             let wide = wide.map(|name| {
                 format!("\nWarning: most clients reject {name}. List each host name instead.\n")
             });
@@ -163,16 +168,20 @@ fn next_steps(subject: &Subject, ca: &Path, cert: &Path, key: &Path) -> String {
 
 /// Loads the CA in `dir`. If there is none, creates a CA and appends its files to the output.
 fn load_ca(dir: &Path, output: &mut String) -> Result<Authority, Failure> {
-    let (cert, key) = (dir.join(CA_CERT), dir.join(CA_KEY));
+    let (cert, key) = (dir.join(CA_CERT_FILE), dir.join(CA_KEY_FILE));
     if !cert.exists() && !key.exists() {
         let (authority, issued) = Authority::new(Clock::unix_now()).map_err(io::Error::other)?;
         let until = format_date(issued.expires);
-        list_file(
+        append_file_line(
             output,
             &cert,
             &format!("new CA certificate, expires {until}; give it to all peers"),
         );
-        list_file(output, &key, "CA private key; keep it secret, as it can sign for any name");
+        append_file_line(
+            output,
+            &key,
+            "CA private key; keep it secret, as it can sign for any name",
+        );
         save(&issued, &cert, &key)?;
         return Ok(authority);
     }
@@ -186,25 +195,25 @@ fn load_ca(dir: &Path, output: &mut String) -> Result<Authority, Failure> {
         return Err(io::Error::new(io::ErrorKind::NotFound, why).into());
     }
     let read = |file: &Path| fs::read_to_string(file).map_err(|error| file_error(file, &error));
-    Authority::read(&read(&cert)?, &read(&key)?, Clock::unix_now()).map_err(|wrong| {
+    Authority::from_pem(&read(&cert)?, &read(&key)?, Clock::unix_now()).map_err(|wrong| {
         let (file, why) = match wrong {
-            InvalidFile::Cert(why) => (&cert, why),
-            InvalidFile::Key(why) => (&key, why),
+            InvalidCaFile::Cert(why) => (&cert, why),
+            InvalidCaFile::Key(why) => (&key, why),
         };
         Refusal(format!("{}: {why}", file.display())).into()
     })
 }
 
-fn save(issued: &Issued, cert: &Path, key: &Path) -> io::Result<()> {
-    write(key, &issued.key, true).map_err(|error| file_error(key, &error))?;
-    write(cert, &issued.cert, false).map_err(|error| file_error(cert, &error))
+fn save(issued: &IssuedCertificate, cert: &Path, key: &Path) -> io::Result<()> {
+    write_atomically(key, &issued.key, true).map_err(|error| file_error(key, &error))?;
+    write_atomically(cert, &issued.cert, false).map_err(|error| file_error(cert, &error))
 }
 
 fn file_error(file: &Path, error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("{}: {error}", file.display()))
 }
 
-fn list_file(output: &mut String, file: &Path, what: &str) {
+fn append_file_line(output: &mut String, file: &Path, what: &str) {
     let _ = writeln!(output, "{:<24} {what}", file.display().to_string());
 }
 
@@ -222,8 +231,8 @@ const DIR_ARG: &str = "dir";
 const CURRENT_DIR: &str = ".";
 const DAYS_ARG: &str = "days";
 const FORCE_ARG: &str = "force";
-const CA_CERT: &str = "ca.pem";
-const CA_KEY: &str = "ca.key";
+const CA_CERT_FILE: &str = "ca.pem";
+const CA_KEY_FILE: &str = "ca.key";
 
 const HELP: &str = "\
 Creating the first certificate also creates a CA. Give ca.pem to every peer that must trust the

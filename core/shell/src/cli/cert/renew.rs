@@ -35,7 +35,7 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     let name = parse_certificate_name(name).map_err(Refusal)?;
     let timeout = matches.get_one::<Duration>(TIMEOUT_ARG).copied().unwrap_or_default();
     let mut session = Session::open::<P>(matches)?;
-    let receipt = request(&mut session, &name)?;
+    let receipt = request_renewal(&mut session, &name)?;
     log::write_stderr(&format!("ordering a certificate for {name}"));
     let row = await_result(&mut session, &receipt, timeout)?;
     if row.renewal == Some(RenewalState::Issued) {
@@ -48,7 +48,7 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     Err(io::Error::other(format!("cannot renew {name}: {why}{}", retry.unwrap_or_default())).into())
 }
 
-fn request(session: &mut Session, name: &str) -> io::Result<RenewalReceipt> {
+fn request_renewal(session: &mut Session, name: &str) -> io::Result<RenewalReceipt> {
     match session.post(&format!("/certificates/renew?name={}", percent_encode(name))) {
         Ok(text) => serde_json::from_slice(text.as_bytes()).map_err(io::Error::other),
         // An unknown path has the same error code as an unknown name.

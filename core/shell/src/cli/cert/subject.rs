@@ -8,14 +8,14 @@ use std::net::IpAddr;
 #[derive(PartialEq, Eq, Debug)]
 pub(super) enum Subject {
     /// A server with one or more names.
-    Server(Vec<Name>),
+    Server(Vec<AltName>),
     /// A client with this common name.
     Client(String),
 }
 
 /// A subject alternative name of a server certificate.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Name {
+pub(super) enum AltName {
     /// A lowercase DNS name whose first label may be `*`.
     Dns(String),
     Ip(IpAddr),
@@ -26,7 +26,7 @@ impl Subject {
     pub(super) fn server<'a>(names: impl Iterator<Item = &'a String>) -> Result<Self, String> {
         let (mut known, mut wrong) = (Vec::new(), Vec::new());
         for name in names {
-            match Name::parse(name) {
+            match AltName::parse(name) {
                 Ok(name) if known.contains(&name) => {}
                 Ok(name) => known.push(name),
                 Err(why) => wrong.push(why),
@@ -53,7 +53,7 @@ impl Subject {
         match self {
             Self::Client(name) => format!("{name}-client"),
             Self::Server(names) => {
-                let first = names.first().map(Name::to_string).unwrap_or_default();
+                let first = names.first().map(AltName::to_string).unwrap_or_default();
                 match &*first.replace('*', "wildcard").replace(':', "_") {
                     // Avoid overwriting `ca.pem` and `ca.key`.
                     "ca" => "ca-server".to_owned(),
@@ -69,14 +69,14 @@ impl fmt::Display for Subject {
         match self {
             Self::Client(name) => write!(f, "client {name}"),
             Self::Server(names) => {
-                let names: Vec<_> = names.iter().map(Name::to_string).collect();
+                let names: Vec<_> = names.iter().map(AltName::to_string).collect();
                 f.write_str(&names.join(", "))
             }
         }
     }
 }
 
-impl Name {
+impl AltName {
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         let bare = text.strip_prefix('[').and_then(|text| text.strip_suffix(']')).unwrap_or(text);
         if let Ok(ip) = bare.parse() {
@@ -99,12 +99,12 @@ impl Name {
 
     /// Returns whether this is a wildcard directly below a top-level domain, such as `*.com`, which
     /// most clients reject.
-    pub(super) fn is_too_wide(&self) -> bool {
+    pub(super) fn is_top_level_wildcard(&self) -> bool {
         matches!(self, Self::Dns(name) if name.starts_with("*.") && name.matches('.').count() == 1)
     }
 }
 
-impl fmt::Display for Name {
+impl fmt::Display for AltName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Dns(name) => f.write_str(name),
@@ -119,7 +119,7 @@ mod tests {
 
     #[test]
     fn server_names_are_normalized_and_validated() {
-        let parsed = |text| Name::parse(text).map(|name| name.to_string());
+        let parsed = |text| AltName::parse(text).map(|name| name.to_string());
         for (text, name) in [
             ("localhost", "localhost"),
             ("Pico.Example.COM.", "pico.example.com"),
@@ -148,7 +148,7 @@ mod tests {
 
     #[test]
     fn file_names_cannot_overwrite_the_ca_or_leave_the_directory() {
-        let server = |name| Subject::Server(vec![Name::parse(name).unwrap()]).file_stem();
+        let server = |name| Subject::Server(vec![AltName::parse(name).unwrap()]).file_stem();
         assert_eq!(["CA", "*.a.b", "::1"].map(server), ["ca-server", "wildcard.a.b", "__1"]);
         for wrong in ["", ".", "../x", "-x", "a/b", "a b", "a\nb"] {
             assert!(Subject::client(wrong).is_err(), "{wrong:?}");

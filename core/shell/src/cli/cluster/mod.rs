@@ -4,7 +4,7 @@
 mod commands;
 mod node;
 
-use super::table::{Table, width};
+use super::table::{Table, terminal_width};
 use commands::{Command, HELP};
 use node::Node;
 use pico_io::config::{CLUSTER_KEYS, Cluster, Refusal};
@@ -29,7 +29,7 @@ pub(crate) fn command() -> clap::Command {
 }
 
 /// Defines the hidden `--parent` flag, which passes the process ID of `pico cluster` to a node.
-pub(crate) fn parent_flag() -> clap::Arg {
+pub(crate) fn parent_pid_flag() -> clap::Arg {
     let number = clap::value_parser!(u32);
     clap::Arg::new("parent").long("parent").hide(true).value_parser(number)
 }
@@ -102,7 +102,7 @@ impl Supervisor<'_> {
     fn start_all(&mut self, events: &Receiver<Event>) -> Result<(), Failure> {
         for at in 0..self.settings.nodes {
             self.nodes.push(Node::new(at));
-            self.start(at)?;
+            self.start_node(at)?;
             while !self.nodes.iter().all(Node::has_been_ready) {
                 let late = |_| io::Error::other(format!("node-{} did not become ready", at + 1));
                 match events.recv_timeout(START_TIMEOUT).map_err(late)? {
@@ -123,9 +123,9 @@ impl Supervisor<'_> {
         Ok(())
     }
 
-    fn start(&mut self, at: usize) -> io::Result<()> {
+    fn start_node(&mut self, at: usize) -> io::Result<()> {
         let others = self.nodes.iter().enumerate().filter(|(other, _)| *other != at);
-        let join: Vec<String> = others.filter_map(|(_, node)| node.gossip()).collect();
+        let join: Vec<String> = others.filter_map(|(_, node)| node.gossip_address()).collect();
         let Some(node) = self.nodes.get_mut(at) else { return Ok(()) };
         let log = node.start(&join, self.settings)?;
         let sender = self.sender.clone();
@@ -142,23 +142,23 @@ impl Supervisor<'_> {
     fn on_log_line(&mut self, at: usize, text: &str) {
         let Some(node) = self.nodes.get_mut(at) else { return };
         if let Some(summary) = node.handle_log_line(text) {
-            report(at, &summary);
+            print_node_message(at, &summary);
         }
     }
 
     fn on_exit(&mut self, at: usize) {
         let Some(node) = self.nodes.get_mut(at) else { return };
         let Some(again) = node.on_exit() else { return };
-        report(at, node.state());
+        print_node_message(at, node.describe_state());
         if again {
             self.start_and_report(at);
         }
     }
 
     fn start_and_report(&mut self, at: usize) {
-        match self.start(at) {
-            Ok(()) => report(at, "is starting"),
-            Err(error) => report(at, &format!("failed to start: {error}")),
+        match self.start_node(at) {
+            Ok(()) => print_node_message(at, "is starting"),
+            Err(error) => print_node_message(at, &format!("failed to start: {error}")),
         }
     }
 
@@ -168,7 +168,7 @@ impl Supervisor<'_> {
             Ok(None) => {}
             Ok(Some(Command::Quit)) => return true,
             Ok(Some(Command::Help)) => log::print_unescaped(HELP),
-            Ok(Some(Command::Status)) => self.status(),
+            Ok(Some(Command::Status)) => self.print_status(),
             Ok(Some(Command::Kill(at))) => self.apply_to_node(at, Node::kill),
             Ok(Some(Command::Pause(at))) => self.apply_to_node(at, Node::pause),
             Ok(Some(Command::Resume(at))) => self.apply_to_node(at, Node::resume),
@@ -192,22 +192,22 @@ impl Supervisor<'_> {
     ) {
         let Some(node) = self.nodes.get_mut(at) else { return };
         match order(node) {
-            Ok(done) => report(at, done),
+            Ok(done) => print_node_message(at, done),
             Err(why) => log::print(&format!("node-{} {why}", at + 1)),
         }
     }
 
-    fn status(&self) {
+    fn print_status(&self) {
         let mut table = Table::new(node::COLUMNS).with_optional_columns(node::OPTIONAL_COLUMNS);
         for node in &self.nodes {
-            table.add_row(node.row());
+            table.add_row(node.status_row());
         }
-        log::print_unescaped(table.text(width()).trim_end());
+        log::print_unescaped(table.render(terminal_width()).trim_end());
     }
 }
 
 /// Prints a message about the node with zero-based index `at`.
-fn report(at: usize, text: &str) {
+fn print_node_message(at: usize, text: &str) {
     log::print(&format!("  node-{:<4}  {text}", at + 1));
 }
 

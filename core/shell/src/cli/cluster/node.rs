@@ -17,11 +17,11 @@ pub(super) struct Node {
     name: String,
     /// The running process, or a description of how the previous one exited.
     process: Result<Process, String>,
-    /// The node's addresses, in the order of [`PORTS`]. They are read from the first process's log
-    /// and reused after a restart.
+    /// The node's addresses, in the order of [`PORT_NAMES`]. They are read from the first process's
+    /// log and reused after a restart.
     ports: [Option<SocketAddr>; 4],
     /// Sockets that reserve the node's ports across restarts.
-    reserved: Vec<Socket>,
+    port_reservations: Vec<Socket>,
     /// Whether each port uses TLS.
     tls: [bool; 4],
     /// Whether the node has ever been ready.
@@ -67,7 +67,7 @@ impl Node {
             name,
             process,
             ports: [None; 4],
-            reserved: Vec::new(),
+            port_reservations: Vec::new(),
             tls: [false; 4],
             was_ready: false,
         }
@@ -78,7 +78,7 @@ impl Node {
     pub(super) fn start(&mut self, join: &[String], settings: &Cluster) -> io::Result<ChildStderr> {
         let mut command = Command::new(std::env::current_exe()?);
         command.arg("server").args(["--parent", &std::process::id().to_string()]);
-        for (port, address) in PORTS.iter().zip(self.ports) {
+        for (port, address) in PORT_NAMES.iter().zip(self.ports) {
             let address = address.or_else(|| self.reserve_port()).unwrap_or(ANY_PORT);
             command.args([format!("--{port}.bind-addr"), address.to_string()]);
         }
@@ -107,7 +107,7 @@ impl Node {
         let socket = listen::reserve(ANY_PORT).ok()?;
         let address = socket.local_addr().ok()?.as_socket()?;
         UdpSocket::bind(address).ok()?;
-        self.reserved.push(socket);
+        self.port_reservations.push(socket);
         Some(address)
     }
 
@@ -119,8 +119,8 @@ impl Node {
             return Some(text.to_owned());
         };
         if line.message == "listening" {
-            let at = PORTS.iter().position(|port| line.port.as_deref() == Some(port));
-            let at = at.unwrap_or(PORTS.len());
+            let at = PORT_NAMES.iter().position(|port| line.port.as_deref() == Some(port));
+            let at = at.unwrap_or(PORT_NAMES.len());
             if let (Some(port), Some(tls)) = (self.ports.get_mut(at), self.tls.get_mut(at)) {
                 *port = line.address.and_then(|address| address.parse().ok());
                 *tls = line.tls == Some(true);
@@ -219,13 +219,13 @@ impl Node {
         [proxy, upstream, admin]
     }
 
-    pub(super) fn gossip(&self) -> Option<String> {
+    pub(super) fn gossip_address(&self) -> Option<String> {
         let [.., gossip] = self.ports;
         gossip.map(|gossip| gossip.to_string())
     }
 
     /// Returns a short description of the node's state.
-    pub(super) fn state(&self) -> &str {
+    pub(super) fn describe_state(&self) -> &str {
         match self.process.as_ref().map(|process| process.state) {
             Ok(State::Running) => "running",
             Ok(State::Paused) => "paused",
@@ -236,14 +236,14 @@ impl Node {
     }
 
     /// Returns the node's row for the status table, in the order of [`COLUMNS`].
-    pub(super) fn row(&self) -> [String; COLUMNS.len()] {
+    pub(super) fn status_row(&self) -> [String; COLUMNS.len()] {
         let pid =
             self.process.as_ref().map_or("-".into(), |process| process.child.id().to_string());
         let [_, _, admin, _] = self.ports;
         let ready = admin.filter(|_| !self.is_down()).map_or("-", check_ready);
         let at = |port: Option<SocketAddr>| port.map_or("-".into(), |port| port.to_string());
         let [proxy, upstream, admin, gossip] = self.ports.map(at);
-        let (name, state) = (self.name.clone(), self.state().into());
+        let (name, state) = (self.name.clone(), self.describe_state().into());
         [name, state, ready.into(), pid, proxy, upstream, admin, gossip]
     }
 }
@@ -282,7 +282,7 @@ fn check_ready(admin: SocketAddr) -> &'static str {
 }
 
 /// The names of a node's ports, as used in its flags and log.
-const PORTS: [&str; 4] = ["proxy", "upstream", "admin", "gossip"];
+const PORT_NAMES: [&str; 4] = ["proxy", "upstream", "admin", "gossip"];
 const ANY_PORT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
 pub(super) const COLUMNS: &[&str] =

@@ -15,16 +15,16 @@ pub(super) struct Caller {
 }
 
 /// Waits for a response with the demo's timeout, and describes a failure as text.
-pub(super) trait Wait: Sized {
+pub(super) trait WaitForResponse: Sized {
     /// Waits until the partial response satisfies `enough`.
-    fn wait(&mut self, enough: impl Fn(&Self) -> bool) -> Result<(), String>;
+    fn wait_until(&mut self, enough: impl Fn(&Self) -> bool) -> Result<(), String>;
 
     /// Waits for the complete response.
-    fn finish(self) -> Result<Self, String>;
+    fn wait_for_end(self) -> Result<Self, String>;
 }
 
-impl Wait for Exchange {
-    fn wait(&mut self, enough: impl Fn(&Self) -> bool) -> Result<(), String> {
+impl WaitForResponse for Exchange {
+    fn wait_until(&mut self, enough: impl Fn(&Self) -> bool) -> Result<(), String> {
         while !enough(self) {
             if self.is_complete {
                 return Err(format!(
@@ -38,13 +38,13 @@ impl Wait for Exchange {
         Ok(())
     }
 
-    fn finish(mut self) -> Result<Self, String> {
-        self.wait(|exchange| exchange.is_complete).map(|()| self)
+    fn wait_for_end(mut self) -> Result<Self, String> {
+        self.wait_until(|exchange| exchange.is_complete).map(|()| self)
     }
 }
 
 /// The path of the demo's gRPC method.
-pub(super) const GRPC: &str = "/demo.Echo/Say";
+pub(super) const GRPC_METHOD_PATH: &str = "/demo.Echo/Say";
 
 /// Timeout for the next part of a response, with a wide margin for busy machines.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -76,7 +76,7 @@ impl Caller {
         }
         if target == "/upgrade" {
             fields.push(b"Upgrade", b"echo");
-        } else if target == GRPC {
+        } else if target == GRPC_METHOD_PATH {
             fields.push(b"Content-Type", b"application/grpc");
             fields.push(b"TE", b"trailers");
         }
@@ -96,6 +96,6 @@ impl Caller {
         target: &str,
         body: Option<&[u8]>,
     ) -> Result<Exchange, String> {
-        self.send(endpoint, method, target, body).finish()
+        self.send(endpoint, method, target, body).wait_for_end()
     }
 }

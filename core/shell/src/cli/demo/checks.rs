@@ -1,6 +1,6 @@
 //! The demo's checks. Each check sends real requests and verifies the responses.
 
-use super::caller::{Caller, GRPC, Wait as _};
+use super::caller::{Caller, GRPC_METHOD_PATH, WaitForResponse as _};
 use super::setup::Setup;
 use super::tcp;
 use http::Method;
@@ -12,7 +12,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 /// One behavior that the demo verifies.
-pub(super) struct Check {
+pub(super) struct CheckDefinition {
     /// A sentence that describes the expected behavior.
     pub(super) name: &'static str,
     /// Runs the check and returns a description of the result or of the failure.
@@ -21,28 +21,49 @@ pub(super) struct Check {
 
 /// All checks, in execution order. The first ones wait for routes to propagate between the nodes.
 /// The last ones kill a node and drain an agent.
-pub(super) const CHECKS: [Check; 13] = [
-    Check { name: "a request reaches the service through any node", run: hello },
-    Check { name: "other nodes forward to the node with the tunnel", run: via_other_node },
-    Check { name: "a 1 MiB body is echoed intact across two nodes", run: echo },
-    Check { name: "100 concurrent requests get the right responses", run: concurrent_requests },
-    Check { name: "two agents share one endpoint", run: load_balancing },
-    Check { name: "server-sent events stream without buffering", run: server_sent_events },
-    Check { name: "an upgraded connection works across two nodes", run: upgrade },
-    Check { name: "a gRPC call with trailers works across two nodes", run: grpc },
-    Check { name: "a TCP connection half-closes across two nodes", run: raw_tcp },
-    Check { name: "an endpoint without an agent returns an error", run: no_upstream },
-    Check { name: "a node is killed under load, and no request fails", run: kill_node },
-    Check { name: "that node's agent stays online and reconnects", run: recovery },
-    Check { name: "an agent drains under load, and no request fails", run: drain_agent },
+pub(super) const CHECKS: [CheckDefinition; 13] = [
+    CheckDefinition {
+        name: "a request reaches the service through any node",
+        run: check_every_node,
+    },
+    CheckDefinition {
+        name: "other nodes forward to the node with the tunnel",
+        run: check_via_other_node,
+    },
+    CheckDefinition { name: "a 1 MiB body is echoed intact across two nodes", run: check_echo },
+    CheckDefinition {
+        name: "100 concurrent requests get the right responses",
+        run: check_concurrent_requests,
+    },
+    CheckDefinition { name: "two agents share one endpoint", run: check_load_balancing },
+    CheckDefinition {
+        name: "server-sent events stream without buffering",
+        run: check_server_sent_events,
+    },
+    CheckDefinition { name: "an upgraded connection works across two nodes", run: check_upgrade },
+    CheckDefinition { name: "a gRPC call with trailers works across two nodes", run: check_grpc },
+    CheckDefinition { name: "a TCP connection half-closes across two nodes", run: check_raw_tcp },
+    CheckDefinition {
+        name: "an endpoint without an agent returns an error",
+        run: check_no_upstream,
+    },
+    CheckDefinition {
+        name: "a node is killed under load, and no request fails",
+        run: check_node_failure,
+    },
+    CheckDefinition { name: "that node's agent stays online and reconnects", run: check_recovery },
+    CheckDefinition {
+        name: "an agent drains under load, and no request fails",
+        run: check_agent_drain,
+    },
 ];
 
-fn hello(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
+fn check_every_node(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
     let seen = fetch_via_all_nodes(caller, setup, "demo", "", &["agent-1", "agent-2"])?;
     Ok(format!("200 from {}", seen.join(", ")))
 }
 
-fn via_other_node(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
+fn check_via_other_node(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
     let owning_node = owning_node(setup, 2);
     let seen = fetch_via_all_nodes(caller, setup, "far", &owning_node, &["agent-3"])?;
     expect(seen.len() == 2, || {
@@ -100,7 +121,7 @@ fn use_other_node(caller: &mut Caller, setup: &mut Setup, agent: usize) -> Resul
     Ok(format!("{} to {owning_node}", node.name))
 }
 
-fn echo(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
+fn check_echo(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
     let route = use_other_node(caller, setup, 2)?;
     let body = pseudorandom_bytes(1 << 20, 7);
     let reply = caller.request("far", Method::POST, "/echo", Some(&body))?;
@@ -111,7 +132,7 @@ fn echo(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
     Ok(format!("{} bytes each way, {route}", reply.body.len()))
 }
 
-fn concurrent_requests(caller: &mut Caller, _stage: &mut Setup) -> Result<String, String> {
+fn check_concurrent_requests(caller: &mut Caller, _stage: &mut Setup) -> Result<String, String> {
     let sent: Vec<_> = (0..100_u8)
         .map(|i| {
             let body = pseudorandom_bytes(100 + 40 * usize::from(i), i);
@@ -119,13 +140,13 @@ fn concurrent_requests(caller: &mut Caller, _stage: &mut Setup) -> Result<String
         })
         .collect();
     for (exchange, body) in sent {
-        let reply = exchange.finish()?;
+        let reply = exchange.wait_for_end()?;
         expect(reply.body == body, || format!("response {} does not match its request", reply.id))?;
     }
     Ok("100 of 100".into())
 }
 
-fn load_balancing(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
+fn check_load_balancing(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
     let mut seen: BTreeMap<String, u32> = BTreeMap::new();
     let mut sent = Vec::new();
     for node in setup.nodes.iter().cycle().take(300) {
@@ -133,7 +154,7 @@ fn load_balancing(caller: &mut Caller, setup: &mut Setup) -> Result<String, Stri
         sent.push(caller.send("demo", Method::GET, "/", None));
     }
     for exchange in sent {
-        let reply = exchange.finish()?;
+        let reply = exchange.wait_for_end()?;
         let agent = reply.text().trim_end().rsplit(' ').next().unwrap_or_default().to_owned();
         *seen.entry(agent).or_default() += 1;
     }
@@ -145,40 +166,42 @@ fn load_balancing(caller: &mut Caller, setup: &mut Setup) -> Result<String, Stri
     Ok(summary)
 }
 
-fn server_sent_events(caller: &mut Caller, _stage: &mut Setup) -> Result<String, String> {
+fn check_server_sent_events(caller: &mut Caller, _stage: &mut Setup) -> Result<String, String> {
     let mut stream = caller.send("demo", Method::GET, "/events", None);
-    stream.wait(|reply| reply.text() == "data: first\n\n")?;
+    stream.wait_until(|reply| reply.text() == "data: first\n\n")?;
     let released = caller.request("demo", Method::POST, "/release", Some(b""))?;
     expect(released.status() == 200, || format!("status {}", released.status()))?;
-    let reply = stream.finish()?;
+    let reply = stream.wait_for_end()?;
     expect(reply.text().ends_with("data: second\n\n"), || reply.text())?;
     Ok("event 1 arrived before event 2 was sent".into())
 }
 
-fn upgrade(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
+fn check_upgrade(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
     let route = use_other_node(caller, setup, 2)?;
     let mut raw = caller.send("far", Method::GET, "/upgrade", None);
-    raw.wait(|reply| reply.status() == 101)?;
+    raw.wait_until(|reply| reply.status() == 101)?;
     caller.send_raw(&raw, b"ping", false);
-    raw.wait(|reply| reply.body == b"ping")?;
+    raw.wait_until(|reply| reply.body == b"ping")?;
     caller.send_raw(&raw, b"pong", true);
-    let reply = raw.finish()?;
+    let reply = raw.wait_for_end()?;
     expect(reply.body == b"pingpong", || reply.text())?;
     Ok(format!("101, ping, pong, FIN, {route}"))
 }
 
-fn grpc(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
+fn check_grpc(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
     let route = use_other_node(caller, setup, 3)?;
     // A gRPC frame: the compression flag (0), a four-byte length, and the message.
     let message = b"\0\0\0\0\x05hello";
-    let reply = retry_until_routed(|| caller.request("grpc", Method::POST, GRPC, Some(message)))?;
+    let reply = retry_until_routed(|| {
+        caller.request("grpc", Method::POST, GRPC_METHOD_PATH, Some(message))
+    })?;
     let (status, why) = (reply.header_value("grpc-status"), reply.header_value("grpc-message"));
     expect(status == "0" && reply.body == message, || format!("grpc-status {status}: {why}"))?;
     Ok(format!("hello, grpc-status 0, {route}"))
 }
 
 /// Sends data through `pico forward` to a service that speaks first and replies after the FIN.
-fn raw_tcp(_caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
+fn check_raw_tcp(_caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
     let (clock, data) = (Clock::start(), pseudorandom_bytes(1 << 20, 11));
     let socket = loop {
         // Connections are reset until the node has a route to the endpoint.
@@ -192,7 +215,7 @@ fn raw_tcp(_caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
     Ok(format!("{} bytes each way, {}", echo.len(), setup.tcp_route))
 }
 
-fn no_upstream(caller: &mut Caller, _stage: &mut Setup) -> Result<String, String> {
+fn check_no_upstream(caller: &mut Caller, _stage: &mut Setup) -> Result<String, String> {
     let reply = caller.request("nobody", Method::GET, "/", None)?;
     let refused = reply.status() == 502 && reply.text().contains("\"code\":\"no_upstream\"");
     expect(refused, || format!("{} {}", reply.status(), reply.text()))?;
@@ -200,7 +223,7 @@ fn no_upstream(caller: &mut Caller, _stage: &mut Setup) -> Result<String, String
 }
 
 /// Kills one of the second agent's nodes while sending requests through the other nodes.
-fn kill_node(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
+fn check_node_failure(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
     let name = owning_node(setup, 1);
     let others = setup.nodes.iter().filter(|node| node.name != name);
     let proxies: Vec<_> = others.map(|node| node.backend.proxy).collect();
@@ -212,13 +235,13 @@ fn kill_node(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
         let summary = || format!("request {}: {} {}", reply.id, reply.status(), reply.text());
         expect(reply.status() == 200, summary)
     };
-    under_load(caller, &proxies, send, || setup.kill(&name), verify)?;
+    disrupt_under_load(caller, &proxies, send, || setup.kill_node(&name), verify)?;
     Ok(format!("{name} killed, 300 of 300 requests"))
 }
 
 /// Sends 300 requests round-robin to `proxies`, at most 30 at a time, and runs `disrupt` after the
 /// first 50. Verifies each response with `verify`.
-fn under_load(
+fn disrupt_under_load(
     caller: &mut Caller,
     proxies: &[SocketAddr],
     send: impl Fn(&mut Caller) -> Exchange,
@@ -235,23 +258,23 @@ fn under_load(
         if sent.len() >= 30
             && let Some(exchange) = sent.pop_front()
         {
-            verify(&exchange.finish()?)?;
+            verify(&exchange.wait_for_end()?)?;
         }
     }
-    sent.into_iter().try_for_each(|exchange| verify(&exchange.finish()?))
+    sent.into_iter().try_for_each(|exchange| verify(&exchange.wait_for_end()?))
 }
 
 /// Checks that the killed node's agent stays online, returns to two tunnels, and receives a
 /// request.
-fn recovery(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
+fn check_recovery(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
     let old = owning_node(setup, 1);
     let agent = setup.agent(1).ok_or("there is no second agent")?;
-    let kept = agent.nodes.get(1).cloned().unwrap_or_default();
+    let kept = agent.tunnel_nodes.get(1).cloned().unwrap_or_default();
     let waited = agent.await_tunnel_closed(&old).and_then(|()| {
-        let there = agent.nodes.first() == Some(&kept);
+        let there = agent.tunnel_nodes.first() == Some(&kept);
         agent.await_tunnels(2).map(|()| there)
     });
-    let (name, nodes) = (agent.name, agent.nodes.clone());
+    let (name, nodes) = (agent.name, agent.tunnel_nodes.clone());
     expect(waited.map_err(|error| error.to_string())?, || format!("{name} was offline"))?;
     let node = setup.nodes.iter().find(|node| Some(&node.name) == nodes.last());
     caller.set_proxy(node.ok_or_else(|| format!("{nodes:?} are not running"))?.backend.proxy);
@@ -269,11 +292,11 @@ fn recovery(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
 
 /// Returns the name of the node that holds the agent's oldest tunnel.
 fn owning_node(setup: &mut Setup, agent: usize) -> String {
-    setup.agent(agent).and_then(|agent| agent.nodes.first().cloned()).unwrap_or_default()
+    setup.agent(agent).and_then(|agent| agent.tunnel_nodes.first().cloned()).unwrap_or_default()
 }
 
 /// Drains the first agent while sending requests through all nodes.
-fn drain_agent(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
+fn check_agent_drain(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
     let body = pseudorandom_bytes(100_000, 3);
     let proxies: Vec<_> = setup.nodes.iter().map(|node| node.backend.proxy).collect();
     let send = |caller: &mut Caller| caller.send("demo", Method::POST, "/echo", Some(&body));
@@ -285,7 +308,7 @@ fn drain_agent(caller: &mut Caller, setup: &mut Setup) -> Result<String, String>
         })
     };
     let agent = setup.agent(0).ok_or("there is no first agent")?;
-    under_load(caller, &proxies, send, || agent.start_shutdown(), verify)?;
+    disrupt_under_load(caller, &proxies, send, || agent.start_shutdown(), verify)?;
     Ok("300 of 300 requests, 100 kB each way".into())
 }
 

@@ -10,13 +10,13 @@ use std::sync::Arc;
 
 /// A gRPC service that echoes every message, for any method. Any message in its mailbox stops it.
 #[derive(Default)]
-pub(super) struct Grpc {
+pub(super) struct GrpcEchoService {
     io: Io<Self>,
     limits: Arc<Limits>,
 }
 
-impl Grpc {
-    fn begin(&mut self, id: ConnId, stream: StreamId) {
+impl GrpcEchoService {
+    fn start_response(&mut self, id: ConnId, stream: StreamId) {
         let mut fields = Fields::new();
         fields.push(b"content-type", b"application/grpc");
         let head = ResponseHead::new(StatusCode::OK, b"", fields);
@@ -24,14 +24,14 @@ impl Grpc {
         self.io.say(id, http2::Input::Credit(stream, self.limits.window_bytes));
     }
 
-    fn end(&mut self, id: ConnId, stream: StreamId) {
+    fn finish_response(&mut self, id: ConnId, stream: StreamId) {
         let mut fields = Fields::new();
         fields.push(b"grpc-status", b"0");
         self.io.say(id, http2::Input::Trailers(stream, fields));
     }
 }
 
-impl App for Grpc {
+impl App for GrpcEchoService {
     type Machine = http2::Machine;
     type Own = ();
     type Key = ();
@@ -59,18 +59,18 @@ impl App for Grpc {
     fn act(&mut self, id: ConnId, action: http2::Action) {
         match action {
             http2::Action::Request(stream, request) => {
-                self.begin(id, stream);
+                self.start_response(id, stream);
                 if request.end {
-                    self.end(id, stream);
+                    self.finish_response(id, stream);
                 }
             }
             http2::Action::Data { stream, bytes, end } => {
                 self.io.say(id, http2::Input::Data { stream, bytes, end: false });
                 if end {
-                    self.end(id, stream);
+                    self.finish_response(id, stream);
                 }
             }
-            http2::Action::Trailers(stream, _) => self.end(id, stream),
+            http2::Action::Trailers(stream, _) => self.finish_response(id, stream),
             http2::Action::Taken(stream, count) => {
                 self.io.say(id, http2::Input::Credit(stream, count));
             }

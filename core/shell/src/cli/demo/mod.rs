@@ -9,7 +9,7 @@ mod setup;
 mod tcp;
 
 pub(super) use service::Service;
-pub(super) use setup::serve;
+pub(super) use setup::start_service;
 
 use caller::Caller;
 use console::{Term, style};
@@ -29,7 +29,7 @@ use std::io::{self, IsTerminal as _};
 pub(crate) fn run<P: Platform>(once: bool, logs: Logs) -> Result<(), Failure> {
     log::start(logs);
     let mut setup = Setup::build::<P>()?;
-    setup.announce();
+    setup.print_topology();
     let mut caller = Caller::start::<P>(setup.balancer.proxy)?;
     let mut wrong = 0;
     let wide =

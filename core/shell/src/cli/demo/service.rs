@@ -19,7 +19,7 @@ pub(in crate::cli) struct Service {
 
 /// The response in progress on a connection.
 #[derive(Clone, Copy, PartialEq)]
-pub(in crate::cli) enum Task {
+pub(in crate::cli) enum ResponseState {
     None,
     /// The connection is echoing the data that it receives.
     Echo,
@@ -49,9 +49,14 @@ impl Service {
                 self.echo(id, StatusCode::OK, &lines, request.end);
             }
             (Method::GET, b"/events") => {
-                self.begin(id, StatusCode::OK, &[("content-type", "text/event-stream")], false);
-                self.data(id, "data: first\n\n", false);
-                self.set(id, Task::Events);
+                self.start_response(
+                    id,
+                    StatusCode::OK,
+                    &[("content-type", "text/event-stream")],
+                    false,
+                );
+                self.send_data(id, "data: first\n\n", false);
+                self.set_response_state(id, ResponseState::Events);
             }
             (Method::POST, b"/release") => {
                 self.send_second_event();
@@ -65,18 +70,19 @@ impl Service {
     }
 
     fn echo(&mut self, id: ConnId, status: StatusCode, lines: &[(&str, &str)], end: bool) {
-        self.begin(id, status, lines, end);
-        self.set(id, Task::Echo);
+        self.start_response(id, status, lines, end);
+        self.set_response_state(id, ResponseState::Echo);
         self.io.say(id, http1::Input::Credit(self.limits.window_bytes));
     }
 
     /// Sends the second event on every waiting event stream.
     fn send_second_event(&mut self) {
-        let waits = |(id, held): (ConnId, &Held<Self>)| (held.own == Task::Events).then_some(id);
+        let waits =
+            |(id, held): (ConnId, &Held<Self>)| (held.own == ResponseState::Events).then_some(id);
         let waiting: Vec<ConnId> = self.io.conns.iter().filter_map(waits).collect();
         for id in waiting {
-            self.set(id, Task::None);
-            self.data(id, "data: second\n\n", true);
+            self.set_response_state(id, ResponseState::None);
+            self.send_data(id, "data: second\n\n", true);
             self.run(id);
         }
     }
@@ -85,11 +91,17 @@ impl Service {
         let status = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
         let length = text.len().to_string();
         let lines = [("content-type", "text/plain"), ("content-length", &*length)];
-        self.begin(id, status, &lines, false);
-        self.data(id, text, true);
+        self.start_response(id, status, &lines, false);
+        self.send_data(id, text, true);
     }
 
-    fn begin(&mut self, id: ConnId, status: StatusCode, lines: &[(&str, &str)], end: bool) {
+    fn start_response(
+        &mut self,
+        id: ConnId,
+        status: StatusCode,
+        lines: &[(&str, &str)],
+        end: bool,
+    ) {
         let mut fields = Fields::new();
         for (name, value) in lines {
             fields.push(name.as_bytes(), value.as_bytes());
@@ -99,11 +111,11 @@ impl Service {
         self.io.say(id, http1::Input::Respond { head, end });
     }
 
-    fn data(&mut self, id: ConnId, text: &str, end: bool) {
+    fn send_data(&mut self, id: ConnId, text: &str, end: bool) {
         self.io.say(id, http1::Input::Data { bytes: BytesMut::from(text), end });
     }
 
-    fn set(&mut self, id: ConnId, task: Task) {
+    fn set_response_state(&mut self, id: ConnId, task: ResponseState) {
         if let Some(conn) = self.io.conns.get_mut(id) {
             **conn = task;
         }
@@ -112,7 +124,7 @@ impl Service {
 
 impl App for Service {
     type Machine = http1::Machine;
-    type Own = Task;
+    type Own = ResponseState;
     type Key = ();
     type Letter = ();
 
@@ -127,31 +139,31 @@ impl App for Service {
     fn react(&mut self, input: Input<()>) {
         if let Input::Accepted { conn, .. } = input {
             let http = http1::Machine::new(self.io.clock.now(), Arc::clone(&self.limits));
-            self.io.accept(conn, http, Task::None);
+            self.io.accept(conn, http, ResponseState::None);
         } else if let Input::Letter(()) = input {
             self.io.actions.push_back(Action::Done);
         }
     }
 
     fn act(&mut self, id: ConnId, action: http1::Action) {
-        let task = self.io.conns.get(id).map_or(Task::None, |task| **task);
+        let task = self.io.conns.get(id).map_or(ResponseState::None, |task| **task);
         match action {
             http1::Action::Request(request) => self.serve(id, &request),
             http1::Action::Malformed(reason) => {
                 self.respond(id, reason.codes().status, "malformed\n");
             }
-            http1::Action::Data { bytes, end } if task == Task::Echo => {
+            http1::Action::Data { bytes, end } if task == ResponseState::Echo => {
                 self.io.say(id, http1::Input::Data { bytes, end });
             }
             // Discard request bodies that are not echoed, and return their flow-control credit.
             http1::Action::Data { bytes, .. } => {
                 self.io.say(id, http1::Input::Credit(bytes.len()));
             }
-            http1::Action::Trailers(fields) if task == Task::Echo => {
+            http1::Action::Trailers(fields) if task == ResponseState::Echo => {
                 self.io.say(id, http1::Input::Trailers(fields));
             }
             http1::Action::Taken(count) => self.io.say(id, http1::Input::Credit(count)),
-            http1::Action::Finished => self.set(id, Task::None),
+            http1::Action::Finished => self.set_response_state(id, ResponseState::None),
             http1::Action::Trailers(_)
             | http1::Action::Canceled(_)
             | http1::Action::Finish

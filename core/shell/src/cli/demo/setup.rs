@@ -1,6 +1,6 @@
 //! Starts and stops the demo's nodes, agents, services and load balancer.
 
-use super::grpc::Grpc;
+use super::grpc::GrpcEchoService;
 use super::service::Service;
 use super::tcp::{self, Forwarder};
 use pico_core::agent::HostHeader;
@@ -53,7 +53,7 @@ pub(super) struct Agent {
     service: SocketAddr,
     /// The nodes that hold the agent's tunnels, oldest first, according to the events received so
     /// far.
-    pub(super) nodes: Vec<String>,
+    pub(super) tunnel_nodes: Vec<String>,
     log_events: Receiver<LogEvent>,
     drain: Box<dyn Fn()>,
 }
@@ -61,10 +61,10 @@ pub(super) struct Agent {
 impl Setup {
     /// Starts all components and waits until every node is ready and every agent is online.
     pub(super) fn build<P: Platform>() -> Result<Self, Failure> {
-        let (web, web_service) = serve::<P, Service>("demo-service")?;
-        let (grpc, grpc_service) = serve::<P, Grpc>("demo-grpc")?;
+        let (web, web_service) = start_service::<P, Service>("demo-service")?;
+        let (grpc, grpc_service) = start_service::<P, GrpcEchoService>("demo-grpc")?;
         let mut nodes: Vec<Node> = Vec::new();
-        for at in 1..=NODES {
+        for at in 1..=NODE_COUNT {
             nodes.push(P::block_on(Node::start::<P>(at, nodes.first().map(|node| node.gossip)))??);
         }
         let (proxy, upstream) =
@@ -75,7 +75,7 @@ impl Setup {
         for (name, endpoint, tunnels) in AGENTS {
             let service = match endpoint {
                 "grpc" => grpc,
-                tcp::ENDPOINT => tcp::serve()?,
+                tcp::ENDPOINT => tcp::start_echo_service()?,
                 _ => web,
             };
             let server = balancer.upstream;
@@ -84,7 +84,7 @@ impl Setup {
             agents.push(agent);
             threads.push(thread);
         }
-        let owner = agents.last().map(|agent| agent.nodes.concat()).unwrap_or_default();
+        let owner = agents.last().map(|agent| agent.tunnel_nodes.concat()).unwrap_or_default();
         let entry = nodes.iter().find(|node| node.name != owner);
         let entry = entry.ok_or_else(|| io::Error::other("the demo needs two nodes"))?;
         let forwarder = Forwarder::start::<P>(entry.backend.proxy)?;
@@ -93,7 +93,7 @@ impl Setup {
         Ok(Self { nodes, agents, balancer, forwarder, tcp_route, services, threads })
     }
 
-    pub(super) fn announce(&self) {
+    pub(super) fn print_topology(&self) {
         let Self { nodes, agents, balancer, .. } = self;
         log::print_unescaped(
             "Running three nodes, a load balancer, five agents and three services in one process.\n",
@@ -103,7 +103,7 @@ impl Setup {
         }
         let BalancerThread { proxy, upstream, .. } = balancer;
         log::print(&format!("  balancer   proxy http://{proxy}, upstream http://{upstream}"));
-        for Agent { name, endpoint, service, nodes, .. } in agents {
+        for Agent { name, endpoint, service, tunnel_nodes: nodes, .. } in agents {
             let nodes = nodes.join(" and ");
             let scheme = if *endpoint == tcp::ENDPOINT { "tcp" } else { "http" };
             log::print(&format!("  {name}    on {nodes}: {endpoint}  ->  {scheme}://{service}"));
@@ -117,7 +117,7 @@ impl Setup {
     }
 
     /// Kills a node as a crash would, without notifying its peers.
-    pub(super) fn kill(&mut self, name: &str) {
+    pub(super) fn kill_node(&mut self, name: &str) {
         self.nodes.extract_if(.., |node| node.name == name).for_each(|mut node| node.handle.kill());
     }
 
@@ -201,12 +201,15 @@ impl Agent {
         let drain = Box::new(plan.drain());
         let run = move || plan.run::<P>(false).map(|_| ());
         let thread = spawn(name, run)?;
-        Ok((Self { name, endpoint, service, nodes: Vec::new(), log_events: events, drain }, thread))
+        Ok((
+            Self { name, endpoint, service, tunnel_nodes: Vec::new(), log_events: events, drain },
+            thread,
+        ))
     }
 
     /// Processes the agent's events until it has `count` tunnels.
     pub(super) fn await_tunnels(&mut self, count: usize) -> io::Result<()> {
-        while self.nodes.len() != count {
+        while self.tunnel_nodes.len() != count {
             self.await_event()?;
         }
         Ok(())
@@ -214,7 +217,7 @@ impl Agent {
 
     /// Processes the agent's events until it has no tunnel to `node`.
     pub(super) fn await_tunnel_closed(&mut self, node: &str) -> io::Result<()> {
-        while self.nodes.iter().any(|at| at == node) {
+        while self.tunnel_nodes.iter().any(|at| at == node) {
             self.await_event()?;
         }
         Ok(())
@@ -224,14 +227,14 @@ impl Agent {
     fn await_event(&mut self) -> io::Result<()> {
         let late = |_| io::Error::other(format!("timed out waiting for {}", self.name));
         match self.log_events.recv_timeout(TIMEOUT).map_err(late)? {
-            LogEvent::Online { node, .. } => self.nodes = vec![node],
-            LogEvent::TunnelUp { node, .. } => self.nodes.push(node),
+            LogEvent::Online { node, .. } => self.tunnel_nodes = vec![node],
+            LogEvent::TunnelUp { node, .. } => self.tunnel_nodes.push(node),
             LogEvent::TunnelDown { node, .. } => {
-                if let Some(at) = self.nodes.iter().position(|at| *at == node) {
-                    self.nodes.remove(at);
+                if let Some(at) = self.tunnel_nodes.iter().position(|at| *at == node) {
+                    self.tunnel_nodes.remove(at);
                 }
             }
-            LogEvent::Offline { .. } => self.nodes.clear(),
+            LogEvent::Offline { .. } => self.tunnel_nodes.clear(),
             _ => {}
         }
         Ok(())
@@ -244,7 +247,7 @@ impl Agent {
 }
 
 /// Starts a service and returns its address and handle.
-pub(in crate::cli) fn serve<P: Platform, S: App<Letter = ()> + Default + 'static>(
+pub(in crate::cli) fn start_service<P: Platform, S: App<Letter = ()> + Default + 'static>(
     name: &str,
 ) -> io::Result<(SocketAddr, MachineThread<()>)> {
     let socket = listen::bind(ephemeral_address())?;
@@ -261,7 +264,7 @@ fn ephemeral_address() -> SocketAddr {
     (Ipv4Addr::LOCALHOST, 0).into()
 }
 
-const NODES: usize = 3;
+const NODE_COUNT: usize = 3;
 
 /// Each agent's name, endpoint and number of tunnels. The load balancer sends successive tunnels to
 /// different nodes.

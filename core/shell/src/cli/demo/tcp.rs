@@ -1,6 +1,6 @@
 //! The demo's TCP check: an agent for a TCP endpoint, `pico forward`, and a client.
 
-use crate::cli::forward::Ports;
+use crate::cli::forward::BoundPorts;
 use pico_io::config::{Forward, parse_tcp_endpoint};
 use pico_io::sys::platform::Platform;
 use pico_io::sys::thread::spawn;
@@ -26,8 +26,8 @@ impl Forwarder {
         (config.server.host, config.server.port) = (proxy.ip().to_string(), proxy.port());
         let endpoint = parse_tcp_endpoint(ENDPOINT).map_err(io::Error::other)?;
         config.listeners.push((endpoint, vec![(Ipv4Addr::LOCALHOST, 0).into()]));
-        let ports = Ports::bind(config)?;
-        let (address, drain) = (ports.addresses()?[0], Box::new(ports.drain()));
+        let ports = BoundPorts::bind(config)?;
+        let (address, drain) = (ports.addresses()?[0], Box::new(ports.drain_trigger()));
         let thread = spawn("demo-forward", || ports.run::<P>(false))?;
         Ok(Self { address, drain, thread })
     }
@@ -40,7 +40,7 @@ impl Forwarder {
 
 /// Starts a service that sends a greeting, and echoes all data only after the client's FIN. It runs
 /// until the process exits.
-pub(super) fn serve() -> io::Result<SocketAddr> {
+pub(super) fn start_echo_service() -> io::Result<SocketAddr> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
     let address = listener.local_addr()?;
     let echo = |mut socket: TcpStream| {

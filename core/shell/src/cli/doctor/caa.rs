@@ -2,8 +2,8 @@
 
 use super::context::Context;
 use super::dns::Resolver;
-use super::requests::get_directory;
-use super::{Problem, list};
+use super::requests::fetch_acme_directory;
+use super::{Problem, join_with_commas};
 use simple_dns::rdata::CAA;
 use std::{fmt, io, iter};
 
@@ -31,7 +31,7 @@ impl Record {
 
     /// Returns whether the record forbids every certificate (RFC 8659, section 4.5).
     fn is_unknown_and_critical(&self) -> bool {
-        self.flags & CRITICAL != 0 && !KNOWN_TAGS.contains(&&*self.tag)
+        self.flags & CRITICAL_FLAG != 0 && !KNOWN_TAGS.contains(&&*self.tag)
     }
 
     fn allows(&self, identity: &str, is_wildcard: bool) -> bool {
@@ -51,7 +51,7 @@ impl Policy {
     fn find(name: &str, resolver: &Resolver) -> io::Result<Option<Self>> {
         let base = name.trim_start_matches("*.");
         for domain in iter::successors(Some(base), |domain| Some(domain.split_once('.')?.1)) {
-            let mut records = resolver.caa(domain)?;
+            let mut records = resolver.lookup_caa(domain)?;
             if records.is_empty() {
                 continue;
             }
@@ -77,7 +77,7 @@ impl Policy {
         !issuers.any(|issuer| !issuer.trim().is_empty() && self.allows(issuer.trim()))
     }
 
-    fn fix(&self, identity: &str) -> String {
+    fn suggest_fix(&self, identity: &str) -> String {
         let (domain, record @ Record { tag, .. }) = (&self.domain, &self.records[0]);
         if record.is_unknown_and_critical() {
             return format!("remove the CAA record {tag} of {domain}, or set its flags to 0");
@@ -89,7 +89,12 @@ impl Policy {
 impl fmt::Display for Policy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let show = |Record { flags, tag, value }: &Record| format!("{flags} {tag} \"{value}\"");
-        write!(f, "the CAA records of {} ({})", self.domain, list(self.records.iter().map(show)))
+        write!(
+            f,
+            "the CAA records of {} ({})",
+            self.domain,
+            join_with_commas(self.records.iter().map(show))
+        )
     }
 }
 
@@ -107,7 +112,7 @@ pub(super) fn check<'a>(
     let identities = if acme.has_public_ca() {
         vec!["letsencrypt.org".into()]
     } else {
-        get_directory(cx).map(|it| identities(&it.body)).unwrap_or_default()
+        fetch_acme_directory(cx).map(|it| parse_caa_identities(&it.body)).unwrap_or_default()
     };
     let Some(identity) = identities.first() else {
         if let Some(policy) = policies.iter().find(|policy| policy.forbids_every_ca()) {
@@ -115,7 +120,7 @@ pub(super) fn check<'a>(
                 "{policy} forbid every CA to issue a certificate for {}; unless the CA ignores \
                  CAA, {}",
                 policy.name,
-                policy.fix("<the CA's domain>")
+                policy.suggest_fix("<the CA's domain>")
             )));
         }
         return Ok(Some(format!("cannot determine whether {first} allow the CA")));
@@ -124,18 +129,18 @@ pub(super) fn check<'a>(
     let Some(policy) = policies.iter().find(is_denied) else { return Ok(None) };
     let what =
         format!("{policy} do not allow {identity} to issue a certificate for {}", policy.name);
-    Err(Problem::new(what, policy.fix(identity)))
+    Err(Problem::new(what, policy.suggest_fix(identity)))
 }
 
 /// Returns `meta.caaIdentities` of an ACME directory (RFC 8555, section 7.1.1).
-fn identities(directory: &[u8]) -> Vec<String> {
+fn parse_caa_identities(directory: &[u8]) -> Vec<String> {
     let directory: serde_json::Value = serde_json::from_slice(directory).unwrap_or_default();
     let all = directory["meta"]["caaIdentities"].as_array().into_iter().flatten();
     all.filter_map(|identity| identity.as_str().map(String::from)).collect()
 }
 
 /// Returns whether an error from the CA is about CAA.
-pub(super) fn is_cause_of(error: &str) -> bool {
+pub(super) fn is_caa_error(error: &str) -> bool {
     error.split([' ', ':', '(', ')']).any(|word| word.eq_ignore_ascii_case("caa"))
 }
 
@@ -144,7 +149,7 @@ pub(super) fn rejection_fix(name: &str, resolver: &Resolver) -> String {
     match Policy::find(name, resolver) {
         Ok(Some(policy)) => format!(
             "unless {policy} already allow the CA, this account and its challenge type, {}",
-            policy.fix("<the CA's domain>")
+            policy.suggest_fix("<the CA's domain>")
         ),
         Ok(None) | Err(_) => format!(
             "check that the name servers of {name} and of its parent domains answer CAA queries, \
@@ -153,6 +158,6 @@ pub(super) fn rejection_fix(name: &str, resolver: &Resolver) -> String {
     }
 }
 
-const CRITICAL: u8 = 0x80;
+const CRITICAL_FLAG: u8 = 0x80;
 const KNOWN_TAGS: [&str; 7] =
     ["issue", "issuewild", "iodef", "issuemail", "issuevmc", "contactemail", "contactphone"];

@@ -3,11 +3,11 @@
 use super::context::Context;
 use super::dns::Resolver;
 use super::origin::Origin;
-use super::probe::ACCESS_DENIED;
+use super::probe::ACCESS_DENIED_ALERT;
 use super::target::TargetServer;
-use super::{Outcome, Problem, caa, cluster, list};
+use super::{Outcome, Problem, caa, cluster, join_with_commas};
 use crate::cli::admin::Session;
-use crate::cli::cert::quoted;
+use crate::cli::cert::shell_quote_path;
 use crate::cli::local_node::{CA_FILE_NAME, LocalNode};
 use pico_core::host::Fault;
 use pico_core::internal::certificates::{Page, Row};
@@ -22,12 +22,14 @@ use std::collections::BTreeSet;
 /// is failing.
 pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
     let all = cx.admin.as_mut().map(fetch).unwrap_or_default();
-    let (known, custom): (Vec<_>, _) = all.into_iter().partition(|row| is_own(cx, row));
+    let (known, custom): (Vec<_>, _) =
+        all.into_iter().partition(|row| is_server_certificate(cx, row));
     cx.custom_domains.certificates = custom;
     if let Some((row, problem)) =
-        known.iter().find_map(|row| Some((row, problem(row, &cx.resolver)?)))
+        known.iter().find_map(|row| Some((row, certificate_problem(row, &cx.resolver)?)))
     {
-        let problem = problem.caused_by(cx.path_diagnostics().explain_order(row, &cx.resolver));
+        let problem =
+            problem.caused_by(cx.path_diagnostics().explain_order_failure(row, &cx.resolver));
         return Err(match (&mut cx.admin, cx.target.node()) {
             (Some(admin), Some(node)) if row.file.is_none() => {
                 cluster::add_join_failure_cause(problem, admin, &node.server, &cx.resolver)
@@ -36,36 +38,38 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
         });
     }
     let mut names = BTreeSet::new();
-    for origin in cx.origins.clone().into_iter().filter(|origin| origin.secure) {
+    for origin in cx.origins.clone().into_iter().filter(|origin| origin.uses_tls) {
         let each = origin.addresses.iter().map(|ip| vec![*ip]);
         // Behind a proxy, the addresses are unknown.
         for addresses in each.chain(origin.addresses.is_empty().then(Vec::new)) {
             // A request for the test endpoint before it is online would show in `pico status`.
-            let prefix = if origin.name.starts_with("*.") { "x" } else { "" };
+            let prefix = if origin.record_name.starts_with("*.") { "x" } else { "" };
             let origin =
                 Origin { addresses, host: format!("{prefix}{}", origin.host), ..origin.clone() };
-            let Err(error) = cx.requester.get(&origin, &[]) else { continue };
+            let Err(error) = cx.requester.get_root(&origin, &[]) else { continue };
             if cx.target.tls.cert.is_some() || !requires_mtls(&error) {
                 let problem = handshake_problem(&cx.target, &origin, &error);
-                return Err(problem.caused_by(cx.path_diagnostics().explain_request(&origin)));
+                return Err(
+                    problem.caused_by(cx.path_diagnostics().explain_request_failure(&origin))
+                );
             }
-            cx.lacks_certificate = true;
+            cx.lacks_client_certificate = true;
         }
-        names.insert(origin.name);
+        names.insert(origin.record_name);
     }
     if names.is_empty() {
         return Ok(Outcome::Skipped("the server does not use TLS".into()));
     }
     let expiry = known.iter().filter_map(|one| one.not_after).min().and_then(Clock::utc);
     let expiry = expiry.map(|at| format!(", until {at}")).unwrap_or_default();
-    Ok(Outcome::Passed(format!("valid for {}{expiry}", list(&names))))
+    Ok(Outcome::Passed(format!("valid for {}{expiry}", join_with_commas(&names))))
 }
 
 /// Returns `false` for the automatic certificate of a custom domain.
-pub(super) fn is_own(cx: &Context, row: &Row) -> bool {
+pub(super) fn is_server_certificate(cx: &Context, row: &Row) -> bool {
     let mut domains = cx.target.node().into_iter().flat_map(LocalNode::acme_domains);
     row.file.is_some()
-        || cx.origins.iter().any(|origin| origin.name == row.name)
+        || cx.origins.iter().any(|origin| origin.record_name == row.name)
         || domains.any(|name| name.eq_ignore_ascii_case(&row.name))
 }
 
@@ -77,17 +81,17 @@ pub(super) fn fetch(admin: &mut Session) -> Vec<Row> {
 }
 
 /// Describes a certificate that is not valid, or whose last order failed.
-pub(super) fn problem(row: &Row, resolver: &Resolver) -> Option<Problem> {
+pub(super) fn certificate_problem(row: &Row, resolver: &Resolver) -> Option<Problem> {
     let Row { name, state, .. } = row;
     let next = match (&row.ordering_node, row.next_attempt.and_then(Clock::utc)) {
         (Some(node), _) => format!("; {node} is ordering it now"),
         (None, Some(at)) => format!("; the next attempt is at {at}"),
         (None, None) => String::new(),
     };
-    let retry = format!("Then run pico cert renew {}", quoted(name.as_ref()));
+    let retry = format!("Then run pico cert renew {}", shell_quote_path(name.as_ref()));
     Some(match (state.as_str(), &row.last_error) {
         ("valid", _) => return None,
-        (_, Some(error)) if caa::is_cause_of(error) => Problem::new(
+        (_, Some(error)) if caa::is_caa_error(error) => Problem::new(
             format!("the CAA check for {name} failed at the CA: {error}{next}"),
             format!("{}. {retry}", caa::rejection_fix(name, resolver)),
         ),
@@ -133,8 +137,12 @@ pub(super) const fn requires_mtls(error: &Error) -> bool {
 
 /// Explains a failed HTTPS request to `origin`.
 fn handshake_problem(subject: &TargetServer, origin: &Origin, error: &Error) -> Problem {
-    let at = if origin.addresses.is_empty() { "the proxy".into() } else { list(&origin.addresses) };
-    let what = format!("HTTPS for {} fails at {at}: {error}", origin.name);
+    let at = if origin.addresses.is_empty() {
+        "the proxy".into()
+    } else {
+        join_with_commas(&origin.addresses)
+    };
+    let what = format!("HTTPS for {} fails at {at}: {error}", origin.record_name);
     let (Error::Connect(Fault::Tls(error)) | Error::Transport(Fault::Tls(error))) = error else {
         let fix = format!("check that Pico, not another program, has port {}", origin.port);
         return Problem::new(what, subject.connection_fix(origin.port, &fix));
@@ -142,7 +150,7 @@ fn handshake_problem(subject: &TargetServer, origin: &Origin, error: &Error) -> 
     let fix = match (*error, subject.node()) {
         (TlsError::UnknownIssuer, Some(node)) => format!(
             "if a private CA issues the certificate, save its root certificate as {}",
-            node.path.with_file_name(CA_FILE_NAME).display()
+            node.config_path.with_file_name(CA_FILE_NAME).display()
         ),
         (TlsError::UnknownIssuer, None) => {
             "if the server has a private CA, log in again with pico login --root-cas FILE".into()
@@ -150,12 +158,12 @@ fn handshake_problem(subject: &TargetServer, origin: &Origin, error: &Error) -> 
         (TlsError::Expired, _) => format!(
             "check this machine's clock, which shows {}; if it is right, {}",
             Clock::utc(Clock::unix_now()).unwrap_or_default(),
-            subject.for_operator("renew the certificate")
+            subject.operator_fix("renew the certificate")
         ),
-        (TlsError::WrongName | TlsError::Refused(ACCESS_DENIED), _) => {
-            subject.for_operator(&format!(
+        (TlsError::WrongName | TlsError::Refused(ACCESS_DENIED_ALERT), _) => {
+            subject.operator_fix(&format!(
                 "check that the DNS record is right, and that pico status certificates lists {}",
-                origin.name
+                origin.record_name
             ))
         }
         _ => last_outbound_rejection()

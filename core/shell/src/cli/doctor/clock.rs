@@ -1,21 +1,21 @@
 //! The check of this machine's clock.
 
 use super::context::Context;
-use super::requests::{NEEDS_MTLS, get_directory, request_problem};
+use super::requests::{NEEDS_MTLS, fetch_acme_directory, request_problem};
 use super::{Outcome, Problem};
 use pico_io::sys::clock::Clock;
 
 /// Compares this machine's clock with the `Date` header of the CA or of the server.
 pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
     let (peer, response) = match cx.target.node() {
-        Some(node) if node.get("acme.domains").is_none() => {
+        Some(node) if node.config_value("acme.domains").is_none() => {
             return Ok(Outcome::Skipped("no ACME CA is configured to compare with".into()));
         }
-        Some(_) => ("the CA", get_directory(cx)?),
+        Some(_) => ("the CA", fetch_acme_directory(cx)?),
         None => {
             let origin = cx.origins[0].clone();
-            let response = cx.requester.get(&origin, &[]);
-            if response.is_err() && cx.lacks_certificate {
+            let response = cx.requester.get_root(&origin, &[]);
+            if response.is_err() && cx.lacks_client_certificate {
                 return Ok(Outcome::Skipped(NEEDS_MTLS.into()));
             }
             ("the server", response.map_err(|error| request_problem(cx, &origin, &error))?)

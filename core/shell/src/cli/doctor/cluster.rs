@@ -15,7 +15,7 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
         return Ok(Outcome::Skipped("the profile has no admin access".into()));
     };
     let seeds = target.node().map_or(&[][..], |node| &node.server.join);
-    let nodes = members(admin).map_err(|why| Problem::new(why.to_string(), FIX_ADMIN))?;
+    let nodes = fetch_members(admin).map_err(|why| Problem::new(why.to_string(), FIX_ADMIN))?;
     let alive: Vec<_> = nodes.iter().filter(|node| node.state == "alive").collect();
     let is_alive_at =
         |address: Option<&str>| alive.iter().any(|it| it.address.as_deref() == address);
@@ -30,7 +30,7 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
     if alive.len() > 1 {
         return Ok(Outcome::Passed(format!("{} nodes are alive", alive.len())));
     }
-    if is_alone(&nodes, seeds, resolver) {
+    if has_failed_to_join(&nodes, seeds, resolver) {
         return Err(Problem::new(NOT_JOINED, FIX_GOSSIP));
     }
     Ok(Outcome::Passed("a single node".into()))
@@ -43,7 +43,7 @@ pub(super) fn add_join_failure_cause(
     server: &Server,
     resolver: &Resolver,
 ) -> Problem {
-    if !members(admin).is_ok_and(|nodes| is_alone(&nodes, &server.join, resolver)) {
+    if !fetch_members(admin).is_ok_and(|nodes| has_failed_to_join(&nodes, &server.join, resolver)) {
         return problem;
     }
     Problem::new(
@@ -57,16 +57,16 @@ pub(super) fn add_join_failure_cause(
     )
 }
 
-fn members(admin: &mut Session) -> io::Result<Vec<Node>> {
+fn fetch_members(admin: &mut Session) -> io::Result<Vec<Node>> {
     let text = admin.get("/status/nodes?limit=1000")?;
     Ok(serde_json::from_slice::<Nodes>(text.as_bytes()).map_err(io::Error::other)?.nodes)
 }
 
 /// Returns whether no other node is alive, although `seeds` name one.
-fn is_alone(nodes: &[Node], seeds: &[(String, u16)], resolver: &Resolver) -> bool {
+fn has_failed_to_join(nodes: &[Node], seeds: &[(String, u16)], resolver: &Resolver) -> bool {
     let alive: Vec<_> = nodes.iter().filter(|node| node.state == "alive").collect();
     let is_own = |(host, port): &(String, u16)| {
-        let addresses = resolver.addresses(host).unwrap_or_default();
+        let addresses = resolver.lookup_addresses(host).unwrap_or_default();
         let mut all = addresses.iter().map(|ip| SocketAddr::new(*ip, *port).to_string());
         !addresses.is_empty()
             && all.all(|address| alive.iter().any(|it| it.address.as_ref() == Some(&address)))

@@ -3,19 +3,20 @@
 use super::context::Context;
 use super::web_server::WebServer;
 use super::{Outcome, Problem};
-use crate::cli::cert::quoted;
+use crate::cli::cert::shell_quote_path;
 
 /// Checks that the node would start with its configuration.
 pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
     let Some(node) = cx.target.node() else {
         return Ok(Outcome::Skipped("the configuration is on the server".into()));
     };
-    let path = quoted(&node.path);
-    let server = node.load().map_err(|why| {
+    let path = shell_quote_path(&node.config_path);
+    let server = node.load_and_validate().map_err(|why| {
         let fix = format!("correct the file until pico config check {path} succeeds");
         Problem::new(why.0.replace('\n', "; "), fix)
     })?;
-    if WebServer::detect(&cx.target).is_some() && node.get("proxy.forwarded-for").is_none() {
+    if WebServer::detect(&cx.target).is_some() && node.config_value("proxy.forwarded-for").is_none()
+    {
         return Err(Problem::new(
             "X-Forwarded-For ends with the web server's loopback address, so services that trust \
              one proxy treat every visitor as local",

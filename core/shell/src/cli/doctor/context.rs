@@ -2,12 +2,12 @@
 
 use super::Outcome;
 use super::dns::Resolver;
-use super::domains::Domains;
+use super::domains::CustomDomains;
 use super::origin::Origin;
 use super::path_diagnostics::PathDiagnostics;
 use super::requests::Requester;
 use super::target::TargetServer;
-use super::tunnel::{Open, TestTunnel};
+use super::tunnel::{OpenTunnelFn, TestTunnel};
 use crate::cli::admin::Session;
 use crate::cli::endpoint_name;
 use pico_io::config::Acme;
@@ -24,18 +24,18 @@ pub(super) struct Context {
     pub(super) admin: Option<Session>,
     pub(super) requester: Requester,
     /// The endpoint for the test request, or `None` if the token allows only fixed names.
-    pub(super) endpoint: Option<String>,
+    pub(super) test_endpoint: Option<String>,
     /// The server's URL for agents, followed by its other public URLs. The URL for
     /// endpoints is the last.
     pub(super) origins: Vec<Origin>,
     /// Each delegated challenge zone, with the addresses of its servers if they are known.
-    pub(super) zones: Vec<(String, Vec<IpAddr>)>,
-    pub(super) custom_domains: Domains,
+    pub(super) challenge_zones: Vec<(String, Vec<IpAddr>)>,
+    pub(super) custom_domains: CustomDomains,
     pub(super) acme: Option<Acme>,
     /// Whether a port requires a client certificate, and none was given.
-    pub(super) lacks_certificate: bool,
+    pub(super) lacks_client_certificate: bool,
     pub(super) new_client: fn() -> Client,
-    pub(super) open_tunnel: Open,
+    pub(super) open_tunnel: OpenTunnelFn,
 }
 
 impl Context {
@@ -53,7 +53,7 @@ impl Context {
                 wildcard.host.replace('*', endpoint.as_deref().unwrap_or("pico-doctor"));
             origins.push(wildcard);
         }
-        let admin = target.admin()?.map(Session::connect::<P>).transpose()?;
+        let admin = target.admin_target()?.map(Session::connect::<P>).transpose()?;
         let mut client = Client::new::<P>();
         client.redirects_max = 0;
         client.use_proxy = resolver.is_system();
@@ -63,12 +63,12 @@ impl Context {
             resolver,
             admin,
             requester: Requester::new(client),
-            endpoint,
+            test_endpoint: endpoint,
             origins,
-            zones: Vec::new(),
-            custom_domains: Domains::default(),
+            challenge_zones: Vec::new(),
+            custom_domains: CustomDomains::default(),
             acme: None,
-            lacks_certificate: false,
+            lacks_client_certificate: false,
             new_client: Client::new::<P>,
             open_tunnel: TestTunnel::open::<P>,
         })
@@ -95,7 +95,7 @@ impl Context {
 
     /// Skips a check that needs direct access to the internet, if HTTPS goes through a proxy.
     pub(super) fn skip_if_proxied(&self) -> Option<Outcome> {
-        let Origin { host, port, secure, .. } = &self.origins[0];
+        let Origin { host, port, uses_tls: secure, .. } = &self.origins[0];
         match ProxyUrl::Unset.choose((host, *port), *secure, env_var) {
             ProxyChoice::Via(proxy, _) if self.resolver.is_system() => {
                 Some(Outcome::Skipped(format!("connections go through the proxy {proxy}")))

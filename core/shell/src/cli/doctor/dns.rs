@@ -2,8 +2,8 @@
 
 use super::context::Context;
 use super::origin::Origin;
-use super::probe::connect;
-use super::{Outcome, Problem, caa, list};
+use super::probe::check_tcp_connect;
+use super::{Outcome, Problem, caa, join_with_commas};
 use crate::cli::local_node::reachable_address;
 use pico_io::driver::resolver::resolve_blocking;
 use pico_io::driver::srv;
@@ -22,25 +22,26 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
     }
     let (mut found, mut origins) = (Vec::new(), cx.origins.clone());
     for origin in &mut origins {
-        origin.addresses = resolve(cx, &origin.host, &origin.name)?;
-        let text = format!("{} is {}", origin.name, list(&origin.addresses));
+        origin.addresses = resolve(cx, &origin.host, &origin.record_name)?;
+        let text = format!("{} is {}", origin.record_name, join_with_commas(&origin.addresses));
         if origin.host.parse::<IpAddr>().is_err() && !found.contains(&text) {
             found.push(text);
         }
     }
     cx.origins = origins;
-    for origin in other_wildcards(cx)? {
-        found.push(format!("{} is {}", origin.name, list(&origin.addresses)));
+    for origin in resolve_other_wildcards(cx)? {
+        found.push(format!("{} is {}", origin.record_name, join_with_commas(&origin.addresses)));
         cx.origins.insert(1, origin);
     }
-    let node = cx.target.node().filter(|node| node.get("acme.dns.bind-addr").is_some());
+    let node = cx.target.node().filter(|node| node.config_value("acme.dns.bind-addr").is_some());
     let wildcards = node.iter().flat_map(|node| node.acme_domains());
     for domain in wildcards.filter_map(|name| name.strip_prefix("*.")) {
         let zone = format!("_acme-challenge.{}", domain.trim_end_matches('.')).to_lowercase();
-        let server = node.and_then(|node| node.get("acme.dns.name-server")).unwrap_or(domain);
-        let (text, addresses) = delegation(cx, &zone, server.trim_end_matches('.'))?;
+        let server =
+            node.and_then(|node| node.config_value("acme.dns.name-server")).unwrap_or(domain);
+        let (text, addresses) = check_delegation(cx, &zone, server.trim_end_matches('.'))?;
         found.push(text);
-        cx.zones.push((zone, addresses));
+        cx.challenge_zones.push((zone, addresses));
     }
     found.extend(caa::check(cx, cx.acme_domains())?);
     if found.is_empty() {
@@ -51,28 +52,37 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
 
 /// Resolves the wildcards in `acme.domains` other than that of the public URL. A wildcard that
 /// covers custom domains needs no record of its own.
-fn other_wildcards(cx: &Context) -> Result<Vec<Origin>, Problem> {
+fn resolve_other_wildcards(cx: &Context) -> Result<Vec<Origin>, Problem> {
     let is_needed = |domain: &&str| {
         let is_below = |host: &String| host.split_once('.').is_some_and(|it| it.1 == *domain);
-        !is_below(&cx.public_origin().name) && !cx.custom_domains.hosts.iter().any(is_below)
+        !is_below(&cx.public_origin().record_name) && !cx.custom_domains.hosts.iter().any(is_below)
     };
     let domains = cx.acme_domains().filter_map(|name| name.strip_prefix("*."));
     domains.filter(is_needed).map(|it| cx.public_origin().for_wildcard(it, &cx.resolver)).collect()
 }
 
 /// Describes the delegation of `zone`, and returns the addresses of its servers.
-fn delegation(cx: &Context, zone: &str, expected: &str) -> Result<(String, Vec<IpAddr>), Problem> {
+fn check_delegation(
+    cx: &Context,
+    zone: &str,
+    expected: &str,
+) -> Result<(String, Vec<IpAddr>), Problem> {
     let record = format!("the DNS record: {zone}. NS {expected}.");
-    let delegation = cx.resolver.delegation(zone);
+    let delegation = cx.resolver.lookup_delegation(zone);
     // A stopped node does not answer for its zone. The check of the ports reports that.
     if matches!(delegation, Ok(Delegation::Unanswered) | Err(_))
-        && cx.target.node().is_some_and(|it| connect(reachable_address(it.server.admin)).is_err())
+        && cx
+            .target
+            .node()
+            .is_some_and(|it| check_tcp_connect(reachable_address(it.server.admin)).is_err())
     {
         return Ok((format!("{zone} cannot be checked until the node runs"), Vec::new()));
     }
     let cause = || {
-        let addresses = cx.resolver.addresses(expected).ok()?;
-        addresses.iter().find_map(|ip| cx.path_diagnostics().explain_name_server(expected, *ip))
+        let addresses = cx.resolver.lookup_addresses(expected).ok()?;
+        addresses
+            .iter()
+            .find_map(|ip| cx.path_diagnostics().explain_name_server_failure(expected, *ip))
     };
     let unanswered = |why: &dyn Display| {
         let fix = format!("open port 53 (UDP and TCP) in the firewall, and check {record}");
@@ -104,10 +114,11 @@ fn delegation(cx: &Context, zone: &str, expected: &str) -> Result<(String, Vec<I
 
 /// Returns the addresses of `host`, whose DNS record is called `name`.
 fn resolve(cx: &Context, host: &str, name: &str) -> Result<Vec<IpAddr>, Problem> {
-    let addresses = cx.resolver.addresses(host).map_err(|why| resolver_failed(host, &why))?;
+    let addresses =
+        cx.resolver.lookup_addresses(host).map_err(|why| resolver_problem(host, &why))?;
     if addresses.is_empty() {
         let fix = format!("create the DNS record: {name}. A <the server's public address>");
-        let fix = format!("{}. If it exists, {PROPAGATION_HINT}", cx.target.for_operator(&fix));
+        let fix = format!("{}. If it exists, {PROPAGATION_HINT}", cx.target.operator_fix(&fix));
         return Err(Problem::new(format!("{name} does not resolve"), fix));
     }
     Ok(addresses)
@@ -116,7 +127,7 @@ fn resolve(cx: &Context, host: &str, name: &str) -> Result<Vec<IpAddr>, Problem>
 /// Resolves names with the system's resolver, or with one DNS server.
 pub(super) struct Resolver {
     server: Option<SocketAddr>,
-    system: fn(&str, u16) -> io::Result<Vec<SocketAddr>>,
+    system_lookup: fn(&str, u16) -> io::Result<Vec<SocketAddr>>,
 }
 
 /// What a recursive resolver reports about a challenge zone.
@@ -132,7 +143,7 @@ pub(super) enum Delegation {
 
 impl Resolver {
     pub(super) fn new<P: Platform>(server: Option<SocketAddr>) -> Self {
-        Self { server, system: resolve_blocking::<P> }
+        Self { server, system_lookup: resolve_blocking::<P> }
     }
 
     pub(super) fn is_system(&self) -> bool {
@@ -140,13 +151,13 @@ impl Resolver {
     }
 
     /// Returns the addresses of `host`, which are none if the name does not exist.
-    pub(super) fn addresses(&self, host: &str) -> io::Result<Vec<IpAddr>> {
+    pub(super) fn lookup_addresses(&self, host: &str) -> io::Result<Vec<IpAddr>> {
         if let Ok(ip) = host.parse() {
             return Ok(vec![ip]);
         }
         if self.server.is_none() {
             // The system's interface does not distinguish a missing name from other failures.
-            let found = (self.system)(host, 0).unwrap_or_default();
+            let found = (self.system_lookup)(host, 0).unwrap_or_default();
             let mut all: Vec<_> = found.iter().map(SocketAddr::ip).collect();
             all.sort_unstable();
             all.dedup();
@@ -175,7 +186,7 @@ impl Resolver {
     }
 
     /// Finds out where `zone` is delegated to.
-    pub(super) fn delegation(&self, zone: &str) -> io::Result<Delegation> {
+    pub(super) fn lookup_delegation(&self, zone: &str) -> io::Result<Delegation> {
         let bytes = self.query(zone, TYPE::NS)?;
         let response = parse(&bytes)?;
         let mut servers = Vec::new();
@@ -190,7 +201,7 @@ impl Resolver {
                 return Ok(Delegation::Alias(target.0.to_string().to_ascii_lowercase()));
             }
         }
-        servers.truncate(SERVERS_MAX);
+        servers.truncate(NAME_SERVERS_MAX);
         Ok(if !servers.is_empty() {
             Delegation::Servers(servers)
         } else if response.rcode() == RCODE::ServerFailure {
@@ -201,7 +212,7 @@ impl Resolver {
     }
 
     /// Returns the CAA records of `domain`, or of its target if it is an alias.
-    pub(super) fn caa(&self, domain: &str) -> io::Result<Vec<caa::Record>> {
+    pub(super) fn lookup_caa(&self, domain: &str) -> io::Result<Vec<caa::Record>> {
         let bytes = self.query(domain, TYPE::CAA)?;
         let response = parse(&bytes)?;
         // An authoritative server refuses queries for the domains above its zones.
@@ -227,7 +238,7 @@ impl Resolver {
 }
 
 /// Checks that `server` is authoritative for `zone` over UDP and TCP. The error names the protocol.
-pub(super) fn check_authority(zone: &str, server: SocketAddr) -> Result<(), String> {
+pub(super) fn check_authoritative(zone: &str, server: SocketAddr) -> Result<(), String> {
     let check = |protocol: &str, response: io::Result<Vec<u8>>| {
         let bytes = response.map_err(|why| format!("{protocol}: {}", explain_timeout(why)))?;
         if parse(&bytes).is_ok_and(|it| it.has_flags(PacketFlag::AUTHORITATIVE_ANSWER)) {
@@ -240,7 +251,7 @@ pub(super) fn check_authority(zone: &str, server: SocketAddr) -> Result<(), Stri
     check("TCP", query.and_then(|(query, _)| srv::query_tcp(&query, server)))
 }
 
-pub(super) fn resolver_failed(name: &str, why: &io::Error) -> Problem {
+pub(super) fn resolver_problem(name: &str, why: &io::Error) -> Problem {
     let fix = "check the network and the domain's name servers, or pass another --dns-server";
     Problem::new(format!("the DNS server cannot resolve {name}: {why}"), fix)
 }
@@ -257,4 +268,4 @@ fn explain_timeout(error: io::Error) -> io::Error {
 pub(super) const PROPAGATION_HINT: &str = "wait until DNS caches expire";
 pub(super) const PORT: u16 = 53;
 /// Maximum number of a zone's name servers that are checked.
-const SERVERS_MAX: usize = 16;
+const NAME_SERVERS_MAX: usize = 16;

@@ -1,9 +1,9 @@
 //! The check of custom domains: the exact hosts of the endpoint rules, and the managed domains.
 
 use super::context::Context;
-use super::dns::{Resolver, resolver_failed};
+use super::dns::{Resolver, resolver_problem};
 use super::web_server::WebServer;
-use super::{Outcome, Problem, caa, certificates, list};
+use super::{Outcome, Problem, caa, certificates, join_with_commas};
 use crate::cli::admin::Session;
 use pico_core::internal::api::management::Domain;
 use pico_core::internal::certificates::Row;
@@ -22,7 +22,7 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
     let is_needed = cx.target.profile.public_url.is_some() && !cx.custom_domains.hosts.is_empty();
     let origins = cx.origins.iter().filter(|_| is_needed);
     let server: BTreeSet<_> =
-        origins.flat_map(|it| cx.resolver.addresses(&it.host).unwrap_or_default()).collect();
+        origins.flat_map(|it| cx.resolver.lookup_addresses(&it.host).unwrap_or_default()).collect();
     let outcome = cx.custom_domains.check(&Vec::from_iter(server), &cx.resolver)?;
     if cx.skip_if_proxied().is_none() {
         caa::check(
@@ -38,14 +38,14 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
 
 /// The custom domains of a server.
 #[derive(Default)]
-pub(super) struct Domains {
+pub(super) struct CustomDomains {
     /// The hosts whose DNS records are checked.
     pub(super) hosts: Vec<String>,
     /// The automatic certificates of custom domains.
     pub(super) certificates: Vec<Row>,
 }
 
-impl Domains {
+impl CustomDomains {
     /// Adds the managed domains, except for claims, if the admin port lists them. Fails for a wildcard
     /// that is not active, because only the nodes check its challenge record.
     fn add_managed(&mut self, admin: &mut Session) -> Result<(), Problem> {
@@ -78,15 +78,19 @@ impl Domains {
         for row in &self.certificates {
             if broken.iter().all(|(name, _)| **name != row.name) {
                 broken.extend(
-                    certificates::problem(row, resolver).map(|problem| (&row.name, problem)),
+                    certificates::certificate_problem(row, resolver)
+                        .map(|problem| (&row.name, problem)),
                 );
             }
         }
         let mut broken = broken.into_iter();
         if let Some((_, mut first)) = broken.next() {
             if broken.len() > 0 {
-                first.description =
-                    format!("{}. Also broken: {}", first.description, list(broken.map(|it| it.0)));
+                first.description = format!(
+                    "{}. Also broken: {}",
+                    first.description,
+                    join_with_commas(broken.map(|it| it.0))
+                );
             }
             return Err(first);
         }
@@ -96,17 +100,17 @@ impl Domains {
             _ if self.hosts.len() > LOOKUPS_MAX => {
                 Outcome::Passed(format!("the first {LOOKUPS_MAX} of {}", self.hosts.len()))
             }
-            names => Outcome::Passed(list(names)),
+            names => Outcome::Passed(join_with_commas(names)),
         })
     }
 }
 
 fn dns_problem(host: &str, server: &[IpAddr], resolver: &Resolver) -> Option<Problem> {
-    let addresses = match resolver.addresses(host) {
+    let addresses = match resolver.lookup_addresses(host) {
         Ok(addresses) => addresses,
-        Err(why) => return Some(resolver_failed(host, &why)),
+        Err(why) => return Some(resolver_problem(host, &why)),
     };
-    let target = if server.is_empty() { "the server".into() } else { list(server) };
+    let target = if server.is_empty() { "the server".into() } else { join_with_commas(server) };
     let fix = format!("point the A and AAAA records of {host} to {target}");
     if addresses.is_empty() {
         return Some(Problem::new(format!("{host} does not resolve"), fix));

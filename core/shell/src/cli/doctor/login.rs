@@ -8,7 +8,8 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
     let Some(node) = cx.target.node() else {
         return Ok(Outcome::Skipped("the configuration is on the server".into()));
     };
-    let server = node.load().map_err(|why| Problem::new(why.0, "correct the configuration"))?;
+    let server =
+        node.load_and_validate().map_err(|why| Problem::new(why.0, "correct the configuration"))?;
     let (Some(provider), Some(callback)) = (&server.login, server.login_callback()) else {
         return Ok(Outcome::Skipped("login.issuer is not set".into()));
     };

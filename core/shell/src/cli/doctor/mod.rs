@@ -30,7 +30,7 @@ use pico_io::run::Failure;
 use pico_io::sys::platform::Platform;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use target::{IDENTITY, TargetServer};
+use target::{CLIENT_CERT_ARGS, TargetServer};
 
 /// The result of a check that found no problem.
 enum Outcome {
@@ -39,7 +39,7 @@ enum Outcome {
     /// The check does not apply, for this reason.
     Skipped(String),
     /// The server does not use the feature, which is not worth a line.
-    Omitted,
+    FeatureUnused,
 }
 
 /// A failed check.
@@ -48,7 +48,7 @@ struct Problem {
     fix: String,
 }
 
-type Check = fn(&mut Context) -> Result<Outcome, Problem>;
+type CheckFn = fn(&mut Context) -> Result<Outcome, Problem>;
 
 impl Problem {
     fn new(what: impl Into<String>, fix: impl Into<String>) -> Self {
@@ -69,11 +69,11 @@ pub(super) fn command() -> Command {
         .about("Check DNS, ports, certificate, clock, cluster and a tunnel")
         .after_help(HELP)
         .args([
-            local_node::argument().conflicts_with(ProfileSelection::FLAG),
+            local_node::config_flag().conflicts_with(ProfileSelection::FLAG),
             ProfileSelection::argument(),
-            option(DNS_SERVER_ARG, "IP[:PORT]", help).value_parser(dns_server),
+            option(DNS_SERVER_ARG, "IP[:PORT]", help).value_parser(parse_dns_server),
         ])
-        .args(tls::arguments().filter(|flag| IDENTITY.contains(&flag.get_id().as_str())))
+        .args(tls::arguments().filter(|flag| CLIENT_CERT_ARGS.contains(&flag.get_id().as_str())))
 }
 
 pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
@@ -82,10 +82,10 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     let resolver = Resolver::new::<P>(matches.get_one(DNS_SERVER_ARG).copied());
     let is_behind = web_server::WebServer::detect(&subject).is_some();
     let mut cx = Context::new::<P>(subject, resolver)?;
-    let all: &[(&str, Check)] = &[
+    let all: &[(&str, CheckFn)] = &[
         ("Config", config::check),
         ("DNS", dns::check),
-        (WEB_SERVER, web_server::check),
+        (WEB_SERVER_CHECK, web_server::check),
         ("Ports", ports::check),
         ("Certificate", certificates::check),
         ("Clock", clock::check),
@@ -96,7 +96,8 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         ("Port range", public_ports::check),
         ("Domains", domains::check),
     ];
-    let all: Vec<_> = all.iter().filter(|(name, _)| is_behind || *name != WEB_SERVER).collect();
+    let all: Vec<_> =
+        all.iter().filter(|(name, _)| is_behind || *name != WEB_SERVER_CHECK).collect();
     let print = |mark: &str, name: &str, text: &str| {
         log::write_stdout(&format!("{mark:<7}  {name:<11}  {}", escape(text)))
     };
@@ -104,7 +105,7 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         match check(&mut cx) {
             Ok(Outcome::Passed(text)) => print("ok", name, &text)?,
             Ok(Outcome::Skipped(text)) => print("skipped", name, &text)?,
-            Ok(Outcome::Omitted) => continue,
+            Ok(Outcome::FeatureUnused) => continue,
             Err(Problem { description, fix }) => {
                 print("FAILED", name, &description)?;
                 print("", "Fix:", &fix)?;
@@ -117,16 +118,16 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     Ok(())
 }
 
-fn dns_server(text: &str) -> Result<SocketAddr, &'static str> {
+fn parse_dns_server(text: &str) -> Result<SocketAddr, &'static str> {
     let parsed = text.parse().or_else(|_| text.parse().map(|ip: IpAddr| (ip, dns::PORT).into()));
     parsed.map_err(|_| "expected an IP address, with a port if it is not 53")
 }
 
-fn list(items: impl IntoIterator<Item = impl ToString>) -> String {
+fn join_with_commas(items: impl IntoIterator<Item = impl ToString>) -> String {
     items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(", ")
 }
 
-const WEB_SERVER: &str = "Web server";
+const WEB_SERVER_CHECK: &str = "Web server";
 const DNS_SERVER_ARG: &str = "dns-server";
 
 const HELP: &str = "\

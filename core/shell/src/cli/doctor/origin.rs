@@ -1,7 +1,7 @@
 //! One of the URLs at which `pico doctor` expects the server.
 
-use super::dns::{PROPAGATION_HINT, Resolver, resolver_failed};
-use super::{Problem, list};
+use super::dns::{PROPAGATION_HINT, Resolver, resolver_problem};
+use super::{Problem, join_with_commas};
 use pico_io::config::Refusal;
 use pico_io::parse::address::{format_host_port, split_url};
 use std::net::IpAddr;
@@ -11,9 +11,9 @@ use std::net::IpAddr;
 pub(super) struct Origin {
     pub(super) host: String,
     pub(super) port: u16,
-    pub(super) secure: bool,
+    pub(super) uses_tls: bool,
     /// The name of the DNS record and certificate for the host, which may be a wildcard.
-    pub(super) name: String,
+    pub(super) record_name: String,
     pub(super) addresses: Vec<IpAddr>,
 }
 
@@ -21,23 +21,24 @@ impl Origin {
     pub(super) fn parse(url: &str) -> Result<Self, Refusal> {
         let ((host, port), _, secure) = split_url(url, &["http"]).map_err(Refusal)?;
         let host = host.to_ascii_lowercase();
-        Ok(Self { name: host.clone(), host, port, secure, addresses: Vec::new() })
+        Ok(Self { record_name: host.clone(), host, port, uses_tls: secure, addresses: Vec::new() })
     }
 
     /// Resolves a name below `domain`, which the server of this origin also serves.
     pub(super) fn for_wildcard(&self, domain: &str, resolver: &Resolver) -> Result<Self, Problem> {
         let (name, host) = (format!("*.{domain}"), format!("pico-doctor.{domain}"));
-        let addresses = resolver.addresses(&host).map_err(|why| resolver_failed(&name, &why))?;
+        let addresses =
+            resolver.lookup_addresses(&host).map_err(|why| resolver_problem(&name, &why))?;
         if !addresses.is_empty() {
-            return Ok(Self { host, name, addresses, ..self.clone() });
+            return Ok(Self { host, record_name: name, addresses, ..self.clone() });
         }
         let (mut what, mut missing) = (format!("{name} does not resolve"), vec![name]);
-        if self.name.strip_prefix('*').is_some_and(|parent| domain.ends_with(parent)) {
+        if self.record_name.strip_prefix('*').is_some_and(|parent| domain.ends_with(parent)) {
             what = format!(
                 "{what}: {} no longer applies once any record exists at or below {domain}",
-                self.name
+                self.record_name
             );
-            if resolver.addresses(domain).is_ok_and(|all| all.is_empty()) {
+            if resolver.lookup_addresses(domain).is_ok_and(|all| all.is_empty()) {
                 missing.push(domain.into());
             }
         }
@@ -45,13 +46,15 @@ impl Origin {
             let kind = |ip: &IpAddr| if ip.is_ipv4() { "A" } else { "AAAA" };
             self.addresses.iter().map(move |ip| format!("{name}. {} {ip}", kind(ip)))
         });
-        let fix =
-            format!("create the DNS records: {}. If they exist, {PROPAGATION_HINT}", list(records));
+        let fix = format!(
+            "create the DNS records: {}. If they exist, {PROPAGATION_HINT}",
+            join_with_commas(records)
+        );
         Err(Problem::new(what, fix))
     }
 
     pub(super) fn url(&self) -> String {
-        let (scheme, default) = if self.secure { ("https", ":443") } else { ("http", ":80") };
+        let (scheme, default) = if self.uses_tls { ("https", ":443") } else { ("http", ":80") };
         let authority = format_host_port(&self.host, self.port);
         format!("{scheme}://{}", authority.strip_suffix(default).unwrap_or(&authority))
     }

@@ -2,8 +2,8 @@
 
 use super::context::Context;
 use super::origin::Origin;
-use super::probe::connect;
-use super::{Outcome, Problem, dns, list};
+use super::probe::check_tcp_connect;
+use super::{Outcome, Problem, dns, join_with_commas};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
@@ -29,7 +29,8 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
     targets.extend(plain.keys());
     let mut reached = BTreeSet::new();
     for target in targets {
-        let Err(why) = reached.get(&target).map_or_else(|| connect(target), |_| Ok(())) else {
+        let Err(why) = reached.get(&target).map_or_else(|| check_tcp_connect(target), |_| Ok(()))
+        else {
             reached.insert(target);
             continue;
         };
@@ -38,41 +39,41 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
             .contains(&why.kind());
         if !(target.is_ipv6() && is_unroutable && reached.iter().any(SocketAddr::is_ipv4)) {
             let what = format!("cannot connect to {target}: {why}");
-            let cause = cx.path_diagnostics().explain_connection(target);
+            let cause = cx.path_diagnostics().explain_connect_failure(target);
             return Err(Problem::new(what, firewall_fix(cx, target, "TCP")).caused_by(cause));
         }
     }
     for origin in &mut cx.origins {
         origin.addresses.retain(|ip| reached.contains(&(*ip, origin.port).into()));
     }
-    let mut found = format!("connected to {}", list(&reached));
+    let mut found = format!("connected to {}", join_with_commas(&reached));
     let obstacles = cx.path_diagnostics();
     for (target, host) in plain.iter().filter(|(target, _)| reached.contains(*target)) {
         obstacles.check_http(host, *target)?;
     }
     let bound = obstacles.dns_address.map_or(dns::PORT, |address| address.port());
     let port = cx.public_port(bound, dns::PORT);
-    for (zone, addresses) in &cx.zones {
+    for (zone, addresses) in &cx.challenge_zones {
         let has_ipv6 = reached.iter().any(SocketAddr::is_ipv6);
         let usable = addresses.iter().filter(|ip| ip.is_ipv4() || has_ipv6);
         for server in usable.map(|ip| SocketAddr::from((*ip, port))) {
-            dns::check_authority(zone, server).map_err(|why| {
+            dns::check_authoritative(zone, server).map_err(|why| {
                 let what = format!("{server} does not answer for {zone} over {why}");
                 let host = cx.acme.as_ref().and_then(|acme| acme.name_server.as_deref());
                 let host = host.unwrap_or(zone.trim_start_matches("_acme-challenge."));
                 Problem::new(what, firewall_fix(cx, server, "UDP and TCP"))
-                    .caused_by(obstacles.explain_name_server(host, server.ip()))
+                    .caused_by(obstacles.explain_name_server_failure(host, server.ip()))
             })?;
         }
     }
-    if !cx.zones.is_empty() {
+    if !cx.challenge_zones.is_empty() {
         found = format!("{found}; DNS challenges are answered on port {port}");
     }
     Ok(Outcome::Passed(found))
 }
 
 fn firewall_fix(cx: &Context, target: SocketAddr, protocols: &str) -> String {
-    cx.target.for_operator(&format!(
+    cx.target.operator_fix(&format!(
         "check that a node runs at {}, or correct the DNS record, and open port {} \
          ({protocols}) in the firewall",
         target.ip(),

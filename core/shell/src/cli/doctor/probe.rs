@@ -27,7 +27,12 @@ pub(super) enum Responder {
 }
 
 /// Requests an unknown ACME challenge of `host`, which a node answers with an error of its own.
-pub(super) fn identify(mut client: Client, host: &str, to: SocketAddr, secure: bool) -> Responder {
+pub(super) fn identify_responder(
+    mut client: Client,
+    host: &str,
+    to: SocketAddr,
+    secure: bool,
+) -> Responder {
     (client.redirects_max, client.use_proxy, client.timeout) = (0, false, TIMEOUT);
     // The request has no credentials, and another program is unlikely to have a valid certificate.
     client.tls.insecure = true;
@@ -39,9 +44,9 @@ pub(super) fn identify(mut client: Client, host: &str, to: SocketAddr, secure: b
     };
     match client.send(Request::new(Method::GET, url)) {
         Ok(response) => classify(&response),
-        Err(Error::Connect(Fault::Tls(TlsError::Refused(ACCESS_DENIED)))) => Responder::Pico,
+        Err(Error::Connect(Fault::Tls(TlsError::Refused(ACCESS_DENIED_ALERT)))) => Responder::Pico,
         Err(Error::Connect(Fault::Tls(TlsError::Clear | TlsError::Broken))) if secure => {
-            identify(client, host, to, false)
+            identify_responder(client, host, to, false)
         }
         Err(Error::Failed(Reason::BadResponse)) => {
             Responder::Other { evidence: "its response is not HTTP".into(), is_redirect: false }
@@ -51,7 +56,7 @@ pub(super) fn identify(mut client: Client, host: &str, to: SocketAddr, secure: b
 }
 
 /// Checks that `address` accepts a TCP connection.
-pub(super) fn connect(address: SocketAddr) -> io::Result<()> {
+pub(super) fn check_tcp_connect(address: SocketAddr) -> io::Result<()> {
     TcpStream::connect_timeout(&address, TIMEOUT).map(drop)
 }
 
@@ -78,7 +83,7 @@ fn classify(Response { head, body }: &Response) -> Responder {
 }
 
 /// The TLS alert of a node that has no certificate for the requested name.
-pub(super) const ACCESS_DENIED: u8 = 49;
+pub(super) const ACCESS_DENIED_ALERT: u8 = 49;
 const PATH: &str = "/.well-known/acme-challenge/pico-doctor";
 /// Response headers that CDNs and caches add.
 const PROXY_HEADERS: [&str; 6] =

@@ -1,8 +1,8 @@
 //! The check of the public ports that endpoints have.
 
 use super::context::Context;
-use super::probe::connect;
-use super::{Outcome, Problem, list};
+use super::probe::check_tcp_connect;
+use super::{Outcome, Problem, join_with_commas};
 use pico_core::internal::api::management::Port;
 use serde_json::Value;
 use std::net::SocketAddr;
@@ -26,15 +26,17 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
         numbers.flat_map(|port| addresses.iter().map(move |ip| SocketAddr::new(*ip, port)));
     let targets: Vec<_> = targets.collect();
     for target in &targets {
-        connect(*target).map_err(|why| {
+        check_tcp_connect(*target).map_err(|why| {
             let fix = "open the range in proxy.ports (TCP and UDP) in the firewall and in any load \
                 balancer, and check the address in that key";
-            Problem::new(format!("cannot connect to {target}: {why}"), cx.target.for_operator(fix))
+            Problem::new(format!("cannot connect to {target}: {why}"), cx.target.operator_fix(fix))
         })?;
     }
     Ok(match (all.len(), targets.len()) {
-        (0, _) => Outcome::Omitted,
+        (0, _) => Outcome::FeatureUnused,
         (count, 0) => Outcome::Passed(format!("{count} open; none was tested")),
-        (count, _) => Outcome::Passed(format!("{count} open; connected to {}", list(targets))),
+        (count, _) => {
+            Outcome::Passed(format!("{count} open; connected to {}", join_with_commas(targets)))
+        }
     })
 }

@@ -12,24 +12,24 @@ use std::io;
 pub(super) struct Requester {
     client: Client,
     /// Whether the server gets a certificate for each endpoint, which a test must not waste.
-    is_on_demand: bool,
+    has_on_demand_certificates: bool,
 }
 
 impl Requester {
     pub(super) const fn new(client: Client) -> Self {
-        Self { client, is_on_demand: false }
+        Self { client, has_on_demand_certificates: false }
     }
 
     /// Requests the root path of `origin` from its known addresses.
-    pub(super) fn get(
+    pub(super) fn get_root(
         &mut self,
         origin: &Origin,
         headers: &[(&str, &str)],
     ) -> Result<Response, Error> {
         let response = self.get_path(origin, "", headers);
         let is_refused = response.as_ref().is_err_and(web_server::lacks_certificate);
-        if is_refused && origin.name.starts_with("*.") && !self.is_on_demand {
-            self.is_on_demand = true;
+        if is_refused && origin.record_name.starts_with("*.") && !self.has_on_demand_certificates {
+            self.has_on_demand_certificates = true;
             return self.get_path(origin, "", headers);
         }
         response
@@ -41,7 +41,8 @@ impl Requester {
         path: &str,
         headers: &[(&str, &str)],
     ) -> Result<Response, Error> {
-        self.client.tls.server_name = self.is_on_demand.then(|| web_server::stable_host(origin));
+        self.client.tls.server_name =
+            self.has_on_demand_certificates.then(|| web_server::probe_host(origin));
         if !origin.addresses.is_empty() {
             self.client.host_overrides.insert(origin.host.clone(), origin.addresses.clone());
         }
@@ -54,8 +55,8 @@ impl Requester {
 }
 
 /// Fetches the ACME directory, as the node does.
-pub(super) fn get_directory(cx: &Context) -> Result<Response, Problem> {
-    let get = |key| cx.target.node().and_then(|node| node.get(key));
+pub(super) fn fetch_acme_directory(cx: &Context) -> Result<Response, Problem> {
+    let get = |key| cx.target.node().and_then(|node| node.config_value(key));
     let url = cx.target.node().map_or("", LocalNode::acme_directory);
     let problem = |why: String| {
         let fix = "allow outbound HTTPS, and check acme.directory and acme.root-cas";
@@ -66,7 +67,8 @@ pub(super) fn get_directory(cx: &Context) -> Result<Response, Problem> {
     client.tls.root_cas = get("acme.root-cas").map(Into::into);
     if !cx.resolver.is_system() {
         let host = Origin::parse(url).map_err(|why| problem(why.0))?.host;
-        let addresses = cx.resolver.addresses(&host).map_err(|why| problem(why.to_string()))?;
+        let addresses =
+            cx.resolver.lookup_addresses(&host).map_err(|why| problem(why.to_string()))?;
         client.host_overrides.insert(host, addresses);
         client.use_proxy = false;
     }

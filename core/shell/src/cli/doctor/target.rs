@@ -73,7 +73,7 @@ impl TargetServer {
         if profile.public_url.is_none() && [&profile.url, profile.proxy_url()].iter().any(is_https)
         {
             let fix = "set it, so that the name in the certificate is known";
-            let path = node.path.display();
+            let path = node.config_path.display();
             return Err(Refusal(format!("{path} does not set proxy.public-url; {fix}")).into());
         }
         if let Some(key) = node.signing_key("upstream")? {
@@ -81,14 +81,15 @@ impl TargetServer {
             let claims = json!({ "aud": ports, "endpoints": ["pico-*"] });
             profile.token = Some(issue_token(&key, claims, Duration::from_mins(10))?);
         }
-        profile.root_cas = node.private_ca().or_else(|| node.get("acme.root-cas").map(Into::into));
+        profile.root_cas =
+            node.private_ca().or_else(|| node.config_value("acme.root-cas").map(Into::into));
         Ok(Self { profile, source: TargetSource::Node(Box::new(node)), tls: ClientTls::default() })
     }
 
     /// Sets the TLS settings, and checks the files of the client certificate.
     pub(super) fn with_tls(mut self, matches: &ArgMatches) -> Result<Self, Refusal> {
         let file = |flag| matches.get_one::<String>(flag).filter(|it| !it.is_empty());
-        [self.tls.cert, self.tls.key] = IDENTITY.map(|flag| file(flag).map(Into::into));
+        [self.tls.cert, self.tls.key] = CLIENT_CERT_ARGS.map(|flag| file(flag).map(Into::into));
         self.tls.root_cas.clone_from(&self.profile.root_cas);
         if self.tls.cert.is_some() || self.tls.key.is_some() {
             self.tls.open().map_err(|all| Refusal(format!("--tls.{}", all.join("\n--tls."))))?;
@@ -99,7 +100,7 @@ impl TargetServer {
     pub(super) fn title(&self) -> String {
         match &self.source {
             TargetSource::Node(node) => {
-                format!("{} (configured in {})", self.profile.url, node.path.display())
+                format!("{} (configured in {})", self.profile.url, node.config_path.display())
             }
             TargetSource::Profile(name) => format!("{} (profile {name})", self.profile.url),
         }
@@ -113,7 +114,7 @@ impl TargetServer {
     }
 
     /// Returns the admin port, or `None` for a profile without admin access.
-    pub(super) fn admin(&self) -> Result<Option<AdminTarget>, Refusal> {
+    pub(super) fn admin_target(&self) -> Result<Option<AdminTarget>, Refusal> {
         let mut target = match &self.source {
             TargetSource::Node(node) => Some(AdminTarget::of_node(node, false)?),
             TargetSource::Profile(name) => AdminTarget::of_profile(name, &self.profile),
@@ -130,7 +131,7 @@ impl TargetServer {
     /// alternative.
     pub(super) fn connection_fix(&self, port: u16, other: &str) -> String {
         let Some(LocalNode { server, .. }) = self.node() else {
-            return self.for_operator(&format!(
+            return self.operator_fix(&format!(
                 "{other}, and to compare the PROXY protocol settings of the nodes and any load \
                  balancer"
             ));
@@ -154,7 +155,7 @@ impl TargetServer {
     }
 
     /// Phrases a fix that only the operator can apply.
-    pub(super) fn for_operator(&self, fix: &str) -> String {
+    pub(super) fn operator_fix(&self, fix: &str) -> String {
         match self.source {
             TargetSource::Node(_) => fix.to_owned(),
             TargetSource::Profile(_) => format!("ask the operator to {fix}"),
@@ -167,6 +168,6 @@ fn is_https(url: &&str) -> bool {
 }
 
 /// The flags for the client certificate and its key.
-pub(super) const IDENTITY: [&str; 2] = ["tls.cert", "tls.key"];
+pub(super) const CLIENT_CERT_ARGS: [&str; 2] = ["tls.cert", "tls.key"];
 const NO_CONFIGURATION: &str = "found no pico.yaml here or in /etc/pico, and no profile; pass \
     --config on a server, or run pico login";

@@ -5,7 +5,7 @@ use super::requests::{NEEDS_MTLS, request_problem};
 use super::target::TargetServer;
 use super::web_server::{self, WebServer};
 use super::{Outcome, Problem};
-use crate::cli::demo::{Service, serve};
+use crate::cli::demo::{Service, start_service};
 use crate::cli::endpoint_name;
 use crate::cli::token_hint::PresentedToken;
 use pico_core::agent::HostHeader;
@@ -27,27 +27,28 @@ use std::{io, thread};
 
 /// Registers a temporary endpoint, and sends a request to it through the public URL.
 pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
-    if cx.lacks_certificate {
+    if cx.lacks_client_certificate {
         return Ok(Outcome::Skipped(NEEDS_MTLS.into()));
     }
-    let Some(endpoint) = cx.endpoint.clone() else {
+    let Some(endpoint) = cx.test_endpoint.clone() else {
         return Ok(Outcome::Skipped("the token allows no temporary endpoint name".into()));
     };
-    let has_rules = cx.target.node().is_some_and(|it| it.get("upstream.auth.rules-file").is_some());
+    let has_rules =
+        cx.target.node().is_some_and(|it| it.config_value("upstream.auth.rules-file").is_some());
     if has_rules && cx.target.profile.token.is_none() {
         return Ok(Outcome::Skipped("agents need a token from an identity provider".into()));
     }
     let server = &cx.origins[0];
     let address = server.addresses.first().filter(|_| !cx.resolver.is_system());
     let tunnel = (cx.open_tunnel)(&cx.target, &endpoint, address.copied(), &|| {
-        cx.path_diagnostics().explain_request(server)
+        cx.path_diagnostics().explain_request_failure(server)
     })?;
     let profile = &cx.target.profile;
     let bearer = profile.token.as_ref().map(|token| format!("Bearer {token}"));
     let mut headers = Vec::new();
     headers.extend(profile.public_url.is_none().then_some(("x-pico-endpoint", &*endpoint)));
     let origin = cx.public_origin().clone();
-    let mut response = cx.requester.get(&origin, &headers);
+    let mut response = cx.requester.get_root(&origin, &headers);
     for _ in 0..RETRIES {
         let status = response.as_ref().map_or(0, |response| response.head.status.as_u16());
         match (status, &bearer) {
@@ -58,10 +59,10 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
             (502 | 503, _) => thread::park_timeout(RETRY_DELAY),
             _ => break,
         }
-        response = cx.requester.get(&origin, &headers);
+        response = cx.requester.get_root(&origin, &headers);
     }
     let Response { head, body } = response.map_err(|why| request_problem(cx, &origin, &why))?;
-    if !tunnel.has_sent(&body) {
+    if !tunnel.is_own_response(&body) {
         let error = serde_json::from_slice::<pico_core::internal::api::Error>(&body);
         let error = error.as_ref().map_or("the response is not from the tunnel", |it| &it.error);
         let fix = "check that all addresses in DNS belong to one cluster, and that no \
@@ -69,8 +70,8 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
         let what = format!("{} returned {}: {error}", origin.url(), head.status.as_u16());
         // The test service must not answer the probe.
         drop(tunnel);
-        let cause = cx.path_diagnostics().explain_request(&origin);
-        return Err(Problem::new(what, cx.target.for_operator(fix)).caused_by(cause));
+        let cause = cx.path_diagnostics().explain_request_failure(&origin);
+        return Err(Problem::new(what, cx.target.operator_fix(fix)).caused_by(cause));
     }
     if WebServer::detect(&cx.target).is_some() {
         headers.extend(web_server::FORGED_HEADERS);
@@ -79,9 +80,13 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
             let only_client = cx
                 .target
                 .node()
-                .and_then(|it| it.get("proxy.forwarded-for"))
+                .and_then(|it| it.config_value("proxy.forwarded-for"))
                 .is_some_and(|it| it.eq_ignore_ascii_case("client"));
-            web_server::check_forwarding(&String::from_utf8_lossy(&body), &origin, only_client)?;
+            web_server::check_forwarded_headers(
+                &String::from_utf8_lossy(&body),
+                &origin,
+                only_client,
+            )?;
         }
     }
     Ok(Outcome::Passed(format!("a request to {} passed through a tunnel", origin.url())))
@@ -89,13 +94,13 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
 
 /// An endpoint whose service responds with a random text. Dropping it closes the tunnel.
 pub(super) struct TestTunnel {
-    secret: String,
+    response_marker: String,
     stop: Box<dyn Fn()>,
     log_events: Receiver<LogEvent>,
 }
 
 /// [`TestTunnel::open`] for one runtime.
-pub(super) type Open = fn(
+pub(super) type OpenTunnelFn = fn(
     &TargetServer,
     &str,
     Option<IpAddr>,
@@ -116,7 +121,7 @@ impl TestTunnel {
                 listen on loopback and start threads (ulimit -a)";
             Problem::new(format!("cannot start an agent: {why}"), fix)
         })?;
-        let other = subject.for_operator(
+        let other = subject.operator_fix(
             "check that proxy.agents is true, and that any load balancer forwards WebSocket",
         );
         loop {
@@ -138,7 +143,7 @@ impl TestTunnel {
                     "restart the node, so that it uses this configuration".into()
                 }
                 (401 | 403, None) => "ask the operator for a new invite, and run pico login".into(),
-                (426, _) => subject.for_operator(FORWARD_UPGRADES),
+                (426, _) => subject.operator_fix(FORWARD_UPGRADES_HINT),
                 _ => other,
             };
             return Err(Problem::new(format!("cannot open a tunnel: {why}"), fix).caused_by(cause));
@@ -175,7 +180,7 @@ impl TestTunnel {
         }
         // The service responds with the Host header that it receives.
         let secret = endpoint_name::random(None)?;
-        let (service_address, service) = serve::<P, Service>("doctor-service")?;
+        let (service_address, service) = start_service::<P, Service>("doctor-service")?;
         let mut agent = Agent::load(Sources::from_values(keys), false)?.0;
         let (mut listener, _) = config::parse_listener(endpoint, &service_address.to_string())?;
         listener.host_header = HostHeader::Value(secret.clone());
@@ -191,12 +196,12 @@ impl TestTunnel {
             drain();
             service.send(());
         });
-        Ok(Self { secret, stop, log_events })
+        Ok(Self { response_marker: secret, stop, log_events })
     }
 
     /// Returns whether `body` comes from this tunnel's service.
-    pub(super) fn has_sent(&self, body: &[u8]) -> bool {
-        String::from_utf8_lossy(body).contains(&self.secret)
+    pub(super) fn is_own_response(&self, body: &[u8]) -> bool {
+        String::from_utf8_lossy(body).contains(&self.response_marker)
     }
 }
 
@@ -209,7 +214,7 @@ impl Drop for TestTunnel {
     }
 }
 
-const FORWARD_UPGRADES: &str = "make the web server or load balancer forward the Upgrade and \
+const FORWARD_UPGRADES_HINT: &str = "make the web server or load balancer forward the Upgrade and \
     Connection headers over HTTP/1.1. nginx needs proxy_http_version 1.1, and proxy_set_header for \
     both headers";
 /// Maximum time to wait for the agent's next event. It exceeds the agent's own timeouts.

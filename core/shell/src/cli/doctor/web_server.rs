@@ -3,7 +3,7 @@
 
 use super::context::Context;
 use super::origin::Origin;
-use super::probe::connect;
+use super::probe::check_tcp_connect;
 use super::target::TargetServer;
 use super::{Outcome, Problem, certificates};
 use http::Method;
@@ -29,20 +29,23 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
     front.check(&cx.origins, (cx.new_client)()).map_err(|problem| {
         // nginx cannot serve a name before the node has its certificate.
         let all = cx.admin.as_mut().map(certificates::fetch).unwrap_or_default();
-        let mut missing =
-            all.iter().filter(|row| certificates::is_own(cx, row) && row.not_after.is_none());
-        missing.find_map(|row| certificates::problem(row, &cx.resolver)).unwrap_or(problem)
+        let mut missing = all
+            .iter()
+            .filter(|row| certificates::is_server_certificate(cx, row) && row.not_after.is_none());
+        missing
+            .find_map(|row| certificates::certificate_problem(row, &cx.resolver))
+            .unwrap_or(problem)
     })
 }
 
 /// The path from a web server to the node behind it.
 pub(super) struct WebServer {
     /// The node's proxy port.
-    node: SocketAddr,
+    node_address: SocketAddr,
     /// The web server's public port.
     port: u16,
     /// Whether the web server reads the certificates in `acme.export-dir`.
-    reads_export: bool,
+    reads_exported_certificates: bool,
     tls: ClientTls,
 }
 
@@ -56,8 +59,13 @@ impl WebServer {
             && node.port() != port
             && trusted.any(|it| it.addr().is_loopback());
         let tls = ClientTls { insecure: true, root_cas: None, ..subject.tls.clone() };
-        let reads_export = local.get("acme.export-dir").is_some();
-        is_behind.then_some(Self { node, port, reads_export, tls })
+        let reads_export = local.config_value("acme.export-dir").is_some();
+        is_behind.then_some(Self {
+            node_address: node,
+            port,
+            reads_exported_certificates: reads_export,
+            tls,
+        })
     }
 
     /// Checks that the web server forwards the domain and the names under it. The later checks
@@ -68,9 +76,9 @@ impl WebServer {
         let (mut forwarded, mut missing) = (Vec::new(), Vec::new());
         let agents_and_endpoints = origins.first().into_iter().chain(origins.last());
         for origin in agents_and_endpoints.filter(|it| it.port == self.port) {
-            let is_open = |ip: &&IpAddr| connect((**ip, self.port).into()).is_ok();
+            let is_open = |ip: &&IpAddr| check_tcp_connect((**ip, self.port).into()).is_ok();
             let Some(ip) = origin.addresses.iter().find(is_open) else { continue };
-            let host = stable_host(origin);
+            let host = probe_host(origin);
             client.host_overrides.insert(host.clone(), vec![*ip]);
             let url = Url::parse(&(Origin { host, ..origin.clone() }.url() + "/pico-doctor"));
             let url = url.map_err(|why| Error::Io(io::Error::other(why)));
@@ -81,7 +89,11 @@ impl WebServer {
             }
         }
         if let Some((origin, evidence)) = missing.first() {
-            return Err(not_forwarded(&origin.name, evidence, !forwarded.is_empty()));
+            return Err(not_forwarded_problem(
+                &origin.record_name,
+                evidence,
+                !forwarded.is_empty(),
+            ));
         }
         if forwarded.is_empty() {
             if self.local_address().is_none() {
@@ -90,9 +102,9 @@ impl WebServer {
             }
             return Ok(Outcome::Skipped("this machine cannot reach its public address".into()));
         }
-        self.check_certificates(forwarded.iter().map(|it| stable_host(it)))?;
-        let names = super::list(forwarded.iter().map(|it| &it.name));
-        Ok(Outcome::Passed(format!("forwards {names} to {}", self.node)))
+        self.check_certificates(forwarded.iter().map(|it| probe_host(it)))?;
+        let names = super::join_with_commas(forwarded.iter().map(|it| &it.record_name));
+        Ok(Outcome::Passed(format!("forwards {names} to {}", self.node_address)))
     }
 
     /// Checks that the web server presents the node's current certificates, if it reads them.
@@ -100,10 +112,12 @@ impl WebServer {
         &self,
         mut hosts: impl Iterator<Item = String>,
     ) -> Result<(), Problem> {
-        let Some(front) = self.local_address().filter(|_| self.reads_export) else { return Ok(()) };
+        let Some(front) = self.local_address().filter(|_| self.reads_exported_certificates) else {
+            return Ok(());
+        };
         let differs = |host: &String| {
-            self.certificate(self.node, host)
-                .is_some_and(|ours| self.certificate(front, host) != Some(ours))
+            self.fetch_certificate(self.node_address, host)
+                .is_some_and(|ours| self.fetch_certificate(front, host) != Some(ours))
         };
         hosts.find(differs).map_or(Ok(()), |host| {
             Err(Problem::new(
@@ -130,7 +144,7 @@ impl WebServer {
         let error = serde_json::from_slice::<api::Error>(body).ok();
         match (error.filter(|it| !it.request_id.is_empty()), head.status.as_u16()) {
             (Some(error), _)
-                if origin.name.starts_with("*.")
+                if origin.record_name.starts_with("*.")
                     && *error.code == *Reason::MissingEndpoint.codes().code =>
             {
                 Err(Problem::new(
@@ -146,7 +160,7 @@ impl WebServer {
                     "make it forward to {}, with TLS only if the node has certificates. SELinux \
                      needs setsebool -P httpd_can_network_connect 1, and a container needs the \
                      host's network",
-                    self.node
+                    self.node_address
                 ),
             )),
             (None, status) => Ok(Some(format!("another site responds with status {status}"))),
@@ -155,11 +169,11 @@ impl WebServer {
 
     fn local_address(&self) -> Option<SocketAddr> {
         let all = interfaces::addresses().unwrap_or_default();
-        all.into_iter().map(|ip| (ip, self.port).into()).find(|at| connect(*at).is_ok())
+        all.into_iter().map(|ip| (ip, self.port).into()).find(|at| check_tcp_connect(*at).is_ok())
     }
 
     /// Returns the certificate that `at` presents for `host`.
-    fn certificate(&self, at: SocketAddr, host: &str) -> Option<Vec<u8>> {
+    fn fetch_certificate(&self, at: SocketAddr, host: &str) -> Option<Vec<u8>> {
         let (config, name) = (self.tls.open().ok()?, self.tls.name(host).ok()?);
         let mut tls = ClientConnection::new(config, name).ok()?;
         let mut socket = TcpStream::connect_timeout(&at, TIMEOUT).ok()?;
@@ -171,7 +185,7 @@ impl WebServer {
 
 /// Checks what the test service has received for a request with the [`FORGED_HEADERS`] headers.
 /// `received` has one line for each of them.
-pub(super) fn check_forwarding(
+pub(super) fn check_forwarded_headers(
     received: &str,
     origin: &Origin,
     only_client: bool,
@@ -191,7 +205,7 @@ pub(super) fn check_forwarding(
     let is_forged = client.is_none_or(|it| it == FORGED_HEADERS[0].1 || is_missing(it));
     let (what, directive) = if is_forged {
         ("X-Forwarded-For, so clients can forge their address", "X-Forwarded-For $remote_addr")
-    } else if origin.secure && scheme.trim() != "https" {
+    } else if origin.uses_tls && scheme.trim() != "https" {
         ("X-Forwarded-Proto, so services can get the wrong scheme", "X-Forwarded-Proto $scheme")
     } else {
         return Ok(());
@@ -207,16 +221,16 @@ pub(super) fn check_forwarding(
 
 /// Returns whether the error is Caddy's response to a name for which it gets no certificate.
 pub(super) const fn lacks_certificate(error: &Error) -> bool {
-    matches!(error, Error::Connect(Fault::Tls(TlsError::Refused(INTERNAL_ERROR))))
+    matches!(error, Error::Connect(Fault::Tls(TlsError::Refused(INTERNAL_ERROR_ALERT))))
 }
 
 /// Returns the host of `origin`, or for a wildcard the one name for which a node always permits a
 /// certificate on demand.
-pub(super) fn stable_host(origin: &Origin) -> String {
-    origin.name.replace('*', "pico-doctor")
+pub(super) fn probe_host(origin: &Origin) -> String {
+    origin.record_name.replace('*', "pico-doctor")
 }
 
-fn not_forwarded(name: &str, evidence: &str, forwards_others: bool) -> Problem {
+fn not_forwarded_problem(name: &str, evidence: &str, forwards_others: bool) -> Problem {
     let fix = match (forwards_others, name.starts_with("*.")) {
         (true, true) => format!("add the wildcard {name} to the web server, and reload it"),
         (true, false) => format!(
@@ -240,6 +254,6 @@ const RELOAD_HINT: &str = "add the lines that pico init has saved in pico-nginx.
     to the web server's configuration, and reload it: sudo systemctl reload nginx (or caddy)";
 const NO_CERTIFICATE: &str = "it has no certificate for the name";
 /// The TLS `internal_error` alert.
-const INTERNAL_ERROR: u8 = 80;
+const INTERNAL_ERROR_ALERT: u8 = 80;
 /// Includes the time in which Caddy obtains a certificate during the first handshake.
 const TIMEOUT: Duration = Duration::from_secs(30);

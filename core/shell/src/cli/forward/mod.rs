@@ -3,7 +3,7 @@
 mod ports;
 mod stdio;
 
-pub(super) use ports::Ports;
+pub(super) use ports::BoundPorts;
 
 use super::{endpoint_name, flag};
 use clap::{Arg, ArgMatches, Command};
@@ -33,7 +33,7 @@ pub(super) fn command() -> Command {
 
 pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     let mut config = Forward::load(FORWARD_KEYS.sources(matches))?.0;
-    if let Some(endpoint) = endpoint(matches)?.filter(|_| matches.get_flag(STDIO_ARG)) {
+    if let Some(endpoint) = parse_endpoint(matches)?.filter(|_| matches.get_flag(STDIO_ARG)) {
         config.warnings.iter().for_each(Warning::print);
         if let Some(profile) = &config.login_profile {
             log::write_stderr(&format!("using profile {} ({})", profile.name, profile.url));
@@ -47,32 +47,32 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         log::using_profile(&profile.name, &profile.url);
     }
     process::raise_descriptor_limit();
-    Ok(Ports::bind(config)?.run::<P>(true)?)
+    Ok(BoundPorts::bind(config)?.run::<P>(true)?)
 }
 
 /// Replaces the listeners with the one on the command line, if any. Fails if there is no listener.
 pub(super) fn set_listeners(config: &mut Forward, matches: &ArgMatches) -> Result<(), Refusal> {
-    if let Some(endpoint) = endpoint(matches)? {
+    if let Some(endpoint) = parse_endpoint(matches)? {
         let addr = matches
             .get_one::<String>(ADDR_ARG)
-            .ok_or_else(|| Refusal(INCOMPLETE_MESSAGE.into()))?;
+            .ok_or_else(|| Refusal(MISSING_ARGUMENTS_MESSAGE.into()))?;
         let addr = parse_local_addresses(addr).map_err(|why| Refusal(format!("PORT: {why}")))?;
         config.listeners = vec![(endpoint, addr)];
     }
     if config.listeners.is_empty() {
-        return Err(Refusal(INCOMPLETE_MESSAGE.into()));
+        return Err(Refusal(MISSING_ARGUMENTS_MESSAGE.into()));
     }
     Ok(())
 }
 
-fn endpoint(matches: &ArgMatches) -> Result<Option<EndpointId>, Refusal> {
+fn parse_endpoint(matches: &ArgMatches) -> Result<Option<EndpointId>, Refusal> {
     let endpoint = matches.get_one::<String>(ENDPOINT_ARG).map(|name| parse_tcp_endpoint(name));
     endpoint.transpose().map_err(|why| Refusal(format!("ENDPOINT: {why}")))
 }
 
 /// Returns the name that `pico tcp --name ENDPOINT` registers for this user, if it differs.
-fn full_name(config: &Forward, endpoint: &EndpointId) -> Option<String> {
-    let name = endpoint_name::chosen(config.token.as_deref(), endpoint.as_str()).ok();
+fn registered_name(config: &Forward, endpoint: &EndpointId) -> Option<String> {
+    let name = endpoint_name::resolve_requested(config.token.as_deref(), endpoint.as_str()).ok();
     name.filter(|name| name != endpoint.as_str())
 }
 
@@ -80,8 +80,8 @@ const ENDPOINT_ARG: &str = "endpoint";
 const ADDR_ARG: &str = "addr";
 const STDIO_ARG: &str = "stdio";
 
-const INCOMPLETE_MESSAGE: &str = "expected ENDPOINT PORT, ENDPOINT --stdio, or --config FILE with \
-    a list of listeners; see pico forward --help";
+const MISSING_ARGUMENTS_MESSAGE: &str = "expected ENDPOINT PORT, ENDPOINT --stdio, or --config \
+    FILE with a list of listeners; see pico forward --help";
 
 const NOTES: &str = "\
 Each connection travels over its own WebSocket to the server's proxy port, so it passes HTTP load

@@ -19,13 +19,13 @@ use std::pin::Pin;
 use std::time::Duration;
 
 /// The bound ports of `pico forward`. Each has its own state machine, and all share one thread.
-pub(in crate::cli) struct Ports {
+pub(in crate::cli) struct BoundPorts {
     config: Forward,
     sockets: Vec<(EndpointId, Vec<TcpListener>)>,
     mailboxes: Mailboxes<Message>,
 }
 
-impl Ports {
+impl BoundPorts {
     /// Binds the addresses of every listener.
     pub(in crate::cli) fn bind(config: Forward) -> io::Result<Self> {
         let count = u16::try_from(config.listeners.len())
@@ -41,7 +41,7 @@ impl Ports {
     }
 
     /// Returns a function that starts a graceful shutdown.
-    pub(in crate::cli) fn drain(&self) -> impl Fn() + Send + use<> {
+    pub(in crate::cli) fn drain_trigger(&self) -> impl Fn() + Send + use<> {
         let mailboxes = self.mailboxes.clone();
         move || mailboxes.send_to_workers(Message::Drain)
     }
@@ -49,7 +49,7 @@ impl Ports {
     /// Forwards connections until a shutdown has completed. If `signals` is set, the first shutdown
     /// signal starts one, and the second exits the process.
     pub(in crate::cli) fn run<P: Platform>(self, signals: bool) -> io::Result<()> {
-        let (_watcher, drain) = (watch_token(&self.config, &self.mailboxes)?, self.drain());
+        let (_watcher, drain) = (watch_token(&self.config, &self.mailboxes)?, self.drain_trigger());
         let Self { config, sockets, mailboxes } = self;
         let server = &config.server_name();
         P::block_on(async {
@@ -60,7 +60,7 @@ impl Ports {
                     bound.iter().map(TcpListener::local_addr).collect::<io::Result<_>>()?;
                 let mut driver = forwarder::<P>(&config, &endpoint, (&mailboxes, me), bound)?;
                 log::forward::listening(&endpoint, &addresses);
-                let full_name = super::full_name(&config, &endpoint);
+                let full_name = super::registered_name(&config, &endpoint);
                 tasks.push(Box::pin(poll_fn(move |cx| {
                     let result = Pin::new(&mut driver).poll(cx);
                     while let Some(report) = driver.host_mut().poll_report() {
@@ -90,9 +90,9 @@ pub(super) fn watch_token(
             mailboxes.send_to_workers(Message::Token(BearerToken(token.clone())));
             current = Some(token);
         }
-        POLL_INTERVAL
+        TOKEN_POLL_INTERVAL
     };
-    Watcher::spawn(POLL_INTERVAL, poll).map(Some)
+    Watcher::spawn(TOKEN_POLL_INTERVAL, poll).map(Some)
 }
 
 /// Binds the addresses of one listener to the same port, and returns at least one socket.
@@ -119,4 +119,4 @@ fn bind_all(addresses: &[SocketAddr]) -> io::Result<Vec<TcpListener>> {
 }
 
 /// The polling interval of the token file.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const TOKEN_POLL_INTERVAL: Duration = Duration::from_secs(1);

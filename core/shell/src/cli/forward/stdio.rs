@@ -19,7 +19,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 /// The state of the connection that decides whether anything still waits for it.
 #[derive(Default)]
-struct Progress {
+struct ConnectionState {
     is_suspended: AtomicBool,
     has_output_ended: AtomicBool,
 }
@@ -29,16 +29,16 @@ pub(super) fn run<P: Platform>(config: &Forward, endpoint: &EndpointId) -> Resul
     let (end, stream) = in_process::pair(NO_ADDRESS);
     let output = Arc::new(stream);
     let input = Arc::clone(&output);
-    spawn("pico-stdin", move || send_stdin(&input))?;
-    let progress = Arc::<Progress>::default();
+    spawn("pico-stdin", move || copy_from_stdin(&input))?;
+    let progress = Arc::<ConnectionState>::default();
     let shared = Arc::clone(&progress);
     let writer = spawn("pico-stdout", move || {
-        fill_stdout(&output).inspect(|()| shared.has_output_ended.store(true, Relaxed))
+        copy_to_stdout(&output).inspect(|()| shared.has_output_ended.store(true, Relaxed))
     })?;
     let mailboxes = Mailboxes::new(1);
     let _watcher = super::ports::watch_token(config, &mailboxes)?;
     #[cfg(unix)]
-    let _client_watcher = stop_without_client(Arc::clone(&progress), mailboxes.clone())?;
+    let _client_watcher = stop_on_client_exit(Arc::clone(&progress), mailboxes.clone())?;
     let on_report = |report: &forward::Report| {
         let is_running =
             matches!(report, forward::Report::Opened(_) | forward::Report::Resumed(..));
@@ -61,7 +61,7 @@ pub(super) fn run<P: Platform>(config: &Forward, endpoint: &EndpointId) -> Resul
         Ok(()) | Err(forward::Failure::Canceled) => "standard input or output failed".into(),
         Err(forward::Failure::Stopped) => "the client exited during an outage".into(),
         Err(failure) => {
-            let full_name = super::full_name(config, endpoint);
+            let full_name = super::registered_name(config, endpoint);
             log::forward::describe_failure(&failure, &config.server_name())
                 + &log::forward::name_hint(&failure, full_name.as_deref())
         }
@@ -78,7 +78,7 @@ fn stop_on_signal(
 ) -> io::Result<std::sync::mpsc::Receiver<i32>> {
     use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
     /// How long the reset may delay the exit.
-    const DELAY_MAX: std::time::Duration = std::time::Duration::from_millis(500);
+    const EXIT_DELAY_MAX: std::time::Duration = std::time::Duration::from_millis(500);
     let fatal = [SIGHUP, SIGINT, SIGTERM]
         .into_iter()
         .filter(|it| !pico_io::sys::platform::ignores_signal(*it));
@@ -88,7 +88,7 @@ fn stop_on_signal(
         let Some(signal) = signals.forever().next() else { return };
         _ = sender.send(signal);
         mailboxes.send_to_workers(forward::Message::Stop);
-        std::thread::sleep(DELAY_MAX);
+        std::thread::sleep(EXIT_DELAY_MAX);
         _ = signal_hook::low_level::emulate_default_handler(signal);
     })?;
     Ok(receiver)
@@ -97,15 +97,15 @@ fn stop_on_signal(
 /// Ends a suspended connection whose client has exited. The parent's exit alone does not show that,
 /// because SSH's `ControlPersist` passes the pipes to a background process.
 #[cfg(unix)]
-fn stop_without_client(
-    progress: Arc<Progress>,
+fn stop_on_client_exit(
+    progress: Arc<ConnectionState>,
     mailboxes: Mailboxes<forward::Message>,
 ) -> io::Result<pico_io::run::watch::Watcher> {
     use rustix::event::PollFlags;
     use std::os::unix::process::parent_id;
     const INTERVAL: std::time::Duration = std::time::Duration::from_secs(1);
     /// Leaves time to deliver the client's last data if only one node has restarted.
-    const CHECKS: u32 = 3;
+    const CHECKS_BEFORE_STOP: u32 = 3;
     let (parent, mut checks) = (parent_id(), 0);
     pico_io::run::watch::Watcher::spawn(INTERVAL, move || {
         let (is_orphan, has_no_writer) =
@@ -116,7 +116,7 @@ fn stop_without_client(
             is_hung_up(&io::stdout(), PollFlags::OUT) && (is_orphan || has_no_writer)
         };
         checks = if has_left && progress.is_suspended.load(Relaxed) { checks + 1 } else { 0 };
-        if checks == CHECKS {
+        if checks == CHECKS_BEFORE_STOP {
             mailboxes.send_to_workers(forward::Message::Stop);
         }
         INTERVAL
@@ -133,15 +133,15 @@ fn is_hung_up(file: &impl std::os::fd::AsFd, direction: rustix::event::PollFlags
     polled[0].revents().intersects(PollFlags::ERR | PollFlags::HUP)
 }
 
-fn send_stdin(stream: &Stream) {
-    match copy(io::stdin().lock(), stream) {
+fn copy_from_stdin(stream: &Stream) {
+    match copy_and_flush(io::stdin().lock(), stream) {
         Ok(()) => {
             stream.finish();
             #[cfg(unix)]
             reset_when_abandoned(stream);
         }
         Err(FailedSide::Source) => stream.reset(),
-        // The connection has failed, or `fill_stdout` has ended the input.
+        // The connection has failed, or `copy_to_stdout` has ended the input.
         Err(FailedSide::Sink) => {
             #[cfg(unix)]
             close_stdin();
@@ -164,8 +164,8 @@ fn reset_when_abandoned(stream: &Stream) {
     }
 }
 
-fn fill_stdout(stream: &Stream) -> Result<(), FailedSide> {
-    copy(stream, io::stdout()).inspect_err(|_| stream.reset())?;
+fn copy_to_stdout(stream: &Stream) -> Result<(), FailedSide> {
+    copy_and_flush(stream, io::stdout()).inspect_err(|_| stream.reset())?;
     // Do not wait for input from a person, or from a program that cannot see the end.
     if close_stdout().is_err() || io::stdin().is_terminal() {
         stream.finish();
@@ -180,7 +180,7 @@ enum FailedSide {
 }
 
 /// Like [`io::copy`], but flushes each write, which an interactive protocol needs.
-fn copy(mut source: impl Read, mut sink: impl Write) -> Result<(), FailedSide> {
+fn copy_and_flush(mut source: impl Read, mut sink: impl Write) -> Result<(), FailedSide> {
     let mut buffer = vec![0; READ_MAX];
     loop {
         let count = match source.read(&mut buffer) {

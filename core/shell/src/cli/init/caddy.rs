@@ -1,15 +1,15 @@
 //! The configuration of Caddy in front of a node. Caddy obtains the certificates on demand.
 
-use super::PROXY_ADDRESS;
+use super::PROXY_ADDRESS_KEY;
 use super::files::NewFile;
 use super::plan::{Plan, indent};
 
 pub(super) fn files(plan: &Plan) -> Vec<NewFile> {
-    vec![NewFile::public(FILE, lines(plan))]
+    vec![NewFile::public(FILE, render_caddyfile(plan))]
 }
 
 /// Returns the step that connects Caddy to the node.
-pub(super) fn setup_step(plan: &Plan) -> String {
+pub(super) fn setup_instructions(plan: &Plan) -> String {
     format!(
         "\
 Add these lines at the top of /etc/caddy/Caddyfile ({FILE} has a copy). If that file
@@ -20,14 +20,14 @@ Add these lines at the top of /etc/caddy/Caddyfile ({FILE} has a copy). If that 
 
      sudo systemctl reload caddy
 ",
-        indent(&lines(plan))
+        indent(&render_caddyfile(plan))
     )
 }
 
 /// The site has no name, which serves custom domains too. With a wildcard name, Caddy 2.10 and
 /// later can stop managing the certificates of existing sites under the domain.
-fn lines(plan: &Plan) -> String {
-    let node = plan.value(PROXY_ADDRESS);
+fn render_caddyfile(plan: &Plan) -> String {
+    let node = plan.config_value(PROXY_ADDRESS_KEY);
     format!(
         "\
 {{

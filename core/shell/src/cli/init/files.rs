@@ -24,7 +24,7 @@ impl NewFile {
         Self { name, text, is_secret: false }
     }
 
-    fn fill(&self, mut file: File, owner: Option<u32>) -> io::Result<()> {
+    fn write_to(&self, mut file: File, owner: Option<u32>) -> io::Result<()> {
         #[cfg(unix)]
         if self.is_secret {
             std::os::unix::fs::fchown(&file, owner, None)?;
@@ -55,7 +55,8 @@ pub(super) fn check_absent<'a>(
 pub(super) fn create(directory: &Path, files: &[NewFile], owner: Option<u32>) -> io::Result<()> {
     let failure = |path: &Path, error: io::Error| {
         let is_denied = error.kind() == io::ErrorKind::PermissionDenied;
-        let fix = is_denied.then(|| format!("; pass another --dir, or {}", sudo::advice()));
+        let fix =
+            is_denied.then(|| format!("; pass another --dir, or {}", sudo::privilege_advice()));
         let fix = fix.unwrap_or_default();
         io::Error::other(format!("cannot create {}: {error}{fix}", path.display()))
     };
@@ -67,7 +68,7 @@ pub(super) fn create(directory: &Path, files: &[NewFile], owner: Option<u32>) ->
         let is_inherited = cfg!(windows) && !new.is_secret;
         let file = if is_inherited { File::create_new(&path) } else { create_private(&path) };
         let file = file.inspect(|_| created.push(path.clone()));
-        if let Err(error) = file.and_then(|file| new.fill(file, owner)) {
+        if let Err(error) = file.and_then(|file| new.write_to(file, owner)) {
             for path in created {
                 let _ = fs::remove_file(path);
             }
@@ -78,7 +79,7 @@ pub(super) fn create(directory: &Path, files: &[NewFile], owner: Option<u32>) ->
 }
 
 /// Returns the ID of the user `pico`, which runs the systemd service.
-pub(super) fn service_user() -> Result<u32, Refusal> {
+pub(super) fn service_user_id() -> Result<u32, Refusal> {
     let users = fs::read_to_string("/etc/passwd").unwrap_or_default();
     let id = |line: &str| line.strip_prefix("pico:")?.split(':').nth(1)?.parse().ok();
     users.lines().find_map(id).ok_or_else(|| {

@@ -3,9 +3,9 @@
 
 use super::files::NewFile;
 use super::plan::{Plan, indent};
-use super::web_server::{HTTP, HTTPS, Listeners};
-use super::{PROXY_ADDRESS, REDIRECT_ADDRESS};
-use crate::cli::cert::quoted;
+use super::web_server::{HTTP_PORT, HTTPS_PORT, ListeningSockets};
+use super::{PROXY_ADDRESS_KEY, REDIRECT_ADDRESS_KEY};
+use crate::cli::cert::shell_quote_path;
 use std::fmt::Write as _;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
@@ -17,8 +17,8 @@ pub(super) fn files(plan: &Plan) -> Vec<NewFile> {
         plan.export_directory().display()
     );
     vec![
-        NewFile::public(SERVERS_FILE, servers(plan)),
-        NewFile::public(PROXY_FILE, proxy(&plan.domain)),
+        NewFile::public(SERVERS_FILE, render_server_blocks(plan)),
+        NewFile::public(PROXY_FILE, render_proxy_directives(&plan.domain)),
         NewFile::public(PATH_UNIT, path_unit),
         NewFile::public(SERVICE_UNIT, RELOAD_UNIT.into()),
     ]
@@ -26,8 +26,10 @@ pub(super) fn files(plan: &Plan) -> Vec<NewFile> {
 
 /// Returns the step that connects nginx to the node. `status` is the command that lists the
 /// certificates.
-pub(super) fn setup_step(plan: &Plan, status: &str) -> String {
-    let units = [PATH_UNIT, SERVICE_UNIT].map(|name| quoted(&plan.directory.join(name))).join(" ");
+pub(super) fn setup_instructions(plan: &Plan, status: &str) -> String {
+    let units = [PATH_UNIT, SERVICE_UNIT]
+        .map(|name| shell_quote_path(&plan.directory.join(name)))
+        .join(" ");
     format!(
         "\
 Wait until both certificates are valid, because nginx does not start without them:
@@ -44,22 +46,26 @@ Wait until both certificates are valid, because nginx does not start without the
      sudo cp {units} /etc/systemd/system/
      sudo systemctl enable --now {PATH_UNIT}
 ",
-        indent(&servers(plan))
+        indent(&render_server_blocks(plan))
     )
 }
 
 /// Checks that nginx and systemd read the path literally.
-pub(super) fn check_directory(directory: &Path) -> Result<(), String> {
+pub(super) fn check_literal_path(directory: &Path) -> Result<(), String> {
     let special = directory.to_string_lossy().chars().find(|it| "$\"\\*?[%".contains(*it));
     special.map_or(Ok(()), |it| Err(format!("nginx needs a path without the character {it}")))
 }
 
 /// Returns the addresses for the `listen` directives of `port`. They are those of the existing
 /// sites: nginx ignores a server on all addresses where another server names the address.
-pub(super) fn addresses(listeners: &Listeners, port: u16, has_ipv6: bool) -> Vec<IpAddr> {
+pub(super) fn listen_addresses(
+    listeners: &ListeningSockets,
+    port: u16,
+    has_ipv6: bool,
+) -> Vec<IpAddr> {
     let mut all = listeners.addresses_on(port);
     if all.is_empty() {
-        all = listeners.addresses_on(if port == HTTP { HTTPS } else { HTTP });
+        all = listeners.addresses_on(if port == HTTP_PORT { HTTPS_PORT } else { HTTP_PORT });
         if all.is_empty() && has_ipv6 {
             all.push(Ipv6Addr::UNSPECIFIED.into());
         }
@@ -70,11 +76,11 @@ pub(super) fn addresses(listeners: &Listeners, port: u16, has_ipv6: bool) -> Vec
     all
 }
 
-fn servers(plan: &Plan) -> String {
+fn render_server_blocks(plan: &Plan) -> String {
     let listen = |port: u16, options: &str| {
-        let has_ipv6 = plan.addresses.iter().any(IpAddr::is_ipv6);
+        let has_ipv6 = plan.public_addresses.iter().any(IpAddr::is_ipv6);
         let mut text = String::new();
-        for ip in addresses(&plan.listeners, port, has_ipv6) {
+        for ip in listen_addresses(&plan.listeners, port, has_ipv6) {
             let address = SocketAddr::new(ip, port).to_string();
             let _ =
                 writeln!(text, "    listen {}{options};", address.trim_start_matches("0.0.0.0:"));
@@ -82,9 +88,10 @@ fn servers(plan: &Plan) -> String {
         text
     };
     // Only this form of `http2` works both before and after nginx 1.25.1.
-    let (http, https) = (listen(HTTP, ""), listen(HTTPS, " ssl http2"));
+    let (http, https) = (listen(HTTP_PORT, ""), listen(HTTPS_PORT, " ssl http2"));
     let (domain, proxy) = (&plan.domain, plan.directory.join(PROXY_FILE));
-    let (node, redirect) = (plan.value(PROXY_ADDRESS), plan.value(REDIRECT_ADDRESS));
+    let (node, redirect) =
+        (plan.config_value(PROXY_ADDRESS_KEY), plan.config_value(REDIRECT_ADDRESS_KEY));
     let mut text = format!(
         "\
 upstream pico {{ server {node}; keepalive 32; }}
@@ -118,7 +125,7 @@ server {{
 }
 
 /// Returns the directives that all HTTPS servers share.
-fn proxy(domain: &str) -> String {
+fn render_proxy_directives(domain: &str) -> String {
     let [http, grpc] = ["proxy", "grpc"].map(|module| {
         let mut text = String::new();
         for (name, value) in HEADERS.into_iter().chain(REMOVED_HEADERS.map(|name| (name, "''"))) {

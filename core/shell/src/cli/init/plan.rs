@@ -1,11 +1,12 @@
 //! The texts that `pico init` produces: the configuration file and the instructions.
 
-use super::web_server::{HTTPS, Listeners, WebServer};
+use super::web_server::{HTTPS_PORT, ListeningSockets, WebServer};
 use super::{
-    ACME_ROOT_CAS, ADMIN_ADDRESS, DIRECTORY, DNS_ADDRESS, DNS_COMMAND, EMAIL, GOSSIP_ADDRESS,
-    PORTS, PROXY_ADDRESS, REDIRECT_ADDRESS, UPSTREAM_ADDRESS, caddy, nginx,
+    ACME_DIRECTORY_KEY, ACME_EMAIL_KEY, ACME_ROOT_CAS_KEY, ADMIN_ADDRESS_KEY, DNS_ADDRESS_KEY,
+    DNS_COMMAND_KEY, GOSSIP_ADDRESS_KEY, PROXY_ADDRESS_KEY, PROXY_PORTS_KEY, REDIRECT_ADDRESS_KEY,
+    UPSTREAM_ADDRESS_KEY, caddy, nginx,
 };
-use crate::cli::cert::quoted;
+use crate::cli::cert::shell_quote_path;
 use crate::cli::local_node::{FILE_NAME, SYSTEM_DIRECTORY, https_url};
 use crate::cli::sudo;
 use std::collections::BTreeMap;
@@ -20,18 +21,18 @@ pub(super) struct Plan {
     /// The absolute path of the directory for the files.
     pub(super) directory: PathBuf,
     /// The public addresses of this machine, as far as they are known.
-    pub(super) addresses: Vec<IpAddr>,
+    pub(super) public_addresses: Vec<IpAddr>,
     /// This machine's private address, if IPv4 clients reach it through NAT.
-    pub(super) behind_nat: Option<IpAddr>,
+    pub(super) address_behind_nat: Option<IpAddr>,
     pub(super) web_server: WebServer,
-    pub(super) listeners: Listeners,
+    pub(super) listeners: ListeningSockets,
     /// The values of the configuration keys that flags can set.
-    pub(super) keys: BTreeMap<&'static str, String>,
+    pub(super) config_values: BTreeMap<&'static str, String>,
 }
 
 impl Plan {
     /// Returns whether the files are for the systemd service.
-    pub(super) fn is_system(&self) -> bool {
+    pub(super) fn is_system_service(&self) -> bool {
         self.directory == Path::new(SYSTEM_DIRECTORY)
     }
 
@@ -41,8 +42,8 @@ impl Plan {
     }
 
     /// Returns the value of a key, which is empty if the key is not set.
-    pub(super) fn value(&self, key: &str) -> &str {
-        self.keys.get(key).map_or("", String::as_str)
+    pub(super) fn config_value(&self, key: &str) -> &str {
+        self.config_values.get(key).map_or("", String::as_str)
     }
 
     /// Returns the directory in which nginx finds the certificates.
@@ -51,19 +52,19 @@ impl Plan {
     }
 
     fn state_directory(&self) -> PathBuf {
-        if self.is_system() { "/var/lib/pico".into() } else { self.directory.join("state") }
+        if self.is_system_service() { "/var/lib/pico".into() } else { self.directory.join("state") }
     }
 
     /// Returns the contents of the configuration file.
-    pub(super) fn configuration(&self) -> String {
-        let line = |key: &str| self.line(key);
-        let path = |name: &str| quote(&self.directory.join(name).display().to_string());
+    pub(super) fn render_config(&self) -> String {
+        let line = |key: &str| self.config_line(key);
+        let path = |name: &str| quote_yaml(&self.directory.join(name).display().to_string());
         let (domain, tokens, cluster) = (&self.domain, path(TOKEN_KEYS), path(CLUSTER_KEYS));
-        let state = quote(&self.state_directory().display().to_string());
+        let state = quote_yaml(&self.state_directory().display().to_string());
         let (acme, proxy) = (self.acme_section(), self.proxy_section());
         let public_url = https_url(&format!("*.{domain}"), self.public_port());
-        let (upstream, admin) = (line(UPSTREAM_ADDRESS), line(ADMIN_ADDRESS));
-        let gossip = match line(GOSSIP_ADDRESS).as_str() {
+        let (upstream, admin) = (line(UPSTREAM_ADDRESS_KEY), line(ADMIN_ADDRESS_KEY));
+        let gossip = match line(GOSSIP_ADDRESS_KEY).as_str() {
             "" => "#gossip:\n#  bind-addr: 10.0.0.1:8004\n".to_owned(),
             line => format!("gossip:\n{line}"),
         };
@@ -100,14 +101,16 @@ cluster:
         if !self.uses_acme() {
             return String::new();
         }
-        let (domain, line) = (&self.domain, |key| self.line(key));
-        let mut keys = [EMAIL, DIRECTORY, ACME_ROOT_CAS, "acme.profile"].map(line).concat();
+        let (domain, line) = (&self.domain, |key| self.config_line(key));
+        let mut keys = [ACME_EMAIL_KEY, ACME_DIRECTORY_KEY, ACME_ROOT_CAS_KEY, "acme.profile"]
+            .map(line)
+            .concat();
         if self.web_server == WebServer::Nginx {
-            let directory = quote(&self.export_directory().display().to_string());
+            let directory = quote_yaml(&self.export_directory().display().to_string());
             let _ =
                 writeln!(keys, "  # nginx reads the certificates here.\n  export-dir: {directory}");
         }
-        let dns = line(DNS_ADDRESS) + &line(DNS_COMMAND);
+        let dns = line(DNS_ADDRESS_KEY) + &line(DNS_COMMAND_KEY);
         format!(
             r#"# Certificates are obtained and renewed automatically.
 acme:
@@ -122,20 +125,21 @@ acme:
 
     /// Returns the start of the `proxy` section, which says how clients reach the node.
     fn proxy_section(&self) -> String {
-        let mut keys = self.line(PROXY_ADDRESS) + &self.line(REDIRECT_ADDRESS);
+        let mut keys =
+            self.config_line(PROXY_ADDRESS_KEY) + &self.config_line(REDIRECT_ADDRESS_KEY);
         keys += "  # TCP and UDP endpoints can get public ports from this range.\n";
-        keys += &Some(self.line(PORTS))
+        keys += &Some(self.config_line(PROXY_PORTS_KEY))
             .filter(|it| !it.is_empty())
             .unwrap_or("#  ports: \":20000-29999\"\n".into());
-        let redirects = self.keys.contains_key(REDIRECT_ADDRESS);
+        let redirects = self.config_values.contains_key(REDIRECT_ADDRESS_KEY);
         let Some(name) = self.web_server.proxy_name() else {
             let more = if redirects { " The HTTP port redirects to it." } else { "" };
             return format!("# Clients and agents share the HTTPS port.{more}\nproxy:\n{keys}");
         };
         if redirects {
-            let _ = writeln!(keys, "  redirect-port: {HTTPS}");
+            let _ = writeln!(keys, "  redirect-port: {HTTPS_PORT}");
         }
-        let is_v6 = self.value(PROXY_ADDRESS).starts_with('[');
+        let is_v6 = self.config_value(PROXY_ADDRESS_KEY).starts_with('[');
         let peer = if is_v6 { "::1" } else { "127.0.0.1" };
         format!(
             "# {name} terminates TLS, and forwards clients and agents with their addresses.\n\
@@ -144,38 +148,47 @@ acme:
     }
 
     /// Formats a key for its section, if it is set.
-    fn line(&self, key: &str) -> String {
-        let Some(value) = self.keys.get(key) else { return String::new() };
+    fn config_line(&self, key: &str) -> String {
+        let Some(value) = self.config_values.get(key) else { return String::new() };
         let name = key.rsplit('.').next().unwrap_or_default();
-        format!("{}{name}: {}\n", "  ".repeat(key.matches('.').count()), quote(value))
+        format!("{}{name}: {}\n", "  ".repeat(key.matches('.').count()), quote_yaml(value))
     }
 
     /// Returns the steps that remain after the files `names` were written.
     pub(super) fn instructions(&self, names: &[&str]) -> String {
         let (names, directory) = (names.join(", "), self.directory.display());
         let is_here = env::current_dir().is_ok_and(|here| here == self.directory);
-        let file = if is_here { FILE_NAME.into() } else { quoted(&self.directory.join(FILE_NAME)) };
+        let file = if is_here {
+            FILE_NAME.into()
+        } else {
+            shell_quote_path(&self.directory.join(FILE_NAME))
+        };
         let config = if is_here { String::new() } else { format!(" --config {file}") };
-        let install = format!("{} service install{config}", sudo::pico());
-        let (start, pico, config) = if self.is_system() {
-            (start_packaged_unit().unwrap_or_else(|| install.clone()), sudo::pico(), String::new())
+        let install = format!("{} service install{config}", sudo::pico_as_root());
+        let (start, pico, config) = if self.is_system_service() {
+            (
+                unit_start_command().unwrap_or_else(|| install.clone()),
+                sudo::pico_as_root(),
+                String::new(),
+            )
         } else {
             (format!("pico server --config {file}"), "pico".into(), config)
         };
-        let (records, ports, notes) = (self.dns_records(), self.ports(), self.notes());
-        let at_boot = if self.is_system() {
+        let (records, ports, notes) =
+            (self.dns_records(), self.describe_public_ports(), self.notes());
+        let at_boot = if self.is_system_service() {
             String::new()
         } else {
             format!("\n   To run it now and at every boot instead: {install}\n")
         };
         let status = format!("{pico} status certificates{config}");
         let (connect, last) = match self.web_server {
-            WebServer::Nginx => (format!("3. {}\n", nginx::setup_step(self, &status)), 4),
-            WebServer::Caddy => (format!("3. {}\n", caddy::setup_step(self)), 4),
+            WebServer::Nginx => (format!("3. {}\n", nginx::setup_instructions(self, &status)), 4),
+            WebServer::Caddy => (format!("3. {}\n", caddy::setup_instructions(self)), 4),
             WebServer::None | WebServer::Other => (String::new(), 3),
         };
         let (domain, placement, second_node) =
-            (&self.domain, self.describe_web_server_setup(), self.second_node());
+            (&self.domain, self.describe_web_server_setup(), self.second_node_instructions());
         format!(
             "\
 Wrote {names} to {directory}.
@@ -218,11 +231,11 @@ Wrote {names} to {directory}.
         )
     }
 
-    fn second_node(&self) -> String {
+    fn second_node_instructions(&self) -> String {
         if self.web_server.proxy_name().is_some() {
             return String::new();
         }
-        let owner = if self.is_system() { " and owner" } else { "" };
+        let owner = if self.is_system_service() { " and owner" } else { "" };
         format!(
             "\
 To add a second node, which shares the certificates and accepts the same invites:
@@ -238,8 +251,9 @@ To add a second node, which shares the certificates and accepts the same invites
     fn dns_records(&self) -> String {
         let domain = &self.domain;
         let record = |ip: &IpAddr| (if ip.is_ipv4() { "A" } else { "AAAA" }, ip.to_string());
-        let mut addresses: Vec<_> = self.addresses.iter().map(record).collect();
-        let lacks_ipv4 = self.behind_nat.is_some() && !self.addresses.iter().any(IpAddr::is_ipv4);
+        let mut addresses: Vec<_> = self.public_addresses.iter().map(record).collect();
+        let lacks_ipv4 =
+            self.address_behind_nat.is_some() && !self.public_addresses.iter().any(IpAddr::is_ipv4);
         if addresses.is_empty() || lacks_ipv4 {
             addresses.insert(0, ("A", "<this machine's public IP address>".into()));
         }
@@ -250,20 +264,26 @@ To add a second node, which shares the certificates and accepts the same invites
                 let _ = writeln!(text, "     {name:<width$}  {kind:<4}  {address}");
             }
         }
-        if self.keys.contains_key(DNS_ADDRESS) {
+        if self.config_values.contains_key(DNS_ADDRESS_KEY) {
             let _ = writeln!(text, "     {zone}  NS    {domain}.");
         }
         text
     }
 
-    fn ports(&self) -> String {
-        let web = match (self.web_server.proxy_name(), self.keys.get(REDIRECT_ADDRESS)) {
+    fn describe_public_ports(&self) -> String {
+        let web = match (self.web_server.proxy_name(), self.config_values.get(REDIRECT_ADDRESS_KEY))
+        {
             (Some(_), _) => "443 and 80 (TCP)".into(),
-            (None, Some(http)) => format!("{} and {} (TCP)", self.public_port(), port(http)),
+            (None, Some(http)) => format!("{} and {} (TCP)", self.public_port(), parse_port(http)),
             (None, None) => format!("{} (TCP)", self.public_port()),
         };
-        let dns = self.keys.get(DNS_ADDRESS).map(|address| port(address).to_string());
-        let public = self.keys.get(PORTS).and_then(|it| it.rsplit(':').next()).map(String::from);
+        let dns =
+            self.config_values.get(DNS_ADDRESS_KEY).map(|address| parse_port(address).to_string());
+        let public = self
+            .config_values
+            .get(PROXY_PORTS_KEY)
+            .and_then(|it| it.rsplit(':').next())
+            .map(String::from);
         match dns.into_iter().chain(public).reduce(|dns, public| format!("{dns} and {public}")) {
             Some(both) => format!("{web} and {both} (UDP and TCP)"),
             None => web,
@@ -273,7 +293,7 @@ To add a second node, which shares the certificates and accepts the same invites
     /// Returns the advice that applies only to some machines.
     fn notes(&self) -> String {
         let mut text = String::new();
-        if let Some(own) = self.behind_nat {
+        if let Some(own) = self.address_behind_nat {
             let _ = writeln!(
                 text,
                 "\n   This machine is behind NAT. The A records need the public address, and the \
@@ -281,25 +301,31 @@ To add a second node, which shares the certificates and accepts the same invites
             );
         }
         let is_low =
-            |(key, address): (&&str, &String)| key.ends_with("-addr") && port(address) < 1024;
-        if !self.is_system() && !is_root() && self.keys.iter().any(is_low) {
+            |(key, address): (&&str, &String)| key.ends_with("-addr") && parse_port(address) < 1024;
+        if !self.is_system_service() && !is_root() && self.config_values.iter().any(is_low) {
             text += "\n   Ports below 1024 need root, or: sudo setcap cap_net_bind_service=+ep ";
-            text += &(quoted(&env::current_exe().unwrap_or_else(|_| "pico".into())) + "\n");
+            text +=
+                &(shell_quote_path(&env::current_exe().unwrap_or_else(|_| "pico".into())) + "\n");
         }
-        if let Some(address) = self.keys.get(DNS_ADDRESS).filter(|it| !it.starts_with(':')) {
-            let _ = writeln!(text, "\n   {DNS_ADDRESS} is {address}. Change it on other nodes.");
+        if let Some(address) =
+            self.config_values.get(DNS_ADDRESS_KEY).filter(|it| !it.starts_with(':'))
+        {
+            let _ =
+                writeln!(text, "\n   {DNS_ADDRESS_KEY} is {address}. Change it on other nodes.");
         }
         text
     }
 
     /// Returns the port to which clients and agents connect.
     fn public_port(&self) -> u16 {
-        self.web_server.proxy_name().map_or_else(|| port(self.value(PROXY_ADDRESS)), |_| HTTPS)
+        self.web_server
+            .proxy_name()
+            .map_or_else(|| parse_port(self.config_value(PROXY_ADDRESS_KEY)), |_| HTTPS_PORT)
     }
 }
 
 /// Returns the command that starts the server's unit, if the package or the user has installed one.
-fn start_packaged_unit() -> Option<String> {
+fn unit_start_command() -> Option<String> {
     let mut units =
         ["/etc", "/usr/lib"].iter().map(|it| format!("{it}/systemd/system/pico-server.service"));
     let text = units.find_map(|unit| std::fs::read_to_string(unit).ok())?;
@@ -315,12 +341,12 @@ pub(super) fn indent(text: &str) -> String {
 }
 
 /// Returns the port of a listen address, or 0 if it has none.
-pub(super) fn port(address: &str) -> u16 {
+pub(super) fn parse_port(address: &str) -> u16 {
     address.rsplit(':').next().and_then(|port| port.parse().ok()).unwrap_or(0)
 }
 
 /// Quotes a value for YAML, which accepts JSON strings.
-fn quote(text: &str) -> String {
+fn quote_yaml(text: &str) -> String {
     serde_json::Value::from(text).to_string()
 }
 

@@ -18,7 +18,7 @@ pub(super) enum WebServer {
 }
 
 /// The addresses on which programs listen for TCP connections.
-pub(super) struct Listeners(BTreeSet<SocketAddr>);
+pub(super) struct ListeningSockets(BTreeSet<SocketAddr>);
 
 impl WebServer {
     /// The values of the flag. Without it, the web server is detected.
@@ -35,10 +35,10 @@ impl WebServer {
 
     /// Identifies the program by its `Server` header. The owner of a socket is visible only to
     /// root, and so is whether a port below 1024 can be bound.
-    pub(super) fn detect(listeners: &Listeners, domain: &str) -> Self {
-        let [http, https] = [HTTP, HTTPS].map(|port| {
+    pub(super) fn detect(listeners: &ListeningSockets, domain: &str) -> Self {
+        let [http, https] = [HTTP_PORT, HTTPS_PORT].map(|port| {
             let ip = *listeners.addresses_on(port).first()?;
-            Some(server_header((ip, port).into(), domain).unwrap_or_default())
+            Some(fetch_server_header((ip, port).into(), domain).unwrap_or_default())
         });
         let is_nginx = |name: &str| name.starts_with("nginx") || name.starts_with("openresty");
         // nginx names itself also in response to plain HTTP on a TLS port, and Caddy does not.
@@ -60,11 +60,12 @@ impl WebServer {
     }
 }
 
-impl Listeners {
+impl ListeningSockets {
     /// Reads Linux's tables of sockets. Other systems get a test of the web ports on loopback.
     pub(super) fn read() -> Self {
         let Ok(mut table) = fs::read_to_string("/proc/net/tcp") else {
-            let all = [HTTP, HTTPS].map(|port| SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)));
+            let all =
+                [HTTP_PORT, HTTPS_PORT].map(|port| SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)));
             return Self(all.into_iter().filter(|it| connect(*it).is_some()).collect());
         };
         table += &fs::read_to_string("/proc/net/tcp6").unwrap_or_default();
@@ -77,7 +78,7 @@ impl Listeners {
     }
 
     /// Returns `preferred`, or else the first free port from `next` on.
-    pub(super) fn free_port(&self, preferred: u16, next: u16) -> u16 {
+    pub(super) fn find_free_port(&self, preferred: u16, next: u16) -> u16 {
         let mut ports = [preferred].into_iter().chain(next..u16::MAX);
         ports.find(|port| self.addresses_on(*port).is_empty()).unwrap_or(preferred)
     }
@@ -95,11 +96,11 @@ fn parse_listener(line: &str) -> Option<SocketAddr> {
         Ok(four) => IpAddr::from(four),
         Err(_) => IpAddr::from(<[u8; 16]>::try_from(&bytes[..]).ok()?).to_canonical(),
     };
-    (state == LISTEN).then_some((ip, u16::from_str_radix(port, 16).ok()?).into())
+    (state == TCP_LISTEN_STATE).then_some((ip, u16::from_str_radix(port, 16).ok()?).into())
 }
 
 /// Returns the first `Server` header in lowercase.
-fn server_header(bound: SocketAddr, domain: &str) -> Option<String> {
+fn fetch_server_header(bound: SocketAddr, domain: &str) -> Option<String> {
     let mut stream = connect(bound)?;
     stream.set_read_timeout(Some(TIMEOUT)).ok()?;
     stream.write_all(format!("HEAD / HTTP/1.0\r\nHost: {domain}\r\n\r\n").as_bytes()).ok()?;
@@ -118,9 +119,9 @@ fn connect(mut bound: SocketAddr) -> Option<TcpStream> {
     TcpStream::connect_timeout(&bound, TIMEOUT).ok()
 }
 
-pub(super) const HTTP: u16 = 80;
-pub(super) const HTTPS: u16 = 443;
+pub(super) const HTTP_PORT: u16 = 80;
+pub(super) const HTTPS_PORT: u16 = 443;
 /// Linux's `TCP_LISTEN`.
-const LISTEN: &str = "0A";
+const TCP_LISTEN_STATE: &str = "0A";
 const TIMEOUT: Duration = Duration::from_secs(5);
 const RESPONSE_BYTES_MAX: u64 = 8 << 10;

@@ -1,8 +1,8 @@
 //! `pico status audit`.
 
-use super::output::{self, Row, time};
+use super::output::{self, Row, format_time};
 use super::requests::fetch_pages;
-use super::{api_command, row_limit, tenant_filter};
+use super::{api_command, row_limit_flag, tenant_filter_flag};
 use crate::cli::admin::Session;
 use crate::cli::flag;
 use clap::{ArgMatches, Command};
@@ -10,10 +10,14 @@ use pico_core::internal::api::management::AuditEntry;
 use pico_io::run::Failure;
 
 pub(in crate::cli) fn command() -> Command {
-    let limit = row_limit().help("Maximum number of rows").default_value("100");
+    let limit = row_limit_flag().help("Maximum number of rows").default_value("100");
     let watch = flag("watch", "Refresh every two seconds until Ctrl-C");
-    api_command("audit", "List recent changes and who made them", [tenant_filter(), limit, watch])
-        .after_help("Example:\n  pico status audit --tenant acme")
+    api_command(
+        "audit",
+        "List recent changes and who made them",
+        [tenant_filter_flag(), limit, watch],
+    )
+    .after_help("Example:\n  pico status audit --tenant acme")
 }
 
 /// Returns the text to print.
@@ -21,22 +25,23 @@ pub(in crate::cli) fn fetch(
     matches: &ArgMatches,
     session: &mut Session,
 ) -> Result<String, Failure> {
-    let page = fetch_pages(session, ("/status/audit", AuditEntry::KEY), &["tenant"], matches)?;
+    let page =
+        fetch_pages(session, ("/status/audit", AuditEntry::ITEMS_FIELD), &["tenant"], matches)?;
     Ok(if matches.get_flag("json") {
         format!("{page:#}")
     } else {
-        output::table::<AuditEntry>(&page)?
+        output::format_table::<AuditEntry>(&page)?
     })
 }
 
 impl Row for AuditEntry {
-    const KEY: &str = "changes";
+    const ITEMS_FIELD: &str = "changes";
     const COLUMNS: &[&str] = &["TIME", "BY", "ACTION", "OBJECT", "FIELDS", "TOKEN", "NODE"];
-    const OPTIONAL: &[&str] = &["NODE", "TOKEN", "FIELDS"];
+    const OPTIONAL_COLUMNS: &[&str] = &["NODE", "TOKEN", "FIELDS"];
 
     fn cells(&self) -> Vec<String> {
         vec![
-            time(self.time),
+            format_time(self.time),
             format!("{} {}", self.role, self.actor).trim_end().into(),
             self.action.clone(),
             self.object.clone(),

@@ -1,10 +1,10 @@
 //! `pico backup` and `pico restore`.
 
 use super::backup_file::{self, Writer};
-use super::requests::{call, collect_warnings, parse, warn, warnings};
+use super::requests::{collect_warnings, parse, send_unconditional, warn, warnings};
 use super::{api_command, output, positional_arg};
 use crate::cli::admin::Session;
-use crate::cli::{flag, new_path_parser, path_parser};
+use crate::cli::{creatable_path_parser, flag, path_parser};
 use clap::{ArgMatches, Command, ValueHint};
 use data_encoding::HEXLOWER;
 use http::Method;
@@ -28,8 +28,10 @@ type RequiredVersions = BTreeMap<(Kind, Arc<[u8]>), u64>;
 pub(super) fn commands() -> [Command; 2] {
     let file = |help| positional_arg("file", help).value_hint(ValueHint::FilePath);
     let force = flag("force", "Replace the file even if it has data that the node lacks");
-    let save =
-        [file("File to write, or - for standard output").value_parser(new_path_parser()), force];
+    let save = [
+        file("File to write, or - for standard output").value_parser(creatable_path_parser()),
+        force,
+    ];
     let check = flag("check", "Only verify the file, without contacting a node");
     let restore =
         [file("File from pico backup, or - for standard input").value_parser(path_parser()), check];
@@ -40,7 +42,7 @@ pub(super) fn commands() -> [Command; 2] {
 }
 
 pub(super) fn save(matches: &ArgMatches, session: &mut Session) -> Result<(), Failure> {
-    let Some(path) = file(matches) else {
+    let Some(path) = backup_path(matches) else {
         if io::stdout().is_terminal() {
             let why = "a backup contains private keys; name a file, or redirect the output";
             return Err(Refusal(why.into()).into());
@@ -58,21 +60,23 @@ pub(super) fn save(matches: &ArgMatches, session: &mut Session) -> Result<(), Fa
 }
 
 pub(super) fn check(matches: &ArgMatches) -> Result<(), Failure> {
-    let records: u64 = load(matches)?.iter().filter_map(|page| page["count"].as_u64()).sum();
+    let records: u64 = load_pages(matches)?.iter().filter_map(|page| page["count"].as_u64()).sum();
     let text = format!("The backup is intact, and has {records} records.");
     output::print(matches, &json!({ "records": records }), &text)
 }
 
 pub(super) fn restore(matches: &ArgMatches, session: &mut Session) -> Result<(), Failure> {
-    let pages = load(matches)?;
+    let pages = load_pages(matches)?;
     let mut total = RestoreCounts::default();
     for (done, page) in pages.iter().enumerate() {
-        let response = call(session, Method::POST, "/restore", page).map_err(|why| {
-            warnings(&json!(total)).for_each(warn);
-            let (records, all) = (total.restored, pages.len());
-            let progress = format!("{done} of {all} pages were restored, with {records} records");
-            io::Error::other(format!("{why}\n{progress}; it is safe to repeat the command"))
-        })?;
+        let response =
+            send_unconditional(session, Method::POST, "/restore", page).map_err(|why| {
+                warnings(&json!(total)).for_each(warn);
+                let (records, all) = (total.restored, pages.len());
+                let progress =
+                    format!("{done} of {all} pages were restored, with {records} records");
+                io::Error::other(format!("{why}\n{progress}; it is safe to repeat the command"))
+            })?;
         let part: RestoreCounts = parse(&response)?;
         total.restored += part.restored;
         total.unchanged += part.unchanged;
@@ -87,12 +91,12 @@ pub(super) fn restore(matches: &ArgMatches, session: &mut Session) -> Result<(),
     output::print(matches, &json!(total), &text)
 }
 
-fn load(matches: &ArgMatches) -> Result<Vec<Value>, Refusal> {
-    let pages = match file(matches) {
+fn load_pages(matches: &ArgMatches) -> Result<Vec<Value>, Refusal> {
+    let pages = match backup_path(matches) {
         Some(path) => File::open(path).and_then(|mut it| backup_file::read(&mut it)),
         None => backup_file::read(&mut io::stdin().lock()),
     };
-    let name = file(matches).unwrap_or(Path::new("standard input")).display();
+    let name = backup_path(matches).unwrap_or(Path::new("standard input")).display();
     pages.map_err(|why| Refusal(format!("{name}: {why}; nothing was restored")))
 }
 
@@ -100,14 +104,15 @@ fn load(matches: &ArgMatches) -> Result<Vec<Value>, Refusal> {
 /// deletion leaves a record, so only a node that is behind or has lost its state lacks one.
 fn required_records(path: &Path) -> Option<RequiredVersions> {
     let pages = backup_file::read(&mut File::open(path).ok()?).ok()?;
-    let (all, now) = (pages.iter().flat_map(backup_file::records).flatten(), Clock::unix_now());
+    let (all, now) =
+        (pages.iter().flat_map(backup_file::page_records).flatten(), Clock::unix_now());
     let lasting = all.filter(|it| it.expires.as_unix() > now && !is_bookkeeping(it));
     let lag = |kind| if kind == Kind::USAGE { USAGE_LAG_MILLIS } else { 0 };
     Some(lasting.map(|it| ((it.kind, it.key), it.version.saturating_sub(lag(it.kind)))).collect())
 }
 
 /// Returns `None` for standard input or output.
-fn file(matches: &ArgMatches) -> Option<&Path> {
+fn backup_path(matches: &ArgMatches) -> Option<&Path> {
     matches.get_one::<PathBuf>("file").map(PathBuf::as_path).filter(|it| it.as_os_str() != "-")
 }
 
@@ -120,9 +125,10 @@ fn export(
     let mut writer = Writer::start(out)?;
     let (mut after, mut records, mut notes) = (None, 0, Vec::new());
     loop {
-        let response = call(session, Method::POST, "/backup", &json!({ "after": after }))?;
+        let response =
+            send_unconditional(session, Method::POST, "/backup", &json!({ "after": after }))?;
         let page: BackupPage = parse(&response)?;
-        for record in backup_file::records(&response)? {
+        for record in backup_file::page_records(&response)? {
             let key = (record.kind, record.key);
             if required.get(&key).is_some_and(|version| *version <= record.version) {
                 required.remove(&key);

@@ -20,7 +20,7 @@ pub(super) struct Writer<'a> {
 impl<'a> Writer<'a> {
     pub(super) fn start(out: &'a mut dyn Write) -> io::Result<Self> {
         let mut writer = Self { out, hash: Context::new(&SHA256) };
-        writer.append(&json!({ FORMAT_KEY: FORMAT, "time": Clock::unix_now() }))?;
+        writer.append(&json!({ FORMAT_KEY: FORMAT_VERSION, "time": Clock::unix_now() }))?;
         Ok(writer)
     }
 
@@ -51,14 +51,14 @@ pub(super) fn read(input: &mut dyn Read) -> io::Result<Vec<Value>> {
     let mut lines = text.split(['\r', '\n']).map(str::trim).filter(|line| !line.is_empty());
     let mut hash = Context::new(&SHA256);
     match parse_line(lines.next(), &mut hash)[FORMAT_KEY].as_u64() {
-        Some(FORMAT) => {}
+        Some(FORMAT_VERSION) => {}
         Some(_) => return Err(io::Error::other(NEWER_VERSION_MESSAGE)),
         None => return Err(io::Error::other(NOT_A_BACKUP_MESSAGE)),
     }
     let mut pages: Vec<Value> = Vec::new();
     while pages.last().is_none_or(|page| !page["next"].is_null()) {
         let page = parse_line(lines.next(), &mut hash);
-        records(&page)?;
+        page_records(&page)?;
         pages.push(page);
     }
     let expected = trailer(hash.clone());
@@ -68,7 +68,7 @@ pub(super) fn read(input: &mut dyn Read) -> io::Result<Vec<Value>> {
     Ok(pages)
 }
 
-pub(super) fn records(page: &Value) -> io::Result<Vec<Record>> {
+pub(super) fn page_records(page: &Value) -> io::Result<Vec<Record>> {
     let page = BackupPage::deserialize(page).map_err(|_| io::Error::other(DAMAGED_MESSAGE))?;
     decode_page(&page).map_err(io::Error::other)
 }
@@ -85,7 +85,7 @@ fn trailer(hash: Context) -> Value {
 }
 
 const FORMAT_KEY: &str = "pico_backup";
-const FORMAT: u64 = 1;
+const FORMAT_VERSION: u64 = 1;
 /// The size of the largest request body that a node accepts.
 const LINE_MAX_BYTES: usize = 1 << 20;
 const HEADER_MAX_BYTES: u64 = 256;

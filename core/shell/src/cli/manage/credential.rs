@@ -1,10 +1,10 @@
 //! `pico credential`.
 
-use super::output::{self, Row, details, time};
-use super::requests::{call, get, parse, update, warn};
-use super::{api_command, command_group, list, positional_arg, text};
+use super::output::{self, Row, format_details, format_time};
+use super::requests::{get, parse, send_unconditional, update, warn};
+use super::{api_command, arg_value, command_group, list_command, positional_arg};
 use crate::cli::admin::Session;
-use crate::cli::token::{lifetime, pattern};
+use crate::cli::token::{parse_lifetime, parse_pattern};
 use crate::cli::{flag, option};
 use clap::{ArgAction, ArgGroup, ArgMatches, Command};
 use http::Method;
@@ -19,7 +19,7 @@ use std::time::Duration;
 
 pub(super) fn command() -> Command {
     let tenant = || positional_arg("tenant", "Name of the tenant").value_parser(parse_tenant_name);
-    let id = || positional_arg("id", "ID of the credential").value_parser(credential_id);
+    let id = || positional_arg("id", "ID of the credential").value_parser(parse_credential_id);
     let description = || option("description", "TEXT", "What the credential is used for");
     let create = [
         tenant(),
@@ -29,21 +29,21 @@ pub(super) fn command() -> Command {
             .default_value("connect"),
         option("endpoint", "PATTERN", "Allow only these endpoints; * matches any characters")
             .alias("endpoints")
-            .value_parser(pattern)
+            .value_parser(parse_pattern)
             .value_delimiter(',')
             .action(ArgAction::Append),
         flag("plain-names", "Also allow every name that no other tenant owns")
             .conflicts_with("endpoint"),
         option("lifetime", "DURATION", "Time until the token expires [default: never]")
-            .value_parser(lifetime),
+            .value_parser(parse_lifetime),
         flag("invite", "Print only the invite, for pico login").conflicts_with("json"),
     ];
     let extension = option("lifetime", "DURATION", "New time until the token expires, or never")
-        .value_parser(|it: &str| (it != "never").then(|| lifetime(it)).transpose());
+        .value_parser(|it: &str| (it != "never").then(|| parse_lifetime(it)).transpose());
     let changes = ArgGroup::new("changes").args(["description", "lifetime"]);
     let actions = [
         api_command("create", "Create a credential, and print its token once", create),
-        list(
+        list_command(
             "List a tenant's credentials and their last use",
             tenant(),
             &["active", "expired", "revoked"],
@@ -62,16 +62,18 @@ pub(super) fn command() -> Command {
 }
 
 pub(super) fn run(verb: &str, matches: &ArgMatches, session: &mut Session) -> Result<(), Failure> {
-    let [tenant, id] = ["tenant", "id"].map(|name| text(matches, name).unwrap_or_default());
+    let [tenant, id] = ["tenant", "id"].map(|name| arg_value(matches, name).unwrap_or_default());
     let all = format!("/tenants/{tenant}/credentials");
     let target = format!("{all}/{id}");
     match verb {
         "create" => create(&all, matches, session),
-        "list" => output::list::<Credential>(session, &all, &[], matches),
-        "delete" => output::delete(session, &target, &format!("the credential {id}"), matches),
+        "list" => output::print_list::<Credential>(session, &all, &[], matches),
+        "delete" => {
+            output::delete_object(session, &target, &format!("the credential {id}"), matches)
+        }
         "set" => {
             let mut patch = json!({});
-            if let Some(description) = text(matches, "description") {
+            if let Some(description) = arg_value(matches, "description") {
                 patch["description"] = description.into();
             }
             match matches.get_one::<Option<Duration>>("lifetime") {
@@ -79,17 +81,20 @@ pub(super) fn run(verb: &str, matches: &ArgMatches, session: &mut Session) -> Re
                 Some(None) => patch["expires"] = Value::Null,
                 None => {}
             }
-            output::show::<Credential>(matches, &update(session, Method::PATCH, &target, &patch)?)
+            output::print_object::<Credential>(
+                matches,
+                &update(session, Method::PATCH, &target, &patch)?,
+            )
         }
-        _ => output::show::<Credential>(matches, &get(session, &target)?),
+        _ => output::print_object::<Credential>(matches, &get(session, &target)?),
     }
 }
 
 fn create(target: &str, matches: &ArgMatches, session: &mut Session) -> Result<(), Failure> {
     let endpoints = matches.get_many::<EndpointPattern>("endpoint");
     let mut body = json!({
-        "description": text(matches, "description"),
-        "scope": text(matches, "scope"),
+        "description": arg_value(matches, "description"),
+        "scope": arg_value(matches, "scope"),
         "endpoints": endpoints.map(|all| all.map(EndpointPattern::as_str).collect::<Value>()),
         "lifetime": matches.get_one::<Duration>("lifetime").map(Duration::as_secs),
     });
@@ -97,7 +102,7 @@ fn create(target: &str, matches: &ArgMatches, session: &mut Session) -> Result<(
     if matches.get_flag("plain-names") {
         body["plain_names"] = true.into();
     }
-    let response = call(session, Method::POST, target, &body)?;
+    let response = send_unconditional(session, Method::POST, target, &body)?;
     let credential: Credential = parse(&response)?;
     let token = escape(parse(&response["token"])?);
     let invite = credential.invite.as_deref().map(escape);
@@ -108,7 +113,8 @@ fn create(target: &str, matches: &ArgMatches, session: &mut Session) -> Result<(
         invite.unwrap_or(token)
     } else if io::stdout().is_terminal() {
         let invite = invite.map(|it| format!("\nInvite, for pico login:\n{it}"));
-        format!("{}\nToken:\n{token}\n{}", details(&credential), invite.unwrap_or_default()).into()
+        format!("{}\nToken:\n{token}\n{}", format_details(&credential), invite.unwrap_or_default())
+            .into()
     } else {
         token
     };
@@ -119,14 +125,14 @@ fn create(target: &str, matches: &ArgMatches, session: &mut Session) -> Result<(
 }
 
 /// Checks an ID, so that a token in its place never becomes part of a URL.
-fn credential_id(text: &str) -> Result<String, &'static str> {
+fn parse_credential_id(text: &str) -> Result<String, &'static str> {
     let is_valid = text.len() == 16 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
     let expected = "expected 16 hex digits, as in pico credential list or pico token show";
     is_valid.then(|| text.to_ascii_lowercase()).ok_or(expected)
 }
 
 impl Row for Credential {
-    const KEY: &str = "credentials";
+    const ITEMS_FIELD: &str = "credentials";
     const COLUMNS: &[&str] = &[
         "ID",
         "SCOPE",
@@ -137,7 +143,7 @@ impl Row for Credential {
         "LAST USED",
         "DESCRIPTION",
     ];
-    const OPTIONAL: &[&str] = &["CREATED", "CREATED BY", "ENDPOINTS", "EXPIRES"];
+    const OPTIONAL_COLUMNS: &[&str] = &["CREATED", "CREATED BY", "ENDPOINTS", "EXPIRES"];
 
     fn cells(&self) -> Vec<String> {
         let scope = match self.scope {
@@ -159,10 +165,10 @@ impl Row for Credential {
                 .chain(self.plain_names.then_some("plain names"))
                 .collect::<Vec<_>>()
                 .join(", "),
-            time(self.common.created),
+            format_time(self.common.created),
             creator.unwrap_or_default(),
-            time(self.expires),
-            time(self.last_used),
+            format_time(self.expires),
+            format_time(self.last_used),
             self.description.clone(),
         ]
     }

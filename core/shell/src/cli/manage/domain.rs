@@ -1,8 +1,10 @@
 //! `pico domain`.
 
-use super::output::{self, Row, details};
-use super::requests::{find, get, parse, replace, warn_if_unchanged};
-use super::{api_command, command_group, list, positional_arg, tenant_filter, text};
+use super::output::{self, Row, format_details};
+use super::requests::{get, get_if_exists, parse, replace_if_match, warn_if_unchanged};
+use super::{
+    api_command, arg_value, command_group, list_command, positional_arg, tenant_filter_flag,
+};
 use crate::cli::admin::Session;
 use crate::cli::flag;
 use crate::cli::table::Table;
@@ -26,9 +28,9 @@ pub(super) fn command() -> Command {
             [host(), endpoint, take],
         )
         .aliases(["set", "update"]),
-        list(
+        list_command(
             "List the domains and their status",
-            tenant_filter(),
+            tenant_filter_flag(),
             &["active", "pending", "failed"],
         ),
         api_command("show", "Show a domain's status and missing DNS records", [host()])
@@ -39,37 +41,37 @@ pub(super) fn command() -> Command {
 }
 
 pub(super) fn run(verb: &str, matches: &ArgMatches, session: &mut Session) -> Result<(), Failure> {
-    let host = text(matches, "host").unwrap_or_default();
+    let host = arg_value(matches, "host").unwrap_or_default();
     let target = format!("/domains/{}", percent_encode(host));
     let response = match verb {
-        "list" => return output::list::<Domain>(session, "/domains", &["tenant"], matches),
+        "list" => return output::print_list::<Domain>(session, "/domains", &["tenant"], matches),
         "remove" => {
-            return output::delete(session, &target, &format!("the domain {host}"), matches);
+            return output::delete_object(session, &target, &format!("the domain {host}"), matches);
         }
         "add" => add(&target, matches, session)?,
         _ => get(session, &target)?,
     };
     let domain: Domain = parse(&response)?;
-    let (mut text, mut records) = (details(&domain), Table::new(&["NAME", "TYPE", "VALUE"]));
+    let (mut text, mut records) = (format_details(&domain), Table::new(&["NAME", "TYPE", "VALUE"]));
     for record in domain.missing_records {
         records.add_row([record.name, record.kind, record.value]);
     }
     if records.len() > 0 {
         // People copy these values, so they must not be truncated.
         let which = if domain.name.starts_with('*') { "these" } else { "one of these" };
-        text = format!("{text}\nCreate {which} DNS records:\n{}", records.text(None));
+        text = format!("{text}\nCreate {which} DNS records:\n{}", records.render(None));
     }
     output::print(matches, &response, &text)
 }
 
 fn add(target: &str, matches: &ArgMatches, session: &mut Session) -> io::Result<Value> {
-    let endpoint = text(matches, "endpoint").unwrap_or_default();
-    let before = find(session, target)?;
+    let endpoint = arg_value(matches, "endpoint").unwrap_or_default();
+    let before = get_if_exists(session, target)?;
     let current: Option<Domain> = before.as_ref().map(parse).transpose()?;
     if let Some(held) = current.as_ref().filter(|it| it.verified && !matches.get_flag("move"))
         && let Ok(name) = parse_tenant_name(owning_tenant(&held.endpoint))
         && !name.eq_ignore_ascii_case(owning_tenant(endpoint))
-        && find(session, &format!("/tenants/{name}"))?.is_some()
+        && get_if_exists(session, &format!("/tenants/{name}"))?.is_some()
     {
         return Err(io::Error::other(format!(
             "nothing changed, because {} serves the tenant {name}; pass --move to take it",
@@ -77,14 +79,14 @@ fn add(target: &str, matches: &ArgMatches, session: &mut Session) -> io::Result<
         )));
     }
     let etag = current.map(|it| it.common.etag);
-    replace(session, target, etag.as_deref(), &json!({ "endpoint": endpoint }))
+    replace_if_match(session, target, etag.as_deref(), &json!({ "endpoint": endpoint }))
         .inspect(|after| warn_if_unchanged(before.as_ref(), after))
 }
 
 impl Row for Domain {
-    const KEY: &str = "domains";
+    const ITEMS_FIELD: &str = "domains";
     const COLUMNS: &[&str] = &["DOMAIN", "ENDPOINT", "STATUS", "DETAILS"];
-    const OPTIONAL: &[&str] = &["DETAILS"];
+    const OPTIONAL_COLUMNS: &[&str] = &["DETAILS"];
 
     fn cells(&self) -> Vec<String> {
         [&self.name, &self.endpoint, &self.status, &self.message].map(String::clone).into()

@@ -51,7 +51,7 @@ fn command_group(
     help: &'static str,
     actions: impl IntoIterator<Item = Command>,
 ) -> Command {
-    let actions = actions.into_iter().map(|it| super::notes_in_long_help(it.after_help(help)));
+    let actions = actions.into_iter().map(|it| super::move_notes_to_long_help(it.after_help(help)));
     let group = Command::new(name).alias(format!("{name}s")).about(about).after_help(help);
     group.subcommand_required(true).subcommands(actions)
 }
@@ -78,24 +78,24 @@ fn positional_arg(id: &'static str, help: &'static str) -> Arg {
     argument.value_parser(NonEmptyStringValueParser::new())
 }
 
-fn tenant_filter() -> Arg {
+fn tenant_filter_flag() -> Arg {
     option("tenant", "NAME", "Show only this tenant").value_parser(parse_tenant_name)
 }
 
 /// Defines the command that lists objects, each of which has one of `states`.
-fn list(about: &'static str, selector: Arg, states: &[&'static str]) -> Command {
+fn list_command(about: &'static str, selector: Arg, states: &[&'static str]) -> Command {
     let prefix = option("prefix", "TEXT", "Show only names that start with this text");
     let state = option("state", "STATE", "Show only this state").value_parser(states.to_vec());
-    api_command("list", about, [selector, prefix, state, row_limit()])
+    api_command("list", about, [selector, prefix, state, row_limit_flag()])
 }
 
-fn row_limit() -> Arg {
+fn row_limit_flag() -> Arg {
     option("limit", "NUMBER", "Maximum number of rows [default: all]")
         .value_parser(|text: &str| parse_count(text, 1_000_000_000))
 }
 
 /// Returns the value of an argument, which the subcommand need not define.
-fn text<'a>(matches: &'a ArgMatches, id: &str) -> Option<&'a str> {
+fn arg_value<'a>(matches: &'a ArgMatches, id: &str) -> Option<&'a str> {
     matches.try_get_one::<String>(id).ok().flatten().map(String::as_str)
 }
 

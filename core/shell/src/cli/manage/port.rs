@@ -1,8 +1,10 @@
 //! `pico port`.
 
 use super::output::{self, Row};
-use super::requests::{call, get};
-use super::{api_command, command_group, list, positional_arg, tenant_filter, text};
+use super::requests::{get, send_unconditional};
+use super::{
+    api_command, arg_value, command_group, list_command, positional_arg, tenant_filter_flag,
+};
 use crate::cli::admin::Session;
 use crate::cli::flag;
 use clap::{ArgMatches, Command};
@@ -13,7 +15,7 @@ use serde_json::{Value, json};
 use std::io;
 
 pub(super) fn command() -> Command {
-    let port = || positional_arg(NUMBER_ARG, "The port number").value_parser(number);
+    let port = || positional_arg(NUMBER_ARG, "The port number").value_parser(parse_port_number);
     let add = [
         positional_arg("endpoint", "Full name of the endpoint, such as acme-db"),
         port().required(false).help("The port number [default: chosen by the server]"),
@@ -23,7 +25,11 @@ pub(super) fn command() -> Command {
     ];
     let actions = [
         api_command("add", "Give an endpoint a port, unless it has one", add),
-        list("List the ports and their status", tenant_filter(), &["active", "failed"]),
+        list_command(
+            "List the ports and their status",
+            tenant_filter_flag(),
+            &["active", "failed"],
+        ),
         api_command("show", "Show a port's addresses and status", [port()]).alias("status"),
         api_command("delete", "Close a port", [port()]),
     ];
@@ -35,15 +41,15 @@ pub(super) fn run(verb: &str, matches: &ArgMatches, session: &mut Session) -> Re
     let number = given.copied().unwrap_or_default();
     let target = format!("/ports/{number}");
     let response = match verb {
-        "list" => return output::list::<Port>(session, "/ports", &["tenant"], matches),
+        "list" => return output::print_list::<Port>(session, "/ports", &["tenant"], matches),
         "delete" => {
-            return output::delete(session, &target, &format!("the port {number}"), matches);
+            return output::delete_object(session, &target, &format!("the port {number}"), matches);
         }
         "add" => {
             let named: Vec<_> =
                 ["tcp", "udp"].into_iter().filter(|it| matches.get_flag(it)).collect();
             let body = json!({
-                "endpoint": text(matches, "endpoint"),
+                "endpoint": arg_value(matches, "endpoint"),
                 "protocols": (!named.is_empty()).then_some(named),
                 "port": given,
                 "force": matches.get_flag("force"),
@@ -52,24 +58,28 @@ pub(super) fn run(verb: &str, matches: &ArgMatches, session: &mut Session) -> Re
         }
         _ => get(session, &target)?,
     };
-    output::show::<Port>(matches, &response)
+    output::print_object::<Port>(matches, &response)
 }
 
 /// Sends `POST /ports`.
 pub(in crate::cli) fn create(session: &mut Session, body: &Value) -> io::Result<Value> {
-    call(session, Method::POST, "/ports", body).map_err(|error| {
-        if error.kind() == io::ErrorKind::NotFound { io::Error::other(TOO_OLD) } else { error }
+    send_unconditional(session, Method::POST, "/ports", body).map_err(|error| {
+        if error.kind() == io::ErrorKind::NotFound {
+            io::Error::other(NODE_TOO_OLD_MESSAGE)
+        } else {
+            error
+        }
     })
 }
 
-pub(in crate::cli) fn number(text: &str) -> Result<u16, &'static str> {
+pub(in crate::cli) fn parse_port_number(text: &str) -> Result<u16, &'static str> {
     text.parse().ok().filter(|it| *it > 0).ok_or("expected a port from 1 to 65535")
 }
 
 impl Row for Port {
-    const KEY: &str = "ports";
+    const ITEMS_FIELD: &str = "ports";
     const COLUMNS: &[&str] = &["PORT", "ENDPOINT", "STATUS", "ADDRESS", "DETAILS"];
-    const OPTIONAL: &[&str] = &["DETAILS"];
+    const OPTIONAL_COLUMNS: &[&str] = &["DETAILS"];
 
     fn cells(&self) -> Vec<String> {
         let details = if self.status == "active" { "" } else { &self.message };
@@ -85,7 +95,7 @@ impl Row for Port {
 }
 
 const NUMBER_ARG: &str = "number";
-const TOO_OLD: &str =
+const NODE_TOO_OLD_MESSAGE: &str =
     "the node has no public ports; the operator must upgrade all nodes to 0.1.4 or later";
 
 const HELP: &str = "\

@@ -1,6 +1,6 @@
 //! Requests to the management API (`spec/management.md`).
 
-use super::text;
+use super::arg_value;
 use crate::cli::admin::{Session, error_code};
 use clap::ArgMatches;
 use http::Method;
@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use std::io;
 
 /// Sends a request without a condition. A null `body` is omitted.
-pub(in crate::cli) fn call(
+pub(in crate::cli) fn send_unconditional(
     session: &mut Session,
     method: Method,
     target: &str,
@@ -22,11 +22,11 @@ pub(in crate::cli) fn call(
 }
 
 pub(super) fn get(session: &mut Session, target: &str) -> io::Result<Value> {
-    call(session, Method::GET, target, &Value::Null)
+    send_unconditional(session, Method::GET, target, &Value::Null)
 }
 
 /// Returns an object, or `None` if it does not exist.
-pub(super) fn find(session: &mut Session, target: &str) -> io::Result<Option<Value>> {
+pub(super) fn get_if_exists(session: &mut Session, target: &str) -> io::Result<Option<Value>> {
     match get(session, target) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         result => result.map(Some),
@@ -40,8 +40,9 @@ pub(super) fn update(
     target: &str,
     body: &Value,
 ) -> io::Result<Value> {
-    let before = find(session, target)?;
-    call(session, method, target, body).inspect(|after| warn_if_unchanged(before.as_ref(), after))
+    let before = get_if_exists(session, target)?;
+    send_unconditional(session, method, target, body)
+        .inspect(|after| warn_if_unchanged(before.as_ref(), after))
 }
 
 pub(super) fn warn_if_unchanged(before: Option<&Value>, after: &Value) {
@@ -51,7 +52,7 @@ pub(super) fn warn_if_unchanged(before: Option<&Value>, after: &Value) {
 }
 
 /// Replaces the version `etag` of an object. Without a tag, the object must not exist.
-pub(super) fn replace(
+pub(super) fn replace_if_match(
     session: &mut Session,
     target: &str,
     etag: Option<&str>,
@@ -70,9 +71,9 @@ pub(in crate::cli) fn ensure_tenant(
     fields: &Value,
 ) -> io::Result<(Value, bool)> {
     let target = format!("/tenants/{name}");
-    match replace(session, &target, None, fields) {
+    match replace_if_match(session, &target, None, fields) {
         Err(error) if error_code(&error) == Some("precondition_failed") => {
-            Ok((call(session, Method::PATCH, &target, fields)?, false))
+            Ok((send_unconditional(session, Method::PATCH, &target, fields)?, false))
         }
         result => Ok((result?, true)),
     }
@@ -87,8 +88,10 @@ pub(super) fn fetch_pages(
     matches: &ArgMatches,
 ) -> io::Result<Value> {
     let parameter = |name: &str, value: &str| format!("&{name}={}", percent_encode(value));
-    let query: String =
-        filters.iter().filter_map(|name| Some(parameter(name, text(matches, name)?))).collect();
+    let query: String = filters
+        .iter()
+        .filter_map(|name| Some(parameter(name, arg_value(matches, name)?)))
+        .collect();
     let limit = matches.get_one::<usize>("limit").copied().unwrap_or(usize::MAX);
     let mut coverage = None;
     let (mut items, mut after, mut notes) = (Vec::new(), String::new(), Warnings::default());
@@ -116,7 +119,7 @@ pub(super) fn fetch_pages(
 }
 
 pub(in crate::cli) fn parse<'a, T: Deserialize<'a>>(json: &'a Value) -> io::Result<T> {
-    T::deserialize(json).map_err(|_| io::Error::other(UNEXPECTED_MESSAGE))
+    T::deserialize(json).map_err(|_| io::Error::other(UNEXPECTED_RESPONSE_MESSAGE))
 }
 
 /// Adds the warnings of a response that `all` does not contain yet.
@@ -153,7 +156,7 @@ fn send(
         return Err(io::Error::other(UNSUPPORTED_MESSAGE));
     }
     let json = serde_json::from_str(&result?).ok().filter(Value::is_object);
-    json.ok_or_else(|| io::Error::other(UNEXPECTED_MESSAGE))
+    json.ok_or_else(|| io::Error::other(UNEXPECTED_RESPONSE_MESSAGE))
 }
 
 /// The number of items per request.
@@ -161,4 +164,5 @@ const PAGE_ITEMS: usize = 100;
 
 const UNSUPPORTED_MESSAGE: &str =
     "the node has no management API; upgrade it to Pico 0.1.3 or later";
-const UNEXPECTED_MESSAGE: &str = "unexpected response; check that --url points to an admin port";
+const UNEXPECTED_RESPONSE_MESSAGE: &str =
+    "unexpected response; check that --url points to an admin port";

@@ -1,8 +1,11 @@
 //! `pico rule`.
 
 use super::output::{self, Row};
-use super::requests::{find, get, parse, replace, warn, warn_if_unchanged};
-use super::{api_command, command_group, flag_values, list, positional_arg, tenant_filter, text};
+use super::requests::{get, get_if_exists, parse, replace_if_match, warn, warn_if_unchanged};
+use super::{
+    api_command, arg_value, command_group, flag_values, list_command, positional_arg,
+    tenant_filter_flag,
+};
 use crate::cli::admin::Session;
 use crate::cli::{flag, option};
 use clap::builder::NonEmptyStringValueParser;
@@ -20,15 +23,15 @@ use std::io::{self, IsTerminal as _};
 pub(super) fn command() -> Command {
     let endpoint =
         || positional_arg("endpoint", "An endpoint, or 'NAME-*' for those without their own rule");
-    let ids = settings().map(|it| it.get_id().clone());
+    let ids = setting_flags().map(|it| it.get_id().clone());
     let about = "Create a rule, or change some of its keys";
-    let set = api_command("set", about, [endpoint()].into_iter().chain(settings()))
+    let set = api_command("set", about, [endpoint()].into_iter().chain(setting_flags()))
         .aliases(["create", "add"])
         .override_usage("pico rule set <ENDPOINT> <OPTIONS>")
         .group(ArgGroup::new("keys").args(ids).required(true).multiple(true));
     let actions = [
         set,
-        list("List the rules", tenant_filter(), &["active", "overridden", "conflict"]),
+        list_command("List the rules", tenant_filter_flag(), &["active", "overridden", "conflict"]),
         api_command("show", "Show a rule, without its passwords", [endpoint()]),
         api_command("delete", "Delete a rule with all its restrictions", [endpoint()]),
     ];
@@ -39,7 +42,7 @@ pub(super) fn command() -> Command {
     )
 }
 
-fn settings() -> impl Iterator<Item = Arg> {
+fn setting_flags() -> impl Iterator<Item = Arg> {
     let repeated = |name, value, help| {
         let option = option(name, value, help).action(ArgAction::Append);
         option.value_parser(NonEmptyStringValueParser::new())
@@ -67,26 +70,31 @@ fn key_names() -> impl Iterator<Item = &'static str> {
 }
 
 pub(super) fn run(verb: &str, matches: &ArgMatches, session: &mut Session) -> Result<(), Failure> {
-    let name = &clean(text(matches, "endpoint").unwrap_or_default());
+    let name = &clean(arg_value(matches, "endpoint").unwrap_or_default());
     match verb {
         "set" => set(name, matches, session),
-        "list" => output::list::<Rule>(session, "/rules", &["tenant"], matches),
-        "delete" => output::delete(session, &path(name), &format!("the rule for {name}"), matches),
-        _ => output::show::<Rule>(matches, &get(session, &path(name))?),
+        "list" => output::print_list::<Rule>(session, "/rules", &["tenant"], matches),
+        "delete" => output::delete_object(
+            session,
+            &rule_api_path(name),
+            &format!("the rule for {name}"),
+            matches,
+        ),
+        _ => output::print_object::<Rule>(matches, &get(session, &rule_api_path(name))?),
     }
 }
 
-fn path(endpoint: &str) -> String {
+fn rule_api_path(endpoint: &str) -> String {
     format!("/rules/{}", percent_encode(endpoint))
 }
 
 fn set(name: &str, matches: &ArgMatches, session: &mut Session) -> Result<(), Failure> {
-    let current = find(session, &path(name))?;
+    let current = get_if_exists(session, &rule_api_path(name))?;
     // Editing the JSON keeps the restrictions that only a later version of Pico knows.
     let Rule(mut rule) = current.as_ref().map(parse).transpose()?.unwrap_or_default();
     let had_users = rule.contains_key("users") || rule.contains_key("allow");
     let had_denylist = rule.contains_key("deny-networks");
-    edit(&mut rule, matches)?;
+    apply_flags(&mut rule, matches)?;
     if had_denylist && !key_names().any(|key| rule.get(key).is_some_and(|it| *it != false)) {
         let why = format!("an empty rule would replace a wider one; run pico rule delete {name}");
         return Err(Refusal(why).into());
@@ -98,8 +106,8 @@ fn set(name: &str, matches: &ArgMatches, session: &mut Session) -> Result<(), Fa
     // Warnings can exceed the size of a request, and older nodes reject their codes.
     rule.retain(|key, _| !key.starts_with("warning"));
     let body = Value::Object(rule);
-    let saved = replace(session, &path(name), body["etag"].as_str(), &body)?;
-    output::show::<Rule>(matches, &saved)?;
+    let saved = replace_if_match(session, &rule_api_path(name), body["etag"].as_str(), &body)?;
+    output::print_object::<Rule>(matches, &saved)?;
     warn_if_unchanged(current.as_ref(), &saved);
     if had_users && body["access"].is_null() {
         warn(&format!(
@@ -111,7 +119,7 @@ fn set(name: &str, matches: &ArgMatches, session: &mut Session) -> Result<(), Fa
 }
 
 /// Applies the flags to a rule. Keys without a flag keep their values.
-fn edit(rule: &mut Map<String, Value>, matches: &ArgMatches) -> Result<(), Failure> {
+fn apply_flags(rule: &mut Map<String, Value>, matches: &ArgMatches) -> Result<(), Failure> {
     let unset = flag_values(matches, "unset");
     rule.retain(|key, _| !unset.contains(&key.as_str()));
     let mut keys = RuleKeys::default();
@@ -130,7 +138,7 @@ fn edit(rule: &mut Map<String, Value>, matches: &ArgMatches) -> Result<(), Failu
     let (has_users, has_allow) = (!users.is_empty(), rule.contains_key("allow"));
     let before = rule.remove("access");
     let access = match before.as_ref().and_then(Value::as_str) {
-        _ if matches.contains_id("access") => text(matches, "access"),
+        _ if matches.contains_id("access") => arg_value(matches, "access"),
         _ if has_allow => Some("login"),
         before if has_users && before != Some("token") => Some("basic"),
         Some("login") if unset.contains(&"allow") => None,
@@ -158,7 +166,7 @@ fn edit(rule: &mut Map<String, Value>, matches: &ArgMatches) -> Result<(), Failu
 
 /// Edits a list of `NAME:PASSWORD`, in which a name alone keeps the current password.
 fn edit_users(users: &mut Vec<String>, matches: &ArgMatches) -> Result<(), Failure> {
-    if let Some(file) = text(matches, "users-file") {
+    if let Some(file) = arg_value(matches, "users-file") {
         *users = read_users(file).map_err(Refusal)?;
     }
     for name in flag_values(matches, "remove-user") {
@@ -205,10 +213,10 @@ fn ask_password(user: &str) -> io::Result<String> {
 struct Rule(Map<String, Value>);
 
 impl Row for Rule {
-    const KEY: &str = "rules";
+    const ITEMS_FIELD: &str = "rules";
     const COLUMNS: &[&str] =
         &["ENDPOINT", "ACCESS", "USERS", "NETWORKS", "METHODS", "PATHS", "PUBLIC", "OTHER"];
-    const OPTIONAL: &[&str] = &["USERS", "PUBLIC", "OTHER"];
+    const OPTIONAL_COLUMNS: &[&str] = &["USERS", "PUBLIC", "OTHER"];
 
     fn cells(&self) -> Vec<String> {
         let items = |key: &&str| match self.0.get(*key) {

@@ -1,8 +1,10 @@
 //! `pico tenant`.
 
-use super::output::{self, Row, time};
-use super::requests::{ensure_tenant, find, get, replace, update, warn, warn_if_unchanged};
-use super::{api_command, command_group, flag_values, list, positional_arg, text};
+use super::output::{self, Row, format_time};
+use super::requests::{
+    ensure_tenant, get, get_if_exists, replace_if_match, update, warn, warn_if_unchanged,
+};
+use super::{api_command, arg_value, command_group, flag_values, list_command, positional_arg};
 use crate::cli::admin::Session;
 use crate::cli::{flag, option};
 use clap::{Arg, ArgAction, ArgMatches, Command};
@@ -20,15 +22,16 @@ pub(super) fn command() -> Command {
         positional_arg("name", "The tenant, who owns NAME and NAME-*")
             .value_parser(parse_tenant_name)
     };
-    let editing = |verb, about| api_command(verb, about, [name()].into_iter().chain(settings()));
-    let unset =
-        option(UNSET_ARG, "KEY", "Remove this key from the metadata").action(ArgAction::Append);
+    let editing =
+        |verb, about| api_command(verb, about, [name()].into_iter().chain(setting_flags()));
+    let unset = option(UNSET_METADATA_ARG, "KEY", "Remove this key from the metadata")
+        .action(ArgAction::Append);
     let yes = flag("yes", "Do not ask for confirmation on a terminal").short('y');
     let having = option("metadata", "KEY=VALUE", "Show only tenants with this metadata");
     let actions = [
         editing("create", "Create a tenant; an existing one keeps its other settings")
             .arg(flag("new", "Fail if the tenant already exists").help_heading(None)),
-        list("List the tenants", having, &["active", "suspended"]),
+        list_command("List the tenants", having, &["active", "suspended"]),
         api_command("show", "Show a tenant's limits and metadata", [name()]),
         editing("set", "Change some of a tenant's limits or metadata")
             .arg(unset.help_heading(None)),
@@ -43,17 +46,17 @@ pub(super) fn command() -> Command {
     command_group(("tenant", "Create, limit, suspend and delete customers"), HELP, actions)
 }
 
-fn settings() -> [Arg; 6] {
+fn setting_flags() -> [Arg; 6] {
     let number = |name, help| {
         option(name, "NUMBER", help)
-            .value_parser(|it: &str| limit(it, |it| parse_count(it, COUNT_MAX)))
+            .value_parser(|it: &str| parse_limit(it, |it| parse_count(it, COUNT_MAX)))
     };
     [
         number("endpoints", "Maximum number of online endpoints, or off"),
         number("tunnels", "Maximum number of tunnels, or off"),
         number("requests", "Maximum requests per second, or off"),
         option("bandwidth", "RATE", "Maximum data per second, such as 10MiB or 50Mbit, or off")
-            .value_parser(|it: &str| limit(it, parse_bandwidth)),
+            .value_parser(|it: &str| parse_limit(it, parse_bandwidth)),
         option("ports", "NUMBER", "Number of public ports to reserve for the tenant").value_parser(
             |it: &str| {
                 it.parse::<u16>().map_err(
@@ -66,26 +69,26 @@ fn settings() -> [Arg; 6] {
             "KEY=VALUE",
             "Set a key of the metadata, or merge a JSON object into it",
         )
-        .value_parser(metadata)
+        .value_parser(parse_metadata)
         .action(ArgAction::Append),
     ]
 }
 
 pub(super) fn run(verb: &str, matches: &ArgMatches, session: &mut Session) -> Result<(), Failure> {
-    let name = text(matches, "name").unwrap_or_default();
+    let name = arg_value(matches, "name").unwrap_or_default();
     let target = format!("/tenants/{name}");
     let tenant = match verb {
-        "list" => return output::list::<Tenant>(session, "/tenants", &["metadata"], matches),
+        "list" => return output::print_list::<Tenant>(session, "/tenants", &["metadata"], matches),
         "delete" => {
             confirm_deletion(name, matches)?;
-            return output::delete(session, &target, &format!("the tenant {name}"), matches);
+            return output::delete_object(session, &target, &format!("the tenant {name}"), matches);
         }
         "create" if matches.get_flag("new") => {
-            replace(session, &target, None, &merge_patch(matches, &[]))?
+            replace_if_match(session, &target, None, &build_merge_patch(matches, &[]))?
         }
         "create" => {
-            let before = find(session, &target)?;
-            let (tenant, is_new) = ensure_tenant(session, name, &merge_patch(matches, &[]))?;
+            let before = get_if_exists(session, &target)?;
+            let (tenant, is_new) = ensure_tenant(session, name, &build_merge_patch(matches, &[]))?;
             warn_if_unchanged(before.as_ref(), &tenant);
             if !is_new {
                 warn(&format!("{name} already exists, and keeps its other settings; see --new"));
@@ -93,7 +96,7 @@ pub(super) fn run(verb: &str, matches: &ArgMatches, session: &mut Session) -> Re
             tenant
         }
         "set" => {
-            let changes = merge_patch(matches, &flag_values(matches, UNSET_ARG));
+            let changes = build_merge_patch(matches, &flag_values(matches, UNSET_METADATA_ARG));
             if changes == json!({}) {
                 return Err(Refusal("nothing to change; see pico tenant set --help".into()).into());
             }
@@ -104,11 +107,11 @@ pub(super) fn run(verb: &str, matches: &ArgMatches, session: &mut Session) -> Re
         }
         _ => get(session, &target)?,
     };
-    output::show::<Tenant>(matches, &tenant)
+    output::print_object::<Tenant>(matches, &tenant)
 }
 
 /// Returns the flags as a JSON merge patch, which also removes the metadata keys in `unset`.
-fn merge_patch(matches: &ArgMatches, unset: &[&str]) -> Value {
+fn build_merge_patch(matches: &ArgMatches, unset: &[&str]) -> Value {
     let mut patch = json!({});
     for name in ["endpoints", "tunnels", "requests", "bandwidth"] {
         if let Some(limit) = matches.get_one::<Option<usize>>(name) {
@@ -139,14 +142,17 @@ fn confirm_deletion(name: &str, matches: &ArgMatches) -> io::Result<()> {
     is_confirmed.then_some(()).ok_or_else(|| io::Error::other("nothing was deleted"))
 }
 
-fn limit(text: &str, parse: fn(&str) -> Result<usize, String>) -> Result<Option<usize>, String> {
+fn parse_limit(
+    text: &str,
+    parse: fn(&str) -> Result<usize, String>,
+) -> Result<Option<usize>, String> {
     if ["off", "none", "unlimited"].contains(&text) {
         return Ok(None);
     }
     parse(text).map(Some).map_err(|why| why + "; off removes the limit")
 }
 
-fn metadata(text: &str) -> Result<Map<String, Value>, String> {
+fn parse_metadata(text: &str) -> Result<Map<String, Value>, String> {
     if text.trim_start().starts_with('{') {
         return serde_json::from_str(text).map_err(|why| format!("invalid JSON: {why}"));
     }
@@ -156,9 +162,9 @@ fn metadata(text: &str) -> Result<Map<String, Value>, String> {
 }
 
 impl Row for Tenant {
-    const KEY: &str = "tenants";
+    const ITEMS_FIELD: &str = "tenants";
     const COLUMNS: &[&str] = &["TENANT", "STATE", "LIMITS", "CREATED", "METADATA"];
-    const OPTIONAL: &[&str] = &["CREATED", "METADATA"];
+    const OPTIONAL_COLUMNS: &[&str] = &["CREATED", "METADATA"];
 
     fn cells(&self) -> Vec<String> {
         let limits = [
@@ -173,13 +179,13 @@ impl Row for Tenant {
             self.name.clone(),
             if self.suspended { "suspended" } else { "active" }.into(),
             limits.unwrap_or_else(|| "none".into()),
-            time(self.common.created),
+            format_time(self.common.created),
             if self.metadata.is_empty() { String::new() } else { json!(self.metadata).to_string() },
         ]
     }
 }
 
-const UNSET_ARG: &str = "unset-metadata";
+const UNSET_METADATA_ARG: &str = "unset-metadata";
 const COUNT_MAX: usize = 1_000_000_000;
 
 const HELP: &str = "\

@@ -2,7 +2,7 @@
 
 use super::output::{self, Row};
 use super::requests::{fetch_pages, parse};
-use super::{api_command, row_limit, tenant_filter};
+use super::{api_command, row_limit_flag, tenant_filter_flag};
 use crate::cli::admin::Session;
 use crate::cli::{flag, option};
 use clap::{Arg, ArgAction, ArgMatches, Command};
@@ -12,7 +12,7 @@ use pico_io::run::Failure;
 
 pub(super) fn command() -> Command {
     let arguments = [
-        tenant_filter(),
+        tenant_filter_flag(),
         option("period", "PERIOD", "The time that one row covers")
             .alias("by")
             .value_parser(["day", "month"])
@@ -26,7 +26,7 @@ pub(super) fn command() -> Command {
             .action(ArgAction::Set)
             .requires("to")
             .help("Fail unless the usage up to --to is complete and can no longer change"),
-        row_limit(),
+        row_limit_flag(),
         flag("csv", "Print CSV with exact numbers").conflicts_with("json"),
     ];
     api_command("usage", "Show each tenant's requests, connections and bytes", arguments)
@@ -36,20 +36,20 @@ pub(super) fn command() -> Command {
 pub(super) fn run(matches: &ArgMatches, session: &mut Session) -> Result<(), Failure> {
     let filters = ["tenant", "period", "from", "to", "final"];
     if !matches.get_flag("csv") {
-        return output::list::<Usage>(session, "/usage", &filters, matches);
+        return output::print_list::<Usage>(session, "/usage", &filters, matches);
     }
-    let page = fetch_pages(session, ("/usage", Usage::KEY), &filters, matches)?;
+    let page = fetch_pages(session, ("/usage", Usage::ITEMS_FIELD), &filters, matches)?;
     let mut csv = Usage::CSV_HEADER.to_owned();
-    for row in parse::<Vec<Usage>>(&page[Usage::KEY])? {
+    for row in parse::<Vec<Usage>>(&page[Usage::ITEMS_FIELD])? {
         csv.extend(["\n", &escape(&row.to_csv())]);
     }
     output::print(matches, &page, &csv)
 }
 
 impl Row for Usage {
-    const KEY: &str = "usage";
+    const ITEMS_FIELD: &str = "usage";
     const COLUMNS: &[&str] = &["TENANT", "PERIOD", "REQUESTS>", "CONNECTIONS>", "IN>", "OUT>"];
-    const OPTIONAL: &[&str] = &[];
+    const OPTIONAL_COLUMNS: &[&str] = &[];
 
     fn cells(&self) -> Vec<String> {
         vec![

@@ -10,7 +10,7 @@ pub(super) fn lines(name: &str, service: &str, access: &ListenerAccess) -> Vec<S
         lines.push(format!("Public     {name}the agent requires no credentials for {paths}"));
     }
     if access.shared && !access.standby {
-        lines.push(format!("Shared     {name}{SHARED_MESSAGE}"));
+        lines.push(format!("Shared     {name}{SHARED_ENDPOINT_MESSAGE}"));
     }
     lines
 }
@@ -21,7 +21,7 @@ fn describe(service: &str, access: &ListenerAccess) -> String {
         return "nobody, while another agent serves this name and requires credentials".into();
     }
     if has(Restriction::Blocked) && service.starts_with("udp://") {
-        return NO_UDP.into();
+        return UDP_NEEDS_PORT_MESSAGE.into();
     }
     if has(Restriction::Blocked) {
         return "nobody: the server's rule for this name rejects this kind of listener".into();
@@ -43,14 +43,15 @@ fn describe(service: &str, access: &ListenerAccess) -> String {
     };
     let requests = if has(Restriction::Requests) { ", for some methods or paths" } else { "" };
     // Clients can also reach the name through the other agent, whose rules are unknown.
-    let scope = if access.shared && !access.restrictions.is_empty() { PARTIAL_MESSAGE } else { "" };
-    format!("{scope}{clients}{requests}{}", if access.complete { "" } else { INCOMPLETE_MESSAGE })
+    let scope =
+        if access.shared && !access.restrictions.is_empty() { VARIES_BY_AGENT_MESSAGE } else { "" };
+    format!("{scope}{clients}{requests}{}", if access.complete { "" } else { OLDER_SERVER_MESSAGE })
 }
 
-const NO_UDP: &str = "nobody: this name needs a port (--public-port, or the server's proxy.udp), \
-    and a rule with access: public if the server would require credentials";
-const PARTIAL_MESSAGE: &str = "depends on the agent; this one admits ";
-const SHARED_MESSAGE: &str = "another agent also serves this name, and may accept other clients or \
-    passwords; unless that is intended, stop it or choose another name";
-const INCOMPLETE_MESSAGE: &str =
+const UDP_NEEDS_PORT_MESSAGE: &str = "nobody: this name needs a port (--public-port, or the \
+    server's proxy.udp), and a rule with access: public if the server would require credentials";
+const VARIES_BY_AGENT_MESSAGE: &str = "depends on the agent; this one admits ";
+const SHARED_ENDPOINT_MESSAGE: &str = "another agent also serves this name, and may accept other \
+    clients or passwords; unless that is intended, stop it or choose another name";
+const OLDER_SERVER_MESSAGE: &str =
     "; this older server does not report its own rules, or who else serves this name";

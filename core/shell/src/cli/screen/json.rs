@@ -1,7 +1,8 @@
 //! JSON output, with one object per event.
 
 use super::{
-    DisplayedListener, describe_outage, describe_rejection, millis, node_only_log_events, url,
+    DisplayedListener, describe_outage, describe_rejection, millis, node_only_log_events,
+    service_url,
 };
 use pico_core::event::{ListenerAccess, Restriction};
 use pico_core::log_event::{LogEvent, Request};
@@ -11,7 +12,7 @@ use pico_io::sys::clock::Clock;
 use serde_json::{Value, json};
 
 /// Formats the event for a listener that was added, changed or removed.
-pub(super) fn changed(
+pub(super) fn listener_change_event(
     change: Change,
     DisplayedListener { endpoint, service }: &DisplayedListener,
 ) -> String {
@@ -20,26 +21,26 @@ pub(super) fn changed(
         Change::Changed => "endpoint_changed",
         Change::Removed => "endpoint_removed",
     };
-    with_timestamp(json!({ "event": event, "endpoint": endpoint, "service": url(service) }))
+    with_timestamp(json!({ "event": event, "endpoint": endpoint, "service": service_url(service) }))
 }
 
 /// Formats the `profile` event, which names the profile that supplies the server.
-pub(super) fn using_profile(name: &str, url: &str) -> String {
+pub(super) fn profile_event(name: &str, url: &str) -> String {
     with_timestamp(json!({ "event": "profile", "profile": name, "url": url }))
 }
 
 /// Formats the `proxy` event, which names the HTTP proxy that the agent connects through.
-pub(super) fn using_proxy(proxy: &str, from: &str) -> String {
+pub(super) fn proxy_event(proxy: &str, from: &str) -> String {
     with_timestamp(json!({ "event": "proxy", "proxy": proxy, "from": from }))
 }
 
 /// Formats the `inspector` event, which announces the URL of the request inspector.
-pub(super) fn inspector(url: &str) -> String {
+pub(super) fn inspector_event(url: &str) -> String {
     with_timestamp(json!({ "event": "inspector", "url": url }))
 }
 
 /// Formats the `access` event, which describes who can reach a listener.
-pub(super) fn access(endpoint: &str, service: &str, access: &ListenerAccess) -> String {
+pub(super) fn access_event(endpoint: &str, service: &str, access: &ListenerAccess) -> String {
     let ListenerAccess { restrictions, complete, shared, standby, public_paths, .. } = access;
     let is_public = !standby && restrictions.iter().all(|it| *it == Restriction::Requests);
     let fields = json!({
@@ -54,30 +55,30 @@ pub(super) fn access(endpoint: &str, service: &str, access: &ListenerAccess) -> 
 }
 
 /// Formats the `hint` event, which names a setting that does not suit a service.
-pub(super) fn hint(endpoint: &str, service: &str, code: &str, hint: &str) -> String {
+pub(super) fn hint_event(endpoint: &str, service: &str, code: &str, hint: &str) -> String {
     with_timestamp(listener_event("hint", endpoint, service, json!({ "code": code, "hint": hint })))
 }
 
 /// Formats the `link` event, which announces a private link that `expires` at this Unix time.
-pub(super) fn link(endpoint: &str, service: &str, url: &str, expires: u64) -> String {
+pub(super) fn link_event(endpoint: &str, service: &str, url: &str, expires: u64) -> String {
     let fields = json!({ "url": url, "expires_ms": expires.saturating_mul(1000) });
     with_timestamp(listener_event("link", endpoint, service, fields))
 }
 
 /// Formats the `link_expired` event.
-pub(super) fn link_expired(endpoint: &str, service: &str) -> String {
+pub(super) fn link_expired_event(endpoint: &str, service: &str) -> String {
     with_timestamp(listener_event("link_expired", endpoint, service, json!({})))
 }
 
 /// Formats the `paused` or `resumed` event.
-pub(super) fn paused(paused: bool) -> String {
+pub(super) fn pause_event(paused: bool) -> String {
     with_timestamp(json!({ "event": if paused { "paused" } else { "resumed" } }))
 }
 
 /// Formats an event, or returns `None` if the agent does not display it.
-pub(super) fn line(event: &LogEvent) -> Option<String> {
+pub(super) fn format_log_event(event: &LogEvent) -> Option<String> {
     Some(with_timestamp(match event {
-        LogEvent::Request(request) => self::request(request),
+        LogEvent::Request(request) => self::request_event(request),
         LogEvent::Online { endpoint, service, node, rtt } => {
             let fields = json!({ "node": node, "rtt_us": micros(*rtt) });
             listener_event("online", endpoint, service, fields)
@@ -125,16 +126,16 @@ pub(super) fn line(event: &LogEvent) -> Option<String> {
 fn listener_event(event: &str, endpoint: &str, service: &str, mut fields: Value) -> Value {
     fields["event"] = event.into();
     fields["endpoint"] = endpoint.into();
-    fields["service"] = url(service).into();
+    fields["service"] = service_url(service).into();
     fields
 }
 
 /// Builds the `request` event, or the `connection` event for a TCP connection.
-pub(super) fn request(request: &Request) -> Value {
+pub(super) fn request_event(request: &Request) -> Value {
     let Request { id, endpoint, method, path, status, reason, refused_by, http2, .. } = request;
     let Request { bytes_in, bytes_out, took, .. } = request;
     let mut event = json!({
-        "event": if super::is_tcp(request) { "connection" } else { "request" },
+        "event": if super::is_tcp_or_udp(request) { "connection" } else { "request" },
         "request_id": id,
         "endpoint": endpoint,
         "code": reason.map(|reason| reason.codes().code),
@@ -143,7 +144,7 @@ pub(super) fn request(request: &Request) -> Value {
         "bytes_out": bytes_out,
         "took_us": micros(*took),
     });
-    if super::is_tcp(request) {
+    if super::is_tcp_or_udp(request) {
         event["client"] = json!(path);
         if super::is_udp(request) {
             event["event"] = json!("flow");

@@ -8,7 +8,13 @@ use pico_io::sys::clock::Clock;
 
 impl Screen {
     /// Shows a listener's link, which is relative to `url`.
-    pub(crate) fn show_link(&self, endpoint: &str, service: &str, url: &str, link: &PrivateLink) {
+    pub(crate) fn show_private_link(
+        &self,
+        endpoint: &str,
+        service: &str,
+        url: &str,
+        link: &PrivateLink,
+    ) {
         let (address, expires) = (url.to_owned() + &link.target(), link.expires().as_unix());
         let time = Clock::local(expires).unwrap_or_else(|| "never".into());
         let place =
@@ -19,25 +25,27 @@ impl Screen {
             Self::Live(live) => {
                 let listed =
                     DisplayedListener { endpoint: endpoint.into(), service: service.into() };
-                live.send(Event::Link(listed, lines.into()));
+                live.send(Event::PrivateLink(listed, lines.into()));
             }
             Self::Plain(..) => print(lines.iter().map(|line| with_timestamp(line))),
-            Self::Json => print(std::iter::once(json::link(endpoint, service, &address, expires))),
+            Self::Json => {
+                print(std::iter::once(json::link_event(endpoint, service, &address, expires)));
+            }
             Self::Quiet => {}
         }
     }
 
     /// Shows that a listener's link has expired.
-    pub(crate) fn show_link_expired(&self, endpoint: &str, service: &str) {
+    pub(crate) fn show_private_link_expired(&self, endpoint: &str, service: &str) {
         let line = format!("Link       {endpoint}: expired; restart the agent for a new link");
         match self {
             Self::Live(live) => {
                 let listed =
                     DisplayedListener { endpoint: endpoint.into(), service: service.into() };
-                live.send(Event::Link(listed, vec![line]));
+                live.send(Event::PrivateLink(listed, vec![line]));
             }
             Self::Plain(..) => print(std::iter::once(with_timestamp(&line))),
-            Self::Json => print(std::iter::once(json::link_expired(endpoint, service))),
+            Self::Json => print(std::iter::once(json::link_expired_event(endpoint, service))),
             Self::Quiet => {}
         }
     }

@@ -19,7 +19,7 @@ use std::time::Duration;
 #[derive(Clone)]
 pub(crate) struct LiveScreen {
     events: SyncSender<Event>,
-    dropped: Arc<AtomicU64>,
+    dropped_count: Arc<AtomicU64>,
 }
 
 /// A message to the drawing thread.
@@ -29,7 +29,7 @@ pub(super) enum Event {
     /// Who can reach a listener.
     Access(DisplayedListener, ListenerAccess),
     /// The lines that describe a listener's private link.
-    Link(DisplayedListener, Vec<String>),
+    PrivateLink(DisplayedListener, Vec<String>),
     /// The agent was paused (`true`) or resumed (`false`).
     Paused(bool),
     /// A line to keep in the status block, below the listeners.
@@ -41,24 +41,24 @@ pub(super) enum Event {
     /// A log line to print above the status block.
     Line(String),
     /// The process is exiting. The thread replies after drawing everything.
-    End(SyncSender<()>),
+    Exit(SyncSender<()>),
 }
 
 impl LiveScreen {
     /// Starts the drawing thread.
     pub(super) fn start(panel: StatusPanel) -> io::Result<Self> {
-        let (events, inbox) = sync_channel(EVENTS_MAX);
+        let (events, inbox) = sync_channel(QUEUED_EVENTS_MAX);
         let dropped = Arc::new(AtomicU64::new(0));
         let painter = ScreenRenderer {
             term: Term::stdout(),
             panel,
             clock: Clock::start(),
             last_frame: Vec::new(),
-            dropped: Arc::clone(&dropped),
+            dropped_count: Arc::clone(&dropped),
         };
         spawn("pico-screen", move || painter.run(&inbox))?;
         // Only the first screen in a process receives log lines.
-        let live = Self { events, dropped };
+        let live = Self { events, dropped_count: dropped };
         let _ = SCREEN.set(live.clone());
         Ok(live)
     }
@@ -72,7 +72,7 @@ impl LiveScreen {
     /// counted, and the screen shows the count.
     pub(super) fn send(&self, event: Event) {
         if self.events.try_send(event).is_err() {
-            self.dropped.fetch_add(1, Ordering::Relaxed);
+            self.dropped_count.fetch_add(1, Ordering::Relaxed);
         }
     }
 }
@@ -81,7 +81,7 @@ impl LiveScreen {
 static SCREEN: OnceLock<LiveScreen> = OnceLock::new();
 
 /// Prints log lines above the status block. Returns `false` if there is no live screen.
-pub(crate) fn scroll(text: &str) -> bool {
+pub(crate) fn print_above_panel(text: &str) -> bool {
     let Some(screen) = SCREEN.get() else { return false };
     text.lines().for_each(|line| screen.send(Event::Line(line.to_owned())));
     true
@@ -95,7 +95,7 @@ pub(crate) fn finish() {
     let clock = Clock::start();
     let end = clock.now() + EXIT_TIMEOUT;
     // Retry, because the queue may be full if the terminal is slow.
-    while screen.events.try_send(Event::End(done.clone())).is_err() && clock.now() < end {
+    while screen.events.try_send(Event::Exit(done.clone())).is_err() && clock.now() < end {
         let _ = answer.recv_timeout(FRAME_INTERVAL);
     }
     let _ = answer.recv_timeout(end.since(clock.now()));
@@ -107,7 +107,7 @@ struct ScreenRenderer {
     clock: Clock,
     /// The status block as last drawn, which the next frame erases.
     last_frame: Vec<String>,
-    dropped: Arc<AtomicU64>,
+    dropped_count: Arc<AtomicU64>,
 }
 
 impl ScreenRenderer {
@@ -115,7 +115,7 @@ impl ScreenRenderer {
         let mut lines = Vec::new();
         self.draw(&lines);
         loop {
-            let timeout = if self.panel.has_countdown() { SECOND } else { IDLE_REDRAW };
+            let timeout = if self.panel.has_countdown() { SECOND } else { IDLE_REDRAW_INTERVAL };
             let mut done = None;
             match inbox.recv_timeout(timeout) {
                 Ok(event) => done = self.handle_event(event, &mut lines),
@@ -132,7 +132,7 @@ impl ScreenRenderer {
             {
                 done = self.handle_event(event, &mut lines);
             }
-            let dropped = self.dropped.swap(0, Ordering::Relaxed);
+            let dropped = self.dropped_count.swap(0, Ordering::Relaxed);
             if dropped > 0 {
                 lines.push(format!("  … and {dropped} more lines"));
             }
@@ -152,18 +152,18 @@ impl ScreenRenderer {
                 if let Some(line) = self.panel.on_log_event(self.clock.now(), &log_event, viewport)
                 {
                     let line = format!("  {}   {line}", Clock::time_of_day());
-                    self.scroll(truncate_str(&line, viewport.width, "…").into_owned(), lines);
+                    self.queue_line(truncate_str(&line, viewport.width, "…").into_owned(), lines);
                 }
             }
             Event::Access(listed, access) => {
                 for line in self.panel.set_access(&listed, access) {
-                    self.scroll(format!("  {}   {line}", Clock::time_of_day()), lines);
+                    self.queue_line(format!("  {}   {line}", Clock::time_of_day()), lines);
                 }
             }
-            Event::Link(listed, link) => {
+            Event::PrivateLink(listed, link) => {
                 let viewport = self.viewport();
-                for line in self.panel.set_link(&listed, link, viewport) {
-                    self.scroll(format!("  {}   {line}", Clock::time_of_day()), lines);
+                for line in self.panel.set_private_link(&listed, link, viewport) {
+                    self.queue_line(format!("  {}   {line}", Clock::time_of_day()), lines);
                 }
             }
             Event::Paused(paused) => self.panel.paused = paused,
@@ -171,25 +171,25 @@ impl ScreenRenderer {
             Event::Routes(lines) => self.panel.routes = lines,
             Event::Listeners(listed) => self.panel.set_listeners(listed),
             // Never truncate log lines: the screen has the only copy.
-            Event::Line(line) => self.scroll(line, lines),
-            Event::End(done) => return Some(done),
+            Event::Line(line) => self.queue_line(line, lines),
+            Event::Exit(done) => return Some(done),
         }
         None
     }
 
     /// Adds a scrolling line to this frame, or drops it if the frame already has too many to read.
-    fn scroll(&self, line: String, lines: &mut Vec<String>) {
-        if lines.len() < LINES_MAX {
+    fn queue_line(&self, line: String, lines: &mut Vec<String>) {
+        if lines.len() < LINES_PER_FRAME_MAX {
             lines.push(line);
         } else {
-            self.dropped.fetch_add(1, Ordering::Relaxed);
+            self.dropped_count.fetch_add(1, Ordering::Relaxed);
         }
     }
 
     /// Erases the previous status block, prints `lines`, and draws the new block below them.
     fn draw(&mut self, lines: &[String]) {
         let viewport = self.viewport();
-        let mut block = self.panel.lines(self.clock.now(), viewport);
+        let mut block = self.panel.render(self.clock.now(), viewport);
         // Separate the status block from the output above it with a blank line, if there is space.
         if block.len() + 2 < viewport.height {
             block.insert(0, String::new());
@@ -225,13 +225,13 @@ impl ScreenRenderer {
 }
 
 /// Capacity of the drawing thread's queue.
-const EVENTS_MAX: usize = 4096;
+const QUEUED_EVENTS_MAX: usize = 4096;
 /// Maximum number of scrolling lines per frame.
-const LINES_MAX: usize = 50;
+const LINES_PER_FRAME_MAX: usize = 50;
 /// How long events are batched before a frame is drawn.
 const FRAME_INTERVAL: Duration = Duration::from_millis(50);
 const SECOND: Duration = Duration::from_secs(1);
 /// Redraw interval when there are no events and no countdown.
-const IDLE_REDRAW: Duration = Duration::from_secs(5);
+const IDLE_REDRAW_INTERVAL: Duration = Duration::from_secs(5);
 /// Maximum time to wait for the last frame when the process exits.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(2);

@@ -103,11 +103,11 @@ impl Screen {
                     && is_foreground()
                     && let Ok(live) = LiveScreen::start(
                         panel::StatusPanel::new(listed.to_vec(), clients)
-                            .with_keys(io::stdin().is_terminal()),
+                            .with_keyboard(io::stdin().is_terminal()),
                     )
                 {
                     log::attach_screen(log::Screen {
-                        print_log_lines: live::scroll,
+                        print_log_lines: live::print_above_panel,
                         finish: live::finish,
                     });
                     return Self::Live(live);
@@ -118,7 +118,7 @@ impl Screen {
                 Self::Plain(RwLock::new(AmbiguousListeners::of(listed)), Outages::default())
             }
             OutputMode::Json => {
-                print(listed.iter().map(|one| json::changed(Change::Added, one)));
+                print(listed.iter().map(|one| json::listener_change_event(Change::Added, one)));
                 Self::Json
             }
             OutputMode::Quiet => Self::Quiet,
@@ -129,7 +129,7 @@ impl Screen {
     pub(crate) fn show_profile(&self, name: &str, url: &str) {
         self.show_hint(&format!("Profile    {name} ({url})"));
         if let Self::Json = self {
-            log::print(&json::using_profile(name, url));
+            log::print(&json::profile_event(name, url));
         }
     }
 
@@ -147,7 +147,7 @@ impl Screen {
     pub(crate) fn show_proxy(&self, proxy: &str, from: &str) {
         self.show_hint(&format!("Proxy      {proxy} (from {from})"));
         if let Self::Json = self {
-            log::print(&json::using_proxy(proxy, from));
+            log::print(&json::proxy_event(proxy, from));
         }
     }
 
@@ -157,7 +157,7 @@ impl Screen {
         match self {
             Self::Live(live) => live.send(Event::Footer(line)),
             Self::Plain(..) => print(std::iter::once(with_timestamp(&line))),
-            Self::Json => print(std::iter::once(json::inspector(url))),
+            Self::Json => print(std::iter::once(json::inspector_event(url))),
             Self::Quiet => {}
         }
     }
@@ -186,7 +186,9 @@ impl Screen {
                     changes.map(|(change, one)| with_timestamp(&plain::change_line(change, &one))),
                 );
             }
-            Self::Json => print(changes.map(|(change, one)| json::changed(change, &one))),
+            Self::Json => {
+                print(changes.map(|(change, one)| json::listener_change_event(change, &one)));
+            }
             Self::Quiet => {}
         }
         self.show_routes(listeners, current.map(|(_, listener)| *listener));
@@ -207,7 +209,7 @@ impl Screen {
                         .map(|it| with_timestamp(&it)),
                 );
             }
-            Self::Json => print(changed.flat_map(routes::events)),
+            Self::Json => print(changed.flat_map(routes::json_events)),
             Self::Quiet => {}
         }
     }
@@ -227,7 +229,7 @@ impl Screen {
         match self {
             Self::Live(live) => live.send(Event::Paused(paused)),
             Self::Plain(..) => log::print(&with_timestamp(words)),
-            Self::Json => log::print(&json::paused(paused)),
+            Self::Json => log::print(&json::pause_event(paused)),
             Self::Quiet => {}
         }
     }
@@ -243,18 +245,19 @@ impl Screen {
             }
             Self::Plain(shared, _) => {
                 let shared = shared.read().unwrap_or_else(PoisonError::into_inner);
-                for line in access::lines(&(shared.name(endpoint, service) + ": "), service, access)
+                for line in
+                    access::lines(&(shared.display_name(endpoint, service) + ": "), service, access)
                 {
                     log::print(&with_timestamp(&line));
                 }
             }
-            Self::Json => log::print(&json::access(endpoint, service, access)),
+            Self::Json => log::print(&json::access_event(endpoint, service, access)),
             Self::Quiet => {}
         }
     }
 
     /// Shows how to correct a listener whose settings do not suit its service.
-    pub(crate) fn show_mismatch(
+    pub(crate) fn show_service_mismatch(
         &self,
         endpoint: &str,
         service: &str,
@@ -264,37 +267,41 @@ impl Screen {
         let advice = log::mismatch::advice(mismatch, service, role);
         self.show_hint(&format!("Hint       {endpoint} -> {service}: {advice}"));
         if let Self::Json = self {
-            log::print(&json::hint(endpoint, service, mismatch.name(), &advice));
+            log::print(&json::hint_event(endpoint, service, mismatch.name(), &advice));
         }
     }
 
     /// Displays an event.
-    pub(crate) fn show(&self, event: &LogEvent) {
-        report::record(event);
+    pub(crate) fn show_event(&self, event: &LogEvent) {
+        report::record_event(event);
         match self {
             Self::Live(live) => live.send(Event::Log(Box::new(event.clone()))),
             Self::Plain(shared, outages) => {
                 let shared = shared.read().unwrap_or_else(PoisonError::into_inner);
                 if let LogEvent::Request(request) = event {
-                    log::print(&plain::request(with_timestamp(""), request, shared.has_multiple));
+                    log::print(&plain::append_request(
+                        with_timestamp(""),
+                        request,
+                        shared.has_multiple,
+                    ));
                 } else if let Some(line) =
-                    plain::line(event, &shared).filter(|_| outages.should_print(event))
+                    plain::format_log_event(event, &shared).filter(|_| outages.should_print(event))
                 {
                     log::print(&with_timestamp(&line));
                 }
             }
-            Self::Json => json::line(event).iter().for_each(|line| log::print(line)),
+            Self::Json => json::format_log_event(event).iter().for_each(|line| log::print(line)),
             Self::Quiet => {}
         }
     }
 }
 
 /// Formats a request as an access log line.
-pub(crate) fn access_line(request: &Request, json: bool) -> String {
+pub(crate) fn access_log_line(request: &Request, json: bool) -> String {
     if json {
-        json::with_timestamp(json::request(request))
+        json::with_timestamp(json::request_event(request))
     } else {
-        plain::request(with_timestamp(""), request, true) + "  " + &request.id
+        plain::append_request(with_timestamp(""), request, true) + "  " + &request.id
     }
 }
 
@@ -349,7 +356,7 @@ impl DisplayedListener {
 }
 
 /// Formats a service address as a URL. The path of a folder stays as it is.
-fn url(service: &str) -> String {
+fn service_url(service: &str) -> String {
     if service.contains(std::path::is_separator) {
         service.into()
     } else {
@@ -359,7 +366,7 @@ fn url(service: &str) -> String {
 
 /// Returns whether an entry of the access log is a TCP connection or a UDP flow. Its path is the
 /// client's address.
-fn is_tcp(request: &Request) -> bool {
+fn is_tcp_or_udp(request: &Request) -> bool {
     request.method == "CONNECT" || is_udp(request)
 }
 
@@ -389,7 +396,7 @@ impl AmbiguousListeners {
     }
 
     /// Returns a listener's display name.
-    fn name(&self, endpoint: &str, service: &str) -> String {
+    fn display_name(&self, endpoint: &str, service: &str) -> String {
         if self.endpoints.contains(endpoint) {
             format!("{endpoint} -> {service}")
         } else {

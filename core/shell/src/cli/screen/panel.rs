@@ -6,9 +6,9 @@ mod tests;
 
 use super::{
     AmbiguousListeners, DisplayedListener, access, describe_outage, describe_rejection, millis,
-    node_only_log_events, plain, url,
+    node_only_log_events, plain, service_url,
 };
-use crate::cli::table::wrapped;
+use crate::cli::table::wrap_indented;
 use console::{Style, measure_text_width, truncate_str};
 use pico_core::event::{ListenerAccess, Restriction};
 use pico_core::log_event::{LogEvent, Request};
@@ -23,7 +23,7 @@ use std::time::Duration;
 /// the request counts.
 #[derive(Default, Debug)]
 pub(super) struct StatusPanel {
-    rows: Vec<Row>,
+    rows: Vec<ListenerRow>,
     ambiguous: AmbiguousListeners,
     /// The URL of the server's proxy port, for the example `curl` command.
     proxy_url: Option<String>,
@@ -31,9 +31,9 @@ pub(super) struct StatusPanel {
     pub(super) routes: Vec<String>,
     /// A line below the listeners, for the URL of the inspector.
     pub(super) footer: Option<String>,
-    served: u64,
-    failed: u64,
-    phase: Phase,
+    served_requests: u64,
+    failed_requests: u64,
+    phase: ShutdownPhase,
     /// Whether the agent is paused and refuses requests.
     pub(super) paused: bool,
     /// Whether keyboard input is available to pause and resume the agent.
@@ -42,7 +42,7 @@ pub(super) struct StatusPanel {
 
 /// How far the agent's shutdown has progressed.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-enum Phase {
+enum ShutdownPhase {
     #[default]
     Running,
     Stopping,
@@ -51,23 +51,23 @@ enum Phase {
 
 /// The state of one listener.
 #[derive(Debug)]
-struct Row {
+struct ListenerRow {
     listener: DisplayedListener,
     /// The listener's public URLs, as reported by its node.
     urls: Vec<String>,
     access: Option<ListenerAccess>,
     /// The lines that describe the private link, if they fit.
-    link: Vec<String>,
+    private_link_lines: Vec<String>,
     status: Status,
 }
 
-impl Row {
+impl ListenerRow {
     const fn connecting(listener: DisplayedListener) -> Self {
         Self {
             listener,
             urls: Vec::new(),
             access: None,
-            link: Vec::new(),
+            private_link_lines: Vec::new(),
             status: Status::Connecting,
         }
     }
@@ -100,12 +100,12 @@ impl StatusPanel {
     /// Creates a status block in which all listeners are still connecting.
     pub(super) fn new(listed: Vec<DisplayedListener>, proxy_url: Option<String>) -> Self {
         let ambiguous = AmbiguousListeners::of(&listed);
-        let rows = listed.into_iter().map(Row::connecting).collect();
+        let rows = listed.into_iter().map(ListenerRow::connecting).collect();
         Self { rows, ambiguous, proxy_url, ..Self::default() }
     }
 
     /// Sets whether keyboard input is available.
-    pub(super) fn with_keys(self, has_keyboard: bool) -> Self {
+    pub(super) fn with_keyboard(self, has_keyboard: bool) -> Self {
         Self { has_keyboard, ..self }
     }
 
@@ -114,7 +114,7 @@ impl StatusPanel {
         self.ambiguous = AmbiguousListeners::of(&listed);
         let mut old: BTreeMap<_, _> =
             self.rows.drain(..).map(|row| (row.listener.clone(), row)).collect();
-        let row = |listed| old.remove(&listed).unwrap_or_else(|| Row::connecting(listed));
+        let row = |listed| old.remove(&listed).unwrap_or_else(|| ListenerRow::connecting(listed));
         self.rows = listed.into_iter().map(row).collect();
     }
 
@@ -126,10 +126,13 @@ impl StatusPanel {
         access: ListenerAccess,
     ) -> Vec<String> {
         let DisplayedListener { endpoint, service } = listed;
-        let lines =
-            access::lines(&(self.ambiguous.name(endpoint, service) + ": "), service, &access);
+        let lines = access::lines(
+            &(self.ambiguous.display_name(endpoint, service) + ": "),
+            service,
+            &access,
+        );
         if let Some(row) = self.row(endpoint, service) {
-            row.link.retain(|_| access.restrictions.contains(&Restriction::Link));
+            row.private_link_lines.retain(|_| access.restrictions.contains(&Restriction::Link));
             row.access = Some(access);
         }
         if self.rows.len() > 1 { lines } else { Vec::new() }
@@ -137,7 +140,7 @@ impl StatusPanel {
 
     /// Records the lines about a listener's private link. Returns them instead if the block has no
     /// space for them, because a link that is truncated or wrapped cannot be copied.
-    pub(super) fn set_link(
+    pub(super) fn set_private_link(
         &mut self,
         listed: &DisplayedListener,
         mut lines: Vec<String>,
@@ -146,7 +149,7 @@ impl StatusPanel {
         let fits = |line: &String| measure_text_width(line) + 2 <= viewport.width;
         let is_shown = self.rows.len() == 1 && lines.iter().all(fits);
         if let Some(row) = self.row(&listed.endpoint, &listed.service) {
-            row.link = if is_shown { std::mem::take(&mut lines) } else { Vec::new() };
+            row.private_link_lines = if is_shown { std::mem::take(&mut lines) } else { Vec::new() };
         }
         lines
     }
@@ -161,9 +164,9 @@ impl StatusPanel {
     ) -> Option<String> {
         match event {
             LogEvent::Request(request) => {
-                self.served += 1;
-                self.failed += u64::from(request.reason.is_some());
-                Some(self.request(request, viewport))
+                self.served_requests += 1;
+                self.failed_requests += u64::from(request.reason.is_some());
+                Some(self.format_request(request, viewport))
             }
             LogEvent::Online { endpoint, service, node, rtt } => {
                 let nodes = vec![(node.clone(), *rtt)];
@@ -171,7 +174,7 @@ impl StatusPanel {
                 None
             }
             LogEvent::TunnelUp { endpoint, service, node, rtt } => {
-                if let Some(nodes) = self.nodes(endpoint, service) {
+                if let Some(nodes) = self.connected_nodes(endpoint, service) {
                     nodes.push((node.clone(), *rtt));
                 }
                 None
@@ -180,11 +183,11 @@ impl StatusPanel {
                 self.remove_tunnel(endpoint, service, node);
                 // An empty node name means that a reconnection attempt failed, not that a tunnel
                 // was lost, so print nothing.
-                if node.is_empty() { None } else { self.line(event) }
+                if node.is_empty() { None } else { self.format_log_event(event) }
             }
             LogEvent::Offline { endpoint, service, server, why, retry } => {
                 let why = format!("{server}: {}", describe_outage(*why, endpoint));
-                let name = self.ambiguous.name(endpoint, service);
+                let name = self.ambiguous.display_name(endpoint, service);
                 let line = format!("Status     {name} offline  {why}");
                 let retry_at = now + *retry;
                 let before =
@@ -199,7 +202,7 @@ impl StatusPanel {
                 }
                 // With several listeners, the status block has no space for their URLs, so print
                 // the URLs above it.
-                if self.rows.len() > 1 { self.line(event) } else { None }
+                if self.rows.len() > 1 { self.format_log_event(event) } else { None }
             }
             LogEvent::Rejected { endpoint, service, status, code } => {
                 self.set_status(
@@ -207,28 +210,30 @@ impl StatusPanel {
                     service,
                     Status::Refused(describe_rejection(*status, code, endpoint)),
                 );
-                self.line(event)
+                self.format_log_event(event)
             }
             LogEvent::Draining { .. } => {
-                self.phase = Phase::Stopping;
-                self.line(event)
+                self.phase = ShutdownPhase::Stopping;
+                self.format_log_event(event)
             }
             LogEvent::Moving { endpoint, service, node } => {
                 self.remove_tunnel(endpoint, service, node);
-                self.line(event)
+                self.format_log_event(event)
             }
             LogEvent::Drained { .. } => {
-                self.phase = Phase::Stopped;
-                self.line(event)
+                self.phase = ShutdownPhase::Stopped;
+                self.format_log_event(event)
             }
-            LogEvent::ServiceUnreachable { .. } | LogEvent::BadResponse { .. } => self.line(event),
+            LogEvent::ServiceUnreachable { .. } | LogEvent::BadResponse { .. } => {
+                self.format_log_event(event)
+            }
             node_only_log_events!() => None,
         }
     }
 
     /// Formats an event as a line for the terminal.
-    fn line(&self, event: &LogEvent) -> Option<String> {
-        plain::line(event, &self.ambiguous).map(|line| escape(&line).into())
+    fn format_log_event(&self, event: &LogEvent) -> Option<String> {
+        plain::format_log_event(event, &self.ambiguous).map(|line| escape(&line).into())
     }
 
     /// Returns whether the status block shows a reconnection countdown and so needs periodic
@@ -240,22 +245,26 @@ impl StatusPanel {
     /// Renders the status block. Every line fits the terminal's width, and the block is shorter
     /// than the terminal, because lines that scroll off the screen cannot be redrawn. If possible,
     /// half of the terminal is left for the scrolling output above the block.
-    pub(super) fn lines(&self, now: Instant, viewport: Viewport) -> Vec<String> {
+    pub(super) fn render(&self, now: Instant, viewport: Viewport) -> Vec<String> {
         let mut lines = match self.rows.as_slice() {
             [row] => self.render_listener(row, now, viewport),
             rows => render_listeners(rows, now, viewport),
         };
-        lines.extend(reasons(&self.rows).iter().flat_map(|reason| wrap_line(reason, viewport)));
+        lines.extend(
+            offline_reasons(&self.rows).iter().flat_map(|reason| wrap_line(reason, viewport)),
+        );
         lines.extend_from_slice(&self.routes);
         lines.extend(self.footer.clone());
         lines.truncate(viewport.height.saturating_sub(2));
-        let failed = match self.failed {
+        let failed = match self.failed_requests {
             0 => String::new(),
             failed => format!(", {failed} failed"),
         };
         let state = match (self.paused, self.has_keyboard) {
-            _ if self.phase == Phase::Stopping => "   stopping, press Ctrl-C again to exit now",
-            _ if self.phase == Phase::Stopped => "",
+            _ if self.phase == ShutdownPhase::Stopping => {
+                "   stopping, press Ctrl-C again to exit now"
+            }
+            _ if self.phase == ShutdownPhase::Stopped => "",
             (true, true) => "   paused, press p to resume",
             (true, false) => "   paused",
             (false, true) => "   press p to pause",
@@ -263,7 +272,7 @@ impl StatusPanel {
         };
         let only_tcp = !self.rows.is_empty() && self.rows.iter().all(|row| row.listener.is_tcp());
         let label = if only_tcp { "Closed  " } else { "Requests" };
-        lines.push(format!("{label}   {}{failed}{state}", self.served));
+        lines.push(format!("{label}   {}{failed}{state}", self.served_requests));
         let most = viewport.width.max(10);
         lines
             .iter()
@@ -271,19 +280,21 @@ impl StatusPanel {
             .collect()
     }
 
-    fn render_listener(&self, row: &Row, now: Instant, viewport: Viewport) -> Vec<String> {
+    fn render_listener(&self, row: &ListenerRow, now: Instant, viewport: Viewport) -> Vec<String> {
         let DisplayedListener { endpoint, service } = &row.listener;
-        let mut status_lines =
-            wrap_line(&format!("Status     {}", status(&row.status, now, viewport)), viewport);
+        let mut status_lines = wrap_line(
+            &format!("Status     {}", format_status(&row.status, now, viewport)),
+            viewport,
+        );
         let access = row.access.iter().flat_map(|access| access::lines("", service, access));
         status_lines.extend(access.flat_map(|line| wrap_line(&line, viewport)));
-        status_lines.extend(row.link.iter().cloned());
+        status_lines.extend(row.private_link_lines.iter().cloned());
         if !row.urls.is_empty() {
             let endpoint = format!("Endpoint   {endpoint}");
-            let public = plain::public_urls(&row.urls, service);
+            let public = plain::format_public_urls(&row.urls, service);
             return [vec![endpoint, escape(&public).into()], status_lines].concat();
         }
-        let mut lines = vec![format!("Endpoint   {endpoint}  ->  {}", url(service))];
+        let mut lines = vec![format!("Endpoint   {endpoint}  ->  {}", service_url(service))];
         lines.extend(status_lines);
         let clients = self.proxy_url.as_ref().filter(|_| !row.listener.is_tcp());
         if let (Some(clients), Status::Online { .. }) = (clients, &row.status) {
@@ -300,18 +311,23 @@ impl StatusPanel {
         lines
     }
 
-    fn request(&self, request: &Request, viewport: Viewport) -> String {
+    fn format_request(&self, request: &Request, viewport: Viewport) -> String {
         let Request { endpoint, method, path, status, reason, bytes_out, took, .. } = request;
         let of = if self.rows.len() > 1 { format!("{endpoint}  ") } else { String::new() };
-        if super::is_tcp(request) {
+        if super::is_tcp_or_udp(request) {
             return truncate_str(&(of + &plain::connection_line(request)), viewport.width, "…")
                 .into();
         }
-        let most =
-            viewport.width.saturating_sub(FIXED_WIDTH - RESULT_WIDTH + PATH_MIN_WIDTH + of.len());
+        let most = viewport
+            .width
+            .saturating_sub(REQUEST_FIXED_WIDTH - RESULT_WIDTH + PATH_MIN_WIDTH + of.len());
         // On a narrow screen, omit the response size to leave more space for the path.
         let size = || {
-            if viewport.width < SIZE_MIN_WIDTH { String::new() } else { format_size(*bytes_out) }
+            if viewport.width < MIN_WIDTH_FOR_SIZES {
+                String::new()
+            } else {
+                format_size(*bytes_out)
+            }
         };
         let end = reason.map_or_else(size, |reason| describe_reason(reason, most));
         let colour = match status {
@@ -325,7 +341,7 @@ impl StatusPanel {
         // Truncate the path if necessary to make space for the failure reason.
         let taken = if end.is_empty() { 0 } else { measure_text_width(&end).max(RESULT_WIDTH) };
         let capacity =
-            (viewport.width + RESULT_WIDTH).saturating_sub(FIXED_WIDTH + of.len() + taken);
+            (viewport.width + RESULT_WIDTH).saturating_sub(REQUEST_FIXED_WIDTH + of.len() + taken);
         let capacity = capacity.clamp(PATH_MIN_WIDTH, 40);
         let path = escape(path);
         let path = truncate_str(&path, capacity, "…");
@@ -337,7 +353,11 @@ impl StatusPanel {
     }
 
     /// Returns the nodes that a listener is connected to, or `None` if it is not online.
-    fn nodes(&mut self, endpoint: &str, service: &str) -> Option<&mut Vec<(String, Duration)>> {
+    fn connected_nodes(
+        &mut self,
+        endpoint: &str,
+        service: &str,
+    ) -> Option<&mut Vec<(String, Duration)>> {
         match &mut self.row(endpoint, service)?.status {
             Status::Online { nodes } => Some(nodes),
             Status::Refused(_) | Status::Offline { .. } | Status::Connecting => None,
@@ -347,7 +367,7 @@ impl StatusPanel {
     /// Removes one tunnel to `node` from the tunnels displayed for a listener. A listener's last
     /// tunnel stays displayed, because it serves requests until it is replaced.
     fn remove_tunnel(&mut self, endpoint: &str, service: &str, node: &str) {
-        if let Some(nodes) = self.nodes(endpoint, service).filter(|nodes| nodes.len() > 1)
+        if let Some(nodes) = self.connected_nodes(endpoint, service).filter(|nodes| nodes.len() > 1)
             && let Some(at) = nodes.iter().position(|(other, _)| other == node)
         {
             nodes.remove(at);
@@ -359,7 +379,7 @@ impl StatusPanel {
         Some(std::mem::replace(&mut self.row(endpoint, service)?.status, status))
     }
 
-    fn row(&mut self, endpoint: &str, service: &str) -> Option<&mut Row> {
+    fn row(&mut self, endpoint: &str, service: &str) -> Option<&mut ListenerRow> {
         let of =
             |listed: &DisplayedListener| listed.endpoint == endpoint && listed.service == service;
         self.rows.iter_mut().find(|row| of(&row.listener))
@@ -368,7 +388,7 @@ impl StatusPanel {
 
 /// Wraps a line of the status block instead of truncating it.
 fn wrap_line(line: &str, viewport: Viewport) -> Vec<String> {
-    let text = wrapped(line, LABEL_WIDTH, viewport.width.saturating_sub(2));
+    let text = wrap_indented(line, LABEL_WIDTH, viewport.width.saturating_sub(2));
     text.lines().map(str::to_owned).collect()
 }
 
@@ -380,10 +400,10 @@ fn describe_reason(reason: Reason, most: usize) -> String {
 
 /// Renders one row per listener. If not all rows fit, those with the most serious status come
 /// first.
-fn render_listeners(rows: &[Row], now: Instant, viewport: Viewport) -> Vec<String> {
+fn render_listeners(rows: &[ListenerRow], now: Instant, viewport: Viewport) -> Vec<String> {
     // Reserve three rows: the count of hidden listeners, the request counts, and the cursor.
     let capacity = (viewport.height / 2).max(3).min(viewport.height.saturating_sub(3)).max(1);
-    let mut seen: Vec<&Row> = rows.iter().collect();
+    let mut seen: Vec<&ListenerRow> = rows.iter().collect();
     if seen.len() > capacity {
         seen.sort_by(|a, b| a.status.cmp(&b.status));
     }
@@ -394,37 +414,37 @@ fn render_listeners(rows: &[Row], now: Instant, viewport: Viewport) -> Vec<Strin
         seen.iter().map(|row| text(&row.listener).len()).max().unwrap_or(0).min(most)
     };
     let (first, second) = (widest(|l| &l.endpoint), widest(|l| &l.service));
-    let line = |row: &&Row| {
+    let line = |row: &&ListenerRow| {
         let endpoint = truncate_str(&row.listener.endpoint, first, "…");
-        let service = url(&row.listener.service);
+        let service = service_url(&row.listener.service);
         let service = truncate_str(&service, second + SCHEME_WIDTH, "…");
-        let status = status(&row.status, now, viewport);
+        let status = format_status(&row.status, now, viewport);
         format!("{endpoint:<first$}  ->  {service:<0$}   {status}", second + SCHEME_WIDTH)
     };
     let mut lines: Vec<String> = seen.iter().map(line).collect();
     if !hidden.is_empty() {
-        let online = |row: &&&Row| matches!(row.status, Status::Online { .. });
+        let online = |row: &&&ListenerRow| matches!(row.status, Status::Online { .. });
         let (all, online) = (hidden.len(), hidden.iter().filter(online).count());
         lines.push(format!("and {all} more, {online} online"));
     }
     lines
 }
 
-/// Returns the distinct reasons why listeners are offline, up to `REASONS_MAX`. There is usually
-/// only one, because all listeners connect to the same server.
-fn reasons(rows: &[Row]) -> Vec<String> {
+/// Returns the distinct reasons why listeners are offline, up to `OFFLINE_REASONS_MAX`. There is
+/// usually only one, because all listeners connect to the same server.
+fn offline_reasons(rows: &[ListenerRow]) -> Vec<String> {
     let mut reasons: Vec<String> = Vec::new();
     for row in rows {
         let Status::Offline { reason, .. } = &row.status else { continue };
         let line = format!("Reason     {reason}");
-        if reasons.len() < REASONS_MAX && !reasons.contains(&line) {
+        if reasons.len() < OFFLINE_REASONS_MAX && !reasons.contains(&line) {
             reasons.push(line);
         }
     }
     reasons
 }
 
-fn status(status: &Status, now: Instant, viewport: Viewport) -> String {
+fn format_status(status: &Status, now: Instant, viewport: Viewport) -> String {
     let (bad, good) = (Style::new().red(), Style::new().green());
     match status {
         Status::Refused(why) => format!("{}   {why}", colorize(&bad, "refused", viewport)),
@@ -456,12 +476,12 @@ const LABEL_WIDTH: usize = 11;
 /// Width of `http://`.
 const SCHEME_WIDTH: usize = 7;
 /// Width of a request line, excluding its path and endpoint.
-const FIXED_WIDTH: usize = 50;
+const REQUEST_FIXED_WIDTH: usize = 50;
 /// Minimum terminal width at which response sizes are shown.
-const SIZE_MIN_WIDTH: usize = 72;
+const MIN_WIDTH_FOR_SIZES: usize = 72;
 /// Minimum width of the path column.
 const PATH_MIN_WIDTH: usize = 8;
 /// Width of the column for the response size or failure reason in the terminal's request list.
 const RESULT_WIDTH: usize = 10;
 /// Maximum number of distinct reasons for offline listeners that the status block shows.
-const REASONS_MAX: usize = 2;
+const OFFLINE_REASONS_MAX: usize = 2;

@@ -2,7 +2,7 @@
 
 use super::{
     AmbiguousListeners, DisplayedListener, describe_fault, describe_outage, describe_rejection,
-    millis, node_only_log_events, url,
+    millis, node_only_log_events, service_url,
 };
 use pico_core::Reason;
 use pico_core::internal::agent::describe_unix_socket_fault;
@@ -12,7 +12,7 @@ use pico_io::run::agent_reload::Change;
 
 /// Formats the line that announces a listener.
 pub(super) fn listener_line(listed: &DisplayedListener) -> String {
-    format!("Endpoint   {}  ->  {}", listed.endpoint, url(&listed.service))
+    format!("Endpoint   {}  ->  {}", listed.endpoint, service_url(&listed.service))
 }
 
 /// Formats the line for a listener that a reload has added, changed or removed.
@@ -22,42 +22,47 @@ pub(super) fn change_line(change: Change, listed: &DisplayedListener) -> String 
         Change::Changed => "Changed",
         Change::Removed => "Removed",
     };
-    format!("{label:<11}{}  ->  {}", listed.endpoint, url(&listed.service))
+    format!("{label:<11}{}  ->  {}", listed.endpoint, service_url(&listed.service))
 }
 
 /// Formats an event, or returns `None` if the agent does not display it.
-pub(super) fn line(event: &LogEvent, shared: &AmbiguousListeners) -> Option<String> {
+pub(super) fn format_log_event(event: &LogEvent, shared: &AmbiguousListeners) -> Option<String> {
     Some(match event {
-        LogEvent::Request(request) => self::request(String::new(), request, shared.has_multiple),
+        LogEvent::Request(request) => {
+            self::append_request(String::new(), request, shared.has_multiple)
+        }
         LogEvent::Online { endpoint, service, node, rtt } => {
-            let name = shared.name(endpoint, service);
+            let name = shared.display_name(endpoint, service);
             format!("Status     {name} online   node {node}   rtt {} ms", millis(*rtt))
         }
         LogEvent::Moving { endpoint, service, node } => {
-            let name = shared.name(endpoint, service);
+            let name = shared.display_name(endpoint, service);
             format!("Status     {name} moving   replacing the tunnel to node {node}")
         }
         LogEvent::Offline { endpoint, service, server, why, retry } => {
-            let name = shared.name(endpoint, service);
+            let name = shared.display_name(endpoint, service);
             let (why, retry) = (describe_outage(*why, endpoint), millis(*retry));
             format!("Status     {name} offline  {server}: {why}; next attempt in {retry} ms")
         }
         LogEvent::TunnelUp { endpoint, service, node, rtt } => {
-            let (name, rtt) = (shared.name(endpoint, service), millis(*rtt));
+            let (name, rtt) = (shared.display_name(endpoint, service), millis(*rtt));
             format!("Tunnel     {name} up       node {node}   rtt {rtt} ms")
         }
         LogEvent::TunnelDown { endpoint, service, node, server, why, retry } => {
-            let name = shared.name(endpoint, service);
+            let name = shared.display_name(endpoint, service);
             let (why, retry) = (describe_outage(*why, endpoint), millis(*retry));
             let node = if node.is_empty() { String::new() } else { format!("node {node}   ") };
             format!("Tunnel     {name} down     {node}{server}: {why}; next attempt in {retry} ms")
         }
         LogEvent::PublicUrls { endpoint, service, urls } if urls.is_empty() => {
-            format!("Public     {} no longer has a public URL", shared.name(endpoint, service))
+            format!(
+                "Public     {} no longer has a public URL",
+                shared.display_name(endpoint, service)
+            )
         }
-        LogEvent::PublicUrls { service, urls, .. } => public_urls(urls, service),
+        LogEvent::PublicUrls { service, urls, .. } => format_public_urls(urls, service),
         LogEvent::Rejected { endpoint, service, status, code } => {
-            let name = shared.name(endpoint, service);
+            let name = shared.display_name(endpoint, service);
             format!("Status     {name} refused  {}", describe_rejection(*status, code, endpoint))
         }
         LogEvent::ServiceUnreachable { endpoint, service, fault } => {
@@ -75,20 +80,20 @@ pub(super) fn line(event: &LogEvent, shared: &AmbiguousListeners) -> Option<Stri
 }
 
 /// Formats a service's public URLs.
-pub(super) fn public_urls(urls: &[String], service: &str) -> String {
-    format!("Public     {}  ->  {}", urls.join(", "), url(service))
+pub(super) fn format_public_urls(urls: &[String], service: &str) -> String {
+    format!("Public     {}  ->  {}", urls.join(", "), service_url(service))
 }
 
 /// Appends a request to `line`, including its endpoint if the agent has `many` listeners.
 ///
 /// This runs for every request, so it avoids `format!`, which takes five times as long.
-pub(super) fn request(mut line: String, request: &Request, many: bool) -> String {
+pub(super) fn append_request(mut line: String, request: &Request, many: bool) -> String {
     let Request { endpoint, method, path, status, reason, bytes_out, took, http2, .. } = request;
     let mut digits = itoa::Buffer::new();
     if many {
         line.extend([endpoint, "  "]);
     }
-    if super::is_tcp(request) {
+    if super::is_tcp_or_udp(request) {
         return line + &connection_line(request);
     }
     line += method;

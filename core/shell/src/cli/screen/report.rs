@@ -46,7 +46,7 @@ pub(crate) enum Status {
 }
 
 /// Keeps the status file current. A thread writes it, so that workers never wait for the disk.
-struct Writer {
+struct StatusFileWriter {
     /// Locked while the file is written.
     file: Mutex<PathBuf>,
     started_ms: u64,
@@ -58,7 +58,7 @@ struct Writer {
 struct State {
     endpoints: BTreeMap<DisplayedListener, Endpoint>,
     /// The reason why all listeners refuse clients, despite their tunnels.
-    interruption: Option<&'static str>,
+    refusal_reason: Option<&'static str>,
 }
 
 /// Starts to write the status file, if this process is a service.
@@ -66,7 +66,7 @@ pub(crate) fn start() -> io::Result<()> {
     let Some(file) = daemon::status_file() else { return Ok(()) };
     let (changed, changes) = sync_channel(1);
     let started_ms = Clock::milliseconds_since_1970();
-    WRITER.get_or_init(|| Writer {
+    WRITER.get_or_init(|| StatusFileWriter {
         file: file.into(),
         started_ms,
         state: Mutex::default(),
@@ -80,21 +80,21 @@ pub(crate) fn write() {
     let Some(writer) = WRITER.get() else { return };
     let (file, state) = (lock(&writer.file), lock(&writer.state));
     let (mut endpoints, interruption): (Vec<_>, _) =
-        (state.endpoints.values().cloned().collect(), state.interruption);
+        (state.endpoints.values().cloned().collect(), state.refusal_reason);
     drop(state);
     for endpoint in endpoints.iter_mut().filter(|_| interruption.is_some()) {
         (endpoint.status, endpoint.reason) = (Status::Offline, interruption.map(String::from));
     }
     let text = serde_json::to_string(&Report { started_ms: writer.started_ms, endpoints });
     // On a full disk, no status is better than an outdated one.
-    if service::write_public(&file, &text.unwrap_or_default()).is_err() {
+    if service::write_world_readable(&file, &text.unwrap_or_default()).is_err() {
         let _ = fs::remove_file(&*file);
     }
 }
 
 /// Replaces the listeners. Those that remain keep their status.
 pub(super) fn set_listeners(listed: &[DisplayedListener]) {
-    change(|state| {
+    update_state(|state| {
         let mut old = mem::take(&mut state.endpoints);
         for one in listed {
             let DisplayedListener { endpoint, service } = one.clone();
@@ -105,29 +105,29 @@ pub(super) fn set_listeners(listed: &[DisplayedListener]) {
 }
 
 pub(super) fn set_paused(paused: bool) {
-    change(|state| state.interruption = paused.then_some("the agent is paused"));
+    update_state(|state| state.refusal_reason = paused.then_some("the agent is paused"));
 }
 
 pub(super) fn set_access(endpoint: &str, service: &str, access: &ListenerAccess) {
-    change_one(endpoint, service, |it| it.access = access::lines("", service, access));
+    update_endpoint(endpoint, service, |it| it.access = access::lines("", service, access));
 }
 
 /// Records an event, if it affects the status.
-pub(super) fn record(event: &LogEvent) {
+pub(super) fn record_event(event: &LogEvent) {
     if let LogEvent::Online { endpoint, service, .. } = event {
-        change_one(endpoint, service, |it| (it.status, it.reason) = (Status::Online, None));
+        update_endpoint(endpoint, service, |it| (it.status, it.reason) = (Status::Online, None));
     } else if let LogEvent::Offline { endpoint, service, server, why, .. } = event {
-        change_one(endpoint, service, |it| {
+        update_endpoint(endpoint, service, |it| {
             it.set_offline(format!("{server}: {}", describe_outage(*why, endpoint)));
         });
     } else if let LogEvent::Rejected { endpoint, service, status, code } = event {
-        change_one(endpoint, service, |it| {
+        update_endpoint(endpoint, service, |it| {
             it.set_offline(format!("refused with {}", describe_rejection(*status, code, endpoint)));
         });
     } else if let LogEvent::PublicUrls { endpoint, service, urls } = event {
-        change_one(endpoint, service, |it| it.urls.clone_from(urls));
+        update_endpoint(endpoint, service, |it| it.urls.clone_from(urls));
     } else if let LogEvent::Draining { .. } = event {
-        change(|state| state.interruption = Some("the agent is stopping"));
+        update_state(|state| state.refusal_reason = Some("the agent is stopping"));
     }
 }
 
@@ -137,8 +137,8 @@ impl Endpoint {
     }
 }
 
-fn change_one(endpoint: &str, service: &str, apply: impl FnOnce(&mut Endpoint)) {
-    change(|state| {
+fn update_endpoint(endpoint: &str, service: &str, apply: impl FnOnce(&mut Endpoint)) {
+    update_state(|state| {
         let listed = DisplayedListener { endpoint: endpoint.into(), service: service.into() };
         if let Some(found) = state.endpoints.get_mut(&listed) {
             apply(found);
@@ -146,7 +146,7 @@ fn change_one(endpoint: &str, service: &str, apply: impl FnOnce(&mut Endpoint)) 
     });
 }
 
-fn change(apply: impl FnOnce(&mut State)) {
+fn update_state(apply: impl FnOnce(&mut State)) {
     if let Some(writer) = WRITER.get() {
         apply(&mut lock(&writer.state));
         // If the channel is full, the pending write includes this change.
@@ -155,4 +155,4 @@ fn change(apply: impl FnOnce(&mut State)) {
 }
 
 /// Global like the log, because the command line runs one agent per process.
-static WRITER: OnceLock<Writer> = OnceLock::new();
+static WRITER: OnceLock<StatusFileWriter> = OnceLock::new();

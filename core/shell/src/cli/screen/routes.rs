@@ -1,6 +1,6 @@
 //! The lines and events that list the path routes of listeners.
 
-use super::{json, url};
+use super::{json, service_url};
 use pico_core::agent::{ListenerOptions, RouteOptions};
 use serde_json::json;
 
@@ -9,7 +9,7 @@ pub(super) fn lines(listener: &ListenerOptions, many: bool) -> impl Iterator<Ite
     let endpoint = if many { format!("{}  ", listener.endpoint) } else { String::new() };
     listener.routes.iter().map(move |RouteOptions { prefix, strip_prefix, backend, .. }| {
         let note = if *strip_prefix { "  (without the prefix)" } else { "" };
-        format!("Route      {endpoint}{prefix}  ->  {}{note}", url(&backend.name()))
+        format!("Route      {endpoint}{prefix}  ->  {}{note}", service_url(&backend.name()))
     })
 }
 
@@ -23,13 +23,13 @@ pub(super) fn panel_lines(listeners: &[ListenerOptions]) -> Vec<String> {
 }
 
 /// Formats one `route` event for each route.
-pub(super) fn events(listener: &ListenerOptions) -> impl Iterator<Item = String> {
+pub(super) fn json_events(listener: &ListenerOptions) -> impl Iterator<Item = String> {
     listener.routes.iter().map(|RouteOptions { prefix, strip_prefix, backend, .. }| {
         json::with_timestamp(json!({
             "event": "route",
             "endpoint": listener.endpoint.as_str(),
             "path": prefix.as_str(),
-            "service": url(&backend.name()),
+            "service": service_url(&backend.name()),
             "strip_prefix": *strip_prefix || backend.in_process.is_some(),
         }))
     })

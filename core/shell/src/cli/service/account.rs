@@ -2,7 +2,7 @@
 
 use super::RUN_AS_ARG;
 use super::invocation::Invocation;
-use super::step::output;
+use super::step::program_output;
 use pico_io::config::{Refusal, SYSTEM_DIRECTORY};
 use std::env;
 use std::path::Path;
@@ -23,7 +23,8 @@ impl Account {
     pub(super) fn current() -> Self {
         let id = user_id();
         let name = ["USER", "USERNAME"].iter().find_map(|name| env::var(name).ok());
-        let name = name.or_else(|| output(&["id", "-un"]).ok()).unwrap_or_else(|| id.to_string());
+        let name =
+            name.or_else(|| program_output(&["id", "-un"]).ok()).unwrap_or_else(|| id.to_string());
         Self { name, id, home: env::var("HOME").ok(), groups: Vec::new() }
     }
 
@@ -55,14 +56,14 @@ impl Account {
     }
 
     /// Returns the variables from which Pico derives the profiles' location and endpoint names.
-    pub(super) fn variables(&self) -> impl Iterator<Item = (String, String)> {
+    pub(super) fn environment_variables(&self) -> impl Iterator<Item = (String, String)> {
         let home = self.home.clone().map(|home| ("HOME".into(), home));
         [("USER".into(), self.name.clone())].into_iter().chain(home)
     }
 
     /// Returns the groups to try with [`Self::command`]. The standard library cannot give a child
     /// several groups.
-    pub(super) fn groups(&self) -> Vec<Option<u32>> {
+    pub(super) fn candidate_groups(&self) -> Vec<Option<u32>> {
         if !is_root() || self.id == 0 {
             return vec![None];
         }
@@ -88,11 +89,11 @@ impl Account {
     fn find(user: &str) -> Option<Self> {
         let [program, query] =
             if cfg!(target_os = "macos") { ["id", "-P"] } else { ["getent", "passwd"] };
-        let line = output(&[program, query, "--", user]).ok()?;
+        let line = program_output(&[program, query, "--", user]).ok()?;
         let fields: Vec<_> = line.split(':').collect();
         let [name, _, id, group, .., home, _] = fields[..] else { return None };
         let mut groups = vec![group.parse().ok()?];
-        let listed = output(&["id", "-G", "--", name]).unwrap_or_default();
+        let listed = program_output(&["id", "-G", "--", name]).unwrap_or_default();
         groups.extend(listed.split(' ').filter(|it| *it != group).flat_map(str::parse::<u32>));
         Some(Self { name: name.into(), id: id.parse().ok()?, home: Some(home.into()), groups })
     }

@@ -6,10 +6,10 @@ use super::invocation::{Invocation, innermost_subcommand};
 use super::manager::Service;
 use super::protection::Protection;
 use super::record::Record;
-use super::{CHECK, CONFIG_ARG, RUN_AS_ARG};
+use super::{CHECK_COMMAND, CONFIG_ARG, RUN_AS_ARG};
 use crate::cli::expose::{self, CommandForm};
-use crate::cli::watch::Watch;
-use crate::cli::{cert::quoted, daemon, forward};
+use crate::cli::watch::ConfigWatch;
+use crate::cli::{cert::shell_quote_path, daemon, forward};
 use clap::ArgMatches;
 use pico_core::agent::ListenerOptions;
 use pico_io::config::{
@@ -52,7 +52,7 @@ pub(super) struct Requirements {
 
 impl Requirements {
     /// Returns whether a path depends on the working directory.
-    pub(super) fn uses_directory(&self) -> bool {
+    pub(super) fn uses_working_directory(&self) -> bool {
         self.paths.iter().any(|path| path.is_relative())
     }
 }
@@ -74,7 +74,7 @@ pub(super) fn run(
     let check = |directory: &Path| run_in(directory, program, arguments, environment, account);
     let moved = needed.and_then(|it| Some((check(&it).ok()?, it)));
     let (needs, warnings) = match moved {
-        Some((result, directory)) if !result.0.uses_directory() => {
+        Some((result, directory)) if !result.0.uses_working_directory() => {
             command.directory = directory;
             result
         }
@@ -87,7 +87,7 @@ pub(super) fn run(
 /// Loads the command of `old` with the account and environment of `new`, if the record may lack a
 /// restriction: older versions recorded none, and a configuration file can have been edited.
 pub(super) fn current_protection(old: &Record, new: &Service) -> Vec<Protection> {
-    if old.protection.is_some() && old.flag(CONFIG_ARG).is_none() {
+    if old.protection.is_some() && old.flag_value(CONFIG_ARG).is_none() {
         return Vec::new();
     }
     run_in(&old.directory, &new.program, &old.arguments, &new.environment, &new.account)
@@ -109,17 +109,17 @@ fn run_in(
         if cfg!(unix) {
             child.env_clear();
         }
-        child.args(["service", CHECK]).args(arguments);
+        child.args(["service", CHECK_COMMAND]).args(arguments);
         child.envs(environment).current_dir(directory).output()
     };
-    let groups = account.groups();
+    let groups = account.candidate_groups();
     let is_valid = |it: &io::Result<Output>| it.as_ref().is_ok_and(|it| it.status.success());
     let mut attempts = groups.iter().copied().map(attempt);
     let first = attempts.next().unwrap_or_else(|| attempt(None));
     let result = if is_valid(&first) { first } else { attempts.find(is_valid).unwrap_or(first) };
     let user = &account.name;
     let output = result.map_err(|why| {
-        let (program, directory) = (quoted(program), quoted(directory));
+        let (program, directory) = (shell_quote_path(program), shell_quote_path(directory));
         Refusal(format!(
             "the user {user} cannot run {program} in {directory}: {why}; copy the program to \
              /usr/local/bin, change the directory, or pass --{RUN_AS_ARG}"
@@ -146,9 +146,9 @@ fn run_in(
 pub(super) fn report(matches: &ArgMatches) -> Result<(), Failure> {
     let (path, matches) = innermost_subcommand(matches);
     let (settings, needs) = match path[..] {
-        ["forward"] => forwarder(matches)?,
-        ["agent", name] => agent(name, CommandForm::Long, matches)?,
-        [name @ ("http" | "tcp" | "udp")] => agent(name, CommandForm::Short, matches)?,
+        ["forward"] => forwarder_requirements(matches)?,
+        ["agent", name] => agent_requirements(name, CommandForm::Long, matches)?,
+        [name @ ("http" | "tcp" | "udp")] => agent_requirements(name, CommandForm::Short, matches)?,
         _ => {
             let settings = Kind::Server.load_settings(matches, true)?;
             let protection = vec![Protection::of_server(&settings)];
@@ -163,7 +163,7 @@ pub(super) fn report(matches: &ArgMatches) -> Result<(), Failure> {
     let ports = addresses.filter_map(|it| it.value.rsplit(':').next()?.parse().ok());
     let state_directory = file("state-dir");
     let exported = export_directory(file("acme.export-dir"), state_directory.as_deref())?;
-    let paths: Vec<_> = needs.paths.iter().cloned().chain(files(&settings)).collect();
+    let paths: Vec<_> = needs.paths.iter().cloned().chain(configured_paths(&settings)).collect();
     let needs = Requirements {
         paths,
         drains_briefly: daemon::grace_period(&settings).is_some(),
@@ -177,12 +177,12 @@ pub(super) fn report(matches: &ArgMatches) -> Result<(), Failure> {
         ..needs
     };
     #[cfg(unix)]
-    needs.state_directory.as_deref().map_or(Ok(()), require_access)?;
+    needs.state_directory.as_deref().map_or(Ok(()), require_state_directory_access)?;
     log::write_stdout(&serde_json::to_string(&needs).map_err(io::Error::other)?)?;
     Ok(())
 }
 
-fn agent(
+fn agent_requirements(
     name: &str,
     form: CommandForm,
     matches: &ArgMatches,
@@ -194,15 +194,15 @@ fn agent(
         return Err(Refusal("PICO_BASIC_AUTH applies only to the command http; unset it".into()));
     }
     let (_, settings) = Agent::load(AGENT_KEYS.sources(matches), false)?;
-    require_server(&settings, "connect.url")?;
-    let (agent, _) = expose::settings(name, form, matches)?;
+    require_explicit_server(&settings, "connect.url")?;
+    let (agent, _) = expose::load_settings(name, form, matches)?;
     crate::cli::public_port::PortRequest::from_matches(&agent, matches)?;
     if agent.gates.has_links() {
         let why = "a service cannot have a private link, which would appear in the system's log and \
             change at each restart; use --allow or --basic-auth instead";
         return Err(Refusal(why.into()));
     }
-    Watch::from_matches(matches)?;
+    ConfigWatch::from_matches(matches)?;
     agent.warnings().iter().for_each(Warning::print);
     let profile = agent.login.as_ref().map(|login| login.name.clone());
     let url = profile.clone().filter(|_| name == "http").and_then(|profile| {
@@ -210,7 +210,7 @@ fn agent(
         Some(pattern.replacen('*', agent.settings.listeners.first()?.endpoint.as_str(), 1))
     });
     let listeners = agent.options().listeners;
-    let services: Vec<_> = listeners.iter().flat_map(services).collect();
+    let services: Vec<_> = listeners.iter().flat_map(service_locations).collect();
     let is_local =
         |host: &str| host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
     let needs = Requirements {
@@ -225,7 +225,7 @@ fn agent(
 }
 
 /// Returns the host of a listener's service and of each route, and the path of a folder or socket.
-fn services(listener: &ListenerOptions) -> impl Iterator<Item = (&str, Option<&str>)> {
+fn service_locations(listener: &ListenerOptions) -> impl Iterator<Item = (&str, Option<&str>)> {
     let routes = listener.routes.iter().map(|it| (&it.backend.service, &it.backend.in_process));
     let all = [(&listener.service, &listener.in_process)].into_iter().chain(routes);
     all.map(|(service, folder)| {
@@ -234,16 +234,16 @@ fn services(listener: &ListenerOptions) -> impl Iterator<Item = (&str, Option<&s
 }
 
 /// Returns the values of the keys that name files or directories.
-fn files(settings: &[Setting]) -> impl Iterator<Item = PathBuf> {
-    let is_file = |it: &&Setting| FILE_KEYS.iter().any(|end| it.key.ends_with(end));
+fn configured_paths(settings: &[Setting]) -> impl Iterator<Item = PathBuf> {
+    let is_file = |it: &&Setting| PATH_KEY_SUFFIXES.iter().any(|end| it.key.ends_with(end));
     let given = settings.iter().filter(|it| it.from != "default" && !it.value.is_empty());
     given.filter(is_file).flat_map(|it| it.value.split(", ")).map(PathBuf::from)
 }
 
-fn forwarder(matches: &ArgMatches) -> Result<(Vec<Setting>, Requirements), Refusal> {
+fn forwarder_requirements(matches: &ArgMatches) -> Result<(Vec<Setting>, Requirements), Refusal> {
     let (mut config, settings) = Forward::load(FORWARD_KEYS.sources(matches))?;
     forward::set_listeners(&mut config, matches)?;
-    require_server(&settings, "url")?;
+    require_explicit_server(&settings, "url")?;
     config.warnings.iter().for_each(Warning::print);
     Ok((
         settings,
@@ -263,7 +263,7 @@ fn export_directory(
     match directory.filter(|it| !state.is_some_and(|state| it.starts_with(state))) {
         Some(missing) if !missing.is_dir() => Err(Refusal(format!(
             "acme.export-dir: {} is not a directory; create it, and make {} its owner",
-            quoted(&missing),
+            shell_quote_path(&missing),
             Account::current().name
         ))),
         other => Ok(other),
@@ -272,7 +272,7 @@ fn export_directory(
 
 /// Rejects the default server. After a later `pico login`, a restart would otherwise move the
 /// service to that profile's server, which may be public.
-fn require_server(settings: &[Setting], key: &str) -> Result<(), Refusal> {
+fn require_explicit_server(settings: &[Setting], key: &str) -> Result<(), Refusal> {
     if settings.iter().any(|it| it.key == key && it.from == "default") {
         return Err(Refusal(format!("a service needs a server; run pico login, or pass --{key}")));
     }
@@ -281,13 +281,13 @@ fn require_server(settings: &[Setting], key: &str) -> Result<(), Refusal> {
 
 /// Rejects a state directory of another user, such as the one that `sudo pico server` has created.
 #[cfg(unix)]
-fn require_access(directory: &Path) -> Result<(), Refusal> {
+fn require_state_directory_access(directory: &Path) -> Result<(), Refusal> {
     use rustix::fs::{Access, access};
     let is_denied =
         access(directory, Access::READ_OK | Access::WRITE_OK) == Err(rustix::io::Errno::ACCESS);
     // systemd changes the owner of its own state directory.
     if is_denied && directory != Path::new(super::systemd::STATE_DIRECTORY) {
-        let (user, directory) = (Account::current().name, quoted(directory));
+        let (user, directory) = (Account::current().name, shell_quote_path(directory));
         return Err(Refusal(format!(
             "state-dir: {user} cannot write to {directory}; run sudo chown -R {user} {directory}"
         )));
@@ -296,5 +296,5 @@ fn require_access(directory: &Path) -> Result<(), Refusal> {
 }
 
 /// The endings of the keys that name a file or a directory.
-const FILE_KEYS: [&str; 8] =
+const PATH_KEY_SUFFIXES: [&str; 8] =
     ["file", "error-page", "-dir", "tls.cert", "tls.key", "-cas", "-ca", "tls.crl"];

@@ -2,7 +2,7 @@
 
 use super::manager::{Flags, Manager, State};
 use super::record::Record;
-use super::status::{self, Installed};
+use super::status::{self, InstalledService};
 use super::step::{Step, pause, wait_until};
 use super::{DRY_RUN_ARG, NAME_ARG, protection};
 use crate::cli::screen::report::{Endpoint, Status};
@@ -15,21 +15,21 @@ use std::io;
 use std::time::Duration;
 
 pub(super) fn restart(matches: &ArgMatches) -> Result<(), Failure> {
-    with_service(matches, |service, flags| launch(service, flags, "Restarted"))
+    with_service(matches, |service, flags| restart_and_wait(service, flags, "Restarted"))
 }
 
 pub(super) fn start(matches: &ArgMatches) -> Result<(), Failure> {
     with_service(matches, |service, flags| {
         if service.state() != State::Running {
-            return launch(service, flags, "Started");
+            return restart_and_wait(service, flags, "Started");
         }
         Ok(log::write_stdout(&format!("{} is already running.", service.name)).map(drop)?)
     })
 }
 
 pub(super) fn stop(matches: &ArgMatches) -> Result<(), Failure> {
-    with_service(matches, |service @ Installed { manager, name }, flags| {
-        if apply(vec![manager.stop(name)], flags, *manager)? {
+    with_service(matches, |service @ InstalledService { manager, name }, flags| {
+        if apply_steps(vec![manager.stop(name)], flags, *manager)? {
             let start = service.command("start");
             log::write_stdout(&format!("Stopped {name} until the next boot, or until: {start}"))?;
         }
@@ -38,10 +38,12 @@ pub(super) fn stop(matches: &ArgMatches) -> Result<(), Failure> {
 }
 
 pub(super) fn uninstall(matches: &ArgMatches) -> Result<(), Failure> {
-    with_service(matches, |service @ Installed { manager, name }, flags| {
-        let restrictions =
-            service.record().filter(Record::is_agent).map(|it| protection::describe_all(&it));
-        if apply(manager.uninstall(name), flags, *manager)? {
+    with_service(matches, |service @ InstalledService { manager, name }, flags| {
+        let restrictions = service
+            .record()
+            .filter(Record::is_agent)
+            .map(|it| protection::describe_restrictions(&it));
+        if apply_steps(manager.uninstall_steps(name), flags, *manager)? {
             log::write_stdout(&format!("Stopped and removed {name}."))?;
             if let Some(all) = restrictions.filter(|all| !all.is_empty()) {
                 let all = all.join(" and ");
@@ -55,19 +57,20 @@ pub(super) fn uninstall(matches: &ArgMatches) -> Result<(), Failure> {
 /// Calls `action` for the service that the command line names, or for the only one.
 pub(super) fn with_service(
     matches: &ArgMatches,
-    action: impl FnOnce(&Installed<'_>, &Flags<'_>) -> Result<(), Failure>,
+    action: impl FnOnce(&InstalledService<'_>, &Flags<'_>) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     let flags = Flags(vec![matches]);
-    let managers = flags.managers()?;
-    match &status::find(&managers, flags.get::<String>(NAME_ARG).as_deref())?[..] {
+    let managers = flags.managers_to_search()?;
+    match &status::find_installed(&managers, flags.get::<String>(NAME_ARG).as_deref())?[..] {
         [service] => {
-            service.manager.check_ownership(&service.name)?;
+            service.manager.check_managed_by_pico(&service.name)?;
             action(service, &flags)
         }
         [] => Err(Refusal("no service is installed".into()).into()),
         several => {
-            let label =
-                |it: &Installed<'_>| format!("{} (--{})", it.name, it.manager.scope().name());
+            let label = |it: &InstalledService<'_>| {
+                format!("{} (--{})", it.name, it.manager.scope().name())
+            };
             let names = several.iter().map(label).collect::<Vec<_>>().join(", ");
             Err(Refusal(format!("name one of these services: {names}")).into())
         }
@@ -75,7 +78,7 @@ pub(super) fn with_service(
 }
 
 /// Applies the steps and returns `true`, or prints them for `--dry-run`.
-pub(super) fn apply(
+pub(super) fn apply_steps(
     steps: Vec<Step>,
     flags: &Flags<'_>,
     manager: &dyn Manager,
@@ -93,7 +96,7 @@ pub(super) fn apply(
 /// Waits for the outcome of a start that began at `since_ms`. Prints `headline`, `details` and the
 /// endpoints, or fails if the process has exited, for example because its port is in use.
 pub(super) fn wait_for_start(
-    service: &Installed<'_>,
+    service: &InstalledService<'_>,
     since_ms: u64,
     headline: &str,
     details: impl FnOnce(&[Endpoint]) -> Vec<String>,
@@ -104,9 +107,11 @@ pub(super) fn wait_for_start(
         Status::Online => !it.access.is_empty(),
         Status::Offline => true,
     };
-    pause(STARTUP_TIME);
-    if service.has_report() && wait_until(STARTUP_TIME, || current().is_some()) {
-        wait_until(CONNECT_TIME, || current().is_none_or(|all| all.iter().all(is_settled)));
+    pause(STARTUP_SETTLE_TIME);
+    if service.writes_status_file() && wait_until(STARTUP_SETTLE_TIME, || current().is_some()) {
+        wait_until(FIRST_CONNECT_TIMEOUT, || {
+            current().is_none_or(|all| all.iter().all(is_settled))
+        });
     }
     let (name, endpoints) = (&service.name, current());
     let logs = service.command("logs");
@@ -124,20 +129,24 @@ pub(super) fn wait_for_start(
     let caveat = outage.map(|it| format!(", but it is {it}")).unwrap_or_default();
     let mut lines = vec![format!("{headline}{caveat}.\n")];
     lines.extend(details(endpoints.as_deref().unwrap_or_default()));
-    lines.extend(service.describe(endpoints.as_deref()));
+    lines.extend(service.describe_endpoints(endpoints.as_deref()));
     lines.push(format!("Log        {logs}"));
     log::write_stdout(&lines.join("\n")).map(drop)
 }
 
-fn launch(service: &Installed<'_>, flags: &Flags<'_>, verb: &str) -> Result<(), Failure> {
-    let (Installed { manager, name }, now) = (service, Clock::milliseconds_since_1970());
-    if apply(manager.restart(name)?, flags, *manager)? {
+fn restart_and_wait(
+    service: &InstalledService<'_>,
+    flags: &Flags<'_>,
+    verb: &str,
+) -> Result<(), Failure> {
+    let (InstalledService { manager, name }, now) = (service, Clock::milliseconds_since_1970());
+    if apply_steps(manager.restart(name)?, flags, *manager)? {
         wait_for_start(service, now, &format!("{verb} {name}"), |_| Vec::new())?;
     }
     Ok(())
 }
 
 /// The time after which a process counts as started. It is shorter than the delay of a restart.
-const STARTUP_TIME: Duration = Duration::from_secs(1);
+const STARTUP_SETTLE_TIME: Duration = Duration::from_secs(1);
 /// The time to wait for the result of an agent's first attempt to connect.
-const CONNECT_TIME: Duration = Duration::from_secs(10);
+const FIRST_CONNECT_TIMEOUT: Duration = Duration::from_secs(10);

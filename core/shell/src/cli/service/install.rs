@@ -1,11 +1,11 @@
 //! `pico service install`.
 
 use super::account::Account;
-use super::control::{apply, wait_for_start};
+use super::control::{apply_steps, wait_for_start};
 use super::invocation::{self, Invocation, path_to_text};
 use super::manager::{Flags, Manager, Scope, Service};
 use super::record::{Record, full_name};
-use super::status::{self, Installed};
+use super::status::{self, InstalledService};
 use super::{
     CONFIG_ARG, ENV_ARG, REMOVE_PROTECTION_ARG, REPLACE_ARG, RUN_AS_ARG, SERVICE_NAME_ARG, check,
     protection, windows,
@@ -21,13 +21,13 @@ use pico_io::transport::system_proxy::SystemProxy;
 use std::env;
 
 pub(super) fn install(matches: &ArgMatches, pico: &Command) -> Result<(), Failure> {
-    let typed = super::words(matches);
+    let typed = super::trailing_arguments(matches);
     let is_default = typed.is_empty();
-    let words = if is_default { default_words(matches.get_one(CONFIG_ARG)) } else { typed };
+    let words = if is_default { default_command_line(matches.get_one(CONFIG_ARG)) } else { typed };
     let inner = invocation::parse(pico, &words)?;
     let flags = Flags(vec![matches, &inner]);
     let manager = flags.manager()?;
-    let command = Invocation::new(pico, &inner, &flags.all::<String>(ENV_ARG))?;
+    let command = Invocation::new(pico, &inner, &flags.get_all::<String>(ENV_ARG))?;
     // With its defaults, a server accepts any agent.
     if is_default && command.config.is_none() {
         return Err(Refusal(format!(
@@ -36,9 +36,9 @@ pub(super) fn install(matches: &ArgMatches, pico: &Command) -> Result<(), Failur
         ))
         .into());
     }
-    let service = validate(command, &flags, &*manager)?;
-    let installed = Installed { manager: &*manager, name: service.name.clone() };
-    manager.check_ownership(&service.name)?;
+    let service = prepare_service(command, &flags, &*manager)?;
+    let installed = InstalledService { manager: &*manager, name: service.name.clone() };
+    manager.check_managed_by_pico(&service.name)?;
     if !flags.is_set(REMOVE_PROTECTION_ARG) {
         check_protection_kept(&service, &installed, &flags)?;
     }
@@ -46,10 +46,12 @@ pub(super) fn install(matches: &ArgMatches, pico: &Command) -> Result<(), Failur
         check_settings_kept(&service, &installed)?;
     }
     let now = Clock::milliseconds_since_1970();
-    if apply(manager.install(&service)?, &flags, &*manager)? {
+    if apply_steps(manager.install(&service)?, &flags, &*manager)? {
         let (name, scope) = (&service.name, manager.scope().name());
         let headline = format!("Installed and started {name}, a {scope} service");
-        wait_for_start(&installed, now, &headline, |endpoints| details(&service, endpoints))?;
+        wait_for_start(&installed, now, &headline, |endpoints| {
+            describe_new_service(&service, endpoints)
+        })?;
     }
     Ok(())
 }
@@ -58,11 +60,11 @@ pub(super) fn install(matches: &ArgMatches, pico: &Command) -> Result<(), Failur
 /// service with the same endpoint. A forgotten variable must not publish a site.
 fn check_protection_kept(
     service: &Service,
-    target: &Installed<'_>,
+    target: &InstalledService<'_>,
     flags: &Flags<'_>,
 ) -> Result<(), Refusal> {
     let managers = flags.visible_managers()?;
-    for old in status::find(&managers, None)? {
+    for old in status::find_installed(&managers, None)? {
         let replaces = old.name == target.name && old.manager.scope() == target.manager.scope();
         let record = match old.manager.directory(&old.name).record() {
             Ok(record) if replaces || record.is_agent() && service.record.is_agent() => record,
@@ -75,8 +77,12 @@ fn check_protection_kept(
             Ok(_) | Err(_) => continue,
         };
         let current = check::current_protection(&record, service);
-        let lost =
-            Vec::from_iter(protection::describe_lost(&record, &current, &service.record, replaces));
+        let lost = Vec::from_iter(protection::describe_lost_restrictions(
+            &record,
+            &current,
+            &service.record,
+            replaces,
+        ));
         if !lost.is_empty() {
             return Err(Refusal(format!(
                 "this command lacks {}, which protects {}; nothing was changed\nto restart the \
@@ -85,7 +91,7 @@ fn check_protection_kept(
                 lost.join(" and "),
                 old.name,
                 old.command("restart"),
-                missing_variables(&record, &service.record),
+                describe_missing_variables(&record, &service.record),
             )));
         }
     }
@@ -93,9 +99,9 @@ fn check_protection_kept(
 }
 
 /// Rejects a service that differs from the installed one in more than the values of its variables.
-fn check_settings_kept(service: &Service, target: &Installed<'_>) -> Result<(), Refusal> {
+fn check_settings_kept(service: &Service, target: &InstalledService<'_>) -> Result<(), Refusal> {
     let (Some(old), new) = (target.record(), &service.record) else { return Ok(()) };
-    let has_moved = service.requirements.uses_directory() && old.directory != new.directory;
+    let has_moved = service.requirements.uses_working_directory() && old.directory != new.directory;
     if old.arguments == new.arguments && old.variables == new.variables && !has_moved {
         return Ok(());
     }
@@ -104,19 +110,19 @@ fn check_settings_kept(service: &Service, target: &Installed<'_>) -> Result<(), 
          --{REPLACE_ARG} to change it, or --{SERVICE_NAME_ARG} to add a service",
         target.name,
         old.command_line(),
-        missing_variables(&old, new),
+        describe_missing_variables(&old, new),
         target.command("restart"),
     )))
 }
 
-fn missing_variables(old: &Record, new: &Record) -> String {
+fn describe_missing_variables(old: &Record, new: &Record) -> String {
     let missing = old.variables.iter().filter(|name| !new.variables.contains(name));
     let names = missing.map(String::as_str).collect::<Vec<_>>().join(", ");
     if names.is_empty() { names } else { format!(" (not set now: {names})") }
 }
 
 /// Returns the command that runs the configuration in `file`, or else the server.
-fn default_words(file: Option<&String>) -> Vec<String> {
+fn default_command_line(file: Option<&String>) -> Vec<String> {
     let Some(file) = file else { return vec!["server".into()] };
     let kind = Kind::detect(file);
     let start = (kind == Kind::Agent).then(|| "start".to_owned());
@@ -124,7 +130,7 @@ fn default_words(file: Option<&String>) -> Vec<String> {
 }
 
 /// Chooses the service's name and account, and checks that the account can run the command.
-fn validate(
+fn prepare_service(
     mut command: Invocation,
     flags: &Flags<'_>,
     manager: &dyn Manager,
@@ -139,11 +145,11 @@ fn validate(
             return Err(Refusal(why).into());
         }
     };
-    command.environment.extend(account.variables());
+    command.environment.extend(account.environment_variables());
     let program = env::current_exe()?;
     let name = full_name(&flags.get(SERVICE_NAME_ARG).unwrap_or_else(|| command.name.clone()))?;
     let status_file = path_to_text(&manager.status_file(&name))?.into();
-    command.environment.insert(daemon::VARIABLE.into(), status_file);
+    command.environment.insert(daemon::STATUS_FILE_VARIABLE.into(), status_file);
     let requirements = check::run(&program, &mut command, &account)?;
     let written = requirements.writable.iter().chain(&requirements.state_directory);
     for path in [&program, &command.directory].into_iter().chain(written) {
@@ -157,7 +163,8 @@ fn validate(
         }
     }
     let variables = command.environment.keys();
-    let variables = variables.filter(|it| it.starts_with("PICO_") && *it != daemon::VARIABLE);
+    let variables =
+        variables.filter(|it| it.starts_with("PICO_") && *it != daemon::STATUS_FILE_VARIABLE);
     let record = Record {
         arguments: command.arguments,
         directory: command.directory,
@@ -172,7 +179,7 @@ fn validate(
 }
 
 /// Describes a new service. The URL that the profile predicts stands in for that of the server.
-fn details(service: &Service, endpoints: &[Endpoint]) -> Vec<String> {
+fn describe_new_service(service: &Service, endpoints: &[Endpoint]) -> Vec<String> {
     let user = if cfg!(windows) { windows::ACCOUNT } else { &service.account.name };
     let url =
         service.requirements.url.iter().filter(|_| endpoints.iter().all(|it| it.urls.is_empty()));

@@ -27,12 +27,14 @@ pub(super) struct Invocation {
 
 /// Parses a command that a service can run. `pico` is the definition of the whole program.
 pub(super) fn parse(pico: &Command, words: &[String]) -> Result<ArgMatches, Refusal> {
-    if !words.first().is_some_and(|name| COMMANDS.contains(&name.as_str())) {
-        let commands = format_alternatives(COMMANDS);
+    if !words.first().is_some_and(|name| SUPPORTED_COMMANDS.contains(&name.as_str())) {
+        let commands = format_alternatives(SUPPORTED_COMMANDS);
         return Err(Refusal(format!("COMMAND: expected {commands}; see pico service --help")));
     }
     let parser = Command::new("pico")
-        .subcommands(COMMANDS.iter().filter_map(|name| pico.find_subcommand(name)).cloned())
+        .subcommands(
+            SUPPORTED_COMMANDS.iter().filter_map(|name| pico.find_subcommand(name)).cloned(),
+        )
         .args(install_flags().into_iter().map(|flag| flag.global(true)));
     let line = ["pico"].into_iter().chain(words.iter().map(String::as_str));
     let matches = parser.clone().try_get_matches_from(line).map_err(|error| {
@@ -64,11 +66,11 @@ impl Invocation {
     ) -> Result<Self, Refusal> {
         let (path, matches) = innermost_subcommand(matches);
         let command = path.iter().fold(pico, |it, name| it.find_subcommand(name).unwrap_or(it));
-        reject_transient(&path, matches)?;
+        check_restartable(&path, matches)?;
         let config = config_file(&path, matches)?;
         let mut invocation = Self {
             arguments: path.iter().map(|&name| name.into()).collect(),
-            environment: environment(config.as_deref(), variables)?,
+            environment: collect_environment(config.as_deref(), variables)?,
             directory: directory(command, matches, config.as_deref())?,
             name: default_name(&path, matches, config.as_deref()),
             config,
@@ -78,7 +80,7 @@ impl Invocation {
             id != CONFIG_ARG && matches.value_source(id) == Some(ValueSource::CommandLine)
         };
         for argument in command.get_arguments().filter(is_typed) {
-            invocation.add(argument, values(matches, argument))?;
+            invocation.add_argument(argument, arg_values(matches, argument))?;
         }
         if let Some(file) = &invocation.config {
             invocation.arguments.push(format!("--{CONFIG_ARG}={}", path_to_text(file)?));
@@ -95,14 +97,14 @@ impl Invocation {
     }
 
     /// Adds an argument to the command line or, if it is secret, to the environment.
-    fn add(&mut self, argument: &Arg, values: Vec<String>) -> Result<(), Refusal> {
+    fn add_argument(&mut self, argument: &Arg, values: Vec<String>) -> Result<(), Refusal> {
         let id = argument.get_id().as_str();
-        let is_secret = (id == BASIC_AUTH
+        let is_secret = (id == BASIC_AUTH_ARG
             || SERVER_KEYS.is_secret(id)
             || AGENT_KEYS.is_secret(id)
             || FORWARD_KEYS.is_secret(id))
             && values.iter().any(|value| !value.is_empty());
-        if id == BASIC_AUTH && values.len() > 1 {
+        if id == BASIC_AUTH_ARG && values.len() > 1 {
             return Err(Refusal(format!(
                 "--{id}: a service takes one user; list several in --service.access.users-file"
             )));
@@ -132,23 +134,23 @@ pub(super) fn path_to_text(path: &Path) -> Result<&str, Refusal> {
     })
 }
 
-fn values(matches: &ArgMatches, argument: &Arg) -> Vec<String> {
+fn arg_values(matches: &ArgMatches, argument: &Arg) -> Vec<String> {
     let raw = matches.try_get_raw(argument.get_id().as_str()).ok().flatten();
     let raw = raw.filter(|_| argument.get_action().takes_values()).unwrap_or_default();
     raw.map(|value| value.to_string_lossy().into()).collect()
 }
 
-fn text<'a>(matches: &'a ArgMatches, id: &str) -> Option<&'a str> {
+fn arg_value<'a>(matches: &'a ArgMatches, id: &str) -> Option<&'a str> {
     matches.try_get_one::<String>(id).ok().flatten().map(String::as_str)
 }
 
 /// Rejects commands that do not work, or work differently, after a restart.
-fn reject_transient(path: &[&str], matches: &ArgMatches) -> Result<(), Refusal> {
+fn check_restartable(path: &[&str], matches: &ArgMatches) -> Result<(), Refusal> {
     if matches!(matches.try_get_one::<bool>("stdio"), Ok(Some(true))) {
         return Err(Refusal("--stdio: a service has no standard input; name a local port".into()));
     }
     if let ["agent", protocol @ ("http" | "tcp" | "udp")] = path
-        && text(matches, ENDPOINT).is_none()
+        && arg_value(matches, ENDPOINT_ARG).is_none()
     {
         return Err(Refusal(format!(
             "a random endpoint name would change at every restart; name the endpoint, or use pico \
@@ -172,7 +174,9 @@ fn config_file(path: &[&str], matches: &ArgMatches) -> Result<Option<PathBuf>, R
         found.or_else(|| system.is_file().then_some(system))
     } else {
         let is_typed = matches.value_source(CONFIG_ARG) == Some(ValueSource::CommandLine);
-        text(matches, CONFIG_ARG).filter(|file| is_typed || !file.is_empty()).map(PathBuf::from)
+        arg_value(matches, CONFIG_ARG)
+            .filter(|file| is_typed || !file.is_empty())
+            .map(PathBuf::from)
     };
     let absolute = |file: PathBuf| {
         let file = file_name::expand_home(&file);
@@ -195,8 +199,8 @@ fn directory(
             value.ends_with('.') || value.contains(path::is_separator) && !is_url
         };
         let id = argument.get_id().as_str();
-        let is_secret = id == BASIC_AUTH || AGENT_KEYS.is_secret(id);
-        values(matches, argument).iter().any(|it| !is_secret && (is_path || resembles_path(it)))
+        let is_secret = id == BASIC_AUTH_ARG || AGENT_KEYS.is_secret(id);
+        arg_values(matches, argument).iter().any(|it| !is_secret && (is_path || resembles_path(it)))
     };
     let has_path = command.get_arguments().filter(|it| it.get_id() != CONFIG_ARG).any(may_be_path);
     let here = env::current_dir()
@@ -210,7 +214,7 @@ fn directory(
 
 /// Collects the variables that affect the command: Pico's own, those that the configuration file
 /// expands, and those that the user has named.
-fn environment(
+fn collect_environment(
     config: Option<&Path>,
     named: &[String],
 ) -> Result<BTreeMap<String, String>, Refusal> {
@@ -222,7 +226,7 @@ fn environment(
     let expanded = file.split("${").skip(1).filter_map(|rest| rest.split(|c| !is_name(c)).next());
     let own: Vec<_> = env::vars_os().filter_map(|(name, _)| name.into_string().ok()).collect();
     let own = own.iter().filter(|name| name.starts_with("PICO_") && name.chars().all(is_name));
-    let names = own.chain(named).map(String::as_str).chain(expanded).chain(VARIABLES);
+    let names = own.chain(named).map(String::as_str).chain(expanded).chain(INHERITED_VARIABLES);
     let mut all = BTreeMap::new();
     for name in names {
         let Some(value) = env::var_os(name) else { continue };
@@ -241,7 +245,7 @@ fn environment(
 fn default_name(path: &[&str], matches: &ArgMatches, config: Option<&Path>) -> String {
     let kind = path.last().map_or("", |&kind| if kind == "start" { "agent" } else { kind });
     let stem = config.and_then(Path::file_stem).and_then(|stem| stem.to_str());
-    let name = match (kind, text(matches, ENDPOINT), text(matches, "addr")) {
+    let name = match (kind, arg_value(matches, ENDPOINT_ARG), arg_value(matches, "addr")) {
         ("server", ..) => kind.into(),
         ("forward", Some(endpoint), _) => format!("{kind}-{endpoint}"),
         (_, Some(endpoint), _) => endpoint.into(),
@@ -259,13 +263,13 @@ fn default_name(path: &[&str], matches: &ArgMatches, config: Option<&Path>) -> S
     parts.collect::<Vec<_>>().join("-").chars().take(super::record::NAME_MAX).collect()
 }
 
-const COMMANDS: [&str; 6] = ["server", "http", "tcp", "udp", "agent", "forward"];
-const BASIC_AUTH: &str = "basic-auth";
-const ENDPOINT: &str = "endpoint";
+const SUPPORTED_COMMANDS: [&str; 6] = ["server", "http", "tcp", "udp", "agent", "forward"];
+const BASIC_AUTH_ARG: &str = "basic-auth";
+const ENDPOINT_ARG: &str = "endpoint";
 /// The paths of a shell's pipes and process substitutions.
 const PIPE_PATHS: [&str; 3] = ["/dev/stdin", "/dev/fd", "/proc/self/fd"];
 /// The variables without Pico's prefix that select profiles, proxies, CAs and programs.
-const VARIABLES: [&str; 11] = [
+const INHERITED_VARIABLES: [&str; 11] = [
     "XDG_CONFIG_HOME",
     "APPDATA",
     "https_proxy",

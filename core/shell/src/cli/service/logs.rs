@@ -29,8 +29,11 @@ pub(super) fn print_file(path: &Path, lines: usize, follows: bool) -> io::Result
             Err(why) if why.kind() == ErrorKind::NotFound => String::new(),
             Err(why) => {
                 let is_denied = why.kind() == ErrorKind::PermissionDenied;
-                let why =
-                    if is_denied { format!("{why}; {}", sudo::advice()) } else { why.to_string() };
+                let why = if is_denied {
+                    format!("{why}; {}", sudo::privilege_advice())
+                } else {
+                    why.to_string()
+                };
                 return Err(io::Error::other(format!("cannot read {}: {why}", path.display())));
             }
         };

@@ -23,13 +23,13 @@ pub(super) trait Manager {
     fn services_directory(&self) -> PathBuf;
 
     /// Fails if the manager has a service `name` that `pico service` has not installed.
-    fn check_ownership(&self, name: &str) -> Result<(), Refusal>;
+    fn check_managed_by_pico(&self, name: &str) -> Result<(), Refusal>;
 
     /// Returns the steps that install and start a service, or replace and restart it.
     fn install(&self, service: &Service) -> Result<Vec<Step>, Refusal>;
 
     /// Returns the steps that stop and remove a service.
-    fn uninstall(&self, name: &str) -> Vec<Step>;
+    fn uninstall_steps(&self, name: &str) -> Vec<Step>;
 
     /// Returns the step that stops a service, and waits until it has drained.
     fn stop(&self, name: &str) -> Step;
@@ -46,12 +46,12 @@ pub(super) trait Manager {
 
     /// Prints the last `lines` lines of the log, and then new lines if `follows`.
     fn print_log(&self, name: &str, lines: usize, follows: bool) -> io::Result<()> {
-        super::logs::print_file(&self.directory(name).log(), lines, follows)
+        super::logs::print_file(&self.directory(name).log_file(), lines, follows)
     }
 
     /// Returns the command or the file that shows the log.
-    fn log(&self, name: &str) -> String {
-        self.directory(name).log().display().to_string()
+    fn log_location(&self, name: &str) -> String {
+        self.directory(name).log_file().display().to_string()
     }
 
     fn directory(&self, name: &str) -> ServiceDirectory {
@@ -59,7 +59,7 @@ pub(super) trait Manager {
     }
 
     /// Returns the names of the installed services, in order.
-    fn names(&self) -> Vec<String> {
+    fn installed_names(&self) -> Vec<String> {
         let entries = fs::read_dir(self.services_directory()).into_iter().flatten().flatten();
         let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
         let mut names: Vec<_> = names.filter(|it| full_name(it).as_ref() == Ok(it)).collect();
@@ -121,20 +121,20 @@ impl State {
 
 impl Flags<'_> {
     pub(super) fn is_set(&self, id: &str) -> bool {
-        self.all::<bool>(id).contains(&true)
+        self.get_all::<bool>(id).contains(&true)
     }
 
     pub(super) fn get<T: Clone + Send + Sync + 'static>(&self, id: &str) -> Option<T> {
-        self.all(id).pop()
+        self.get_all(id).pop()
     }
 
-    pub(super) fn all<T: Clone + Send + Sync + 'static>(&self, id: &str) -> Vec<T> {
+    pub(super) fn get_all<T: Clone + Send + Sync + 'static>(&self, id: &str) -> Vec<T> {
         let given = self.0.iter().filter_map(|matches| matches.try_get_many::<T>(id).ok()?);
         given.flatten().cloned().collect()
     }
 
     pub(super) fn manager_name(&self) -> String {
-        self.get(MANAGER_ARG).unwrap_or_else(|| NATIVE.into())
+        self.get(MANAGER_ARG).unwrap_or_else(|| NATIVE_MANAGER.into())
     }
 
     /// Returns the manager with which to install a service.
@@ -144,7 +144,7 @@ impl Flags<'_> {
     }
 
     /// Returns the managers in which to look for services.
-    pub(super) fn managers(&self) -> Result<Vec<Box<dyn Manager>>, Refusal> {
+    pub(super) fn managers_to_search(&self) -> Result<Vec<Box<dyn Manager>>, Refusal> {
         self.scope()?.map_or_else(|| self.visible_managers(), |scope| Ok(vec![self.open(scope)?]))
     }
 
@@ -159,7 +159,7 @@ impl Flags<'_> {
         let needs_root =
             manager.scope() == Scope::System && self.get::<PathBuf>(ROOT_ARG).is_none();
         if cfg!(unix) && needs_root && !is_root() {
-            return Err(Refusal(format!("this is a system service; {}", sudo::advice())));
+            return Err(Refusal(format!("this is a system service; {}", sudo::privilege_advice())));
         }
         Ok(())
     }
@@ -178,9 +178,10 @@ impl Flags<'_> {
 
     fn open(&self, scope: Scope) -> Result<Box<dyn Manager>, Refusal> {
         let (name, root) = (self.manager_name(), self.get::<PathBuf>(ROOT_ARG));
-        if name != NATIVE && root.is_none() && !self.is_set(DRY_RUN_ARG) {
+        if name != NATIVE_MANAGER && root.is_none() && !self.is_set(DRY_RUN_ARG) {
             return Err(Refusal(format!(
-                "--{MANAGER_ARG}: this system uses {NATIVE}; add --{DRY_RUN_ARG} to print the steps"
+                "--{MANAGER_ARG}: this system uses {NATIVE_MANAGER}; add --{DRY_RUN_ARG} to print \
+                 the steps"
             )));
         }
         let base = match scope {
@@ -200,9 +201,11 @@ impl Flags<'_> {
 }
 
 /// Fails if `file` exists, unless it is a regular file with Pico's marker.
-pub(super) fn check_marker(file: &Path) -> Result<(), Refusal> {
+pub(super) fn check_ownership_marker(file: &Path) -> Result<(), Refusal> {
     let Ok(metadata) = file.symlink_metadata() else { return Ok(()) };
-    if metadata.is_file() && fs::read_to_string(file).is_ok_and(|text| text.contains(MARKER)) {
+    if metadata.is_file()
+        && fs::read_to_string(file).is_ok_and(|text| text.contains(OWNERSHIP_MARKER))
+    {
         return Ok(());
     }
     Err(not_managed_error(&file.display().to_string()))
@@ -228,9 +231,9 @@ fn user_base_directory(is_xdg: bool) -> Result<PathBuf, Refusal> {
 }
 
 /// The comment by which Pico recognizes its files. It must not change between versions.
-pub(super) const MARKER: &str = "Written by pico service install.";
+pub(super) const OWNERSHIP_MARKER: &str = "Written by pico service install.";
 
-const NATIVE: &str = if cfg!(windows) {
+const NATIVE_MANAGER: &str = if cfg!(windows) {
     windows::NAME
 } else if cfg!(target_os = "macos") {
     launchd::NAME

@@ -19,10 +19,10 @@ mod systemd;
 mod windows;
 
 pub(super) use account::is_root;
-pub(super) use status::{server_config, using_profile};
-pub(super) use step::write_public;
+pub(super) use status::{installed_server_config, services_using_profile};
+pub(super) use step::write_world_readable;
 
-use super::{flag, new_path_parser, option, path_parser};
+use super::{creatable_path_parser, flag, option, path_parser};
 use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint};
 use pico_io::config::Refusal;
 use pico_io::run::Failure;
@@ -62,7 +62,7 @@ pub(super) fn command() -> Command {
         ("start", "Start a stopped service"),
         ("uninstall", "Stop and remove a service"),
     ]
-    .map(|(command, about)| for_one(command, about).arg(dry_run()));
+    .map(|(command, about)| for_one(command, about).arg(dry_run_flag()));
     let lines = option(LINES_ARG, "NUMBER", "Number of recent lines to print").short('n');
     let logs = for_one("logs", "Print the log of a service")
         .alias("log")
@@ -82,7 +82,10 @@ pub(super) fn command() -> Command {
         .subcommands(controls)
         // Only service managers and Pico itself run the following commands.
         .subcommand(Command::new(RUN_COMMAND).hide(true).arg(directory))
-        .subcommands([CHECK, EXEC].map(|name| Command::new(name).hide(true).arg(words.clone())))
+        .subcommands(
+            [CHECK_COMMAND, EXEC_COMMAND]
+                .map(|name| Command::new(name).hide(true).arg(words.clone())),
+        )
 }
 
 pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
@@ -102,9 +105,11 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
             #[cfg(not(windows))]
             Ok(supervisor::run::<P>(&directory)?)
         }
-        Some((CHECK, matches)) => check::report(&invocation::parse(&pico(), &words(matches))?),
-        Some((EXEC, matches)) => {
-            let matches = invocation::parse(&pico(), &words(matches))?;
+        Some((CHECK_COMMAND, matches)) => {
+            check::report(&invocation::parse(&pico(), &trailing_arguments(matches))?)
+        }
+        Some((EXEC_COMMAND, matches)) => {
+            let matches = invocation::parse(&pico(), &trailing_arguments(matches))?;
             supervisor::drain_at_end_of_input()?;
             super::run::<P>(&matches)
         }
@@ -116,7 +121,7 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
 }
 
 /// Returns the command line that follows the subcommand.
-fn words(matches: &ArgMatches) -> Vec<String> {
+fn trailing_arguments(matches: &ArgMatches) -> Vec<String> {
     matches.get_many::<String>(COMMAND_ARG).unwrap_or_default().cloned().collect()
 }
 
@@ -129,7 +134,7 @@ fn install_flags() -> Vec<Arg> {
             .action(ArgAction::Append),
         flag(REPLACE_ARG, "Replace a service that has the same name and another command"),
         flag(REMOVE_PROTECTION_ARG, "Allow dropping a password or another access restriction"),
-        dry_run(),
+        dry_run_flag(),
     ];
     all.extend(manager_flags());
     all
@@ -142,17 +147,19 @@ fn manager_flags() -> [Arg; 4] {
         option(MANAGER_ARG, "MANAGER", "Service manager; another system's requires --dry-run")
             .value_parser([systemd::NAME, launchd::NAME, windows::NAME]),
         // For tests, which also replace the manager's programs.
-        option(ROOT_ARG, "DIR", "Prefix of all paths").value_parser(new_path_parser()).hide(true),
+        option(ROOT_ARG, "DIR", "Prefix of all paths")
+            .value_parser(creatable_path_parser())
+            .hide(true),
     ]
 }
 
-fn dry_run() -> Arg {
+fn dry_run_flag() -> Arg {
     flag(DRY_RUN_ARG, "Print the files and commands, and change nothing").alias("print")
 }
 
 const RUN_COMMAND: &str = "run";
-const CHECK: &str = "check";
-const EXEC: &str = "exec";
+const CHECK_COMMAND: &str = "check";
+const EXEC_COMMAND: &str = "exec";
 const COMMAND_ARG: &str = "command";
 const CONFIG_ARG: &str = "config";
 const DIRECTORY_ARG: &str = "directory";

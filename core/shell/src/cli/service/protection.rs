@@ -50,7 +50,7 @@ impl Protection {
         Self { restrictions: guards.map(|it| it.key.clone()).collect(), ..Self::default() }
     }
 
-    fn has_endpoint_of(&self, other: &Self) -> bool {
+    fn has_same_endpoint(&self, other: &Self) -> bool {
         self.endpoint == other.endpoint && self.is_tcp == other.is_tcp
     }
 
@@ -62,7 +62,7 @@ impl Protection {
 
 /// Describes the restrictions of `old` that `new` lacks. `current` is the result of loading the
 /// command of `old` again. If `new` does not replace `old`, only shared endpoints are compared.
-pub(super) fn describe_lost(
+pub(super) fn describe_lost_restrictions(
     old: &Record,
     current: &[Protection],
     new: &Record,
@@ -71,7 +71,7 @@ pub(super) fn describe_lost(
     let (mut lost, mut overlaps) = (BTreeSet::new(), replaces);
     for now in new.protection.iter().flatten() {
         for before in [old.protection.as_deref().unwrap_or_default(), current] {
-            let mut same: Vec<_> = before.iter().filter(|it| it.has_endpoint_of(now)).collect();
+            let mut same: Vec<_> = before.iter().filter(|it| it.has_same_endpoint(now)).collect();
             if same.is_empty() && replaces {
                 // The endpoint has another name or protocol.
                 same.extend(before.iter().filter(|it| it.service == now.service));
@@ -90,7 +90,7 @@ pub(super) fn describe_lost(
 }
 
 /// Describes all restrictions of a service.
-pub(super) fn describe_all(record: &Record) -> Vec<String> {
+pub(super) fn describe_restrictions(record: &Record) -> Vec<String> {
     let Some(all) = &record.protection else {
         return Vec::from_iter(security_setting_names(record));
     };

@@ -2,7 +2,7 @@
 
 use super::protection::Protection;
 use super::step::Step;
-use crate::cli::cert::quoted;
+use crate::cli::cert::shell_quote_path;
 use pico_io::config::Refusal;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -29,12 +29,13 @@ pub(super) struct ServiceDirectory(pub(super) PathBuf);
 impl Record {
     /// Returns the command as a user would type it.
     pub(super) fn command_line(&self) -> String {
-        let words: Vec<_> = self.arguments.iter().map(|word| quoted(Path::new(word))).collect();
+        let words: Vec<_> =
+            self.arguments.iter().map(|word| shell_quote_path(Path::new(word))).collect();
         format!("pico {}", words.join(" "))
     }
 
     /// Returns the value of a flag.
-    pub(super) fn flag(&self, name: &str) -> Option<&str> {
+    pub(super) fn flag_value(&self, name: &str) -> Option<&str> {
         let prefix = format!("--{name}=");
         self.arguments.iter().find_map(|word| word.strip_prefix(&prefix))
     }
@@ -51,16 +52,16 @@ impl Record {
 
 impl ServiceDirectory {
     /// Returns the subdirectory that other users cannot read.
-    pub(super) fn private(&self) -> PathBuf {
+    pub(super) fn private_directory(&self) -> PathBuf {
         self.0.join("private")
     }
 
-    pub(super) fn log(&self) -> PathBuf {
-        self.private().join("pico.log")
+    pub(super) fn log_file(&self) -> PathBuf {
+        self.private_directory().join("pico.log")
     }
 
     pub(super) fn status_file(&self) -> PathBuf {
-        self.private().join("status.json")
+        self.private_directory().join("status.json")
     }
 
     pub(super) fn record(&self) -> io::Result<Record> {
@@ -68,22 +69,22 @@ impl ServiceDirectory {
     }
 
     pub(super) fn environment(&self) -> io::Result<BTreeMap<String, String>> {
-        read(&self.private().join(ENVIRONMENT_FILE))
+        read(&self.private_directory().join(ENVIRONMENT_FILE))
     }
 
     /// Returns the step that stores `record`.
-    pub(super) fn write_record(&self, record: &Record) -> Step {
+    pub(super) fn write_record_step(&self, record: &Record) -> Step {
         Step::write(self.0.join(RECORD_FILE), json(record))
     }
 
     /// Returns the step that stores the environment for `pico service run`.
-    pub(super) fn write_environment(
+    pub(super) fn write_environment_step(
         &self,
         environment: &BTreeMap<String, String>,
         owner: Option<u32>,
     ) -> Step {
         Step::write_secret(
-            self.private().join(ENVIRONMENT_FILE),
+            self.private_directory().join(ENVIRONMENT_FILE),
             json(environment),
             environment,
             owner,
@@ -94,10 +95,10 @@ impl ServiceDirectory {
 /// Returns the name of a service as its manager knows it, which starts with `pico-`.
 pub(super) fn full_name(name: &str) -> Result<String, Refusal> {
     let name = name.strip_suffix(".service").unwrap_or(name);
-    let short = name.strip_prefix(PREFIX).unwrap_or(name).to_ascii_lowercase();
+    let short = name.strip_prefix(SERVICE_NAME_PREFIX).unwrap_or(name).to_ascii_lowercase();
     let is_valid = (1..=NAME_MAX).contains(&short.len())
         && short.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
-    is_valid.then(|| format!("{PREFIX}{short}")).ok_or_else(|| {
+    is_valid.then(|| format!("{SERVICE_NAME_PREFIX}{short}")).ok_or_else(|| {
         Refusal(format!("expected a service name of 1 to {NAME_MAX} letters, digits, '-' or '_'"))
     })
 }
@@ -116,6 +117,6 @@ fn json(value: &impl Serialize) -> String {
 }
 
 pub(super) const NAME_MAX: usize = 64;
-const PREFIX: &str = "pico-";
+const SERVICE_NAME_PREFIX: &str = "pico-";
 const RECORD_FILE: &str = "service.json";
 const ENVIRONMENT_FILE: &str = "environment.json";

@@ -17,18 +17,18 @@ use std::io;
 use std::path::PathBuf;
 
 /// A service that `pico service` has installed.
-pub(super) struct Installed<'a> {
+pub(super) struct InstalledService<'a> {
     pub(super) manager: &'a dyn Manager,
     pub(super) name: String,
 }
 
 pub(super) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let flags = Flags(vec![matches]);
-    let (managers, named) = (flags.managers()?, flags.get::<String>(NAME_ARG));
+    let (managers, named) = (flags.managers_to_search()?, flags.get::<String>(NAME_ARG));
     let mut table = Table::new(&["NAME", "STATE", "SCOPE", "COMMAND"]);
     let (mut objects, mut details, mut idle) = (Vec::new(), Vec::new(), None);
-    for service in find(&managers, named.as_deref())? {
-        let Installed { manager, name } = &service;
+    for service in find_installed(&managers, named.as_deref())? {
+        let InstalledService { manager, name } = &service;
         let (state, scope, record) = (service.state(), manager.scope().name(), service.record());
         // The file of a process that has exited is of interest only if it has the reason.
         let is_current = |all: &Vec<Endpoint>| match state {
@@ -43,7 +43,7 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), Failure> {
         table.add_row([name.clone(), summary, scope.into(), command]);
         let mut lines = Vec::new();
         if state == State::Running || endpoints.is_some() {
-            lines = service.describe(endpoints.as_deref());
+            lines = service.describe_endpoints(endpoints.as_deref());
         }
         if named.is_some() || state != State::Running || outage.is_some() {
             lines.push(format!("Log        {}", service.command("logs")));
@@ -56,7 +56,7 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), Failure> {
             "state": state.name(),
             "scope": scope,
             "arguments": record.map(|record| record.arguments),
-            "log": manager.log(name),
+            "log": manager.log_location(name),
             "endpoints": endpoints,
         }));
         if named.is_some() && state != State::Running {
@@ -68,7 +68,7 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     } else if objects.is_empty() {
         "No service is installed. See pico service install --help.".into()
     } else {
-        format!("{}\n\n{}", table.text(None).trim_end(), details.join("\n\n"))
+        format!("{}\n\n{}", table.render(None).trim_end(), details.join("\n\n"))
     })?;
     idle.map_or(Ok(()), |why| Err(why.into()))
 }
@@ -80,16 +80,16 @@ pub(super) fn outage_summary(endpoints: Option<&[Endpoint]>) -> Option<&'static 
 }
 
 /// Returns the installed services, or only those named `name`, of which one must exist.
-pub(super) fn find<'a>(
+pub(super) fn find_installed<'a>(
     managers: &'a [Box<dyn Manager>],
     name: Option<&str>,
-) -> Result<Vec<Installed<'a>>, Refusal> {
+) -> Result<Vec<InstalledService<'a>>, Refusal> {
     let wanted = name.map(full_name).transpose()?;
     let mut found = Vec::new();
     for manager in managers {
-        let names = manager.names().into_iter();
+        let names = manager.installed_names().into_iter();
         for name in names.filter(|name| wanted.as_ref().is_none_or(|wanted| name == wanted)) {
-            found.push(Installed { manager: &**manager, name });
+            found.push(InstalledService { manager: &**manager, name });
         }
     }
     match wanted {
@@ -102,30 +102,30 @@ pub(super) fn find<'a>(
 }
 
 /// Returns the services that use a profile, each with the command that applies `verb` to it.
-pub(in crate::cli) fn using_profile(profile: &str, verb: &str) -> Vec<(String, String)> {
-    select(|service, record| {
-        (record.flag(ProfileSelection::FLAG)? == profile)
+pub(in crate::cli) fn services_using_profile(profile: &str, verb: &str) -> Vec<(String, String)> {
+    filter_map_installed(|service, record| {
+        (record.flag_value(ProfileSelection::FLAG)? == profile)
             .then(|| (service.name.clone(), service.command(verb)))
     })
 }
 
 /// Returns the configuration file and the working directory of the server, if exactly one is
 /// installed.
-pub(in crate::cli) fn server_config() -> Option<(PathBuf, PathBuf)> {
-    let mut all = select(|_, record| {
-        let file = record.flag(CONFIG_ARG).filter(|_| record.arguments[0] == "server")?;
+pub(in crate::cli) fn installed_server_config() -> Option<(PathBuf, PathBuf)> {
+    let mut all = filter_map_installed(|_, record| {
+        let file = record.flag_value(CONFIG_ARG).filter(|_| record.arguments[0] == "server")?;
         Some((file.into(), record.directory.clone()))
     });
     all.pop().filter(|_| all.is_empty())
 }
 
-fn select<T>(pick: impl Fn(&Installed<'_>, &Record) -> Option<T>) -> Vec<T> {
-    let managers = Flags(Vec::new()).managers().unwrap_or_default();
-    let all = find(&managers, None).unwrap_or_default();
+fn filter_map_installed<T>(pick: impl Fn(&InstalledService<'_>, &Record) -> Option<T>) -> Vec<T> {
+    let managers = Flags(Vec::new()).managers_to_search().unwrap_or_default();
+    let all = find_installed(&managers, None).unwrap_or_default();
     all.iter().filter_map(|service| pick(service, &service.record()?)).collect()
 }
 
-impl Installed<'_> {
+impl InstalledService<'_> {
     pub(super) fn state(&self) -> State {
         self.manager.state(&self.name)
     }
@@ -135,28 +135,33 @@ impl Installed<'_> {
     }
 
     /// Returns whether the service is an agent that is set up to write a status file.
-    pub(super) fn has_report(&self) -> bool {
+    pub(super) fn writes_status_file(&self) -> bool {
         self.record().is_some_and(|it| it.is_agent() && it.protection.is_some())
     }
 
     /// Reads the status file, which the service's account controls.
     pub(super) fn report(&self) -> Option<Report> {
         let path = self.manager.status_file(&self.name);
-        let file = File::open(Some(path).filter(|it| it.is_file() && self.has_report())?).ok()?;
+        let file =
+            File::open(Some(path).filter(|it| it.is_file() && self.writes_status_file())?).ok()?;
         serde_json::from_slice(&read_all(file, REPORT_BYTES_MAX).ok()?).ok()
     }
 
     /// Returns the command that applies `verb` to this service.
     pub(super) fn command(&self, verb: &str) -> String {
-        let pico = if self.manager.scope() == Scope::System { sudo::pico() } else { "pico".into() };
+        let pico = if self.manager.scope() == Scope::System {
+            sudo::pico_as_root()
+        } else {
+            "pico".into()
+        };
         format!("{pico} service {verb} {}", self.name)
     }
 
     /// Describes the `endpoints` of a running service, or why they are unknown.
-    pub(super) fn describe(&self, endpoints: Option<&[Endpoint]>) -> Vec<String> {
+    pub(super) fn describe_endpoints(&self, endpoints: Option<&[Endpoint]>) -> Vec<String> {
         let mut lines = Vec::new();
         if endpoints.is_none() && self.record().is_some_and(|it| it.is_agent()) {
-            lines.push(if self.has_report() {
+            lines.push(if self.writes_status_file() {
                 format!("Status     not reported yet; see {}", self.command("status"))
             } else {
                 "Status     unknown until you repeat the service's install command".into()

@@ -1,6 +1,6 @@
 //! The changes that install, control or remove a service. `--dry-run` prints them instead.
 
-use crate::cli::cert::quoted;
+use crate::cli::cert::shell_quote_path;
 use pico_io::log;
 use pico_io::sys::private;
 use std::collections::BTreeMap;
@@ -28,13 +28,15 @@ impl Step {
     /// Runs a program, which must succeed.
     pub(super) fn run(words: &[&str]) -> Self {
         let words: Vec<_> = words.iter().map(|&word| word.to_owned()).collect();
-        Self::new(format!("# Run {}", command_line(&words)), move || output(&words).map(drop))
+        Self::new(format!("# Run {}", command_line(&words)), move || {
+            program_output(&words).map(drop)
+        })
     }
 
     /// Creates or replaces a file that all users can read.
     pub(super) fn write(file: PathBuf, text: String) -> Self {
-        Self::new(format!("# Write {}:\n{text}", quoted(&file)), move || {
-            write_public(&file, &text).map_err(|why| failure("write", &file, &why))
+        Self::new(format!("# Write {}:\n{text}", shell_quote_path(&file)), move || {
+            write_world_readable(&file, &text).map_err(|why| failure("write", &file, &why))
         })
     }
 
@@ -46,37 +48,47 @@ impl Step {
         owner: Option<u32>,
     ) -> Self {
         let names = variables.keys().cloned().collect::<Vec<_>>().join(", ");
-        Self::new(format!("# Write the private file {} with {names}", quoted(&file)), move || {
-            let written = replace(&file, &text, |new| set_owner(new, owner));
-            written.map_err(|why| failure("write", &file, &why))
-        })
+        Self::new(
+            format!("# Write the private file {} with {names}", shell_quote_path(&file)),
+            move || {
+                let written = replace_file(&file, &text, |new| set_owner(new, owner));
+                written.map_err(|why| failure("write", &file, &why))
+            },
+        )
     }
 
     /// Copies the contents of a file. The copy inherits the permissions of its directory.
     pub(super) fn copy(source: PathBuf, file: PathBuf) -> Self {
-        Self::new(format!("# Copy {} to {}", quoted(&source), quoted(&file)), move || {
-            let (bytes, temporary) = (fs::read(&source)?, file.with_extension("new"));
-            if fs::read(&file).is_ok_and(|old| old == bytes) {
-                return Ok(());
-            }
-            let copied = fs::write(&temporary, bytes).and_then(|()| fs::rename(&temporary, &file));
-            copied.map_err(|why| failure("write", &file, &why))
-        })
+        Self::new(
+            format!("# Copy {} to {}", shell_quote_path(&source), shell_quote_path(&file)),
+            move || {
+                let (bytes, temporary) = (fs::read(&source)?, file.with_extension("new"));
+                if fs::read(&file).is_ok_and(|old| old == bytes) {
+                    return Ok(());
+                }
+                let copied =
+                    fs::write(&temporary, bytes).and_then(|()| fs::rename(&temporary, &file));
+                copied.map_err(|why| failure("write", &file, &why))
+            },
+        )
     }
 
     /// Creates a directory that, on Unix, only `owner` can enter.
     pub(super) fn private_directory(path: PathBuf, owner: Option<u32>) -> Self {
-        Self::new(format!("# Create the private directory {}", quoted(&path)), move || {
-            let created = create_directories(&path, 0o700).and_then(|()| {
-                if cfg!(unix) { set_owner(&File::open(&path)?, owner) } else { Ok(()) }
-            });
-            created.map_err(|why| failure("create", &path, &why))
-        })
+        Self::new(
+            format!("# Create the private directory {}", shell_quote_path(&path)),
+            move || {
+                let created = create_directories(&path, 0o700).and_then(|()| {
+                    if cfg!(unix) { set_owner(&File::open(&path)?, owner) } else { Ok(()) }
+                });
+                created.map_err(|why| failure("create", &path, &why))
+            },
+        )
     }
 
     /// Removes a file or a directory, if it exists.
     pub(super) fn remove(path: PathBuf) -> Self {
-        Self::new(format!("# Remove {}", quoted(&path)), move || {
+        Self::new(format!("# Remove {}", shell_quote_path(&path)), move || {
             match if path.is_dir() { fs::remove_dir_all(&path) } else { fs::remove_file(&path) } {
                 Err(why) if why.kind() != io::ErrorKind::NotFound => {
                     Err(failure("remove", &path, &why))
@@ -95,7 +107,7 @@ impl Step {
     }
 
     /// Turns the step's error into a warning.
-    pub(super) fn optional(self) -> Self {
+    pub(super) fn warn_on_failure(self) -> Self {
         let Self { description, action } = self;
         Self::new(description, move || {
             if let Err(why) = action() {
@@ -111,12 +123,12 @@ impl Step {
 }
 
 /// Creates or atomically replaces a file that all users can read.
-pub(in crate::cli) fn write_public(file: &Path, text: &str) -> io::Result<()> {
-    replace(file, text, |new| set_mode(new, 0o644))
+pub(in crate::cli) fn write_world_readable(file: &Path, text: &str) -> io::Result<()> {
+    replace_file(file, text, |new| set_mode(new, 0o644))
 }
 
 /// Runs a program, and returns its standard output without surrounding whitespace.
-pub(super) fn output(words: &[impl AsRef<str>]) -> io::Result<String> {
+pub(super) fn program_output(words: &[impl AsRef<str>]) -> io::Result<String> {
     let failed = |why: &str| io::Error::other(format!("{} failed: {why}", command_line(words)));
     let mut rest = words.iter().map(AsRef::<str>::as_ref);
     let output = Command::new(rest.next().unwrap_or_default()).args(rest).output();
@@ -147,11 +159,19 @@ pub(super) fn pause(duration: Duration) {
 }
 
 fn command_line(words: &[impl AsRef<str>]) -> String {
-    words.iter().map(|word| quoted(Path::new(word.as_ref()))).collect::<Vec<_>>().join(" ")
+    words
+        .iter()
+        .map(|word| shell_quote_path(Path::new(word.as_ref())))
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 /// Replaces a file atomically. The new file is private until `prepare` changes that.
-fn replace(file: &Path, text: &str, prepare: impl Fn(&File) -> io::Result<()>) -> io::Result<()> {
+fn replace_file(
+    file: &Path,
+    text: &str,
+    prepare: impl Fn(&File) -> io::Result<()>,
+) -> io::Result<()> {
     file.parent().map_or(Ok(()), |parent| create_directories(parent, 0o755))?;
     let temporary = file.with_file_name(format!(".pico-{}", std::process::id()));
     private::replace(file, &temporary, |new| {

@@ -1,7 +1,7 @@
 //! `pico service run`: the process that launchd and Windows start. It gives the service's command
 //! what these managers cannot: a private environment and a log of bounded size.
 
-use super::EXEC;
+use super::EXEC_COMMAND;
 use super::record::ServiceDirectory;
 use pico_io::driver::stop_request;
 use pico_io::sys::thread::spawn;
@@ -14,11 +14,11 @@ use std::process::{Child, Command};
 pub(super) struct Supervisor {
     child: Child,
     output: PipeReader,
-    log: Log,
+    log: RotatingLog,
 }
 
 /// A log file that is renamed when it is full, which replaces the previous full file.
-struct Log {
+struct RotatingLog {
     path: PathBuf,
 }
 
@@ -46,12 +46,12 @@ pub(super) fn drain_at_end_of_input() -> io::Result<()> {
 impl Supervisor {
     /// Starts the command. It drains when the returned pipe is dropped.
     pub(super) fn start(directory: &ServiceDirectory) -> io::Result<(Self, PipeWriter)> {
-        let log = Log { path: directory.log() };
+        let log = RotatingLog { path: directory.log_file() };
         let start = || -> io::Result<_> {
             let record = directory.record()?;
             let ((stdin, input), (output, stdout)) = (io::pipe()?, io::pipe()?);
             let child = Command::new(std::env::current_exe()?)
-                .args(["service", EXEC])
+                .args(["service", EXEC_COMMAND])
                 .args(&record.arguments)
                 .envs(directory.environment()?)
                 .current_dir(&record.directory)
@@ -89,10 +89,10 @@ impl Supervisor {
     }
 }
 
-impl Log {
+impl RotatingLog {
     /// Appends whole lines. They are lost if the disk is full, which must not stop the service.
     fn append(&self, lines: &[u8]) {
-        if self.path.metadata().is_ok_and(|file| file.len() >= FILE_BYTES_MAX) {
+        if self.path.metadata().is_ok_and(|file| file.len() >= LOG_FILE_BYTES_MAX) {
             let _ = fs::rename(&self.path, self.path.with_extension("log.1"));
         }
         let _ = open(&self.path).and_then(|mut file| file.write_all(lines));
@@ -108,4 +108,4 @@ fn open(path: &Path) -> io::Result<File> {
 }
 
 const BATCH_BYTES: usize = 64 * 1024;
-const FILE_BYTES_MAX: u64 = 10 * 1024 * 1024;
+const LOG_FILE_BYTES_MAX: u64 = 10 * 1024 * 1024;

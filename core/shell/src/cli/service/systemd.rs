@@ -1,9 +1,11 @@
 //! Services of systemd. The units follow those in `docs/deploy/systemd`.
 
 use super::account::user_id;
-use super::manager::{MARKER, Manager, Scope, Service, State, check_marker, not_managed_error};
-use super::step::{Step, output};
-use crate::cli::cert::quoted;
+use super::manager::{
+    Manager, OWNERSHIP_MARKER, Scope, Service, State, check_ownership_marker, not_managed_error,
+};
+use super::step::{Step, program_output};
+use crate::cli::cert::shell_quote_path;
 use crate::cli::sudo;
 use pico_io::config::Refusal;
 use pico_io::log;
@@ -16,25 +18,25 @@ use std::{fs, io};
 pub(super) struct Systemd {
     scope: Scope,
     /// The root directory, or the user's configuration directory.
-    base: PathBuf,
+    base_directory: PathBuf,
 }
 
 impl Systemd {
     pub(super) fn new(scope: Scope, base: PathBuf) -> Self {
-        Self { scope, base }
+        Self { scope, base_directory: base }
     }
 
     fn unit_file(&self, name: &str) -> PathBuf {
-        let units = self.select("etc/systemd/system", "systemd/user");
-        self.base.join(units).join(format!("{name}.service"))
+        let units = self.select_by_scope("etc/systemd/system", "systemd/user");
+        self.base_directory.join(units).join(format!("{name}.service"))
     }
 
-    fn systemctl<'a>(&self, words: &[&'a str]) -> Vec<&'a str> {
-        let user = self.select(None, Some("--user"));
+    fn systemctl_command<'a>(&self, words: &[&'a str]) -> Vec<&'a str> {
+        let user = self.select_by_scope(None, Some("--user"));
         ["systemctl"].into_iter().chain(user).chain(words.iter().copied()).collect()
     }
 
-    fn select<T>(&self, system: T, user: T) -> T {
+    fn select_by_scope<T>(&self, system: T, user: T) -> T {
         match self.scope {
             Scope::System => system,
             Scope::User => user,
@@ -43,7 +45,7 @@ impl Systemd {
 
     /// Rejects a service that this instance of systemd cannot start.
     fn check(&self, service: &Service) -> Result<(), Refusal> {
-        let program = quoted(&service.program);
+        let program = shell_quote_path(&service.program);
         let fix = "copy the program to /usr/local/bin, and run that copy";
         if cfg!(unix) && service.program.to_string_lossy().contains(['"', '\'', '\\']) {
             return Err(Refusal(format!("systemd rejects the characters in {program}; {fix}")));
@@ -59,14 +61,14 @@ impl Systemd {
                 Err(Refusal(format!(
                     "a user service cannot listen on port {port}, but a system service can, even \
                      without running as root; {}",
-                    sudo::advice()
+                    sudo::privilege_advice()
                 )))
             }
             Some(_) | None => Ok(()),
         }
     }
 
-    fn unit(&self, service: &Service, environment: &Path) -> String {
+    fn render_unit(&self, service: &Service, environment: &Path) -> String {
         let Service { name, record, .. } = service;
         // systemd expands variables in the arguments, but not in the program's path.
         let arguments = record.arguments.iter().map(|word| quote(&word.replace('$', "$$")));
@@ -86,10 +88,11 @@ impl Systemd {
             _ => String::new(),
         };
         // A user's instance has no network target, and lacks the privileges for the sandbox.
-        let network = self.select("Wants=network-online.target\nAfter=network-online.target\n", "");
+        let network =
+            self.select_by_scope("Wants=network-online.target\nAfter=network-online.target\n", "");
         format!(
             "\
-# {MARKER} To change settings, use systemctl edit.
+# {OWNERSHIP_MARKER} To change settings, use systemctl edit.
 [Unit]
 Description=Pico ({name})
 {network}StartLimitIntervalSec=0
@@ -111,8 +114,8 @@ WantedBy={target}
 ",
             environment = environment.to_string_lossy().replace('%', "%%"),
             stop = record.stop_seconds,
-            sandbox = self.select(sandbox(service), String::new()),
-            target = self.select("multi-user.target", "default.target"),
+            sandbox = self.select_by_scope(sandbox_settings(service), String::new()),
+            target = self.select_by_scope("multi-user.target", "default.target"),
         )
     }
 }
@@ -123,19 +126,20 @@ impl Manager for Systemd {
     }
 
     fn services_directory(&self) -> PathBuf {
-        self.base.join(self.select("etc/pico/services", "pico/services"))
+        self.base_directory.join(self.select_by_scope("etc/pico/services", "pico/services"))
     }
 
-    fn check_ownership(&self, name: &str) -> Result<(), Refusal> {
+    fn check_managed_by_pico(&self, name: &str) -> Result<(), Refusal> {
         let file = self.unit_file(name);
         if self.scope == Scope::User || file.symlink_metadata().is_ok() {
-            return check_marker(&file);
+            return check_ownership_marker(&file);
         }
         // The new file would override a unit in these directories. That is harmless only for a unit
         // of Pico's package that is not in use.
         let link = self.unit_file(&format!("multi-user.target.wants/{name}"));
         for directory in ["run", "usr/local/lib", "usr/lib", "lib"] {
-            let other = self.base.join(format!("{directory}/systemd/system/{name}.service"));
+            let other =
+                self.base_directory.join(format!("{directory}/systemd/system/{name}.service"));
             let Ok(text) = fs::read_to_string(&other) else { continue };
             if !text.contains("Documentation=man:pico-") {
                 return Err(not_managed_error(&other.display().to_string()));
@@ -154,41 +158,44 @@ impl Manager for Systemd {
         self.check(service)?;
         let Service { name, environment, .. } = service;
         let (directory, file) = (self.directory(name), self.unit_file(name));
-        let variables = directory.private().join("environment");
-        let unit = self.unit(service, &variables);
-        let hint =
-            self.select(NO_SYSTEMD.into(), format!("{NO_USER_INSTANCE}, {}", sudo::advice()));
-        let mut steps =
-            vec![Step::run(&self.systemctl(&["show", "--property=Version"])).with_hint(hint)];
-        steps.extend(self.select(create_state_directory(service), None));
+        let variables = directory.private_directory().join("environment");
+        let unit = self.render_unit(service, &variables);
+        let hint = self.select_by_scope(
+            NO_SYSTEMD.into(),
+            format!("{NO_USER_INSTANCE}, {}", sudo::privilege_advice()),
+        );
+        let mut steps = vec![
+            Step::run(&self.systemctl_command(&["show", "--property=Version"])).with_hint(hint),
+        ];
+        steps.extend(self.select_by_scope(create_state_directory(service), None));
         steps.extend([
-            directory.write_record(&service.record),
-            Step::private_directory(directory.private(), None),
-            Step::write_secret(variables, environment_file(environment), environment, None),
+            directory.write_record_step(&service.record),
+            Step::private_directory(directory.private_directory(), None),
+            Step::write_secret(variables, render_environment_file(environment), environment, None),
             Step::write(file.clone(), unit),
-            Step::run(&self.systemctl(&["daemon-reload"])),
+            Step::run(&self.systemctl_command(&["daemon-reload"])),
             // With a path, this also works if the user's systemd has another XDG_CONFIG_HOME.
-            Step::run(&self.systemctl(&["enable", &file.to_string_lossy()])),
+            Step::run(&self.systemctl_command(&["enable", &file.to_string_lossy()])),
         ]);
         // Without polkit, only root can enable lingering, and repeating that would fail.
         let lingers = Path::new("/var/lib/systemd/linger").join(&service.account.name).exists();
         if self.scope == Scope::User && !lingers {
             let user = user_id().to_string();
             let linger = Step::run(&["loginctl", "--no-ask-password", "enable-linger", &user]);
-            steps.push(linger.with_hint(NO_LINGERING).optional());
+            steps.push(linger.with_hint(NO_LINGERING).warn_on_failure());
         }
-        steps.push(Step::run(&self.systemctl(&["restart", name])));
+        steps.push(Step::run(&self.systemctl_command(&["restart", name])));
         Ok(steps)
     }
 
-    fn uninstall(&self, name: &str) -> Vec<Step> {
+    fn uninstall_steps(&self, name: &str) -> Vec<Step> {
         let (file, mut steps) = (self.unit_file(name), Vec::new());
         if file.exists() {
             steps.extend([
                 self.stop(name),
-                Step::run(&self.systemctl(&["disable", name])),
+                Step::run(&self.systemctl_command(&["disable", name])),
                 Step::remove(file),
-                Step::run(&self.systemctl(&["daemon-reload"])),
+                Step::run(&self.systemctl_command(&["daemon-reload"])),
             ]);
         }
         steps.push(Step::remove(self.directory(name).0));
@@ -196,21 +203,21 @@ impl Manager for Systemd {
     }
 
     fn stop(&self, name: &str) -> Step {
-        Step::run(&self.systemctl(&["stop", name]))
+        Step::run(&self.systemctl_command(&["stop", name]))
     }
 
     fn restart(&self, name: &str) -> io::Result<Vec<Step>> {
-        Ok(vec![Step::run(&self.systemctl(&["restart", name]))])
+        Ok(vec![Step::run(&self.systemctl_command(&["restart", name]))])
     }
 
     fn status_file(&self, name: &str) -> PathBuf {
-        let runtime = self.base.join("run").join(name).join("status.json");
-        self.select(runtime, self.directory(name).status_file())
+        let runtime = self.base_directory.join("run").join(name).join("status.json");
+        self.select_by_scope(runtime, self.directory(name).status_file())
     }
 
     fn print_log(&self, name: &str, lines: usize, follows: bool) -> io::Result<()> {
         let mut journalctl = Command::new("journalctl");
-        journalctl.args([self.select("--unit", "--user-unit"), name, "--no-pager"]);
+        journalctl.args([self.select_by_scope("--unit", "--user-unit"), name, "--no-pager"]);
         let status =
             journalctl.arg(format!("--lines={lines}")).args(follows.then_some("--follow")).status();
         let status =
@@ -223,7 +230,9 @@ impl Manager for Systemd {
     }
 
     fn state(&self, name: &str) -> State {
-        match output(&self.systemctl(&["show", "--property=ActiveState", name])).as_deref() {
+        match program_output(&self.systemctl_command(&["show", "--property=ActiveState", name]))
+            .as_deref()
+        {
             Ok("ActiveState=active" | "ActiveState=reloading") => State::Running,
             Ok("ActiveState=activating") => State::Restarting,
             Ok(_) => State::Stopped,
@@ -231,13 +240,13 @@ impl Manager for Systemd {
         }
     }
 
-    fn log(&self, name: &str) -> String {
-        format!("journalctl {} {name}", self.select("--unit", "--user-unit"))
+    fn log_location(&self, name: &str) -> String {
+        format!("journalctl {} {name}", self.select_by_scope("--unit", "--user-unit"))
     }
 }
 
 /// Returns the settings that confine a system service.
-fn sandbox(service: &Service) -> String {
+fn sandbox_settings(service: &Service) -> String {
     let Service { account, requirements, record, .. } = service;
     let listens = ["server", "forward"].contains(&record.arguments[0].as_str())
         || requirements.lowest_port.is_some_and(|port| port < 1024);
@@ -277,18 +286,21 @@ fn create_state_directory(service: &Service) -> Option<Step> {
     let path = service.requirements.state_directory.clone();
     let path = path.filter(|path| path != Path::new(STATE_DIRECTORY) && !path.exists())?;
     let account = service.account.clone();
-    Some(Step::new(format!("# Create {} as {}", quoted(&path), account.name), move || {
-        let mut mkdir =
-            account.command("mkdir".as_ref(), account.groups().first().copied().flatten());
-        if mkdir.args(["-p", "-m", "700"]).arg(&path).output()?.status.success() {
-            return Ok(());
-        }
-        Err(io::Error::other(format!(
-            "state-dir: the user {} cannot create {}; create it, and make that user its owner",
-            account.name,
-            quoted(&path)
-        )))
-    }))
+    Some(Step::new(
+        format!("# Create {} as {}", shell_quote_path(&path), account.name),
+        move || {
+            let mut mkdir = account
+                .command("mkdir".as_ref(), account.candidate_groups().first().copied().flatten());
+            if mkdir.args(["-p", "-m", "700"]).arg(&path).output()?.status.success() {
+                return Ok(());
+            }
+            Err(io::Error::other(format!(
+                "state-dir: the user {} cannot create {}; create it, and make that user its owner",
+                account.name,
+                shell_quote_path(&path)
+            )))
+        },
+    ))
 }
 
 /// Quotes one word of a setting, as in systemd.syntax(7).
@@ -301,7 +313,7 @@ fn quote(word: &str) -> String {
 }
 
 /// Formats the contents of an `EnvironmentFile`, as in systemd.exec(5).
-fn environment_file(variables: &BTreeMap<String, String>) -> String {
+fn render_environment_file(variables: &BTreeMap<String, String>) -> String {
     let mut text = String::new();
     for (name, value) in variables {
         text.extend([name.as_str(), "=\""]);

@@ -52,7 +52,7 @@ impl Manager for Windows {
         self.program_files.join("Pico").join("services")
     }
 
-    fn check_ownership(&self, name: &str) -> Result<(), Refusal> {
+    fn check_managed_by_pico(&self, name: &str) -> Result<(), Refusal> {
         let directory = self.directory(name).0.to_string_lossy().into_owned();
         if scm::command_line(name).is_some_and(|line| !line.contains(&directory)) {
             return Err(not_managed_error(&format!("the service {name}")));
@@ -62,22 +62,22 @@ impl Manager for Windows {
 
     fn install(&self, service: &Service) -> Result<Vec<Step>, Refusal> {
         let (name, directory) = (&service.name, self.directory(&service.name));
-        let private = directory.private();
+        let private = directory.private_directory();
         let system = PathBuf::from(env::var_os("SystemRoot").unwrap_or(r"C:\Windows".into()));
         let icacls = system.join("System32").join("icacls.exe");
         let [icacls, path] = [&icacls, &private].map(|path| path.to_string_lossy().into_owned());
         let mut steps = vec![
             self.stop(name),
-            directory.write_record(&service.record).with_hint(NOT_ELEVATED),
+            directory.write_record_step(&service.record).with_hint(NOT_ELEVATED),
             Step::private_directory(private, None),
             Step::run(&[&icacls, &path, "/inheritance:r", "/grant:r", SYSTEM, ADMINISTRATORS]),
-            directory.write_environment(&service.environment, None),
+            directory.write_environment_step(&service.environment, None),
         ];
         steps.extend(self.start(name, service.program.clone(), service.record.stop_timeout()));
         Ok(steps)
     }
 
-    fn uninstall(&self, name: &str) -> Vec<Step> {
+    fn uninstall_steps(&self, name: &str) -> Vec<Step> {
         let owned = name.to_owned();
         vec![
             self.stop(name),

@@ -1,6 +1,6 @@
 //! The URLs of endpoints, and who may connect to them (`spec/traffic.md`).
 
-use super::{PAGE_MAX, view};
+use super::{PAGE_ROWS_MAX, view};
 use crate::cli::admin::Session;
 use pico_core::internal::api::traffic::{List, Row};
 use std::collections::BTreeMap;
@@ -14,10 +14,10 @@ impl EndpointAccess {
     /// names. There are none if the node does not record traffic.
     pub(super) fn fetch(session: &mut Session, search: &str, limit: Option<usize>) -> Self {
         let (mut rows, mut next) = (BTreeMap::new(), Some(0));
-        while let Some(offset) = next.filter(|at| *at < limit.unwrap_or(PAGE_MAX)) {
-            let query = format!("limit={PAGE_MAX}&offset={offset}&search={search}");
+        while let Some(offset) = next.filter(|at| *at < limit.unwrap_or(PAGE_ROWS_MAX)) {
+            let query = format!("limit={PAGE_ROWS_MAX}&offset={offset}&search={search}");
             let json = session.get(&format!("/status/traffic/endpoints?{query}"));
-            let page: List = json.and_then(|json| view::read(&json)).unwrap_or_default();
+            let page: List = json.and_then(|json| view::parse_response(&json)).unwrap_or_default();
             next = page.next.filter(|at| *at > offset);
             let all = page.endpoints.into_iter();
             rows.extend(all.map(|row| ((row.endpoint.clone(), row.protocol.to_string()), row)));
@@ -31,7 +31,7 @@ impl EndpointAccess {
 }
 
 /// Describes who may connect, if the node has reported that.
-pub(super) fn access(row: &Row) -> Option<String> {
+pub(super) fn describe_access(row: &Row) -> Option<String> {
     let names = row.access.as_ref()?.iter().map(|name| match &**name {
         "agent" => "agent's credentials",
         "networks" => "some networks",
@@ -43,7 +43,7 @@ pub(super) fn access(row: &Row) -> Option<String> {
 }
 
 /// Returns the lines for the details of an endpoint.
-pub(super) fn lines(row: &Row) -> Vec<(&'static str, String)> {
+pub(super) fn detail_lines(row: &Row) -> Vec<(&'static str, String)> {
     let urls = row.urls.iter().map(|url| ("url", url.clone()));
-    urls.chain(access(row).map(|text| ("access", text))).collect()
+    urls.chain(describe_access(row).map(|text| ("access", text))).collect()
 }

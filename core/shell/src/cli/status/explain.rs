@@ -1,10 +1,10 @@
 //! `pico explain`: shows what happened to a recent failed or slow request.
 
-use super::units::{age, size};
+use super::units::{format_age, format_size};
 use super::{missing, traffic, view};
 use crate::cli::admin::{self, Session};
 use crate::cli::flag;
-use crate::cli::table::{entries, width};
+use crate::cli::table::{format_key_values, terminal_width};
 use clap::{Arg, ArgMatches, Command};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use pico_core::internal::api::Envelope;
@@ -33,32 +33,33 @@ pub(in crate::cli) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failu
         return Err(Refusal("expected a request ID of 1 to 128 characters".into()).into());
     }
     let target = format!("/status/requests/{}", utf8_percent_encode(id, NON_ALPHANUMERIC));
-    let json = traffic::get(&mut Session::open::<P>(matches)?, &target)?;
-    let found: Envelope<Requests> = view::read(&json)?;
+    let json = traffic::fetch_traffic(&mut Session::open::<P>(matches)?, &target)?;
+    let found: Envelope<Requests> = view::parse_response(&json)?;
     let (requests, warning) = (found.fields.requests, missing::warning(&found.missing));
     if matches.get_flag("json") {
         log::write_stdout(&json)?;
     } else if !requests.is_empty() {
-        let mut sections: Vec<String> = requests.iter().map(describe).collect();
+        let mut sections: Vec<String> = requests.iter().map(describe_request).collect();
         sections.extend(warning.clone());
         log::write_stdout(&sections.join("\n"))?;
     }
     if requests.is_empty() {
         let warning = warning.map(|line| format!("\n{line}")).unwrap_or_default();
-        let why = format!("no record of request {}\n{UNKNOWN_MESSAGE}{warning}", log::escape(id));
+        let why =
+            format!("no record of request {}\n{UNKNOWN_REQUEST_MESSAGE}{warning}", log::escape(id));
         return Err(io::Error::other(why).into());
     }
     Ok(())
 }
 
-fn describe(request: &Request) -> String {
+fn describe_request(request: &Request) -> String {
     let (at, is_tcp) =
         (Clock::utc(request.at).unwrap_or_default(), matches!(&*request.protocol, "tcp" | "udp"));
     let status = if is_tcp { String::new() } else { format!(" with status {}", request.status) };
     let client = request.client.map_or("an unknown address".into(), |client| client.to_string());
     let mut lines = vec![
         ("id", request.id.clone()),
-        ("time", format!("{at} ({} ago)", age(request.age_ms))),
+        ("time", format!("{at} ({} ago)", format_age(request.age_ms))),
         ("endpoint", traffic::endpoint_of(request)),
         ("request", traffic::request_line(request).trim().into()),
         ("result", request.outcome.clone() + &status),
@@ -75,7 +76,7 @@ fn describe(request: &Request) -> String {
             let wait = request.total_ms - (last.start_ms + last.duration_ms);
             let line =
                 format!("none further, after {} of waiting for an agent", format_latency(wait));
-            lines.extend((wait >= WAIT_SHOWN_MS).then_some(("attempt", line)));
+            lines.extend((wait >= WAIT_DISPLAY_THRESHOLD_MS).then_some(("attempt", line)));
         }
         Some(_) => {}
     }
@@ -85,14 +86,14 @@ fn describe(request: &Request) -> String {
     let times = times
         .iter()
         .filter_map(|(name, ms)| Some(format!("{name} after {}", format_latency((*ms)?))));
-    let (received, sent) = (size(request.bytes_in), size(request.bytes_out));
+    let (received, sent) = (format_size(request.bytes_in), format_size(request.bytes_out));
     lines.extend([
         ("timing", times.collect::<Vec<_>>().join(", ")),
         ("bytes", format!("{received} from the client, {sent} to the client")),
         ("remedy", request.remedy.clone()),
     ]);
     lines.retain(|(_, value)| !value.is_empty());
-    entries(&lines, width())
+    format_key_values(&lines, terminal_width())
 }
 
 fn describe_attempt(attempt: &Hop, request: &Request) -> String {
@@ -112,11 +113,11 @@ fn describe_attempt(attempt: &Hop, request: &Request) -> String {
 }
 
 /// The time after the last attempt from which the wait for another upstream is shown.
-const WAIT_SHOWN_MS: f64 = 100.0;
+const WAIT_DISPLAY_THRESHOLD_MS: f64 = 100.0;
 
-const UNKNOWN_MESSAGE: &str = "Nodes keep only the latest requests that failed or were slow, until \
-    they restart. This request may have succeeded, may still be in progress, or may be too old. \
-    pico status failures lists the latest ones.";
+const UNKNOWN_REQUEST_MESSAGE: &str = "Nodes keep only the latest requests that failed or were \
+    slow, until they restart. This request may have succeeded, may still be in progress, or may be \
+    too old. pico status failures lists the latest ones.";
 
 const HELP: &str = "\
 Searches all nodes of the cluster. Exits with status 1 if no node has a record of the request.

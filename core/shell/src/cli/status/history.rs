@@ -1,8 +1,8 @@
 //! `pico status history`, `pico status agents` and `pico status endpoints --offline`.
 
-use super::units::and_more;
-use super::view::read;
-use super::{PAGE_MAX, missing};
+use super::units::format_omitted_count;
+use super::view::parse_response;
+use super::{PAGE_ROWS_MAX, missing};
 use crate::cli::admin::Session;
 use crate::cli::table::Table;
 use crate::cli::{flag, option};
@@ -26,7 +26,7 @@ use std::io;
 pub(super) struct Query {
     view: View,
     /// The path and the parameters, except those for paging.
-    target: String,
+    request_target: String,
     limit: usize,
     json: bool,
 }
@@ -44,13 +44,13 @@ fn since_flag() -> Arg {
 }
 
 /// Adds the arguments of `pico status history`.
-pub(super) fn history(command: Command) -> Command {
+pub(super) fn add_history_args(command: Command) -> Command {
     let endpoint = Arg::new("endpoint").value_name("ENDPOINT").help("Show this endpoint's history");
     command.args([endpoint, since_flag()]).after_help(HISTORY_HELP)
 }
 
 /// Adds the arguments of `pico status agents`.
-pub(super) fn agents(command: Command) -> Command {
+pub(super) fn add_agents_args(command: Command) -> Command {
     let filters = [
         option("search", "TEXT", "Only agents with this text in their name, subject or endpoints"),
         option("endpoint", "ENDPOINT", "Only the agents of this endpoint"),
@@ -70,7 +70,7 @@ pub(super) fn agents(command: Command) -> Command {
 }
 
 /// Adds the arguments of `pico status endpoints --offline`.
-pub(super) fn offline(command: Command) -> Command {
+pub(super) fn add_offline_args(command: Command) -> Command {
     let offline = flag("offline", "List the endpoints that have lost all agents, and why");
     let reason =
         option("reason", "REASON", "With --offline: only this reason, such as token_expired")
@@ -119,35 +119,45 @@ impl Query {
             let found = found.map_err(|why| Refusal(format!("--{name}: {why}")))?;
             found.inspect(|span| add(&name.replace('-', "_"), &span.as_secs().max(1).to_string()));
         }
-        Ok(Some(Self { view, target, limit: super::limit(matches)?, json: is_set("json") }))
+        Ok(Some(Self {
+            view,
+            request_target: target,
+            limit: super::row_limit(matches)?,
+            json: is_set("json"),
+        }))
     }
 
     /// Runs the query once and returns the text to print.
     pub(super) fn fetch(&self, session: &mut Session, width: Option<usize>) -> io::Result<String> {
         if self.json {
-            return self.get(session, 0, "");
+            return self.fetch_page(session, 0, "");
         }
         match self.view {
-            View::Endpoint => {
-                self.show(session, width, |it: &mut Endpoint| &mut it.page, endpoint_table)
+            View::Endpoint => self.fetch_and_format(
+                session,
+                width,
+                |it: &mut Endpoint| &mut it.page,
+                endpoint_table,
+            ),
+            View::Unattributed => {
+                self.fetch_and_format(session, width, |it| it, unattributed_table)
             }
-            View::Unattributed => self.show(session, width, |it| it, unattributed_table),
-            View::Offline => self.show(session, width, |it| it, offline_table),
-            View::Agents => self.show(session, width, |it| it, agents_table),
+            View::Offline => self.fetch_and_format(session, width, |it| it, offline_table),
+            View::Agents => self.fetch_and_format(session, width, |it| it, agents_table),
         }
     }
 
     /// Requests the page that follows the first `rows` rows.
-    fn get(&self, session: &mut Session, rows: usize, after: &str) -> io::Result<String> {
-        let limit = (self.limit - rows).min(PAGE_MAX);
-        session.get(&format!("{}limit={limit}{after}", self.target)).map_err(|error| {
+    fn fetch_page(&self, session: &mut Session, rows: usize, after: &str) -> io::Result<String> {
+        let limit = (self.limit - rows).min(PAGE_ROWS_MAX);
+        session.get(&format!("{}limit={limit}{after}", self.request_target)).map_err(|error| {
             let is_old = error.kind() == io::ErrorKind::NotFound;
-            if is_old { io::Error::other(TOO_OLD) } else { error }
+            if is_old { io::Error::other(NODE_TOO_OLD_MESSAGE) } else { error }
         })
     }
 
     /// Fetches all pages, and passes `describe` the last response with the items of all.
-    fn show<T: DeserializeOwned + Default, I>(
+    fn fetch_and_format<T: DeserializeOwned + Default, I>(
         &self,
         session: &mut Session,
         width: Option<usize>,
@@ -156,7 +166,8 @@ impl Query {
     ) -> io::Result<String> {
         let (mut items, mut after) = (Vec::new(), String::new());
         let mut found = loop {
-            let mut found: Envelope<T> = read(&self.get(session, items.len(), &after)?)?;
+            let mut found: Envelope<T> =
+                parse_response(&self.fetch_page(session, items.len(), &after)?)?;
             let page = page(&mut found.fields);
             items.append(&mut page.items);
             let Some(next) = page.next.as_ref().filter(|_| items.len() < self.limit) else {
@@ -172,7 +183,7 @@ impl Query {
                 .push(format!("showing {} of {total} rows; use --limit to show more", items.len()));
         }
         notes.extend(missing::warning(&found.missing));
-        let mut text = table.text(width) + if items.is_empty() { "none\n" } else { "" };
+        let mut text = table.render(width) + if items.is_empty() { "none\n" } else { "" };
         for (index, note) in notes.iter().enumerate() {
             _ = writeln!(text, "{}{}", if index == 0 { "\n" } else { "" }, escape(note));
         }
@@ -183,11 +194,16 @@ impl Query {
 fn endpoint_table(found: &Endpoint) -> (Table, Vec<String>) {
     let heads = &["TIME", "EVENT", "NODE", "AGENT", "ADDRESS", "VERSION", "SUBJECT", "DETAILS"];
     let spare = &["VERSION", "SUBJECT", "AGENT", "ADDRESS", "NODE"];
-    let mut table = Table::new(heads).with_optional_columns(spare).with_prose();
+    let mut table = Table::new(heads).with_optional_columns(spare).with_prose_column();
     let Endpoint { endpoint, state, page: Page { items, .. }, .. } = found;
     for item in items.iter().rev() {
-        let first = [time(item.at_ms), item.event.to_string()];
-        table.add_row(first.into_iter().chain(cells(&item.who)).chain([details(item)]));
+        let first = [format_time(item.at_ms), item.event.to_string()];
+        table.add_row(
+            first
+                .into_iter()
+                .chain(participant_cells(&item.who))
+                .chain([format_message_with_count(item)]),
+        );
     }
     if state == "unknown" {
         let note =
@@ -195,24 +211,25 @@ fn endpoint_table(found: &Endpoint) -> (Table, Vec<String>) {
         return (table, vec![note]);
     }
     let share = found.availability.map(|share| (share * 10_000.0).floor() / 100.0);
-    let start = time(found.timeline.first().map_or(0, |segment| segment.from_ms));
+    let start = format_time(found.timeline.first().map_or(0, |segment| segment.from_ms));
     let share = share.map(|share| format!(", and was online {share}% of the time since {start}"));
     let mut notes = vec![format!("{endpoint} is {state}{}", share.unwrap_or_default())];
     // Anybody can cause an unverified item, so it must not replace the hint of a verified one.
     let verified = items.iter().find(|item| !is_unverified(item));
     let latest = verified.filter(|item| item.hint.is_some()).or_else(|| items.first());
-    notes.extend(hints(latest.filter(|_| state == "offline").and_then(hint)));
+    notes.extend(hint_lines(latest.filter(|_| state == "offline").and_then(reason_and_hint)));
     notes.extend(items.iter().any(is_unverified).then(|| UNVERIFIED_MESSAGE.into()));
     (table, notes)
 }
 
 fn unattributed_table(page: &Page<UnattributedEvent>) -> (Table, Vec<String>) {
     let heads = &["TIME", "NODE", "ADDRESS", "SERVER NAME", "SUBJECT", "ENDPOINTS", "DETAILS"];
-    let mut table =
-        Table::new(heads).with_optional_columns(&["SUBJECT", "SERVER NAME", "NODE"]).with_prose();
+    let mut table = Table::new(heads)
+        .with_optional_columns(&["SUBJECT", "SERVER NAME", "NODE"])
+        .with_prose_column();
     for row @ UnattributedEvent { item, .. } in page.items.iter().rev() {
         let ([node, _, address, _, subject], mut details) =
-            (cells(&item.who), item.message.clone());
+            (participant_cells(&item.who), item.message.clone());
         if item.event == "node_stopped" {
             details = details.replacen("the node", &format!("node {node}"), 1);
         }
@@ -220,19 +237,27 @@ fn unattributed_table(page: &Page<UnattributedEvent>) -> (Table, Vec<String>) {
             _ = write!(details, ": {alert}");
         }
         if item.count > 1 {
-            _ = write!(details, " ({} times since {})", item.count, time(item.at_ms));
+            _ = write!(details, " ({} times since {})", item.count, format_time(item.at_ms));
         }
         let name = row.server_name.clone().unwrap_or_default();
-        let endpoints = endpoints(&row.endpoints, row.endpoints_total);
-        table.add_row([time(item.last_ms), node, address, name, subject, endpoints, details]);
+        let endpoints = format_endpoint_names(&row.endpoints, row.endpoints_total);
+        table.add_row([
+            format_time(item.last_ms),
+            node,
+            address,
+            name,
+            subject,
+            endpoints,
+            details,
+        ]);
     }
-    (table, hints(page.items.iter().filter_map(|row| hint(&row.item))))
+    (table, hint_lines(page.items.iter().filter_map(|row| reason_and_hint(&row.item))))
 }
 
 fn offline_table(page: &Page<Option<OfflineEndpoint>>) -> (Table, Vec<String>) {
     let heads = &["ENDPOINT", "SINCE", "FOR>", "AGENT", "ADDRESS", "SUBJECT", "REASON"];
     let spare = &["AGENT", "SUBJECT", "ADDRESS", "SINCE"];
-    let mut table = Table::new(heads).with_optional_columns(spare).with_prose();
+    let mut table = Table::new(heads).with_optional_columns(spare).with_prose_column();
     let rows = page.items.iter().flatten();
     for row in rows.clone() {
         let mut reason =
@@ -240,13 +265,13 @@ fn offline_table(page: &Page<Option<OfflineEndpoint>>) -> (Table, Vec<String>) {
         if let Some(refusal) = &row.last_refusal
             && refusal.reason.as_ref() != Some(&row.reason)
         {
-            _ = write!(reason, "; then {}", message(refusal));
+            _ = write!(reason, "; then {}", format_message(refusal));
         }
         let lasted = format_seconds(page.now_ms.saturating_sub(row.since_ms) / 1_000);
-        let [_, agent, address, _, subject] = cells(&row.who);
+        let [_, agent, address, _, subject] = participant_cells(&row.who);
         table.add_row([
             row.endpoint.clone(),
-            time(row.since_ms),
+            format_time(row.since_ms),
             lasted,
             agent,
             address,
@@ -256,7 +281,7 @@ fn offline_table(page: &Page<Option<OfflineEndpoint>>) -> (Table, Vec<String>) {
     }
     let mut refusals = rows.clone().filter_map(|row| row.last_refusal.as_ref());
     let own = rows.filter_map(|row| Some((&row.reason, row.hint.as_ref()?)));
-    let mut notes = hints(own.chain(refusals.clone().filter_map(hint)));
+    let mut notes = hint_lines(own.chain(refusals.clone().filter_map(reason_and_hint)));
     notes.extend(refusals.any(is_unverified).then(|| UNVERIFIED_MESSAGE.into()));
     (table, notes)
 }
@@ -280,7 +305,7 @@ fn agents_table(page: &Page<Agent>) -> (Table, Vec<String>) {
         });
         table.add_row([
             marked(&agent.name, &agent.state, agent.state != "available"),
-            endpoints(&agent.endpoints, agent.endpoints_total),
+            format_endpoint_names(&agent.endpoints, agent.endpoints_total),
             marked(&agent.version, "outdated", agent.outdated),
             agent.address.map(|address| address.to_string()).unwrap_or_default(),
             agent.subject.clone().unwrap_or_default(),
@@ -293,29 +318,29 @@ fn agents_table(page: &Page<Agent>) -> (Table, Vec<String>) {
 }
 
 /// Returns the node, agent, address, version and subject.
-fn cells(who: &Participants) -> [String; 5] {
+fn participant_cells(who: &Participants) -> [String; 5] {
     let Participants { node, agent, address, version, subject } = who.clone();
     [node, agent, address.map(|it| it.to_string()), version, subject].map(Option::unwrap_or_default)
 }
 
-fn message(item: &Item) -> String {
+fn format_message(item: &Item) -> String {
     item.message.clone() + if is_unverified(item) { "*" } else { "" }
 }
 
-fn details(item: &Item) -> String {
+fn format_message_with_count(item: &Item) -> String {
     if item.count < 2 || item.event == "reported" {
-        return message(item);
+        return format_message(item);
     }
-    format!("{} ({} times until {})", message(item), item.count, time(item.last_ms))
+    format!("{} ({} times until {})", format_message(item), item.count, format_time(item.last_ms))
 }
 
 /// Returns an item's reason and its hint, if it has both.
-fn hint(item: &Item) -> Option<(&Text, &Text)> {
+fn reason_and_hint(item: &Item) -> Option<(&Text, &Text)> {
     item.reason.as_ref().zip(item.hint.as_ref())
 }
 
 /// Returns one line for each different reason and hint.
-fn hints<'a>(all: impl IntoIterator<Item = (&'a Text, &'a Text)>) -> Vec<String> {
+fn hint_lines<'a>(all: impl IntoIterator<Item = (&'a Text, &'a Text)>) -> Vec<String> {
     let mut hints: Vec<_> =
         all.into_iter().map(|(reason, hint)| format!("{reason}: {hint}")).collect();
     hints.sort_unstable();
@@ -323,22 +348,23 @@ fn hints<'a>(all: impl IntoIterator<Item = (&'a Text, &'a Text)>) -> Vec<String>
     hints
 }
 
-fn endpoints(names: &[String], total: usize) -> String {
-    let shown = names[..names.len().min(ENDPOINTS_SHOWN)].join(", ");
-    shown + &and_more(total.saturating_sub(ENDPOINTS_SHOWN))
+fn format_endpoint_names(names: &[String], total: usize) -> String {
+    let shown = names[..names.len().min(ENDPOINTS_PER_CELL_MAX)].join(", ");
+    shown + &format_omitted_count(total.saturating_sub(ENDPOINTS_PER_CELL_MAX))
 }
 
 fn is_unverified(item: &Item) -> bool {
     item.source == "unverified"
 }
 
-fn time(millis: u64) -> String {
+fn format_time(millis: u64) -> String {
     Clock::local(millis / 1_000).unwrap_or_default()
 }
 
 /// The maximum number of endpoints in one cell.
-const ENDPOINTS_SHOWN: usize = 3;
-const TOO_OLD: &str = "this node has no history, because its version is too old; upgrade it";
+const ENDPOINTS_PER_CELL_MAX: usize = 3;
+const NODE_TOO_OLD_MESSAGE: &str =
+    "this node has no history, because its version is too old; upgrade it";
 const UNVERIFIED_MESSAGE: &str =
     "* unverified: matched only by address or by the requested name, so it may be another agent";
 

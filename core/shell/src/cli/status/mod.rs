@@ -14,7 +14,7 @@ mod view;
 use super::admin::{self, Session};
 use super::manage::audit;
 use super::{flag, option};
-use crate::cli::table::width;
+use crate::cli::table::terminal_width;
 use clap::{Arg, ArgMatches, Command};
 use endpoint_access::EndpointAccess;
 use pico_io::config::Refusal;
@@ -63,15 +63,24 @@ pub(super) fn command() -> Command {
         .args(shared.clone())
         .args(admin::arguments().map(|arg| arg.hide_short_help(true)))
         .args_conflicts_with_subcommands(true)
-        .subcommand(traffic::top(sub("top", "Show the busiest, slowest and failing endpoints")))
-        .subcommand(traffic::failures(sub("failures", "List recent failed and slow requests")))
+        .subcommand(traffic::add_top_args(sub(
+            "top",
+            "Show the busiest, slowest and failing endpoints",
+        )))
+        .subcommand(traffic::add_failures_args(sub(
+            "failures",
+            "List recent failed and slow requests",
+        )))
         .subcommand(sub("nodes", "List the cluster's nodes and the links to them").arg(&limit))
         .subcommand(
-            history::offline(sub("endpoints", "List the endpoints and the nodes that serve them"))
-                .args([&limit, &named]),
+            history::add_offline_args(sub(
+                "endpoints",
+                "List the endpoints and the nodes that serve them",
+            ))
+            .args([&limit, &named]),
         )
-        .subcommand(history::agents(replicated("agents", "List the connected agents")))
-        .subcommand(history::history(replicated(
+        .subcommand(history::add_agents_args(replicated("agents", "List the connected agents")))
+        .subcommand(history::add_history_args(replicated(
             "history",
             "Show when and why agents came and went",
         )))
@@ -88,21 +97,25 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     };
     let open = || Session::open::<P>(matches);
     if name == "audit" {
-        return show(open()?, matches, |session| audit::fetch(matches, session));
+        return print_or_watch(open()?, matches, |session| audit::fetch(matches, session));
     }
     if let "top" | "failures" = name {
         let query = traffic::Query::new(Some(name), matches)?;
-        return show(open()?, matches, |session| Ok(query.fetch(session, width())?));
+        return print_or_watch(open()?, matches, |session| {
+            Ok(query.fetch(session, terminal_width())?)
+        });
     }
     if let Some(query) = history::Query::new(name, matches)? {
-        return show(open()?, matches, |session| Ok(query.fetch(session, width())?));
+        return print_or_watch(open()?, matches, |session| {
+            Ok(query.fetch(session, terminal_width())?)
+        });
     }
-    let query = query(name, matches)?;
-    show(open()?, matches, |session| query.fetch(session, width()))
+    let query = build_query(name, matches)?;
+    print_or_watch(open()?, matches, |session| query.fetch(session, terminal_width()))
 }
 
 /// Prints the text that `fetch` returns: once, or repeatedly with `--watch`.
-fn show(
+fn print_or_watch(
     mut session: Session,
     matches: &ArgMatches,
     fetch: impl Fn(&mut Session) -> Result<String, Failure>,
@@ -124,9 +137,9 @@ fn show(
     Ok(())
 }
 
-fn query(name: &str, matches: &ArgMatches) -> Result<Query, Refusal> {
+fn build_query(name: &str, matches: &ArgMatches) -> Result<Query, Refusal> {
     let text = |name: &str| matches.try_get_one::<String>(name).ok().flatten().cloned();
-    let limit = limit(matches)?;
+    let limit = row_limit(matches)?;
     let node = text("node");
     if let Some(node) = &node
         && (node.is_empty() || !node.bytes().all(is_name_byte))
@@ -144,7 +157,7 @@ fn query(name: &str, matches: &ArgMatches) -> Result<Query, Refusal> {
 }
 
 /// Returns the maximum number of rows.
-fn limit(matches: &ArgMatches) -> Result<usize, Refusal> {
+fn row_limit(matches: &ArgMatches) -> Result<usize, Refusal> {
     matches.try_get_one::<String>("limit").ok().flatten().map_or(Ok(DEFAULT_ROWS), |text| {
         let number = text.parse().ok().filter(|number| *number > 0);
         let why = || Refusal(format!("--limit: expected a number of at least 1, not {text:?}"));
@@ -162,11 +175,11 @@ impl Query {
     fn fetch(&self, session: &mut Session, width: Option<usize>) -> Result<String, Failure> {
         let search = self.path.strip_prefix("endpoints").filter(|_| !self.json);
         let search = search.map(|id| id.trim_start_matches('/'));
-        let problems = search.map(|id| traffic::problems(session, id)).unwrap_or_default();
+        let problems = search.map(|id| traffic::fetch_problems(session, id)).unwrap_or_default();
         let reach =
             search.map(|id| EndpointAccess::fetch(session, id, self.limit)).unwrap_or_default();
         let ask = &mut |limit: Option<usize>, after: Option<&str>| {
-            let answer = session.get(&self.target(limit, after));
+            let answer = session.get(&self.request_target(limit, after));
             answer.map_err(|error| match self.path.strip_prefix("endpoints/") {
                 Some(endpoint) if error.kind() == io::ErrorKind::NotFound => {
                     let why = format!(
@@ -178,21 +191,23 @@ impl Query {
             })
         };
         if self.json {
-            return Ok(ask(self.limit.map(|limit| limit.min(PAGE_MAX)), None)?);
+            return Ok(ask(self.limit.map(|limit| limit.min(PAGE_ROWS_MAX)), None)?);
         }
         Ok(match &*self.path {
-            "nodes" => view::nodes(ask, self.limit, width)?,
-            "endpoints" => view::endpoints(ask, self.limit, width, &problems, &reach)?,
-            "tunnels" => view::tunnels(ask, self.limit, width)?,
-            "certificates" => certificates::view(ask, self.limit.unwrap_or(DEFAULT_ROWS), width)?,
-            "gossip" => view::gossip(ask, width)?,
-            "revocations" => view::revocations(ask, self.limit, width)?,
-            _ => view::endpoint(ask, width, &problems, &reach)?,
+            "nodes" => view::format_nodes(ask, self.limit, width)?,
+            "endpoints" => view::format_endpoints(ask, self.limit, width, &problems, &reach)?,
+            "tunnels" => view::format_tunnels(ask, self.limit, width)?,
+            "certificates" => {
+                certificates::format_certificates(ask, self.limit.unwrap_or(DEFAULT_ROWS), width)?
+            }
+            "gossip" => view::format_gossip(ask, width)?,
+            "revocations" => view::format_revocations(ask, self.limit, width)?,
+            _ => view::format_endpoint(ask, width, &problems, &reach)?,
         })
     }
 
     /// Builds the request path and query string for one page.
-    fn target(&self, limit: Option<usize>, after: Option<&str>) -> String {
+    fn request_target(&self, limit: Option<usize>, after: Option<&str>) -> String {
         let mut target = format!("/status/{}", self.path);
         let limit = limit.map(|limit| limit.to_string());
         let parameters =
@@ -210,7 +225,7 @@ impl Query {
 /// The default number of rows to show.
 const DEFAULT_ROWS: usize = 100;
 /// The maximum number of rows that the status API returns in one page.
-const PAGE_MAX: usize = 1_000;
+const PAGE_ROWS_MAX: usize = 1_000;
 /// The refresh interval of `--watch`.
 const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 

@@ -1,9 +1,9 @@
 //! Requests and formats the list of problems that a node has computed.
 
-use super::units::and_more;
+use super::units::format_omitted_count;
 use super::view::{self, with_protocol};
 use crate::cli::admin::Session;
-use crate::cli::table::wrapped;
+use crate::cli::table::wrap_indented;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use pico_core::internal::api::Envelope;
 use pico_core::internal::api::problems::{AffectedResource, Problem, Problems};
@@ -22,8 +22,9 @@ pub(super) fn fetch(session: &mut Session, node: Option<&str>) -> io::Result<Opt
 }
 
 /// Returns the fields of both responses as one object, which is incomplete if either is.
-pub(super) fn merge(traffic: &str, problems: &str) -> io::Result<String> {
-    let mut both: [Map<String, Value>; 2] = [view::read(traffic)?, view::read(problems)?];
+pub(super) fn merge_responses(traffic: &str, problems: &str) -> io::Result<String> {
+    let mut both: [Map<String, Value>; 2] =
+        [view::parse_response(traffic)?, view::parse_response(problems)?];
     if both[0].get("complete") == Some(&Value::Bool(false)) {
         both.reverse();
     }
@@ -31,18 +32,19 @@ pub(super) fn merge(traffic: &str, problems: &str) -> io::Result<String> {
 }
 
 /// Lists each problem with its hint.
-pub(super) fn section(found: &Envelope<Problems>, width: Option<usize>) -> String {
+pub(super) fn format_problems(found: &Envelope<Problems>, width: Option<usize>) -> String {
     let mut text = String::from(match (found.fields.problems.is_empty(), found.complete) {
         (false, _) => "Needs attention:",
         (true, true) => "Nothing needs attention.",
         (true, false) => "No problems were found in the available data.",
     });
     for problem in &found.fields.problems {
-        let more = full_list(problem).map(|command| format!("to list all: pico status {command}"));
+        let more =
+            full_list_command(problem).map(|command| format!("to list all: pico status {command}"));
         let notes = problem.hint.as_deref().into_iter().chain(more.as_deref());
         let notes = notes.map(|note| format!("    {note}"));
         for line in [headline(problem, found.time)].into_iter().chain(notes) {
-            text.extend(["\n", &wrapped(&escape(&line), 4, width.unwrap_or(usize::MAX))]);
+            text.extend(["\n", &wrap_indented(&escape(&line), 4, width.unwrap_or(usize::MAX))]);
         }
     }
     text
@@ -50,8 +52,8 @@ pub(super) fn section(found: &Envelope<Problems>, width: Option<usize>) -> Strin
 
 fn headline(problem: &Problem, now: u64) -> String {
     let Problem { kind, message, total, affected, .. } = problem;
-    let names = affected.iter().map(name).collect::<Vec<_>>().join(", ");
-    let more = and_more(total.saturating_sub(affected.len()));
+    let names = affected.iter().map(resource_name).collect::<Vec<_>>().join(", ");
+    let more = format_omitted_count(total.saturating_sub(affected.len()));
     let state = match &**kind {
         "offline" | "stopped" | "failing" | "unhealthy" | "slow" | "refused" => {
             format!(" {} {kind}", if *total == 1 { "is" } else { "are" })
@@ -69,7 +71,9 @@ fn headline(problem: &Problem, now: u64) -> String {
     format!("  {names}{more}{state}: {message}{time}")
 }
 
-fn name(AffectedResource { name, protocol, possible_endpoint, .. }: &AffectedResource) -> String {
+fn resource_name(
+    AffectedResource { name, protocol, possible_endpoint, .. }: &AffectedResource,
+) -> String {
     match possible_endpoint {
         Some(endpoint) => format!("{name} (possibly {endpoint})"),
         None => with_protocol(name.clone(), protocol.as_deref()),
@@ -77,7 +81,7 @@ fn name(AffectedResource { name, protocol, possible_endpoint, .. }: &AffectedRes
 }
 
 /// Returns the subcommand that lists the names that a problem omits.
-fn full_list(problem: &Problem) -> Option<String> {
+fn full_list_command(problem: &Problem) -> Option<String> {
     Some(match (&*problem.kind, problem.reason.as_deref()) {
         _ if problem.total <= problem.affected.len() => return None,
         ("failing" | "unhealthy" | "slow", _) | (_, Some("no_upstream")) => {

@@ -2,9 +2,9 @@
 
 use super::{DEFAULT_ROWS, Query, traffic, view};
 use crate::cli::admin::Session;
-use crate::cli::admin_target::Source;
+use crate::cli::admin_target::UrlSource;
 use crate::cli::login::describe_token;
-use crate::cli::table::width;
+use crate::cli::table::terminal_width;
 use clap::ArgMatches;
 use pico_core::internal::api::Identity;
 use pico_io::admin::json::Endpoints;
@@ -16,11 +16,13 @@ use std::io;
 
 /// Summarizes the nodes, endpoints and traffic, or describes the profile of a user who has no admin access.
 pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
-    let target = Session::target(matches)?;
+    let target = Session::select_target(matches)?;
     let login = match &target.source {
-        Source::UserProfile(name, profile) => return describe_login(name, profile, NO_ACCESS),
-        Source::Tenant(name, profile) => Some((name.clone(), profile.clone())),
-        Source::Agent | Source::FlagOrDefault | Source::Discovered(_) => None,
+        UrlSource::ProfileWithoutAdmin(name, profile) => {
+            return describe_login(name, profile, NO_ACCESS);
+        }
+        UrlSource::TenantProfile(name, profile) => Some((name.clone(), profile.clone())),
+        UrlSource::AgentServer | UrlSource::FlagOrDefault | UrlSource::Discovered(_) => None,
     };
     let overview = traffic::Query::new(None, matches)?;
     let mut session = Session::open_target::<P>(matches, target)?;
@@ -32,9 +34,9 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
             result => drop(result?),
         }
     }
-    super::show(session, matches, |session| {
+    super::print_or_watch(session, matches, |session| {
         if matches.get_flag("json") {
-            return Ok(overview.fetch(session, width())?);
+            return Ok(overview.fetch(session, terminal_width())?);
         }
         let list = |name: &str| Query {
             path: name.into(),
@@ -42,24 +44,25 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
             limit: Some(DEFAULT_ROWS),
             json: false,
         };
-        let mut sections = vec![match tenant(session)? {
+        let mut sections = vec![match fetch_tenant_name(session)? {
             Some(name) => format!("Tenant {}\n", log::escape(&name)),
-            None => list("nodes").fetch(session, width())?,
+            None => list("nodes").fetch(session, terminal_width())?,
         }];
-        let endpoints: Endpoints = view::read(&session.get("/status/endpoints?limit=1")?)?;
+        let endpoints: Endpoints =
+            view::parse_response(&session.get("/status/endpoints?limit=1")?)?;
         if endpoints.total <= ENDPOINTS_LISTED_MAX {
-            sections.push(list("endpoints").fetch(session, width())?);
+            sections.push(list("endpoints").fetch(session, terminal_width())?);
         }
-        sections.push(overview.fetch(session, width())?);
+        sections.push(overview.fetch(session, terminal_width())?);
         Ok(sections.join("\n"))
     })
 }
 
 /// Returns the caller's name if the caller is a tenant. Older nodes have no tenants.
-fn tenant(session: &mut Session) -> io::Result<Option<String>> {
+fn fetch_tenant_name(session: &mut Session) -> io::Result<Option<String>> {
     match session.get("/whoami") {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        result => Ok(view::read::<Identity>(&result?)?.tenant),
+        result => Ok(view::parse_response::<Identity>(&result?)?.tenant),
     }
 }
 

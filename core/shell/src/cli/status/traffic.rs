@@ -1,10 +1,10 @@
 //! `pico status`, `pico status top` and `pico status failures`: the traffic of the whole cluster.
 
-use super::units::{age, latency, percent, rate, size};
+use super::units::{format_age, format_latency, format_percent, format_rate, format_size};
 use super::{endpoint_access, is_name_byte, missing, problems, view};
 use crate::cli::admin::Session;
 use crate::cli::option;
-use crate::cli::table::{Table, entries, wrapped};
+use crate::cli::table::{Table, format_key_values, wrap_indented};
 use pico_io::config::{Refusal, parse_count, parse_positive_duration};
 
 use clap::{Arg, ArgMatches, Command};
@@ -18,11 +18,11 @@ use std::io;
 use std::time::Duration;
 
 /// The terminal width in columns, or `None` if the output is not a terminal.
-type Width = Option<usize>;
+type TerminalWidth = Option<usize>;
 
 /// A query for one of the traffic views.
 pub(super) struct Query {
-    target: String,
+    request_target: String,
     node: Option<String>,
     view: View,
     json: bool,
@@ -38,10 +38,10 @@ enum View {
 }
 
 /// The state and the cause of each endpoint that needs attention, by ID and protocol.
-pub(super) type Problems = BTreeMap<(String, String), String>;
+pub(super) type EndpointProblems = BTreeMap<(String, String), String>;
 
 /// Adds the arguments and the help of `pico status top`.
-pub(super) fn top(command: Command) -> Command {
+pub(super) fn add_top_args(command: Command) -> Command {
     let orders = ["name", "state", "requests", "errors", "latency", "bytes"];
     command.after_help(TOP_HELP).args([
         Arg::new("endpoint")
@@ -57,7 +57,7 @@ pub(super) fn top(command: Command) -> Command {
 }
 
 /// Adds the arguments and the help of `pico status failures`.
-pub(super) fn failures(command: Command) -> Command {
+pub(super) fn add_failures_args(command: Command) -> Command {
     let limit = "Maximum number of rows, up to 100 [default: 20]";
     command.after_help(FAILURES_HELP).args([
         Arg::new("endpoint").value_name("ENDPOINT").help("List only this endpoint's requests"),
@@ -87,7 +87,7 @@ impl Query {
         let limit = limit.map_err(|why| Refusal(format!("--limit: {why}")))?.or(rows);
         let parameters = [
             ("limit", limit.map(|limit| limit.to_string())),
-            ("window", given("since").as_deref().map(window).transpose()?),
+            ("window", given("since").as_deref().map(parse_window).transpose()?),
             ("sort", given("sort")),
             ("search", given("search")),
             ("endpoint", endpoint.filter(|_| view == View::Failures)),
@@ -100,28 +100,33 @@ impl Query {
             }
         }
         target.pop();
-        Ok(Self { target, node: given("node"), view, json: matches.get_flag("json") })
+        Ok(Self {
+            request_target: target,
+            node: given("node"),
+            view,
+            json: matches.get_flag("json"),
+        })
     }
 
     /// Runs the query once and returns the text to print.
-    pub(super) fn fetch(&self, session: &mut Session, width: Width) -> io::Result<String> {
-        let json = get(session, &self.target)?;
+    pub(super) fn fetch(&self, session: &mut Session, width: TerminalWidth) -> io::Result<String> {
+        let json = fetch_traffic(session, &self.request_target)?;
         let has_problems = self.view == View::Overview || self.view == View::Top && !self.json;
         let list_json =
             if has_problems { problems::fetch(session, self.node.as_deref())? } else { None };
         if self.json {
             return match list_json {
-                Some(more) => problems::merge(&json, &more),
+                Some(more) => problems::merge_responses(&json, &more),
                 None => Ok(json),
             };
         }
         match self.view {
             View::Overview | View::Top => {
-                overview(&json, list_json.as_deref(), self.view == View::Top, width)
+                format_overview(&json, list_json.as_deref(), self.view == View::Top, width)
             }
-            View::List => render(&json, |found| list(found, width)),
-            View::Endpoint => render(&json, |found| vec![details(found, width)]),
-            View::Failures => render(&json, |found| vec![failure_list(found, width)]),
+            View::List => render(&json, |found| format_endpoint_list(found, width)),
+            View::Endpoint => render(&json, |found| vec![format_details(found, width)]),
+            View::Failures => render(&json, |found| vec![format_failures(found, width)]),
         }
     }
 }
@@ -131,17 +136,17 @@ fn render<T: DeserializeOwned + Default>(
     json: &str,
     describe: impl Fn(&T) -> Vec<String>,
 ) -> io::Result<String> {
-    let found: Envelope<T> = view::read(json)?;
-    Ok(join(describe(&found.fields), &found.missing))
+    let found: Envelope<T> = view::parse_response(json)?;
+    Ok(join_sections(describe(&found.fields), &found.missing))
 }
 
-fn join(mut sections: Vec<String>, missing: &[MissingNode]) -> String {
+fn join_sections(mut sections: Vec<String>, missing: &[MissingNode]) -> String {
     sections.extend(missing::warning(missing));
     sections.iter().map(|one| one.trim_end()).collect::<Vec<_>>().join("\n\n")
 }
 
 /// Requests a traffic route, which an older node does not have.
-pub(super) fn get(session: &mut Session, target: &str) -> io::Result<String> {
+pub(super) fn fetch_traffic(session: &mut Session, target: &str) -> io::Result<String> {
     session.get(target).map_err(|error| {
         // Only the error for an unknown endpoint comes from the route itself.
         if error.kind() == io::ErrorKind::NotFound && !error.to_string().starts_with("endpoint ") {
@@ -155,17 +160,19 @@ pub(super) fn get(session: &mut Session, target: &str) -> io::Result<String> {
 
 /// Returns the problems of the endpoints whose ID contains `search`. There are none if the node
 /// does not record traffic.
-pub(super) fn problems(session: &mut Session, search: &str) -> Problems {
+pub(super) fn fetch_problems(session: &mut Session, search: &str) -> EndpointProblems {
     let target =
         format!("/status/traffic/endpoints?state=attention&sort=state&limit=1000&search={search}");
-    let found: List = session.get(&target).and_then(|json| view::read(&json)).unwrap_or_default();
+    let found: List =
+        session.get(&target).and_then(|json| view::parse_response(&json)).unwrap_or_default();
     // The tables of endpoints already show unavailable agents.
     let rows = found.endpoints.iter().filter(|row| row.state != "unhealthy");
-    rows.map(|row| ((row.endpoint.clone(), row.protocol.to_string()), state(row))).collect()
+    rows.map(|row| ((row.endpoint.clone(), row.protocol.to_string()), describe_state(row)))
+        .collect()
 }
 
 /// Converts the value of `--since` to seconds.
-fn window(since: &str) -> Result<String, Refusal> {
+fn parse_window(since: &str) -> Result<String, Refusal> {
     let seconds =
         parse_positive_duration(since).map_err(|why| Refusal(format!("--since: {why}")))?.as_secs();
     if !(10..=900).contains(&seconds) {
@@ -174,37 +181,41 @@ fn window(since: &str) -> Result<String, Refusal> {
     Ok(seconds.to_string())
 }
 
-fn overview(
+fn format_overview(
     traffic: &str,
     problems: Option<&str>,
     with_lists: bool,
-    width: Width,
+    width: TerminalWidth,
 ) -> io::Result<String> {
-    let Envelope::<Summary> { fields: mut found, mut missing, .. } = view::read(traffic)?;
+    let Envelope::<Summary> { fields: mut found, mut missing, .. } = view::parse_response(traffic)?;
     let mut sections = Vec::new();
     if let Some(json) = problems {
-        let list: Envelope<api::problems::Problems> = view::read(json)?;
+        let list: Envelope<api::problems::Problems> = view::parse_response(json)?;
         // The traffic's own count omits endpoints without requests, and includes clean shutdowns.
         found.states.insert("offline".into(), list.fields.lost_endpoints);
-        sections.push(problems::section(&list, width));
+        sections.push(problems::format_problems(&list, width));
         if missing.is_empty() {
             missing = list.missing;
         }
     } else {
-        sections.extend(problem_endpoints(&found, width).into_iter().chain([TOO_OLD.into()]));
+        sections.extend(
+            format_problem_endpoints(&found, width)
+                .into_iter()
+                .chain([NODE_TOO_OLD_MESSAGE.into()]),
+        );
     }
-    sections.insert(0, entries(&totals(&found), width));
+    sections.insert(0, format_key_values(&summary_entries(&found), width));
     let lists =
         [("Busiest", &found.busiest), ("Slowest", &found.slowest), ("Most errors", &found.failing)];
     let lists = lists.into_iter().filter(|(_, rows)| with_lists && !rows.is_empty());
-    sections.extend(lists.map(|(title, rows)| format!("{title}:\n{}", table(rows, width))));
+    sections.extend(lists.map(|(title, rows)| format!("{title}:\n{}", format_table(rows, width))));
     sections.extend(found.approximate.then(|| APPROXIMATE_MESSAGE.into()));
-    Ok(join(sections, &missing))
+    Ok(join_sections(sections, &missing))
 }
 
-fn list(found: &List, width: Width) -> Vec<String> {
+fn format_endpoint_list(found: &List, width: TerminalWidth) -> Vec<String> {
     let (rows, total) = (&found.endpoints, found.total);
-    let mut sections = vec![table(rows, width) + if rows.is_empty() { "none" } else { "" }];
+    let mut sections = vec![format_table(rows, width) + if rows.is_empty() { "none" } else { "" }];
     if found.next.is_some() {
         sections.push(format!("showing {} of {total} rows; use --limit or --search", rows.len()));
     }
@@ -213,19 +224,19 @@ fn list(found: &List, width: Width) -> Vec<String> {
 }
 
 /// Summarizes the endpoints and the traffic of the cluster.
-fn totals(found: &Summary) -> Vec<(&'static str, String)> {
+fn summary_entries(found: &Summary) -> Vec<(&'static str, String)> {
     let states = ["offline", "failing", "unhealthy", "slow", "ok", "idle"];
     let states =
         view::format_counts(states.map(|state| (state, *found.states.get(state).unwrap_or(&0))));
     let mut lines = vec![("endpoints", if states.is_empty() { "none".into() } else { states })];
-    lines.extend(traffic(&found.traffic, found.window_seconds));
+    lines.extend(traffic_entries(&found.traffic, found.window_seconds));
     let unknown = found.unknown_requests;
     let line = format!("{unknown} for unknown endpoints; see pico status failures");
     lines.extend((unknown > 0).then_some(("unrouted", line)));
     lines
 }
 
-fn traffic(traffic: &Traffic, window_seconds: f64) -> Vec<(&'static str, String)> {
+fn traffic_entries(traffic: &Traffic, window_seconds: f64) -> Vec<(&'static str, String)> {
     // The window also includes the part of the current step that has passed.
     let seconds =
         Duration::try_from_secs_f64(window_seconds).unwrap_or_default().as_secs() / 10 * 10;
@@ -234,37 +245,41 @@ fn traffic(traffic: &Traffic, window_seconds: f64) -> Vec<(&'static str, String)
     } else {
         format!("{seconds}s")
     };
-    let (totals, current, open) = (&traffic.totals, rate(traffic.current_rate), traffic.open);
+    let (totals, current, open) =
+        (&traffic.totals, format_rate(traffic.current_rate), traffic.open);
     let requests =
         format!("{} in the last {window}; now {current}/s, {open} open", totals.requests);
     let mut lines = vec![("requests", requests)];
     if totals.requests > 0 {
-        lines.push(("errors", format!("{} ({})", totals.errors, percent(traffic.error_ratio))));
+        lines.push((
+            "errors",
+            format!("{} ({})", totals.errors, format_percent(traffic.error_ratio)),
+        ));
     }
     let mut causes: Vec<_> = traffic.causes.iter().map(|(code, count)| (&**code, *count)).collect();
     causes.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
     lines.extend((!causes.is_empty()).then(|| ("causes", view::format_counts(causes))));
     if traffic.max_ms.is_some() {
         let [p50, p95, p99, max] =
-            [totals.p50_ms, totals.p95_ms, totals.p99_ms, traffic.max_ms].map(latency);
+            [totals.p50_ms, totals.p95_ms, totals.p99_ms, traffic.max_ms].map(format_latency);
         lines.push(("latency", format!("p50 {p50}, p95 {p95}, p99 {p99}, max {max}")));
     }
-    let (received, sent) = (size(totals.bytes_in), size(totals.bytes_out));
+    let (received, sent) = (format_size(totals.bytes_in), format_size(totals.bytes_out));
     lines.push(("bytes", format!("{received} from clients, {sent} to clients")));
     lines
 }
 
 /// Lists the endpoints whose traffic needs attention, for a node that has no list of problems.
-fn problem_endpoints(found: &Summary, width: Width) -> Option<String> {
+fn format_problem_endpoints(found: &Summary, width: TerminalWidth) -> Option<String> {
     found.attention.first()?;
     let mut section = "Needs attention:\n".to_owned();
     for row in &found.attention {
         let [diagnosis, remedy] =
             [row.diagnosis.as_deref(), row.remedy.as_deref()].map(Option::unwrap_or_default);
-        let first = format!("  {} is {}: {diagnosis}", name(row), row.state);
+        let first = format!("  {} is {}: {diagnosis}", endpoint_label(row), row.state);
         for line in [first, format!("    {remedy}")] {
             let line = pico_io::log::escape(&line);
-            section += &(wrapped(&line, 4, width.unwrap_or(usize::MAX)) + "\n");
+            section += &(wrap_indented(&line, 4, width.unwrap_or(usize::MAX)) + "\n");
         }
     }
     let states = ["offline", "failing", "unhealthy", "slow"];
@@ -275,7 +290,7 @@ fn problem_endpoints(found: &Summary, width: Width) -> Option<String> {
     Some(section)
 }
 
-fn table(rows: &[Row], width: Width) -> String {
+fn format_table(rows: &[Row], width: TerminalWidth) -> String {
     let heads = &[
         "ENDPOINT",
         "REQUESTS>",
@@ -294,55 +309,55 @@ fn table(rows: &[Row], width: Width) -> String {
     for row in rows {
         let Traffic { totals, current_rate, error_ratio, open, .. } = &row.traffic;
         table.add_row([
-            name(row),
+            endpoint_label(row),
             totals.requests.to_string(),
-            rate(*current_rate),
-            percent(*error_ratio),
-            latency(totals.p50_ms),
-            latency(totals.p95_ms),
-            latency(totals.p99_ms),
-            size(totals.bytes_in),
-            size(totals.bytes_out),
+            format_rate(*current_rate),
+            format_percent(*error_ratio),
+            format_latency(totals.p50_ms),
+            format_latency(totals.p95_ms),
+            format_latency(totals.p99_ms),
+            format_size(totals.bytes_in),
+            format_size(totals.bytes_out),
             open.to_string(),
-            state(row),
+            describe_state(row),
         ]);
     }
-    table.text(width)
+    table.render(width)
 }
 
-fn details(Detail { row, window_seconds, .. }: &Detail, width: Width) -> String {
+fn format_details(Detail { row, window_seconds, .. }: &Detail, width: TerminalWidth) -> String {
     let mut lines = vec![
-        ("endpoint", name(row)),
-        ("state", if row.state == "ok" { state(row) } else { row.state.to_string() }),
+        ("endpoint", endpoint_label(row)),
+        ("state", if row.state == "ok" { describe_state(row) } else { row.state.to_string() }),
     ];
-    lines.extend(endpoint_access::lines(row));
+    lines.extend(endpoint_access::detail_lines(row));
     lines.extend(row.diagnosis.clone().map(|text| ("diagnosis", text)));
     lines.extend(row.remedy.as_deref().map(|text| ("remedy", text.into())));
     let on = if row.nodes.is_empty() { "" } else { " on " };
     lines.push(("upstreams", format!("{}{on}{}", row.upstreams, row.nodes.join(", "))));
-    lines.extend(traffic(&row.traffic, *window_seconds));
-    entries(&lines, width)
+    lines.extend(traffic_entries(&row.traffic, *window_seconds));
+    format_key_values(&lines, width)
 }
 
-fn failure_list(found: &Requests, width: Width) -> String {
+fn format_failures(found: &Requests, width: TerminalWidth) -> String {
     let heads = &["AGE>", "REQUEST ID", "ENDPOINT", "STATUS>", "CAUSE", "TIME>", "NODE", "REQUEST"];
     let mut table = Table::new(heads).with_optional_columns(&["NODE", "REQUEST", "TIME", "STATUS"]);
     for request in &found.requests {
         table.add_row([
-            age(request.age_ms),
+            format_age(request.age_ms),
             request.id.clone(),
             endpoint_of(request),
             request.status.to_string(),
             request.cause.clone(),
-            latency(Some(request.total_ms)),
+            format_latency(Some(request.total_ms)),
             request.node.clone(),
             request_line(request),
         ]);
     }
-    table.text(width) + if table.len() == 0 { "none" } else { "" }
+    table.render(width) + if table.len() == 0 { "none" } else { "" }
 }
 
-fn name(row: &Row) -> String {
+fn endpoint_label(row: &Row) -> String {
     view::with_protocol(row.endpoint.clone(), Some(&row.protocol))
 }
 
@@ -355,7 +370,7 @@ pub(super) fn request_line(request: &Request) -> String {
 }
 
 /// Returns the state of a row, with the cause if the endpoint is failing.
-fn state(row: &Row) -> String {
+fn describe_state(row: &Row) -> String {
     match &*row.state {
         "failing" => format!("failing: {}", row.cause.as_deref().unwrap_or_default()),
         "ok" if is_all_4xx(&row.traffic) => "ok, but only 4xx".into(),
@@ -368,7 +383,7 @@ const fn is_all_4xx(traffic: &Traffic) -> bool {
     traffic.service_4xx > 0 && traffic.service_4xx >= traffic.totals.requests
 }
 
-const TOO_OLD: &str =
+const NODE_TOO_OLD_MESSAGE: &str =
     "this node is too old to list all problems; see pico status endpoints --offline";
 const APPROXIMATE_MESSAGE: &str =
     "approximate result: so many endpoints are active that each node reported only its top ones";

@@ -1,10 +1,10 @@
 //! Formats status API responses as tables.
 
-use super::PAGE_MAX;
+use super::PAGE_ROWS_MAX;
 use super::endpoint_access::{self, EndpointAccess};
-use super::traffic::Problems;
-use super::units::and_more;
-use crate::cli::table::{Table, entries};
+use super::traffic::EndpointProblems;
+use super::units::format_omitted_count;
+use crate::cli::table::{Table, format_key_values};
 use pico_io::admin::json::{
     Cluster, Endpoint, Endpoints, Gossip, Links, Nodes, Revocations, Tunnels,
 };
@@ -15,26 +15,31 @@ use std::fmt::{Display, Write as _};
 use std::io;
 
 /// A function that fetches one page of a list, given a row limit and the cursor to continue after.
-pub(super) type Fetch<'a> = &'a mut dyn FnMut(Option<usize>, Option<&str>) -> io::Result<String>;
+pub(super) type FetchPage<'a> =
+    &'a mut dyn FnMut(Option<usize>, Option<&str>) -> io::Result<String>;
 
 /// The maximum number of rows, if the result is a list.
-type Limit = Option<usize>;
+type RowLimit = Option<usize>;
 /// The terminal width in columns, or `None` if the output is not a terminal.
-type Width = Option<usize>;
+type TerminalWidth = Option<usize>;
 
 /// The pagination fields of one page of a list.
-struct Page {
+struct Pagination {
     total: usize,
-    next: Option<String>,
+    next_cursor: Option<String>,
     complete: bool,
 }
 
 /// Formats the output of `pico status nodes`.
-pub(super) fn nodes(fetch: Fetch<'_>, limit: Limit, width: Width) -> io::Result<String> {
+pub(super) fn format_nodes(
+    fetch: FetchPage<'_>,
+    limit: RowLimit,
+    width: TerminalWidth,
+) -> io::Result<String> {
     let heads = &["NODE", "STATE", "ADDRESS", "VERSION", "ENDPOINTS>", "RTT>", "LINKS", "AGE>"];
     let table =
         Table::new(heads).with_optional_columns(&["VERSION", "RTT", "LINKS", "AGE", "ADDRESS"]);
-    list(fetch, limit, width, table, |table, found: Nodes| {
+    format_paged_table(fetch, limit, width, table, |table, found: Nodes| {
         for node in found.nodes {
             let Links { up, dialing, avoided } = node.links;
             table.add_row([
@@ -48,89 +53,104 @@ pub(super) fn nodes(fetch: Fetch<'_>, limit: Limit, width: Width) -> io::Result<
                 node.age_seconds.map(format_seconds).unwrap_or_default(),
             ]);
         }
-        Page { total: found.total, next: found.next, complete: found.complete }
+        Pagination { total: found.total, next_cursor: found.next, complete: found.complete }
     })
 }
 
 /// Formats the output of `pico status endpoints`.
-pub(super) fn endpoints(
-    fetch: Fetch<'_>,
-    limit: Limit,
-    width: Width,
-    problems: &Problems,
+pub(super) fn format_endpoints(
+    fetch: FetchPage<'_>,
+    limit: RowLimit,
+    width: TerminalWidth,
+    problems: &EndpointProblems,
     reach: &EndpointAccess,
 ) -> io::Result<String> {
     let table = Table::new(&["ENDPOINT", "UPSTREAMS>", "NODES", "URL", "ACCESS"])
         .with_optional_columns(&["NODES"]);
-    list(fetch, limit, width, table, |table, found: Endpoints| {
+    format_paged_table(fetch, limit, width, table, |table, found: Endpoints| {
         for row in found.endpoints {
-            let more = and_more(row.nodes_total.saturating_sub(row.nodes.len()));
+            let more = format_omitted_count(row.nodes_total.saturating_sub(row.nodes.len()));
             let nodes = row.nodes.join(", ") + &more;
-            let problem = problem(problems, &row.endpoint, row.protocol.as_deref());
+            let problem = endpoint_problem(problems, &row.endpoint, row.protocol.as_deref());
             let problem = problem.map(|state| format!(" ({state})")).unwrap_or_default();
             let known = reach.get(&row.endpoint, row.protocol.as_deref());
             let url = known.and_then(|it| it.urls.first().cloned()).unwrap_or_default();
-            let access = known.and_then(endpoint_access::access).unwrap_or_default();
+            let access = known.and_then(endpoint_access::describe_access).unwrap_or_default();
             let endpoint = with_protocol(row.endpoint, row.protocol.as_deref());
-            let endpoint = endpoint + &problem + &format_avoided(row.unavailable, row.ejected);
+            let endpoint =
+                endpoint + &problem + &format_avoided_upstreams(row.unavailable, row.ejected);
             table.add_row([endpoint, row.upstreams.to_string(), nodes, url, access]);
         }
-        Page { total: found.total, next: found.next, complete: true }
+        Pagination { total: found.total, next_cursor: found.next, complete: true }
     })
 }
 
 /// Formats the output of `pico status endpoints ENDPOINT`.
-pub(super) fn endpoint(
-    fetch: Fetch<'_>,
-    width: Width,
-    problems: &Problems,
+pub(super) fn format_endpoint(
+    fetch: FetchPage<'_>,
+    width: TerminalWidth,
+    problems: &EndpointProblems,
     reach: &EndpointAccess,
 ) -> io::Result<String> {
     let table = Table::new(&["NODE", "STATE", "UPSTREAMS>"]);
     let (mut note, mut lines) = (None, Vec::new());
-    let text = list(fetch, None, width, table, |table, found: Endpoint| {
+    let text = format_paged_table(fetch, None, width, table, |table, found: Endpoint| {
         let (id, protocol) = (&found.endpoint, found.protocol.as_deref());
-        lines = reach.get(id, protocol).map(endpoint_access::lines).unwrap_or_default();
-        let state = problem(problems, id, protocol);
+        lines = reach.get(id, protocol).map(endpoint_access::detail_lines).unwrap_or_default();
+        let state = endpoint_problem(problems, id, protocol);
         note = state.map(|state| format!("{id} is {state}; see pico status top {id}"));
         for target in found.places {
             let node = mark_local_node(target.node, target.this);
-            let state = target.state + &format_avoided(target.unavailable, target.ejected);
+            let state =
+                target.state + &format_avoided_upstreams(target.unavailable, target.ejected);
             table.add_row([node, state, target.upstreams.to_string()]);
         }
-        Page { total: found.nodes_total, next: None, complete: true }
+        Pagination { total: found.nodes_total, next_cursor: None, complete: true }
     })?;
-    let text = if lines.is_empty() { text } else { text + "\n" + &entries(&lines, width) };
+    let text =
+        if lines.is_empty() { text } else { text + "\n" + &format_key_values(&lines, width) };
     Ok(text + &note.map(|note| format!("\n{}\n", pico_io::log::escape(&note))).unwrap_or_default())
 }
 
 /// Returns the state of an endpoint if its traffic shows a problem.
-fn problem<'a>(problems: &'a Problems, id: &str, protocol: Option<&str>) -> Option<&'a String> {
+fn endpoint_problem<'a>(
+    problems: &'a EndpointProblems,
+    id: &str,
+    protocol: Option<&str>,
+) -> Option<&'a String> {
     problems.get(&(id.into(), protocol?.into()))
 }
 
 /// Formats the output of `pico status revocations`.
-pub(super) fn revocations(fetch: Fetch<'_>, limit: Limit, width: Width) -> io::Result<String> {
+pub(super) fn format_revocations(
+    fetch: FetchPage<'_>,
+    limit: RowLimit,
+    width: TerminalWidth,
+) -> io::Result<String> {
     let table = Table::new(&["TYPE", "NAME", "REVOKED", "UNTIL", "ISSUER"])
         .with_optional_columns(&["REVOKED"]);
-    list(fetch, limit, width, table, |table, found: Revocations| {
+    format_paged_table(fetch, limit, width, table, |table, found: Revocations| {
         for one in found.revocations {
             let date = |seconds| Clock::utc(u64::from(seconds)).unwrap_or_default();
             let until = if one.is_permanent() { "never".into() } else { date(one.until) };
             let issuer = one.issuer.unwrap_or_else(|| "*".into());
             table.add_row([one.of, one.name, date(one.at), until, issuer]);
         }
-        Page { total: found.total, next: found.next, complete: true }
+        Pagination { total: found.total, next_cursor: found.next, complete: true }
     })
 }
 
 /// Formats the output of `pico status tunnels`.
-pub(super) fn tunnels(fetch: Fetch<'_>, limit: Limit, width: Width) -> io::Result<String> {
+pub(super) fn format_tunnels(
+    fetch: FetchPage<'_>,
+    limit: RowLimit,
+    width: TerminalWidth,
+) -> io::Result<String> {
     let heads =
         &["ENDPOINT", "TUNNEL", "AGENT", "SOFTWARE", "FROM", "SUBJECT", "CALLS>", "RTT>", "AGE>"];
     let spare = &["SOFTWARE", "TUNNEL", "RTT", "SUBJECT", "FROM", "AGENT"];
     let table = Table::new(heads).with_optional_columns(spare);
-    list(fetch, limit, width, table, |table, found: Tunnels| {
+    format_paged_table(fetch, limit, width, table, |table, found: Tunnels| {
         for tunnel in found.tunnels {
             // Older nodes report only whether a tunnel is paused.
             let state = tunnel.state.or(tunnel.paused.and_then(|is| is.then(|| "paused".into())));
@@ -150,30 +170,30 @@ pub(super) fn tunnels(fetch: Fetch<'_>, limit: Limit, width: Width) -> io::Resul
                 format_seconds(tunnel.age_seconds),
             ]);
         }
-        Page { total: found.total, next: found.next, complete: found.complete }
+        Pagination { total: found.total, next_cursor: found.next, complete: found.complete }
     })
 }
 
 /// Fetches pages until the list ends or `limit` rows are reached, and formats them as one table.
-fn list<T: DeserializeOwned>(
-    fetch: Fetch<'_>,
-    limit: Limit,
-    width: Width,
+fn format_paged_table<T: DeserializeOwned>(
+    fetch: FetchPage<'_>,
+    limit: RowLimit,
+    width: TerminalWidth,
     mut table: Table,
-    mut fill: impl FnMut(&mut Table, T) -> Page,
+    mut fill: impl FnMut(&mut Table, T) -> Pagination,
 ) -> io::Result<String> {
     let (mut left, mut after, mut complete) = (limit, None::<String>, true);
-    let Page { total, next, .. } = loop {
-        let wanted = left.map(|left| left.min(PAGE_MAX));
-        let found = fill(&mut table, read(&fetch(wanted, after.as_deref())?)?);
+    let Pagination { total, next_cursor: next, .. } = loop {
+        let wanted = left.map(|left| left.min(PAGE_ROWS_MAX));
+        let found = fill(&mut table, parse_response(&fetch(wanted, after.as_deref())?)?);
         complete &= found.complete;
-        left = left.map(|left| left.saturating_sub(PAGE_MAX));
-        if left == Some(0) || found.next.is_none() {
+        left = left.map(|left| left.saturating_sub(PAGE_ROWS_MAX));
+        if left == Some(0) || found.next_cursor.is_none() {
             break found;
         }
-        after = found.next;
+        after = found.next_cursor;
     };
-    let mut text = table.text(width);
+    let mut text = table.render(width);
     if next.is_some() {
         let _ =
             writeln!(text, "\nshowing {} of {total} rows; use --limit to show more", table.len());
@@ -196,7 +216,7 @@ pub(super) fn with_protocol(endpoint: String, protocol: Option<&str>) -> String 
 }
 
 /// Formats the numbers of avoided upstreams as in ` (1 unavailable)`, or as nothing if both are 0.
-fn format_avoided(unavailable: Option<u64>, ejected: Option<u64>) -> String {
+fn format_avoided_upstreams(unavailable: Option<u64>, ejected: Option<u64>) -> String {
     let text = format_counts([
         ("unavailable", unavailable.unwrap_or(0)),
         ("ejected", ejected.unwrap_or(0)),
@@ -210,8 +230,8 @@ fn mark_local_node(node: String, this: bool) -> String {
 }
 
 /// Formats the output of `pico status gossip`.
-pub(super) fn gossip(fetch: Fetch<'_>, width: Width) -> io::Result<String> {
-    let found: Gossip = read(&fetch(None, None)?)?;
+pub(super) fn format_gossip(fetch: FetchPage<'_>, width: TerminalWidth) -> io::Result<String> {
+    let found: Gossip = parse_response(&fetch(None, None)?)?;
     let state = match (found.draining, found.ready) {
         (true, _) => "draining",
         (false, true) => "ready",
@@ -224,13 +244,13 @@ pub(super) fn gossip(fetch: Fetch<'_>, width: Width) -> io::Result<String> {
         ("endpoints", format!("{all} ({here} on this node)")),
     ];
     match found.cluster {
-        Some(cluster) => lines.extend(of_cluster(&cluster)),
+        Some(cluster) => lines.extend(cluster_entries(&cluster)),
         None => lines.push(("cluster", "none".into())),
     }
-    Ok(entries(&lines, width))
+    Ok(format_key_values(&lines, width))
 }
 
-fn of_cluster(cluster: &Cluster) -> Vec<(&'static str, String)> {
+fn cluster_entries(cluster: &Cluster) -> Vec<(&'static str, String)> {
     let Cluster { behind, sent, received, rejected, states, .. } = cluster;
     let behind = if behind.logs == 0 {
         "up to date".into()
@@ -260,7 +280,7 @@ fn of_cluster(cluster: &Cluster) -> Vec<(&'static str, String)> {
     ]
 }
 
-pub(super) fn read<T: DeserializeOwned>(text: &str) -> io::Result<T> {
+pub(super) fn parse_response<T: DeserializeOwned>(text: &str) -> io::Result<T> {
     let strange = |error| {
         io::Error::other(format!(
             "invalid response: {error}; check that --url points to an admin port"
@@ -303,8 +323,8 @@ mod tests {
         };
         for width in [60, 80, 120] {
             let shown = [
-                tunnels(&mut |_, _| Ok(list("tunnels", &tunnel)), Some(9), Some(width)),
-                nodes(&mut |_, _| Ok(list("nodes", &node)), Some(9), Some(width)),
+                format_tunnels(&mut |_, _| Ok(list("tunnels", &tunnel)), Some(9), Some(width)),
+                format_nodes(&mut |_, _| Ok(list("nodes", &node)), Some(9), Some(width)),
             ];
             for (table, matters) in
                 shown.into_iter().zip([["a-shop-with", "12345"], ["pico-0.", "suspect"]])

@@ -36,10 +36,10 @@ pub(super) fn command() -> Command {
         Arg::new(ENDPOINT_ARG)
             .value_name("ENDPOINT")
             .num_args(0..)
-            .value_parser(pattern)
+            .value_parser(parse_pattern)
             .help("Endpoint that the token grants access to; * matches any characters"),
-        file(KEYS_FILE, "The port's auth.keys-file; its first key signs the token")
-            .long(KEYS_FILE)
+        file(KEYS_FILE_ARG, "The port's auth.keys-file; its first key signs the token")
+            .long(KEYS_FILE_ARG)
             .required(true),
         option(PORT_ARG, "PORT", port)
             .value_parser(PossibleValuesParser::new(PORT_NAMES).map(|it| it.to_ascii_lowercase()))
@@ -48,7 +48,7 @@ pub(super) fn command() -> Command {
         option(SCOPE_ARG, "SCOPE", "What an admin token allows [default: full]")
             .value_parser(["read", "full"]),
         option(LIFETIME_ARG, "DURATION", "Time until the token expires")
-            .value_parser(lifetime)
+            .value_parser(parse_lifetime)
             .default_value("90d"),
         option(SUBJECT_ARG, "NAME", "Subject (sub) that identifies the token's holder in logs")
             .value_parser(NonEmptyStringValueParser::new()),
@@ -61,13 +61,13 @@ pub(super) fn command() -> Command {
         }
     });
     let show = Command::new("show").about("Print a token's claims and expiration time").args([
-        file(FILE, "File that contains the token or an invite, or - for standard input")
+        file(FILE_ARG, "File that contains the token or an invite, or - for standard input")
             .value_parser(file_or_invite)
             .required(true),
-        file(KEYS_FILE, "Also verify the token with the keys in this file").long(KEYS_FILE),
-        file(RULES_FILE, "Also check the token against each rule in this auth.rules-file")
-            .long(RULES_FILE)
-            .conflicts_with(KEYS_FILE),
+        file(KEYS_FILE_ARG, "Also verify the token with the keys in this file").long(KEYS_FILE_ARG),
+        file(RULES_FILE_ARG, "Also check the token against each rule in this auth.rules-file")
+            .long(RULES_FILE_ARG)
+            .conflicts_with(KEYS_FILE_ARG),
     ]);
     Command::new("token")
         .about("Create and inspect tokens for agents, clients and operators")
@@ -110,7 +110,7 @@ fn create(matches: &ArgMatches) -> Result<(), Failure> {
             return Err(Refusal(why.into()).into());
         }
     }
-    let file = matches.get_one::<PathBuf>(KEYS_FILE).cloned().unwrap_or_default();
+    let file = matches.get_one::<PathBuf>(KEYS_FILE_ARG).cloned().unwrap_or_default();
     let keys = read_key_file("--keys-file", &file).map_err(Refusal)?;
     let Some(key) = keys.first() else { return Ok(()) };
     let lifetime = matches.get_one::<Duration>(LIFETIME_ARG).copied().unwrap_or_default();
@@ -140,23 +140,23 @@ pub(super) fn issue_token(key: &Key, mut claims: Value, lifetime: Duration) -> i
 }
 
 /// Parses an endpoint pattern.
-pub(super) fn pattern(text: &str) -> Result<EndpointPattern, &'static str> {
+pub(super) fn parse_pattern(text: &str) -> Result<EndpointPattern, &'static str> {
     let expected = "expected letters, digits, '-', '.', '_' or '~', and at most one '*'";
     EndpointPattern::parse(&pico_core::internal::rules::clean(text)).map_err(|_| expected)
 }
 
 /// Parses the lifetime of a token.
-pub(super) fn lifetime(text: &str) -> Result<Duration, String> {
+pub(super) fn parse_lifetime(text: &str) -> Result<Duration, String> {
     let span = parse_long_duration(text)?;
     if span.as_secs() == 0 { Err("expected at least 1s".into()) } else { Ok(span) }
 }
 
 const ENDPOINT_ARG: &str = "endpoint";
-const FILE: &str = "file";
-const KEYS_FILE: &str = "keys-file";
+const FILE_ARG: &str = "file";
+const KEYS_FILE_ARG: &str = "keys-file";
 const LIFETIME_ARG: &str = "lifetime";
 const PORT_ARG: &str = "port";
-const RULES_FILE: &str = "rules-file";
+const RULES_FILE_ARG: &str = "rules-file";
 const SCOPE_ARG: &str = "scope";
 const SUBJECT_ARG: &str = "subject";
 

@@ -1,6 +1,6 @@
 //! `pico token show`: prints a token's claims and optionally verifies the token.
 
-use super::{FILE, KEYS_FILE, RULES_FILE};
+use super::{FILE_ARG, KEYS_FILE_ARG, RULES_FILE_ARG};
 use clap::ArgMatches;
 use pico_core::auth::EndpointPattern;
 use pico_core::internal::management::is_credential;
@@ -22,9 +22,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
-    let file = matches.get_one::<PathBuf>(FILE).cloned().unwrap_or_default();
-    let text = read(&file)?;
-    let keys_file = matches.get_one::<PathBuf>(KEYS_FILE);
+    let file = matches.get_one::<PathBuf>(FILE_ARG).cloned().unwrap_or_default();
+    let text = read_token_or_invite(&file)?;
+    let keys_file = matches.get_one::<PathBuf>(KEYS_FILE_ARG);
     let keys =
         keys_file.map(|file| read_key_file("--keys-file", file)).transpose().map_err(Refusal)?;
     let invited =
@@ -38,16 +38,16 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     if let Some(admin) = invited.get(1)
         && let Some(claims) = token::unverified_claims(admin)
     {
-        row(&mut output, "Admin ID", &auth::token_id(&claims, admin.as_bytes()));
+        append_row(&mut output, "Admin ID", &auth::token_id(&claims, admin.as_bytes()));
     }
     if is_credential(text.as_bytes()) {
         describe_credential(&mut output, &claims);
         log::write_stdout(&output)?;
-        let wants_check = keys.is_some() || matches.contains_id(RULES_FILE);
+        let wants_check = keys.is_some() || matches.contains_id(RULES_FILE_ARG);
         let why = "no key or rule can verify a credential; see pico credential list";
         return if wants_check { Err(io::Error::other(why).into()) } else { Ok(()) };
     }
-    if let Some(rules) = matches.get_one::<PathBuf>(RULES_FILE) {
+    if let Some(rules) = matches.get_one::<PathBuf>(RULES_FILE_ARG) {
         let found = auth::explain_token::<P>(rules, text, Clock::unix_now());
         let found = found.map_err(|why| Refusal(format!("--rules-file: {why}")))?;
         let taken = append_rule_results(&mut output, &found);
@@ -67,7 +67,11 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     if let (Some(number), None) = (signer, &flaw) {
         let over = numeric_date(&claims, "exp").is_some_and(|at| at <= Clock::unix_now());
         let yes = if over { "expired, but within the allowed clock skew" } else { "yes" };
-        row(&mut output, "Valid", &format!("{yes}, signed with key {} in the file", number + 1));
+        append_row(
+            &mut output,
+            "Valid",
+            &format!("{yes}, signed with key {} in the file", number + 1),
+        );
     }
     log::write_stdout(&output)?;
     match flaw {
@@ -80,12 +84,16 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
 
 fn describe_credential(output: &mut String, claims: &Claims) {
     if claims.contains_key("exp") {
-        row(output, "Note", "pico credential show has the current expiry, which can be later");
+        append_row(
+            output,
+            "Note",
+            "pico credential show has the current expiry, which can be later",
+        );
     } else {
-        row(output, "Expires", "never");
+        append_row(output, "Expires", "never");
     }
     let scope = token::credential_scope(claims);
-    row(output, "Type", &format!("a tenant's credential with the scope {scope}"));
+    append_row(output, "Type", &format!("a tenant's credential with the scope {scope}"));
 }
 
 /// Appends the result of each rule for the token's issuer. Returns whether any rule accepts the
@@ -101,15 +109,15 @@ fn append_rule_results(output: &mut String, found: &[auth::RuleVerdict]) -> bool
             }
             Err(why) => format!("no: {why}"),
         };
-        row(output, "Rule", &format!("{name}: {made}"));
+        append_row(output, "Rule", &format!("{name}: {made}"));
     }
     if found.is_empty() {
-        row(output, "Rule", "no rule matches the token's issuer (iss)");
+        append_row(output, "Rule", "no rule matches the token's issuer (iss)");
     }
     found.iter().any(|(_, found)| found.is_ok())
 }
 
-fn read(file: &Path) -> Result<String, Failure> {
+fn read_token_or_invite(file: &Path) -> Result<String, Failure> {
     if let Some(text) = file.to_str().filter(|text| contains_invite(text)) {
         return Ok(text.into());
     }
@@ -127,30 +135,30 @@ fn format_claims(claims: &Claims, id: &str) -> String {
     let mut output = String::new();
     for (name, label) in KNOWN_CLAIMS {
         if name == "jti" {
-            row(&mut output, label, id);
+            append_row(&mut output, label, id);
         } else if let Some(value) = claims.get(name) {
-            let mut text = time(claims, name).unwrap_or_else(|| format_value(value));
+            let mut text = format_time_claim(claims, name).unwrap_or_else(|| format_value(value));
             if name == "exp" && numeric_date(claims, name).is_some_and(|at| at <= Clock::unix_now())
             {
                 text += " (expired)";
             }
-            row(&mut output, label, &text);
+            append_row(&mut output, label, &text);
         }
     }
     for (name, value) in claims {
         if !KNOWN_CLAIMS.iter().any(|(known, _)| known == name) {
-            row(&mut output, name, &format_value(value));
+            append_row(&mut output, name, &format_value(value));
         }
     }
     output
 }
 
-fn row(output: &mut String, label: &str, value: &str) {
+fn append_row(output: &mut String, label: &str, value: &str) {
     let _ = writeln!(output, "{:<10} {}", escape(label), escape(value));
 }
 
 /// Formats a time claim (`exp`, `iat` or `nbf`) in UTC. Returns `None` for other claims.
-fn time(claims: &Claims, name: &str) -> Option<String> {
+fn format_time_claim(claims: &Claims, name: &str) -> Option<String> {
     Clock::utc(match name {
         "iat" => auth::issue_time(claims)?,
         "exp" | "nbf" => numeric_date(claims, name)?,

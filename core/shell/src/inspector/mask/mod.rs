@@ -3,18 +3,18 @@
 mod names;
 mod scan;
 
-use super::parts::find;
+use super::parts::find_bytes;
 use super::route::form_decode;
 use names::{is_secret_header, is_secret_parameter};
 use std::collections::BTreeMap;
 
 /// The credentials that have been masked in one captured request and its response.
 pub(super) struct Mask {
-    reveal: bool,
+    reveal_secrets: bool,
     /// The number of each credential. Equal credentials have the same number.
     placeholder_numbers: BTreeMap<Secret, usize>,
     /// How many more credentials get a placeholder of their own.
-    remaining: usize,
+    remaining_placeholders: usize,
 }
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -27,7 +27,11 @@ struct Secret {
 impl Mask {
     /// Creates a mask. With `reveal`, it changes nothing.
     pub(super) const fn new(reveal: bool) -> Self {
-        Self { reveal, placeholder_numbers: BTreeMap::new(), remaining: usize::MAX }
+        Self {
+            reveal_secrets: reveal,
+            placeholder_numbers: BTreeMap::new(),
+            remaining_placeholders: usize::MAX,
+        }
     }
 
     /// Runs `mask_body` with a limit of [`PLACEHOLDERS_MAX`], and returns whether it reached the
@@ -37,9 +41,9 @@ impl Mask {
         &mut self,
         mask_body: impl FnOnce(&mut Self) -> T,
     ) -> (T, bool) {
-        self.remaining = PLACEHOLDERS_MAX;
+        self.remaining_placeholders = PLACEHOLDERS_MAX;
         let result = (mask_body(self), self.is_exhausted());
-        self.remaining = usize::MAX;
+        self.remaining_placeholders = usize::MAX;
         result
     }
 
@@ -51,27 +55,31 @@ impl Mask {
                 cookies.map(|cookie| self.mask_cookie(cookie)).collect::<Vec<_>>().join(&b';')
             }
             b"set-cookie" => {
-                let (cookie, attributes) = value.split_at(find(value, b";").unwrap_or(value.len()));
+                let (cookie, attributes) =
+                    value.split_at(find_bytes(value, b";").unwrap_or(value.len()));
                 [&self.mask_cookie(cookie), attributes].concat()
             }
             b"authorization" | b"proxy-authorization" => {
                 let is_scheme = |len: &usize| *len <= 20 && !value[..*len].contains(&b'=');
-                let scheme = find(value, b" ").filter(is_scheme).map_or(0, |len| len + 1);
+                let scheme = find_bytes(value, b" ").filter(is_scheme).map_or(0, |len| len + 1);
                 [&value[..scheme], &self.mask_value(&value[scheme..])].concat()
             }
             _ if is_secret_header(name) => self.mask_value(value),
-            b"referer" | b"location" | b"content-location" | b"x-original-url" => self.url(value),
-            _ => self.text(value),
+            b"referer" | b"location" | b"content-location" | b"x-original-url" => {
+                self.mask_url(value)
+            }
+            _ => self.mask_text(value),
         }
     }
 
     /// Masks a URL or a request target.
-    pub(super) fn url(&mut self, url: &[u8]) -> Vec<u8> {
+    pub(super) fn mask_url(&mut self, url: &[u8]) -> Vec<u8> {
         let mut masked = Vec::new();
         for (index, part) in url.split(|byte| *byte == b'#').enumerate() {
             masked.extend((index > 0).then_some(b'#'));
-            let (path, query) = part.split_at(find(part, b"?").map_or(part.len(), |at| at + 1));
-            masked.extend(self.text(path));
+            let (path, query) =
+                part.split_at(find_bytes(part, b"?").map_or(part.len(), |at| at + 1));
+            masked.extend(self.mask_text(path));
             masked.extend(self.mask_form(query));
         }
         masked
@@ -93,13 +101,13 @@ impl Mask {
     }
 
     /// Masks the decoded value of a form field.
-    pub(super) fn mask_field(&mut self, name: &[u8], value: &[u8]) -> Vec<u8> {
-        if is_secret_parameter(name) { self.mask_value(value) } else { self.text(value) }
+    pub(super) fn mask_form_field(&mut self, name: &[u8], value: &[u8]) -> Vec<u8> {
+        if is_secret_parameter(name) { self.mask_value(value) } else { self.mask_text(value) }
     }
 
     /// Masks the credentials that can be recognized in JSON, XML or any other text.
-    pub(super) fn text(&mut self, text: &[u8]) -> Vec<u8> {
-        if self.reveal {
+    pub(super) fn mask_text(&mut self, text: &[u8]) -> Vec<u8> {
+        if self.reveal_secrets {
             return text.to_vec();
         }
         let (mut masked, mut copied) = (Vec::with_capacity(text.len()), 0);
@@ -119,20 +127,22 @@ impl Mask {
 
     /// Replaces this mask's placeholders with their credentials. Returns `None` if the result would
     /// exceed `limit` bytes.
-    pub(super) fn restore(&self, mut text: &[u8], limit: usize) -> Option<Vec<u8>> {
+    pub(super) fn unmask(&self, mut text: &[u8], limit: usize) -> Option<Vec<u8>> {
         let mut restored = Vec::new();
         let mut secrets = None;
-        while let Some(at) = find(text, PREFIX.as_bytes()).filter(|_| restored.len() <= limit) {
+        while let Some(at) =
+            find_bytes(text, PLACEHOLDER_PREFIX.as_bytes()).filter(|_| restored.len() <= limit)
+        {
             let secrets: &BTreeMap<_, _> = secrets.get_or_insert_with(|| {
                 self.placeholder_numbers.iter().map(|(it, n)| (*n, it)).collect()
             });
             restored.extend_from_slice(&text[..at]);
-            text = &text[at + PREFIX.len()..];
+            text = &text[at + PLACEHOLDER_PREFIX.len()..];
             let (digits, rest) =
                 text.split_at(text.iter().take_while(|it| it.is_ascii_digit()).count());
             let secret = str::from_utf8(digits).ok().and_then(|it| secrets.get(&it.parse().ok()?));
             let Some((secret, rest)) = secret.zip(rest.strip_prefix(b"]")) else {
-                restored.extend_from_slice(PREFIX.as_bytes());
+                restored.extend_from_slice(PLACEHOLDER_PREFIX.as_bytes());
                 continue;
             };
             text = rest;
@@ -147,11 +157,11 @@ impl Mask {
     }
 
     pub(super) const fn is_exhausted(&self) -> bool {
-        self.remaining == 0
+        self.remaining_placeholders == 0
     }
 
-    pub(super) const fn reveals(&self) -> bool {
-        self.reveal
+    pub(super) const fn reveals_secrets(&self) -> bool {
+        self.reveal_secrets
     }
 
     /// Returns the number of different credentials that have been masked.
@@ -160,48 +170,48 @@ impl Mask {
     }
 
     fn mask_pair(&mut self, pair: &[u8]) -> Vec<u8> {
-        let (name, Some(value)) = split_pair(pair) else { return self.text(pair) };
+        let (name, Some(value)) = split_pair(pair) else { return self.mask_text(pair) };
         let decoded = form_decode(value);
         if is_secret_parameter(&form_decode(name)) || scan::find_secrets(&decoded).next().is_some()
         {
-            [&self.text(name), &b"="[..], &self.mask_value(value)].concat()
+            [&self.mask_text(name), &b"="[..], &self.mask_value(value)].concat()
         } else {
-            self.text(pair)
+            self.mask_text(pair)
         }
     }
 
     fn mask_cookie(&mut self, cookie: &[u8]) -> Vec<u8> {
-        let (name, value) = cookie.split_at(find(cookie, b"=").map_or(0, |at| at + 1));
+        let (name, value) = cookie.split_at(find_bytes(cookie, b"=").map_or(0, |at| at + 1));
         [name, &self.mask_value(value)].concat()
     }
 
     /// Replaces all of `value` with one placeholder.
     pub(super) fn mask_value(&mut self, value: &[u8]) -> Vec<u8> {
-        if self.reveal || value.is_empty() {
+        if self.reveal_secrets || value.is_empty() {
             return value.to_vec();
         }
         self.placeholder(Secret { bytes: value.to_vec(), is_number: false })
     }
 
     fn placeholder(&mut self, secret: Secret) -> Vec<u8> {
-        self.remaining = self.remaining.saturating_sub(1);
+        self.remaining_placeholders = self.remaining_placeholders.saturating_sub(1);
         let (quote, next) =
             (if secret.is_number { "\"" } else { "" }, self.placeholder_numbers.len() + 1);
         let number = self.placeholder_numbers.entry(secret).or_insert(next);
-        format!("{quote}{PREFIX}{number}]{quote}").into_bytes()
+        format!("{quote}{PLACEHOLDER_PREFIX}{number}]{quote}").into_bytes()
     }
 }
 
 /// Iterates over the names and values of a URL-encoded form, without decoding them.
-pub(super) fn pairs(form: &[u8]) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
+pub(super) fn form_pairs(form: &[u8]) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
     form.split(|byte| *byte == b'&').filter(|pair| !pair.is_empty()).map(split_pair)
 }
 
 fn split_pair(pair: &[u8]) -> (&[u8], Option<&[u8]>) {
-    find(pair, b"=").map_or((pair, None), |at| (&pair[..at], Some(&pair[at + 1..])))
+    find_bytes(pair, b"=").map_or((pair, None), |at| (&pair[..at], Some(&pair[at + 1..])))
 }
 
 /// The maximum number of credentials in one body that are masked individually.
 pub(super) const PLACEHOLDERS_MAX: usize = 20_000;
 /// The start of a placeholder such as `[masked-1]`, which is also valid in a request target.
-const PREFIX: &str = "[masked-";
+const PLACEHOLDER_PREFIX: &str = "[masked-";

@@ -3,16 +3,16 @@
 /// Returns `true` for names such as `password_confirmation`, `accessToken` or `X-Hub-Signature-256`,
 /// but not for `author`, `token_type` or `max_tokens`.
 pub(super) fn is_secret(name: &[u8]) -> bool {
-    let words = words(name);
+    let words = split_words(name);
     let joined = words.concat();
     is_always_secret(&words)
-        || SUFFIXES.iter().any(|suffix| joined.ends_with(suffix))
-        || words.last().is_some_and(|last| LAST_WORDS.contains(&last.as_str()))
+        || SECRET_SUFFIXES.iter().any(|suffix| joined.ends_with(suffix))
+        || words.last().is_some_and(|last| SECRET_LAST_WORDS.contains(&last.as_str()))
 }
 
 /// Returns `true` if all values of a JSON object with this name are credentials.
 pub(super) fn is_secret_object(name: &[u8]) -> bool {
-    is_always_secret(&words(name))
+    is_always_secret(&split_words(name))
 }
 
 /// Like [`is_secret`], for a query or form, where `key` and OAuth's `code` are also credentials.
@@ -23,19 +23,19 @@ pub(super) fn is_secret_parameter(name: &[u8]) -> bool {
 /// Like [`is_secret`], for a header, where most names that end in `-Key` are also credentials.
 pub(super) fn is_secret_header(name: &[u8]) -> bool {
     let name_is = |other: &&str| name.eq_ignore_ascii_case(other.as_bytes());
-    let is_key = words(name).last().is_some_and(|last| last == "key");
-    (is_key || is_secret(name)) && !PUBLIC_HEADERS.iter().any(name_is)
+    let is_key = split_words(name).last().is_some_and(|last| last == "key");
+    (is_key || is_secret(name)) && !NON_SECRET_HEADERS.iter().any(name_is)
 }
 
 fn is_always_secret(words: &[String]) -> bool {
-    words.iter().any(|word| WORDS.contains(&word.strip_suffix('s').unwrap_or(word)))
+    words.iter().any(|word| SECRET_WORDS.contains(&word.strip_suffix('s').unwrap_or(word)))
 }
 
 /// Splits the end of a name into lowercase words, at other characters than letters and where
 /// camelCase starts a word.
-fn words(name: &[u8]) -> Vec<String> {
+fn split_words(name: &[u8]) -> Vec<String> {
     let (mut words, mut previous) = (Vec::<String>::new(), b'_');
-    for &byte in &name[name.len().saturating_sub(NAME_MAX)..] {
+    for &byte in &name[name.len().saturating_sub(NAME_TAIL_BYTES)..] {
         let continues = previous.is_ascii_uppercase()
             || previous.is_ascii_lowercase() && byte.is_ascii_lowercase();
         if byte.is_ascii_alphabetic() {
@@ -51,7 +51,7 @@ fn words(name: &[u8]) -> Vec<String> {
 }
 
 /// Words that mark a credential anywhere in a name, in the singular or plural.
-const WORDS: [&str; 13] = [
+const SECRET_WORDS: [&str; 13] = [
     "authorization",
     "cookie",
     "credential",
@@ -68,7 +68,7 @@ const WORDS: [&str; 13] = [
 ];
 
 /// The ends of names without their separators, as in `csrfmiddlewaretoken` or `api_key`.
-const SUFFIXES: [&str; 19] = [
+const SECRET_SUFFIXES: [&str; 19] = [
     "accesskey",
     "apikey",
     "appkey",
@@ -91,13 +91,13 @@ const SUFFIXES: [&str; 19] = [
 ];
 
 /// Words that mark a credential only at the end of a name.
-const LAST_WORDS: [&str; 13] = [
+const SECRET_LAST_WORDS: [&str; 13] = [
     "auth", "bearer", "csrf", "otp", "pass", "pin", "pw", "pwd", "session", "sig", "ssn", "totp",
     "xsrf",
 ];
 
 /// Headers whose names suggest a credential, but that have none.
-const PUBLIC_HEADERS: [&str; 4] = [
+const NON_SECRET_HEADERS: [&str; 4] = [
     "access-control-allow-credentials",
     "idempotency-key",
     "sec-websocket-key",
@@ -105,4 +105,4 @@ const PUBLIC_HEADERS: [&str; 4] = [
 ];
 
 /// How many bytes at the end of a name are considered.
-const NAME_MAX: usize = 100;
+const NAME_TAIL_BYTES: usize = 100;

@@ -4,7 +4,7 @@
 //! another, such as JSON in an event stream or in a JSON string.
 
 use super::names::{is_secret, is_secret_object, is_secret_parameter};
-use crate::inspector::parts::find;
+use crate::inspector::parts::find_bytes;
 use pico_core::internal::invite::invite_offsets;
 use std::ops::Range;
 
@@ -19,15 +19,19 @@ struct Scanner<'a> {
     text: &'a [u8],
     position: usize,
     /// The nesting depth within a JSON object or array whose values are all credentials.
-    depth: usize,
+    secret_nesting_depth: usize,
 }
 
 /// Iterates over the credentials in `text`, in order. They do not overlap and are not empty.
 pub(super) fn find_secrets(text: &[u8]) -> impl Iterator<Item = SecretSpan> {
-    let mut scanner = Scanner { text, position: 0, depth: 0 };
+    let mut scanner = Scanner { text, position: 0, secret_nesting_depth: 0 };
     std::iter::from_fn(move || {
         while scanner.position < text.len() {
-            let found = if scanner.depth > 0 { scanner.nested_value() } else { scanner.step() };
+            let found = if scanner.secret_nesting_depth > 0 {
+                scanner.scan_nested_value()
+            } else {
+                scanner.step()
+            };
             if let Some(found) = found.filter(|found| !found.range.is_empty()) {
                 return Some(found);
             }
@@ -43,7 +47,7 @@ impl Scanner<'_> {
             return self.scan_xml_element();
         }
         if self.eat(b"://") || self.eat(br":\/\/") {
-            return self.url_password();
+            return self.scan_url_password();
         }
         let mut before = self.position.checked_sub(1).map(|at| self.text[at]);
         let mut word = self.take_while(is_word_byte);
@@ -64,14 +68,14 @@ impl Scanner<'_> {
         // A name can end with brackets, as in `user[password]`.
         self.take_while(|byte| byte == b'[' || byte == b']');
         if let Some(offset) = token_offset(name) {
-            Some(string(word.start + offset..word.end))
+            Some(string_span(word.start + offset..word.end))
         } else if self.eat(b"=") {
             let in_query = matches!(before, Some(b'?' | b'&' | b'#'));
             let is_secret = if in_query { is_secret_parameter(name) } else { is_secret(name) };
-            is_secret.then(|| self.assigned_value())
+            is_secret.then(|| self.scan_assigned_value())
         } else if name == b"Bearer" && self.eat(b" ") {
             let token = self.take_while(|byte| is_word_byte(byte) || b"+/=~".contains(&byte));
-            Some(string(token)).filter(|token| !self.is_prose(&token.range))
+            Some(string_span(token)).filter(|token| !self.is_ordinary_word(&token.range))
         } else {
             self.scan_json_member(name)
         }
@@ -86,12 +90,12 @@ impl Scanner<'_> {
         }
         self.take_while(|byte| byte.is_ascii_whitespace());
         if let Some(quote) = self.consume_quote() {
-            return Some(string(self.scan_quoted(quote)));
+            return Some(string_span(self.scan_quoted(quote)));
         }
         // Quotes for the placeholder of a number would break a string that contains JSON.
         let is_plain = quote == b"\"";
         if is_plain && (self.eat(b"[") || is_secret_object(name) && self.eat(b"{")) {
-            self.depth = 1;
+            self.secret_nesting_depth = 1;
             return None;
         }
         Some(SecretSpan { range: self.scan_number(), is_number: is_plain })
@@ -106,7 +110,7 @@ impl Scanner<'_> {
             if let Some(quote) = self.consume_quote()
                 && self.text.get(self.position).is_some_and(|next| !b",:}]\r\n".contains(next))
             {
-                return Some(string(self.scan_quoted(quote)));
+                return Some(string_span(self.scan_quoted(quote)));
             }
         }
         self.position = start;
@@ -114,18 +118,18 @@ impl Scanner<'_> {
     }
 
     /// Consumes at least one byte within an object or array, and returns it if it starts a value.
-    fn nested_value(&mut self) -> Option<SecretSpan> {
+    fn scan_nested_value(&mut self) -> Option<SecretSpan> {
         if self.eat(b"\"") {
             let range = self.scan_quoted(b"\"");
             self.take_while(|byte| byte.is_ascii_whitespace());
-            return (!self.eat(b":")).then(|| string(range));
+            return (!self.eat(b":")).then(|| string_span(range));
         }
         match self.text[self.position] {
             b'-' | b'0'..=b'9' => {
                 return Some(SecretSpan { range: self.scan_number(), is_number: true });
             }
-            b'{' | b'[' => self.depth += 1,
-            b'}' | b']' => self.depth -= 1,
+            b'{' | b'[' => self.secret_nesting_depth += 1,
+            b'}' | b']' => self.secret_nesting_depth -= 1,
             _ => {}
         }
         self.position += 1;
@@ -133,13 +137,15 @@ impl Scanner<'_> {
     }
 
     /// Consumes the value after `name=`.
-    fn assigned_value(&mut self) -> SecretSpan {
+    fn scan_assigned_value(&mut self) -> SecretSpan {
         // In a JSON string that ends with `name=`, the quote does not start a value.
         let ends_string =
             matches!(self.text[self.position..], [b'"', b',' | b'}' | b']' | b'\n', ..]);
         match if ends_string { None } else { self.consume_quote() } {
-            Some(quote) => string(self.scan_quoted(quote)),
-            None => string(self.take_while(|byte| byte > b' ' && !b"&;\"'<>\\".contains(&byte))),
+            Some(quote) => string_span(self.scan_quoted(quote)),
+            None => {
+                string_span(self.take_while(|byte| byte > b' ' && !b"&;\"'<>\\".contains(&byte)))
+            }
         }
     }
 
@@ -155,19 +161,19 @@ impl Scanner<'_> {
         self.eat(b">").then_some(())?;
         self.take_while(|byte| byte.is_ascii_whitespace());
         let end = if self.eat(b"<![CDATA[") { b']' } else { b'<' };
-        Some(string(self.take_while(|byte| byte != end)))
+        Some(string_span(self.take_while(|byte| byte != end)))
     }
 
     /// Continues after `://`, and returns the password in a URL's authority.
-    fn url_password(&mut self) -> Option<SecretSpan> {
+    fn scan_url_password(&mut self) -> Option<SecretSpan> {
         let start = self.position;
         let authority = self.take_while(|byte| byte > b' ' && !b"/?#\"'<>\\".contains(&byte));
         let authority = &self.text[authority];
         self.position = start;
         let end = authority.iter().rposition(|byte| *byte == b'@')?;
-        let user = find(&authority[..end], b":")?;
+        let user = find_bytes(&authority[..end], b":")?;
         self.position += end;
-        Some(string(start + user + 1..start + end))
+        Some(string_span(start + user + 1..start + end))
     }
 
     /// Consumes a quote. `\"` is the quote of JSON within a JSON string.
@@ -197,7 +203,7 @@ impl Scanner<'_> {
     }
 
     /// Returns `true` for an ordinary word, as in "Bearer authentication".
-    fn is_prose(&self, word: &Range<usize>) -> bool {
+    fn is_ordinary_word(&self, word: &Range<usize>) -> bool {
         word.len() < 16 && self.text[word.clone()].iter().all(u8::is_ascii_alphabetic)
     }
 
@@ -220,7 +226,8 @@ fn token_offset(word: &[u8]) -> Option<usize> {
         return None;
     }
     let has_prefix = TOKEN_PREFIXES.iter().any(|prefix| word.starts_with(prefix.as_bytes()));
-    let jwt = || find(word, b"eyJ").filter(|at| word[*at..].split(|it| *it == b'.').count() >= 3);
+    let jwt =
+        || find_bytes(word, b"eyJ").filter(|at| word[*at..].split(|it| *it == b'.').count() >= 3);
     has_prefix.then_some(0).or_else(jwt).or_else(|| invite_offsets(word).next())
 }
 
@@ -237,7 +244,7 @@ fn is_word_byte(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || b"_-.%".contains(&byte)
 }
 
-const fn string(range: Range<usize>) -> SecretSpan {
+const fn string_span(range: Range<usize>) -> SecretSpan {
     SecretSpan { range, is_number: false }
 }
 

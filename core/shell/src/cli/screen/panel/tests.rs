@@ -39,14 +39,14 @@ fn single_endpoint_is_shown_with_one_line_per_field() {
     let shops = shops(1);
     let mut block = StatusPanel::new(shops.clone(), Some("http://localhost:8001/".into()));
     let expected = ["  Endpoint   shop-0  ->  http://localhost:3000", "  Status     connecting"];
-    assert_eq!(block.lines(at(0), WIDE)[..2], expected);
+    assert_eq!(block.render(at(0), WIDE)[..2], expected);
     assert_eq!(block.on_log_event(at(0), &online(&shops[0]), WIDE), None);
-    let lines = block.lines(at(0), WIDE);
+    let lines = block.render(at(0), WIDE);
     assert_eq!(lines[1], "  Status     online   node pico-1\\u001b[2J   rtt 12 ms");
     let hint = "  Try it     curl -H 'x-pico-endpoint: shop-0' http://localhost:8001/";
     assert_eq!(lines[2..], [hint, "  Requests   0"]);
     let narrow = Viewport { width: 60, ..WIDE };
-    let lines = block.lines(at(0), narrow);
+    let lines = block.render(at(0), narrow);
     assert!(
         lines.contains(&"  Try it     curl -H 'x-pico-endpoint: shop-0' \\".to_owned()),
         "{lines:?}"
@@ -71,7 +71,7 @@ fn status_line_lists_every_connected_node() {
     block.on_log_event(at(0), &online(&shops[0]), WIDE);
     let mut status = |event: &LogEvent| {
         let line = block.on_log_event(at(0), event, WIDE);
-        (line, block.lines(at(0), WIDE)[1].clone())
+        (line, block.render(at(0), WIDE)[1].clone())
     };
     let both = "  Status     online   node pico-1\\u001b[2J, pico-2   rtt 9 ms";
     assert_eq!(status(&up), (None, both.into()));
@@ -87,7 +87,7 @@ fn public_url_is_shown_when_the_endpoint_has_one() {
         let DisplayedListener { endpoint, service } = shops[0].clone();
         block.on_log_event(at(0), &online(&shops[0]), WIDE);
         let event = LogEvent::PublicUrls { endpoint, service, urls: vec!["https://a.b".into()] };
-        (block.on_log_event(at(0), &event, WIDE), block.lines(at(0), WIDE))
+        (block.on_log_event(at(0), &event, WIDE), block.render(at(0), WIDE))
     };
     let public = "Public     https://a.b  ->  http://localhost:3000";
     let (line, block) = told(&shops(1));
@@ -144,12 +144,12 @@ fn an_endpoint_that_is_offline_counts_down_to_the_next_attempt() {
     // A second failed attempt updates the block but prints no line.
     assert_eq!(block.on_log_event(at(10), &event, WIDE), None);
     assert!(block.has_countdown());
-    let status = |now| block.lines(at(now), WIDE)[1].clone();
+    let status = |now| block.render(at(now), WIDE)[1].clone();
     assert_eq!(status(11), "  Status     offline  next attempt in 3 s");
     assert_eq!(status(12), "  Status     offline  next attempt in 2 s");
     assert_eq!(status(13), "  Status     offline  reconnecting");
     let reason = "  Reason     192.0.2.7:8002: the connection was lost";
-    assert_eq!(block.lines(at(13), WIDE)[2], reason);
+    assert_eq!(block.render(at(13), WIDE)[2], reason);
 }
 
 #[test]
@@ -166,7 +166,7 @@ fn shared_offline_reason_is_shown_once_and_long_names_are_truncated() {
         "  Reason     10.0.0.1:8002: the connection was lost".into(),
         "  Requests   0".into(),
     ];
-    assert_eq!(block.lines(at(0), WIDE), expected);
+    assert_eq!(block.render(at(0), WIDE), expected);
 }
 
 #[test]
@@ -178,7 +178,7 @@ fn two_services_of_one_endpoint_have_a_row_each() {
         "  shop  ->  http://localhost:3000   connecting",
         "  shop  ->  http://localhost:3001   online   node pico-1\\u001b[2J   rtt 12 ms",
     ];
-    assert_eq!(block.lines(at(0), WIDE)[..2], expected);
+    assert_eq!(block.render(at(0), WIDE)[..2], expected);
     let line = block.on_log_event(at(1), &offline(&second, "10.0.0.1:8002", 1), WIDE).unwrap();
     let expected = "Status     shop -> localhost:3001 offline  10.0.0.1:8002: ";
     assert!(line.starts_with(expected), "{line}");
@@ -191,7 +191,7 @@ fn long_endpoint_list_shows_unhealthy_endpoints_first() {
     for shop in &shops[..99] {
         block.on_log_event(at(0), &online(shop), WIDE);
     }
-    let lines = block.lines(at(0), WIDE);
+    let lines = block.render(at(0), WIDE);
     assert_eq!(lines.len(), 14);
     assert!(lines[0].contains("shop-99") && lines[0].contains("connecting"), "{lines:?}");
     assert_eq!(lines[12], "  and 88 more, 88 online");
@@ -206,7 +206,7 @@ fn status_block_fits_the_terminal_height_and_width() {
             block.on_log_event(at(0), &offline(shop, &format!("10.0.0.{number}:8002"), 1), WIDE);
         }
         for height in 2..30 {
-            let lines = block.lines(at(0), Viewport { width: 30, height, has_color: true });
+            let lines = block.render(at(0), Viewport { width: 30, height, has_color: true });
             let seen = format!("{count} on {height}: {lines:?}");
             assert!(lines.len() < height, "{seen}");
             assert!(lines.iter().all(|line| measure_text_width(line) <= 30), "{seen}");
@@ -222,7 +222,7 @@ fn offline_reason_wraps_on_a_narrow_terminal() {
     let shops = shops(1);
     let mut block = StatusPanel::new(shops.clone(), None);
     block.on_log_event(at(0), &offline(&shops[0], "tunnel.example.com:8002", 9), WIDE);
-    let lines = block.lines(at(0), Viewport { width: 44, ..WIDE });
+    let lines = block.render(at(0), Viewport { width: 44, ..WIDE });
     let reason = ["  Reason     tunnel.example.com:8002: the", "             connection was lost"];
     assert!(lines.windows(2).any(|two| two == reason), "{lines:?}");
 }
