@@ -36,7 +36,7 @@ impl Worker {
     /// Creates a worker that has no connections or routes and is not ready yet.
     pub fn new(now: Instant, id: WorkerId, settings: Arc<Settings>, seed: &Seed) -> Self {
         let config = NodeConfig::from(Settings::clone(&settings));
-        Self(worker::Worker::new(now, id, &config, seed), Collector::new(settings))
+        Self(worker::Worker::new_unchecked(now, id, &config, seed), Collector::new(settings))
     }
 
     /// Returns the number of open connections of all kinds.

@@ -4,14 +4,14 @@ use super::directory::{LogWriter, Op, Replica, RingLimits};
 use super::dispatch::GENERATION_MAX;
 use super::dissemination::Dissemination;
 use super::join::{JOIN_RETRY_INTERVAL, Join};
-use super::member::{METADATA_BYTES_MAX, METADATA_MAX, Member, State};
+use super::member::{Member, State};
 use super::members::Members;
 use super::probe::Probes;
 use super::replicas::Replicas;
 use super::rumors::Rumors;
 use super::seal::Seal;
 use super::settings::{Settings, Timing};
-use super::wire::{CLUSTER_MAX, VERSION};
+use super::wire::VERSION;
 use crate::basics::id::{InstanceId, QueryId};
 use crate::basics::prelude::*;
 use crate::basics::seed::{Rng, Seed};
@@ -282,15 +282,9 @@ impl Machine {
         // Cap the generation (this node's start time): other nodes would reject a value that is too
         // far in the future.
         settings.generation = settings.generation.min(GENERATION_MAX);
-        assert!(settings.boot != InstanceId(0), "the instance ID must not be 0");
-        let fits = (1..=CLUSTER_MAX).contains(&settings.cluster.len());
-        assert!(fits, "the cluster name must be 1 to 64 bytes long");
-        let short = |(_, entry): &(u8, Arc<str>)| entry.len() <= METADATA_BYTES_MAX;
-        let few = settings.notes.len() <= METADATA_MAX && settings.notes.iter().all(short);
-        assert!(few, "node metadata is limited to 8 entries of 64 bytes each");
-        let addr = settings.addr;
-        let real = addr.port() != 0 && !addr.ip().is_unspecified() && !addr.ip().is_multicast();
-        assert!(real, "the advertised address {addr} must have a unicast IP and a nonzero port");
+        if let Err(error) = settings.validate() {
+            panic!("invalid gossip settings: {error}");
+        }
         let local_member = Member {
             boot: settings.boot,
             generation: settings.generation,

@@ -1,7 +1,8 @@
 //! Gossip configuration.
 
 use super::keys::Keyring;
-use super::member::{METADATA_PROGRAM, NodeId};
+use super::member::{METADATA_BYTES_MAX, METADATA_MAX, METADATA_PROGRAM, NodeId};
+use super::wire::CLUSTER_MAX;
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 
@@ -36,7 +37,8 @@ pub struct Settings {
     /// The keys that encrypt and authenticate datagrams. Without keys, anyone who can reach the
     /// gossip port can impersonate a member.
     ///
-    /// The keys do not protect TCP connections unless the driver encrypts those too.
+    /// The keys do not protect TCP connections unless the driver encrypts those too. Error
+    /// messages call this setting `cluster.keys-file`.
     pub keys: Keyring,
     /// This node's instance ID, which must not be 0.
     pub boot: InstanceId,
@@ -78,6 +80,25 @@ impl Settings {
             notes: alloc::vec![(METADATA_PROGRAM, env!("CARGO_PKG_VERSION").into())],
             pace: Timing::default(),
         }
+    }
+
+    /// Returns the first requirement that the settings violate.
+    pub(crate) fn validate(&self) -> Result<(), &'static str> {
+        if self.boot == InstanceId(0) {
+            return Err("the instance ID must not be 0");
+        }
+        if !(1..=CLUSTER_MAX).contains(&self.cluster.len()) {
+            return Err("the cluster name must be 1 to 64 bytes long");
+        }
+        let has_long_entry = self.notes.iter().any(|(_, entry)| entry.len() > METADATA_BYTES_MAX);
+        if self.notes.len() > METADATA_MAX || has_long_entry {
+            return Err("node metadata is limited to 8 entries of 64 bytes each");
+        }
+        let ip = self.addr.ip();
+        if self.addr.port() == 0 || ip.is_unspecified() || ip.is_multicast() {
+            return Err("the advertised address must have a unicast IP and a nonzero port");
+        }
+        Ok(())
     }
 }
 

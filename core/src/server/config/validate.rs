@@ -9,9 +9,9 @@ pub enum ConfigError {
     /// The number of workers is 0.
     #[error("a node needs at least one worker")]
     NoWorkers,
-    /// The instance ID in the gossip settings is 0.
-    #[error("the instance ID 0 is reserved; choose a random ID at each start")]
-    ReservedInstanceId,
+    /// The gossip settings violate this requirement.
+    #[error("invalid gossip settings: {0}")]
+    Gossip(&'static str),
     /// The node needs [`NodeConfig::gossip_port_is_secured`].
     #[error(
         "a node trusts every TCP connection to its gossip port, even with cluster keys; encrypt \
@@ -29,9 +29,7 @@ impl NodeConfig {
             return Err(ConfigError::NoWorkers);
         }
         if let Some(gossip) = &self.gossip {
-            if gossip.boot.0 == 0 {
-                return Err(ConfigError::ReservedInstanceId);
-            }
+            gossip.validate().map_err(ConfigError::Gossip)?;
             let is_reachable = !gossip.addr.ip().to_canonical().is_loopback();
             let shares_secrets = !gossip.keys.is_empty();
             if (is_reachable || shares_secrets) && !self.gossip_port_is_secured {
@@ -78,8 +76,10 @@ mod tests {
 
     #[test]
     fn configuration_that_cannot_work_is_refused() {
-        let reserved = NodeConfig::new(gossip(0, "127.0.0.1:1"));
-        assert_eq!(reserved.validate(), Err(ConfigError::ReservedInstanceId));
+        for invalid in [gossip(0, "127.0.0.1:1"), gossip(1, "127.0.0.1:0"), gossip(1, "0.0.0.0:1")]
+        {
+            assert!(matches!(NodeConfig::new(invalid).validate(), Err(ConfigError::Gossip(_))));
+        }
         let mut config = NodeConfig::new(gossip(1, "127.0.0.1:1"));
         assert_eq!(config.validate(), Ok(()));
         config.public_ports = Some(PortRange::new(None, 1..=2));

@@ -146,7 +146,22 @@ impl Worker {
     ///
     /// Create one for each ID from 0 up to, but excluding, [`NodeConfig::workers`]. All state
     /// machines of a node can get the same seed.
+    ///
+    /// # Panics
+    ///
+    /// Panics if `id` is not in that range. The control plane would never address such a worker.
     pub fn new(now: Instant, id: WorkerId, config: &NodeConfig, seed: &Seed) -> Self {
+        assert!(id.0 < config.workers, "the worker's ID must be less than NodeConfig::workers");
+        Self::new_unchecked(now, id, config, seed)
+    }
+
+    /// Creates a worker for the released constructor, which lacks the number of workers.
+    pub(crate) fn new_unchecked(
+        now: Instant,
+        id: WorkerId,
+        config: &NodeConfig,
+        seed: &Seed,
+    ) -> Self {
         let seed = seed.fork_at("worker", u64::from(id.0));
         let shared = config.to_shared();
         Self {
