@@ -89,7 +89,8 @@
 //! 4. Sleep until a socket is ready, a message arrives or the deadline passes.
 //!
 //! [`drive`] implements steps 1 to 3, so a driver only has to implement [`Driver`] and step 4.
-//! Handling all ready inputs before polling lets one write carry the output of many requests.
+//! Handling all ready inputs before polling lets one write carry the output of many requests. The
+//! driver of a node or an agent has [a few more duties](host#writing-a-driver).
 //!
 //! ## Writing
 //!

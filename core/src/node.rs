@@ -20,6 +20,11 @@
 //! - Otherwise the driver passes the message to the addressed state machine of the same node, as
 //!   [`Input::Letter`](crate::host::Input::Letter). It must not drop or reorder messages.
 //!
+//! If an address has no state machine, the driver does not match the configuration. Treat that as a
+//! fatal error, because requests and shutdowns would wait for the missing machine. Messages can
+//! contain times, so all state machines of a node must use the same origin for their
+//! [`Instant`](crate::Instant).
+//!
 //! # Ports
 //!
 //! | [`Port`](crate::host::Port) | Peers |
@@ -51,11 +56,25 @@
 //!
 //! # Tenants and managed rules
 //!
-//! The admin port serves the management API (`spec/management.md`). For example, `PUT /rules/shop`
-//! with the body `{"methods": ["GET"]}` restricts an endpoint on all nodes. Changes require an
+//! The admin port serves the management API for all nodes of the cluster. Changes require an
 //! operator's token, so add the admin port to [`NodeConfig::token_ports`], run a [`Verifier`], and
 //! answer [`DriverRequest::CheckToken`]. To keep the changes across restarts, set
 //! [`NodeConfig::storage`].
+//!
+//! | Request | JSON body | Effect |
+//! | --- | --- | --- |
+//! | `PUT /rules/shop` | `{"methods": ["GET"]}` | Restricts an endpoint |
+//! | `PUT /tenants/acme` | `{}` | Creates a tenant, who owns `acme` and `acme-*` |
+//! | `POST /tenants/acme/credentials` | `{"scope": "manage"}` | Returns a `token` for the tenant |
+//! | `POST /ports` | `{"endpoint": "db"}` | Assigns a public port |
+//! | `POST /revocations?subject=ann` | | Revokes a subject's tokens |
+//!
+//! The file `spec/management.md` in Pico's repository describes all routes.
+//!
+//! A public port needs [`NodeConfig::public_ports`], and an agent that serves the endpoint with
+//! [`ListenerOptions::tcp`](crate::agent::ListenerOptions::tcp). One worker of every node opens the
+//! same port number, so nodes on one machine need different IP addresses. The field `status` in the
+//! response shows whether a node has failed to listen.
 //!
 //! # What the shell adds
 //!

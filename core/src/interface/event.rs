@@ -26,6 +26,8 @@ pub enum ConnectionChange {
 }
 
 /// An event in a node or an agent, for logs and embedding programs.
+///
+/// Variants that this page does not list also occur in normal operation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Event {

@@ -34,7 +34,7 @@
 //! FIN, and report a peer's FIN without `close_notify` as [`Input::Truncated`].
 //!
 //! Some variants keep their names from the first release: `Letter` is a message between hosts,
-//! `LogEvent` is a log event, and `UnixTime` is the wall-clock time.
+//! `Note` is a log event, and `Wall` is the wall-clock time.
 
 mod app;
 mod notice;
@@ -289,7 +289,8 @@ pub enum Input<L> {
         bytes: BytesMut,
     },
     /// The current wall-clock time. The driver sends it before any other input, and then in the
-    /// first event loop iteration of each second. Without it, the host adds no dates to its output.
+    /// first event loop iteration of each second. Without it, a node cannot check tokens that
+    /// expire, records wrong timestamps, and sends no `Date` header.
     Wall(UnixTime),
     /// A message from another state machine in this process.
     Letter(L),
@@ -441,7 +442,8 @@ pub(crate) const fn should_process_early(fed: usize, actions: usize) -> bool {
 pub enum Transport {
     /// Plain TCP, without encryption.
     Plain,
-    /// A connection to another node, encrypted with the cluster keys if any are configured.
+    /// A connection to another node, which the driver must authenticate and encrypt unless the
+    /// network is trusted. Over plain TCP, even a node with other keys can join the cluster.
     Cluster,
     /// A transport that uses TLS, a proxy, or both, identified by its index in the driver's
     /// configuration. The driver sends no output until [`Input::Negotiated`].
@@ -451,7 +453,7 @@ pub enum Transport {
 /// The recipient of a message between state machines in one process.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Address {
-    /// The node's control plane, of which each process has one.
+    /// The control plane of the sender's node.
     Node,
     /// The worker with this ID.
     Worker(crate::basics::id::WorkerId),

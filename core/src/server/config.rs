@@ -101,7 +101,8 @@ pub struct NodeConfig {
     /// a connection for which the driver reports no other.
     pub proxy_address: Option<SocketAddr>,
     /// The numbers that the management API can assign as public ports. The driver must then call
-    /// [`Host::poll_port_change`](crate::host::Host::poll_port_change).
+    /// [`Host::poll_port_change`](crate::host::Host::poll_port_change). Error messages call this
+    /// setting `proxy.ports`.
     pub public_ports: Option<PortRange>,
     /// How long a connection to a TCP endpoint may carry no data before it is reset. By default,
     /// there is no limit.

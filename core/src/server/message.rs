@@ -81,6 +81,8 @@ pub struct PendingCall {
 /// Messages between state machines are opaque: deliver each one to the [`Address`] in its action.
 /// Only [`Message::Driver`] is for the driver itself, so match that variant first, and ignore its
 /// address. The constructors create the messages that a driver sends.
+///
+/// A message to the wrong state machine panics in debug builds, and is otherwise ignored.
 // Each recipient has its own message type, whose `send` method chooses the address. Sending a
 // message to a machine that cannot handle it is therefore a compile error.
 #[derive(Clone)]

@@ -14,7 +14,7 @@ pub struct TokenClaims {
     /// The endpoints that the holder may serve as an agent, or reach as a client. The default is
     /// none. The admin port ignores this field.
     pub endpoints: Vec<EndpointPattern>,
-    /// Whether the holder is an operator. The admin port refuses all other claims.
+    /// Whether the holder is an operator. The admin port returns 401 unless this field is `true`.
     pub operator: bool,
     /// Whether the operator may only read. Other ports than the admin port ignore this field.
     pub read_only: bool,

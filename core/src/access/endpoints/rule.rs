@@ -26,7 +26,7 @@ pub struct Rule {
     pub public_paths: Vec<PathPattern>,
     /// Whether CORS preflight requests need no credentials.
     pub cors_preflight: bool,
-    /// The allowed HTTP methods.
+    /// The allowed HTTP methods. The type is that of version 1 of the `http` crate.
     pub methods: Vec<Method>,
     /// The allowed request paths.
     pub paths: Vec<PathPattern>,

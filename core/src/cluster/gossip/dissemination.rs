@@ -8,7 +8,7 @@ use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 
-/// The dissemination state of log updates. Membership updates are queued in `Rumours`.
+/// The dissemination state of log updates. Membership updates are queued in `Rumors`.
 #[derive(Default, Debug)]
 pub(super) struct Dissemination {
     /// The logs that have entries not yet pushed to peers, each with the sequence number that

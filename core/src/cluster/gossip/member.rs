@@ -9,7 +9,7 @@ use crate::basics::prelude::*;
 pub struct NodeId(Arc<str>);
 
 impl NodeId {
-    /// Parses and validates a node ID.
+    /// Parses a node ID. Fails unless it has 1 to 64 ASCII letters, digits, `-`, `.`, `_` or `~`.
     pub fn parse(bytes: &[u8]) -> Result<Self, Malformed> {
         let unreserved = |b: &u8| b.is_ascii_alphanumeric() || b"-._~".contains(b);
         if bytes.is_empty() || bytes.len() > ID_MAX || !bytes.iter().all(unreserved) {

@@ -20,7 +20,7 @@ use crate::server::verifier::TokenCheck;
 /// Work that a node needs from its driver, because the work is slow or needs I/O.
 ///
 /// The driver can respond immediately, or later from another thread. Ignore the variants that this
-/// page does not list: a node depends on those only if its configuration enables their feature.
+/// page does not list: they occur in normal operation, but no documented setting depends on them.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum DriverRequest {
