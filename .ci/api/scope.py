@@ -4,6 +4,9 @@ from dataclasses import dataclass, field, replace
 
 from crates import Crates, Definition, Json
 
+# Stands for a private or internal type. Programs cannot write its name, so the name can change.
+UNNAMED = "<unnamed>"
+
 
 @dataclass(frozen=True)
 class Scope:
@@ -45,7 +48,7 @@ class Scope:
     def path(self, path: Json) -> str:
         """Renders a named type or trait with its arguments, and expands aliases."""
         definition = self.crates.definition(self.crate, path["id"])
-        private = definition[-1] if definition in self.crates.items else "::".join(definition[1:])
+        private = UNNAMED if definition in self.crates.items else "::".join(definition[1:])
         name = self.names.get(definition, private)
         match path["args"]:
             case {"parenthesized": call}:

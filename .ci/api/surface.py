@@ -4,7 +4,7 @@ from collections import defaultdict
 from collections.abc import Set as AbstractSet
 
 from crates import Crates, Json, is_hidden
-from scope import Scope, type_parameters
+from scope import UNNAMED, Scope, type_parameters
 
 # Compiler-implemented traits that programs cannot name on stable Rust, or that any private
 # `dyn` field would remove.
@@ -187,6 +187,8 @@ class Surface:
         if not impl["blanket_impl"]:
             scope = scope.within(impl["generics"])
         subject = scope.type(impl["for"])
+        if subject.startswith(UNNAMED):
+            return
         scope = scope.binding({"Self": subject})
         members = self._stable(scope, impl["items"])
         if not impl["trait"]:

@@ -15,6 +15,10 @@ from surface import Surface
 Case = tuple[str, str]
 
 BREAKING = [
+    (
+        "pub struct S; pub fn f(_: S) {}",
+        "pub struct S; mod private { pub struct S; } pub fn f(_: private::S) {}",
+    ),
     ("pub fn f() {}", "fn f() {}"),
     ("pub fn f(_: u8) {}", "pub fn f(_: u16) {}"),
     ("pub fn f<T>(_: T) {}", "pub fn f<T: Send>(_: T) {}"),
@@ -57,6 +61,14 @@ BREAKING = [
 ]
 
 COMPATIBLE = [
+    (
+        "pub trait T {} pub mod internal { pub struct S; impl super::T for S {} }",
+        "pub trait T {} pub mod internal { pub struct N; impl super::T for N {} }",
+    ),
+    (
+        "mod private { pub struct S; } pub fn f(_: Option<private::S>) {}",
+        "mod private { pub struct N; } pub fn f(_: Option<private::N>) {}",
+    ),
     ("pub mod internal { pub enum E { A } }", "pub mod internal { pub enum E { B } }"),
     ("pub fn f() {}", "#[doc(hidden)] #[deprecated] pub const fn f() {} pub fn g() {}"),
     ("pub struct S { a: u8 }", "pub struct S { a: u8, pub b: u8 }"),
