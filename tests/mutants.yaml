@@ -1700,8 +1700,8 @@
   killed-by: { tests: [ws::forward] }
 - name: draining-node-moves-a-pinned-connection
   file: core/src/protocols/resume/record.rs
-  find: "self.is_pinned |="
-  replace: "self.is_pinned &="
+  find: "self.is_pinned_to_call |="
+  replace: "self.is_pinned_to_call &="
   killed-by: { tests: [server::tcp] }
 - name: every-tcp-connection-passes-the-quota
   file: core/src/server/client/exchange/admission.rs

@@ -173,7 +173,7 @@ impl ResumableConnection {
                 None => match self.poll_dialer(io) {
                     Some(Ok(())) => {}
                     Some(Err(failure)) => return Some(Err(failure)),
-                    None if self.machine.is_pinned() && !self.may_have_call() => {
+                    None if self.machine.is_pinned_to_call() && !self.may_have_call() => {
                         return Some(Err(Failure::NotResumed(Box::new(Failure::AgentStopped))));
                     }
                     None => {

@@ -29,7 +29,7 @@ pub struct Machine {
     flush_timeout: Option<Duration>,
     flush_deadline: Option<Instant>,
     /// Whether the agent is stopping, so that no later attempt can reach it.
-    is_pinned: bool,
+    is_pinned_to_call: bool,
     is_closed: bool,
     actions: VecDeque<Action>,
 }
@@ -102,7 +102,7 @@ impl Machine {
             last_sent_at: now,
             flush_timeout: None,
             flush_deadline: None,
-            is_pinned: false,
+            is_pinned_to_call: false,
             is_closed: false,
             actions: VecDeque::new(),
         }
@@ -186,11 +186,11 @@ impl Machine {
 
     /// Makes an agent announce that the connection cannot move to another call anymore.
     pub const fn pin_to_call(&mut self) {
-        self.is_pinned = true;
+        self.is_pinned_to_call = true;
     }
 
-    pub(crate) const fn is_pinned(&self) -> bool {
-        self.is_pinned
+    pub(crate) const fn is_pinned_to_call(&self) -> bool {
+        self.is_pinned_to_call
     }
 
     /// Leaves a suspended connection only as much time as a live peer needs to reconnect.
@@ -339,7 +339,7 @@ impl Machine {
             if core::mem::take(&mut call.is_ping_pending) {
                 record::put_header(out, record::PING, 0);
             }
-            if self.is_pinned && self.role == Role::Agent && !call.has_sent_pin {
+            if self.is_pinned_to_call && self.role == Role::Agent && !call.has_sent_pin {
                 call.has_sent_pin = true;
                 record::put_header(out, record::RELEASE, record::RELEASE_VALUE_PIN);
             }

@@ -37,7 +37,7 @@ pub(crate) struct Reader {
     header_bytes_read: usize,
     /// The number of payload bytes that the current DATA record still lacks.
     payload_remaining: usize,
-    is_pinned: bool,
+    is_pinned_to_call: bool,
 }
 
 /// The meaning of the bytes that a [`Reader`] has consumed.
@@ -82,13 +82,13 @@ impl Reader {
         let value = u32::from_be_bytes(value);
         (self.header_bytes_read, self.payload_remaining) =
             (0, if kind == DATA { to_usize(value.into()) } else { 0 });
-        self.is_pinned |= (kind, value) == (RELEASE, RELEASE_VALUE_PIN);
+        self.is_pinned_to_call |= (kind, value) == (RELEASE, RELEASE_VALUE_PIN);
         (count, Item::Header(kind, value))
     }
 
     /// Returns whether the sender has pinned the connection to this call.
-    pub(crate) const fn is_pinned(&self) -> bool {
-        self.is_pinned
+    pub(crate) const fn is_pinned_to_call(&self) -> bool {
+        self.is_pinned_to_call
     }
 
     /// Consumes all of `bytes`, without validating them.

@@ -38,7 +38,7 @@ impl Call {
     pub(crate) fn can_migrate(&self) -> bool {
         self.record.is_accepted_udp_flow()
             || self.record.is_resumable
-                && self.stats.record_reader.as_ref().is_none_or(|it| !it.is_pinned())
+                && self.stats.record_reader.as_ref().is_none_or(|it| !it.is_pinned_to_call())
     }
 
     /// Refines the `reason` for which an attempt to resume has found no further target.

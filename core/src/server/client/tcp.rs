@@ -204,7 +204,7 @@ impl TcpConnection {
     /// Makes the forwarder resume its connection through another node, or ends a UDP flow, if this
     /// node is stopping.
     fn migrate_if_draining(&mut self) {
-        let can_move = self.must_migrate && !self.resumption.is_pinned();
+        let can_move = self.must_migrate && !self.resumption.is_pinned_to_call();
         if can_move
             && (self.transport == TransportProtocol::Udp
                 || self.reset_resumable(ResumeReason::MovedToNewCall.to_wire()))

@@ -32,7 +32,7 @@ impl DeferredRequests {
     }
 
     /// Returns the limit that the first request in the queue of `key` waits for.
-    fn next_limit(&self, key: &RateKey) -> Option<&RateLimit> {
+    fn first_pending_limit(&self, key: &RateKey) -> Option<&RateLimit> {
         self.queues.get(key)?.front()?.limits.iter().flatten().next()
     }
 
@@ -131,7 +131,7 @@ impl Worker {
     pub(crate) fn handle_rate_receipts(&mut self, receipts: &[RateReceipt]) {
         for receipt in receipts {
             self.rate_limits.apply_receipt(self.clock.now(), receipt);
-            while let Some(limit) = self.deferred_requests.next_limit(&receipt.key)
+            while let Some(limit) = self.deferred_requests.first_pending_limit(&receipt.key)
                 && !self.rate_limits.would_defer(self.clock.now(), limit)
                 && let Some(charge) = self.deferred_requests.pop(&receipt.key)
             {

@@ -115,9 +115,9 @@ fn a_stopped_listener_resets_its_connections() {
             held.rig.pass([&mut held.node], if is_suspended { 5 } else { 61 });
             assert!(held.was_reset());
             let heard = held.node.heard(held.call);
-            let is_pinned = heard.iter().any(|it| it.contains("\x05\0\0\0\0"));
+            let is_pinned_to_call = heard.iter().any(|it| it.contains("\x05\0\0\0\0"));
             assert!(
-                is_suspended || is_pinned && heard.ends_with(&["NotFound true".into()]),
+                is_suspended || is_pinned_to_call && heard.ends_with(&["NotFound true".into()]),
                 "{heard:?}"
             );
         }

@@ -32,8 +32,8 @@ impl Resumption {
     }
 
     /// Returns whether the agent has announced that the connection cannot move to another call.
-    pub(super) const fn is_pinned(&self) -> bool {
-        matches!(self, Self::Granted(readers) if readers.callee.is_pinned())
+    pub(super) const fn is_pinned_to_call(&self) -> bool {
+        matches!(self, Self::Granted(readers) if readers.callee.is_pinned_to_call())
     }
 
     /// Returns the reason that the client receives when its connection is aborted for `reason`.
