@@ -2311,8 +2311,8 @@
   killed-by: { tests: [server::verifier] }
 - name: verifier-starts-without-the-stored-revocations
   file: core/src/server/verifier.rs
-  find: verifier.receive(update);
-  replace: drop(update);
+  find: control_plane.active_revocations()
+  replace: Index::default()
   killed-by: { tests: [server::verifier] }
 - name: agent-token-passes-a-login
   file: core/io/src/auth/policy.rs

@@ -102,8 +102,8 @@ impl Node {
         }
 
         let seed = random_seed();
-        let mut control_plane = ControlPlane::new(Instant::ZERO, &config, &seed)?;
-        let verifier = Verifier::new(Instant::ZERO, &mut control_plane);
+        let control_plane = ControlPlane::new(Instant::ZERO, &config, &seed)?;
+        let verifier = Verifier::new(Instant::ZERO, &control_plane);
         let worker = Worker::new(Instant::ZERO, WorkerId(0), &config, &seed);
 
         let mut random = random_seed().into_rng();

@@ -84,13 +84,11 @@ impl TokenCheck {
 }
 
 impl Verifier {
-    /// Creates the verifier of a node. Call this before the first poll of the control plane, so
-    /// that the verifier has the stored revocations before it receives a token.
-    pub fn new(now: Instant, control_plane: &mut ControlPlane) -> Self {
+    /// Creates the verifier of a node. It starts with the control plane's revocations, so that the
+    /// stored ones apply even to the first token.
+    pub fn new(now: Instant, control_plane: &ControlPlane) -> Self {
         let mut verifier = Self::for_workers(now, control_plane.worker_count());
-        if let Some(update) = control_plane.take_revocation_update() {
-            verifier.receive(update);
-        }
+        verifier.revocations = control_plane.active_revocations();
         verifier
     }
 

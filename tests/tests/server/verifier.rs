@@ -22,7 +22,7 @@ fn without_time(stored: Vec<Revocation>) -> Verifier {
     config.storage = Some(StoredState::new(UnixTime::from_unix(NOW), Vec::new(), stored));
     Verifier::new(
         Instant::ZERO,
-        &mut ControlPlane::new(Instant::ZERO, &config, &Seed::from_u64(1)).unwrap(),
+        &ControlPlane::new(Instant::ZERO, &config, &Seed::from_u64(1)).unwrap(),
     )
 }
 

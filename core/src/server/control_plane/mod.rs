@@ -51,6 +51,8 @@ use super::directory_entry::DirectoryEntry;
 use super::management::{LastUse, Management};
 use super::message::{Message, ToControlPlane, ToWorker};
 use super::snapshot::Snapshot;
+use crate::access::auth::index::Index;
+use crate::access::auth::{Revocation, Revoked};
 use crate::access::quotas::Quota;
 use crate::basics::id::{ConnId, InstanceId, WorkerId};
 use crate::basics::machine::Machine;
@@ -256,6 +258,13 @@ impl ControlPlane {
     #[doc(hidden)]
     pub fn reserved(&self, quota: Quota) -> u32 {
         self.quotas.reserved(quota)
+    }
+
+    /// Returns the revocations of tokens, in the form that the verifier enforces.
+    pub(super) fn active_revocations(&self) -> Index {
+        let active = self.revocations.list.active.all().iter();
+        let of_tokens = active.filter(|revocation| revocation.of != Revoked::Tunnels);
+        of_tokens.map(Revocation::normalized).collect::<BTreeSet<_>>().into()
     }
 
     pub(super) const fn worker_count(&self) -> u16 {
