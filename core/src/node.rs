@@ -94,7 +94,7 @@
 pub use crate::access::auth::claims::TokenClaims;
 pub use crate::cluster::records::RecordBatch;
 #[doc(inline)]
-pub use crate::server::config::{ConfigError, NodeConfig, PortRange, Rebalance};
+pub use crate::server::config::{ConfigError, NodeConfig, PortRange, Rebalance, SecurityLevel};
 #[doc(inline)]
 pub use crate::server::control_plane::ControlPlane;
 pub use crate::server::domains::{DomainLookup, DomainRecords};

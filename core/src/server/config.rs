@@ -52,6 +52,9 @@ pub struct NodeConfig {
     /// default, the node refuses cluster keys and any gossip address other than loopback.
     pub gossip_port_is_secured: bool,
 
+    /// Which safe defaults and refusals apply. The default is [`SecurityLevel::One`], and
+    /// [`SecurityLevel::Two`] is recommended. Use the same level on all nodes of a cluster.
+    pub security_level: SecurityLevel,
     /// The ports that require a token: any of [`Port::Proxy`], [`Port::Upstream`] and
     /// [`Port::Admin`]. By default, no port does. The admin API is read-only unless its port
     /// requires a token.
@@ -222,6 +225,7 @@ impl NodeConfig {
             seeds: Vec::new(),
             abort_if_join_fails: false,
             gossip_port_is_secured: true,
+            security_level: SecurityLevel::One,
             token_ports: Vec::new(),
             rules: Arc::default(),
             quotas: Quotas::default(),
@@ -319,6 +323,19 @@ impl NodeConfig {
         let agent = concat!("pico/", env!("CARGO_PKG_VERSION")).into();
         rpc::Identity { id: self.node_id.clone(), agent }
     }
+}
+
+/// Selects what a node does where a mistake and a deliberate use are the same input.
+///
+/// A higher level adds defaults and refusals. Stored rules mean the same at every level.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[non_exhaustive]
+pub enum SecurityLevel {
+    /// Assumes the deliberate use, as version 0.1.4 does.
+    #[default]
+    One,
+    /// Assumes the mistake, and requires an explicit request for the deliberate use.
+    Two,
 }
 
 /// Rebalancing settings: when and how fast a node with more than its share of the cluster's

@@ -14,6 +14,7 @@ use crate::log::{Format, Levels, Part};
 use crate::parse::cluster_keys::parse_key_list;
 use crate::parse::suggest::parse_keyword;
 use pico_core::Limits;
+use pico_core::node::SecurityLevel;
 use pico_core::routing::PublicUrl;
 use std::net::SocketAddr;
 
@@ -42,6 +43,7 @@ pub static KEYS: Keys<Server> = Keys {
         ("Admin authentication", port_auth!("admin.auth", auth.admin)),
         ("Cluster", GOSSIP),
         ("Cluster", CLUSTER),
+        ("Security level", SECURITY_LEVEL),
         ("State", STATE),
         ("History and webhook", super::history::KEYS),
         ("Shutdown and workers", PROCESS),
@@ -460,6 +462,17 @@ const CLUSTER: &[Key<Server>] = &[
         )
         .set(|s, text| flag(text).map(|found| s.insecure = found)),
 ];
+
+/// The key that selects safer defaults than those of earlier releases.
+const SECURITY_LEVEL: &[Key<Server>] = &[key("security-level", "1|2!", "1")
+    .help(
+        "Level 2 is recommended: it adds defaults and refusals that keep endpoints from becoming \
+           public by accident. pico doctor lists what it would change",
+    )
+    .set(|s, text| {
+        let known = [("1", SecurityLevel::One), ("2", SecurityLevel::Two)];
+        parse_keyword(text, &known).map(|found| s.options.security_level = found)
+    })];
 
 /// Storage that outlasts a restart.
 const STATE: &[Key<Server>] = &[key("state-dir", "DIR!", "")

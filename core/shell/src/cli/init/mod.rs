@@ -28,7 +28,8 @@ use web_server::{HTTP_PORT, HTTPS_PORT, ListeningSockets, WebServer};
 
 /// The flags that set the configuration key of the same name: the key, the value's placeholder,
 /// and the help.
-const CONFIG_KEY_FLAGS: [(&str, &str, &str); 12] = [
+const CONFIG_KEY_FLAGS: [(&str, &str, &str); 13] = [
+    (SECURITY_LEVEL_KEY, "1|2", "2 is recommended [default: asked on a terminal, otherwise 1]"),
     (PROXY_PORTS_KEY, "FIRST-LAST", "Range of public ports for TCP and UDP [default: none]"),
     (ACME_EMAIL_KEY, "ADDRESS", "Contact address for the CA (optional)"),
     (ACME_DIRECTORY_KEY, "URL", "Directory URL of the ACME CA [default: Let's Encrypt]"),
@@ -77,6 +78,7 @@ pub(super) fn command() -> Command {
         .mut_arg(PROXY_PORTS_KEY, |ports| {
             ports.long("ports").alias(PROXY_PORTS_KEY).hide_short_help(false)
         })
+        .mut_arg(SECURITY_LEVEL_KEY, |level| level.hide_short_help(false))
         .mut_arg(DNS_COMMAND_KEY, |command| command.conflicts_with(DNS_ADDRESS_KEY))
         .arg(
             option(
@@ -349,6 +351,7 @@ const ACCEPT_TERMS_ARG: &str = "accept-terms";
 const ADDRESS_ARG: &str = "address";
 const WEB_SERVER_ARG: &str = "web-server";
 const ISSUER_CA_ARG: &str = "issuer-ca";
+const SECURITY_LEVEL_KEY: &str = "security-level";
 const ACME_EMAIL_KEY: &str = "acme.email";
 const ACME_DIRECTORY_KEY: &str = "acme.directory";
 const ACME_ROOT_CAS_KEY: &str = "acme.root-cas";
