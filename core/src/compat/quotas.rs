@@ -48,7 +48,7 @@ impl Usage {
     pub(super) fn from_request(request: QuotaRequest) -> Self {
         match request {
             QuotaRequest::CountRates(rates) => Self::Spent(rates.iter().map(encode_rate).collect()),
-            QuotaRequest::Reserve { worker, conn, route, claims } => {
+            QuotaRequest::Reserve { worker, conn, route, claims, .. } => {
                 let endpoint = route.map(|route| route.encode().into_owned());
                 Self::Claimed(worker, conn, endpoint, claims)
             }
@@ -63,7 +63,7 @@ impl Usage {
             }
             Self::Claimed(worker, conn, endpoint, claims) => {
                 let route = endpoint.map(RouteKey::decode);
-                QuotaRequest::Reserve { worker, conn, route, claims }
+                QuotaRequest::Reserve { worker, conn, route, claims, plain_name_user: None }
             }
             Self::Released(worker, conn) => QuotaRequest::Release { worker, conn },
         }

@@ -138,6 +138,12 @@ impl Access {
         self.grant().covers(endpoint) && !is_foreign && !is_revoked && !is_taken && !is_suspended
     }
 
+    /// Returns the credential's tenant, if `endpoint` is a plain name and not one of the tenant's.
+    pub(super) fn plain_name_user(&self, endpoint: &EndpointId) -> Option<&str> {
+        let is_plain = self.principal.covers_plain_names && endpoint.tenant_name() != self.name();
+        is_plain.then(|| self.name())
+    }
+
     /// Returns whether the token is a suspended tenant's credential with plain names.
     pub(super) fn is_suspended(&self) -> bool {
         self.registry.iter().any(|it| it.suspends_plain_names(&self.principal))

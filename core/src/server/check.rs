@@ -27,8 +27,9 @@ pub(super) enum Check {
     RateLimit(u64, IpAddr),
     /// Respond to the request with this serial number with whether this endpoint has an upstream.
     EndpointOnline(u64, EndpointId),
-    /// Reserve these quota units for a new tunnel of this endpoint.
-    TunnelQuota(RouteKey, Vec<Claim>),
+    /// Reserve these quota units for a new tunnel of this endpoint. A plain name is charged to
+    /// this tenant.
+    TunnelQuota(RouteKey, Vec<Claim>, Option<Arc<str>>),
     /// Verify this token for this port. The verification counts against the endpoint or address.
     Token(Port, Token, Option<Owner>),
     /// Compare the password of the request with this serial number with its hash.

@@ -20,6 +20,8 @@ pub enum DirectoryEntry {
     Available(ShortKey, Option<u32>),
     /// The strongest protection among the agents of those tunnels (`spec/precedence.md`).
     Protection(ShortKey, Option<Protection>),
+    /// This tenant has a tunnel for this plain name on the node (`spec/credentials.md`).
+    PlainName(Arc<str>, String, bool),
     /// The state of the node's records (`spec/records.md`).
     Records(Summary, bool),
     /// The node enforces managed objects (`spec/objects.md`).
@@ -51,6 +53,9 @@ impl DirectoryEntry {
                 name(&[PROTECTION_PREFIX, key.0.as_str()]),
                 encode_as_weight(&PROTECTION_LEVELS, level),
             ),
+            Self::PlainName(tenant, endpoint, is_set) => {
+                (name(&[PLAIN_NAME_PREFIX, &tenant, ".", &endpoint]), is_set.into())
+            }
             Self::Records(Summary { sequence, digest }, is_set) => {
                 (name(&[RECORDS_PREFIX, &format!("{sequence:016x}.{digest:016x}")]), is_set.into())
             }
@@ -73,6 +78,9 @@ impl DirectoryEntry {
             Self::Available(key, u32::from(weight).checked_sub(1))
         } else if let Some(key) = after(PROTECTION_PREFIX) {
             Self::Protection(key, index.and_then(|at| PROTECTION_LEVELS.get(at).copied()))
+        } else if let Some(rest) = name.strip_prefix(PLAIN_NAME_PREFIX) {
+            let (tenant, endpoint) = rest.split_once('.')?;
+            Self::PlainName(tenant.into(), endpoint.into(), weight > 0)
         } else if let Some(summary) = name.strip_prefix(RECORDS_PREFIX) {
             let (sequence, digest) = summary.split_once('.')?;
             let hex = |text: &str| u64::from_str_radix(text, 16).ok().filter(|_| text.len() == 16);
@@ -95,6 +103,7 @@ fn encode_as_weight<T: Copy + PartialEq>(all: &[T], value: Option<T>) -> u32 {
 
 const AVAILABLE_PREFIX: &str = "~up.";
 const PROTECTION_PREFIX: &str = "~pw.";
+const PLAIN_NAME_PREFIX: &str = "~pn.";
 const RECORDS_PREFIX: &str = "~records.";
 const OBJECT_SUPPORT_KEY: &str = "~objects.1";
 /// The protections in the order of their weights. The first stands for tunnels on standby.
@@ -133,6 +142,7 @@ mod tests {
             (protection(Some(Protection::Unspecified)), "~pw.a", 1),
             (protection(Some(Protection::Password)), "~pw.a", 2),
             (protection(Some(Protection::Exclusive)), "~pw.a", 3),
+            (Entry::PlainName("ann".into(), "git".into(), true), "~pn.ann.git", 1),
             (Entry::Records(summary, false), records, 0),
             (Entry::Records(summary, true), records, 1),
             (Entry::ObjectSupport(None), "~objects.1", 0),

@@ -13,7 +13,14 @@ pub enum QuotaRequest {
     CountRates(Vec<(RateKey, Duration)>),
     /// Reserve quota units for a connection. A tunnel has a `route`, and also counts against the
     /// limits of its tenant. The control plane replies with [`QuotaDecision::Reservation`].
-    Reserve { worker: WorkerId, conn: ConnId, route: Option<RouteKey>, claims: Vec<Claim> },
+    Reserve {
+        worker: WorkerId,
+        conn: ConnId,
+        route: Option<RouteKey>,
+        claims: Vec<Claim>,
+        /// The tenant whose credential opens a tunnel for a plain name.
+        plain_name_user: Option<Arc<str>>,
+    },
     /// Release everything that a closed connection has reserved.
     Release { worker: WorkerId, conn: ConnId },
 }

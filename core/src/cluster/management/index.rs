@@ -45,6 +45,14 @@ impl Index {
         self.registry.is_pending = is_pending;
     }
 
+    /// Sets the tenant to which a plain name is charged.
+    pub(crate) fn set_plain_name_user(&mut self, name: &str, tenant: Option<Arc<str>>) {
+        if self.registry.plain_name_users.get(name) != tenant.as_ref() {
+            self.registry.serial += 1;
+            self.registry.plain_name_users.set(name, tenant);
+        }
+    }
+
     /// Returns the objects that are in effect.
     pub const fn registry(&self) -> &Registry {
         &self.registry
@@ -62,10 +70,10 @@ impl Index {
             TenantState { epoch: generation, deleted_at: deleted, exists, suspended, limits };
         self.registry.tenants.set(name, Some(state));
         self.registry.suspended.set(name, suspended.then_some(()));
+        self.ports.on_tenant_changed(name, &mut self.registry);
         if before == Some((generation, exists)) {
             return;
         }
-        self.ports.on_tenant_changed(name, &mut self.registry);
         let keys = self.domains.keys_for_tenant(name);
         let mut owned: Vec<_> =
             keys.filter_map(|key| records.record(Kind::DOMAIN, key.as_bytes())).collect();

@@ -27,4 +27,5 @@ pub use objects::{
     Creator, Credential, Scope, Tenant, TenantLimits, owning_tenant, parse_tenant_name,
 };
 pub(crate) use port_index::PortIndex;
+pub(crate) use registry::bounded_name;
 pub use registry::{ActiveCredential, OpenPort, Registry, TenantState};

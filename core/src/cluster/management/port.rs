@@ -82,6 +82,13 @@ impl Reservation {
         name != self.tenant.as_deref() && name.is_some_and(is_taken)
     }
 
+    /// Returns whether a suspended tenant holds this port for a plain name. Admission does not
+    /// refuse the port's clients, because the operator's agents can serve that name too.
+    pub(crate) fn is_plain_name_suspended(&self, registry: &Registry) -> bool {
+        let (Some(tenant), Some(target)) = (&self.tenant, &self.target) else { return false };
+        owning_tenant(&target.endpoint) != tenant && registry.suspended.get(tenant).is_some()
+    }
+
     fn intersect(self, other: Self) -> Option<PublicPort> {
         if (&self.tenant, self.epoch) != (&other.tenant, other.epoch) {
             return Some(PublicPort::Contested);

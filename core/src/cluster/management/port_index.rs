@@ -39,7 +39,7 @@ impl PortIndex {
         self.update_registry(number, registry);
     }
 
-    /// Opens and closes ports after a tenant with this name was created or deleted.
+    /// Opens and closes ports after a tenant with this name has changed.
     pub(super) fn on_tenant_changed(&self, name: &str, registry: &mut Registry) {
         self.ports_depending_on(name).for_each(|number| self.update_registry(number, registry));
     }
@@ -127,6 +127,9 @@ impl PortIndex {
             self.stored_reservation(number).filter(|it| !it.is_endpoint_taken_over(registry))?;
         let exists = |name: &String| registry.tenant(name).is_some_and(|it| it.epoch == port.epoch);
         let target = port.target.as_ref().filter(|_| port.tenant.as_ref().is_none_or(exists))?;
+        if port.is_plain_name_suspended(registry) {
+            return None;
+        }
         let endpoint = target.endpoint.parse().ok()?;
         Some(OpenPort { number, endpoint, protocols: target.protocols().collect() })
     }

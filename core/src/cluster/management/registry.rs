@@ -6,8 +6,10 @@ use crate::access::auth::principal::Principal;
 use crate::access::endpoints::Rule;
 use crate::access::endpoints::rules::managed_rules_for;
 use crate::basics::prelude::*;
+use crate::basics::seed::fnv1a;
 use crate::basics::shared_map::SharedMap;
 use crate::routing::{EndpointId, PlainNames, Protocol, RouteKey};
+use alloc::borrow::Cow;
 
 /// What a node enforces. Clones share their data, and each map can list its changes since a clone.
 #[derive(Clone, Default, Debug)]
@@ -24,6 +26,8 @@ pub struct Registry {
     pub credentials: SharedMap<ActiveCredential>,
     /// The keys of the credentials that were deleted, alone or with their tenant.
     pub deleted_credentials: SharedMap<()>,
+    /// The tenant whose credential serves each plain name, by the name's bounded form.
+    pub(crate) plain_name_users: SharedMap<Arc<str>>,
     /// The rules, by endpoint ID or by the pattern `NAME-*`.
     pub rules: SharedMap<Rule>,
     /// The keys of the rules that enable TLS passthrough.
@@ -98,6 +102,15 @@ impl Registry {
         self.tenant(owning_tenant(endpoint)).map(|_| owning_tenant(endpoint).into())
     }
 
+    /// Returns the name to whose limits and usage an endpoint counts, if that is a tenant's name.
+    pub(crate) fn charged_tenant<'a>(&'a self, endpoint: &'a EndpointId) -> &'a str {
+        let name = endpoint.tenant_name();
+        if self.plain_name_users.is_empty() || self.tenant(name).is_some() {
+            return name;
+        }
+        self.plain_name_users.get(&bounded_name(endpoint)).map_or(name, |tenant| tenant)
+    }
+
     /// Returns whether a credential with plain names, whose grant matches every name, must not use
     /// `endpoint`, because it belongs to another tenant.
     pub(crate) fn denies_plain_name_access(
@@ -147,3 +160,14 @@ impl PlainNames for Registry {
         !endpoint.contains('.') && !name.contains(['*', '~']) && self.tenant(name).is_none()
     }
 }
+
+/// Returns a form of a plain name that fits into a directory entry together with a tenant's name.
+pub(crate) fn bounded_name(endpoint: &EndpointId) -> Cow<'_, str> {
+    let name = endpoint.as_str();
+    if name.len() <= BOUNDED_NAME_MAX {
+        return name.into();
+    }
+    format!("{name:.63}.{:016x}", fnv1a(name.as_bytes())).into()
+}
+
+const BOUNDED_NAME_MAX: usize = 80;

@@ -192,6 +192,7 @@ impl ControlPlane {
     /// Publishes the changed objects, and performs the actions of [`Management`].
     pub(super) fn pump_management(&mut self) {
         self.start_domain_lookups();
+        self.pump_plain_names();
         let Some(management) = &mut self.management else { return };
         management.update_readiness(matches!(self.lifecycle, Lifecycle::Joining), &self.records);
         self.publish_registry();

@@ -28,6 +28,7 @@ mod move_pacer;
 mod move_retries;
 mod peer_request;
 mod pending_calls;
+mod plain_names;
 mod ports;
 mod precedence;
 mod publication;
@@ -488,6 +489,9 @@ impl ControlPlane {
             }
             DirectoryEntry::Protection(key, level) => {
                 self.on_peer_protection_changed(key, node, level);
+            }
+            DirectoryEntry::PlainName(tenant, name, is_set) => {
+                self.quotas.plain_names.set(&tenant, &name, target, is_set);
             }
             DirectoryEntry::Records(summary, true) => {
                 self.send_to_records(records::Input::Advertised(node, summary));

@@ -2,6 +2,7 @@
 //! and tunnels.
 
 use super::ControlPlane;
+use super::plain_names::PlainNameUsers;
 use super::tenant_quotas::TenantQuotas;
 use crate::access::quotas::{
     Claim, Holdings, Limit, LimitExceeded, Quota, QuotaDecision, QuotaRequest, RateKey,
@@ -23,6 +24,7 @@ pub(super) struct Quotas {
     reservations: Holdings,
     /// The counts for the limits of tenants, once such a limit has applied to a tunnel.
     tenants: Option<TenantQuotas>,
+    pub(super) plain_names: PlainNameUsers,
     pending: VecDeque<PendingClaim>,
     rates: Rates,
     config: Arc<NodeConfig>,
@@ -38,6 +40,7 @@ struct PendingClaim {
     endpoint: RouteKey,
     holder: Holder,
     claims: Vec<Claim>,
+    plain_name_user: Option<Arc<str>>,
     /// The deadline for the older tunnels to answer a ping.
     deadline: Instant,
 }
@@ -47,6 +50,7 @@ impl Quotas {
         Self {
             reservations: Holdings::default(),
             tenants: None,
+            plain_names: PlainNameUsers::default(),
             pending: VecDeque::new(),
             rates: Rates::default(),
             config,
@@ -59,17 +63,25 @@ impl Quotas {
         who: Holder,
         key: Option<&RouteKey>,
         claims: Vec<Claim>,
+        plain_name_user: Option<Arc<str>>,
         routes: &Routes,
         registry: &Registry,
     ) -> Result<(), LimitExceeded> {
-        let limits = key.and_then(|key| registry.tunnel_limits(key.id.tenant_name()));
-        let Some((key, limits)) = key.zip(limits) else {
+        let Some(key) = key else {
             return self.reservations.claim(who, claims, &self.config.quotas);
         };
-        let tenants = self.tenants.get_or_insert_with(|| TenantQuotas::new(routes));
-        tenants.check_new_tunnel(key, limits)?;
-        self.reservations.claim(who, claims, &self.config.quotas)?;
-        tenants.reserve(key, target_of(who));
+        let tenant = plain_name_user.as_deref().unwrap_or_else(|| key.id.tenant_name());
+        if let Some(limits) = registry.tunnel_limits(tenant) {
+            let tenants = self.tenants.get_or_insert_with(|| TenantQuotas::new(routes));
+            tenants.check_new_tunnel(key, tenant, limits, &self.plain_names)?;
+            self.reservations.claim(who, claims, &self.config.quotas)?;
+            tenants.reserve(key, target_of(who));
+        } else {
+            self.reservations.claim(who, claims, &self.config.quotas)?;
+        }
+        if let Some(tenant) = plain_name_user {
+            self.plain_names.add_tunnel(tenant, &key.id, target_of(who));
+        }
         Ok(())
     }
 
@@ -84,11 +96,13 @@ impl Quotas {
         endpoint: RouteKey,
         holder: Holder,
         claims: Vec<Claim>,
+        plain_name_user: Option<Arc<str>>,
     ) {
         self.pending.push_back(PendingClaim {
             endpoint,
             holder,
             claims,
+            plain_name_user,
             deadline: now + PING_TIMEOUT,
         });
     }
@@ -97,6 +111,7 @@ impl Quotas {
     fn release(&mut self, who: Holder) {
         self.reservations.release(who);
         self.tenants.iter_mut().for_each(|it| it.release(target_of(who)));
+        self.plain_names.remove_tunnel(target_of(who));
         self.pending.retain(|pending| pending.holder != who);
     }
 
@@ -133,8 +148,9 @@ impl Quotas {
                     .for_each(|who| tenants.stop_counting(&pending.endpoint, target_of(who)));
             }
             silent.for_each(|who| self.reservations.stop_counting(who));
-            let PendingClaim { holder: who, claims, endpoint, .. } = pending;
-            let result = self.claim(who, Some(&endpoint), claims, routes, registry);
+            let PendingClaim { holder: who, claims, plain_name_user, endpoint, .. } = pending;
+            let result =
+                self.claim(who, Some(&endpoint), claims, plain_name_user, routes, registry);
             decisions.push(ToWorker::Quota(QuotaDecision::Reservation(who.1, result)).send(who.0));
         }
         decisions
@@ -177,11 +193,17 @@ impl ControlPlane {
     pub(super) fn handle_quota_request(&mut self, now: Instant, request: QuotaRequest) {
         match request {
             QuotaRequest::CountRates(usage) => drop(self.count_rate_usage(now, usage)),
-            QuotaRequest::Reserve { worker, conn, route, claims } => {
+            QuotaRequest::Reserve { worker, conn, route, claims, plain_name_user } => {
                 let who = (worker, conn);
                 let registry = &self.snapshot.registry;
-                let result =
-                    self.quotas.claim(who, route.as_ref(), claims.clone(), &self.routes, registry);
+                let result = self.quotas.claim(
+                    who,
+                    route.as_ref(),
+                    claims.clone(),
+                    plain_name_user.clone(),
+                    &self.routes,
+                    registry,
+                );
                 // An agent that lost its network reconnects before its old tunnels time out. So
                 // before refusing a tunnel, ping the endpoint's other tunnels. Connections count
                 // until they close, even if they are dead.
@@ -191,7 +213,7 @@ impl ControlPlane {
                     && self.quotas.can_defer()
                     && self.suspect_other_tunnels(&route, target_of(who))
                 {
-                    return self.quotas.defer_claim(now, route, who, claims);
+                    return self.quotas.defer_claim(now, route, who, claims, plain_name_user);
                 }
                 let decision = QuotaDecision::Reservation(conn, result);
                 self.send_to_worker(worker, ToWorker::Quota(decision));

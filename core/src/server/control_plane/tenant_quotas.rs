@@ -1,6 +1,7 @@
 //! Counts tenants' endpoints in the cluster, and their tunnels on this node
 //! (`spec/credentials.md`).
 
+use super::plain_names::PlainNameUsers;
 use crate::access::quotas::{LimitExceeded, TenantLimit};
 use crate::basics::prelude::*;
 use crate::cluster::management::TenantLimits;
@@ -71,14 +72,25 @@ impl TenantQuotas {
     pub(super) fn check_new_tunnel(
         &self,
         key: &RouteKey,
+        tenant: &str,
         limits: TenantLimits,
+        plain_names: &PlainNameUsers,
     ) -> Result<(), LimitExceeded> {
-        let totals = self.totals.get(key.id.tenant_name()).copied().unwrap_or_default();
+        let mut totals = self.totals.get(tenant).copied().unwrap_or_default();
+        for targets in plain_names.targets_of(tenant) {
+            totals.endpoints += 1;
+            for target in targets.iter().filter(|target| !target.is_remote()) {
+                totals.tunnels += u64::from(!self.unresponsive.contains_key(target));
+            }
+        }
+        let is_counted = if tenant == key.id.tenant_name() {
+            self.is_online(key)
+        } else {
+            plain_names.serves(tenant, &key.id)
+        };
         let limit = if limits.tunnels.is_some_and(|most| totals.tunnels >= most) {
             TenantLimit::Tunnels
-        } else if limits.endpoints.is_some_and(|most| totals.endpoints >= most)
-            && !self.is_online(key)
-        {
+        } else if limits.endpoints.is_some_and(|most| totals.endpoints >= most) && !is_counted {
             TenantLimit::Endpoints
         } else {
             return Ok(());

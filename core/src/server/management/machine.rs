@@ -221,6 +221,10 @@ impl Management {
         self.index.apply(record, records);
     }
 
+    pub(in crate::server) fn set_plain_name_user(&mut self, name: &str, tenant: Option<Arc<str>>) {
+        self.index.set_plain_name_user(name, tenant);
+    }
+
     /// Returns the next DNS lookup that is due, in a cluster with this number of other nodes.
     pub(in crate::server) fn poll_lookup(
         &mut self,

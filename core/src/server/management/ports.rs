@@ -360,7 +360,8 @@ fn unreachable_reason(
             "the port is closed, because a new tenant has taken the name {id}; to reopen it, the \
              operator runs pico port add {id} {number} --force"
         ))
-    } else if tx.registry().is_endpoint_suspended(id) {
+    } else if tx.registry().is_endpoint_suspended(id) || port.is_plain_name_suspended(tx.registry())
+    {
         Some("the port rejects all clients, because its tenant is suspended".into())
     } else if tx.node.snapshot.rules.closes_ports(id, &tx.node.config.token_ports) {
         Some(format!(

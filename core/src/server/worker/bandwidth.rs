@@ -15,7 +15,8 @@ impl Worker {
         let tenant = || {
             let call = self.conns.get(id.conn)?.connection().call(id.serial)?;
             let is_open = call.is_in_flight() && !(is_credit && call.bodies().0.is_finished());
-            call.stats.endpoint.as_ref().filter(|_| is_open).map(|key| key.id.tenant_name())
+            let key = call.stats.endpoint.as_ref().filter(|_| is_open)?;
+            Some(self.snapshot.registry.charged_tenant(&key.id))
         };
         let cx = Context { now: self.clock.now(), registry: &self.snapshot.registry };
         match self.shaper.on_callee_event(cx, (id, event), tenant) {

@@ -92,7 +92,9 @@ impl Worker {
                 let status = if is_routed(&endpoint) { 200 } else { 404 };
                 self.deliver_reply((conn, Some(serial)), local_response::plain_text(status, ""));
             }
-            Check::TunnelQuota(key, claims) => self.claim_tunnel_quota(conn, key, claims),
+            Check::TunnelQuota(key, claims, plain_name_user) => {
+                self.claim_tunnel_quota(conn, key, claims, plain_name_user);
+            }
             Check::Token(port, token, owner) => {
                 // Endpoints without an upstream have one share of the verifications together,
                 // because a client can make up any number of names.

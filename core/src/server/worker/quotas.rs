@@ -22,15 +22,33 @@ impl Worker {
             entry.quota_state = QuotaState::Pending;
         }
         let claims = Vec::from([claim]);
-        let request = QuotaRequest::Reserve { worker: self.id, conn, route: None, claims };
+        let request = QuotaRequest::Reserve {
+            worker: self.id,
+            conn,
+            route: None,
+            claims,
+            plain_name_user: None,
+        };
         self.send_to_control_plane(ToControlPlane::Quota(request));
     }
 
     /// Asks the control plane to reserve quota for a new tunnel.
-    pub(super) fn claim_tunnel_quota(&mut self, conn: ConnId, key: RouteKey, claims: Vec<Claim>) {
+    pub(super) fn claim_tunnel_quota(
+        &mut self,
+        conn: ConnId,
+        key: RouteKey,
+        claims: Vec<Claim>,
+        plain_name_user: Option<Arc<str>>,
+    ) {
         if let Some(entry) = self.conns.get_mut(conn) {
             entry.quota_state = QuotaState::Counted;
-            let request = QuotaRequest::Reserve { worker: self.id, conn, route: Some(key), claims };
+            let request = QuotaRequest::Reserve {
+                worker: self.id,
+                conn,
+                route: Some(key),
+                claims,
+                plain_name_user,
+            };
             self.send_to_control_plane(ToControlPlane::Quota(request));
         }
     }

@@ -91,7 +91,7 @@ impl Worker {
     }
 
     fn tenant_rate_limit(&self, endpoint: &EndpointId) -> Option<RateLimit> {
-        let name = self.has_tenants().then(|| endpoint.tenant_name())?;
+        let name = self.has_tenants().then(|| self.snapshot.registry.charged_tenant(endpoint))?;
         let most = self.snapshot.registry.tenant(name)?.limits.requests?;
         let most = u32::try_from(most).unwrap_or(u32::MAX);
         Some(RateLimit {

@@ -94,7 +94,11 @@ impl Worker {
             && self.shortcuts.count_relayed(now, (link, chosen.place))
                 == self.config.shortcut_requests
             && self.local_tunnel_count(endpoint) <= EXACT_WEIGHT_MAX
-            && (self.snapshot.registry.tunnel_limits(endpoint.id.tenant_name()))
+            && let tenant = self.snapshot.registry.charged_tenant(&endpoint.id)
+            && self
+                .snapshot
+                .registry
+                .tunnel_limits(tenant)
                 .is_none_or(|limits| limits.tunnels.is_none())
         {
             self.offer_shortcut(chosen.place, first, true);

@@ -50,7 +50,7 @@ impl Ledger {
     ) {
         self.next_step = self.next_step.max(now);
         for (key, totals) in batch.usage() {
-            let name = key.id.tenant_name();
+            let name = registry.charged_tenant(&key.id);
             if let Some(tenant) = registry.tenant(name) {
                 let day = unix_time.as_unix() / DAY_SECONDS;
                 let account = TenantDay { day, tenant: name.into(), epoch: tenant.epoch };

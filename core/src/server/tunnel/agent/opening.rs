@@ -88,18 +88,27 @@ impl AgentConnection {
         let connection = config.connection_claim(Port::Upstream, self.peer.ip());
         let mut claims = Vec::from_iter(connection.filter(|_| admitted.origin.on_proxy_port));
         claims.extend(config.quotas.claims_for_tunnel(&admitted.key.id, subject));
-        let limits = registry.tunnel_limits(admitted.key.id.tenant_name());
+        let id = &admitted.key.id;
+        let plain_name_user =
+            admitted.token.as_ref().and_then(|(_, access)| access.plain_name_user(id));
+        let limits = registry.tunnel_limits(plain_name_user.unwrap_or_else(|| id.tenant_name()));
+        let plain_name_user = plain_name_user.map(Arc::<str>::from);
+        let is_counted = limits.is_some() || plain_name_user.is_some();
         if admitted.shortcut.is_some() && limits.is_some_and(|it| it.tunnels.is_some()) {
             // The shortcut could take the tunnel that one of the tenant's agents needs.
             let reply = local_response::error_response(Reason::QuotaExceeded, "");
             let why = (Reason::QuotaExceeded, Cause::QuotaExceeded);
             return self.refuse_temporarily(now, &admitted, why, reply);
-        } else if claims.is_empty() && (limits.is_none() || admitted.shortcut.is_some()) {
+        } else if claims.is_empty() && (!is_counted || admitted.shortcut.is_some()) {
             return self.register(now, admitted);
         }
         let endpoint = admitted.key.clone();
         self.pending_check = Some(Box::new(PendingCheck::Quotas(admitted)));
-        self.actions.push_back(Action::Check(Check::TunnelQuota(endpoint, claims)));
+        self.actions.push_back(Action::Check(Check::TunnelQuota(
+            endpoint,
+            claims,
+            plain_name_user,
+        )));
     }
 
     /// Registers or refuses the agent that waits for a decision on its tunnel quotas.
