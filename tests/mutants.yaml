@@ -1544,6 +1544,26 @@
   find: "&& !is_taken"
   replace: "&& (!is_taken || true)"
   killed-by: { tests: [server::credentials] }
+- name: deleted-tenant-erases-the-rules-that-it-took-over
+  file: core/src/server/management/ownership.rs
+  find: "entry.generation.max(generation)"
+  replace: "entry.generation.min(generation)"
+  killed-by: { tests: [server::ownership] }
+- name: takeover-needs-no-adopt
+  file: core/src/server/management/ownership.rs
+  find: "!adopt"
+  replace: "(!adopt && false)"
+  killed-by: { tests: [server::ownership] }
+- name: tenant-extends-any-credential
+  file: core/src/server/management/credentials.rs
+  find: "expires == current.expires"
+  replace: "(expires == current.expires || true)"
+  killed-by: { tests: [server::ownership] }
+- name: plain-names-are-not-charged
+  file: core/src/server/access.rs
+  find: "is_plain.then(|| self.name())"
+  replace: "(is_plain && false).then(|| self.name())"
+  killed-by: { tests: [server::ownership] }
 - name: credential-secret-is-not-compared
   file: core/src/cluster/management/grants.rs
   find: "token::hash(token).as_bytes()"

@@ -33,7 +33,7 @@ fn node(number: u16, tokens: &[Port]) -> Rig {
 }
 
 /// Returns the token and the path of a new credential.
-fn create(rig: &mut Rig, body: &str) -> (String, String) {
+pub(super) fn create(rig: &mut Rig, body: &str) -> (String, String) {
     let new = ok(rig, "POST /tenants/acme/credentials", body);
     let path = format!("/tenants/acme/credentials/{}", new["id"].as_str().unwrap());
     (new["token"].as_str().unwrap().into(), path)
@@ -44,7 +44,7 @@ fn create_as(rig: &mut Rig, token: &str, body: &str) -> At {
     send_as(rig, token, "POST /tenants/acme/credentials", body)
 }
 
-fn call_as(rig: &mut Rig, token: &str, line: &str, body: &str) -> (u16, Value) {
+pub(super) fn call_as(rig: &mut Rig, token: &str, line: &str, body: &str) -> (u16, Value) {
     let at = send_as(rig, token, line, body);
     response(rig, at)
 }
@@ -58,13 +58,13 @@ fn send_as(rig: &mut Rig, token: &str, line: &str, body: &str) -> At {
 }
 
 /// Sets the claims of the signed tokens that are verified from now on.
-fn sign(rig: &mut Rig, patterns: &[&str], issued: u64) {
+pub(super) fn sign(rig: &mut Rig, patterns: &[&str], issued: u64) {
     let grant = rig.grant.as_mut().unwrap();
     let endpoints = patterns.iter().map(|it| EndpointPattern::parse(it).unwrap()).collect();
     *grant = Grant { endpoints, issued, id: Some(TokenName::new("j")), ..grant.clone() };
 }
 
-fn online(rig: &mut Rig, endpoint: &str, token: &str) -> Agent {
+pub(super) fn online(rig: &mut Rig, endpoint: &str, token: &str) -> Agent {
     let (target, bearer) = (format!("/pico/v1/listener/{endpoint}"), format!("Bearer {token}"));
     Agent::open(rig, 1, Port::Upstream, &target, [("authorization", &*bearer)])
 }
@@ -91,7 +91,7 @@ fn status(rig: &mut Rig, at: At) -> u16 {
 
 /// Returns the status of a registration, which is the same on both ports.
 #[track_caller]
-fn register(rig: &mut Rig, endpoint: &str, token: &str) -> u16 {
+pub(super) fn register(rig: &mut Rig, endpoint: &str, token: &str) -> u16 {
     let [first, second] = [Port::Upstream, Port::Proxy].map(|port| {
         let at = handshake(rig, port, endpoint, token);
         rig.lose(at);
@@ -616,7 +616,7 @@ fn new_credential_has_a_warning_if_agents_need_no_token() {
     }
 }
 
-const PLAIN: &str = r#"{"scope": "manage", "plain_names": true}"#;
+pub(super) const PLAIN: &str = r#"{"scope": "manage", "plain_names": true}"#;
 
 #[test]
 fn plain_names_exclude_the_names_of_other_tenants() {

@@ -41,6 +41,7 @@ mod mesh;
 mod node_lifecycle;
 mod outages;
 mod overload;
+mod ownership;
 mod passwords;
 mod ports;
 mod precedence;

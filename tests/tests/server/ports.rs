@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::server::cluster_queries::settings;
+use crate::server::credentials::{self, PLAIN, create};
 use crate::server::domains::call_as;
 use crate::server::kit::Rig;
 use crate::server::management_kit::{
@@ -145,6 +146,18 @@ fn released_port_rests_if_it_has_ever_been_open() {
         assert_eq!(call(rig, "PUT /ports/100", r#"{"endpoint": "acme"}"#).0, 409);
         set_clock(rig, UNIX + MONTH);
         assert_eq!(reserve(rig, "bob", 1).1["port_ranges"], "100");
+    }
+}
+
+#[test]
+fn suspension_closes_a_tenants_port_for_a_plain_name() {
+    let rig = &mut ported(0, 100);
+    reserve(rig, "acme", 1);
+    let (token, _) = create(rig, PLAIN);
+    assert_eq!(credentials::call_as(rig, &token, "POST /ports", r#"{"endpoint": "git"}"#).0, 201);
+    for suspended in [true, false] {
+        ok(rig, "PATCH /tenants/acme", &json!({ "suspended": suspended }).to_string());
+        assert_eq!(open(rig).is_empty(), suspended);
     }
 }
 

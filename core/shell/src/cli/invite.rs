@@ -1,17 +1,20 @@
 //! `pico invite`: prints the line with which a user logs in to this server.
 
-use super::admin::Session;
+use super::admin::{Session, error_code};
 use super::admin_target::AdminTarget;
 use super::invite_format::{Invite, check_url, read_certificates};
 use super::local_node::{self, CA_FILE_NAME, LocalNode};
 use super::login::{describe_token, warn_if_unencrypted};
 use super::manage::requests::{ensure_tenant, parse, send_unconditional, warn, warnings};
+use super::manage::{adopt_flag, with_adopt};
 use super::token::{issue_token, parse_lifetime, parse_pattern};
 use super::{flag, option};
 use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint};
 use http::Method;
 use pico_core::auth::EndpointPattern;
-use pico_core::internal::management::{owning_tenant, parse_tenant_name};
+use pico_core::internal::management::{
+    ADMIN_INVITE_DESCRIPTION, INVITE_DESCRIPTION, owning_tenant, parse_tenant_name,
+};
 use pico_io::auth::token::{ADMIN, audience};
 use pico_io::config::Refusal;
 use pico_io::log;
@@ -36,6 +39,7 @@ pub(super) fn command() -> Command {
                 .action(ArgAction::Append),
             flag(PLAIN_NAMES_ARG, "Also allow every name that no other tenant owns, such as git")
                 .conflicts_with(ENDPOINT_ARG),
+            adopt_flag(),
             flag(ADMIN, "Also grant full admin access, including all tenants and backups"),
             option(URL_ARG, "URL", "URL at which agents connect [default: from the configuration]")
                 .value_parser(check_url),
@@ -97,6 +101,8 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
             let ports = ports.map(|it| format!(", who has the public ports {}", log::escape(&it)));
             format!("created the credential {id} of the tenant {name}{}", ports.unwrap_or_default())
         }
+        // A signed token would grant the names that the node has just refused.
+        Err(why) if error_code(&why) == Some("conflict") => return Err(why.into()),
         // A signed token for all names would include those of other tenants.
         Err(why) if matches.get_flag(PLAIN_NAMES_ARG) => {
             let why =
@@ -140,7 +146,7 @@ fn create_credential<P: Platform>(
     }
     let target = AdminTarget::of_node(node, false).map_err(io::Error::other)?;
     let session = &mut Session::connect::<P>(target).map_err(io::Error::other)?;
-    let (tenant, is_new) = ensure_tenant(session, name, &json!({}))?;
+    let (tenant, is_new) = ensure_tenant(session, name, &with_adopt(json!({}), matches))?;
     let is_takeover = |it: &(&serde_json::Value, &str)| it.0 == "plain_name_taken";
     let codes = tenant["warning_codes"].as_array().into_iter().flatten();
     codes.zip(warnings(&tenant)).filter(is_takeover).for_each(|(_, text)| warn(text));
@@ -151,7 +157,9 @@ fn create_credential<P: Platform>(
         warn(&format!("{name} is suspended until you run: pico tenant resume {name}"));
     }
     let lifetime = matches.get_one::<Duration>(LIFETIME_ARG).map(Duration::as_secs);
-    let mut body = json!({ "scope": "manage", "description": "pico invite", "lifetime": lifetime });
+    let description =
+        if matches.get_flag(ADMIN) { ADMIN_INVITE_DESCRIPTION } else { INVITE_DESCRIPTION };
+    let mut body = json!({ "scope": "manage", "description": description, "lifetime": lifetime });
     if matches.get_flag(PLAIN_NAMES_ARG) {
         body["plain_names"] = true.into();
     }

@@ -147,6 +147,23 @@ impl RuleKeys {
         Self { access: Some(AccessMode::Basic), ..Self::default() }
     }
 
+    /// Removes all grants, so that the rule admits nobody. Its restrictions remain for its next
+    /// version.
+    pub(crate) fn close(&mut self) {
+        self.access = Some(AccessMode::Basic);
+        self.users.clear();
+        self.allow.clear();
+        self.public_paths.clear();
+        self.cors_preflight = false;
+        self.passthrough = false;
+        self.conflict = false;
+    }
+
+    /// Returns whether this stored rule is the result of [`Self::close`].
+    pub(crate) fn is_closed(&self) -> bool {
+        self.access == Some(AccessMode::Basic) && self.users.is_empty() && !self.conflict
+    }
+
     /// Completes and checks a rule that someone has written. If the rule `has_users` from a file,
     /// the caller must add them to the result.
     pub fn validate(

@@ -136,6 +136,27 @@ pub(crate) fn is_revoked(index: &Index, tenant: &str, id: &str, issued: u64, now
     })
 }
 
+/// Returns whether the credential with this key exists, and is neither expired nor revoked.
+pub(crate) fn is_valid(registry: &Registry, revocations: &Index, key: &str, now: u64) -> bool {
+    let (tenant, id) = key.split_once('/').unwrap_or_default();
+    registry.credentials.get(key).is_some_and(|credential| {
+        credential.expires.is_none_or(|at| at > now)
+            && !is_revoked(revocations, tenant, id, credential.issued, now)
+    })
+}
+
+/// Returns the tenants that have a valid credential with plain names.
+pub(crate) fn plain_name_holders<'a>(
+    registry: &'a Registry,
+    revocations: &Index,
+    now: u64,
+) -> BTreeSet<&'a str> {
+    let keys = registry.plain_name_credentials.iter().map(|(key, ())| key);
+    keys.filter(|key| is_valid(registry, revocations, key, now))
+        .filter_map(|key| key.split('/').next())
+        .collect()
+}
+
 /// Returns whether the revocation of a subject or an endpoint applies to the credential with this
 /// key, apart from their times.
 pub(crate) fn matches_revocation(

@@ -1,8 +1,8 @@
 //! Keeps the [`Registry`] in step with the records.
 
 use super::{
-    ActiveCredential, Credential, DomainIndex, Entry, PortIndex, Registry, Tenant, TenantState,
-    owning_tenant,
+    ActiveCredential, Credential, DomainIndex, Entry, PortIndex, Registry, Scope, Tenant,
+    TenantState, owning_tenant,
 };
 use crate::access::auth::EndpointPattern;
 use crate::access::endpoints::keys::RuleKeys;
@@ -96,10 +96,23 @@ impl Index {
             let endpoints = object.as_ref()?.patterns().flat_map(EndpointPattern::parse).collect();
             // An edited backup can list `*` as an endpoint, which must not cover other tenants' names.
             let plain_names = object.as_ref()?.patterns().any(|pattern| pattern == "*");
-            let Credential { hash, expires, issued, .. } = object?;
+            let Credential { hash, expires, issued, created_by, .. } = object?;
             let issued = issued.unwrap_or(created);
-            Some(ActiveCredential { hash, scope, endpoints, plain_names, created, issued, expires })
+            Some(ActiveCredential {
+                hash,
+                scope,
+                endpoints,
+                plain_names,
+                created,
+                issued,
+                expires,
+                created_by,
+            })
         });
+        let serves_plain_names = active
+            .as_ref()
+            .is_some_and(|credential| credential.plain_names && credential.scope != Scope::Read);
+        self.registry.plain_name_credentials.set(key, serves_plain_names.then_some(()));
         self.registry.credentials.set(key, active);
         self.registry.deleted_credentials.set(key, deleted);
     }

@@ -1,6 +1,6 @@
 //! The managed objects that are in effect.
 
-use super::{Scope, TenantLimits, owning_tenant};
+use super::{Creator, Scope, TenantLimits, owning_tenant};
 use crate::access::auth::EndpointPattern;
 use crate::access::auth::principal::Principal;
 use crate::access::endpoints::Rule;
@@ -24,6 +24,8 @@ pub struct Registry {
     pub suspended: SharedMap<()>,
     /// The credentials of current tenants, by `TENANT/ID`, including expired ones.
     pub credentials: SharedMap<ActiveCredential>,
+    /// The keys of those credentials that can serve plain names.
+    pub(crate) plain_name_credentials: SharedMap<()>,
     /// The keys of the credentials that were deleted, alone or with their tenant.
     pub deleted_credentials: SharedMap<()>,
     /// The tenant whose credential serves each plain name, by the name's bounded form.
@@ -89,6 +91,8 @@ pub struct ActiveCredential {
     pub issued: u64,
     /// When the token expires, in Unix seconds.
     pub expires: Option<u64>,
+    /// Who created the credential, if that is known.
+    pub created_by: Option<Creator>,
 }
 
 impl Registry {

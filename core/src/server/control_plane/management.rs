@@ -9,6 +9,7 @@ use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::cluster::api::management::AuditEntry;
 use crate::cluster::gossip::{self, METADATA_PROGRAM, Member, State};
+use crate::cluster::management::grants;
 use crate::cluster::records::{Input, Kind, Page, Push, WriteLockRequest};
 use crate::routing::Peers;
 use crate::server::admin::{Operation, Request, RequestId, Response};
@@ -111,6 +112,11 @@ impl ControlPlane {
             );
         }
         self.pump_records();
+    }
+
+    /// Returns the tenants that have a valid credential with plain names.
+    pub(in crate::server) fn plain_name_holders(&self, unix: u64) -> BTreeSet<&str> {
+        grants::plain_name_holders(&self.snapshot.registry, &self.revocations.list.active, unix)
     }
 
     pub(super) fn oldest_version(&self) -> Option<[u32; 3]> {

@@ -1,10 +1,12 @@
 //! The routes under `/tenants/NAME/credentials`.
 
 use super::filter::Filter;
+use super::ownership::check_delegation;
 use super::transaction::{RECORDS_MAX, common_fields, default_endpoints};
-use super::{Body, Error, Output, Transaction, last_use, tenants};
+use super::{Body, Error, Output, Transaction, last_use, remaining_access, tenants};
 use crate::access::auth::{EndpointPattern, Revoked};
 use crate::basics::prelude::*;
+use crate::basics::reason::Reason;
 use crate::basics::seed::{fnv1a, splitmix64};
 use crate::cluster::api::management as api;
 use crate::cluster::management::{
@@ -39,6 +41,7 @@ pub(in crate::server) fn get(tx: &mut Transaction<'_>) -> Result<Output, Error> 
 pub(in crate::server) fn create(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     let name = tenant_from_path(tx)?;
     let mut credential = parse(tx, &name)?;
+    let sharing = if credential.plain_names { check_delegation(tx, &name)? } else { None };
     let requested = credential.expires;
     inherit_restrictions(tx, &mut credential)?;
     let is_shortened = credential.expires != requested;
@@ -62,6 +65,9 @@ pub(in crate::server) fn create(tx: &mut Transaction<'_>) -> Result<Output, Erro
     if !tx.node.config.token_ports.contains(&Port::Upstream) {
         output.add_warning("port_open", OPEN_PORT_MESSAGE);
     }
+    if let Some(text) = sharing {
+        output.add_warning("plain_names_shared", &text);
+    }
     if is_shortened {
         output.add_warning("expiry_capped", SHORTENED_MESSAGE);
     }
@@ -83,12 +89,16 @@ pub(in crate::server) fn patch(tx: &mut Transaction<'_>) -> Result<Output, Error
     let description = if keeps_description { current.description.clone() } else { description };
     let requested = if sets_expiry { requested } else { current.expires };
     let expires = extended_expiry(tx, &to_api(tx, &key, entry.clone())?, requested)?;
+    let sharing = if expires == current.expires { None } else { require_creatable(tx, &key)? };
     tx.save_and_audit(
         (&key, tx.path_param(0)),
         &mut entry,
         Some(Credential { expires, description, ..current }),
     )?;
     let mut output = Output::new(&to_api(tx, &key, entry)?);
+    if let Some(text) = sharing {
+        output.add_warning("plain_names_shared", &text);
+    }
     if expires != requested {
         output.add_warning("expiry_capped", "the caller's own expiry has limited the extension");
     }
@@ -98,40 +108,39 @@ pub(in crate::server) fn patch(tx: &mut Transaction<'_>) -> Result<Output, Error
 pub(in crate::server) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     let (key, mut entry) = find(tx)?;
     tx.check_preconditions(&entry)?;
+    let mut output = Output::deleted();
+    remaining_access::before_credential_deletion(tx, &key, &mut output);
     // No concurrent change can replace a higher generation.
     entry.generation = entry.generation.saturating_add(1);
     tx.save_and_audit((&key, tx.path_param(0)), &mut entry, None)?;
     last_use::erase(tx.records, &key);
-    let mut output = Output::deleted();
-    let manager = tx.registry().credentials.get(&key).filter(|it| it.scope == Scope::Manage);
-    let children = manager
-        .map(|_| child_credential_ids(tx, tx.path_param(0), tx.path_param(1)))
-        .into_iter()
-        .flatten();
-    let children: Vec<_> = children.take(LISTED_CHILDREN_MAX).collect();
-    if !children.is_empty() {
-        let ids = children.join(", ");
-        let text = format!("the credentials that this one created stay valid, including {ids}");
-        output.add_warning("credentials_remain", &text);
-    }
     Ok(output)
 }
 
-/// Iterates over the IDs of the unexpired credentials that the credential `id` has created.
-fn child_credential_ids<'a>(
-    tx: &'a Transaction<'_>,
-    name: &str,
-    id: &'a str,
-) -> impl Iterator<Item = &'a str> {
-    let (registry, unix) = (tx.registry(), tx.request.received_at);
-    tx.records.iter_prefix(Kind::CREDENTIAL, credential_prefix(name), "").filter_map(
-        move |record| {
-            let key = record.key_text();
-            registry.credentials.get(key).filter(|it| comparable_expiry(it.expires) > unix)?;
-            let creator = Entry::<Credential>::decode(record)?.object?.created_by?;
-            key.rsplit('/').next().filter(|_| creator.role == "tenant" && creator.token_id == id)
-        },
-    )
+/// Fails unless the caller could create a credential that allows as much as the one with this key.
+/// Returns the warning about shared plain names, if there is one.
+fn require_creatable(tx: &Transaction<'_>, key: &str) -> Result<Option<String>, Error> {
+    let credential = tx.registry().credentials.get(key).ok_or_else(|| not_found(key))?;
+    // A new credential would inherit the caller's revoked endpoints.
+    if let Some(caller) = tx.request.caller.principal().filter(|_| tx.caller_tenant().is_some()) {
+        let revocations = tx.node.revocations;
+        for name in revocations.endpoints_with_prefix("") {
+            let is_revoked = |issued| {
+                revocations.revokes(Revoked::Endpoint, name, issued, tx.request.received_at)
+            };
+            let endpoint = name.text();
+            let is_covered = |id| credential.endpoints.iter().any(|pattern| pattern.fits(&id));
+            if is_revoked(caller.grant.issued)
+                && !is_revoked(credential.issued)
+                && endpoint.parse().is_ok_and(is_covered)
+                && tx.require_owner(&endpoint).is_ok()
+            {
+                let why = format!("this credential allows {endpoint}, which is revoked for yours");
+                return Err(Error::from_reason(Reason::Forbidden, why));
+            }
+        }
+    }
+    if credential.plain_names { check_delegation(tx, tx.path_param(0)) } else { Ok(None) }
 }
 
 /// Fails if the caller may not have another valid credential. Returns the key of an expired
@@ -245,9 +254,6 @@ fn parse(tx: &Transaction<'_>, name: &str) -> Result<Credential, Error> {
     let plain_names = body.take("plain_names", "true or false")?.unwrap_or(false);
     let expires = parse_expiry(tx, &mut body)?;
     body.reject_unknown(&[])?;
-    if plain_names && !tx.has_plain_names() {
-        tx.require_operator()?;
-    }
     if plain_names && !given.is_empty() {
         return Err(Error::invalid("plain_names", "cannot be combined with endpoints"));
     }
@@ -393,7 +399,6 @@ const PLAIN_NAMES_UNSUPPORTED_MESSAGE: &str =
 /// The seconds for which an expired credential is always kept. This limits how fast a tenant can
 /// fill the storage.
 const RETENTION: u64 = 24 * 60 * 60;
-const LISTED_CHILDREN_MAX: usize = 10;
 const ID_BYTES: usize = 16;
 /// The maximum number of patterns, with which a token still fits into an invite.
 const ENDPOINTS_MAX: usize = 16;

@@ -15,7 +15,8 @@ use crate::cluster::management::domain::{
 };
 use crate::cluster::management::{Domain, Entry, owning_tenant};
 use crate::cluster::records::{Kind, NEVER_EXPIRES};
-use crate::routing::EndpointId;
+use crate::routing::{EndpointId, PlainNames as _};
+use crate::server::config::SecurityLevel;
 use crate::server::domains::DomainState;
 use serde_json::json;
 
@@ -66,6 +67,7 @@ pub(in crate::server) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> 
     let kept =
         if tx.caller_tenant().is_some() { current } else { holder.filter(|it| has_same_owner(it)) };
     let key = kept.unwrap_or(&new_key);
+    require_movable(tx, key, &endpoint)?;
     assign(tx, key, &endpoint)?;
     // A former holder must not get the name back when this domain is deleted.
     for other in keys.into_iter().filter(|other| *other != key) {
@@ -91,7 +93,12 @@ fn warn_about_owner(tx: &Transaction<'_>, output: &mut Output, host: &str, endpo
     // Without a domain, a name under the public URL leads to the endpoint of that name.
     let implied = tx.node.config.endpoint_at(host);
     let implied = implied.filter(|it| tx.registry().tenant(owning_tenant(it.as_str())).is_some());
-    match tx.registry().domains.get(host).or(implied.as_ref()).map(EndpointId::as_str) {
+    let current = tx
+        .registry()
+        .domains
+        .get(host)
+        .or_else(|| tx.node.snapshot.rules.hosts.find(host.as_bytes()));
+    match current.or(implied.as_ref()).map(EndpointId::as_str) {
         Some(before) if owning_tenant(before) == owning_tenant(endpoint) => return,
         Some(before) => {
             let text = format!("{host} has moved from {before}, which has another owner");
@@ -207,10 +214,26 @@ fn require_claimable(tx: &Transaction<'_>, host: &str) -> Result<(), Error> {
         return Err(Error::invalid("name", "only the server's operator can assign this name"));
     }
     let domains = &tx.index.domains;
-    tx.require_capacity(
-        "domains",
-        domains.keys_for_tenant(tenant).map(|key| domains.endpoint(key).is_some()),
-    )
+    let mut keys: BTreeSet<_> = domains.keys_for_tenant(tenant).collect();
+    if tx.plain_name_holders().contains(tenant) {
+        keys.extend(domains.keys_after("").filter(|key| split_key(key).1 == Some(tenant)));
+    }
+    tx.require_capacity("domains", keys.iter().map(|key| domains.endpoint(key).is_some()))
+}
+
+/// Fails if a tenant would obtain a domain by moving it from a plain name to `endpoint`.
+fn require_movable(tx: &Transaction<'_>, key: &str, endpoint: &EndpointId) -> Result<(), Error> {
+    let is_plain = |id: &EndpointId| tx.registry().is_plain(id.as_str());
+    let Some(current) = tx.index.domains.endpoint(key).filter(|id| is_plain(id)) else {
+        return Ok(());
+    };
+    tx.require_owner(current.as_str())?;
+    // The tenant would keep the domain after losing the plain names, without any proof in DNS.
+    let is_taken = !is_plain(endpoint) && split_key(key).1 != tx.caller_tenant();
+    if is_taken && tx.node.config.security_level == SecurityLevel::Two {
+        tx.require_operator()?;
+    }
+    Ok(())
 }
 
 /// Fails if a wildcard for the names below `parent` would cover those of other tenants.

@@ -106,6 +106,16 @@ impl Error {
     }
 }
 
+/// Joins names for a message, and counts those that would make it too long.
+pub(super) fn summarize(names: &[String]) -> String {
+    match names.split_at_checked(LISTED_NAMES_MAX) {
+        Some((first, rest @ [_, ..])) => format!("{} and {} more", first.join(", "), rest.len()),
+        Some(_) | None => names.join(", "),
+    }
+}
+
+const LISTED_NAMES_MAX: usize = 10;
+
 impl From<QueryError> for Error {
     fn from(refusal: QueryError) -> Self {
         let details = refusal.parameter.into_iter().map(|name| ("field", name)).collect();

@@ -9,6 +9,7 @@ use crate::basics::prelude::*;
 use crate::cluster::management::{Entry, owning_tenant, tenant_rule_records};
 use crate::cluster::records::{Kind, NEVER_EXPIRES, Record};
 use crate::interface::host::Port;
+use crate::routing::PlainNames as _;
 use serde_json::{Map, Value, json};
 
 pub(in crate::server) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error> {
@@ -70,12 +71,7 @@ pub(in crate::server) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> 
     }
     let is_new = entry.object.is_none();
     if is_new {
-        let all = tenant_rule_records(tx.records, owning_tenant(key), "")
-            .filter(|it| it.expires == NEVER_EXPIRES);
-        tx.require_capacity(
-            "rules",
-            all.map(|it| tx.registry().rules.get(it.key_text()).is_some()),
-        )?;
+        require_capacity(tx)?;
     }
     let dropped = dropped_keys(tx, entry.object.as_ref(), &rule)?;
     tx.save_and_audit((key, key), &mut entry, Some(rule))?;
@@ -104,6 +100,18 @@ pub(in crate::server) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Erro
     let mut entry = read_entry(tx, key);
     tx.check_preconditions(&entry)?;
     tx.save_and_audit((key, key), &mut entry, None).map(|()| Output::deleted())
+}
+
+/// Fails if the caller is a tenant who has too many rules, including those of its plain names.
+fn require_capacity(tx: &Transaction<'_>) -> Result<(), Error> {
+    let Some(tenant) = tx.caller_tenant() else { return Ok(()) };
+    let registry = tx.registry();
+    let mut all: Vec<_> = tenant_rule_records(tx.records, tenant, "").collect();
+    if tx.plain_name_holders().contains(tenant) {
+        all.extend(tx.records.iter(Kind::RULE).filter(|rule| registry.is_plain(rule.key_text())));
+    }
+    let lasting = all.iter().filter(|rule| rule.expires == NEVER_EXPIRES);
+    tx.require_capacity("rules", lasting.map(|rule| registry.rules.get(rule.key_text()).is_some()))
 }
 
 /// Returns the endpoint in the path, if the caller may manage it.
@@ -206,6 +214,7 @@ fn to_api(
     let lacks_provider = rule.access == Some(AccessMode::Login) && tx.node.snapshot.login.is_none();
     common.warnings.add("no_login_provider", lacks_provider.then_some(NO_PROVIDER_MESSAGE));
     common.warnings.add("suspicious_value", KEYS.iter().flat_map(|key| key.warnings(&mut rule)));
+    common.warnings.add("rule_closed", rule.is_closed().then_some(CLOSED_MESSAGE));
     common.warnings.add("concurrent_change", rule.conflict.then_some(CONFLICT_MESSAGE));
     let mut all =
         to_json_fields(&json!({ "endpoint": key, "overridden": overridden, "passthrough": false }));
@@ -224,5 +233,7 @@ const RULES_MIN_VERSION: [u32; 3] = [0, 1, 3];
 const OVERRIDDEN_MESSAGE: &str =
     "this rule has no effect, because a rule in the server's endpoints file takes precedence";
 const NO_PROVIDER_MESSAGE: &str = "nobody can log in, because the server has no login provider; its operator must set login.issuer";
+const CLOSED_MESSAGE: &str = "this rule admits nobody, because the tenant that took over its name \
+    was deleted; set its users or its access again, or delete it";
 const CONFLICT_MESSAGE: &str = "this rule was changed on two nodes at the same time, and now \
     allows only what both versions allow; set it again";

@@ -1,17 +1,19 @@
 //! The routes under `/tenants`.
 
 use super::filter::Filter;
+use super::output::summarize;
+use super::ownership::{self, Takeover};
 use super::reservations::{self, Resize};
 use super::transaction::common_fields;
-use super::{Error, Output, Transaction, last_use};
+use super::{Error, Output, Transaction, last_use, remaining_access};
 use crate::access::endpoints::keys::RuleKeys;
 use crate::basics::prelude::*;
 use crate::basics::unix_time::UnixTime;
 use crate::cluster::api::management as api;
 use crate::cluster::management::port::format_ranges;
 use crate::cluster::management::{
-    Credential, Entry, Object, Tenant, TenantLimits, credential_prefix, owning_tenant,
-    parse_tenant_name, tenant_rule_records, usage,
+    Credential, Entry, Object, Tenant, TenantLimits, credential_prefix, parse_tenant_name,
+    tenant_rule_records, usage,
 };
 use crate::cluster::records::{Kind, NEVER_EXPIRES, Record};
 use serde_json::{Map, Value, json};
@@ -71,6 +73,7 @@ pub(in crate::server) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> 
         bandwidth: given.take_positive("bandwidth", BANDWIDTH_MAX)?,
     };
     let ports = body.take("ports", "a whole number")?;
+    let adopt = body.take("adopt", "true or false")?.unwrap_or(false);
     given.reject_unknown(&[]).and(body.reject_unknown(&["port_ranges"]))?;
     if serde_json::to_vec(&metadata).is_ok_and(|json| json.len() > METADATA_MAX_BYTES) {
         let why = format!("expected at most {METADATA_MAX_BYTES} bytes of JSON");
@@ -85,8 +88,11 @@ pub(in crate::server) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> 
     }
     let is_huge = |it: &Value, _| it.is_f64() && it.as_f64().is_some_and(|it| it.abs() > 9e18);
     let is_rounded = is_changed && metadata.values().any(|it| any_nested_value(it, 1, is_huge));
-    let takes_names = is_new && has_plain_name_conflict(tx, &name);
+    let takeover = is_new.then(|| Takeover::find(tx, &name));
     let ports = Resize::plan(tx, &name, ports)?;
+    if let Some(takeover) = &takeover {
+        takeover.apply(tx, adopt)?;
+    }
     tx.save_and_audit((&name, &name), &mut entry, Some(Tenant { suspended, limits, metadata }))?;
     ports.apply(tx)?;
     if ports.is_change() && !is_new {
@@ -99,23 +105,8 @@ pub(in crate::server) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> 
     let mut output =
         Output::new(&to_api(tx, &name, entry, &ports.port_numbers)?).with_created_status(is_new);
     ports.warn_if_fewer_ports(&mut output);
-    if takes_names {
-        let text = format!(
-            "{name} or {name}-* was in use as a plain name; the new tenant takes over its rules \
-             and domains, and other tenants' agents lose it"
-        );
-        output.add_warning("plain_name_taken", &text);
-    }
-    let all = is_new.then(|| tx.registry().ports_by_endpoint.iter()).into_iter().flatten();
-    let own = all.filter(|(id, _)| owning_tenant(id) == name);
-    let closed = format_ranges(
-        own.flat_map(|(_, numbers)| numbers.iter().copied()).collect::<BTreeSet<_>>(),
-    );
-    if !closed.is_empty() {
-        let text = format!(
-            "the ports {closed} led to names of {name}, and are closed; see pico port list"
-        );
-        output.add_warning("plain_name_taken", &text);
+    if let Some(takeover) = &takeover {
+        takeover.warn(&mut output);
     }
     if !is_new && !tx.is_patch() && !tx.has_if_match() {
         output.add_warning("already_exists", REPLACED_MESSAGE);
@@ -124,15 +115,6 @@ pub(in crate::server) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> 
         output.add_warning("number_rounded", ROUNDED_MESSAGE);
     }
     Ok(output)
-}
-
-/// Returns whether a credential has plain names, and the names of a new tenant are in use.
-fn has_plain_name_conflict(tx: &Transaction<'_>, name: &str) -> bool {
-    let registry = tx.registry();
-    registry.credentials.iter().any(|(_, credential)| credential.plain_names)
-        && (tx.node.routes.entries().any(|(key, _)| key.id.tenant_name() == name)
-            || registry.rules.iter().any(|(key, _)| owning_tenant(key) == name)
-            || registry.domains_by_endpoint.iter().any(|(key, _)| owning_tenant(key) == name))
 }
 
 fn is_too_deep(metadata: &Map<String, Value>) -> bool {
@@ -160,14 +142,25 @@ pub(in crate::server) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Erro
         );
     }
     if entry.object.is_some() {
+        remaining_access::before_tenant_deletion(tx, &name, &mut output);
+        let closed = ownership::close_adopted_rules(tx, &name, &entry)?;
+        if !closed.is_empty() {
+            let text = format!(
+                "the rules that {name} took over now admit nobody: {}; set or delete them with \
+                 pico rule",
+                summarize(&closed)
+            );
+            output.add_warning("rule_closed", &text);
+        }
         entry.generation = entry.generation.saturating_add(1);
         // Signed tokens up to this time are void, so it must not depend on this node's clock alone.
         entry.deleted = entry.deleted.max(tx.request.received_at + u64::from(tx.node.clock_lead));
         tx.save_and_audit((&name, &name), &mut entry, None)?;
         // The new epoch has voided the tenant's objects. The following writes only erase their data.
         let credentials = tx.records.iter_prefix(Kind::CREDENTIAL, credential_prefix(&name), "");
-        let (credentials, rules) =
-            (record_keys(credentials), record_keys(tenant_rule_records(tx.records, &name, "")));
+        let credentials = record_keys(credentials);
+        let mut rules = record_keys(tenant_rule_records(tx.records, &name, ""));
+        rules.retain(|key| !closed.contains(key));
         for key in &credentials {
             last_use::erase(tx.records, key);
         }
@@ -176,8 +169,10 @@ pub(in crate::server) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Erro
         erase_objects::<RuleKeys>(tx, &rules, entry.generation - 1);
         super::domains::erase_for_tenant(tx, &name);
         reservations::release_tenant_ports(tx, &name);
-        // The next request can assign one of the domains or ports on another node.
-        tx.written_records.retain(|it| [Kind::TENANT, Kind::DOMAIN, Kind::PORT].contains(&it.kind));
+        // Erased rules and credentials need no push, but the next request can assign one of the
+        // domains or ports on another node.
+        tx.written_records
+            .retain(|record| record.kind == Kind::DOMAIN || record.expires == NEVER_EXPIRES);
         tx.written_records.truncate(PUSHED_RECORDS_MAX);
     }
     if tx.node.has_clock_skew {

@@ -68,6 +68,23 @@ impl<'a> Transaction<'a> {
         self.request.caller.principal().is_some_and(|holder| holder.covers_plain_names)
     }
 
+    /// Returns the tenants that have a valid credential with plain names.
+    pub(super) fn plain_name_holders(&self) -> BTreeSet<&'a str> {
+        grants::plain_name_holders(self.registry(), self.node.revocations, self.request.received_at)
+    }
+
+    /// Returns the name in whose audit log a change of the rule or a domain of `endpoint` appears.
+    fn audited_tenant<'e>(&'e self, endpoint: &'e str) -> &'e str {
+        if let Some(caller) = self.caller_tenant() {
+            return caller;
+        }
+        let holders = self.plain_name_holders();
+        match holders.first() {
+            Some(holder) if holders.len() == 1 && self.registry().is_plain(endpoint) => holder,
+            Some(_) | None => owning_tenant(endpoint),
+        }
+    }
+
     /// Returns the epoch of the owner of `endpoint`.
     pub(super) fn owner_epoch(&self, endpoint: &str) -> u32 {
         owner_epoch(self.registry(), endpoint)
@@ -85,7 +102,8 @@ impl<'a> Transaction<'a> {
     /// Warns if the cluster has tenants, but none of them owns `endpoint`.
     pub(super) fn warn_if_unowned(&self, output: &mut Output, endpoint: &str) {
         let (name, all) = (owning_tenant(endpoint), self.registry());
-        let is_mistake = all.tenant(name).is_none() && !self.has_plain_names();
+        let is_delegated = all.is_plain(endpoint) && !self.plain_name_holders().is_empty();
+        let is_mistake = all.tenant(name).is_none() && !is_delegated;
         if is_mistake && all.tenants.iter().any(|(_, it)| it.exists) {
             let text = format!("no tenant owns {endpoint}; check the spelling of {name}");
             output.add_warning("unknown_tenant", &text);
@@ -279,7 +297,9 @@ impl<'a> Transaction<'a> {
         };
         self.write_next_version(key, entry, object, NEVER_EXPIRES)?;
         let fields = names.into_iter().filter(|it| old.get(*it) != new.get(*it)).cloned().collect();
-        let change = self.new_audit_entry(action, format!("{} {key}", T::NAME), endpoint);
+        let is_of_endpoint = [Kind::RULE, Kind::DOMAIN].contains(&T::KIND);
+        let owner = if is_of_endpoint { self.audited_tenant(endpoint) } else { endpoint };
+        let change = self.new_audit_entry(action, format!("{} {key}", T::NAME), owner);
         self.audit_entry = Some(AuditEntry { fields, ..change });
         Ok(())
     }

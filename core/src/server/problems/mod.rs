@@ -6,6 +6,7 @@ mod endpoints;
 mod list;
 mod nodes;
 mod ports;
+mod tenants;
 
 pub(super) use drift::Digests;
 
@@ -109,6 +110,7 @@ impl ClusterQuery for Problems {
         nodes::check_renewals(&mut list, &part.renewals, unix);
         drift::check_settings(&mut list, &part.digests);
         drift::check_object_support(&mut list, node);
+        tenants::check_plain_names(&mut list, node, unix);
         ports::check_ports(&mut list, node, unix);
         Ok(self.add_endpoint_and_agent_problems(list, node, cx, &part.traffic))
     }

@@ -34,6 +34,7 @@ function fullListLink({ kind, reason }) {
     offline: href("offline", "", { reason }),
     refused: href("refusals"),
     port_contested: href("ports", "", { state: "failed" }),
+    plain_names_shared: href("tenants"),
     token_expiring: href("agents", "", { show: "expiring" }),
     outdated: href("agents", "", { show: "outdated" }),
   }[kind] ?? href("nodes");

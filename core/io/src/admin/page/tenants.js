@@ -3,7 +3,7 @@
 import { identity, objectPath, save, send } from "./api.js";
 import { badge, card, cursorPager, empty, facts, relativeTime, table } from "./components.js";
 import { credentialsCard } from "./credentials.js";
-import { button, confirmAction, createButton, inputField, openForm, textField } from "./dialogs.js";
+import { button, choiceField, confirmAction, createButton, inputField, openForm, textField } from "./dialogs.js";
 import { h } from "./dom.js";
 import { bytes, count } from "./format.js";
 import { manageHeading, objectFilters, objectParameters, tenantLink } from "./manage.js";
@@ -73,6 +73,10 @@ function editTenant(tenant) {
     title: tenant ? `Edit tenant ${tenant.name}` : "Create tenant",
     fields: [
       !tenant && inputField("Name", { name: "name", required: true }, "Lowercase letters and digits. The tenant owns the endpoints NAME and NAME-*."),
+      !tenant && choiceField("If these names are in use", "adopt", {
+        "": "Refuse at security level 2, otherwise warn",
+        yes: "Give them to the tenant, with their rules and domains",
+      }),
       h("div", { class: "pairs" }, TENANT_LIMITS.map(limitField)),
       inputField("Public ports", { name: "ports", type: "number", min: 0, placeholder: "None", value: tenant?.ports }, "The number of ports to reserve."),
       textField("Metadata", { name: "metadata", value: metadataText(tenant, 2), rows: 4 }, "A JSON object, which the tenant cannot read."),
@@ -83,7 +87,8 @@ function editTenant(tenant) {
       const path = objectPath("tenants", tenant?.name ?? values.name.trim());
       // JavaScript rounds large numbers, so unchanged metadata is not sent back.
       if (tenant && values.metadata === metadataText(tenant, 2)) return send("PATCH", path, { limits, ports }, { "if-match": `"${tenant.etag}"` });
-      const saved = await save(path, tenant, { limits, ports, metadata: JSON.parse(values.metadata.trim() || "{}") });
+      const adopt = values.adopt ? true : undefined;
+      const saved = await save(path, tenant, { limits, ports, adopt, metadata: JSON.parse(values.metadata.trim() || "{}") });
       location.assign(href("tenants", saved.name));
       return saved;
     },
@@ -95,7 +100,8 @@ const toggleSuspension = ({ name, suspended }) => confirmAction(suspended ? "Res
   () => send("PATCH", objectPath("tenants", name), { suspended: !suspended }));
 
 const deleteTenant = ({ name }) => confirmAction("Delete", `tenant ${name}`,
-  "This closes its tunnels, and deletes its credentials, rules, domains, ports, history and usage. It cannot be undone.",
+  "This closes its tunnels, and deletes its credentials, rules, domains, ports, history and usage. "
+    + `Admin tokens stay valid until you run pico revoke subject ${name}. To undo the deletion, you need a backup.`,
   async () => {
     const response = await send("DELETE", objectPath("tenants", name));
     location.assign(href("tenants"));

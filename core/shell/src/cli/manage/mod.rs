@@ -20,6 +20,7 @@ use pico_core::internal::management::parse_tenant_name;
 use pico_io::config::parse_count;
 use pico_io::run::Failure;
 use pico_io::sys::platform::Platform;
+use serde_json::Value;
 
 pub(super) fn commands() -> impl Iterator<Item = Command> {
     let objects = [tenant::command(), credential::command(), rule::command(), domain::command()];
@@ -70,6 +71,19 @@ fn api_command(
         .arg(flag("json", "Print the result as JSON"))
         .next_help_heading("Connection")
         .args(admin::arguments().map(|it| it.hide_short_help(true)))
+}
+
+/// Defines the flag with which a new or recovered tenant takes over names that are in use.
+pub(super) fn adopt_flag() -> Arg {
+    flag("adopt", "Give NAME and NAME-* to the tenant even if they are in use")
+}
+
+/// Adds [`adopt_flag`] to a request body, but only if it is set: older nodes reject the field.
+pub(super) fn with_adopt(mut body: Value, matches: &ArgMatches) -> Value {
+    if matches.get_flag("adopt") {
+        body["adopt"] = true.into();
+    }
+    body
 }
 
 /// Defines a required positional argument.

@@ -4,7 +4,10 @@ use super::output::{self, Row, format_time};
 use super::requests::{
     ensure_tenant, get, get_if_exists, replace_if_match, update, warn, warn_if_unchanged,
 };
-use super::{api_command, arg_value, command_group, flag_values, list_command, positional_arg};
+use super::{
+    adopt_flag, api_command, arg_value, command_group, flag_values, list_command, positional_arg,
+    with_adopt,
+};
 use crate::cli::admin::Session;
 use crate::cli::{flag, option};
 use clap::{Arg, ArgAction, ArgMatches, Command};
@@ -30,7 +33,8 @@ pub(super) fn command() -> Command {
     let having = option("metadata", "KEY=VALUE", "Show only tenants with this metadata");
     let actions = [
         editing("create", "Create a tenant; an existing one keeps its other settings")
-            .arg(flag("new", "Fail if the tenant already exists").help_heading(None)),
+            .arg(flag("new", "Fail if the tenant already exists").help_heading(None))
+            .arg(adopt_flag().help_heading(None)),
         list_command("List the tenants", having, &["active", "suspended"]),
         api_command("show", "Show a tenant's limits and metadata", [name()]),
         editing("set", "Change some of a tenant's limits or metadata")
@@ -81,14 +85,28 @@ pub(super) fn run(verb: &str, matches: &ArgMatches, session: &mut Session) -> Re
         "list" => return output::print_list::<Tenant>(session, "/tenants", &["metadata"], matches),
         "delete" => {
             confirm_deletion(name, matches)?;
-            return output::delete_object(session, &target, &format!("the tenant {name}"), matches);
+            output::delete_object(session, &target, &format!("the tenant {name}"), matches)?;
+            if !matches.get_flag("json") {
+                // Nodes have no list of signed tokens, so their warning can be missing.
+                log::write_stdout(&format!(
+                    "To revoke any admin tokens too, run: pico revoke subject {name}"
+                ))?;
+            }
+            return Ok(());
         }
-        "create" if matches.get_flag("new") => {
-            replace_if_match(session, &target, None, &build_merge_patch(matches, &[]))?
-        }
+        "create" if matches.get_flag("new") => replace_if_match(
+            session,
+            &target,
+            None,
+            &with_adopt(build_merge_patch(matches, &[]), matches),
+        )?,
         "create" => {
             let before = get_if_exists(session, &target)?;
-            let (tenant, is_new) = ensure_tenant(session, name, &build_merge_patch(matches, &[]))?;
+            let (tenant, is_new) = ensure_tenant(
+                session,
+                name,
+                &with_adopt(build_merge_patch(matches, &[]), matches),
+            )?;
             warn_if_unchanged(before.as_ref(), &tenant);
             if !is_new {
                 warn(&format!("{name} already exists, and keeps its other settings; see --new"));

@@ -15,6 +15,7 @@ use crate::proxy::local_response;
 use crate::server::admin::{Request, Response};
 use crate::server::control_plane::ControlPlane;
 use crate::server::control_plane::confirmations::Outcome;
+use crate::server::management::remaining_access;
 use crate::server::status::report::{Receipt, StatusReport};
 use crate::server::status::{Paging, listing};
 
@@ -169,6 +170,13 @@ impl ControlPlane {
                     // Logins accept sessions and tokens, even if the proxy port requires no tokens.
                     receipt.unauthenticated_ports.retain(|port| *port != Port::Proxy);
                 }
+                remaining_access::after_revocation(
+                    &revocation,
+                    &self.snapshot.registry,
+                    &list.active,
+                    &self.records,
+                    &mut receipt.warnings,
+                );
                 receipt.added = Some(revocation.clone());
                 StatusReport::Revoked(revocation, tunnels, Some(receipt))
             }

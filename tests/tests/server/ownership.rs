@@ -1,0 +1,249 @@
+//! A name has one owner, and a removal names the access that remains (`spec/credentials.md`).
+
+#![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
+
+use crate::server::cluster_queries::settings;
+use crate::server::credentials::{PLAIN, call_as, create, online, register, sign};
+use crate::server::kit::Rig;
+use crate::server::management_kit::{UNIX, call, exchange, managed, ok, set_clock};
+use pico_core::host::Port;
+use pico_core::node::{PortRange, SecurityLevel};
+use pico_core::routing::PublicUrl;
+use pico_core::server::Settings;
+use serde_json::{Value, json};
+use std::time::Duration;
+
+pub(super) const PASSWORD: &str = r#"{"users": {"ann": "sesame"}}"#;
+const MANAGE: &str = r#"{"scope": "manage"}"#;
+const LEVELS: [SecurityLevel; 2] = [SecurityLevel::One, SecurityLevel::Two];
+
+/// Returns a node with the tenant `acme`, on which a signed token covers all names.
+pub(super) fn node(number: u16, level: SecurityLevel) -> Rig {
+    let tokens = vec![Port::Admin, Port::Upstream];
+    let settings = Settings { tokens, agents_at_proxy: true, ..settings(number) };
+    let mut rig = managed(Rig::with(2, settings).reconfigured(|config| {
+        config.security_level = level;
+        config.public_url = Some(PublicUrl::parse("http://*.pico.test").unwrap());
+        config.public_ports = Some(PortRange::new(Some([127, 0, 0, 1].into()), 100..=101));
+    }));
+    sign(&mut rig, &["*"], UNIX);
+    ok(&mut rig, "PUT /tenants/acme", "");
+    rig
+}
+
+/// Returns the text of the warning with this code.
+pub(super) fn warning<'a>(response: &'a Value, code: &str) -> Option<&'a str> {
+    let at = response["warning_codes"].as_array()?.iter().position(|own| own == code)?;
+    response["warnings"][at].as_str()
+}
+
+fn request(endpoint: &str, headers: &str) -> String {
+    format!("GET / HTTP/1.1\r\nhost: {endpoint}.pico.test\r\n{headers}\r\n")
+}
+
+/// Returns whether a client passes authentication without and with [`PASSWORD`].
+pub(super) fn admits(rig: &mut Rig, endpoint: &str) -> [bool; 2] {
+    ["", "authorization: Basic YW5uOnNlc2FtZQ==\r\n"].map(|headers| {
+        let client = rig.ask(0, &request(endpoint, headers));
+        let is_refused = rig.text(client).starts_with("HTTP/1.1 40");
+        rig.lose(client);
+        !is_refused
+    })
+}
+
+#[test]
+fn rule_stays_closed_when_a_tenant_comes_and_goes() {
+    for (rule, endpoint) in [("git", "git"), ("git-*", "git-web")] {
+        for (method, body) in [("GET", ""), ("PUT", r#"{"access": "public"}"#), ("DELETE", "")] {
+            let rig = &mut node(0, SecurityLevel::One);
+            for _ in 0..2 {
+                ok(rig, &format!("PUT /rules/{rule}"), PASSWORD);
+                ok(rig, "PUT /tenants/git", "");
+                assert_eq!(admits(rig, endpoint), [false, true]);
+                ok(rig, &format!("{method} /rules/{rule}"), body);
+                ok(rig, "PUT /rules/git-own", PASSWORD);
+                assert!(warning(&ok(rig, "DELETE /tenants/git", ""), "rule_closed").is_some());
+                assert_eq!(admits(rig, endpoint), [false, false], "{method} {rule}");
+                assert_eq!(call(rig, "GET /rules/git-own", "").0, 404);
+            }
+        }
+    }
+}
+
+#[test]
+fn rule_that_a_partition_hid_from_the_takeover_is_closed_too() {
+    let [mut one, mut other] = [0, 1].map(|number| node(number, SecurityLevel::Two));
+    create(&mut one, PLAIN);
+    ok(&mut one, "PUT /rules/git", PASSWORD);
+    set_clock(&mut other, UNIX + 1);
+    ok(&mut other, "PUT /tenants/git", "");
+    exchange(&mut one, &mut other);
+    ok(&mut other, "DELETE /tenants/git", "");
+    assert_eq!(admits(&mut other, "git"), [false, false]);
+}
+
+#[test]
+fn takeover_warns_and_needs_adopt_at_level_two() {
+    let uses: [fn(&mut Rig); 6] = [
+        |rig| drop(online(rig, "git-web", "signed")),
+        |rig| drop(ok(rig, "PUT /rules/git-*", PASSWORD)),
+        |rig| drop(ok(rig, "POST /ports", r#"{"endpoint": "git"}"#)),
+        |rig| drop(ok(rig, "PUT /domains/a.test", r#"{"endpoint": "git"}"#)),
+        |rig| drop(ok(rig, "PUT /domains/git.pico.test", r#"{"endpoint": "acme"}"#)),
+        |rig| drop(ok(rig, "PUT /domains/*.git.pico.test", r#"{"endpoint": "acme"}"#)),
+    ];
+    for level in LEVELS {
+        for use_name in uses {
+            let rig = &mut node(0, level);
+            use_name(rig);
+            assert_eq!(warning(&ok(rig, "PUT /tenants/gi", ""), "plain_name_taken"), None);
+            let (status, mut response) = call(rig, "PUT /tenants/git", "");
+            if level == SecurityLevel::Two {
+                assert_eq!((status, &response["field"]), (409, &json!("adopt")));
+                response = ok(rig, "PUT /tenants/git", r#"{"adopt": true}"#);
+            }
+            assert!(warning(&response, "plain_name_taken").is_some(), "{response}");
+        }
+    }
+}
+
+#[test]
+fn domain_below_another_tenants_wildcard_warns() {
+    let rig = &mut node(0, SecurityLevel::One);
+    ok(rig, "PUT /domains/*.acme.test", r#"{"endpoint": "acme"}"#);
+    let response = ok(rig, "PUT /domains/pay.acme.test", r#"{"endpoint": "bob"}"#);
+    assert!(warning(&response, "domain_moved").is_some());
+}
+
+#[test]
+fn second_holder_of_plain_names_is_refused_or_reported() {
+    for level in LEVELS {
+        let rig = &mut node(0, level);
+        let is_shared = level == SecurityLevel::One;
+        let (_, loan) = create(rig, r#"{"plain_names": true, "lifetime": 1}"#);
+        ok(rig, "PUT /tenants/bob", "");
+        assert_eq!(call(rig, "POST /tenants/bob/credentials", PLAIN).0 == 201, is_shared);
+        set_clock(rig, UNIX + 1);
+        ok(rig, "POST /tenants/bob/credentials", PLAIN);
+        let (status, response) = call(rig, &format!("PATCH {loan}"), r#"{"lifetime": 9}"#);
+        assert_eq!(status, if is_shared { 200 } else { 409 });
+        assert_eq!(warning(&response, "plain_names_shared").is_some(), is_shared);
+        let problems = ok(rig, "GET /status/problems", "").to_string();
+        assert_eq!(problems.contains("plain_names_shared"), is_shared);
+    }
+}
+
+#[test]
+fn tenant_extends_only_what_it_could_create() {
+    let rig = &mut node(0, SecurityLevel::One);
+    let (ordinary, _) = create(rig, MANAGE);
+    let (_, loan) = create(rig, r#"{"plain_names": true, "lifetime": 99}"#);
+    ok(rig, "POST /revocations?endpoint=acme-db", "");
+    set_clock(rig, UNIX + 9);
+    let (holder, _) = create(rig, PLAIN);
+    let (_, later) = create(rig, r#"{"lifetime": 99}"#);
+    for path in [loan, later] {
+        let line = format!("PATCH {path}");
+        assert_eq!(call_as(rig, &ordinary, &line, r#"{"description": "a"}"#).0, 200);
+        assert_eq!(call_as(rig, &ordinary, &line, r#"{"expires": null}"#).0, 403);
+        assert_eq!(call_as(rig, &holder, &line, r#"{"expires": null}"#).0, 200);
+    }
+}
+
+#[test]
+fn tenant_does_not_obtain_a_domain_by_moving_it() {
+    let rig = &mut node(0, SecurityLevel::Two);
+    let (ordinary, _) = create(rig, MANAGE);
+    let (holder, _) = create(rig, PLAIN);
+    ok(rig, "PUT /domains/operator.test", r#"{"endpoint": "git"}"#);
+    for (token, host, endpoint, status) in [
+        (&holder, "operator.test", "wiki", 200),
+        (&holder, "operator.test", "acme", 403),
+        (&holder, "own.test", "git", 201),
+        (&ordinary, "own.test", "acme", 403),
+        (&holder, "own.test", "acme", 200),
+    ] {
+        let body = json!({ "endpoint": endpoint }).to_string();
+        assert_eq!(call_as(rig, token, &format!("PUT /domains/{host}"), &body).0, status);
+    }
+}
+
+#[test]
+fn tunnel_limits_cover_only_the_plain_names_that_the_tenant_serves() {
+    for limit in ["endpoints", "tunnels"] {
+        let rig = &mut node(0, SecurityLevel::One);
+        let (token, _) = create(rig, PLAIN);
+        let _operators = online(rig, "billing", "signed");
+        let name = "x".repeat(120);
+        let agent = online(rig, &name, &token);
+        ok(rig, "PATCH /tenants/acme", &json!({ "limits": { limit: 1 } }).to_string());
+        assert_eq!(["wiki", "acme"].map(|name| register(rig, name, &token)), [429, 429]);
+        assert_eq!(register(rig, "shop", "signed"), 101);
+        assert!(limit == "tunnels" || register(rig, &name, &token) == 101);
+        rig.lose(agent.at);
+        assert_eq!(register(rig, "wiki", &token), 101);
+    }
+}
+
+#[test]
+fn usage_and_rate_limit_cover_only_the_plain_names_that_the_tenant_serves() {
+    let rig = &mut node(0, SecurityLevel::One);
+    let (credential, _) = create(rig, PLAIN);
+    ok(rig, "PATCH /tenants/acme", r#"{"limits": {"requests": 1}}"#);
+    for token in [&credential, "signed"] {
+        let mut agent = online(rig, "git", token);
+        rig.ask(0, &request("git", ""));
+        let (stream, _) = agent.called(rig);
+        agent.respond(rig, stream, &[], true);
+        let second = rig.ask(0, &request("git", ""));
+        assert_eq!(rig.text(second).starts_with("HTTP/1.1 429"), token == credential);
+        rig.lose(agent.at);
+        rig.pass(Duration::from_secs(9));
+        assert_eq!(rig.node.usage("acme").requests, 1);
+    }
+}
+
+#[test]
+fn object_limits_and_the_audit_log_cover_plain_names() {
+    let rig = &mut node(0, SecurityLevel::One);
+    let (token, _) = create(rig, PLAIN);
+    for number in 0..=100 {
+        let status = if number < 100 { 201 } else { 409 };
+        let domain = json!({ "endpoint": format!("n{number}") }).to_string();
+        assert_eq!(
+            call_as(rig, &token, &format!("PUT /domains/n{number}.test"), &domain).0,
+            status
+        );
+        assert_eq!(call_as(rig, &token, &format!("PUT /rules/n{number}"), PASSWORD).0, status);
+    }
+    assert_eq!(warning(&ok(rig, "PUT /rules/git", PASSWORD), "unknown_tenant"), None);
+    ok(rig, "PUT /tenants/bob", "");
+    let (_, log) = call_as(rig, &token, "GET /status/audit", "");
+    let objects = [0, 1, 2].map(|at| log["changes"][at]["object"].as_str().unwrap());
+    assert_eq!(objects, ["rule git", "rule n99", "domain n99.test"]);
+}
+
+#[test]
+fn removal_names_the_access_that_remains() {
+    for (line, expected) in [
+        ("POST /revocations?token=ID", [true, true, false]),
+        ("POST /revocations?subject=acme", [false, false, false]),
+        ("DELETE /tenants/acme/credentials/ID", [true, true, false]),
+        ("DELETE /tenants/acme", [false, true, true]),
+    ] {
+        let rig = &mut node(0, SecurityLevel::One);
+        let invite =
+            json!({ "scope": "manage", "plain_names": true, "description": "pico invite --admin" });
+        let (token, path) = create(rig, &invite.to_string());
+        ok(rig, "PUT /rules/git", PASSWORD);
+        let post = "POST /tenants/acme/credentials";
+        let (_, child) = call_as(rig, &token, post, MANAGE);
+        let (_, grandchild) = call_as(rig, child["token"].as_str().unwrap(), post, "");
+        ok(rig, &format!("DELETE /tenants/acme/credentials/{}", child["id"].as_str().unwrap()), "");
+        let response = ok(rig, &line.replace("ID", path.rsplit('/').next().unwrap()), "");
+        let texts = ["credentials_remain", "tokens_remain", "rules_remain"]
+            .map(|code| warning(&response, code));
+        assert_eq!(texts.map(|text| text.is_some()), expected, "{line}");
+        assert!(texts[0].is_none_or(|text| text.contains(grandchild["id"].as_str().unwrap())));
+    }
+}
