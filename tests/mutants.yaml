@@ -1564,6 +1564,16 @@
   find: "is_plain.then(|| self.name())"
   replace: "(is_plain && false).then(|| self.name())"
   killed-by: { tests: [server::ownership] }
+- name: recovered-tenant-is-not-suspended
+  file: core/src/server/management/recovery.rs
+  find: "Tenant { suspended: true, ..tenant }"
+  replace: "Tenant { suspended: false, ..tenant }"
+  killed-by: { tests: [server::recovery] }
+- name: recovered-credential-escapes-revocations
+  file: core/src/server/management/recovery.rs
+  find: "saved.created"
+  replace: "self.tx.request.received_at"
+  killed-by: { tests: [server::recovery] }
 - name: credential-secret-is-not-compared
   file: core/src/cluster/management/grants.rs
   find: "token::hash(token).as_bytes()"

@@ -118,6 +118,7 @@ pub mod management {
     pub use crate::proxy::traffic::Totals;
     pub use crate::server::management::Command;
     pub use crate::server::management::backup::{decode_page, is_bookkeeping};
+    pub use crate::server::management::recovery::recovery_pages;
     pub use crate::server::management::remaining_access::{
         ADMIN_INVITE_DESCRIPTION, INVITE_DESCRIPTION,
     };

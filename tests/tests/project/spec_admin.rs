@@ -256,7 +256,7 @@ fn status_responses_match_the_openapi_schemas() {
 }
 
 /// The method, path and body of a request for each operation of the management API.
-const MANAGEMENT: [(&str, &str, &str); 33] = [
+const MANAGEMENT: [(&str, &str, &str); 34] = [
     ("get", "/whoami", ""),
     (
         "put",
@@ -294,6 +294,7 @@ const MANAGEMENT: [(&str, &str, &str); 33] = [
     ("delete", "/rules/{endpoint}", ""),
     ("delete", "/tenants/{tenant}/credentials/{id}", ""),
     ("delete", "/tenants/{tenant}", ""),
+    ("post", "/tenants/{tenant}/restore", ""),
 ];
 
 #[test]
@@ -320,10 +321,11 @@ fn management_requests_and_responses_match_the_openapi_schemas() {
         jsonschema::validate(&root, &json).unwrap();
         json
     };
-    let (mut id, mut previous) = (String::new(), String::new());
+    let mut id = String::new();
+    let mut backup = String::new();
     for (method, path, body) in MANAGEMENT {
         let operation = &described["paths"][path][method];
-        let body = if path == "/restore" { &previous } else { body };
+        let body = if path.ends_with("/restore") { &backup } else { body };
         if !body.is_empty() {
             check(&operation["requestBody"], body);
         }
@@ -341,7 +343,9 @@ fn management_requests_and_responses_match_the_openapi_schemas() {
         }
         let response = check(&operation["responses"][head.split(' ').nth(1).unwrap()], json);
         id = response["id"].as_str().map_or(id, String::from);
-        previous = json.into();
+        if path == "/backup" {
+            backup = json.into();
+        }
     }
 }
 

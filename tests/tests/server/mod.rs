@@ -51,6 +51,7 @@ mod read_buffers;
 mod rebalance;
 mod records;
 mod records_cluster;
+mod recovery;
 mod redirect;
 mod register;
 mod released_admin;

@@ -75,6 +75,7 @@ const ROUTES: &[(&str, &str, For)] = &[
     ("POST", "/backup", For::Operators),
     ("POST", "/restore", For::Operators),
     ("PUT,PATCH,DELETE", "/tenants/{acme}", For::Operators),
+    ("POST", "/tenants/{acme}/restore", For::Operators),
 ];
 
 const API: &str = "/pico/v1/api";
@@ -202,7 +203,7 @@ fn every_route_admits_exactly_its_scopes_on_both_ports() {
             let body = match method {
                 "GET" | "DELETE" => "",
                 _ if path.starts_with("/domains") || path.starts_with("/ports") => domain,
-                _ if path == "/restore" => &page,
+                _ if path.ends_with("/restore") => &page,
                 _ => "{}",
             };
             let expected = match (who, scope, port) {

@@ -162,6 +162,17 @@ pub struct BackupPage {
     pub next: Option<String>,
 }
 
+/// One request of the recovery of a tenant.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct RecoveryPage {
+    #[serde(flatten)]
+    pub page: BackupPage,
+    #[serde(default)]
+    pub continued: bool,
+    #[serde(default)]
+    pub adopt: bool,
+}
+
 /// The result of restoring one page.
 #[derive(Default, Debug, Serialize, Deserialize)]
 #[serde(default)]

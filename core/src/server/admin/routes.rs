@@ -20,7 +20,8 @@ use crate::server::cluster_query::{
 };
 use crate::server::control_plane::revocations::Edit;
 use crate::server::management::{
-    Command, Handler, audit, backup, credentials, domains, ports, restore, rules, tenants, usage,
+    Command, Handler, audit, backup, credentials, domains, ports, recovery, restore, rules,
+    tenants, usage,
 };
 use crate::server::problems::Problems;
 use crate::server::status::query::StatusQuery;
@@ -98,6 +99,7 @@ const ROUTES: &[(&str, &str, Parser)] = &[
     ("DELETE", "/ports/{}", |to| parse_management(to, ports::delete)),
     ("POST", "/backup", |to| parse_management(to, backup::export)),
     ("POST", "/restore", |to| parse_management(to, restore::merge)),
+    ("POST", "/tenants/{}/restore", |to| parse_management(to, recovery::recover)),
 ];
 
 type Parser = fn(&RouteMatch<'_>) -> Result<Route, Reason>;

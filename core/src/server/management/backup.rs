@@ -39,9 +39,7 @@ pub(in crate::server) fn export(tx: &mut Transaction<'_>) -> Result<Output, Erro
         }
     }
     tx.audit_entry = after.is_empty().then(|| new_audit_entry("create", "backup".into()));
-    let (records, checksum) = (BASE64.encode(&bytes), checksum(&bytes));
-    let mut output =
-        Output::new(&BackupPage { format: FORMAT_VERSION, count, records, checksum, next });
+    let mut output = Output::new(&encode_page(&bytes, count, next));
     for (code, why) in gaps {
         output.add_warning(code, &format!("the backup may be incomplete, because {why}"));
     }
@@ -55,6 +53,12 @@ pub fn is_bookkeeping(record: &Record) -> bool {
         Kind::DOMAIN | Kind::USAGE | Kind::PORT => record.key.starts_with(b"~"),
         _ => false,
     }
+}
+
+/// Returns the page for `count` encoded records.
+pub(super) fn encode_page(bytes: &[u8], count: usize, next: Option<String>) -> BackupPage {
+    let records = BASE64.encode(bytes);
+    BackupPage { format: FORMAT_VERSION, count, records, checksum: checksum(bytes), next }
 }
 
 /// Verifies a page of a backup, and returns its records. An error starts with the field.
@@ -94,4 +98,4 @@ const RECORD_KINDS: [Kind; 9] = [
 ];
 const FORMAT_VERSION: u32 = 1;
 /// The size at which a page ends. With one more record and in Base64, it fits into a request body.
-const PAGE_BYTES: usize = 256 << 10;
+pub(super) const PAGE_BYTES: usize = 256 << 10;

@@ -237,7 +237,11 @@ fn require_movable(tx: &Transaction<'_>, key: &str, endpoint: &EndpointId) -> Re
 }
 
 /// Fails if a wildcard for the names below `parent` would cover those of other tenants.
-fn check_wildcard(tx: &Transaction<'_>, parent: &str, endpoint: &EndpointId) -> Result<(), Error> {
+pub(super) fn check_wildcard(
+    tx: &Transaction<'_>,
+    parent: &str,
+    endpoint: &EndpointId,
+) -> Result<(), Error> {
     let public = tx.node.config.public_url.as_ref();
     if public.is_some_and(|it| it.bare_host().eq_ignore_ascii_case(parent)) {
         return Err(Error::invalid("name", "this wildcard would match all endpoints"));

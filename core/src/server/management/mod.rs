@@ -16,6 +16,7 @@ mod output;
 mod ownership;
 mod peers;
 pub(super) mod ports;
+pub(crate) mod recovery;
 pub(crate) mod remaining_access;
 mod reservations;
 pub(super) mod restore;

@@ -19,6 +19,8 @@ pub(super) struct Takeover {
     tenant: String,
     /// The keys of the rules for the tenant's names.
     rules: Vec<String>,
+    /// The keys of further rules that are taken over, but are no reason for a warning.
+    unreported_rules: Vec<String>,
     /// Descriptions of everything else that uses those names.
     other_uses: Vec<String>,
 }
@@ -28,7 +30,21 @@ impl Takeover {
         let keys = tenant_rule_records(tx.records, tenant, "").map(Record::key_text);
         let rules =
             keys.filter(|key| tx.registry().rules.get(key).is_some()).map(String::from).collect();
-        Self { tenant: tenant.into(), rules, other_uses: other_uses(tx, tenant) }
+        Self {
+            tenant: tenant.into(),
+            rules,
+            unreported_rules: Vec::new(),
+            other_uses: other_uses(tx, tenant),
+        }
+    }
+
+    /// Takes the rules that the tenant's own deletion has closed without counting them as a use.
+    pub(super) fn ignoring_closed_rules(mut self, tx: &Transaction<'_>) -> Self {
+        let is_closed = |key: &mut String| {
+            Entry::<RuleKeys>::read(tx.records, key).object.is_some_and(|rule| rule.is_closed())
+        };
+        self.unreported_rules = self.rules.extract_if(.., is_closed).collect();
+        self
     }
 
     /// Takes the names. At security level 2, that fails unless they are unused or `adopt` is set.
@@ -46,7 +62,7 @@ impl Takeover {
         // The tenant's deletion voids only the current generation, even on a node that misses all
         // other writes of that request.
         let generation = tx.owner_epoch(&self.tenant).saturating_add(1);
-        for key in &self.rules {
+        for key in self.rules.iter().chain(&self.unreported_rules) {
             let mut entry = Entry::<RuleKeys>::read(tx.records, key);
             // A rule that cannot be decoded admits nobody in any epoch.
             if let Some(rule) = entry.object.clone() {

@@ -7,7 +7,7 @@ use super::backup::{decode_page, is_bookkeeping, new_audit_entry};
 use super::{Error, Output, Transaction};
 use crate::access::endpoints::keys::RuleKeys;
 use crate::basics::prelude::*;
-use crate::cluster::api::management::RestoreCounts;
+use crate::cluster::api::management::{BackupPage, RestoreCounts};
 use crate::cluster::management::domain::split_key;
 use crate::cluster::management::port::{self, PublicPort};
 use crate::cluster::management::{
@@ -32,16 +32,7 @@ pub(in crate::server) fn merge(tx: &mut Transaction<'_>) -> Result<Output, Error
     tx.require_operator()?;
     let page = serde_json::from_slice(&tx.request.body);
     let page = page.map_err(|_| Error::invalid("body", "expected a page from POST /backup"))?;
-    let records = decode_page(&page).map_err(|why| {
-        let (field, why) = why.split_once(": ").unwrap_or(("body", why));
-        Error::invalid(field, why)
-    })?;
-    let is_wildcard = |it: &Record| it.kind == Kind::DOMAIN && it.key.starts_with(b"*");
-    if records.iter().any(|it| it.kind == Kind::PORT || is_wildcard(it)) {
-        tx.require_feature_support("public ports and wildcard domains")?;
-    } else if records.iter().any(|record| record.kind.is_managed_object()) {
-        tx.require_object_support()?;
-    }
+    let records = verify_page(tx, &page)?;
     let (counts, kept, merged_tenants, changed) = Default::default();
     let mut restore =
         Restore { tx, counts, kept_objects: kept, merged_tenants, changed_objects: changed };
@@ -54,6 +45,21 @@ pub(in crate::server) fn merge(tx: &mut Transaction<'_>) -> Result<Output, Error
         _ => restore.merge_record(record),
     });
     restore.finish(result)
+}
+
+/// Returns the records of a page, if it is intact and all nodes would enforce them.
+pub(super) fn verify_page(tx: &Transaction<'_>, page: &BackupPage) -> Result<Vec<Record>, Error> {
+    let records = decode_page(page).map_err(|why| {
+        let (field, why) = why.split_once(": ").unwrap_or(("body", why));
+        Error::invalid(field, why)
+    })?;
+    let is_wildcard = |it: &Record| it.kind == Kind::DOMAIN && it.key.starts_with(b"*");
+    if records.iter().any(|it| it.kind == Kind::PORT || is_wildcard(it)) {
+        tx.require_feature_support("public ports and wildcard domains")?;
+    } else if records.iter().any(|record| record.kind.is_managed_object()) {
+        tx.require_object_support()?;
+    }
+    Ok(records)
 }
 
 impl Restore<'_, '_> {

@@ -2,14 +2,14 @@
 
 use super::backup_file::{self, Writer};
 use super::requests::{collect_warnings, parse, send_unconditional, warn, warnings};
-use super::{api_command, output, positional_arg};
+use super::{adopt_flag, api_command, arg_value, output, positional_arg, with_adopt};
 use crate::cli::admin::Session;
-use crate::cli::{creatable_path_parser, flag, path_parser};
+use crate::cli::{creatable_path_parser, flag, option, path_parser};
 use clap::{ArgMatches, Command, ValueHint};
 use data_encoding::HEXLOWER;
 use http::Method;
 use pico_core::internal::api::management::{BackupPage, RestoreCounts};
-use pico_core::internal::management::is_bookkeeping;
+use pico_core::internal::management::{is_bookkeeping, parse_tenant_name, recovery_pages};
 use pico_core::internal::records::Kind;
 use pico_io::config::{Refusal, create_private};
 use pico_io::driver::process::random_bytes;
@@ -33,8 +33,15 @@ pub(super) fn commands() -> [Command; 2] {
         force,
     ];
     let check = flag("check", "Only verify the file, without contacting a node");
-    let restore =
-        [file("File from pico backup, or - for standard input").value_parser(path_parser()), check];
+    let tenant =
+        option("tenant", "NAME", "Recover only this deleted tenant, which returns suspended")
+            .value_parser(parse_tenant_name);
+    let restore = [
+        file("File from pico backup, or - for standard input").value_parser(path_parser()),
+        check,
+        tenant,
+        adopt_flag().requires("tenant"),
+    ];
     [
         api_command("backup", "Save a running cluster's state to a file", save).after_help(HELP),
         api_command("restore", "Merge a backup into a running cluster", restore).after_help(HELP),
@@ -61,22 +68,29 @@ pub(super) fn save(matches: &ArgMatches, session: &mut Session) -> Result<(), Fa
 
 pub(super) fn check(matches: &ArgMatches) -> Result<(), Failure> {
     let records: u64 = load_pages(matches)?.iter().filter_map(|page| page["count"].as_u64()).sum();
-    let text = format!("The backup is intact, and has {records} records.");
+    let owner = arg_value(matches, "tenant").map(|name| format!(" of {name}")).unwrap_or_default();
+    let text = format!("The backup is intact, and has {records} records{owner}.");
     output::print(matches, &json!({ "records": records }), &text)
 }
 
 pub(super) fn restore(matches: &ArgMatches, session: &mut Session) -> Result<(), Failure> {
     let pages = load_pages(matches)?;
+    let tenant = arg_value(matches, "tenant");
+    let target =
+        tenant.map_or_else(|| "/restore".into(), |name| format!("/tenants/{name}/restore"));
     let mut total = RestoreCounts::default();
     for (done, page) in pages.iter().enumerate() {
-        let response =
-            send_unconditional(session, Method::POST, "/restore", page).map_err(|why| {
-                warnings(&json!(total)).for_each(warn);
-                let (records, all) = (total.restored, pages.len());
-                let progress =
-                    format!("{done} of {all} pages were restored, with {records} records");
-                io::Error::other(format!("{why}\n{progress}; it is safe to repeat the command"))
-            })?;
+        let response = send_unconditional(session, Method::POST, &target, page).map_err(|why| {
+            if tenant.is_some() && why.kind() == io::ErrorKind::NotFound {
+                return io::Error::other("--tenant requires a node of Pico 0.1.5 or later");
+            } else if tenant.is_some() && done == 0 {
+                return why;
+            }
+            warnings(&json!(total)).for_each(warn);
+            let (records, all) = (total.restored, pages.len());
+            let progress = format!("{done} of {all} pages were restored, with {records} records");
+            io::Error::other(format!("{why}\n{progress}; it is safe to repeat the command"))
+        })?;
         let part: RestoreCounts = parse(&response)?;
         total.restored += part.restored;
         total.unchanged += part.unchanged;
@@ -84,20 +98,33 @@ pub(super) fn restore(matches: &ArgMatches, session: &mut Session) -> Result<(),
         collect_warnings(&mut total.warnings, &response);
     }
     let RestoreCounts { restored, unchanged, superseded, .. } = total;
-    let text = format!(
-        "Restored {restored} records; {unchanged} were already present, and {superseded} were \
-         changed or deleted after the backup."
-    );
+    let text = match tenant {
+        Some(name) => format!(
+            "Restored the tenant {name} with {restored} records. It is suspended until you run: \
+             pico tenant resume {name}"
+        ),
+        None => format!(
+            "Restored {restored} records; {unchanged} were already present, and {superseded} were \
+             changed or deleted after the backup."
+        ),
+    };
     output::print(matches, &json!(total), &text)
 }
 
+/// Returns the bodies of the requests that restore the backup, or only its `--tenant`.
 fn load_pages(matches: &ArgMatches) -> Result<Vec<Value>, Refusal> {
     let pages = match backup_path(matches) {
         Some(path) => File::open(path).and_then(|mut it| backup_file::read(&mut it)),
         None => backup_file::read(&mut io::stdin().lock()),
     };
     let name = backup_path(matches).unwrap_or(Path::new("standard input")).display();
-    pages.map_err(|why| Refusal(format!("{name}: {why}; nothing was restored")))
+    let pages = pages.map_err(|why| Refusal(format!("{name}: {why}; nothing was restored")))?;
+    let Some(tenant) = arg_value(matches, "tenant") else { return Ok(pages) };
+    let records: Vec<_> = pages.iter().flat_map(backup_file::page_records).flatten().collect();
+    let pages = recovery_pages(&records, tenant).ok_or_else(|| {
+        Refusal(format!("{name} has no tenant {tenant}; use a backup from before its deletion"))
+    })?;
+    Ok(pages.iter().map(|page| with_adopt(json!(page), matches)).collect())
 }
 
 /// Returns the records of an intact backup that any later backup of its cluster also has. Even a
@@ -179,7 +206,9 @@ const HELP: &str = "\
 A backup contains tenants, credentials, rules, domains, usage, the audit log, revocations, and
 certificates with their private keys. It is not encrypted. Save the configuration and key files
 separately. Restoring adds what the cluster lacks, and never undoes a later change or deletion.
+To undo the deletion of one tenant, pass --tenant.
 
 Examples:
   pico backup pico.backup
-  pico restore pico.backup";
+  pico restore pico.backup
+  pico restore pico.backup --tenant acme";

@@ -75,10 +75,20 @@ pub(crate) fn copy_pages_to_epoch(
     from: u32,
     to: u32,
 ) -> Vec<Record> {
-    let (old, new) = (page_key_prefix(tenant, from), page_key_prefix(tenant, to));
-    let pages = records.iter_prefix(Kind::USAGE, old.clone(), "").filter(|it| it.value.is_some());
-    let key = |page: &Record| page.key_text().replacen(&old, &new, 1).into_bytes();
-    pages.map(|page| Record { key: key(page).into(), ..page.clone() }).collect()
+    let pages = records.iter_prefix(Kind::USAGE, page_key_prefix(tenant, from), "");
+    pages.filter_map(|page| copy_page_to_epoch(page, tenant, from, to)).collect()
+}
+
+/// Returns a copy for another epoch, if the record is one of a tenant's pages in the epoch `from`.
+pub(crate) fn copy_page_to_epoch(
+    page: &Record,
+    tenant: &str,
+    from: u32,
+    to: u32,
+) -> Option<Record> {
+    let rest = page.key_text().strip_prefix(&page_key_prefix(tenant, from))?;
+    let key = page_key_prefix(tenant, to) + rest;
+    page.value.is_some().then(|| Record { key: key.into_bytes().into(), ..page.clone() })
 }
 
 /// Returns the start of the keys of a tenant's pages.
