@@ -143,7 +143,7 @@ impl EndpointPattern {
         self.fits(endpoint) && self.0.split_once('*').is_none_or(is_explicit)
     }
 
-    fn matches_text(&self, endpoint: &str) -> bool {
+    pub(crate) fn matches_text(&self, endpoint: &str) -> bool {
         match self.0.split_once('*') {
             None => *self.0 == *endpoint,
             Some((front, back)) => {

@@ -460,7 +460,7 @@ impl Uplinks {
     }
 
     /// Returns the connections of one listener, or of all listeners.
-    fn conns_for_listener(&self, listener: Option<ListenerKey>) -> Vec<ConnId> {
+    pub(super) fn conns_for_listener(&self, listener: Option<ListenerKey>) -> Vec<ConnId> {
         let is_own =
             |uplink: &Uplink| listener.is_none_or(|key| uplink.registration.listener == key);
         self.conns.iter().filter_map(|(conn, uplink)| is_own(uplink).then_some(conn)).collect()
@@ -522,6 +522,14 @@ impl Uplinks {
                 tunnel.send_health(healthy);
                 io.mark_dirty(conn);
             }
+        }
+    }
+
+    /// Reports the restrictions of a tunnel's listener to the node.
+    pub(super) fn send_access_report(&mut self, io: &mut Io, conn: ConnId, report: &AccessReport) {
+        if let Some(Uplink { stage: Stage::Open(tunnel), .. }) = self.conns.get_mut(conn) {
+            tunnel.send_access_report(report);
+            io.mark_dirty(conn);
         }
     }
 

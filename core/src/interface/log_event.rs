@@ -423,3 +423,20 @@ pub struct Request {
     /// is still known.
     pub node: Option<String>,
 }
+
+/// Returns the text for [`Request::refused_by`] that names a rule and one of its keys. The released
+/// type cannot gain a field for the key.
+pub(crate) fn describe_refusal(rule: &str, key: &str) -> String {
+    [rule, key].join(KEY_SEPARATOR)
+}
+
+/// Splits [`Request::refused_by`] into the rule or quota, and the key of the rule.
+#[doc(hidden)]
+pub fn split_refusal(refused_by: Option<&str>) -> (Option<&str>, Option<&str>) {
+    match refused_by.and_then(|text| text.split_once(KEY_SEPARATOR)) {
+        Some((rule, key)) => (Some(rule), Some(key)),
+        None => (refused_by, None),
+    }
+}
+
+const KEY_SEPARATOR: &str = ", key ";

@@ -63,11 +63,15 @@ pub enum Restriction {
     Login,
     /// Clients need the agent's private link.
     Link,
+    /// Some networks are denied.
+    Denylist,
+    /// The credentials that another restriction requires are not needed for some paths.
+    PublicPaths,
 }
 
 impl Restriction {
-    /// All restrictions. The first eight are in the order of their bits in an ACCESS frame.
-    pub(crate) const ALL: [Self; 9] = [
+    /// All restrictions, in the order in which they are listed.
+    pub(crate) const ALL: [Self; 11] = [
         Self::Blocked,
         Self::Private,
         Self::Token,
@@ -77,7 +81,34 @@ impl Restriction {
         Self::Requests,
         Self::Login,
         Self::Link,
+        Self::Denylist,
+        Self::PublicPaths,
     ];
+
+    /// Returns the bit in the first two bytes of an ACCESS frame, read as a little-endian number.
+    pub(crate) const fn bit(self) -> u16 {
+        1 << match self {
+            Self::Blocked => 0,
+            Self::Private => 1,
+            Self::Token => 2,
+            Self::Password => 3,
+            Self::Certificate => 4,
+            Self::Networks => 5,
+            Self::Requests => 6,
+            Self::Login => 7,
+            Self::Link => 10,
+            Self::Denylist => 11,
+            Self::PublicPaths => 12,
+        }
+    }
+
+    pub(crate) fn to_bits(all: &[Self]) -> u16 {
+        all.iter().fold(0, |bits, restriction| bits | restriction.bit())
+    }
+
+    pub(crate) fn from_bits(bits: u16) -> impl Iterator<Item = Self> {
+        Self::ALL.into_iter().filter(move |restriction| bits & restriction.bit() != 0)
+    }
 
     /// Returns whether an HTTP listener with this restriction counts as protected.
     pub const fn is_credential(self) -> bool {
@@ -96,15 +127,18 @@ impl Restriction {
             Self::Requests => "requests",
             Self::Login => "login",
             Self::Link => "link",
+            Self::Denylist => "denylist",
+            Self::PublicPaths => "public_paths",
         }
     }
 }
 
-/// The content of an ACCESS frame: one node's view of a tunnel's endpoint.
+/// The content of an ACCESS frame: one node's view of a tunnel's endpoint, or an agent's own
+/// restrictions.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 #[non_exhaustive]
 pub struct AccessReport {
-    /// The restrictions that the node enforces.
+    /// The restrictions that the sender enforces.
     pub restrictions: Vec<Restriction>,
     /// Whether the node knows that another agent has registered the endpoint.
     pub shared: bool,
@@ -116,9 +150,8 @@ pub struct AccessReport {
 
 impl AccessReport {
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let has = Restriction::ALL.map(|one| u8::from(self.restrictions.contains(&one)));
-        let restrictions = has.iter().take(8).rev().fold(0, |bits, bit| bits << 1 | bit);
-        let flags = u8::from(self.shared) | u8::from(self.standby) << 1;
+        let [restrictions, more] = Restriction::to_bits(&self.restrictions).to_le_bytes();
+        let flags = more | u8::from(self.shared) | u8::from(self.standby) << 1;
         let nodes = self.nodes.iter().flat_map(|instance| instance.0.to_be_bytes());
         [restrictions, flags].into_iter().chain(nodes).collect()
     }
@@ -126,9 +159,8 @@ impl AccessReport {
     pub(crate) fn decode(payload: &[u8]) -> Option<Self> {
         let ([bits, flags], rest) = payload.split_first_chunk::<2>()?;
         let (nodes, []) = rest.as_chunks::<8>() else { return None };
-        let all = Restriction::ALL.into_iter().take(8).enumerate();
         Some(Self {
-            restrictions: all.filter(|(at, _)| (bits >> at) & 1 == 1).map(|(_, it)| it).collect(),
+            restrictions: Restriction::from_bits(u16::from_le_bytes([*bits, *flags])).collect(),
             shared: flags & 1 != 0,
             standby: flags & 2 != 0,
             nodes: nodes.iter().map(|bytes| InstanceId(u64::from_be_bytes(*bytes))).collect(),

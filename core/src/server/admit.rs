@@ -6,6 +6,7 @@
 
 mod credentials;
 mod endpoint;
+mod forwarded;
 mod login;
 mod registration;
 mod tcp;
@@ -29,6 +30,7 @@ use crate::protocols::ws;
 use crate::routing::{EndpointId, HEADER, Protocol, RouteKey};
 pub(super) use credentials::Credentials;
 pub(super) use endpoint::{Refusal, check_path_and_method};
+pub(super) use forwarded::EntryChecks;
 use http::Method;
 pub(super) use login::{LoginRoute, Visitor};
 pub(super) use registration::{AdmittedRegistration, AgentOrigin};

@@ -9,7 +9,7 @@ use super::admin::Renderer;
 use super::certificates::Row;
 use super::status::BuildInfo;
 use super::stored_state::StoredState;
-use crate::access::endpoints::Rules;
+use crate::access::endpoints::{EffectiveRule, Rules};
 use crate::access::quotas::Quotas;
 use crate::basics::id::InstanceId;
 use crate::basics::limits::Limits;
@@ -322,6 +322,14 @@ impl NodeConfig {
     pub(super) fn identity(&self) -> rpc::Identity {
         let agent = concat!("pico/", env!("CARGO_PKG_VERSION")).into();
         rpc::Identity { id: self.node_id.clone(), agent }
+    }
+
+    /// Returns whether only the security level makes CONNECT and `pico forward` need a token for an
+    /// endpoint with this rule. A rule without `access` must not open the endpoint, or a ban would.
+    pub(crate) fn level_requires_tcp_token(&self, rule: Option<&EffectiveRule<'_>>) -> bool {
+        self.security_level >= SecurityLevel::Two
+            && !self.token_ports.contains(&Port::Proxy)
+            && rule.is_none_or(|rule| !rule.authenticating_rule().states_access())
     }
 }
 

@@ -202,6 +202,8 @@ pub(super) enum Action {
     AvoidTarget(Target),
     /// The agent of this tunnel, which serves the endpoint, has reported another state.
     AgentStateChanged(RouteKey, AgentState),
+    /// The agent has reported its own restrictions, as the bits of an ACCESS frame.
+    AgentRestricted(u16),
     /// Something has happened to an agent that belongs in the history.
     ReportHistory(Box<super::worker::history::Report>),
     /// Mark this target as congested by a large body, so that load balancing steers other calls

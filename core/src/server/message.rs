@@ -56,6 +56,8 @@ pub struct CallId {
 pub struct AgentDeclaration {
     pub(super) key: RouteKey,
     pub(super) protection: Protection,
+    /// The agent's own restrictions, as the bits of its latest ACCESS frame.
+    pub(super) restrictions: u16,
     pub(super) instance: Option<u64>,
     /// Whether the agent has requested access reports.
     pub(super) wants_access_reports: bool,
@@ -120,6 +122,8 @@ pub enum ToControlPlane {
     },
     /// What the agent of a tunnel has stated. It precedes the message that adds the tunnel.
     AgentDeclared(Target, AgentDeclaration),
+    /// The agent of a tunnel has reported its own restrictions, as the bits of an ACCESS frame.
+    AgentRestricted(Target, u16),
     /// The agent of a local tunnel was paused or resumed, or the health of its service changed.
     AgentState {
         /// The endpoint that the tunnel serves.

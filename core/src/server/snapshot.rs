@@ -6,6 +6,7 @@ use crate::access::endpoints::Rules;
 use crate::basics::prelude::*;
 use crate::cluster::challenges::HttpChallenges;
 use crate::cluster::management::{Registry, owning_tenant};
+use crate::interface::host::Port;
 use crate::proxy::error_page::ErrorPage;
 use crate::routing::{ManagedHosts, Protocol, PublicUrl, RouteKey, ServerNames, port_url};
 
@@ -33,6 +34,8 @@ pub struct Snapshot {
     /// The settings for browser login, if the node has a provider.
     pub login: Option<Arc<crate::server::login::Settings>>,
     pub(crate) server_names: ServerNames,
+    /// Whether the proxy port requires tokens.
+    pub(crate) requires_tokens: bool,
 }
 
 impl Snapshot {
@@ -48,6 +51,7 @@ impl Snapshot {
             certificate_files: Arc::clone(&config.certificate_files),
             error_page: config.error_page.clone(),
             login: config.login.clone(),
+            requires_tokens: config.token_ports.contains(&Port::Proxy),
             server_names: ServerNames {
                 public_domain: public_host.map(|host| host.to_ascii_lowercase().into()),
                 acme_domains: config.acme_domains.as_slice().into(),
@@ -85,6 +89,7 @@ impl Snapshot {
             registry: _,
             certificate_files: _,
             server_names: _,
+            requires_tokens: _,
         } = self;
         Arc::ptr_eq(file_rules, &other.file_rules)
             && *challenges == other.challenges
@@ -123,7 +128,8 @@ impl Snapshot {
                 wildcards: wildcards.clone(),
                 server_names: self.server_names.clone(),
             });
-            Arc::new(self.file_rules.with_managed(rules.clone(), !passthrough.is_empty(), hosts))
+            let all = self.file_rules.with_managed(rules.clone(), !passthrough.is_empty(), hosts);
+            Arc::new(all.with_tokens(self.requires_tokens))
         };
     }
 }

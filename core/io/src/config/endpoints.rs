@@ -13,7 +13,9 @@ use crate::sys::thread::lock;
 use pico_core::auth::EndpointPattern;
 use pico_core::endpoints::{Authentication, Rule, Rules};
 use pico_core::internal::index::PatternIndex;
-use pico_core::internal::rules::{AccessMode, InvalidRule, KEYS, Key, NetworkSet, RuleKeys, clean};
+use pico_core::internal::rules::{
+    AccessMode, Inheritance, InvalidRule, KEYS, Key, NetworkSet, RuleKeys, clean,
+};
 use pico_core::routing::{EndpointId, Hosts};
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_saphyr::Spanned;
@@ -82,10 +84,12 @@ impl EndpointsFile {
     pub(crate) fn warnings(&self) -> Vec<String> {
         let (parsed, rules) = (self.parsed.get(), self.rules());
         // In a file, a public endpoint stands above the wider rule as a deliberate exception.
-        let is_exception =
-            |it: &Rule| it.authentication == Authentication::Public && it.endpoint.is_single();
-        let gaps =
-            rules.file().iter().filter(|it| !is_exception(it)).filter_map(|it| rules.gaps(it));
+        let is_exception = |rule: &Rule| {
+            rule.authentication == Authentication::Public && rule.endpoint.is_single()
+        };
+        let may_have_gaps =
+            |rule: &&Rule| !is_exception(rule) && rule.inheritance != Inheritance::Implied;
+        let gaps = rules.file().filter(may_have_gaps).filter_map(|rule| rules.gaps(rule));
         parsed.warnings.iter().cloned().chain(gaps).collect()
     }
 
@@ -235,8 +239,7 @@ fn parse(file: &Path, text: &str, requires_tokens: bool) -> Result<Parsed, Vec<S
             // A rule with only `hosts` defines custom domains and does not affect access control.
             continue;
         }
-        let is_ban =
-            !value.0.is_empty() && value.0.keys().all(|key| key.starts_with("deny-networks"));
+        let is_ban = value.only_denies_networks();
         if let Some(above) = index.first_match(endpoint.as_str()).filter(|_| !is_ban) {
             let above = patterns[above].as_str();
             let why = format!(
@@ -250,7 +253,11 @@ fn parse(file: &Path, text: &str, requires_tokens: bool) -> Result<Parsed, Vec<S
         else {
             continue;
         };
-        if !is_ban {
+        if is_ban {
+            rule.inheritance = Inheritance::Implied;
+        } else if rule.inheritance != Inheritance::Stated {
+            // In a file, even a key with its default value makes a rule more than a denylist.
+            rule.inheritance = Inheritance::Off;
             index.push(&rule.endpoint);
             patterns.push(rule.endpoint.clone());
         }
@@ -261,7 +268,6 @@ fn parse(file: &Path, text: &str, requires_tokens: bool) -> Result<Parsed, Vec<S
             }
             parse_each(DENY_FILE, given, &mut flaws, |named| parsed.add_denylist(file, named));
         }
-        rule.is_ban = is_ban;
         parsed.rules.push(rule);
     }
     parsed.warnings = flaws.warnings(file);
@@ -269,6 +275,11 @@ fn parse(file: &Path, text: &str, requires_tokens: bool) -> Result<Parsed, Vec<S
 }
 
 impl RawRule {
+    fn only_denies_networks(&self) -> bool {
+        let mut keys = self.0.keys().filter(|key| *key != "inherit").peekable();
+        keys.peek().is_some() && keys.all(|key| key.starts_with("deny-networks"))
+    }
+
     fn take_endpoint(&mut self, line: u64, flaws: &mut FileErrors) -> Option<EndpointPattern> {
         let given = self.0.remove("endpoint").ok_or_else(|| "endpoint is missing".into());
         let parse = |text: &str| {
@@ -373,8 +384,7 @@ mod tests {
         );
         assert!(parsed("- endpoint: '*'\n- endpoint: a\n  hosts: [a.com]\n").is_ok());
         let both = parsed("- endpoint: a\n  hosts: a.com\n- endpoint: '*'\n  methods: get\n");
-        let rule = both.unwrap().of(&"a".parse().unwrap()).cloned();
-        assert_eq!(rule.expect("the wildcard rule applies").endpoint.as_str(), "*");
+        assert!(both.unwrap().of(&"a".parse().unwrap()).is_some_and(|rule| rule.needs_http()));
         assert!(parsed("[]").is_ok());
         for (rule, told) in [
             ("", "1: expected a list of rules; write [] for a list that has no rules"),

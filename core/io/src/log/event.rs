@@ -231,6 +231,8 @@ pub(super) fn tls_failed(port: Port, peer: SocketAddr, why: &dyn Display, suppre
 }
 
 fn request_event(request: &Request) {
+    let (refused_by, refused_key) =
+        pico_core::log_event::split_refusal(request.refused_by.as_deref());
     info!(
         target: REQUEST,
         request_id = %request.id,
@@ -242,7 +244,8 @@ fn request_event(request: &Request) {
         http = if request.http2 { 2 } else { 1 },
         status = request.status,
         code = request.reason.map(|reason| reason.codes().code),
-        refused_by = request.refused_by.as_deref(),
+        refused_by,
+        refused_key,
         bytes_in = request.bytes_in,
         bytes_out = request.bytes_out,
         first_ms = request.first.map(millis),

@@ -167,6 +167,10 @@ fn describe_refusal(status: u16, body: &[u8], server: &str) -> String {
         401 if error.contains("is private") => {
             "; connect with that user's profile or token, or ask for a public endpoint".into()
         }
+        401 if error.contains("HTTP Basic") => {
+            "; pico forward cannot send the password of the endpoint's rule, see pico rule list"
+                .into()
+        }
         401 => "; use a profile from pico login, or pass a valid token with --token-file".into(),
         // The upstream and admin ports do not have the path, and a TLS port rejects plain HTTP.
         400 | 404 => format!("; {WRONG_PORT_HINT}"),

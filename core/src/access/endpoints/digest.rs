@@ -1,6 +1,7 @@
 //! A digest of the endpoint rules, by which nodes compare their files (`spec/problems.md`).
 
 use super::networks::NetworkSet;
+use super::rule::Inheritance;
 use super::{Authentication, PathPattern, Rule, Rules};
 use crate::basics::prelude::*;
 use blake2::{Blake2s256, Digest as _};
@@ -28,11 +29,24 @@ pub fn rules_digest(all: &Rules) -> Option<String> {
             singles.insert(one);
         }
     }
-    singles.extend(all.bans.iter().map(|ban| rule_digest(ban, &mut lists)));
+    for (rules_above, rule) in &all.inheriting.all {
+        let one = rule_digest(rule, &mut lists);
+        if rule.inheritance == Inheritance::Implied {
+            singles.insert(one);
+        } else {
+            patterns.push(format!("{one} {rules_above}"));
+        }
+    }
+    // A rule that states `inherit` has another effect above a rule for one endpoint than below it.
+    if all.file().any(|rule| rule.inheritance == Inheritance::Stated) {
+        patterns.extend(
+            all.file().map(|rule| format!("{} {}", rule.endpoint.as_str(), rule.states_token)),
+        );
+    }
     let wildcards = all.hosts.wildcards().map(|(name, id)| format!("*.{name} {id}"));
     let hosts: BTreeSet<_> =
         all.hosts.exact().map(|(name, id)| format!("{name} {id}")).chain(wildcards).collect();
-    (!all.file.is_empty() || !all.bans.is_empty())
+    (!all.file.is_empty() || !all.inheriting.all.is_empty())
         .then(|| digest(&json!([singles, patterns, hosts])))
 }
 
@@ -46,7 +60,8 @@ fn rule_digest(rule: &Rule, lists: &mut BTreeMap<usize, String>) -> String {
         paths,
         networks,
         deny_networks,
-        is_ban,
+        inheritance,
+        states_token: _,
         passthrough,
     } = rule;
     let access = match authentication {
@@ -73,7 +88,7 @@ fn rule_digest(rule: &Rule, lists: &mut BTreeMap<usize, String>) -> String {
         let compute = || digest(&networks.iter().map(ToString::to_string).collect());
         sum = digest(&json!([
             sum,
-            is_ban,
+            *inheritance == Inheritance::Implied,
             lists.entry(networks.as_ptr().addr()).or_insert_with(compute)
         ]));
     }

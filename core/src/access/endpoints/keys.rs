@@ -4,6 +4,7 @@
 //! [`RuleKeys`] through the table [`KEYS`], and then call [`RuleKeys::validate`].
 
 use super::networks::NetworkSet;
+use super::rule::Inheritance;
 use super::users::add_stored_user;
 use super::values::{self, Syntax};
 use super::{Authentication, Rule, Users};
@@ -19,6 +20,7 @@ use thiserror::Error;
 /// A key of a later version may be a restriction, so a stored rule with an unknown key is invalid.
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
+#[expect(clippy::struct_excessive_bools, reason = "the keys are independent")]
 pub struct RuleKeys {
     /// The required authentication, or `None` for that of the proxy port.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -42,6 +44,10 @@ pub struct RuleKeys {
     deny_networks: Vec<String>,
     #[serde(skip_serializing_if = "Not::not")]
     passthrough: bool,
+    /// Whether the rule applies together with the rule that it would replace, or that would
+    /// override it.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub(crate) inherit: bool,
     /// Whether this rule is the intersection of concurrent versions.
     #[serde(skip_serializing_if = "Not::not")]
     pub(crate) conflict: bool,
@@ -139,7 +145,16 @@ pub const KEYS: &[Key] = &[
         since_version: [0, 1, 3],
         field: Field::Switch(|keys| &mut keys.passthrough),
     },
+    Key {
+        name: "inherit",
+        help: "Also apply the wider rule, instead of replacing it",
+        since_version: INHERIT_SINCE,
+        field: Field::Switch(|keys| &mut keys.inherit),
+    },
 ];
+
+/// The first version with the key `inherit`, and with security levels.
+pub(crate) const INHERIT_SINCE: [u32; 3] = [0, 1, 5];
 
 impl RuleKeys {
     /// Returns the keys of a rule that admits nobody.
@@ -150,6 +165,8 @@ impl RuleKeys {
     /// Removes all grants, so that the rule admits nobody. Its restrictions remain for its next
     /// version.
     pub(crate) fn close(&mut self) {
+        // A ban must keep covering the endpoints that have other rules.
+        self.inherit |= self.only_denies_networks();
         self.access = Some(AccessMode::Basic);
         self.users.clear();
         self.allow.clear();
@@ -162,6 +179,22 @@ impl RuleKeys {
     /// Returns whether this stored rule is the result of [`Self::close`].
     pub(crate) fn is_closed(&self) -> bool {
         self.access == Some(AccessMode::Basic) && self.users.is_empty() && !self.conflict
+    }
+
+    /// Returns a rule that admits nobody wherever one of the `versions` has had an effect.
+    pub(crate) fn deny_all_in_place_of<'a>(versions: impl IntoIterator<Item = &'a Self>) -> Self {
+        let mut closed = Self::deny_all();
+        let mut denied = BTreeSet::new();
+        for version in versions {
+            closed.inherit |= version.inherit;
+            denied.extend(&version.deny_networks);
+        }
+        // Without `inherit`, the result must equal the one that version 0.1.4 computes.
+        if closed.inherit {
+            let valid = denied.into_iter().filter(|text| values::parse_network(text).is_ok());
+            closed.deny_networks = valid.cloned().collect();
+        }
+        closed
     }
 
     /// Completes and checks a rule that someone has written. If the rule `has_users` from a file,
@@ -199,6 +232,7 @@ impl RuleKeys {
             networks,
             deny_networks,
             passthrough,
+            inherit: _,
             conflict: _,
         } = self;
         let denied = parse_each("deny-networks", deny_networks, values::parse_network)?;
@@ -215,7 +249,8 @@ impl RuleKeys {
             paths: parse_each("paths", paths, values::parse_path_pattern)?,
             networks: parse_each("networks", networks, values::parse_network)?,
             deny_networks: Vec::from_iter((!denied.is_empty()).then(|| NetworkSet::new(denied))),
-            is_ban: self.only_denies_networks(),
+            inheritance: self.inheritance(),
+            states_token: *access == Some(AccessMode::Token),
             passthrough: *passthrough,
         };
         if *access == Some(AccessMode::Token) && !requires_tokens {
@@ -229,6 +264,29 @@ impl RuleKeys {
         }
     }
 
+    pub(crate) fn inheritance(&self) -> Inheritance {
+        if self.inherit {
+            Inheritance::Stated
+        } else if self.only_denies_networks() {
+            Inheritance::Implied
+        } else {
+            Inheritance::Off
+        }
+    }
+
+    /// Returns whether both versions leave the same decisions to a wider rule. Otherwise they cannot
+    /// be merged, because that rule can have any restriction and any grant.
+    fn inherits_like(&self, other: &Self) -> bool {
+        let inherits = |keys: &Self| keys.inheritance() != Inheritance::Off;
+        if !inherits(self) || !inherits(other) {
+            return inherits(self) == inherits(other);
+        }
+        self.access.is_some() && other.access.is_some()
+            || self.access == other.access
+                && self.public_paths == other.public_paths
+                && self.cors_preflight == other.cors_preflight
+    }
+
     fn only_denies_networks(&self) -> bool {
         let rest = Self { deny_networks: Vec::new(), conflict: false, ..self.clone() };
         !self.deny_networks.is_empty() && rest == Self::default()
@@ -238,8 +296,7 @@ impl RuleKeys {
     pub(crate) fn restrict_to(self, other: Self) -> Option<Self> {
         use AccessMode::{Basic, Login, Public, Token};
         let (access, users, allow) = match (self.access, other.access) {
-            // A ban leaves a wider rule in effect, which can have any restriction.
-            _ if self.only_denies_networks() != other.only_denies_networks() => return None,
+            _ if !self.inherits_like(&other) => return None,
             (Some(Basic), Some(Basic)) => {
                 let is_common =
                     |(name, hash): &(String, String)| other.users.get(name) == Some(hash);
@@ -269,6 +326,7 @@ impl RuleKeys {
             networks: intersect_allowlists(self.networks, other.networks)?,
             deny_networks: denied.into_iter().collect(),
             passthrough: self.passthrough && other.passthrough,
+            inherit: self.inherit || other.inherit,
             conflict: true,
         })
     }

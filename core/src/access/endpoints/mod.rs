@@ -1,6 +1,7 @@
 //! Per-endpoint access rules and custom domains on the proxy port (`spec/access.md`).
 
 pub(crate) mod digest;
+pub(crate) mod effective;
 pub(crate) mod hashes;
 pub(crate) mod index;
 pub(crate) mod keys;
@@ -17,6 +18,7 @@ pub(crate) mod values;
 
 #[doc(inline)]
 pub use super::auth::EndpointPattern;
+pub(crate) use effective::{EffectiveRule, Violation};
 pub use passwords::PasswordCheck;
 pub use paths::PathPattern;
 pub(crate) use paths::{normalize as normalize_path, path_of, percent_decode_fully};

@@ -35,12 +35,25 @@ pub struct Rule {
     /// The client networks that are refused, even if `networks` allows them.
     #[doc(hidden)]
     pub deny_networks: Vec<NetworkSet>,
-    /// Whether the rule only denies networks. It then applies in addition to any other rule.
+    /// Whether the rule applies together with other rules.
     #[doc(hidden)]
-    pub is_ban: bool,
+    pub inheritance: Inheritance,
+    /// Whether the rule has `access: token`, and does not merely follow the proxy port.
+    pub(crate) states_token: bool,
     /// Whether TLS connections pass through to the service (`spec/passthrough.md`).
     #[doc(hidden)]
     pub passthrough: bool,
+}
+
+/// The value of a rule's key `inherit`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Inheritance {
+    /// The rule replaces wider rules, and the endpoints file overrides it.
+    Off,
+    /// The rule lacks the key, but inherits because it only denies networks, as in version 0.1.4.
+    Implied,
+    /// The rule has the key.
+    Stated,
 }
 
 /// The credentials that a rule requires.
@@ -78,7 +91,8 @@ impl Rule {
             paths: Vec::new(),
             networks: Vec::new(),
             deny_networks: Vec::new(),
-            is_ban: false,
+            inheritance: Inheritance::Off,
+            states_token: false,
             passthrough: false,
         }
     }
@@ -87,12 +101,49 @@ impl Rule {
     pub(crate) fn check_client_address(&self, client: Option<IpAddr>) -> Result<(), RuleRejection> {
         let contains = |network: &IpNet| client.is_some_and(|client| network.contains(&client));
         let is_allowed = self.networks.is_empty() || self.networks.iter().any(contains);
-        let denies = |set: &NetworkSet| client.is_none_or(|client| set.contains(client));
-        if is_allowed && !self.deny_networks.iter().any(denies) {
+        if is_allowed && !self.denies_address(client) {
             Ok(())
         } else {
             Err((Reason::Forbidden, None))
         }
+    }
+
+    pub(super) fn denies_address(&self, client: Option<IpAddr>) -> bool {
+        self.deny_networks.iter().any(|set| client.is_none_or(|client| set.contains(client)))
+    }
+
+    /// Returns the key that has refused a client's address.
+    pub(crate) fn address_key(&self, client: Option<IpAddr>) -> &'static str {
+        if self.denies_address(client) { "deny-networks" } else { "networks" }
+    }
+
+    /// Returns the key that decides which credentials are valid.
+    pub(crate) const fn credentials_key(&self) -> &'static str {
+        match self.authentication {
+            Authentication::Token | Authentication::Public => "access",
+            Authentication::Basic(_) => "users",
+            Authentication::Login(_) => "allow",
+            Authentication::Link(_) => "private",
+        }
+    }
+
+    /// Returns whether the rule applies together with the rules that it would replace.
+    #[doc(hidden)]
+    pub fn inherits(&self) -> bool {
+        self.inheritance != Inheritance::Off
+    }
+
+    /// Returns whether the rule has `access`, or a key that implies it.
+    pub(crate) const fn states_access(&self) -> bool {
+        self.states_token || !matches!(self.authentication, Authentication::Token)
+    }
+
+    pub(crate) const fn has_exemptions(&self) -> bool {
+        self.cors_preflight || !self.public_paths.is_empty()
+    }
+
+    pub(super) fn allows_method(&self, method: &Method) -> bool {
+        self.methods.is_empty() || self.methods.contains(method)
     }
 
     /// Checks the path of a request, and then `method`, unless it is `None`.
@@ -104,7 +155,7 @@ impl Rule {
         if !self.paths.is_empty() && !paths::any_matches(&self.paths, head) {
             return Err((Reason::NotFound, None));
         }
-        if !self.methods.is_empty() && method.is_some_and(|it| !self.methods.contains(it)) {
+        if method.is_some_and(|method| !self.allows_method(method)) {
             let methods: Vec<_> = self.methods.iter().map(Method::as_str).collect();
             return Err((Reason::MethodNotAllowed, Some(("allow", methods.join(", ")))));
         }

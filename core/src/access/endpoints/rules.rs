@@ -1,8 +1,10 @@
 //! The access rules and custom domains of a node (`spec/access.md`).
 
-use super::Rule;
-use super::index::PatternIndex;
+use super::effective::Role;
+use super::index::{AffixMap, PatternIndex};
 use super::networks::NetworkSet;
+use super::rule::Inheritance;
+use super::{EffectiveRule, Rule};
 use crate::access::login::AllowList;
 use crate::basics::port::Port;
 use crate::basics::prelude::*;
@@ -15,39 +17,75 @@ use ipnet::IpNet;
 // A running node adds the rules of the management API after those of the endpoints file.
 #[derive(Clone, Default, Debug)]
 pub struct Rules {
+    /// The file's rules that do not inherit, of which only the first match applies.
     pub(crate) file: Arc<[Rule]>,
     pub(crate) index: Arc<PatternIndex>,
-    /// The file's rules that only deny networks. They apply in addition to any other rule.
-    pub(super) bans: Arc<[Rule]>,
+    pub(super) inheriting: Arc<InheritingRules>,
     managed: SharedMap<Rule>,
+    /// Whether the proxy port requires tokens. This matters only beside managed rules.
+    requires_tokens: bool,
     has_passthrough: bool,
     pub(crate) hosts: Hosts,
+}
+
+/// The file's rules that inherit, of which several can apply to an endpoint.
+#[derive(Default, Debug)]
+pub(super) struct InheritingRules {
+    /// Each rule, with the number of rules above it that do not inherit.
+    pub(super) all: Vec<(usize, Rule)>,
+    /// The positions in `all`, by the text before the pattern's wildcard.
+    by_prefix: AffixMap<Vec<usize>>,
+}
+
+impl InheritingRules {
+    fn push(&mut self, rules_above: usize, rule: Rule) {
+        let prefix = rule.endpoint.as_str().split('*').next().unwrap_or_default();
+        self.by_prefix.entry(prefix, Vec::new).push(self.all.len());
+        self.all.push((rules_above, rule));
+    }
+
+    /// Iterates over the rules that match `name`, in the order of the file.
+    fn matching<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a (usize, Rule)> + use<'a> {
+        let matches = |position: &usize| {
+            self.all.get(*position).is_some_and(|(_, rule)| rule.endpoint.matches_text(name))
+        };
+        let candidates = self.by_prefix.prefixes(name).flat_map(|(positions, _)| positions);
+        let mut positions: Vec<_> = candidates.copied().filter(matches).collect();
+        positions.sort_unstable();
+        positions.into_iter().filter_map(|position| self.all.get(position))
+    }
 }
 
 impl Rules {
     /// Creates a set of rules. For each endpoint, the first matching rule applies.
     pub fn new(file: Vec<Rule>, hosts: Hosts) -> Self {
-        let (bans, file): (Vec<_>, Vec<_>) = file.into_iter().partition(|rule| rule.is_ban);
-        let mut index = PatternIndex::default();
-        for rule in &file {
-            index.push(&rule.endpoint);
-        }
         let has_passthrough = file.iter().any(|rule| rule.passthrough);
-        let (file, index, bans) = (file.into(), index.into(), bans.into());
-        Self { file, index, bans, managed: SharedMap::default(), has_passthrough, hosts }
+        let mut replacing = Vec::new();
+        let mut index = PatternIndex::default();
+        let mut inheriting = InheritingRules::default();
+        for rule in file {
+            if rule.inherits() {
+                inheriting.push(replacing.len(), rule);
+            } else {
+                index.push(&rule.endpoint);
+                replacing.push(rule);
+            }
+        }
+        Self {
+            file: replacing.into(),
+            index: index.into(),
+            inheriting: inheriting.into(),
+            managed: SharedMap::default(),
+            requires_tokens: false,
+            has_passthrough,
+            hosts,
+        }
     }
 
-    /// Returns the file's rules, without those that only deny networks.
+    /// Iterates over the file's rules. Those that inherit come last.
     #[doc(hidden)]
-    pub fn file(&self) -> &[Rule] {
-        &self.file
-    }
-
-    /// Iterates over the rules that only deny networks, and that match `endpoint`.
-    pub(crate) fn bans(&self, endpoint: &EndpointId) -> impl Iterator<Item = &Rule> {
-        let managed =
-            managed_rules_for(&self.managed, endpoint.as_str()).filter(|rule| rule.is_ban);
-        self.bans.iter().filter(|ban| ban.endpoint.fits(endpoint)).chain(managed)
+    pub fn file(&self) -> impl Iterator<Item = &Rule> {
+        self.file.iter().chain(self.inheriting.all.iter().map(|(_, rule)| rule))
     }
 
     /// Returns the file's rules followed by the `managed` ones.
@@ -61,15 +99,93 @@ impl Rules {
         Self { managed, has_passthrough, hosts, ..self.clone() }
     }
 
-    /// Returns the rule that applies to `endpoint`.
-    #[doc(hidden)]
-    pub fn of(&self, endpoint: &EndpointId) -> Option<&Rule> {
-        self.find_file_rule(endpoint.as_str()).or_else(|| {
-            managed_rules_for(&self.managed, endpoint.as_str()).find(|rule| !rule.is_ban)
-        })
+    /// Sets whether the proxy port requires tokens.
+    pub(crate) fn with_tokens(self, requires_tokens: bool) -> Self {
+        Self { requires_tokens, ..self }
     }
 
-    /// Returns the file's first rule that matches all endpoints that an ID or pattern matches.
+    /// Returns the rules as they will be once the managed rule for `key` is set or deleted.
+    pub(crate) fn with_managed_rule(&self, key: &str, rule: Option<Rule>) -> Self {
+        let mut rules = self.clone();
+        rules.has_passthrough |= rule.as_ref().is_some_and(|rule| rule.passthrough);
+        rules.managed.set(key, rule);
+        rules
+    }
+
+    /// Returns the combination of the rules that apply to `endpoint`, if any do. All decisions and
+    /// reports about an endpoint's access start here.
+    #[doc(hidden)]
+    #[inline]
+    pub fn of(&self, endpoint: &EndpointId) -> Option<EffectiveRule<'_>> {
+        if self.file.is_empty() && self.managed.is_empty() && self.inheriting.all.is_empty() {
+            return None;
+        }
+        self.combine(endpoint.as_str())
+    }
+
+    /// Combines the rules for an endpoint ID, or those that cover a whole pattern.
+    pub(crate) fn combine(&self, name: &str) -> Option<EffectiveRule<'_>> {
+        let mut effective = None;
+        let position = self.index.first_match(name);
+        let mut replaced = Vec::new();
+        if !self.inheriting.all.is_empty() {
+            for (rules_above, rule) in self.inheriting.matching(name) {
+                if position.is_some_and(|position| position < *rules_above) {
+                    replaced.push(rule);
+                } else {
+                    EffectiveRule::push(&mut effective, rule, Role::File);
+                }
+            }
+        }
+        let mut managed_role = Role::Managed;
+        if let Some(rule) = position.and_then(|position| self.file.get(position)) {
+            let role = if self.requires_tokens { Role::FileWithTokens } else { Role::File };
+            EffectiveRule::push(&mut effective, rule, role);
+            managed_role = Role::BelowFile;
+        }
+        for rule in managed_rules_for(&self.managed, name) {
+            if rule.inherits() {
+                EffectiveRule::push(&mut effective, rule, managed_role);
+            } else if managed_role == Role::Managed {
+                EffectiveRule::push(&mut effective, rule, managed_role);
+                managed_role = Role::Replaced;
+            }
+        }
+        for rule in replaced {
+            EffectiveRule::push(&mut effective, rule, Role::Replaced);
+        }
+        effective
+    }
+
+    /// Describes how the endpoints file overrides the managed rule for `key`, if it does.
+    pub(crate) fn describe_override(&self, key: &str) -> Option<String> {
+        const CAUSE: &str = "because a rule in the server's endpoints file takes precedence";
+        let rule = self.managed.get(key)?;
+        if !rule.inherits() && self.find_file_rule(key).is_some() {
+            return Some(format!("this rule has no effect, {CAUSE}"));
+        }
+        let ignored = self.combine(key)?.overridden_key(rule)?;
+        Some(format!("the key {ignored} of this rule has no effect, {CAUSE}"))
+    }
+
+    /// Returns the wider rule that the rule for one endpoint replaces, unless it inherits.
+    pub(crate) fn replaced_by(&self, rule: &Rule) -> Option<&Rule> {
+        if rule.inherits() || !rule.endpoint.is_single() {
+            return None;
+        }
+        let name = rule.endpoint.as_str();
+        let in_file = self.index.first_wildcard_match(name).and_then(|at| self.file.get(at));
+        let managed =
+            managed_rules_for(&self.managed, name).filter(|wider| !wider.endpoint.is_single());
+        let effective = self.combine(name);
+        let layers = effective.iter().flat_map(EffectiveRule::layers);
+        let inheriting =
+            layers.filter(|layer| layer.role == Role::Replaced).map(|layer| layer.rule);
+        let mut candidates = in_file.into_iter().chain(managed).chain(inheriting);
+        candidates.find(|wider| wider.inheritance != Inheritance::Implied)
+    }
+
+    /// Returns the file's first rule that does not inherit, and that covers an ID or a pattern.
     pub(crate) fn find_file_rule(&self, pattern: &str) -> Option<&Rule> {
         self.file.get(self.index.first_match(pattern)?)
     }
@@ -79,16 +195,16 @@ impl Rules {
     pub fn gaps(&self, rule: &Rule) -> Option<String> {
         let name = rule.endpoint.as_str();
         if let Some(bare) = name.strip_suffix("-*") {
-            let id = bare.parse().ok()?;
-            let is_open =
-                if rule.is_ban { self.bans(&id).next().is_none() } else { self.of(&id).is_none() };
+            let is_ban = |rule: &Rule| rule.inheritance == Inheritance::Implied;
+            let is_covered = self.of(&bare.parse().ok()?).is_some_and(|effective| {
+                effective.layers().any(|layer| is_ban(layer.rule) == is_ban(rule))
+            });
+            let restricts = rule.restrictions().next().is_some()
+                || rule.inherits() && !rule.deny_networks.is_empty();
             let why = format!("the rule for {name} does not apply to {bare}; add a rule for it");
-            return (is_open && (rule.is_ban || rule.restrictions().next().is_some()))
-                .then_some(why);
+            return (restricts && !is_covered).then_some(why);
         }
-        let in_file = self.index.first_wildcard_match(name).and_then(|at| self.file.get(at));
-        let wider = in_file.or_else(|| self.managed.get(&[name.split_once('-')?.0, "-*"].concat()));
-        let wider = wider.filter(|it| rule.endpoint.is_single() && !rule.is_ban && !it.is_ban)?;
+        let wider = self.replaced_by(rule)?;
         let denies = |it: &IpNet| {
             rule.deny_networks
                 .iter()
@@ -101,14 +217,17 @@ impl Rules {
         let lost = [
             credentials(wider).filter(|_| credentials(rule).is_none()).map(Restriction::name),
             (rule.networks.is_empty() && !wider.networks.is_empty()).then_some("networks"),
-            (!wider.deny_networks.iter().all(keeps)).then_some("denylist"),
+            (!wider.inherits() && !wider.deny_networks.iter().all(keeps)).then_some("denylist"),
             (rule.methods.is_empty() && !wider.methods.is_empty()).then_some("methods"),
             (rule.paths.is_empty() && !wider.paths.is_empty()).then_some("paths"),
         ];
         let (lost, wider) =
             (lost.into_iter().flatten().collect::<Vec<_>>().join(" and "), wider.endpoint.as_str());
         (!lost.is_empty()).then(|| {
-            format!("the rule for {name} replaces the rule for {wider}, and drops its {lost}")
+            format!(
+                "the rule for {name} replaces the rule for {wider}, and drops its {lost}; \
+                 set inherit to apply both rules"
+            )
         })
     }
 
@@ -122,14 +241,16 @@ impl Rules {
     #[doc(hidden)]
     pub fn closes_ports(&self, endpoint: &EndpointId, tokens: &[Port]) -> bool {
         let has_tokens = tokens.contains(&Port::Proxy);
-        let is_closed = |it: &Rule| it.authentication.is_required(has_tokens) || it.needs_http();
+        let is_closed = |rule: EffectiveRule<'_>| {
+            rule.authentication().is_required(has_tokens) || rule.needs_http()
+        };
         self.of(endpoint).map_or(has_tokens, is_closed)
     }
 
     /// Returns whether a rule of the file requires a login.
     #[doc(hidden)]
     pub fn uses_login(&self) -> bool {
-        self.file.iter().any(|rule| rule.allow_list().is_some())
+        self.file().any(|rule| rule.allow_list().is_some())
     }
 
     /// Returns whether any rule enables TLS passthrough.
@@ -140,7 +261,7 @@ impl Rules {
 
     /// Returns whether the rule of `endpoint` enables TLS passthrough.
     pub(crate) fn is_passthrough(&self, endpoint: &EndpointId) -> bool {
-        self.has_passthrough && self.of(endpoint).is_some_and(|rule| rule.passthrough)
+        self.has_passthrough && self.of(endpoint).is_some_and(|rule| rule.is_passthrough())
     }
 
     /// Returns the endpoint that a TLS server name selects, if its rule enables passthrough.

@@ -8,9 +8,11 @@ use crate::access::endpoints::{
     basic_credentials, look_up,
 };
 use crate::access::login::{AllowList, Identity, cookie, wire};
+use crate::agent::listeners::Listener;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::unix_time::UnixTime;
+use crate::interface::log_event::describe_refusal;
 use crate::protocols::head::{
     Fields, RequestHead, ResponseHead, parse_forwarded_ip, to_string_lossy,
 };
@@ -44,6 +46,29 @@ pub(super) enum Denial {
     Rule(RuleRejection),
     /// The agent sends this response, which is an error if it has a reason.
     Reply(Box<Reply>, Option<Reason>),
+}
+
+impl Denial {
+    /// Names the key of the listener's rule that has refused a request, for the log.
+    #[cold]
+    pub(super) fn describe(&self, listener: &Listener, head: &RequestHead) -> Option<String> {
+        let rule = listener.access_rule.as_deref()?;
+        let key = match self {
+            Self::Rule((Reason::Forbidden, _)) => {
+                let mut clients = client_addresses(&head.fields).into_iter();
+                rule.address_key(
+                    clients.find(|client| rule.check_client_address(*client).is_err())?,
+                )
+            }
+            Self::Rule((Reason::NotFound, _)) => "paths",
+            Self::Rule((Reason::MethodNotAllowed, _)) => "methods",
+            Self::Rule((Reason::Unauthenticated, _)) | Self::Reply(_, Some(_)) => {
+                rule.credentials_key()
+            }
+            Self::Rule(_) | Self::Reply(_, None) => return None,
+        };
+        Some(describe_refusal("access", key))
+    }
 }
 
 impl From<RuleRejection> for Denial {

@@ -21,6 +21,7 @@ use crate::basics::reason::Reason;
 use crate::basics::varint::{to_u64, to_usize};
 use crate::interface::host::Action;
 use crate::interface::host::recipient::Recipient;
+use crate::interface::log_event::describe_refusal;
 use crate::protocols::head::{RequestHead, to_string_lossy};
 use crate::protocols::http1::{framing, rules};
 use crate::protocols::rpc::{self, StreamEvent};
@@ -63,6 +64,7 @@ impl CallContext<'_> {
             Some(rule) => access::admit(rule, &mut head, end, self.io.unix_time()),
             None => Ok(Admitted::default()),
         };
+        let refused_by = allowed.as_ref().err().and_then(|why| why.describe(listener, &head));
         let mut allowed =
             allowed.and_then(|it| selected.and(Ok(it)).map_err(|why| Denial::Rule((why, None))));
         let route =
@@ -103,6 +105,7 @@ impl CallContext<'_> {
             if is_examined { MismatchDetector::new(&head) } else { MismatchDetector::Off };
         if let Some(log_record) = &mut log_record {
             log_record.subject = user;
+            log_record.refused_by = refused_by;
         }
         let id = self.calls.insert(Box::new(Call {
             route,
@@ -186,6 +189,9 @@ impl CallContext<'_> {
         let is_wrong = reason == Reason::Unauthenticated;
         let refused =
             if is_wrong { basic_challenge(listener.endpoint.as_str()) } else { (reason, None) };
+        if let Some(record) = &mut self.calls.get_mut(id)?.log_record {
+            record.refused_by = Some(describe_refusal("access", "users"));
+        }
         self.deny(id, refused);
         None
     }
@@ -222,7 +228,7 @@ impl CallContext<'_> {
         if let Some(record) = &mut call.log_record {
             record.status = head.status.as_u16();
             record.bytes_out = if end { 0 } else { to_u64(bytes.len()) };
-            record.refused_by = reason.map(|_| "access".into());
+            record.refused_by = record.refused_by.take().or(reason.map(|_| "access".into()));
         }
         let request_complete = call.request.is_complete();
         self.calls.with_capture(id, |recorder, tap| {
@@ -246,7 +252,7 @@ impl CallContext<'_> {
     /// Resets a denied TCP call, which cannot have an error response.
     fn deny_tcp(&mut self, id: CallId) {
         if let Some(record) = self.calls.get_mut(id).and_then(|call| call.log_record.as_mut()) {
-            record.refused_by = Some("access".into());
+            record.refused_by.get_or_insert_with(|| "access".into());
         }
         self.reset(id, Reason::Forbidden, false);
     }

@@ -46,6 +46,8 @@ impl AccessView {
     pub(super) fn new(listener: &Listener) -> Self {
         let private = listener.tcp.filter(|tcp| tcp.private).map(|_| Restriction::Private);
         let own = listener.access_rule.iter().flat_map(|rule| rule.restrictions()).chain(private);
+        let denies = listener.access_rule.iter().any(|rule| !rule.deny_networks.is_empty());
+        let own = own.chain(denies.then_some(Restriction::Denylist));
         let link = listener.private_link().map(|link| {
             Box::new(LinkReport { link: link.clone(), reported_url: None, url_deadline: None })
         });
@@ -67,6 +69,15 @@ impl AccessView {
         if self.link.as_ref().map(|it| &it.link) != listener.private_link() {
             self.link = link;
         }
+    }
+
+    /// Returns the listener's own restrictions, which nodes show in their status.
+    pub(super) fn own_report(&self) -> AccessReport {
+        let mut restrictions = self.local_restrictions.clone();
+        if !self.public_paths.is_empty() {
+            restrictions.push(Restriction::PublicPaths);
+        }
+        AccessReport { restrictions, ..AccessReport::default() }
     }
 
     pub(super) fn add_tunnel(
@@ -109,6 +120,10 @@ impl AccessView {
         }
         // A client can choose its node, so a restriction counts only if all nodes have it.
         let applies = |one: &Restriction| {
+            // For the same reason, an exemption counts if any node has it.
+            if *one == Restriction::PublicPaths {
+                return reports.iter().any(|report| report.restrictions.contains(one));
+            }
             self.local_restrictions.contains(one)
                 || complete && reports.iter().all(|it| it.restrictions.contains(one))
         };

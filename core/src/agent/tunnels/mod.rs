@@ -189,8 +189,16 @@ impl Tunnels {
 
     /// Reports the access of a listener that has been updated in place.
     pub(super) fn update_listener(&mut self, io: &mut Io, key: ListenerKey, listener: &Listener) {
-        self.groups.at_mut(key).access.update(listener);
+        let access = &mut self.groups.at_mut(key).access;
+        let before = access.own_report();
+        access.update(listener);
+        let report = access.own_report();
         if self.report_access {
+            if report != before {
+                for conn in self.uplinks.conns_for_listener(Some(key)) {
+                    self.uplinks.send_access_report(io, conn, &report);
+                }
+            }
             self.report_access_change(io, RegistrationId { index: 0, listener: key });
         }
     }
@@ -401,6 +409,10 @@ impl Tunnels {
             );
         }
         self.uplinks.open_tunnel(io, conn);
+        let report = self.group(at).access.own_report();
+        if answer.get(ACCESS_REPORTS_HEADER).is_some() && !report.restrictions.is_empty() {
+            self.uplinks.send_access_report(io, conn, &report);
+        }
     }
 
     /// Closes a connection to a node that cannot log users in. In a cluster, the next attempt may

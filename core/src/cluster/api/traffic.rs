@@ -130,6 +130,7 @@ pub struct Request {
     pub diagnosis: String,
     pub remedy: String,
     pub refused_by: Option<String>,
+    pub refused_key: Option<String>,
     pub upload_ms: f64,
     pub response_ms: Option<f64>,
     pub total_ms: f64,

@@ -123,10 +123,17 @@ impl Index {
             Some(entry) => {
                 entry.object.filter(|_| entry.generation >= owner_epoch(&self.registry, key))
             }
-            None => Some(RuleKeys::deny_all()),
+            None => {
+                // The unknown rule may inherit, so the endpoints file must not override it.
+                let mut closed = RuleKeys::deny_all();
+                closed.inherit = true;
+                Some(closed)
+            }
         };
-        let compile = |rule: RuleKeys| rule.compile(pattern.clone(), self.requires_tokens).ok();
-        let active = rule.and_then(|rule| compile(rule).or_else(|| compile(RuleKeys::deny_all())));
+        let compile = |rule: &RuleKeys| rule.compile(pattern.clone(), self.requires_tokens).ok();
+        let active = rule.and_then(|rule| {
+            compile(&rule).or_else(|| compile(&RuleKeys::deny_all_in_place_of([&rule])))
+        });
         let passes_through = active.as_ref().is_some_and(|rule| rule.passthrough);
         self.registry.passthrough_rules.set(key, passes_through.then_some(()));
         self.registry.rules.set(key, active);

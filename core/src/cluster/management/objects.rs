@@ -167,9 +167,10 @@ impl Object for RuleKeys {
         if later == earlier {
             return later;
         }
+        let closed = Self::deny_all_in_place_of(later.iter().chain(&earlier));
         // After a deletion, the rule for `NAME-*` applies, which can have any restriction.
         let rule = later.zip(earlier).and_then(|(later, earlier)| later.restrict_to(earlier));
-        let mut rule = rule.unwrap_or_else(Self::deny_all);
+        let mut rule = rule.unwrap_or(closed);
         rule.conflict = true;
         Some(rule)
     }

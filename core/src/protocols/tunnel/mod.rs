@@ -158,7 +158,8 @@ impl<T: Copy> Machine<T> {
     }
 
     /// Reports who can reach the tunnel's endpoint, unless the tunnel is closing.
-    pub(crate) fn send_access_report(&mut self, report: &AccessReport) {
+    #[doc(hidden)]
+    pub fn send_access_report(&mut self, report: &AccessReport) {
         if self.stage == Stage::Open {
             self.rpc.send_access(report);
         }

@@ -105,8 +105,8 @@ impl Cause {
             Reason::Internal => "Check the logs of the node and the agent.",
             Reason::Unauthenticated => "Give the client a valid token or password.",
             Reason::Forbidden | Reason::NotFound | Reason::MethodNotAllowed => {
-                "Check the client's token, and the endpoint's rule (pico rule show, or \
-                 proxy.endpoints-file). For a browser user, find \"login denied\" in the log."
+                "Check the rule that refused the request (pico rule show, or proxy.endpoints-file), \
+                 or else the client's token. For a browser user, find \"login denied\" in the log."
             }
             Reason::QuotaExceeded => "Make the client slow down, or raise the quota.",
             Reason::LoopDetected => "Point the agent at the service instead of at Pico.",

@@ -1,11 +1,11 @@
 //! Extracts the credentials that a client must present for an endpoint (`spec/access.md`).
 
-use super::{Admission, Refusal, TOKEN_HEADER, find_token};
+use super::{Admission, ConnectMethod, Refusal, TOKEN_HEADER, find_token};
 use crate::access::auth::Token;
 use crate::access::endpoints::passwords::PasswordCheck;
 use crate::access::endpoints::rule::strip_override_headers;
 use crate::access::endpoints::{
-    Authentication, Lookup, Rule, Users, basic_challenge, basic_credentials, look_up,
+    Authentication, EffectiveRule, Lookup, Rule, Users, basic_challenge, basic_credentials, look_up,
 };
 use crate::access::login::wire;
 use crate::basics::prelude::*;
@@ -26,6 +26,8 @@ pub(in crate::server) enum Credentials {
     Token(Token),
     /// A token that the node does not require, but that can identify a private endpoint's owner.
     OptionalToken(Token),
+    /// A token that must cover the endpoint, and with which its owner may also run agents.
+    AgentOrClientToken(Token),
     /// A password to compare with a hash.
     Password(Box<PasswordCheck>),
     /// The request needs a session or else this token from `Authorization`, which belongs to the
@@ -38,18 +40,19 @@ impl Admission {
     /// node. `known` is the token that the connection presented last.
     pub(in crate::server) fn http_credentials(
         &self,
-        rule: Option<&Rule>,
+        rule: Option<&EffectiveRule<'_>>,
         endpoint: &EndpointId,
         head: &mut RequestHead,
         known: Option<&Token>,
     ) -> Result<Credentials, Refusal> {
-        let Some(rule) = rule else { return self.port_credentials(&head.fields, known) };
+        let Some(effective) = rule else { return self.port_credentials(&head.fields, known) };
+        let rule = effective.authenticating_rule();
         if rule.allow_list().is_some() {
             // Not even a trusted proxy can name the user of such an endpoint.
             wire::set_forwarded_identity(&mut head.fields, None);
         }
-        let is_preflight = rule.admits_preflight(head);
-        let credentials = if is_preflight || rule.has_public_path(head) {
+        let is_preflight = effective.admits_preflight(head);
+        let credentials = if is_preflight || effective.has_public_path(head) {
             strip_override_headers(&mut head.fields);
             rule.strip_password(&mut head.fields);
             Ok(if is_preflight { Credentials::Preflight } else { Credentials::NotRequired })
@@ -66,16 +69,27 @@ impl Admission {
     /// Extracts the credentials of a TCP connection, which has no session and is never exempt.
     pub(in crate::server) fn tcp_credentials(
         &self,
-        rule: Option<&Rule>,
+        rule: Option<&EffectiveRule<'_>>,
         endpoint: &EndpointId,
         head: &mut RequestHead,
         known: Option<&Token>,
+        method: ConnectMethod,
     ) -> Result<Credentials, Refusal> {
+        let needs_token =
+            method != ConnectMethod::Direct && self.config.level_requires_tcp_token(rule);
+        let rule = rule.map(EffectiveRule::authenticating_rule);
         let fields = &mut head.fields;
         if head.method == Method::CONNECT {
             let wants_password =
                 rule.is_some_and(|it| matches!(it.authentication, Authentication::Basic(_)));
             use_proxy_credentials(fields, wants_password);
+        }
+        if needs_token {
+            if !self.config.token_ports.contains(&Port::Upstream) {
+                return Err(Refusal::Token(Reason::Unauthenticated));
+            }
+            let token = find_token(Port::Proxy, fields, known);
+            return token.map(Credentials::AgentOrClientToken).map_err(Refusal::Token);
         }
         let required = match rule {
             Some(rule) => self.rule_credentials(rule, endpoint, fields, known)?,
@@ -101,7 +115,7 @@ impl Admission {
         fields: &Fields,
         known: Option<&Token>,
     ) -> Result<Credentials, Refusal> {
-        let token = self.extract_token(Port::Proxy, fields, known).map_err(Refusal::Plain)?;
+        let token = self.extract_token(Port::Proxy, fields, known).map_err(Refusal::Token)?;
         Ok(token.map_or(Credentials::NotRequired, Credentials::Token))
     }
 

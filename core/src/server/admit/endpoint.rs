@@ -3,14 +3,14 @@
 
 use super::Admission;
 use crate::access::endpoints::rule::strip_override_headers;
-use crate::access::endpoints::{Rule, RuleRejection};
+use crate::access::endpoints::{EffectiveRule, RuleRejection, Violation};
 use crate::access::quotas::{Limit, Quota};
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::cluster::challenges::Verdict;
 use crate::protocols::head::{Fields, RequestHead};
 use crate::proxy::local_response::{self, Reply};
 use crate::routing::{EndpointId, endpoint_by_header, endpoint_by_host};
-use core::net::IpAddr;
 
 /// Why a client request is refused.
 #[derive(Debug)]
@@ -19,8 +19,12 @@ pub(in crate::server) enum Refusal {
     Plain(Reason),
     WithMessage(Reason, &'static str),
     Quota(Limit),
-    /// The endpoint's rule does not admit the request, and the log names the rule.
+    /// The request lacks the password or login of the endpoint's rule, which the log names.
     ByRule(RuleRejection),
+    /// The request has no valid token. The log names the rule or the setting that requires one.
+    Token(Reason),
+    /// One of the lists of a rule excludes the request.
+    ByList(Box<Violation>),
 }
 
 impl Admission {
@@ -88,21 +92,13 @@ impl Admission {
     /// Checks the address of the client that has sent `head` through `peer`.
     pub(in crate::server) fn check_client_address(
         &self,
-        rule: Option<&Rule>,
-        endpoint: &EndpointId,
+        rule: Option<&EffectiveRule<'_>>,
         head: &RequestHead,
         peer: IpAddr,
     ) -> Result<(), Refusal> {
-        let check =
-            |rule: &Rule| rule.check_client_address(self.config.client_address(peer, &head.fields));
-        self.snapshot.rules.bans(endpoint).chain(rule).try_for_each(check).map_err(Refusal::ByRule)
-    }
-
-    /// Returns whether a rule of the management API applies to the endpoint.
-    pub(in crate::server) fn has_managed_rule(&self, endpoint: &EndpointId) -> bool {
-        let id = endpoint.as_str();
-        self.snapshot.registry.rule(id).is_some()
-            && self.snapshot.rules.find_file_rule(id).is_none()
+        let Some(rule) = rule else { return Ok(()) };
+        let client = self.config.client_address(peer, &head.fields);
+        rule.check_client_address(client).map_err(Refusal::ByList)
     }
 
     /// Returns the address whose rate limit a request counts against, or `None` if there is no
@@ -120,16 +116,16 @@ impl Admission {
 
 /// Checks the path and the method. A TCP connection has neither, and so passes no such restriction.
 pub(in crate::server) fn check_path_and_method(
-    rule: Option<&Rule>,
+    rule: Option<&EffectiveRule<'_>>,
     head: &mut RequestHead,
     is_tcp: bool,
 ) -> Result<(), Refusal> {
     let Some(rule) = rule.filter(|rule| rule.needs_http()) else { return Ok(()) };
     if is_tcp {
-        return Err(Refusal::ByRule((Reason::Forbidden, None)));
+        return rule.check_tcp().map_err(Refusal::ByList);
     }
     let method = Some(&head.method).filter(|_| !rule.admits_preflight(head));
-    rule.check_request(head, method).map_err(Refusal::ByRule)?;
+    rule.check_request(head, method).map_err(Refusal::ByList)?;
     strip_override_headers(&mut head.fields);
     Ok(())
 }

@@ -46,6 +46,8 @@ pub(in crate::server) struct AgentOrigin {
     /// How long the agent had been running when it registered.
     pub(in crate::server) uptime: Option<Duration>,
     pub(in crate::server) protection: Protection,
+    /// The agent's own restrictions, as the bits of its latest ACCESS frame.
+    pub(in crate::server) restrictions: u16,
     /// Whether the agent has requested access reports.
     pub(in crate::server) wants_access_reports: bool,
 }
@@ -104,6 +106,7 @@ impl Admission {
                 (false, Protocol::Tcp | Protocol::Udp) => Protection::Unspecified,
                 (false, Protocol::Http) => Protection::from_headers(&request.head.fields),
             },
+            restrictions: 0,
             wants_access_reports,
         };
         Ok(AdmittedRegistration { key, response, token: None, shortcut, origin })

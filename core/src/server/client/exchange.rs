@@ -20,6 +20,7 @@ use crate::interface::log_event::LogEvent;
 use crate::proxy::call::{Call, Caller, Record, ResponseProgress};
 use crate::routing::RouteKey;
 use crate::server::admit::AdmittedRegistration;
+use crate::server::admit::ConnectMethod;
 use crate::server::connection::Action;
 use admission::SuspendedRequest;
 pub(super) use classify::ConnectionReuse;
@@ -57,6 +58,8 @@ struct InFlight {
     can_end_with_grpc_status: bool,
     /// Whether the request is a CORS preflight that needs no credentials.
     is_exempt_preflight: bool,
+    /// How the client has asked for a TCP endpoint, or `None` for an HTTP request.
+    connect_method: Option<ConnectMethod>,
     /// Whether an error response is an HTML page.
     error_page: ErrorPageState,
     /// What the response must declare in `Vary`.

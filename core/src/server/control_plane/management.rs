@@ -91,6 +91,7 @@ impl ControlPlane {
             gossip: self.cluster.as_ref().map(|cluster| &cluster.gossip),
             peers: self.cluster.as_ref().map_or(&none, |cluster| &cluster.peers),
             routes: &self.routes,
+            is_private: &|key| self.precedence.has_protected_agent(key, &self.routes),
             revocations: &self.revocations.list.active,
             is_joining: matches!(self.lifecycle, Lifecycle::Joining),
             oldest_version,
@@ -126,9 +127,19 @@ impl ControlPlane {
 
     /// Iterates over the names of the live nodes that predate public ports and wildcard domains.
     pub(in crate::server) fn nodes_without_port_support(&self) -> impl Iterator<Item = &str> {
+        self.nodes_older_than(PORTS_MIN_VERSION)
+    }
+
+    /// Iterates over the names of the live nodes whose version is below `minimum`.
+    pub(in crate::server) fn nodes_older_than(
+        &self,
+        minimum: [u32; 3],
+    ) -> impl Iterator<Item = &str> {
         let all = self.gossip().into_iter().flat_map(gossip::Machine::members);
-        all.filter(|it| it.state.is_live() && version(it).is_some_and(|it| it < PORTS_MIN_VERSION))
-            .map(|it| it.id.as_str())
+        all.filter(move |member| {
+            member.state.is_live() && version(member).is_some_and(|own| own < minimum)
+        })
+        .map(|member| member.id.as_str())
     }
 
     /// Iterates over the names of the live nodes that do not enforce managed objects.

@@ -19,6 +19,7 @@ mod clocks;
 mod cluster;
 mod confirmations;
 mod domains;
+mod effective_access;
 mod evacuation;
 mod health;
 mod history;
@@ -141,7 +142,7 @@ pub struct ControlPlane {
     skew_log: SkewLog,
     actions: VecDeque<Action<Message>>,
     events: Events,
-    config: Arc<NodeConfig>,
+    pub(super) config: Arc<NodeConfig>,
 }
 
 impl ControlPlane {
@@ -277,6 +278,9 @@ impl ControlPlane {
         match message {
             ToControlPlane::UpstreamChanged(change) => {
                 self.on_upstream_changed(&change, Self::on_local_upstream_changed);
+            }
+            ToControlPlane::AgentRestricted(target, restrictions) => {
+                self.precedence.record_restrictions(target, restrictions);
             }
             ToControlPlane::AgentDeclared(target, declaration) => {
                 self.precedence.record_declaration(target, declaration);

@@ -2,13 +2,10 @@
 //! and reports to agents who can reach them (`spec/precedence.md`).
 
 use super::ControlPlane;
-use crate::access::endpoints::{Authentication, Rule};
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
-use crate::cluster::api::Text;
-use crate::interface::host::Port;
-use crate::protocols::protection::{AccessReport, Protection, REPORTED_NODES_MAX, Restriction};
-use crate::routing::{EndpointId, Protocol, RouteChange, RouteKey, Routes, ShortKey, Target};
+use crate::protocols::protection::{AccessReport, Protection, REPORTED_NODES_MAX};
+use crate::routing::{EndpointId, RouteChange, RouteKey, Routes, ShortKey, Target};
 use crate::server::directory_entry::DirectoryEntry;
 use crate::server::message::{AgentDeclaration, ToWorker};
 
@@ -40,6 +37,41 @@ enum RouteRole {
 impl Precedence {
     pub(super) fn record_declaration(&mut self, target: Target, declaration: AgentDeclaration) {
         self.tunnels.insert(target, (declaration, None));
+    }
+
+    /// Records the restrictions that the agent of a tunnel has reported, as the bits of its frame.
+    pub(super) fn record_restrictions(&mut self, target: Target, restrictions: u16) {
+        if let Some((agent, _)) = self.tunnels.get_mut(&target) {
+            agent.restrictions = restrictions;
+        }
+    }
+
+    pub(super) fn agent_restrictions(&self, target: Target) -> u16 {
+        self.tunnels.get(&target).map_or(0, |(agent, _)| agent.restrictions)
+    }
+
+    /// Iterates over the endpoints for which a local agent has stated anything.
+    pub(super) fn declared_keys(&self) -> impl Iterator<Item = &RouteKey> {
+        self.declared_keys.iter()
+    }
+
+    /// Iterates over the endpoints that have a target on standby.
+    pub(super) fn standby_keys(&self) -> impl Iterator<Item = &RouteKey> {
+        self.standby.keys()
+    }
+
+    /// Returns whether the agent behind `target` requires credentials.
+    pub(super) fn is_protected(&self, key: &RouteKey, target: Target) -> bool {
+        self.protection(key, target) >= Protection::Password
+    }
+
+    pub(super) fn has_protected_agent(&self, key: &RouteKey, routes: &Routes) -> bool {
+        routes.upstreams(key).iter().any(|upstream| self.is_protected(key, upstream.place))
+    }
+
+    /// Iterates over the endpoints for which this node has a directory entry.
+    pub(super) fn advertised_keys(&self) -> impl Iterator<Item = &RouteKey> {
+        self.advertised_protection.keys()
     }
 
     pub(super) fn is_standby(&self, key: &RouteKey, target: Target) -> bool {
@@ -279,66 +311,5 @@ impl ControlPlane {
                 self.send_to_worker(worker, ToWorker::ReportAccess(conn, report.clone().into()));
             }
         }
-    }
-
-    /// Names what restricts the clients of an endpoint, for the status API. The agents' credentials
-    /// count only if every agent that gets calls requires them.
-    pub(in crate::server) fn describe_access(
-        &self,
-        key: &RouteKey,
-        is_partly_open: bool,
-    ) -> Vec<Text> {
-        let mut names: Vec<_> = self.restrictions(key).iter().map(|it| it.name().into()).collect();
-        if !is_partly_open
-            && self.routes.upstreams(key).iter().all(|it| self.is_protected(key, it.place))
-        {
-            let is_tcp = key.protocol == Protocol::Tcp;
-            names.push(if is_tcp { Restriction::Private.name() } else { "agent" }.into());
-        }
-        names
-    }
-
-    /// Iterates over the endpoints whose directory entry reports a protection that some of this
-    /// node's serving agents lack.
-    pub(in crate::server) fn partly_protected_endpoints(&self) -> impl Iterator<Item = &RouteKey> {
-        self.precedence.advertised_protection.keys().filter(|key| {
-            let mut local = self.routes.upstreams(key).iter().filter(|it| !it.place.is_remote());
-            local.any(|it| !self.is_protected(key, it.place))
-        })
-    }
-
-    fn is_protected(&self, key: &RouteKey, target: Target) -> bool {
-        self.precedence.protection(key, target) >= Protection::Password
-    }
-
-    /// Returns the restrictions that this node enforces on every way to an endpoint.
-    fn restrictions(&self, key: &RouteKey) -> Vec<Restriction> {
-        let (id, is_tcp) = (&key.id, key.protocol != Protocol::Http);
-        let rule = self.snapshot.rules.of(id);
-        let passes_through = self.snapshot.rules.is_passthrough(id);
-        let is_blocked = if is_tcp { rule.is_some_and(Rule::needs_http) } else { passes_through };
-        let needs_token = self.config.token_ports.contains(&Port::Proxy)
-            && rule.is_none_or(|rule| rule.authentication == Authentication::Token);
-        // Datagrams arrive only on a port of their own, and carry no credentials.
-        let is_closed = self.snapshot.rules.closes_ports(id, &self.config.token_ports);
-        let has_public_port = self.snapshot.registry.ports_of(key).next().is_some();
-        let has_udp_port = has_public_port || self.config.udp_endpoints.contains(id);
-        if key.protocol == Protocol::Udp && (is_closed || !has_udp_port) {
-            return vec![Restriction::Blocked];
-        }
-        let has_port =
-            || has_public_port || self.config.fixed_ports.iter().any(|(_, other)| other == id);
-        let is_direct = key.protocol == Protocol::Udp || is_tcp && (passes_through || has_port());
-        let needs_certificate = self.config.proxy_requires_certificate && !is_direct;
-        let of_port = [
-            is_blocked.then_some(Restriction::Blocked),
-            needs_token.then_some(Restriction::Token),
-            needs_certificate.then_some(Restriction::Certificate),
-        ];
-        let of_rule = rule.into_iter().flat_map(Rule::restrictions);
-        // A TCP client passes a login only with a token.
-        let of_rule = of_rule
-            .map(|it| if is_tcp && it == Restriction::Login { Restriction::Token } else { it });
-        of_port.into_iter().flatten().chain(of_rule).collect()
     }
 }

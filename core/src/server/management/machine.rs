@@ -52,6 +52,8 @@ pub(in crate::server) struct Context<'a> {
     pub(in crate::server) gossip: Option<&'a gossip::Machine>,
     pub(in crate::server) peers: &'a routing::Peers,
     pub(in crate::server) routes: &'a routing::Routes,
+    /// Returns whether a private agent serves a TCP endpoint.
+    pub(in crate::server) is_private: &'a dyn Fn(&routing::RouteKey) -> bool,
     pub(in crate::server) revocations: &'a auth::index::Index,
     /// The lowest version of Pico that a live node reports.
     pub(in crate::server) oldest_version: Option<[u32; 3]>,

@@ -20,6 +20,7 @@ pub(crate) mod recovery;
 pub(crate) mod remaining_access;
 mod reservations;
 pub(super) mod restore;
+mod rule_effects;
 pub(super) mod rules;
 pub(super) mod tenants;
 mod transaction;

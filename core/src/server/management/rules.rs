@@ -2,7 +2,7 @@
 
 use super::filter::Filter;
 use super::transaction::{common_fields, to_json_fields};
-use super::{Body, Error, Output, Transaction, users};
+use super::{Body, Error, Output, Transaction, rule_effects, users};
 use crate::access::auth::EndpointPattern;
 use crate::access::endpoints::keys::{AccessMode, KEYS, Key, RuleKeys};
 use crate::basics::prelude::*;
@@ -61,11 +61,16 @@ pub(in crate::server) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> 
     let requires_tokens = tx.node.config.token_ports.contains(&Port::Proxy);
     let valid = rule.validate(pattern.clone(), !rule.users.is_empty(), requires_tokens);
     valid.map_err(|invalid| Error::invalid(invalid.key, invalid.message))?;
+    let old = entry.object.as_ref();
+    let not_inherited = rule_effects::default_inherit(tx, &pattern, old, &mut rule)?;
+    rule_effects::reject_ignored_credentials(tx, &pattern, old, &rule)?;
     // A node closes an endpoint whose rule has an unknown key.
     let is_unknown = |key: &&Key| {
         tx.node.oldest_version.is_some_and(|it| it.max(RULES_MIN_VERSION) < key.since_version)
     };
-    if let Some(key) = KEYS.iter().filter(is_unknown).find(|key| key.is_set(&rule)) {
+    // A stored key must not prevent other changes, such as the removal of a user.
+    let is_added = |key: &&Key| key.is_set(&rule) && !old.is_some_and(|old| key.is_set(old));
+    if let Some(key) = KEYS.iter().filter(is_unknown).find(is_added) {
         let why = format!("nothing was changed: a node is too old for {}; upgrade it", key.name);
         return Err(Error::new(409, "unsupported_node", why));
     }
@@ -74,8 +79,17 @@ pub(in crate::server) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> 
         require_capacity(tx)?;
     }
     let dropped = dropped_keys(tx, entry.object.as_ref(), &rule)?;
+    let new_rules = rule_effects::rules_after(tx, &pattern, Some(&rule));
+    let may_have_exceptions = rule.inherit && !pattern.is_single();
     tx.save_and_audit((key, key), &mut entry, Some(rule))?;
     let mut output = Output::new(&to_api(tx, key, entry)?).with_created_status(is_new);
+    if let Some(text) = not_inherited {
+        output.add_warning("unsupported_node", text);
+    }
+    if may_have_exceptions {
+        rule_effects::warn_about_exceptions(tx, &pattern, &mut output);
+    }
+    rule_effects::warn_about_lockouts(tx, &pattern, &new_rules, &mut output);
     if is_new {
         tx.warn_if_unowned(&mut output, key);
     } else if tx.is_patch() || !tx.has_if_match() {
@@ -99,7 +113,11 @@ pub(in crate::server) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Erro
     tx.records.record(Kind::RULE, key.as_bytes()).ok_or_else(|| not_found(key))?;
     let mut entry = read_entry(tx, key);
     tx.check_preconditions(&entry)?;
-    tx.save_and_audit((key, key), &mut entry, None).map(|()| Output::deleted())
+    tx.save_and_audit((key, key), &mut entry, None)?;
+    let mut output = Output::deleted();
+    let new_rules = rule_effects::rules_after(tx, &pattern, None);
+    rule_effects::warn_about_lockouts(tx, &pattern, &new_rules, &mut output);
+    Ok(output)
 }
 
 /// Fails if the caller is a tenant who has too many rules, including those of its plain names.
@@ -205,11 +223,12 @@ fn to_api(
     let mut common = common_fields(&entry);
     let mut rule = entry.object.ok_or_else(|| not_found(key))?;
     let requires_tokens = tx.node.config.token_ports.contains(&Port::Proxy);
-    let (pattern, rules) = (EndpointPattern::parse(key).ok(), &tx.node.snapshot.rules);
-    let active = pattern.and_then(|it| rule.compile(it, requires_tokens).ok());
-    let overridden =
-        rules.find_file_rule(key).is_some() && !active.as_ref().is_some_and(|it| it.is_ban);
-    common.warnings.add("rule_overridden", overridden.then_some(OVERRIDDEN_MESSAGE));
+    let pattern = EndpointPattern::parse(key).map_err(|_| not_found(key))?;
+    let rules = rule_effects::rules_after(tx, &pattern, Some(&rule));
+    let active = rule.compile(pattern, requires_tokens).ok();
+    let override_warning = rules.describe_override(key);
+    let overridden = override_warning.is_some();
+    common.warnings.add("rule_overridden", override_warning);
     common.warnings.add("rule_gap", active.filter(|_| !overridden).and_then(|it| rules.gaps(&it)));
     let lacks_provider = rule.access == Some(AccessMode::Login) && tx.node.snapshot.login.is_none();
     common.warnings.add("no_login_provider", lacks_provider.then_some(NO_PROVIDER_MESSAGE));
@@ -230,8 +249,6 @@ fn to_api(
 
 /// The first version with managed rules. Every change is refused while an earlier one is live.
 const RULES_MIN_VERSION: [u32; 3] = [0, 1, 3];
-const OVERRIDDEN_MESSAGE: &str =
-    "this rule has no effect, because a rule in the server's endpoints file takes precedence";
 const NO_PROVIDER_MESSAGE: &str = "nobody can log in, because the server has no login provider; its operator must set login.issuer";
 const CLOSED_MESSAGE: &str = "this rule admits nobody, because the tenant that took over its name \
     was deleted; set its users or its access again, or delete it";

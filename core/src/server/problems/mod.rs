@@ -1,5 +1,6 @@
 //! `/status/problems`: everything that needs an operator's attention (`spec/problems.md`).
 
+mod access;
 mod agents;
 mod drift;
 mod endpoints;
@@ -37,6 +38,7 @@ pub(super) struct Problems {
 pub(super) struct Part {
     health: BTreeMap<String, Health>,
     traffic: traffic::TrafficPart,
+    replicas: access::Replicas,
     /// The nodes that cannot store their usage.
     usage_full: BTreeSet<String>,
     /// The failing automatic certificates, by name.
@@ -64,6 +66,7 @@ impl ClusterQuery for Problems {
 
     fn gather_node(&self, node: &ControlPlane, cx: &Context<'_>, part: &mut Part) {
         part.traffic = traffic::TrafficPart::worst_endpoints(node, cx);
+        part.replicas = access::Replicas::gather(node, cx);
         if !cx.tenant_filter().is_all() {
             return;
         }
@@ -85,6 +88,7 @@ impl ClusterQuery for Problems {
     fn merge(&self, part: &mut Part, other: Part) {
         Overview::ALL.merge(&mut part.health, other.health);
         part.traffic.add(other.traffic);
+        part.replicas.add(other.replicas);
         part.usage_full.extend(other.usage_full);
         let capacity = RENEWALS_MAX.saturating_sub(part.renewals.len());
         part.renewals.extend(other.renewals.into_iter().take(capacity));
@@ -100,7 +104,7 @@ impl ClusterQuery for Problems {
     ) -> Result<impl Serialize, QueryError> {
         let (mut list, unix) = (List::new(self.limit), cx.request.received_at);
         if !cx.tenant_filter().is_all() {
-            return Ok(self.add_endpoint_and_agent_problems(list, node, cx, &part.traffic));
+            return Ok(self.add_endpoint_and_agent_problems(list, node, cx, &part));
         }
         nodes::check_membership(&mut list, node, cx);
         for (name, health) in &part.health {
@@ -111,8 +115,9 @@ impl ClusterQuery for Problems {
         drift::check_settings(&mut list, &part.digests);
         drift::check_object_support(&mut list, node);
         tenants::check_plain_names(&mut list, node, unix);
+        access::check_older_nodes(&mut list, node);
         ports::check_ports(&mut list, node, unix);
-        Ok(self.add_endpoint_and_agent_problems(list, node, cx, &part.traffic))
+        Ok(self.add_endpoint_and_agent_problems(list, node, cx, &part))
     }
 }
 
@@ -123,9 +128,12 @@ impl Problems {
         mut list: List,
         node: &ControlPlane,
         cx: &Context<'_>,
-        traffic: &traffic::TrafficPart,
+        part: &Part,
     ) -> api::Problems {
-        let lost_endpoints = endpoints::check_endpoints(&mut list, node, cx, traffic);
+        let lost_endpoints = endpoints::check_endpoints(&mut list, node, cx, &part.traffic);
+        access::check_replicas(&mut list, node, &part.replicas);
+        access::check_blocked_endpoints(&mut list, node, cx);
+        access::check_rules(&mut list, node, cx);
         if let Some(history) = &node.history().map(|history| history.view(cx.tenant_filter())) {
             agents::check_refused_connections(&mut list, history, cx.now);
             agents::check_connected_agents(&mut list, history, cx.now, self.limit);

@@ -45,13 +45,15 @@ impl<'a> Writer<'a> {
         let (upstreams, available) = count_upstreams(routes, endpoint, routes.upstreams(endpoint));
         let (listed, _) = self.node.endpoint_row(endpoint);
         let is_partly_open = self.part.partly_open.contains(endpoint.encode().as_str());
+        let agents = self.part.agents.of(self.node, endpoint);
         let state = activity.state(upstreams, available);
         let diagnosis = activity.diagnose(state, self.part.slow);
         Row {
             endpoint: endpoint.id.as_str().into(),
             protocol: endpoint.protocol.name().into(),
             urls: self.node.public_urls(endpoint),
-            access: (upstreams > 0).then(|| self.node.describe_access(endpoint, is_partly_open)),
+            access: (upstreams > 0)
+                .then(|| self.node.describe_access(endpoint, is_partly_open, agents)),
             upstreams,
             unavailable: upstreams - available,
             nodes: listed.nodes,

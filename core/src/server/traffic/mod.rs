@@ -1,5 +1,6 @@
 //! The cluster-wide queries for traffic and for failed requests (`spec/traffic.md`).
 
+mod agent_access;
 mod detail;
 mod json;
 mod list;
@@ -7,6 +8,7 @@ mod part;
 mod requests;
 mod summary;
 
+pub(super) use agent_access::{AgentAccess, AgentRestrictions};
 pub(super) use detail::DetailQuery;
 pub(super) use list::ListQuery;
 pub(super) use part::TrafficPart;

@@ -1,6 +1,6 @@
 //! A node's part of a traffic query, and the ranking of the merged parts.
 
-use super::{WINDOW_DEFAULT_SECONDS, compare_by_name, sorted_page};
+use super::{AgentAccess, WINDOW_DEFAULT_SECONDS, compare_by_name, sorted_page};
 use crate::basics::prelude::*;
 use crate::basics::varint::{to_u64, to_usize};
 use crate::proxy::traffic::{Activity, Diagnosis, STEP_SECONDS, SortKey, SparseCounts, State};
@@ -28,6 +28,7 @@ pub(in crate::server) struct TrafficPart {
     pub(super) slow: Duration,
     /// The encoded routing keys for which a node has agents both with and without credentials.
     pub(super) partly_open: BTreeSet<String>,
+    pub(super) agents: AgentAccess,
 }
 
 /// An endpoint with the values by which it can be ranked.
@@ -58,6 +59,7 @@ impl TrafficPart {
         is_wanted: impl Fn(&RouteKey) -> bool,
     ) {
         self.slow = node.slow_request_threshold;
+        self.agents = AgentAccess::gather(node, &is_wanted);
         let keys = node
             .partly_protected_endpoints()
             .filter(|key| is_wanted(key))
@@ -165,6 +167,7 @@ impl TrafficPart {
         }
         let capacity = MERGED_MAX.saturating_sub(self.partly_open.len());
         self.partly_open.extend(other.partly_open.into_iter().take(capacity));
+        self.agents.add(other.agents);
         self.truncated |= other.truncated;
         self.active = self.active.max(other.active);
         self.total.add(other.total);
@@ -262,4 +265,4 @@ pub(super) fn matches_search(key: &RouteKey, search: &str) -> bool {
 }
 
 /// The maximum number of endpoints in the merged parts.
-const MERGED_MAX: usize = 20_000;
+pub(super) const MERGED_MAX: usize = 20_000;

@@ -6,6 +6,7 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::varint::to_usize;
 use crate::cluster::api::traffic::{Hop, Request, Requests};
+use crate::interface::log_event::split_refusal;
 use crate::proxy::traffic::{Attempt, Trace};
 use crate::routing::{EndpointId, Protocol, Target};
 use crate::server::cluster_query::{ClusterQuery, Context, Parameters, QueryError};
@@ -142,6 +143,7 @@ impl Request {
             }
         };
         let protocol = trace.endpoint.as_ref().map_or(Protocol::Http, |key| key.protocol);
+        let (refused_by, refused_key) = split_refusal(trace.refused_by.as_deref());
         Self {
             id: trace.id.clone(),
             node: cx.node_name.into(),
@@ -157,7 +159,8 @@ impl Request {
             cause: diagnosis.cause.into(),
             diagnosis: diagnosis.text,
             remedy: diagnosis.remedy.into(),
-            refused_by: trace.refused_by.clone(),
+            refused_by: refused_by.map(Into::into),
+            refused_key: refused_key.map(Into::into),
             upload_ms: millis(trace.uploaded_at - trace.started_at),
             response_ms: trace.responded_at.map(|at| millis(at - trace.started_at)),
             total_ms: millis(trace.ended_at - trace.started_at),

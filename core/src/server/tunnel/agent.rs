@@ -23,7 +23,7 @@ use crate::cluster::history::{Cause, TunnelChange};
 use crate::interface::host::{Event, Fault, Port};
 use crate::interface::log_event::LogEvent;
 use crate::protocols::http1::server as http1;
-use crate::protocols::protection::{AccessReport, Protection};
+use crate::protocols::protection::{AccessReport, Protection, Restriction};
 use crate::protocols::rpc;
 use crate::protocols::tunnel::{self, outage_grace::OutageGrace, stage::Stage};
 use crate::routing::{AgentState, EndpointId, RouteKey};
@@ -168,6 +168,7 @@ impl AgentConnection {
             AgentDeclaration {
                 key: key.clone(),
                 protection: origin.protection,
+                restrictions: origin.restrictions,
                 instance: origin.agent_report.instance,
                 wants_access_reports: origin.wants_access_reports,
             }
@@ -273,7 +274,7 @@ impl AgentConnection {
         }
     }
 
-    /// Reports that the agent was paused or resumed, or that the health of its service changed.
+    /// Reports that the agent was paused or resumed, or that its health or restrictions changed.
     fn report_state(&mut self, now: Instant) {
         let Some(registration) = &mut self.registration else { return };
         let state = match &self.stage {
@@ -281,6 +282,17 @@ impl AgentConnection {
             Stage::Open(tunnel) if !tunnel.is_peer_healthy() => AgentState::Unhealthy,
             Stage::Open(_) | Stage::Opening(_) | Stage::Closed => AgentState::Available,
         };
+        if registration.is_serving
+            && let Stage::Open(tunnel) = &mut self.stage
+            && let Some(report) = tunnel.take_access()
+        {
+            let restrictions = Restriction::to_bits(&report.restrictions);
+            if core::mem::replace(&mut registration.origin.restrictions, restrictions)
+                != restrictions
+            {
+                self.actions.push_back(Action::AgentRestricted(restrictions));
+            }
+        }
         if !registration.is_serving {
             registration.reported_state = ReportedState::default();
         } else if registration.reported_state.update(now, state) {

@@ -22,7 +22,7 @@ use crate::protocols::tunnel::{self, node, stage::Stage};
 use crate::proxy::call::{self, Call, Caller, Record, RoutingResult};
 use crate::proxy::local_response::{self, Reply};
 use crate::server::admin;
-use crate::server::admit::{self, Admission, PeerQuery};
+use crate::server::admit::{self, Admission, EntryChecks, PeerQuery};
 use crate::server::connection::{Action, Connection, Role, ShutdownStep};
 use crate::server::message::{CallId, PendingCall};
 use crate::server::shortcuts::{self, AGENT_ADDRESS_HEADER};
@@ -46,8 +46,8 @@ pub(in crate::server) struct InboundLink {
     admission: Admission,
     /// Whether the peer has acknowledged this node's drain and will start no more calls.
     is_drain_acknowledged: bool,
-    /// Whether the peer applies the managed rules to the calls that it forwards.
-    peer_enforces_objects: bool,
+    /// What the peer enforces on the calls that it forwards.
+    peer_checks: EntryChecks,
     /// Whether the node has stopped listening, so that resumable connections must move.
     must_migrate: bool,
     /// The other node, if agents may be offered shortcuts to it.
@@ -75,7 +75,7 @@ impl InboundLink {
             seed,
             admission,
             is_drain_acknowledged: false,
-            peer_enforces_objects: false,
+            peer_checks: EntryChecks::default(),
             must_migrate: false,
             entry_node: None,
         }
@@ -168,7 +168,7 @@ impl InboundLink {
     /// Accepts the handshake, and opens the link on which the peer forwards calls.
     fn accept_link(&mut self, now: Instant, headers: &Fields, mut answer: ResponseHead) {
         self.entry_node = shortcuts::entry_node(&self.admission.config, headers);
-        self.peer_enforces_objects = headers.get(super::ENFORCES_OBJECTS_HEADER).is_some();
+        self.peer_checks = EntryChecks::from_headers(headers);
         let Some(handshake) = self.stage.take_handshake() else { return };
         node::push_instance_id(&mut answer.fields, self.admission.config.instance_id);
         let tunnel =
@@ -230,8 +230,9 @@ impl InboundLink {
     fn begin_call(&mut self, now: Instant, stream: StreamId, mut head: RequestHead, end: bool) {
         self.actions.push_back(Action::RequestStarted);
         let mut admitted = admit::relayed_call_endpoint(&head);
-        if !self.peer_enforces_objects
-            && admitted.as_ref().is_ok_and(|key| self.admission.has_managed_rule(&key.id))
+        if admitted
+            .as_ref()
+            .is_ok_and(|key| !self.admission.is_checked_by(self.peer_checks, key, &head))
         {
             admitted = Err(Reason::Forbidden);
         }

@@ -38,5 +38,3 @@ pub(super) const LINK_PATH: &str = "/pico/v1/node";
 
 /// The path to which nodes send gossip sync requests.
 pub(super) const SYNC_PATH: &str = "/pico/v1/gossip";
-/// The header with which the dialer of a link states that it enforces managed rules.
-const ENFORCES_OBJECTS_HEADER: &str = "x-pico-objects";

@@ -16,6 +16,7 @@ use crate::protocols::rpc::{self, Reset, StreamEvent};
 use crate::protocols::tunnel::stage::{DialProgress, Stage};
 use crate::protocols::tunnel::{self, ClientHandshake, HandshakeEvent, node};
 use crate::routing::{HEADER, Target};
+use crate::server::admit::EntryChecks;
 use crate::server::config::NodeConfig;
 use crate::server::connection::{Action, Connection, Role, ShutdownStep};
 use crate::server::message::CallId;
@@ -169,9 +170,8 @@ impl OutboundLink {
         let mut more = Fields::with_capacity(1, 32);
         node::push_instance_id(&mut more, self.config.instance_id);
         shortcuts::announce_support(&self.config, &mut more);
-        if self.enforces_objects {
-            more.push(super::ENFORCES_OBJECTS_HEADER.as_bytes(), b"1");
-        }
+        let level = Some(self.config.security_level);
+        EntryChecks { has_objects: self.enforces_objects, level }.write_headers(&mut more);
         let limits = Arc::clone(&self.config.limits);
         let mut rng = self.seed.fork("key").into_rng();
         let handshake = ClientHandshake::new(now, &mut rng, &self.host, LINK_PATH, &more, limits);

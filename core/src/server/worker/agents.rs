@@ -42,6 +42,11 @@ impl Worker {
         self.conns.with_agent(id, &self.snapshot, |agent| act(agent, self.clock.now()));
     }
 
+    pub(super) fn report_restrictions(&mut self, conn: ConnId, restrictions: u16) {
+        let target = Target::Tunnel { worker: self.id, conn };
+        self.send_to_control_plane(ToControlPlane::AgentRestricted(target, restrictions));
+    }
+
     /// Records that a tunnel now serves an endpoint, and notifies the control plane, which updates
     /// all workers.
     pub(super) fn add_upstream(&mut self, conn: ConnId, key: RouteKey, holder: Option<InstanceId>) {

@@ -249,6 +249,7 @@ impl Worker {
                 | connection::Action::AddUpstream(..)
                 | connection::Action::RemoveUpstream(..)
                 | connection::Action::AgentStateChanged(..)
+                | connection::Action::AgentRestricted(_)
                 | connection::Action::ReportHistory(_)
                 | connection::Action::AgentReturned(_)
                 | connection::Action::TunnelUnresponsive

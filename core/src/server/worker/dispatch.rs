@@ -53,6 +53,7 @@ impl Worker {
             Action::RemoveUpstream(endpoint, reason) => {
                 self.remove_upstream(conn, endpoint, reason);
             }
+            Action::AgentRestricted(restrictions) => self.report_restrictions(conn, restrictions),
             Action::AgentStateChanged(endpoint, state) => {
                 let target = Target::Tunnel { worker: self.id, conn };
                 self.send_to_control_plane(ToControlPlane::AgentState { endpoint, target, state });

@@ -74,7 +74,7 @@ impl Worker {
         }
         let Self { refusal_throttles, snapshot, conns, .. } = self;
         refusal_throttles.retain_rules(|rule| {
-            snapshot.rules.find_file_rule(rule).is_some()
+            snapshot.file_rules.combine(rule).is_some()
                 || snapshot.registry.rules.get(rule).is_some()
         });
         for conn in conns.ids().collect::<Vec<_>>() {

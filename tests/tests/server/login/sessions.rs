@@ -317,7 +317,11 @@ fn rule_that_replaces_the_login_with_other_credentials_closes_websockets() {
         let mut world = if requires_tokens { World::with(require_tokens) } else { World::new() };
         world.log_in(APP, &ann());
         let socket = world.open_websocket(APP);
-        let old = rules(&["ann@example.com"]).of(&"app".parse().unwrap()).unwrap().clone();
+        let old = rules(&["ann@example.com"])
+            .of(&"app".parse().unwrap())
+            .unwrap()
+            .authenticating_rule()
+            .clone();
         let new = access.map(|access| EndpointRule { access, ..old.into() }).into_iter().collect();
         world.tell_nodes(&ToControlPlane::Rules(EndpointRules::new(new, Hosts::default()).rules()));
         assert_eq!(world.is_open(&socket), stays_open, "{case}");

@@ -9,6 +9,9 @@ pub(super) fn lines(name: &str, service: &str, access: &ListenerAccess) -> Vec<S
         let paths = access.public_paths.join(", ");
         lines.push(format!("Public     {name}the agent requires no credentials for {paths}"));
     }
+    if access.restrictions.contains(&Restriction::PublicPaths) {
+        lines.push(format!("Public     {name}the server requires no credentials for some paths"));
+    }
     if access.shared && !access.standby {
         lines.push(format!("Shared     {name}{SHARED_ENDPOINT_MESSAGE}"));
     }
@@ -42,10 +45,14 @@ fn describe(service: &str, access: &ListenerAccess) -> String {
         format!("only clients {}", conditions.join(" and "))
     };
     let requests = if has(Restriction::Requests) { ", for some methods or paths" } else { "" };
+    let denied = if has(Restriction::Denylist) { ", except from denied networks" } else { "" };
     // Clients can also reach the name through the other agent, whose rules are unknown.
     let scope =
         if access.shared && !access.restrictions.is_empty() { VARIES_BY_AGENT_MESSAGE } else { "" };
-    format!("{scope}{clients}{requests}{}", if access.complete { "" } else { OLDER_SERVER_MESSAGE })
+    format!(
+        "{scope}{clients}{denied}{requests}{}",
+        if access.complete { "" } else { OLDER_SERVER_MESSAGE }
+    )
 }
 
 const UDP_NEEDS_PORT_MESSAGE: &str = "nobody: this name needs a port (--public-port, or the \

@@ -42,7 +42,10 @@ pub(super) fn inspector_event(url: &str) -> String {
 /// Formats the `access` event, which describes who can reach a listener.
 pub(super) fn access_event(endpoint: &str, service: &str, access: &ListenerAccess) -> String {
     let ListenerAccess { restrictions, complete, shared, standby, public_paths, .. } = access;
-    let is_public = !standby && restrictions.iter().all(|it| *it == Restriction::Requests);
+    let is_public = !standby
+        && restrictions
+            .iter()
+            .all(|kind| matches!(kind, Restriction::Requests | Restriction::Denylist));
     let fields = json!({
         "clients": if is_public { "anyone" } else { "restricted" },
         "restrictions": restrictions.iter().map(|it| it.name()).collect::<Vec<_>>(),
@@ -133,6 +136,7 @@ fn listener_event(event: &str, endpoint: &str, service: &str, mut fields: Value)
 /// Builds the `request` event, or the `connection` event for a TCP connection.
 pub(super) fn request_event(request: &Request) -> Value {
     let Request { id, endpoint, method, path, status, reason, refused_by, http2, .. } = request;
+    let (refused_by, refused_key) = pico_core::log_event::split_refusal(refused_by.as_deref());
     let Request { bytes_in, bytes_out, took, .. } = request;
     let mut event = json!({
         "event": if super::is_tcp_or_udp(request) { "connection" } else { "request" },
@@ -140,6 +144,7 @@ pub(super) fn request_event(request: &Request) -> Value {
         "endpoint": endpoint,
         "code": reason.map(|reason| reason.codes().code),
         "refused_by": refused_by,
+        "refused_key": refused_key,
         "bytes_in": bytes_in,
         "bytes_out": bytes_out,
         "took_us": micros(*took),

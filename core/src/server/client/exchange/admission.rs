@@ -3,8 +3,10 @@
 
 use super::registration::Registration;
 use super::{Exchange, login};
+use crate::access::auth::Token;
 use crate::access::auth::principal::TokenError;
-use crate::access::endpoints::{Rule, basic_challenge};
+use crate::access::endpoints::{EffectiveRule, basic_challenge};
+use crate::access::quotas::Owner;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::interface::host::Port;
@@ -12,6 +14,7 @@ use crate::protocols::head::{Fields, RequestHead};
 use crate::protocols::resume;
 use crate::proxy::local_response::Reply;
 use crate::routing::EndpointId;
+use crate::server::access::Access;
 use crate::server::admin::IncomingRequest;
 use crate::server::admit::{Admission, Credentials, LoginRoute, Refusal, check_path_and_method};
 use crate::server::check::{Check, Decision, LoginStep};
@@ -78,6 +81,8 @@ pub(super) enum PendingCheck {
     Session,
     Password,
     Token,
+    /// A token is verified as an agent's and, if that fails, as a client's.
+    AgentOrClientToken,
 }
 
 /// A request that waits for a [`Decision`].
@@ -128,10 +133,11 @@ impl Exchange {
         self.check_session(login_route)?;
         admission.check_endpoint_available(endpoint, is_tcp)?;
         let rule = admission.snapshot.rules.of(endpoint);
-        admission.check_client_address(rule, endpoint, head, client.peer.ip())?;
+        let rule = rule.as_ref();
+        admission.check_client_address(rule, head, client.peer.ip())?;
         login::intercept_login_path(login_route)?;
         check_path_and_method(rule, head, is_tcp)?;
-        self.check_credentials(client, rule, endpoint, head, is_tcp)
+        self.check_credentials(client, rule, endpoint, head)
     }
 
     /// Starts the call of a candidate, suspends the candidate, or responds to it.
@@ -166,15 +172,14 @@ impl Exchange {
     fn check_credentials(
         &mut self,
         client: &Client,
-        rule: Option<&Rule>,
+        rule: Option<&EffectiveRule<'_>>,
         endpoint: &EndpointId,
         head: &mut RequestHead,
-        is_tcp: bool,
     ) -> Result<(), Interruption> {
         let (admission, known) =
             (&client.admission, self.cached_token.as_ref().map(|it| it.token()));
-        let credentials = if is_tcp {
-            admission.tcp_credentials(rule, endpoint, head, known)?
+        let credentials = if let Some(method) = self.request.connect_method {
+            admission.tcp_credentials(rule, endpoint, head, known, method)?
         } else {
             admission.http_credentials(rule, endpoint, head, known)?
         };
@@ -187,6 +192,11 @@ impl Exchange {
             Credentials::OptionalToken(token) => {
                 self.check_token(client, (Port::Upstream, token), endpoint)?;
             }
+            Credentials::AgentOrClientToken(token) => {
+                let owner = Owner::Endpoint(endpoint.clone());
+                let check = self.present_token((Port::Upstream, token), endpoint, owner);
+                return Err(Interruption::Wait(PendingCheck::AgentOrClientToken, check));
+            }
             Credentials::Password(check) => {
                 return Err(Interruption::Wait(
                     PendingCheck::Password,
@@ -197,7 +207,7 @@ impl Exchange {
                 self.check_token(client, (Port::Proxy, token), endpoint)?;
             }
             Credentials::Login(_) => {
-                self.check_account_allowed(client, rule.and_then(Rule::allow_list))?;
+                self.check_account_allowed(client, rule.and_then(EffectiveRule::allow_list))?;
             }
         }
         Ok(())
@@ -229,6 +239,33 @@ impl Exchange {
     pub(super) fn suspend(&mut self, client: &mut Client, check: Check, request: SuspendedRequest) {
         self.request.suspended = Some(Box::new(request));
         client.actions.push_back(Action::Check(check));
+    }
+
+    fn on_call_token_checked(
+        &mut self,
+        client: &mut Client,
+        call: UnadmittedCall,
+        awaited: PendingCheck,
+        (port, token): &(Port, Token),
+        access: Result<Access, Reason>,
+    ) {
+        let accepts_either = matches!(awaited, PendingCheck::AgentOrClientToken);
+        if accepts_either
+            && matches!(access, Err(Reason::Unauthenticated | Reason::Forbidden))
+            && let Ok(endpoint) = &call.endpoint
+        {
+            let owner = Owner::Endpoint(endpoint.clone());
+            let check = self.present_token((Port::Proxy, token.clone()), endpoint, owner);
+            return self.suspend(client, check, SuspendedRequest::Call(PendingCheck::Token, call));
+        }
+        // Any other token for the upstream port only identifies the owner of a private endpoint.
+        let is_required = accepts_either || *port != Port::Upstream;
+        match self.on_verified(client, access) {
+            Err(reason) if is_required => {
+                self.deny(client, call.endpoint.ok(), Refusal::Token(reason))
+            }
+            Ok(_) | Err(_) => self.start_call(client, call),
+        }
     }
 
     /// Continues or refuses the request that `decision` applies to, if there is one.
@@ -289,14 +326,14 @@ impl Exchange {
                 self.deny(client, call.endpoint.ok(), Refusal::ByRule(refused));
             }
             (
-                Some(SuspendedRequest::Call(PendingCheck::Token, call)),
-                Decision::Token((port, _), access),
+                Some(SuspendedRequest::Call(
+                    awaited @ (PendingCheck::Token | PendingCheck::AgentOrClientToken),
+                    call,
+                )),
+                Decision::Token(key, access),
             ) => {
-                match self.on_verified(client, access.clone().map_err(TokenError::reason)) {
-                    // A call has a token for the upstream port only if the token is optional.
-                    Err(reason) if *port != Port::Upstream => self.refuse(client, reason),
-                    Ok(_) | Err(_) => self.start_call(client, call),
-                }
+                let access = access.clone().map_err(TokenError::reason);
+                self.on_call_token_checked(client, call, awaited, key, access);
             }
             (Some(SuspendedRequest::Registration(agent)), Decision::Token(_, access)) => {
                 let access = match access {

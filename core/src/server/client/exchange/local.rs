@@ -2,9 +2,10 @@
 //! (`spec/errors.md`).
 
 use super::Exchange;
+use crate::access::endpoints::{EndpointPattern, Violation};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::interface::log_event::LogEvent;
+use crate::interface::log_event::{LogEvent, describe_refusal};
 use crate::protocols::head::{Fields, ResponseHead};
 use crate::protocols::http1::rules;
 use crate::protocols::rpc::{Reset, StreamEvent};
@@ -51,6 +52,13 @@ impl Exchange {
                 self.set_refused_by(limit.key().into());
                 self.refuse_with_message(client, Reason::QuotaExceeded, &limit);
             }
+            Refusal::Token(reason) => self.refuse_token(client, endpoint.as_ref(), reason),
+            Refusal::ByList(violation) => {
+                let Violation { rule, key, rejection: (reason, hint) } = *violation;
+                let why = local_response::default_error_message(&reason);
+                self.send_error(client, (reason, why), hint);
+                self.log_refusing_key(client, endpoint, &rule, key, reason);
+            }
             Refusal::ByRule((reason, hint)) => {
                 // The only 401 with a header of its own is the HTTP Basic challenge.
                 let wants_password = reason == Reason::Unauthenticated && hint.is_some();
@@ -65,7 +73,26 @@ impl Exchange {
         }
     }
 
-    /// Logs that the rule of `endpoint` has refused the request.
+    /// Refuses a request without a valid token, and records what requires the token.
+    #[cold]
+    fn refuse_token(&mut self, client: &mut Client, endpoint: Option<&EndpointId>, reason: Reason) {
+        if !matches!(reason, Reason::Unauthenticated | Reason::Forbidden) {
+            return self.refuse(client, reason);
+        }
+        let rule = endpoint.and_then(|id| client.admission.snapshot.rules.of(id));
+        if client.config.level_requires_tcp_token(rule.as_ref()) {
+            self.set_refused_by("security-level".into());
+            return self.refuse_with_message(client, reason, &TCP_TOKEN_MESSAGE);
+        }
+        let rule = rule.map(|rule| rule.authenticating_rule()).filter(|rule| rule.states_access());
+        self.set_refused_by(match rule {
+            Some(rule) => describe_rule(&rule.endpoint, "access"),
+            None => "proxy.auth".into(),
+        });
+        self.refuse(client, reason);
+    }
+
+    /// Logs that the request lacks the credentials that the rules of `endpoint` require.
     pub(super) fn log_rule_refusal(
         &mut self,
         client: &mut Client,
@@ -73,16 +100,26 @@ impl Exchange {
         reason: Reason,
     ) {
         let rule = endpoint.as_ref().and_then(|id| client.admission.snapshot.rules.of(id));
-        let (Some(rule), Some(endpoint), Some(call)) = (rule, endpoint, &mut self.request.call)
-        else {
-            return;
-        };
-        let (endpoint, rule) = (endpoint.as_str().into(), rule.endpoint.as_str());
-        call.record.refused_by = Some(format!("rule {rule}"));
+        let Some(rule) = rule.map(|rule| rule.authenticating_rule()) else { return };
+        let pattern = rule.endpoint.clone();
+        let key = rule.credentials_key();
+        self.log_refusing_key(client, endpoint, &pattern, key, reason);
+    }
+
+    fn log_refusing_key(
+        &mut self,
+        client: &mut Client,
+        endpoint: Option<EndpointId>,
+        rule: &EndpointPattern,
+        key: &str,
+        reason: Reason,
+    ) {
+        let (Some(endpoint), Some(call)) = (endpoint, &mut self.request.call) else { return };
+        call.record.refused_by = Some(describe_rule(rule, key));
         let address = call.record.client.unwrap_or(client.peer.ip());
         let log_event = LogEvent::Denied {
-            endpoint,
-            rule: rule.into(),
+            endpoint: endpoint.as_str().into(),
+            rule: rule.as_str().into(),
             client: address,
             reason,
             suppressed: 0,
@@ -244,6 +281,13 @@ impl Exchange {
         error_page::respond(&client.admission.snapshot.error_page, head, error, id, html)
     }
 }
+
+fn describe_rule(rule: &EndpointPattern, key: &str) -> String {
+    describe_refusal(&format!("rule {}", rule.as_str()), key)
+}
+
+const TCP_TOKEN_MESSAGE: &str = "on this server, a TCP endpoint requires a token that covers it, \
+    unless its rule has access: public";
 
 /// Returns the reason of an error response that an agent generated itself.
 fn agent_error_reason(head: &ResponseHead) -> Option<Reason> {

@@ -284,7 +284,8 @@ impl Exchange {
         // A list cannot be empty, so removing its last user means replacing the rule.
         let needs_other_credentials = login.is_required_by_rule
             && list.is_none()
-            && rule.map_or(requires_tokens, |it| it.authentication.is_required(requires_tokens));
+            && rule
+                .map_or(requires_tokens, |rule| rule.authentication().is_required(requires_tokens));
         let has_key = snapshot.login.as_ref().is_some_and(|it| it.keys.contains(*key));
         let error = if needs_other_credentials || !has_key {
             Error::SessionEnded

@@ -4,6 +4,7 @@ use super::Exchange;
 use super::admission::{CallKind, UnadmittedCall};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
+use crate::interface::log_event::describe_refusal;
 use crate::protocols::resume::handshake::{DurationHeaderName, Request};
 use crate::protocols::rpc::StreamEvent;
 use crate::protocols::tcp::call::{self, ClientAddresses, TransportProtocol};
@@ -37,6 +38,7 @@ impl Exchange {
         record.is_resumption = resumption.is_some_and(Request::is_resumption);
         record.is_udp = transport == TransportProtocol::Udp;
         self.open_call(client, false, true, record);
+        self.request.connect_method = Some(method);
         let name = endpoint.as_ref().map_or("", EndpointId::as_str);
         let mut request = call::build_request(transport, name, origin, &id);
         let protocol = Protocol::from_request(&request);
@@ -87,6 +89,7 @@ impl Exchange {
                 } else {
                     Reason::Unauthenticated
                 };
+                self.set_refused_by(describe_refusal("access", "private"));
                 return self.refuse_with_message(client, reason, &PRIVATE_MESSAGE);
             }
             StreamEvent::Response { .. } | StreamEvent::Trailers(_) => {

@@ -1,0 +1,178 @@
+//! How a change of one rule interacts with the other rules (`spec/management.md`).
+
+use super::{Body, Error, Output, Transaction};
+use crate::access::endpoints::keys::{INHERIT_SINCE, RuleKeys};
+use crate::access::endpoints::rule::Inheritance;
+use crate::access::endpoints::{Authentication, EndpointPattern, Rule, Rules};
+use crate::basics::prelude::*;
+use crate::cluster::management::{owning_tenant, tenant_rule_records};
+use crate::routing::{Protocol, RouteKey};
+use crate::server::config::SecurityLevel;
+
+/// Returns the node's rules as they are once the rule for `pattern` has these keys, or is deleted.
+pub(super) fn rules_after(
+    tx: &Transaction<'_>,
+    pattern: &EndpointPattern,
+    keys: Option<&RuleKeys>,
+) -> Rules {
+    let snapshot = tx.node.snapshot;
+    let rule = keys.and_then(|keys| {
+        compile(tx, pattern, keys)
+            .or_else(|| compile(tx, pattern, &RuleKeys::deny_all_in_place_of([keys])))
+    });
+    snapshot.rules.with_managed_rule(pattern.as_str(), rule).with_tokens(snapshot.requires_tokens)
+}
+
+/// Sets `inherit` for a request that does not state it, so that the change adds to the other rules.
+/// Returns a warning if an older node prevents that.
+pub(super) fn default_inherit(
+    tx: &Transaction<'_>,
+    pattern: &EndpointPattern,
+    old: Option<&RuleKeys>,
+    new: &mut RuleKeys,
+) -> Result<Option<&'static str>, Error> {
+    if Body::parse(&tx.request.body)?.has("inherit") {
+        return Ok(None);
+    }
+    new.inherit = old.is_some_and(|old| old.inherit);
+    if new.inherit || old == Some(&*new) {
+        return Ok(None);
+    }
+    let rules = &tx.node.snapshot.rules;
+    let is_strict = tx.node.config.security_level >= SecurityLevel::Two;
+    let has_older_node = tx.node.oldest_version.is_some_and(|version| version < INHERIT_SINCE);
+    let replaced_by = |keys: &RuleKeys| rules.replaced_by(&compile(tx, pattern, keys)?);
+    let is_overridden = rules.find_file_rule(pattern.as_str()).is_some();
+    let has_grants = |rule: &Rule| rule.states_access() || rule.has_exemptions();
+    if new.inheritance() == Inheritance::Implied {
+        // A rule that becomes a mere denylist starts to inherit, including the wider rule's grants.
+        if is_strict && !is_overridden && old.and_then(replaced_by).is_some_and(has_grants) {
+            return Err(Error::conflict(STARTS_INHERITING_MESSAGE));
+        }
+        new.inherit = is_strict && !has_older_node;
+        return Ok(None);
+    }
+    // A new restriction must not revive the grants of a rule that has had no effect.
+    if is_overridden
+        && old.and_then(|old| compile(tx, pattern, old)).as_ref().is_some_and(has_grants)
+    {
+        return if is_strict { Err(Error::conflict(STILL_OVERRIDDEN_MESSAGE)) } else { Ok(None) };
+    }
+    let was_ban = old.is_some_and(|old| old.inheritance() == Inheritance::Implied);
+    let should_inherit = was_ban || is_overridden || is_strict && old.is_none();
+    if !should_inherit || !has_older_node {
+        new.inherit = should_inherit;
+        Ok(None)
+    } else if is_strict && (was_ban || is_overridden || replaced_by(new).is_some()) {
+        Err(Error::new(409, "unsupported_node", CANNOT_INHERIT_MESSAGE))
+    } else {
+        Ok(Some(NOT_INHERITED_MESSAGE))
+    }
+}
+
+/// At level 2, refuses new credentials for an endpoint that the endpoints file would keep public.
+pub(super) fn reject_ignored_credentials(
+    tx: &Transaction<'_>,
+    pattern: &EndpointPattern,
+    old: Option<&RuleKeys>,
+    new: &RuleKeys,
+) -> Result<(), Error> {
+    let requires_credentials = |keys: &RuleKeys| {
+        let rule = compile(tx, pattern, keys);
+        rule.is_some_and(|rule| rule.states_access() && rule.authentication.is_required(true))
+    };
+    let in_file = tx.node.snapshot.file_rules.combine(pattern.as_str());
+    if tx.node.config.security_level >= SecurityLevel::Two
+        && new.inherit
+        && in_file.is_some_and(|rule| *rule.authentication() == Authentication::Public)
+        && requires_credentials(new)
+        && !old.is_some_and(requires_credentials)
+    {
+        return Err(Error::conflict(PUBLIC_IN_FILE_MESSAGE));
+    }
+    Ok(())
+}
+
+/// Names the online TCP endpoints that their owners cannot reach under the `new` rules.
+pub(super) fn warn_about_lockouts(
+    tx: &Transaction<'_>,
+    pattern: &EndpointPattern,
+    new: &Rules,
+    output: &mut Output,
+) {
+    let is_locked = |key: &RouteKey| {
+        let needed_token = || {
+            let before = tx.node.snapshot.rules.of(&key.id);
+            (tx.node.is_private)(key) || tx.node.config.level_requires_tcp_token(before.as_ref())
+        };
+        new.of(&key.id).is_some_and(|rule| rule.refuses_tcp_tokens()) && needed_token()
+    };
+    // Only a wildcard needs a search of the routes.
+    let keys: Vec<_> = if let Ok(id) = pattern.as_str().parse() {
+        let key = RouteKey::new(Protocol::Tcp, id).ok();
+        key.filter(|key| !tx.node.routes.upstreams(key).is_empty()).into_iter().collect()
+    } else {
+        let online = tx.node.routes.entries().map(|(key, _)| key);
+        online
+            .filter(|key| key.protocol == Protocol::Tcp && pattern.fits(&key.id))
+            .cloned()
+            .collect()
+    };
+    if let Some(names) =
+        join_names(keys.iter().filter(|key| is_locked(key)).map(|key| key.id.as_str()))
+    {
+        let text = format!(
+            "the owner is now locked out of the private TCP endpoints {names}, because pico forward \
+             cannot pass a password, methods or paths; give each a rule without these keys and \
+             without inherit (pico rule set NAME --unset inherit)"
+        );
+        output.add_warning("owner_locked_out", &text);
+    }
+}
+
+/// Names the endpoints whose own rules replace the rule for a pattern, which has `inherit`.
+pub(super) fn warn_about_exceptions(
+    tx: &Transaction<'_>,
+    pattern: &EndpointPattern,
+    output: &mut Output,
+) {
+    let records = tenant_rule_records(tx.records, owning_tenant(pattern.as_str()), "");
+    let rules = records.filter_map(|record| tx.registry().rules.get(record.key_text()));
+    let exceptions = rules
+        .filter(|rule| {
+            !rule.inherits() && rule.endpoint.is_single() && pattern.covers(&rule.endpoint)
+        })
+        .map(|rule| rule.endpoint.as_str())
+        .filter(|name| tx.node.snapshot.rules.find_file_rule(name).is_none());
+    if let Some(names) = join_names(exceptions) {
+        let text = format!(
+            "apart from a denylist, this rule does not apply to {names}; set inherit on their rules"
+        );
+        output.add_warning("rule_gap", &text);
+    }
+}
+
+fn compile(tx: &Transaction<'_>, pattern: &EndpointPattern, keys: &RuleKeys) -> Option<Rule> {
+    keys.compile(pattern.clone(), tx.node.snapshot.requires_tokens).ok()
+}
+
+fn join_names<'a>(mut names: impl Iterator<Item = &'a str>) -> Option<String> {
+    let listed = names.by_ref().take(NAMES_MAX).collect::<Vec<_>>().join(", ");
+    match names.count() {
+        0 => (!listed.is_empty()).then_some(listed),
+        more => Some(format!("{listed} and {more} more")),
+    }
+}
+
+/// The maximum number of endpoints that a warning names.
+const NAMES_MAX: usize = 10;
+const NOT_INHERITED_MESSAGE: &str = "this rule is not combined with other rules, because a node is \
+    older than 0.1.5; upgrade the node, and then set inherit";
+const CANNOT_INHERIT_MESSAGE: &str = "nothing was changed: a node older than 0.1.5 cannot combine \
+    this rule with other rules; upgrade the node, or set inherit to false (--unset inherit)";
+const STARTS_INHERITING_MESSAGE: &str = "nothing was changed: a rule with only a denylist would \
+    inherit the access of the wider rule; set inherit to accept that, or also set access or networks";
+const STILL_OVERRIDDEN_MESSAGE: &str = "nothing was changed: the server's endpoints file overrides \
+    this rule; review the rule's access, and set inherit to apply both";
+const PUBLIC_IN_FILE_MESSAGE: &str = "nothing was changed: the endpoint would stay public, because \
+    the server's endpoints file gives it access: public; ask the operator to remove that key";
