@@ -35,6 +35,11 @@ function fullListLink({ kind, reason }) {
     refused: href("refusals"),
     port_contested: href("ports", "", { state: "failed" }),
     plain_names_shared: href("tenants"),
+    rule_overridden: href("rules", "", { state: "overridden" }),
+    rule_gap: href("rules"),
+    access_differs: href("endpoints"),
+    open_standby: href("endpoints"),
+    blocked: href("endpoints"),
     token_expiring: href("agents", "", { show: "expiring" }),
     outdated: href("agents", "", { show: "outdated" }),
   }[kind] ?? href("nodes");

@@ -13,10 +13,14 @@ const PAGE_ROWS = 50;
 
 const ifActive = (cell) => ({ traffic }) => (traffic.requests > 0 ? cell(traffic) : soft(NONE));
 
-const RESTRICTIONS = { agent: "agent's credentials", networks: "some networks", requests: "some requests" };
+const RESTRICTIONS = { agent: "agent's credentials", networks: "some networks", requests: "some requests", public_paths: "public paths" };
 
 /** Describes who may connect to an online endpoint. */
-export const accessText = ({ access }) => access && (access.map((name) => RESTRICTIONS[name] ?? name).join(" + ") || "anyone");
+export function accessText({ access }) {
+  if (!access) return access;
+  const anyone = access.every((name) => name === "denylist") ? ["anyone"] : [];
+  return [...anyone, ...access.map((name) => RESTRICTIONS[name] ?? name)].join(" + ");
+}
 
 export const publicLink = (url) => /^https?:\/\//.test(url ?? "") && h("a", { href: url, target: "_blank", rel: "noreferrer" }, url);
 

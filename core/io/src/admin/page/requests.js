@@ -2,7 +2,7 @@
 
 import { badge, card, detail, empty, endpointLink, facts, heading, relativeTime, soft, table, tone } from "./components.js";
 import { h } from "./dom.js";
-import { NONE, bytes, dateAndTime, millis, sentence, words } from "./format.js";
+import { NONE, bytes, dateAndTime, millis, sentence } from "./format.js";
 import { href } from "./router.js";
 
 const requestLine = (one) => (one.method ? `${one.method} ${one.path}` : "TCP connection");
@@ -66,7 +66,7 @@ const explanation = (one) => [
       Client: one.client,
       "Entry node": one.node,
       Cause: h("code", {}, one.cause),
-      "Refused by": one.refused_by ? words(one.refused_by) : NONE,
+      "Refused by": one.refused_by ? [one.refused_by, one.refused_key].filter(Boolean).join(", key ") : NONE,
       "Upload took": millis(one.upload_ms),
       "Response after": millis(one.response_ms),
       Total: millis(one.total_ms),

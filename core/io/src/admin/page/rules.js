@@ -11,19 +11,27 @@ import { manageHeading, objectFilters, objectParameters } from "./manage.js";
 
 const ACCESS_MODES = { "": "Server default", public: "Public", basic: "Password", login: "Login", token: "Token" };
 
-const allowlist = (items) => (items ? commaList(items) : "All");
+const KEYS_BESIDE_DENYLIST = ["access", "networks", "methods", "paths", "public-paths", "cors-preflight", "passthrough"];
+
+/** A rule with only a denylist inherits without the key. */
+const inherits = (rule) => rule.inherit || (rule["deny-networks"] && !KEYS_BESIDE_DENYLIST.some((key) => rule[key]));
+
+function allowlist(rule, key) {
+  if (rule[key]) return commaList(rule[key]);
+  return inherits(rule) ? "Inherited" : "All";
+}
 
 const RULE_COLUMNS = [
   { label: "Endpoint", cell: (rule) =>
     [h("span", { class: "name" }, rule.endpoint), rule.warnings?.map((text) => h("p", { class: "warn" }, sentence(text)))] },
   { label: "Access", cell: (rule) =>
-    [ACCESS_MODES[rule.access ?? ""], detail((rule.users ?? rule.allow)?.join(", ")),
+    [!rule.access && inherits(rule) ? "Inherited" : ACCESS_MODES[rule.access ?? ""], detail((rule.users ?? rule.allow)?.join(", ")),
       detail(rule["public-paths"] && `Public: ${rule["public-paths"].join(", ")}`),
       detail(rule["cors-preflight"] && "CORS preflights are public"), detail(rule.passthrough && "TLS passthrough")] },
   { label: "Networks", cell: (rule) =>
-    [allowlist(rule.networks), detail(rule["deny-networks"] && `Except ${rule["deny-networks"].join(", ")}`)] },
-  { label: "Methods", cell: (rule) => allowlist(rule.methods) },
-  { label: "Paths", cell: (rule) => allowlist(rule.paths) },
+    [allowlist(rule, "networks"), detail(rule["deny-networks"] && `Except ${rule["deny-networks"].join(", ")}`)] },
+  { label: "Methods", cell: (rule) => allowlist(rule, "methods") },
+  { label: "Paths", cell: (rule) => allowlist(rule, "paths") },
 ];
 
 export async function rulesView(loader, { query }) {
@@ -41,7 +49,8 @@ function editRule(rule) {
   openForm({
     title: rule ? `Edit rule for ${rule.endpoint}` : "Create rule",
     fields: [
-      !rule && inputField("Endpoint", { name: "endpoint", required: true }, "An endpoint or NAME-*. An endpoint's own rule replaces the rule for NAME-*."),
+      !rule && inputField("Endpoint", { name: "endpoint", required: true }, "An endpoint or NAME-*"),
+      choiceField("Wider rules", "inherit", { on: "Also apply (inherit)", "": "Are replaced by this rule" }, !rule || inherits(rule) ? "on" : ""),
       h("div", { class: "pairs" },
         choiceField("Access", "access", ACCESS_MODES, rule?.access),
         choiceField("TLS passthrough", "passthrough", { "": "Off", on: "On" }, rule?.passthrough && "on")),
@@ -58,6 +67,7 @@ function editRule(rule) {
     ],
     submit: (values) => save(objectPath("rules", rule?.endpoint ?? values.endpoint.trim()), rule, {
       access: values.access || undefined,
+      inherit: values.inherit === "on",
       passthrough: values.passthrough === "on",
       users: splitItems(values.users, /\r?\n/),
       allow: splitItems(values.allow, /\r?\n/),

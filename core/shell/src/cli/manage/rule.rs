@@ -22,7 +22,7 @@ use std::io::{self, IsTerminal as _};
 
 pub(super) fn command() -> Command {
     let endpoint =
-        || positional_arg("endpoint", "An endpoint, or 'NAME-*' for those without their own rule");
+        || positional_arg("endpoint", "An endpoint, or 'NAME-*' for all with that prefix");
     let ids = setting_flags().map(|it| it.get_id().clone());
     let about = "Create a rule, or change some of its keys";
     let set = api_command("set", about, [endpoint()].into_iter().chain(setting_flags()))
@@ -99,6 +99,10 @@ fn set(name: &str, matches: &ArgMatches, session: &mut Session) -> Result<(), Fa
         let why = format!("an empty rule would replace a wider one; run pico rule delete {name}");
         return Err(Refusal(why).into());
     }
+    // The server keeps or chooses `inherit` if the request omits it.
+    if flag_values(matches, "unset").contains(&"inherit") {
+        rule.entry("inherit").or_insert(Value::Bool(false));
+    }
     if rule.is_empty() {
         let why = format!("nothing changed, because {name} has no rule; see pico rule list");
         return Err(Refusal(why).into());
@@ -109,7 +113,12 @@ fn set(name: &str, matches: &ArgMatches, session: &mut Session) -> Result<(), Fa
     let saved = replace_if_match(session, &rule_api_path(name), body["etag"].as_str(), &body)?;
     output::print_object::<Rule>(matches, &saved)?;
     warn_if_unchanged(current.as_ref(), &saved);
-    if had_users && body["access"].is_null() {
+    if had_users && body["access"].is_null() && saved["inherit"] == true {
+        warn(&format!(
+            "{name} no longer has its own password or login, and is public unless a wider rule or \
+             the server requires credentials"
+        ));
+    } else if had_users && body["access"].is_null() {
         warn(&format!(
             "{name} no longer requires a password or a login, and is public unless the server \
              requires tokens"
@@ -219,11 +228,16 @@ impl Row for Rule {
     const OPTIONAL_COLUMNS: &[&str] = &["USERS", "PUBLIC", "OTHER"];
 
     fn cells(&self) -> Vec<String> {
+        let inherits = self.0.contains_key("inherit");
         let items = |key: &&str| match self.0.get(*key) {
             Some(Value::Array(all)) => all.iter().filter_map(Value::as_str).collect(),
             Some(Value::String(one)) => vec![one.as_str()],
             Some(Value::Bool(true)) if *key == "cors-preflight" => vec!["CORS preflights"],
+            Some(Value::Bool(true)) if *key == "inherit" => vec!["true"],
             Some(Value::Bool(true)) => vec!["passthrough"],
+            _ if inherits && ["access", "networks", "methods", "paths"].contains(key) => {
+                vec!["inherited"]
+            }
             _ if *key == "access" => vec!["default"],
             _ if ["networks", "methods", "paths"].contains(key) => vec!["all"],
             _ => Vec::new(),
@@ -249,8 +263,10 @@ impl Row for Rule {
 
 const HELP: &str = "\
 set changes only the keys that you name, and replaces their lists. --user NAME asks for the
-password, or reads it from standard input. A password can be a bcrypt hash. A rule in the server's
-endpoints file takes precedence.
+password, or reads it from standard input. A password can be a bcrypt hash.
+
+With --inherit, a rule adds to the rule for 'NAME-*' and to the server's endpoints file. That is the
+default for new rules at security level 2. With --unset inherit, it replaces the rule for 'NAME-*'.
 
 Examples:
   pico rule set acme-api --networks 192.0.2.0/24,198.51.100.7

@@ -32,14 +32,16 @@ impl EndpointAccess {
 
 /// Describes who may connect, if the node has reported that.
 pub(super) fn describe_access(row: &Row) -> Option<String> {
-    let names = row.access.as_ref()?.iter().map(|name| match &**name {
+    let access = row.access.as_ref()?;
+    let names = access.iter().map(|name| match &**name {
         "agent" => "agent's credentials",
         "networks" => "some networks",
         "requests" => "some requests",
+        "public_paths" => "public paths",
         other => other,
     });
-    let text = names.collect::<Vec<_>>().join(" + ");
-    Some(if text.is_empty() { "anyone".into() } else { text })
+    let anyone = access.iter().all(|name| name == "denylist").then_some("anyone");
+    Some(anyone.into_iter().chain(names).collect::<Vec<_>>().join(" + "))
 }
 
 /// Returns the lines for the details of an endpoint.

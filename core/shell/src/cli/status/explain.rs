@@ -65,6 +65,7 @@ fn describe_request(request: &Request) -> String {
         ("result", request.outcome.clone() + &status),
         ("cause", format!("{} ({})", request.diagnosis, request.cause)),
         ("refused by", request.refused_by.clone().unwrap_or_default()),
+        ("key", request.refused_key.clone().unwrap_or_default()),
         ("entry", format!("node {}, from {client}", request.node)),
     ];
     for (number, attempt) in (1..).zip(&request.attempts) {
