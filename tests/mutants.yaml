@@ -1374,8 +1374,8 @@
   replace: self.registry_serial > snapshot.registry.serial
   killed-by: { tests: [server::managed_rules] }
 - name: older-entry-nodes-bypass-managed-rules
-  file: core/src/server/tunnel/inbound.rs
-  find: headers.get(super::ENFORCES_OBJECTS_HEADER).is_some()
+  file: core/src/server/admit/forwarded.rs
+  find: headers.get(OBJECTS_HEADER).is_some()
   replace: "true"
   killed-by: { tests: [server::managed_rules] }
 - name: any-endpoint-proves-a-claim
@@ -2093,7 +2093,7 @@
   killed-by: { tests: [server::ways_in] }
 - name: tcp-client-passes-methods-and-paths
   file: core/src/server/admit/endpoint.rs
-  find: "return Err(Refusal::ByRule((Reason::Forbidden, None)));"
+  find: "return rule.check_tcp().map_err(Refusal::ByList);"
   replace: "return Ok(());"
   killed-by: { tests: [server::ways_in] }
 - name: override-headers-pass-a-path-rule
@@ -2108,8 +2108,8 @@
   killed-by: { tests: [server::ways_in] }
 - name: every-path-is-public
   file: core/src/server/admit/credentials.rs
-  find: "is_preflight || rule.has_public_path(head)"
-  replace: "is_preflight || !rule.public_paths.is_empty()"
+  find: "is_preflight || effective.has_public_path(head)"
+  replace: "is_preflight || effective.has_public_paths()"
   killed-by: { tests: [server::managed_rules] }
 - name: public-path-receives-the-password
   file: core/src/server/admit/credentials.rs
@@ -2163,8 +2163,8 @@
   killed-by: { tests: [server::ways_in] }
 - name: allowlist-wins-over-the-denylist
   file: core/src/access/endpoints/rule.rs
-  find: "!self.deny_networks.iter().any(denies)"
-  replace: "!(self.networks.is_empty() && self.deny_networks.iter().any(denies))"
+  find: "!self.denies_address(client)"
+  replace: "!(self.networks.is_empty() && self.denies_address(client))"
   killed-by: { tests: [server::ways_in] }
 - name: every-path-is-allowed
   file: core/src/access/endpoints/rule.rs
@@ -2173,9 +2173,34 @@
   killed-by: { tests: [server::ways_in] }
 - name: every-method-is-allowed
   file: core/src/access/endpoints/rule.rs
-  find: "!self.methods.is_empty() && method"
-  replace: "false && method"
+  find: "self.methods.is_empty() || self.methods.contains(method)"
+  replace: "true || self.methods.contains(method)"
   killed-by: { tests: [server::ways_in] }
+- name: new-rule-replaces-the-wider-rule-at-level-2
+  file: core/src/server/management/rule_effects.rs
+  find: "is_strict && old.is_none()"
+  replace: "false"
+  killed-by: { tests: [server::inherit] }
+- name: managed-password-replaces-the-token-of-a-file-rule
+  file: core/src/access/endpoints/effective.rs
+  find: "role == Role::FileWithTokens"
+  replace: "false"
+  killed-by: { tests: [server::inherit] }
+- name: replaced-rule-loses-its-denylist
+  file: core/src/access/endpoints/effective.rs
+  find: "rule.denies_address(client)"
+  replace: "false"
+  killed-by: { tests: [server::inherit] }
+- name: any-rule-opens-a-tcp-endpoint
+  file: core/src/server/config.rs
+  find: "rule.is_none_or(|rule| !rule.authenticating_rule().states_access())"
+  replace: "rule.is_none()"
+  killed-by: { tests: [server::tcp_tokens] }
+- name: older-entry-node-bypasses-inherit
+  file: core/src/server/admit/forwarded.rs
+  find: "entry.level.is_none()"
+  replace: "false"
+  killed-by: { tests: [server::inherit] }
 - name: shortcut-takes-a-tenants-tunnel
   file: core/src/server/tunnel/agent/opening.rs
   find: "|it| it.tunnels.is_some()"

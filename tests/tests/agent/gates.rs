@@ -440,6 +440,24 @@ fn link_and_allow_list_take_precedence_like_a_password() {
     }
 }
 
+#[test]
+fn agent_reports_its_restrictions_and_logs_the_refusing_key() {
+    let mut rig = Rig::new(with_public_hooks(with_password()));
+    let conn = rig.dialed(SERVER);
+    rig.connect(conn);
+    let mut node = Node::accept_with(&mut rig, conn, 0, &[("x-pico-access", "1")]);
+    node.pump(&mut rig);
+    let reported = node.tunnel.take_access().unwrap().restrictions;
+    assert!(reported.iter().map(|kind| kind.name()).eq(["password", "public_paths"]));
+
+    let mut site = Site { rig, node };
+    site.ask("GET", "/", &[]);
+    assert!(site.rig.log_events.iter().any(|event| {
+        matches!(event, LogEvent::Request(request)
+            if request.refused_by.as_deref() == Some("access, key users"))
+    }));
+}
+
 fn with_public_hooks(mut options: Options) -> Options {
     let rule = options.listeners[0].rule.as_mut().unwrap();
     rule.public_paths.extend(PathPattern::parse("/hooks/*"));

@@ -1,0 +1,118 @@
+//! The status, the problems and the refusals describe the access that is enforced.
+#![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
+
+use crate::server::inherit::{PASSWORD, node, set_file, visit, warns};
+use crate::server::kit::{Agent, Rig};
+use crate::server::management_kit::ok;
+use crate::server::tcp_tokens::tcp_agent;
+use pico_core::event::Restriction;
+use pico_core::host::Port;
+use pico_core::internal::agent::AccessReport;
+use pico_core::node::SecurityLevel;
+use serde_json::{Value, json};
+use std::time::Duration;
+
+fn online(rig: &mut Rig, protection: &str) -> Agent {
+    let headers = [("x-pico-access", "1"), ("x-pico-protection", protection)];
+    Agent::open(rig, 0, Port::Upstream, "/pico/v1/listener/acme-a", headers)
+}
+
+fn restrict(rig: &mut Rig, agent: &mut Agent, restrictions: &[Restriction]) {
+    let mut report = AccessReport::default();
+    report.restrictions = restrictions.into();
+    agent.tunnel.send_access_report(&report);
+    agent.pump(rig);
+}
+
+fn access(rig: &mut Rig) -> Value {
+    ok(rig, "GET /status/traffic/endpoints/acme-a", "")["access"].take()
+}
+
+fn problems(rig: &mut Rig) -> Value {
+    let all = ok(rig, "GET /status/problems", "");
+    all["problems"].as_array().unwrap().iter().map(|problem| problem["kind"].clone()).collect()
+}
+
+#[test]
+fn status_and_agent_receive_the_combination_of_all_rules() {
+    let rig = &mut node(SecurityLevel::Two, &[]);
+    let mut agent = online(rig, "");
+    set_file(rig, &[("*", json!({"deny-networks": ["10.0.0.1"]}))]);
+    ok(rig, "PUT /rules/acme-*", PASSWORD);
+    ok(rig, "PUT /rules/acme-a", r#"{"methods": "GET", "public-paths": "/hook"}"#);
+    assert_eq!(access(rig), json!(["password", "requests", "denylist", "public_paths"]));
+    agent.pump(rig);
+    let reported = agent.tunnel.take_access().unwrap().restrictions;
+    assert_eq!(reported.into_iter().map(Restriction::name).collect::<Value>(), access(rig));
+    assert_eq!(problems(rig), json!([]));
+}
+
+#[test]
+fn restriction_of_an_agent_counts_only_if_all_replicas_have_it() {
+    let rig = &mut node(SecurityLevel::One, &[]);
+    let mut first = online(rig, "");
+    restrict(rig, &mut first, &[Restriction::Networks]);
+    assert_eq!([access(rig), problems(rig)], [json!(["networks"]), json!([])]);
+    let mut second = online(rig, "");
+    assert_eq!([access(rig), problems(rig)], [json!([]), json!(["access_differs"])]);
+    restrict(rig, &mut second, &[Restriction::Networks]);
+    assert_eq!([access(rig), problems(rig)], [json!(["networks"]), json!([])]);
+}
+
+#[test]
+fn open_agent_beside_a_protected_one_is_a_problem() {
+    for (protection, kind) in [("password", "access_differs"), ("exclusive", "open_standby")] {
+        let rig = &mut node(SecurityLevel::One, &[]);
+        online(rig, protection);
+        let open = online(rig, "");
+        assert_eq!(problems(rig), json!([kind]));
+        rig.lose(open.at);
+        assert_eq!(problems(rig), json!([]));
+    }
+}
+
+#[test]
+fn dropped_and_ignored_passwords_are_problems() {
+    let rig = &mut node(SecurityLevel::One, &[]);
+    ok(rig, "PUT /rules/acme-*", PASSWORD);
+    ok(rig, "PUT /rules/acme-a", r#"{"methods": "GET"}"#);
+    assert_eq!(problems(rig), json!(["rule_gap"]));
+    ok(rig, "PATCH /rules/acme-a", r#"{"access": "public"}"#);
+    assert_eq!(problems(rig), json!([]));
+    set_file(rig, &[("*", json!({"methods": ["GET"]}))]);
+    assert_eq!(problems(rig), json!(["rule_overridden"]));
+}
+
+#[test]
+fn rule_that_locks_the_owner_out_of_a_private_endpoint_says_so() {
+    for rule in [PASSWORD, r#"{"methods": "GET"}"#] {
+        let rig = &mut node(SecurityLevel::One, &[Port::Upstream]);
+        tcp_agent(rig, "tcp/private");
+        assert!(warns(&ok(rig, "PUT /rules/acme-*", rule), "owner_locked_out"));
+        assert_eq!(access(rig)[0], "blocked");
+        assert_eq!(problems(rig), json!(["blocked"]));
+        assert!(!warns(&ok(rig, "PUT /rules/acme-a", r#"{"inherit": false}"#), "owner_locked_out"));
+        assert_eq!([access(rig), problems(rig)], [json!(["private"]), json!([])]);
+        assert!(warns(&ok(rig, "DELETE /rules/acme-a", ""), "owner_locked_out"));
+    }
+}
+
+#[test]
+fn refusal_names_the_rule_and_the_key() {
+    for (wide, key) in [
+        (r#"{"deny-networks": "192.0.2.7"}"#, "deny-networks"),
+        (r#"{"networks": "10.0.0.1"}"#, "networks"),
+        (r#"{"paths": "/a"}"#, "paths"),
+        (r#"{"methods": "PUT"}"#, "methods"),
+        (PASSWORD, "users"),
+    ] {
+        let rig = &mut node(SecurityLevel::Two, &[]);
+        online(rig, "");
+        ok(rig, "PUT /rules/acme-*", wide);
+        ok(rig, "PUT /rules/acme-a", r#"{"methods": "GET"}"#);
+        visit(rig, "GET /", "x-request-id: refused\r\n");
+        rig.pass(Duration::from_secs(2));
+        let request = &ok(rig, "GET /status/requests/refused", "")["requests"][0];
+        assert_eq!([&request["refused_by"], &request["refused_key"]], ["rule acme-*", key]);
+    }
+}
