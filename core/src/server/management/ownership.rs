@@ -54,7 +54,7 @@ impl Takeover {
             && tx.node.config.security_level == SecurityLevel::Two
         {
             let why = format!(
-                "nothing was changed: {uses}; to give these names to the tenant, set adopt (--adopt)"
+                "nothing was changed: {uses}; to give the tenant these names, set adopt (--adopt)"
             );
             return Err(Error::conflict(why).with_detail("field", "adopt"));
         }
