@@ -1345,8 +1345,8 @@
   killed-by: { tests: [e2e::forward::sockets::tokio::peer_that_leaves] }
 - name: reload-keeps-a-denied-tcp-client
   file: core/src/agent/calls/mod.rs
-  find: rule.check_client_address(call.tcp_client).is_err()
-  replace: rule.check_client_address(call.tcp_client).is_err() && false
+  find: call.admitted.as_ref().is_some_and(is_refused)
+  replace: call.admitted.as_ref().is_some_and(is_refused) && false
   killed-by: { tests: [agent::tcp] }
 - name: a-half-closed-tcp-connection-is-closed
   file: core/src/protocols/tcp/stream.rs
@@ -1941,9 +1941,9 @@
   replace: "&& !is_same_origin(fields) && false"
   killed-by: { tests: [agent::gates] }
 - name: removed-user-keeps-open-websockets
-  file: core/src/agent/calls/access.rs
-  find: Some(ClientAccess::User(user))) => allow.allows(user),
-  replace: Some(ClientAccess::User(user))) => allow.allows(user) || true,
+  file: core/src/access/endpoints/admitted.rs
+  find: if allow.allows(user)
+  replace: if allow.allows(user) || true
   killed-by: { tests: [agent::gates] }
 
 # Shutdown during an outage
@@ -2429,6 +2429,21 @@
   find: self.changes_in_flight > 0 || !self.changes.is_empty()
   replace: self.changes_in_flight > 0 && !self.changes.is_empty()
   killed-by: { tests: [server::ports] }
+- name: rule-change-spares-open-calls
+  file: core/src/server/snapshot.rs
+  find: "|| !new.rules.changes_since(&old.rules).is_empty()"
+  replace: ""
+  killed-by: { tests: [server::withdrawal] }
+- name: changed-hash-keeps-its-calls
+  file: core/src/access/endpoints/users.rs
+  find: "self.hash.as_ref() == Some(&check.hash)"
+  replace: "self.hash.is_some()"
+  killed-by: { tests: [server::withdrawal] }
+- name: port-disconnects-later-connections
+  file: core/src/server/client/tcp/entrance.rs
+  find: "> *disconnected"
+  replace: ">= *disconnected"
+  killed-by: { tests: [server::withdrawal] }
 - name: port-in-use-is-not-retried
   file: core/src/server/worker/public_ports.rs
   find: "if error.is_some() {"

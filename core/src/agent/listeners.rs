@@ -96,6 +96,8 @@ pub(super) struct Listener {
     pub(super) tcp: Option<TcpOptions>,
     /// Whether this public TCP listener has a private successor, and so accepts no connections.
     pub(super) withdrawn: bool,
+    /// The ID that the listener had until it was replaced or removed.
+    pub(super) former_id: Option<ListenerId>,
 }
 
 impl Listeners {
@@ -174,7 +176,9 @@ impl Listeners {
 
     /// Makes `id` available again, and returns the key of the listener that had it.
     pub(super) fn release_id(&mut self, id: ListenerId) -> Option<ListenerKey> {
-        self.keys_by_id.remove(&id)
+        let key = self.keys_by_id.remove(&id)?;
+        self.all.at_mut(key).former_id = Some(id);
+        Some(key)
     }
 
     /// Gives a listener the access rule of its successor, so that a new restriction applies at once.
@@ -247,16 +251,19 @@ impl Listeners {
     }
 
     /// Replaces the list of HTTP Basic authentication users `old` with the list `new`, in every
-    /// access rule that uses it.
-    pub(super) fn replace_users(&mut self, old: &Users, new: &Users) {
+    /// access rule that uses it. Returns the listeners of those rules.
+    pub(super) fn replace_users(&mut self, old: &Users, new: &Users) -> Vec<ListenerKey> {
+        let mut changed = Vec::new();
         for key in self.all.keys() {
             if let Some(rule) = &mut self.all.at_mut(key).access_rule
                 && let Authentication::Basic(users) = &mut rule.authentication
                 && users.ptr_eq(old)
             {
                 users.clone_from(new);
+                changed.push(key);
             }
         }
+        changed
     }
 
     /// Records the public URLs that a node has sent for a listener.
@@ -318,6 +325,7 @@ impl Listener {
             public_url: None,
             tcp,
             withdrawn: false,
+            former_id: None,
             access_rule: rule.map(Box::new),
         }
     }
@@ -327,32 +335,17 @@ impl Listener {
         iter::once(&self.backend).chain(self.routes.backends())
     }
 
-    /// Returns whether this listener's tunnels and calls are valid for `new`.
+    /// Returns whether this listener's tunnels are valid for `new`.
     fn can_update_to(&self, new: &Self) -> bool {
-        let open = Rule::new((&self.endpoint).into(), Authentication::Public);
-        let [before, after] = [self, new].map(|it| it.access_rule.as_deref().unwrap_or(&open));
-        // Any other difference is in a key that cannot be checked again for a call in flight.
-        let mut updated = Rule { cors_preflight: after.cors_preflight, ..before.clone() };
         // The kind of credentials decides which nodes are usable, and the listener's precedence.
-        if let (Authentication::Login(_), Authentication::Login(_))
-        | (Authentication::Link(_), Authentication::Link(_)) =
-            (&before.authentication, &after.authentication)
-        {
-            updated.authentication.clone_from(&after.authentication);
-        }
-        let is_kept = |part| after.networks.iter().any(|it| it.contains(part));
-        let is_wider = after.networks.is_empty()
-            || !before.networks.is_empty() && before.networks.iter().all(is_kept);
-        // Only TCP calls record their client, to be checked against the new networks.
-        if self.tcp.is_some() || is_wider {
-            updated.networks.clone_from(&after.networks);
-        }
-        if self.tcp.is_some() {
-            updated.deny_networks.clone_from(&after.deny_networks);
-        }
+        let credentials = |listener: &Self| {
+            listener.access_rule.as_ref()?.restrictions().find(|kind| kind.is_credential())
+        };
         // A tunnel is registered as either public or private, and for one protocol.
         let kind = |it: &Self| it.tcp.map(|tcp| (tcp.private, tcp.udp));
-        self.endpoint == new.endpoint && kind(self) == kind(new) && updated == *after
+        self.endpoint == new.endpoint
+            && kind(self) == kind(new)
+            && credentials(self) == credentials(new)
     }
 
     pub(super) fn private_link(&self) -> Option<&PrivateLink> {

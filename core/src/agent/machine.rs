@@ -132,7 +132,7 @@ impl AgentMachine {
             Message::Pause(paused) => self.tunnels.uplinks.set_paused(io, paused),
             Message::NetworkChanged => self.tunnels.on_network_changed(io),
             Message::Token(token) => self.tunnels.replace_token(io, token),
-            Message::Users(old, new) => self.listeners.replace_users(&old, &new),
+            Message::Users(old, new) => self.replace_users(&old, &new),
             Message::AddListener(id, options) => self.add_listener(id, *options),
             Message::ReplaceListener(id, options) => self.replace_listener(id, *options),
             Message::RemoveListener(id) => {

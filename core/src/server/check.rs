@@ -70,8 +70,6 @@ pub(super) enum Decision {
     Session(u64, Option<Instant>),
     /// The response to the step of a login with this serial number.
     Login(u64, Box<Outcome>),
-    /// Rules or keys have changed, which can end the requests that depend on a session.
-    RecheckSessions,
 }
 
 impl Decision {
@@ -83,7 +81,7 @@ impl Decision {
             | Self::Reply(serial, _)
             | Self::Session(serial, _)
             | Self::Login(serial, _) => Some(*serial),
-            Self::Token(..) | Self::RecheckSessions => None,
+            Self::Token(..) => None,
         }
     }
 }

@@ -127,6 +127,11 @@ pub(super) trait Connection {
     /// [`tokens_to_reverify`](Self::tokens_to_reverify).
     fn on_decision(&mut self, _now: Instant, _decision: &Decision) {}
 
+    /// Ends the calls that the current snapshot no longer admits, and returns their number.
+    fn recheck_access(&mut self, _now: Instant) -> usize {
+        0
+    }
+
     /// Handles a revocation by an operator.
     fn on_revocation(&mut self, _now: Instant, _revocation: &Revocation) {}
 

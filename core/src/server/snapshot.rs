@@ -97,6 +97,16 @@ impl Snapshot {
             && login.as_ref().map(Arc::as_ptr) == other.login.as_ref().map(Arc::as_ptr)
     }
 
+    /// Returns whether a call that `before` admits may have to end.
+    pub(super) fn changes_access(&self, before: &Self) -> bool {
+        let new = &self.registry;
+        let old = &before.registry;
+        !Arc::ptr_eq(&self.file_rules, &before.file_rules)
+            || self.login.as_ref().map(Arc::as_ptr) != before.login.as_ref().map(Arc::as_ptr)
+            || !new.rules.changes_since(&old.rules).is_empty()
+            || !new.port_disconnections.changes_since(&old.port_disconnections).is_empty()
+    }
+
     /// Returns whether other names may need automatic certificates than with `before`.
     pub(super) fn changes_certificate_names(&self, before: &Self) -> bool {
         let (new, old) = (&self.registry, &before.registry);

@@ -4,7 +4,7 @@
 
 use crate::agent::kit::{Node, OK, Rig, SERVER, SERVICE, settings};
 use pico_core::agent::{ListenerId, Message, Options};
-use pico_core::endpoints::{Authentication, PathPattern, Rule};
+use pico_core::endpoints::{Authentication, EndpointPattern, PathPattern, Rule};
 use pico_core::event::Event;
 use pico_core::head::{Fields, RequestHead, ResponseHead};
 use pico_core::host::{Host as _, Input};
@@ -12,6 +12,7 @@ use pico_core::id::{ConnId, StreamId, WorkerId};
 use pico_core::internal::agent::{HeaderRule, PrivateLink};
 use pico_core::internal::capture::CaptureOptions;
 use pico_core::internal::login::AllowList;
+use pico_core::internal::rules::{Key, RuleKeys};
 use pico_core::log_event::LogEvent;
 use pico_core::rpc::{self, StreamEvent};
 use pico_core::{Reason, UnixTime};
@@ -76,6 +77,19 @@ fn allowing(entries: &[&str]) -> Options {
 fn with_password() -> Options {
     let mut options = options(None);
     options.listeners[0].rule = Some(rule("a", "ann:sesame").into());
+    options
+}
+
+/// Returns the rule of a listener whose configuration has one access key.
+pub(super) fn rule_with(key: &str, value: &str) -> Rule {
+    let mut keys = RuleKeys::default();
+    Key::find(key).unwrap().set(&mut keys, value).unwrap();
+    keys.validate(EndpointPattern::parse("a").unwrap(), false, false).unwrap()
+}
+
+fn restricted_by(key: &str, value: &str) -> Options {
+    let mut options = options(None);
+    options.listeners[0].rule = Some(rule_with(key, value));
     options
 }
 
@@ -393,6 +407,50 @@ fn reload_closes_the_websockets_of_removed_users() {
         assert!(site.has_closed(ann) && !site.has_closed(bob));
         assert!(needs_new_listener || site.status("GET", &[ANN]) == 403);
     }
+}
+
+#[test]
+fn reload_keeps_the_tunnel_and_closes_only_the_websockets_that_it_refuses() {
+    for (key, admitting, refusing) in [
+        ("deny-networks", "192.0.2.8", "192.0.2.7"),
+        ("networks", "192.0.2.7", "192.0.2.8"),
+        ("methods", "GET", "PUT"),
+        ("paths", "/", "/other"),
+    ] {
+        let mut site = Site::start(options(None));
+        let socket = site.websocket("X-Forwarded-For: 192.0.2.7");
+        site.reload(restricted_by(key, admitting));
+        site.rig.pass([&mut site.node], 120);
+        assert!(!site.has_closed(socket) && !site.node.peer_drains, "{key}");
+        site.reload(restricted_by(key, refusing));
+        assert!(site.has_closed(socket), "{key}");
+    }
+}
+
+#[test]
+fn ban_reaches_a_replaced_listener_that_drains() {
+    let mut site = Site::start(options(None));
+    let socket = site.websocket("X-Forwarded-For: 192.0.2.7");
+    let mut moved = options(None);
+    moved.listeners[0].service.port += 1;
+    site.reload(moved);
+    site.rig.pass([&mut site.node], 11);
+    assert!(site.node.peer_drains && !site.has_closed(socket));
+    site.reload(restricted_by("deny-networks", "192.0.2.7"));
+    assert!(site.has_closed(socket));
+}
+
+#[test]
+fn changed_users_file_closes_the_websockets_of_removed_users() {
+    let mut remaining = pico_core::endpoints::Users::default();
+    remaining.add("bob:x");
+    let mut all = remaining.clone();
+    all.add("ann:x");
+    let mut site = Site::start(options(Some(Authentication::Basic(all.clone()))));
+    let [ann, bob] =
+        ["ann:x", "bob:x"].map(|user| site.websocket(&format!("Authorization: {}", basic(user))));
+    site.rig.input(Input::Letter(Message::Users(all, remaining)));
+    assert!(site.has_closed(ann) && !site.has_closed(bob));
 }
 
 #[test]

@@ -197,32 +197,6 @@ fn a_new_rule_for_the_same_service_applies_before_the_handover() {
 }
 
 #[test]
-fn an_http_listener_keeps_its_tunnel_unless_its_networks_shrink() {
-    let allowing = |network: &str| {
-        let mut new = options("a", "127.0.0.1");
-        new.rule = Some(
-            EndpointRule {
-                endpoint: EndpointPattern::from(&new.endpoint),
-                access: Access::Public,
-                methods: Vec::new(),
-                paths: Vec::new(),
-                networks: vec![network.parse().expect("a network")],
-            }
-            .into(),
-        );
-        new
-    };
-    for (network, is_kept) in [("10.0.0.0/8", true), ("10.0.0.0/24", false)] {
-        let mut rig = empty();
-        replace(&mut rig, 0, allowing("10.0.0.0/16"));
-        let mut node = rig.online();
-        replace(&mut rig, 0, allowing(network));
-        rig.pass([&mut node], 11);
-        assert_eq!(node.peer_drains, !is_kept);
-    }
-}
-
-#[test]
 fn invalid_listener_options_fail_and_redundant_messages_are_ignored() {
     let invalid = Message::add_listener(ListenerId(1), options("b", "no host"));
     assert_eq!(invalid, Err(SettingsError::Host("no host".into())));

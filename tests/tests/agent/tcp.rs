@@ -51,14 +51,30 @@ fn connect(rig: &mut Rig, node: &mut Node) -> (StreamId, ConnId) {
 #[test]
 fn a_listener_that_becomes_private_stops_accepting_on_its_public_tunnel() {
     let (mut rig, mut node) = online(options(None));
+    let (_, open) = connect(&mut rig, &mut node);
     let mut private = options(None).listeners.remove(0);
     private.tcp.as_mut().unwrap().private = true;
     rig.input(Input::Letter(Message::replace_listener(ListenerId(0), private).unwrap()));
+    assert!(rig.closed.contains(&open));
     let conn = rig.dialed(SERVER);
     rig.connect(conn);
     assert!(rig.text(conn).starts_with("GET /pico/v1/listener/a/tcp/private "));
     let call = node.call_bare(&mut rig, "CONNECT", &FIELDS, false);
     assert!(node.heard(call).concat().to_lowercase().contains("forbidden"));
+}
+
+#[test]
+fn first_ban_ends_only_the_connections_of_the_banned_address() {
+    for (address, is_banned) in [("192.0.2.7", true), ("192.0.2.8", false)] {
+        let (mut rig, mut node) = online(options(None));
+        let (_, local) = connect(&mut rig, &mut node);
+        let mut new = options(None).listeners.remove(0);
+        new.rule = Some(crate::agent::gates::rule_with("deny-networks", address));
+        rig.input(Input::Letter(Message::replace_listener(ListenerId(0), new).unwrap()));
+        assert_eq!(rig.closed.contains(&local), is_banned);
+        rig.pass([&mut node], 120);
+        assert!(rig.closed.contains(&local) == is_banned && !node.peer_drains);
+    }
 }
 
 #[test]

@@ -32,10 +32,9 @@ fn rule_applies_to_a_request_that_already_waits_on_an_open_connection() {
     let mut agent = Agent::online(rig, 0, "acme-api");
     ok(rig, "PUT /domains/shop.example.org", r#"{"endpoint": "acme-api"}"#);
     let client = rig.ask(1, &get("Shop.Example.org.:80").repeat(2));
-    let (stream, _) = agent.called(rig);
+    agent.called(rig);
     ok(rig, "PUT /rules/acme-*", CLOSED);
-    agent.respond(rig, stream, &[], true);
-    assert!(rig.text(client).contains("HTTP/1.1 403"));
+    assert_eq!(rig.text(client).matches("HTTP/1.1 403").count(), 2);
     assert_eq!(ask(rig, CONNECT), 403);
 
     ok(rig, "PUT /rules/acme-api", r#"{"users": {"ann": "secret"}}"#);

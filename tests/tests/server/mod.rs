@@ -76,3 +76,4 @@ mod verifier;
 mod ways_in;
 mod webhook;
 mod wildcards;
+mod withdrawal;

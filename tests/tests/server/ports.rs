@@ -19,7 +19,7 @@ use std::time::Duration;
 const MONTH: u64 = 30 * 24 * 60 * 60;
 
 /// Returns a node with the ports from 100 to `last`.
-fn ported(number: u16, last: u16) -> Rig {
+pub(crate) fn ported(number: u16, last: u16) -> Rig {
     let public_url = PublicUrl::parse("https://*.pico.test");
     let settings = Settings { tokens: vec![Port::Admin], public_url, ..settings(number) };
     managed(Rig::with(2, settings).reconfigured(|config| {

@@ -253,6 +253,13 @@ impl<'a> EffectiveRule<'a> {
     }
 }
 
+/// An agent's listener has only one rule.
+impl<'a> From<&'a Rule> for EffectiveRule<'a> {
+    fn from(rule: &'a Rule) -> Self {
+        Self::new(Layer { rule, role: Role::File })
+    }
+}
+
 impl Layer<'_> {
     const fn is_from_file(self) -> bool {
         matches!(self.role, Role::File | Role::FileWithTokens)

@@ -1,5 +1,6 @@
 //! Per-endpoint access rules and custom domains on the proxy port (`spec/access.md`).
 
+pub(crate) mod admitted;
 pub(crate) mod digest;
 pub(crate) mod effective;
 pub(crate) mod hashes;

@@ -36,6 +36,49 @@ pub enum Lookup {
     NeedsHashCheck(Box<PasswordCheck>),
 }
 
+/// The credentials of a call in flight. `Debug` output omits them.
+#[derive(Clone)]
+pub(crate) struct PresentedPassword {
+    credentials: Vec<u8>,
+    /// The hash that the password must match before the call starts.
+    hash: Option<PasswordHash>,
+}
+
+impl PresentedPassword {
+    /// Looks up `user:password`. Unless that is rejected at once, returns it with the check on
+    /// which the request still depends, if any.
+    pub(crate) fn look_up(
+        users: &Users,
+        credentials: Vec<u8>,
+        rule: &EndpointPattern,
+    ) -> Option<(Self, Option<Box<PasswordCheck>>)> {
+        let check = match look_up(users, &credentials, rule) {
+            Lookup::Accepted => None,
+            Lookup::NeedsHashCheck(check) => Some(check),
+            Lookup::Rejected => return None,
+        };
+        let hash = check.as_ref().map(|check| check.hash.clone());
+        Some((Self { credentials, hash }, check))
+    }
+
+    /// Returns whether `users` accepts the credentials without the computation of another hash.
+    pub(super) fn is_listed_in(&self, users: &Users, rule: &EndpointPattern) -> bool {
+        match look_up(users, &self.credentials, rule) {
+            Lookup::Accepted => true,
+            Lookup::NeedsHashCheck(check) => {
+                check.hash_belongs_to_user && self.hash.as_ref() == Some(&check.hash)
+            }
+            Lookup::Rejected => false,
+        }
+    }
+}
+
+impl fmt::Debug for PresentedPassword {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("PresentedPassword")
+    }
+}
+
 impl Users {
     /// Adds an entry of the form `user:password`, with a plain password.
     ///

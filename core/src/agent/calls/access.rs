@@ -1,11 +1,12 @@
 //! Access rules that the agent enforces in addition to those of the node (`spec/access.md`).
 
 use super::link::{self, PresentedSecret};
+use crate::access::endpoints::admitted::Proof;
 use crate::access::endpoints::passwords::PasswordCheck;
 use crate::access::endpoints::rule::strip_override_headers;
+use crate::access::endpoints::users::PresentedPassword;
 use crate::access::endpoints::{
-    Authentication, Lookup, PathPattern, Rule, RuleRejection, Users, basic_challenge,
-    basic_credentials, look_up,
+    Authentication, Rule, RuleRejection, Users, basic_challenge, basic_credentials,
 };
 use crate::access::login::{AllowList, Identity, cookie, wire};
 use crate::agent::listeners::Listener;
@@ -26,19 +27,7 @@ use http::Method;
 pub(super) struct Admitted {
     /// The password check on which the request still depends, if any.
     pub(super) pending_password_check: Option<Box<PasswordCheck>>,
-    pub(super) client_access: Option<Box<ClientAccess>>,
-}
-
-/// The client of a call that a later change of the rule can end, or whose response is modified.
-#[derive(Debug)]
-pub(super) enum ClientAccess {
-    /// The client has opened the private link.
-    PrivateLink,
-    User(Identity),
-    /// The request is a CORS preflight, which needs no credentials.
-    Preflight,
-    /// The request has one of these public paths.
-    PublicPath(Vec<PathPattern>),
+    pub(super) proof: Option<Box<Proof>>,
 }
 
 /// Why a request does not reach the service.
@@ -55,7 +44,7 @@ impl Denial {
         let rule = listener.access_rule.as_deref()?;
         let key = match self {
             Self::Rule((Reason::Forbidden, _)) => {
-                let mut clients = client_addresses(&head.fields).into_iter();
+                let mut clients = client_addresses(&head.fields);
                 rule.address_key(
                     clients.find(|client| rule.check_client_address(*client).is_err())?,
                 )
@@ -86,9 +75,7 @@ pub(super) fn admit(
     now: Option<UnixTime>,
 ) -> Result<Admitted, Denial> {
     let presented = rule.private_link().map(|link| (link, link::take_secrets(link, head)));
-    client_addresses(&head.fields)
-        .into_iter()
-        .try_for_each(|client| rule.check_client_address(client))?;
+    client_addresses(&head.fields).try_for_each(|client| rule.check_client_address(client))?;
     let is_tcp = || crate::protocols::tcp::call::is_tcp_or_udp_request(head);
     let is_public = rule.has_public_path(head) && !is_tcp();
     // The link's own path is exempt from `methods` and `paths`.
@@ -97,93 +84,72 @@ pub(super) fn admit(
     } else if rule.needs_http() && is_tcp() {
         return Err((Reason::Forbidden, None).into());
     } else if end && rule.admits_preflight(head) {
-        admit_preflight(rule, head)?;
+        let announced = admit_preflight(rule, head)?;
         return Ok(Admitted {
             pending_password_check: None,
-            client_access: Some(Box::new(ClientAccess::Preflight)),
+            proof: Some(Box::new(Proof::Preflight(Some(announced)))),
         });
     }
     rule.check_request(head, Some(&head.method))?;
     if rule.needs_http() || is_public {
         strip_override_headers(&mut head.fields);
     }
-    let (password, visitor) = match &rule.authentication {
+    let (check, proof) = match &rule.authentication {
         Authentication::Token | Authentication::Public => (None, None),
         _ if is_public => {
             rule.strip_password(&mut head.fields);
             cookie::strip_request(&mut head.fields);
             wire::set_forwarded_identity(&mut head.fields, None);
-            (None, Some(ClientAccess::PublicPath(rule.public_paths.clone())))
+            (None, Some(Proof::PublicPath))
         }
-        Authentication::Basic(users) => (check_password(rule, users, head)?, None),
-        Authentication::Login(allow) => (None, Some(ClientAccess::User(admit_user(allow, head)?))),
+        Authentication::Basic(users) => {
+            let (password, check) = check_password(rule, users, head)?;
+            (check, Some(Proof::Password(password)))
+        }
+        Authentication::Login(allow) => (None, Some(Proof::User(admit_user(allow, head)?))),
         Authentication::Link(link) => {
             let has_cookie = matches!(presented, Some((_, PresentedSecret::Cookie(true))));
             link::check_link_access(link, has_cookie, head, now, rule.cors_preflight)?;
-            (None, Some(ClientAccess::PrivateLink))
+            (None, Some(Proof::PrivateLink((**link).clone())))
         }
     };
-    Ok(Admitted { pending_password_check: password, client_access: visitor.map(Box::new) })
+    Ok(Admitted { pending_password_check: check, proof: proof.map(Box::new) })
 }
 
-/// Returns whether a call in flight may continue under `rule`. `now` is `None` until the time is
-/// known.
-pub(super) fn is_still_authorized(
-    rule: &Rule,
-    visitor: Option<&ClientAccess>,
-    now: Option<UnixTime>,
-) -> bool {
-    match (&rule.authentication, visitor) {
-        (Authentication::Link(link), Some(ClientAccess::PrivateLink)) => {
-            link.seconds_left(now).is_some()
-        }
-        (Authentication::Login(allow), Some(ClientAccess::User(user))) => allow.allows(user),
-        (
-            Authentication::Link(_) | Authentication::Login(_),
-            Some(ClientAccess::PublicPath(paths)),
-        ) => paths.iter().all(|path| rule.public_paths.contains(path)),
-        (Authentication::Link(_) | Authentication::Login(_), _) => {
-            matches!(visitor, Some(ClientAccess::Preflight))
-        }
-        (Authentication::Token | Authentication::Public | Authentication::Basic(_), _) => true,
-    }
-}
-
-/// Strips the Basic credentials, and returns the check on which the request still depends, if any.
+/// Strips the Basic credentials, and returns them with the check that remains, if any.
 fn check_password(
     rule: &Rule,
     users: &Users,
     head: &mut RequestHead,
-) -> Result<Option<Box<PasswordCheck>>, RuleRejection> {
+) -> Result<(PresentedPassword, Option<Box<PasswordCheck>>), RuleRejection> {
     let [own, usual] = [rules::PICO_AUTHORIZATION_HEADER, AUTHORIZATION]
         .map(|name| basic_credentials(&head.fields, name));
-    let find = |text: &Vec<u8>| look_up(users, text, &rule.endpoint);
+    let find = |text| PresentedPassword::look_up(users, text, &rule.endpoint);
+    let is_repeated = own == usual;
     // A client can still send the password of a server that no longer requires one.
-    let found = own.as_ref().map(find).filter(|found| !matches!(found, Lookup::Rejected));
+    let found = own.and_then(find);
     // A browser adds its stored password even if a script has set the other header.
-    if found.is_none() || own == usual {
+    if found.is_none() || is_repeated {
         head.fields.retain(|name, _| !rules::is(name, AUTHORIZATION.as_bytes()));
     }
-    match found.or_else(|| usual.as_ref().map(find)) {
-        Some(Lookup::Accepted) => Ok(None),
-        Some(Lookup::NeedsHashCheck(check)) => Ok(Some(check)),
-        Some(Lookup::Rejected) | None => Err(basic_challenge(rule.endpoint.as_str())),
-    }
+    found.or_else(|| usual.and_then(find)).ok_or_else(|| basic_challenge(rule.endpoint.as_str()))
 }
 
 /// Checks a CORS preflight against the rule as if it were the request that it announces, and
-/// removes all headers with which it could act as another request or as a user.
-fn admit_preflight(rule: &Rule, head: &mut RequestHead) -> Result<(), RuleRejection> {
+/// removes all headers with which it could act as another request or as a user. Returns the
+/// announced method.
+fn admit_preflight(rule: &Rule, head: &mut RequestHead) -> Result<Method, RuleRejection> {
     let method = head.fields.single_value("access-control-request-method");
     let method = method.and_then(|name| Method::from_bytes(name).ok());
-    rule.check_request(head, Some(&method.ok_or((Reason::BadRequest, None))?))?;
+    let method = method.ok_or((Reason::BadRequest, None))?;
+    rule.check_request(head, Some(&method))?;
     head.fields.retain(|name, _| {
         !(rules::is_override_header(name)
             || rules::is(name, AUTHORIZATION.as_bytes())
             || rules::is(name, b"cookie"))
     });
     wire::set_forwarded_identity(&mut head.fields, None);
-    Ok(())
+    Ok(method)
 }
 
 /// Returns the listed user whom the entry node has verified, and names that user to the service.
@@ -212,15 +178,13 @@ fn admit_user(allow: &AllowList, head: &mut RequestHead) -> Result<Identity, Den
 ///
 /// The entry node normally sends the client's address in a header. Version 0.1.0 nodes omit it for
 /// a client behind a trusted proxy, so any address in `X-Forwarded-For` could then be the client.
-fn client_addresses(fields: &Fields) -> Vec<Option<IpAddr>> {
-    let reported =
-        fields.get(rules::CLIENT_IP_HEADER).map(|client| Vec::from([parse_forwarded_ip(client)]));
-    reported.unwrap_or_else(|| {
-        let forwarded =
-            fields.all("x-forwarded-for").flat_map(|part| part.split(|byte| *byte == b','));
-        let forwarded: Vec<_> = forwarded.map(|one| parse_forwarded_ip(one.trim_ascii())).collect();
-        if forwarded.is_empty() { Vec::from([None]) } else { forwarded }
-    })
+pub(super) fn client_addresses(fields: &Fields) -> impl Iterator<Item = Option<IpAddr>> {
+    let reported = fields.get(rules::CLIENT_IP_HEADER);
+    let lines = fields.all("x-forwarded-for").take_while(move |_| reported.is_none());
+    let mut forwarded = lines.flat_map(|line| line.split(|byte| *byte == b','));
+    // Without either header, the only address is unknown.
+    let first = reported.or_else(|| forwarded.next()).unwrap_or_default();
+    core::iter::once(first).chain(forwarded).map(|text| parse_forwarded_ip(text.trim_ascii()))
 }
 
 /// Creates the error response to a denied request.

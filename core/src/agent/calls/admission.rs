@@ -5,6 +5,7 @@ use super::context::{CallContext, STOP_SENDING};
 use super::{
     Call, CallId, MismatchDetector, PrefixRewrite, Request, access, capture_start, heads, link,
 };
+use crate::access::endpoints::admitted::AdmittedRequest;
 use crate::access::endpoints::passwords::{CheckStatus, PasswordCheck};
 use crate::access::endpoints::{RuleRejection, basic_challenge};
 use crate::access::login::wire;
@@ -67,12 +68,14 @@ impl CallContext<'_> {
         let refused_by = allowed.as_ref().err().and_then(|why| why.describe(listener, &head));
         let mut allowed =
             allowed.and_then(|it| selected.and(Ok(it)).map_err(|why| Denial::Rule((why, None))));
+        let mut admitted =
+            AdmittedRequest::new(&head, is_tcp, access::client_addresses(&head.fields));
+        admitted.proof = allowed.as_mut().ok().and_then(|allowed| allowed.proof.take());
         let route =
             Route::new(listener, backend, backend.http2_transport(&head.fields, upgrade.is_some()));
         let is_captured = self.calls.recorder.is_some() && !is_tcp && is_match;
-        let address = (is_captured || is_tcp)
-            .then(|| client_address(&head).ip())
-            .filter(|ip| !ip.is_unspecified());
+        let address =
+            is_captured.then(|| client_address(&head).ip()).filter(|ip| !ip.is_unspecified());
         let user = (self.calls.log_requests || is_captured)
             .then(|| wire::read_identity(&head.fields).map(|user| user.name().into()))
             .flatten();
@@ -112,8 +115,7 @@ impl CallContext<'_> {
             request: Request::new(head, end, upgrade, client, peer),
             tunnel: Some(tunnel),
             stream,
-            tcp_client: address.filter(|_| is_tcp),
-            client_access: allowed.as_mut().ok().and_then(|admitted| admitted.client_access.take()),
+            admitted: Some(admitted),
             is_resumable: false,
             retry_until: self.io.now() + backend.retry_for,
             bytes_transferred: 0,

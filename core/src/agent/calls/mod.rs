@@ -29,13 +29,12 @@ use super::listeners::{Listener, ListenerKey};
 use super::options::Options;
 use super::services::Route;
 use super::status::{Outcomes, Status};
-use crate::access::endpoints::Rule;
+use crate::access::endpoints::admitted::AdmittedRequest;
 use crate::access::endpoints::passwords::PasswordChecker;
 use crate::basics::id::{ConnId, ConnIds, ConnMap, Side, StreamId};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
-use crate::basics::unix_time::UnixTime;
 use crate::basics::varint::to_u64;
 use crate::interface::host::Fault;
 use crate::protocols::head::{Fields, RequestHead};
@@ -93,10 +92,8 @@ pub(super) struct Call {
     tunnel: Option<ConnId>,
     /// The call's stream on that tunnel.
     stream: StreamId,
-    /// The client of a TCP call, if it is known.
-    tcp_client: Option<IpAddr>,
-    /// How the call has passed the listener's rule, or that it is an exempt preflight.
-    client_access: Option<Box<access::ClientAccess>>,
+    /// What a later rule must admit for the call to continue, or `None` for a replay.
+    pub(super) admitted: Option<AdmittedRequest>,
     /// Whether the call carries a resumable connection, whose session counts the transferred bytes.
     pub(super) is_resumable: bool,
     /// The time after which a failure to connect to the service is final.
@@ -168,37 +165,23 @@ impl Calls {
         self.all.iter().any(|(_, call)| call.route.backend == backend)
     }
 
-    /// Returns the calls of a TCP listener whose clients its access rule does not allow.
-    pub(super) fn denied_tcp_calls(&self, key: ListenerKey, listener: &Listener) -> Vec<CallId> {
-        let (Some(rule), Some(_)) = (&listener.access_rule, listener.tcp) else {
-            return Vec::new();
-        };
-        let own = self.all.iter().filter(|(_, call)| call.route.listener == key);
-        own.filter(|(_, call)| rule.check_client_address(call.tcp_client).is_err())
-            .map(|(id, _)| CallId(id))
-            .collect()
-    }
-
     /// Returns the UDP flows of one listener, or of all listeners.
     pub(super) fn udp_flows(&self, key: Option<ListenerKey>) -> Vec<CallId> {
         let is_own = |route: Route| route.udp && key.is_none_or(|key| route.listener == key);
         self.all.iter().filter(|(_, call)| is_own(call.route)).map(|(id, _)| CallId(id)).collect()
     }
 
-    /// Returns the calls of a listener's clients whose credentials `rule` does not accept.
-    pub(super) fn unauthorized_calls(
+    /// Returns the calls of a listener's clients for which `is_refused` is true.
+    pub(super) fn refused_calls(
         &self,
         key: ListenerKey,
-        rule: &Rule,
-        now: Option<UnixTime>,
+        is_refused: &dyn Fn(&AdmittedRequest) -> bool,
     ) -> Vec<CallId> {
-        let own = self.all.iter().filter(|(_, call)| call.route.listener == key);
-        own.filter(|(_, call)| {
-            call.tunnel.is_some()
-                && !access::is_still_authorized(rule, call.client_access.as_deref(), now)
-        })
-        .map(|(id, _)| CallId(id))
-        .collect()
+        let own =
+            self.all.iter().filter(|(_, call)| call.route.listener == key && call.tunnel.is_some());
+        own.filter(|(_, call)| call.admitted.as_ref().is_some_and(is_refused))
+            .map(|(id, _)| CallId(id))
+            .collect()
     }
 
     /// Returns the call, if it is still in flight.

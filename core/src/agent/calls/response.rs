@@ -1,8 +1,8 @@
 //! The forwarding of a service's response to the server.
 
 use super::CallContext;
-use super::access::ClientAccess;
 use super::{CallId, DeferredEnd, link};
+use crate::access::endpoints::admitted::Proof;
 use crate::access::endpoints::preflight::strip_preflight_response;
 use crate::access::login::cookie;
 use crate::agent::capture::Direction;
@@ -74,14 +74,14 @@ impl CallContext<'_> {
         {
             rules.apply_to_response(&mut head.fields);
         }
-        match call.client_access.as_deref() {
-            Some(ClientAccess::PrivateLink) => {
+        match call.admitted.as_ref().and_then(|admitted| admitted.proof.as_deref()) {
+            Some(Proof::PrivateLink(_)) => {
                 link::strip_link_cookie_updates(&mut head.fields);
                 if !head.status.is_informational() {
                     cookie::disable_shared_caching(&mut head.fields);
                 }
             }
-            Some(ClientAccess::Preflight) => {
+            Some(Proof::Preflight(_)) => {
                 strip_preflight_response(&mut head.fields);
                 if !(interim || end) {
                     self.send_headers(id, StreamEvent::Response { head, end: true });
@@ -89,8 +89,8 @@ impl CallContext<'_> {
                     return false;
                 }
             }
-            Some(ClientAccess::PublicPath(_)) => link::strip_link_cookie_updates(&mut head.fields),
-            Some(ClientAccess::User(_)) | None => {}
+            Some(Proof::PublicPath) => link::strip_link_cookie_updates(&mut head.fields),
+            Some(Proof::Password(_) | Proof::User(_)) | None => {}
         }
         call.defers_end = call.defers_end && (interim || rules::accepts_request_body(&head));
         if end && call.must_defer_end() {

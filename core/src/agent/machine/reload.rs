@@ -1,7 +1,8 @@
 //! Adds, replaces and removes an agent's listeners, in each part that has state for them.
 
 use super::{AgentMachine, Phase};
-use crate::access::endpoints::Rule;
+use crate::access::endpoints::admitted::{AdmittedRequest, RecheckContext};
+use crate::access::endpoints::{EffectiveRule, Rule, Users};
 use crate::agent::backends::Backend;
 use crate::agent::calls::replay;
 use crate::agent::io::Timer;
@@ -9,7 +10,6 @@ use crate::agent::listeners::ListenerKey;
 use crate::agent::message::ListenerId;
 use crate::agent::options::{ListenerOptions, RouteOptions};
 use crate::basics::prelude::*;
-use crate::basics::reason::Reason;
 
 impl AgentMachine {
     pub(super) fn add_listener(&mut self, id: ListenerId, mut options: ListenerOptions) {
@@ -32,7 +32,12 @@ impl AgentMachine {
     }
 
     pub(super) fn replace_listener(&mut self, id: ListenerId, options: ListenerOptions) {
-        for old in self.handovers.predecessors(id).collect::<Vec<_>>() {
+        // A predecessor keeps its calls while it drains.
+        let draining = self.removed_listeners.iter().copied().filter(|key| {
+            let listener = self.listeners.get(*key);
+            listener.former_id == Some(id) && listener.endpoint == options.endpoint
+        });
+        for old in self.handovers.predecessors(id).chain(draining).collect::<Vec<_>>() {
             self.adopt_rule_and_routes(old, &options);
             self.apply_reloaded_rule(old, options.rule.as_ref());
         }
@@ -48,9 +53,6 @@ impl AgentMachine {
             self.apply_reloaded_rule(key, options.rule.as_ref());
             let check = options.health_check.filter(|_| options.in_process.is_none());
             self.with_health_context(|health, cx| health.update(cx, key, check));
-            for call in self.calls.denied_tcp_calls(key, self.listeners.get(key)) {
-                self.with_call_context(|services, cx| services.abort(cx, call, Reason::Forbidden));
-            }
             return;
         }
         if let Some(old) = self.listeners.release_id(id) {
@@ -98,23 +100,31 @@ impl AgentMachine {
     /// Follows the reload of a listener, whose configuration now has `rule`.
     fn apply_reloaded_rule(&mut self, key: ListenerKey, rule: Option<&Rule>) {
         self.link_expiry.track(&mut self.io, key, self.listeners.get(key));
-        if let Some(rule) = rule {
-            self.abort_unauthorized(key, rule);
+        self.recheck_calls(key, rule);
+    }
+
+    pub(super) fn replace_users(&mut self, old: &Users, new: &Users) {
+        for key in self.listeners.replace_users(old, new) {
+            let rule = self.listeners.get(key).access_rule.clone();
+            self.recheck_calls(key, rule.as_deref());
         }
     }
 
-    /// Aborts the calls of a listener that `rule` does not admit, such as open WebSockets.
-    fn abort_unauthorized(&mut self, key: ListenerKey, rule: &Rule) {
-        for call in self.calls.unauthorized_calls(key, rule, self.io.unix_time()) {
-            self.with_call_context(|services, cx| services.abort(cx, call, Reason::Forbidden));
-        }
+    /// Ends the calls of a listener that `rule` does not admit, such as open WebSockets.
+    fn recheck_calls(&mut self, key: ListenerKey, rule: Option<&Rule>) {
+        let context = RecheckContext { now: self.io.unix_time(), ..RecheckContext::default() };
+        let rule = rule.map(EffectiveRule::from);
+        let is_withdrawn = self.listeners.get(key).withdrawn;
+        let is_refused = |request: &AdmittedRequest| {
+            is_withdrawn || request.recheck(rule.as_ref(), context).is_err()
+        };
+        self.with_call_context(|services, cx| services.abort_refused(cx, key, &is_refused));
     }
 
     pub(super) fn expire_private_links(&mut self) {
         for key in self.link_expiry.poll_expired(&mut self.io) {
-            if let Some(rule) = self.listeners.get(key).access_rule.clone() {
-                self.abort_unauthorized(key, &rule);
-            }
+            let rule = self.listeners.get(key).access_rule.clone();
+            self.recheck_calls(key, rule.as_deref());
             self.tunnels.report_link_expiry(&mut self.io, key);
         }
     }

@@ -57,6 +57,7 @@ use super::dns_cache::{NameId, ResolveResult, Waiter};
 use super::io::{Connection, ConnectionEvent, Io};
 use super::listeners::ListenerKey;
 use super::options::Options;
+use crate::access::endpoints::admitted::AdmittedRequest;
 use crate::basics::id::ConnId;
 use crate::basics::limits::Limits;
 use crate::basics::prelude::*;
@@ -141,6 +142,19 @@ impl Services {
         self.tcp.disable_resumption(cx.io, listener);
         for flow in cx.calls.udp_flows(listener) {
             self.abort(cx, flow, Reason::Draining);
+        }
+    }
+
+    /// Ends the calls and the suspended connections of a listener whose client `is_refused`.
+    pub(super) fn abort_refused(
+        &mut self,
+        cx: &mut CallContext<'_>,
+        listener: ListenerKey,
+        is_refused: &dyn Fn(&AdmittedRequest) -> bool,
+    ) {
+        self.tcp.reset_refused(cx, listener, is_refused);
+        for call in cx.calls.refused_calls(listener, is_refused) {
+            self.abort(cx, call, Reason::Forbidden);
         }
     }
 

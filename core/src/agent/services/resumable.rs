@@ -1,5 +1,6 @@
 //! The agent's end of a resumable TCP connection (`spec/resumption.md`).
 
+use crate::access::endpoints::admitted::AdmittedRequest;
 use crate::agent::calls::{CallContext, CallId};
 use crate::agent::listeners::ListenerKey;
 use crate::basics::reason::Reason;
@@ -22,6 +23,8 @@ pub(super) struct Session {
     pub(super) listener: ListenerKey,
     /// The address from which the client opened the connection.
     pub(super) client: SocketAddr,
+    /// The request of the latest call, which stands for the client while there is no call.
+    pub(super) admitted: Option<AdmittedRequest>,
     /// The number of the latest accepted attempt to resume.
     last_resume_attempt: u64,
     /// The number of bytes from the current call for which no credit has been returned yet.
@@ -45,6 +48,7 @@ impl Session {
             grant,
             listener,
             client,
+            admitted: None,
             last_resume_attempt: 0,
             uncredited_bytes: 0,
             has_call_ended: false,
@@ -69,6 +73,7 @@ impl Session {
         }
         let Some(call) = cx.calls.get_mut(id) else { return };
         call.is_resumable = true;
+        self.admitted.clone_from(&call.admitted);
         self.machine.add_credit(call.request.response_credit());
         call.request.accept_upgrade(|event| self.on_call_event(cx.io.now(), event));
         let mut head = tcp::call::build_response(tcp::call::TransportProtocol::Tcp);

@@ -3,6 +3,7 @@
 
 use super::resumable::Session;
 use super::route::{DialStep, Route, ServiceConnState};
+use crate::access::endpoints::admitted::AdmittedRequest;
 use crate::agent::calls::{CallContext, CallId};
 use crate::agent::io::{Connection, ConnectionEvent, Io, next_deadline};
 use crate::agent::listeners::ListenerKey;
@@ -179,6 +180,24 @@ impl TcpConnections {
                 session.machine.detach_call(cx.io.now(), ResumeReason::ConnectionGone.to_wire());
             }
             self.poll(cx, conn);
+        }
+    }
+
+    /// Resets a listener's connections that await resumption by a client who `is_refused`.
+    pub(super) fn reset_refused(
+        &mut self,
+        cx: &mut CallContext<'_>,
+        listener: ListenerKey,
+        is_refused: &dyn Fn(&AdmittedRequest) -> bool,
+    ) {
+        for conn in self.resumable_conns(Some(listener)).collect::<Vec<_>>() {
+            if let Some(Conn { call: None, resumable_session: Some(session), .. }) =
+                self.conns.get_mut(conn).map(|local| &mut **local)
+                && session.admitted.as_ref().is_some_and(is_refused)
+            {
+                session.machine.detach_call(cx.io.now(), Reason::Forbidden);
+                self.poll(cx, conn);
+            }
         }
     }
 

@@ -32,6 +32,9 @@ pub(crate) struct Entry<T> {
     pub(crate) created: u64,
     pub(crate) updated: u64,
     pub(crate) deleted: u64,
+    /// When a port's connections were last ended, in Unix seconds. Each request raises the value.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) disconnected: Option<u64>,
     /// The entity tag of the last change, if a later write has only repeated that change.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) etag: Option<String>,
@@ -54,6 +57,7 @@ impl<T: Object> Entry<T> {
                 created: 0,
                 updated: 0,
                 deleted: 0,
+                disconnected: None,
                 etag: None,
                 object: None,
             }
@@ -84,20 +88,22 @@ impl<T: Object> Entry<T> {
     fn merge(mut later: Self, earlier: Self) -> Option<Self> {
         // The time of a tenant's deletion voids signed tokens, so it never decreases.
         let deleted = later.deleted.max(earlier.deleted);
+        let disconnected = later.disconnected.max(earlier.disconnected);
+        let is_behind = later.deleted < deleted || later.disconnected < disconnected;
         match later.generation.cmp(&earlier.generation) {
-            Ordering::Greater => (later.deleted < deleted).then_some(Self { deleted, ..later }),
-            Ordering::Less => Some(Self { deleted, ..earlier }),
+            Ordering::Greater => is_behind.then_some(Self { deleted, disconnected, ..later }),
+            Ordering::Less => Some(Self { deleted, disconnected, ..earlier }),
             Ordering::Equal if later.seen.covers(&earlier.seen) => {
-                (later.deleted < deleted).then_some(Self { deleted, ..later })
+                is_behind.then_some(Self { deleted, disconnected, ..later })
             }
             Ordering::Equal if earlier.seen.covers(&later.seen) => {
-                Some(Self { deleted, ..earlier })
+                Some(Self { deleted, disconnected, ..earlier })
             }
             Ordering::Equal => {
                 later.etag = None;
                 earlier.seen.0.into_iter().for_each(|write| later.seen.add(write));
                 let object = T::intersect(later.object, earlier.object);
-                Some(Self { deleted, object, ..later })
+                Some(Self { deleted, disconnected, object, ..later })
             }
         }
     }

@@ -31,6 +31,10 @@ impl PortIndex {
         }
         // A port whose record cannot be decoded stays closed, and is never free.
         let entry = Entry::<PublicPort>::decode(record);
+        let disconnected = entry.as_ref().and_then(|entry| entry.disconnected);
+        if disconnected > Some(registry.last_disconnection(number)) {
+            registry.port_disconnections.set(record.key_text(), disconnected);
+        }
         let state = entry.map_or((None, u64::MAX), |it| (it.object, it.updated.max(it.deleted)));
         self.all.insert(number, state);
         for name in self.related_tenant_names(number) {

@@ -46,6 +46,8 @@ pub struct Registry {
     pub ports: SharedMap<OpenPort>,
     /// The open ports of each endpoint.
     pub ports_by_endpoint: SharedMap<BTreeSet<u16>>,
+    /// When the connections of each port were last ended, by the key of the port's record.
+    pub port_disconnections: SharedMap<u64>,
 }
 
 /// A public port on which every node listens.
@@ -149,6 +151,14 @@ impl Registry {
         all.filter(move |number| {
             self.ports.get(&super::port::key(*number)).is_some_and(has_protocol)
         })
+    }
+
+    /// Returns a number that grows whenever the connections of a public port must end.
+    pub(crate) fn last_disconnection(&self, port: u16) -> u64 {
+        if self.port_disconnections.is_empty() {
+            return 0;
+        }
+        self.port_disconnections.get(&super::port::key(port)).copied().unwrap_or_default()
     }
 
     /// Returns whether an endpoint belongs to a suspended tenant.

@@ -19,6 +19,7 @@ pub(crate) use body::Body;
 pub(crate) use record::{Outcome, Record, is_open_ended, path_for_log};
 pub(crate) use unsent_body::UnsentBody;
 
+use crate::access::endpoints::admitted::AdmittedRequest;
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -44,6 +45,8 @@ pub(crate) struct Call {
     bypassed_node: Option<InstanceId>,
     /// The endpoint and request head, kept while a retry is possible.
     retry_request: Option<(RouteKey, RequestHead)>,
+    /// What a later rule must admit for the call to continue. Only the entry node has it.
+    pub(crate) admitted: Option<AdmittedRequest>,
     /// The number of times that the call was retried because a target refused to start it.
     refusals: u8,
     /// Whether the call has already been retried after a failure other than a refusal.
@@ -185,6 +188,7 @@ impl Call {
             stage: Stage::Finished,
             bypassed_node: None,
             retry_request: None,
+            admitted: None,
             refusals: 0,
             retried_after_loss: false,
             refusing_targets: Vec::new(),

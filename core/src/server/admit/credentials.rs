@@ -4,8 +4,9 @@ use super::{Admission, ConnectMethod, Refusal, TOKEN_HEADER, find_token};
 use crate::access::auth::Token;
 use crate::access::endpoints::passwords::PasswordCheck;
 use crate::access::endpoints::rule::strip_override_headers;
+use crate::access::endpoints::users::PresentedPassword;
 use crate::access::endpoints::{
-    Authentication, EffectiveRule, Lookup, Rule, Users, basic_challenge, basic_credentials, look_up,
+    Authentication, EffectiveRule, Rule, basic_challenge, basic_credentials,
 };
 use crate::access::login::wire;
 use crate::basics::prelude::*;
@@ -18,7 +19,7 @@ use http::Method;
 /// The credentials of a request that remain to be checked.
 #[derive(Debug)]
 pub(in crate::server) enum Credentials {
-    /// The request needs no credentials, or its password is known to be correct.
+    /// The request needs no credentials.
     NotRequired,
     /// The request is a CORS preflight that needs no credentials.
     Preflight,
@@ -28,8 +29,10 @@ pub(in crate::server) enum Credentials {
     OptionalToken(Token),
     /// A token that must cover the endpoint, and with which its owner may also run agents.
     AgentOrClientToken(Token),
-    /// A password to compare with a hash.
-    Password(Box<PasswordCheck>),
+    /// A password, which is correct unless it remains to be compared with a hash.
+    Password(PresentedPassword, Option<Box<PasswordCheck>>),
+    /// A correct password, and an [optional token](Self::OptionalToken).
+    PasswordAndToken(PresentedPassword, Token),
     /// The request needs a session or else this token from `Authorization`, which belongs to the
     /// service if the request has a session.
     Login(Option<Token>),
@@ -100,11 +103,14 @@ impl Admission {
                 .map(Credentials::Token)
                 .ok_or(Refusal::ByRule((Reason::Unauthenticated, None)));
         }
-        if matches!(required, Credentials::NotRequired)
+        if matches!(required, Credentials::NotRequired | Credentials::Password(_, None))
             && self.config.token_ports.contains(&Port::Upstream)
             && let Some(Ok(token)) =
                 [TOKEN_HEADER, AUTHORIZATION].iter().find_map(|it| Token::find(fields, it))
         {
+            if let Credentials::Password(password, _) = required {
+                return Ok(Credentials::PasswordAndToken(password, Token::new(token)));
+            }
             return Ok(Credentials::OptionalToken(Token::new(token)));
         }
         Ok(required)
@@ -129,11 +135,13 @@ impl Admission {
         match &rule.authentication {
             Authentication::Public => Ok(Credentials::NotRequired),
             Authentication::Token => self.port_credentials(fields, known),
-            Authentication::Basic(users) => match take_password(rule, users, fields) {
-                Lookup::Accepted => Ok(Credentials::NotRequired),
-                Lookup::NeedsHashCheck(check) => Ok(Credentials::Password(check)),
-                Lookup::Rejected => Err(Refusal::ByRule(basic_challenge(endpoint.as_str()))),
-            },
+            Authentication::Basic(users) => {
+                let look_up = |text| PresentedPassword::look_up(users, text, &rule.endpoint);
+                match take_password(fields).and_then(look_up) {
+                    Some((password, check)) => Ok(Credentials::Password(password, check)),
+                    None => Err(Refusal::ByRule(basic_challenge(endpoint.as_str()))),
+                }
+            }
             Authentication::Login(_) => {
                 // The verifier has the keys of the upstream port if the proxy port has none.
                 let can_verify = self.config.token_ports.iter().any(|port| *port != Port::Admin);
@@ -147,14 +155,14 @@ impl Admission {
     }
 }
 
-/// Looks up the Basic credentials, and removes `Authorization` unless it is meant for the service.
-fn take_password(rule: &Rule, users: &Users, fields: &mut Fields) -> Lookup {
+/// Returns the Basic credentials, and removes `Authorization` unless it is meant for the service.
+fn take_password(fields: &mut Fields) -> Option<Vec<u8>> {
     let is_own = fields.get(TOKEN_HEADER).is_some();
     let text = basic_credentials(fields, if is_own { TOKEN_HEADER } else { AUTHORIZATION });
     if !is_own {
         fields.retain(|name, _| !name.eq_ignore_ascii_case(AUTHORIZATION.as_bytes()));
     }
-    text.map_or(Lookup::Rejected, |text| look_up(users, &text, &rule.endpoint))
+    text
 }
 
 /// Makes `Proxy-Authorization` the header that authenticates the client. Most CONNECT clients

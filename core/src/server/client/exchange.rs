@@ -6,6 +6,7 @@ mod classify;
 mod local;
 mod login;
 mod proxy;
+mod recheck;
 mod registration;
 mod tcp;
 mod tls_permission;

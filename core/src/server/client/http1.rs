@@ -367,6 +367,15 @@ impl Connection for Http1Connection {
         }
     }
 
+    fn recheck_access(&mut self, now: Instant) -> usize {
+        self.client.clock.advance(now);
+        let has_ended = !self.closed && self.exchange.recheck_access(&mut self.client);
+        if has_ended {
+            self.pump();
+        }
+        usize::from(has_ended)
+    }
+
     fn on_revocation(&mut self, now: Instant, revocation: &Revocation) {
         self.client.clock.advance(now);
         if !self.closed {

@@ -302,6 +302,18 @@ impl Connection for Http2Connection {
         used.into_iter().collect()
     }
 
+    fn recheck_access(&mut self, now: Instant) -> usize {
+        self.client.clock.advance(now);
+        let mut ended = 0;
+        self.with_all_exchanges(|exchange, client| {
+            ended += usize::from(exchange.recheck_access(client));
+        });
+        if ended > 0 {
+            self.pump();
+        }
+        ended
+    }
+
     fn on_revocation(&mut self, now: Instant, revocation: &Revocation) {
         self.client.clock.advance(now);
         self.cached_token = None;

@@ -1,6 +1,7 @@
 //! Client connections to TCP endpoints (`spec/tcp.md`), and UDP flows, which the driver presents as
 //! connections (`spec/udp.md`).
 
+mod entrance;
 mod resumption;
 mod stage;
 
@@ -31,6 +32,7 @@ use crate::routing::EndpointId;
 use crate::server::admit::{Admission, ConnectMethod};
 use crate::server::check::Decision;
 use crate::server::connection::{Action, Connection, Role, ShutdownStep};
+use entrance::Entrance;
 use http::StatusCode;
 use resumption::Resumption;
 use stage::Stage;
@@ -42,6 +44,7 @@ pub(in crate::server) struct TcpConnection {
     exchange: Exchange,
     client: Client,
     method: ConnectMethod,
+    entrance: Option<Entrance>,
     transport: TransportProtocol,
     stage: Stage,
     /// The TLS negotiation with a PostgreSQL service, until the service has answered.
@@ -65,8 +68,9 @@ impl TcpConnection {
         let stage = Stage::direct(&client, endpoint, info);
         let postgres = info.is_postgres.then(TlsNegotiation::default);
         let transport = if info.is_udp { TransportProtocol::Udp } else { TransportProtocol::Tcp };
+        let entrance = Entrance::new(info, &client.admission.snapshot);
         let this = Self::new(client, Exchange::default(), stream, ConnectMethod::Direct, stage);
-        Self { transport, postgres_negotiation: postgres, ..this }
+        Self { entrance, transport, postgres_negotiation: postgres, ..this }
     }
 
     /// Takes over an HTTP/1 connection on which `request` asks for a TCP endpoint.
@@ -101,6 +105,7 @@ impl TcpConnection {
             exchange,
             client,
             method,
+            entrance: None,
             transport: TransportProtocol::Tcp,
             stage,
             postgres_negotiation: None,
@@ -466,6 +471,21 @@ impl Connection for TcpConnection {
 
     fn on_decision(&mut self, now: Instant, decision: &Decision) {
         self.with_exchange(now, |exchange, client| exchange.resume(client, decision));
+    }
+
+    fn recheck_access(&mut self, now: Instant) -> usize {
+        self.client.clock.advance(now);
+        if self.is_closed() {
+            return 0;
+        }
+        let snapshot = &self.client.admission.snapshot;
+        if self.entrance.take_if(|entrance| entrance.is_withdrawn(snapshot)).is_some() {
+            self.abort(Reason::Forbidden);
+        } else if !self.exchange.recheck_access(&mut self.client) {
+            return 0;
+        }
+        self.pump();
+        1
     }
 
     fn on_revocation(&mut self, now: Instant, revocation: &Revocation) {

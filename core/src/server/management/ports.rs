@@ -9,7 +9,7 @@ use crate::basics::varint::{to_u64, to_usize};
 use crate::cluster::api::management as api;
 use crate::cluster::management::port::{PublicPort, Reservation, Target, format_ranges, key};
 use crate::cluster::management::{Entry, PortIndex};
-use crate::cluster::records::{Kind, Record};
+use crate::cluster::records::{Kind, NEVER_EXPIRES, Record};
 use crate::routing::{EndpointId, Peers, Protocol, RouteKey, port_url};
 use serde_json::{Value, json};
 
@@ -76,7 +76,7 @@ pub(in crate::server) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> 
     if current.is_none() && tx.is_patch() {
         return Err(not_found(number));
     }
-    check_preconditions(tx, number)?;
+    tx.check_preconditions(&visible_entry(tx, number))?;
     let fields =
         current.map(|it| json!({ "endpoint": it.endpoint, "protocols": protocol_names(it) }));
     let mut body = tx.body(&fields)?;
@@ -94,12 +94,39 @@ pub(in crate::server) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Erro
     if !is_known && !own.is_some_and(|it| it.used) {
         return Err(not_found(number));
     }
-    check_preconditions(tx, number)?;
+    let disconnects = wants_disconnect(tx)?;
+    tx.check_entity_tags(&visible_entry(tx, number))?;
+    if disconnects {
+        let next = tx.registry().last_disconnection(number).saturating_add(1);
+        entry.disconnected = Some(next.max(tx.request.received_at));
+    }
     if is_assigned(tx, number) {
         let rest = own.cloned().and_then(Reservation::without_target);
         save(tx, number, &mut entry, rest, "delete")?;
+    } else if disconnects {
+        // An earlier request has deleted the port, and has left its connections to finish.
+        tx.store(&key(number), &mut entry, NEVER_EXPIRES)?;
+        let tenant = own.and_then(|own| own.tenant.clone());
+        let mut change = tx.new_audit_entry(
+            "delete",
+            format!("port {number}"),
+            tenant.as_deref().unwrap_or_default(),
+        );
+        change.tenant = tenant;
+        tx.audit_entry = Some(change);
     }
     Ok(Output::deleted())
+}
+
+/// Returns whether a deletion asks to end the port's connections, which all nodes must support.
+fn wants_disconnect(tx: &Transaction<'_>) -> Result<bool, Error> {
+    let mut parameters = tx.parameters()?;
+    let is_wanted = parameters.take_parsed("disconnect")?.unwrap_or(false);
+    parameters.reject_unknown()?;
+    if is_wanted && tx.node.oldest_version.is_some_and(|version| version < DISCONNECT_MIN_VERSION) {
+        return Err(Error::new(409, "unsupported_node", CANNOT_DISCONNECT_MESSAGE));
+    }
+    Ok(is_wanted)
 }
 
 /// Marks the port in a response as failed, if a node has since failed to listen on it.
@@ -309,10 +336,11 @@ fn is_assigned(tx: &Transaction<'_>, number: u16) -> bool {
         || is_visible && tx.index.ports.has_conflict(number, tx.registry(), tx.request.received_at)
 }
 
-fn check_preconditions(tx: &Transaction<'_>, number: u16) -> Result<(), Error> {
+/// Returns a port's entry, without an object unless the port exists for the caller.
+fn visible_entry(tx: &Transaction<'_>, number: u16) -> Entry<PublicPort> {
     let mut entry = read_entry(tx, number);
     entry.object.take_if(|_| !is_assigned(tx, number));
-    tx.check_preconditions(&entry)
+    entry
 }
 
 fn read_entry(tx: &Transaction<'_>, number: u16) -> Entry<PublicPort> {
@@ -385,6 +413,9 @@ fn bind_failure_message<'a>(
 
 /// The number of further ports that an error suggests.
 const SUGGESTED_PORT_COUNT: usize = 16;
+const DISCONNECT_MIN_VERSION: [u32; 3] = [0, 1, 5];
+const CANNOT_DISCONNECT_MESSAGE: &str = "nothing was changed: a node is too old to end a port's \
+    connections; omit disconnect, or upgrade all nodes to 0.1.5 or later";
 const INVALID_PROTOCOLS_MESSAGE: &str = "expected tcp, udp or both";
 const CONFLICT_MESSAGE: &str = "the port is closed, because the sides of a partition gave it to \
     different endpoints or tenants; assign it again, or delete it";

@@ -224,6 +224,11 @@ impl<'a> Transaction<'a> {
     /// string, whose parameters the caller would expect to have an effect.
     pub(super) fn check_preconditions<T: Object>(&self, entry: &Entry<T>) -> Result<(), Error> {
         Parameters::from_query(&self.command.query)?.reject_unknown()?;
+        self.check_entity_tags(entry)
+    }
+
+    /// Like [`Self::check_preconditions`], for a route that has read its own parameters.
+    pub(super) fn check_entity_tags<T: Object>(&self, entry: &Entry<T>) -> Result<(), Error> {
         let current = entry.object.as_ref().map(|_| common_fields(entry).etag);
         let matches = |name| {
             let value = String::from_utf8_lossy(self.command.head.fields.get(name)?);
@@ -347,7 +352,7 @@ impl<'a> Transaction<'a> {
         self.store(key, entry, NEVER_EXPIRES)
     }
 
-    fn store<T: Object>(
+    pub(super) fn store<T: Object>(
         &mut self,
         key: &str,
         entry: &mut Entry<T>,

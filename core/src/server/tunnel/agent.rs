@@ -490,7 +490,7 @@ impl Connection for AgentConnection {
             }
             Decision::Quota(_, result) => self.handle_quota_decision(now, *result),
             Decision::Password(..) => debug_assert!(false, "an agent presents no password"),
-            Decision::Session(..) | Decision::Login(..) | Decision::RecheckSessions => {
+            Decision::Session(..) | Decision::Login(..) => {
                 debug_assert!(false, "an agent does not log in");
             }
             Decision::Reply(..) => debug_assert!(false, "an agent does not call the API"),

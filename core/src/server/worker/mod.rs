@@ -19,6 +19,7 @@ mod pings;
 mod public_ports;
 mod quotas;
 mod rates;
+mod rechecks;
 mod refusals;
 mod shortcuts;
 mod snapshots;
@@ -62,6 +63,7 @@ use health::Health;
 use links::Links;
 use pings::Pings;
 use public_ports::PublicPorts;
+use rechecks::Rechecks;
 use refusals::RefusalLogThrottles;
 
 /// The state machine of one worker thread: its connections, and the calls between them.
@@ -118,6 +120,7 @@ pub struct Worker {
     traffic_meter: Meter,
     refusal_throttles: RefusalLogThrottles,
     authorizer: Authorizer,
+    rechecks: Rechecks,
     snapshot: Arc<Snapshot>,
     /// When idle connections must release their outdated registries.
     next_registry_sweep: Option<Instant>,
@@ -190,6 +193,7 @@ impl Worker {
             rng: seed.fork("dice").into_rng(),
             rebalance_rng: seed.fork("lots").into_rng(),
             authorizer: Authorizer::new(&seed),
+            rechecks: Rechecks::default(),
             seed,
             accepted_count: 0,
             next_connection_info: None,
@@ -470,6 +474,9 @@ impl Machine for Worker {
             }
         }
         self.with_authorizer(Authorizer::tick);
+        if self.rechecks.deadline().is_some() {
+            self.recheck_calls();
+        }
         self.public_ports.tick(now, &self.snapshot.registry);
         self.tick_pings(now);
         self.tick_admin_requests(now);
@@ -495,6 +502,7 @@ impl Machine for Worker {
         let next = earlier(earlier(next, self.shutdown_deadline()), self.admin_requests.deadline());
         let next = earlier(earlier(next, self.traffic_meter.deadline()), self.pings.deadline());
         let next = earlier(earlier(next, self.shaper.deadline()), self.authorizer.deadline());
+        let next = earlier(next, self.rechecks.deadline());
         earlier(next, self.public_ports.deadline()).filter(|_| self.lifecycle != Lifecycle::Stopped)
     }
 }

@@ -26,7 +26,8 @@ pub(super) struct PublicPorts {
     /// Whether the control plane lacks the current `failures`.
     has_unreported_failures: bool,
     /// The serial number of the registry to acknowledge once its ports are open.
-    unacknowledged_serial: Option<u64>,
+    enforced_serial: u64,
+    acknowledged_serial: u64,
     retry_at: Option<Instant>,
     is_stopped: bool,
 }
@@ -41,7 +42,8 @@ impl PublicPorts {
             changes_in_flight: 0,
             failures: BTreeMap::new(),
             has_unreported_failures: false,
-            unacknowledged_serial: None,
+            enforced_serial: 0,
+            acknowledged_serial: 0,
             retry_at: None,
             is_stopped: false,
         }
@@ -49,7 +51,6 @@ impl PublicPorts {
 
     /// Requests the changes that lead from the registry `before` to `registry`.
     pub(super) fn update(&mut self, before: &Registry, registry: &Registry) {
-        self.unacknowledged_serial = Some(registry.serial);
         for key in registry.ports.changes_since(&before.ports) {
             let (old, new) = (before.ports.get(key), registry.ports.get(key));
             let Some(number) = old.or(new).map(|it| it.number) else { continue };
@@ -60,6 +61,11 @@ impl PublicPorts {
                 }
             }
         }
+    }
+
+    /// Acknowledges a registry as soon as the driver has made all requested changes.
+    pub(super) const fn acknowledge(&mut self, serial: u64) {
+        self.enforced_serial = serial;
     }
 
     /// Handles the driver's response to a change.
@@ -106,10 +112,11 @@ impl PublicPorts {
             }
             return Some(ToControlPlane::PortFailures(self.worker, all));
         }
-        Some(ToControlPlane::Enforced(
-            self.worker,
-            EnforcedVersion::Objects(self.unacknowledged_serial.take()?),
-        ))
+        if self.acknowledged_serial == self.enforced_serial {
+            return None;
+        }
+        self.acknowledged_serial = self.enforced_serial;
+        Some(ToControlPlane::Enforced(self.worker, EnforcedVersion::Objects(self.enforced_serial)))
     }
 
     pub(super) const fn deadline(&self) -> Option<Instant> {

@@ -1,4 +1,4 @@
-//! Applies new snapshots. The cost of a change to managed objects depends only on that change.
+//! Applies new snapshots.
 
 use super::Worker;
 use crate::basics::prelude::*;
@@ -16,13 +16,15 @@ impl Worker {
             self.for_each_connection(|entry, _| entry.set_snapshot(&snapshot));
         }
         let before = core::mem::replace(&mut self.snapshot, snapshot);
-        self.with_authorizer(|it, cx| it.recheck_sessions(cx, &before));
+        if self.snapshot.changes_access(&before) {
+            self.rechecks.request_pass();
+        }
         if before.registry.serial != self.snapshot.registry.serial {
             self.apply_managed_rules(&before.registry);
             self.with_authorizer(|it, cx| it.withdraw_access(cx, &before.registry));
             self.public_ports.update(&before.registry, &self.snapshot.registry);
-            self.report_ports();
         }
+        self.recheck_calls();
         if Arc::ptr_eq(&before.file_rules, &self.snapshot.file_rules) {
             return;
         }
@@ -31,6 +33,17 @@ impl Worker {
             for ((endpoint, _), conn) in self.serving_tunnels.clone() {
                 self.send_urls(conn, &endpoint);
             }
+        }
+    }
+
+    /// Ends the next calls that have lost their access. A change is confirmed only after the last.
+    pub(super) fn recheck_calls(&mut self) {
+        let now = self.clock.now();
+        if let Some(serial) =
+            self.rechecks.run_batch(now, self.unix_time, &self.snapshot, &mut self.conns)
+        {
+            self.public_ports.acknowledge(serial);
+            self.report_ports();
         }
     }
 

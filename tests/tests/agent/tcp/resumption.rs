@@ -5,7 +5,7 @@ use crate::agent::kit::{Node, Rig, SERVICE, data};
 use pico_core::Reason;
 use pico_core::agent::{ListenerId, Message};
 use pico_core::auth::EndpointPattern;
-use pico_core::endpoints::{Access, EndpointRule};
+use pico_core::endpoints::{Access, Authentication, EndpointRule, Rule};
 use pico_core::host::Input;
 use pico_core::id::{ConnId, StreamId};
 use pico_core::rpc::{Reset, StreamEvent};
@@ -84,7 +84,7 @@ fn the_reason_of_a_reset_determines_how_long_the_service_waits() {
 
 #[test]
 fn a_reloaded_rule_applies_to_a_suspended_connection() {
-    for (network, answer) in [("192.0.2.0/24", "101"), ("10.0.0.0/8", "Forbidden false")] {
+    for (network, answer) in [("192.0.2.0/24", "101"), ("10.0.0.0/8", "NotFound false")] {
         let mut held = Held::new();
         held.interrupt(Reason::Draining);
         let mut new = options(None).listeners.remove(0);
@@ -99,8 +99,21 @@ fn a_reloaded_rule_applies_to_a_suspended_connection() {
             .into(),
         );
         held.rig.input(Input::Letter(Message::replace_listener(ListenerId(0), new).unwrap()));
-        assert_eq!((&*held.resume(1), held.was_reset()), (answer, answer != "101"));
+        assert_eq!((held.was_reset(), &*held.resume(1)), (answer != "101", answer));
     }
+}
+
+#[test]
+fn an_attempt_from_a_refused_address_ends_the_connection() {
+    let mut held = Held::new();
+    let mut new = options(None).listeners.remove(0);
+    let rule = new.rule.insert(Rule::new((&new.endpoint).into(), Authentication::Public));
+    rule.networks.push("192.0.2.0/24".parse().unwrap());
+    held.rig.input(Input::Letter(Message::replace_listener(ListenerId(0), new).unwrap()));
+    let ticket = format!("{}.1", held.ticket);
+    let headers = [FIELDS[0], ("x-pico-client", "10.0.0.1"), ("x-pico-resume", &*ticket)];
+    let call = held.node.call_bare(&mut held.rig, "CONNECT", &headers, false);
+    assert!(held.node.heard(call) == ["Forbidden false"] && held.was_reset());
 }
 
 #[test]

@@ -31,7 +31,11 @@ pub(super) fn command() -> Command {
             &["active", "failed"],
         ),
         api_command("show", "Show a port's addresses and status", [port()]).alias("status"),
-        api_command("delete", "Close a port", [port()]),
+        api_command(
+            "delete",
+            "Close a port",
+            [port(), flag("disconnect", "Also end the port's open TCP connections")],
+        ),
     ];
     command_group(("port", "Open a public port for a TCP or UDP endpoint"), HELP, actions)
 }
@@ -42,6 +46,7 @@ pub(super) fn run(verb: &str, matches: &ArgMatches, session: &mut Session) -> Re
     let target = format!("/ports/{number}");
     let response = match verb {
         "list" => return output::print_list::<Port>(session, "/ports", &["tenant"], matches),
+        "delete" if matches.get_flag("disconnect") => return disconnect(session, number, matches),
         "delete" => {
             return output::delete_object(session, &target, &format!("the port {number}"), matches);
         }
@@ -59,6 +64,17 @@ pub(super) fn run(verb: &str, matches: &ArgMatches, session: &mut Session) -> Re
         _ => get(session, &target)?,
     };
     output::print_object::<Port>(matches, &response)
+}
+
+/// Deletes a port, unless it is deleted already, and ends its connections.
+fn disconnect(session: &mut Session, number: u16, matches: &ArgMatches) -> Result<(), Failure> {
+    let target = format!("/ports/{number}?disconnect=true");
+    let response = send_unconditional(session, Method::DELETE, &target, &Value::Null)?;
+    output::print(
+        matches,
+        &response,
+        &format!("Deleted the port {number}, and ended its connections."),
+    )
 }
 
 /// Sends `POST /ports`.

@@ -5,6 +5,7 @@ use super::registration::Registration;
 use super::{Exchange, login};
 use crate::access::auth::Token;
 use crate::access::auth::principal::TokenError;
+use crate::access::endpoints::admitted::{AdmittedRequest, Proof};
 use crate::access::endpoints::{EffectiveRule, basic_challenge};
 use crate::access::quotas::Owner;
 use crate::basics::prelude::*;
@@ -137,6 +138,10 @@ impl Exchange {
         admission.check_client_address(rule, head, client.peer.ip())?;
         login::intercept_login_path(login_route)?;
         check_path_and_method(rule, head, is_tcp)?;
+        if let Some(call) = &mut self.request.call {
+            let address = client.config.client_address(client.peer.ip(), &head.fields);
+            call.admitted = Some(AdmittedRequest::new(head, is_tcp, core::iter::once(address)));
+        }
         self.check_credentials(client, rule, endpoint, head)
     }
 
@@ -185,7 +190,10 @@ impl Exchange {
         };
         match credentials {
             Credentials::NotRequired => {}
-            Credentials::Preflight => self.request.is_exempt_preflight = true,
+            Credentials::Preflight => {
+                self.request.is_exempt_preflight = true;
+                self.record_proof(Proof::Preflight(None));
+            }
             Credentials::Token(token) => {
                 self.check_token(client, (Port::Proxy, token), endpoint)?;
             }
@@ -197,11 +205,16 @@ impl Exchange {
                 let check = self.present_token((Port::Upstream, token), endpoint, owner);
                 return Err(Interruption::Wait(PendingCheck::AgentOrClientToken, check));
             }
-            Credentials::Password(check) => {
-                return Err(Interruption::Wait(
-                    PendingCheck::Password,
-                    Check::Password(self.next_serial(), check),
-                ));
+            Credentials::Password(password, check) => {
+                self.record_proof(Proof::Password(password));
+                if let Some(check) = check {
+                    let check = Check::Password(self.next_serial(), check);
+                    return Err(Interruption::Wait(PendingCheck::Password, check));
+                }
+            }
+            Credentials::PasswordAndToken(password, token) => {
+                self.record_proof(Proof::Password(password));
+                self.check_token(client, (Port::Upstream, token), endpoint)?;
             }
             Credentials::Login(Some(token)) if self.session().is_none() => {
                 self.check_token(client, (Port::Proxy, token), endpoint)?;
@@ -211,6 +224,12 @@ impl Exchange {
             }
         }
         Ok(())
+    }
+
+    fn record_proof(&mut self, proof: Proof) {
+        if let Some(admitted) = self.request.call.as_mut().and_then(|call| call.admitted.as_mut()) {
+            admitted.proof = Some(Box::new(proof));
+        }
     }
 
     /// Counts a request with these headers against its address's rate limit, and then handles it.
@@ -264,7 +283,7 @@ impl Exchange {
             Err(reason) if is_required => {
                 self.deny(client, call.endpoint.ok(), Refusal::Token(reason))
             }
-            Ok(_) | Err(_) => self.start_call(client, call),
+            Ok(_) | Err(_) => self.start_verified_call(client, call),
         }
     }
 
@@ -279,7 +298,6 @@ impl Exchange {
             Decision::Password(serial, _)
             | Decision::Session(serial, _)
             | Decision::Login(serial, _) => *serial == self.serial,
-            Decision::RecheckSessions => return self.recheck_session(client),
             Decision::Token((Port::Admin, _), _) | Decision::Reply(..) => {
                 return self.resume_api_request(client, decision);
             }
@@ -319,7 +337,7 @@ impl Exchange {
                 Decision::Password(_, result),
             ) => {
                 let refused = match (result, &call.endpoint) {
-                    (Ok(()), _) => return self.start_call(client, call),
+                    (Ok(()), _) => return self.start_verified_call(client, call),
                     (Err(Reason::Unauthenticated), Ok(id)) => basic_challenge(id.as_str()),
                     (Err(reason), _) => (*reason, None),
                 };

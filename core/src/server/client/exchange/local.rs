@@ -56,7 +56,7 @@ impl Exchange {
             Refusal::ByList(violation) => {
                 let Violation { rule, key, rejection: (reason, hint) } = *violation;
                 let why = local_response::default_error_message(&reason);
-                self.send_error(client, (reason, why), hint);
+                self.refuse_with_header(client, (reason, why), hint);
                 self.log_refusing_key(client, endpoint, &rule, key, reason);
             }
             Refusal::ByRule((reason, hint)) => {
@@ -67,7 +67,7 @@ impl Exchange {
                 } else {
                     local_response::default_error_message(&reason)
                 };
-                self.send_error(client, (reason, why), hint);
+                self.refuse_with_header(client, (reason, why), hint);
                 self.log_rule_refusal(client, endpoint, reason);
             }
         }
@@ -147,13 +147,22 @@ impl Exchange {
         reason: Reason,
         why: &dyn Display,
     ) {
+        self.refuse_with_header(client, (reason, why), None);
+    }
+
+    fn refuse_with_header(
+        &mut self,
+        client: &mut Client,
+        (reason, why): (Reason, &dyn Display),
+        hint: Option<(&'static str, String)>,
+    ) {
         let Some(call) = &mut self.request.call else { return };
         call.cancel(Reason::Canceled, &mut client.call_actions);
         if call.response_progress() > ResponseProgress::Interim {
             let cut = StreamEvent::Reset(Reset { reason, started: true });
             return client.call_actions.push_back(call::Action::ToCaller(cut));
         }
-        self.send_error(client, (reason, why), None);
+        self.send_error(client, (reason, why), hint);
     }
 
     /// Sends a response that the node generated itself: an error, or the response to a request that
@@ -169,6 +178,7 @@ impl Exchange {
         }
         self.request.suspended = None;
         let Some(call) = &mut self.request.call else { return };
+        call.admitted = None;
         call.on_local_response(client.clock.now(), head.status, bytes.len(), reason);
         let end = bytes.is_empty();
         let body = (!end).then_some(StreamEvent::Data { bytes, end: true });

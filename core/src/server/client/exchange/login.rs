@@ -269,35 +269,16 @@ impl Exchange {
         }
     }
 
-    /// Aborts the request in flight if the current rules and keys no longer admit its session.
-    pub(super) fn recheck_session(&mut self, client: &mut Client) {
-        let Some(login) = self.request.login.as_ref().filter(|it| it.expires.is_some()) else {
-            return;
+    /// Returns whether the request has a session whose key has been removed.
+    pub(super) fn has_lost_session_key(&self, client: &Client) -> bool {
+        let login = self.request.login.as_ref().filter(|login| login.expires.is_some());
+        let Some((key, _)) = login.and_then(|login| login.visitor.session.as_ref()) else {
+            return false;
         };
-        let Visitor { site: Some(site), session: Some((key, session)), .. } = &login.visitor else {
-            return;
-        };
-        let snapshot = &client.admission.snapshot;
-        let list = snapshot.rules.allow_list(&site.endpoint).filter(|_| login.is_required_by_rule);
-        let rule = snapshot.rules.of(&site.endpoint);
-        let requires_tokens = client.config.token_ports.contains(&Port::Proxy);
-        // A list cannot be empty, so removing its last user means replacing the rule.
-        let needs_other_credentials = login.is_required_by_rule
-            && list.is_none()
-            && rule
-                .map_or(requires_tokens, |rule| rule.authentication().is_required(requires_tokens));
-        let has_key = snapshot.login.as_ref().is_some_and(|it| it.keys.contains(*key));
-        let error = if needs_other_credentials || !has_key {
-            Error::SessionEnded
-        } else if list.is_some_and(|list| !list.allows(&session.user)) {
-            Error::denied(&session.user, false)
-        } else {
-            return;
-        };
-        self.end_session(client, &error);
+        client.admission.snapshot.login.as_ref().is_none_or(|login| !login.keys.contains(*key))
     }
 
-    fn end_session(&mut self, client: &mut Client, error: &Error) {
+    pub(super) fn end_session(&mut self, client: &mut Client, error: &Error) {
         let retry = self.request.login.take().and_then(|login| login.retry_url());
         let Some(call) = &mut self.request.call else { return };
         if call.response_progress() > crate::proxy::call::ResponseProgress::Interim {

@@ -106,6 +106,17 @@ impl Exchange {
         Ok(access)
     }
 
+    /// Returns whether the request has a verified token that the proxy port accepts. Of the tokens
+    /// for the upstream port, that is true only of a tenant's credential.
+    pub(super) fn has_client_token(&self) -> bool {
+        let Some(PresentedToken { key: (port, _), access: Some(access), .. }) =
+            self.request.token.as_deref()
+        else {
+            return false;
+        };
+        *port == Port::Proxy || access.principal().tenant().is_some()
+    }
+
     /// Returns the subject of the client's token, if there is a per-token rate limit.
     pub(super) fn rate_limit_subject(&self, client: &Client) -> Option<TokenName> {
         client.config.quotas.get(Quota::TokenRequests)?;

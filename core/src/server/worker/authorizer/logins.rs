@@ -15,7 +15,6 @@ use crate::server::login::session::Session;
 use crate::server::login::site::Site;
 use crate::server::login::{Error, Failure};
 use crate::server::message::DriverRequest;
-use crate::server::snapshot::Snapshot;
 
 /// The state that a worker keeps for logins. A restart loses only the codes being redeemed.
 #[derive(Debug)]
@@ -148,23 +147,6 @@ impl Authorizer {
             && first.deadline <= cx.now
         {
             self.on_code_redeemed(cx, *id, Err(Failure::Unavailable));
-        }
-    }
-
-    /// Aborts the requests whose sessions lost their access when the snapshot replaced `before`.
-    pub(in crate::server::worker) fn recheck_sessions(
-        &self,
-        cx: &mut Context<'_>,
-        before: &Snapshot,
-    ) {
-        if self.token_holders.session_conns.is_empty()
-            || cx.snapshot.is_equivalent_for_workers(before)
-                && cx.snapshot.registry.rules.changes_since(&before.registry.rules).is_empty()
-        {
-            return;
-        }
-        for conn in self.token_holders.session_conns.clone() {
-            cx.deliver_decision(conn, &Decision::RecheckSessions);
         }
     }
 
