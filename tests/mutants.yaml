@@ -2444,6 +2444,11 @@
   find: "> *disconnected"
   replace: ">= *disconnected"
   killed-by: { tests: [server::withdrawal] }
+- name: cdn-header-overrides-private
+  file: core/src/access/caching.rs
+  find: "!overrides_cache_control(name)"
+  replace: "!overrides_cache_control(name) || true"
+  killed-by: { tests: [server::caching] }
 - name: port-in-use-is-not-retried
   file: core/src/server/worker/public_ports.rs
   find: "if error.is_some() {"

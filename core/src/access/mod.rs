@@ -5,6 +5,7 @@
 
 #[doc(hidden)]
 pub mod auth;
+pub(crate) mod caching;
 pub mod endpoints;
 pub(crate) mod login;
 pub(crate) mod private_link;

@@ -300,6 +300,28 @@ fn shared_cache_may_not_store_a_response_behind_a_link() {
 }
 
 #[test]
+fn only_credentials_and_allowlists_make_a_response_private() {
+    let password = format!("Authorization: {}", basic("ann:sesame"));
+    let mut behind_cdn = restricted_by("networks", "192.0.2.7");
+    behind_cdn.listeners[0].rule.as_mut().unwrap().shared_cache = true;
+    for (options, expected) in [
+        (with_password(), "private"),
+        (allowing(&["user:1"]), "private"),
+        (restricted_by("networks", "192.0.2.7"), "private"),
+        (behind_cdn, ""),
+        (restricted_by("deny-networks", "192.0.2.8"), ""),
+        (with_public_hooks(with_password()), ""),
+    ] {
+        let headers = [&*password, ANN, "X-Forwarded-For: 192.0.2.7"];
+        let served = Site::start(options).ask("GET", "/hooks/a", &headers);
+        assert_eq!(
+            (served.head.status.as_u16(), &*served.header("cache-control")),
+            (200, expected)
+        );
+    }
+}
+
+#[test]
 fn service_cannot_set_the_cookie_of_the_link() {
     let mut site = Site::start(private());
     let stream = site.open("GET", "/", &[COOKIE], true);

@@ -7,6 +7,7 @@ mod allow_list;
 mod audit_budget;
 mod backups;
 mod bandwidth;
+mod caching;
 mod call_queue;
 mod calls;
 mod chunked_upgrades;

@@ -215,7 +215,8 @@ this TCP service |
 for this service only |
 | `access.methods`, `access.paths`, `access.networks`, `access.deny-networks`, \
 `access.users-file`, `access.private`, \
-`access.link-lifetime`, `access.allow`, `access.public-paths`, `access.cors-preflight` | same as in \
+`access.link-lifetime`, `access.allow`, `access.public-paths`, `access.cors-preflight`, \
+`access.shared-cache` | same as in \
 `service.access` | `service.access` | Access control for this service only |
 | `tls.root-cas`, `tls.cert`, `tls.key`, `tls.server-name`, `tls.insecure-skip-verify` | same as \
 in `service.tls` | `service.tls` | TLS options for this service only |

@@ -150,6 +150,15 @@ impl AdmittedRequest {
     }
 }
 
+impl Proof {
+    pub(crate) const fn is_credential(&self) -> bool {
+        match self {
+            Self::Password(_) | Self::PrivateLink(_) | Self::User(_) => true,
+            Self::Preflight(_) | Self::PublicPath => false,
+        }
+    }
+}
+
 impl RecheckContext<'_> {
     const fn check_token(self) -> Result<(), Withdrawal> {
         if self.requires_token && !self.has_token { Err(Withdrawal::Token) } else { Ok(()) }

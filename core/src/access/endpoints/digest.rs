@@ -56,6 +56,7 @@ fn rule_digest(rule: &Rule, lists: &mut BTreeMap<usize, String>) -> String {
         authentication,
         public_paths,
         cors_preflight,
+        shared_cache,
         methods,
         paths,
         networks,
@@ -83,6 +84,9 @@ fn rule_digest(rule: &Rule, lists: &mut BTreeMap<usize, String>) -> String {
     let allow: Option<Vec<_>> = rule.allow_list().map(|list| list.entries().collect());
     if allow.is_some() || !public_paths.is_empty() || *cors_preflight {
         sum = digest(&json!([sum, allow, public_paths, cors_preflight]));
+    }
+    if *shared_cache {
+        sum = digest(&json!([sum, "shared-cache"]));
     }
     for networks in deny_networks.iter().map(NetworkSet::networks) {
         let compute = || digest(&networks.iter().map(ToString::to_string).collect());

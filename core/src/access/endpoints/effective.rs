@@ -155,6 +155,11 @@ impl<'a> EffectiveRule<'a> {
         self.applied_layers().any(|layer| layer.rule.needs_http())
     }
 
+    /// Returns whether a rule has an allowlist that a shared cache must not bypass.
+    pub(crate) fn has_private_allowlist(&self) -> bool {
+        self.applied_layers().any(|layer| layer.rule.has_private_allowlist())
+    }
+
     /// Checks the client's address, which is `None` if it is unknown.
     pub(crate) fn check_client_address(
         &self,

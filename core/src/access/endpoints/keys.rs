@@ -34,6 +34,8 @@ pub struct RuleKeys {
     public_paths: Vec<String>,
     #[serde(skip_serializing_if = "Not::not")]
     cors_preflight: bool,
+    #[serde(skip_serializing_if = "Not::not")]
+    shared_cache: bool,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     methods: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -108,6 +110,12 @@ pub const KEYS: &[Key] = &[
         help: "Refuse these client addresses, even if networks allows them",
         since_version: [0, 1, 4],
         field: Field::List(&values::NETWORK_SYNTAX, |keys| &mut keys.deny_networks),
+    },
+    Key {
+        name: "shared-cache",
+        help: "Let a CDN cache responses although networks restricts the clients",
+        since_version: [0, 1, 5],
+        field: Field::Switch(|keys| &mut keys.shared_cache),
     },
     Key {
         name: "methods",
@@ -227,6 +235,7 @@ impl RuleKeys {
             allow,
             public_paths,
             cors_preflight,
+            shared_cache,
             methods,
             paths,
             networks,
@@ -241,6 +250,7 @@ impl RuleKeys {
             authentication: authentication(*access, users, allow)?,
             public_paths: parse_each("public-paths", public_paths, values::parse_path_pattern)?,
             cors_preflight: *cors_preflight,
+            shared_cache: *shared_cache,
             methods: values::add_implied_head(parse_each(
                 "methods",
                 methods,
@@ -321,6 +331,7 @@ impl RuleKeys {
             allow,
             public_paths: public_paths.filter(|path| other.public_paths.contains(path)).collect(),
             cors_preflight: self.cors_preflight && other.cors_preflight,
+            shared_cache: self.shared_cache && other.shared_cache,
             methods: intersect_allowlists(self.methods, other.methods)?,
             paths: intersect_allowlists(self.paths, other.paths)?,
             networks: intersect_allowlists(self.networks, other.networks)?,

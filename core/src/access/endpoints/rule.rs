@@ -32,6 +32,9 @@ pub struct Rule {
     pub paths: Vec<PathPattern>,
     /// The allowed client networks.
     pub networks: Vec<IpNet>,
+    /// Whether shared caches may store the responses that only `networks` restricts.
+    #[doc(hidden)]
+    pub shared_cache: bool,
     /// The client networks that are refused, even if `networks` allows them.
     #[doc(hidden)]
     pub deny_networks: Vec<NetworkSet>,
@@ -90,6 +93,7 @@ impl Rule {
             methods: Vec::new(),
             paths: Vec::new(),
             networks: Vec::new(),
+            shared_cache: false,
             deny_networks: Vec::new(),
             inheritance: Inheritance::Off,
             states_token: false,
@@ -191,6 +195,11 @@ impl Rule {
     #[doc(hidden)]
     pub const fn needs_http(&self) -> bool {
         !(self.methods.is_empty() && self.paths.is_empty())
+    }
+
+    /// Returns whether the rule has an allowlist that a shared cache must not bypass.
+    pub(crate) fn has_private_allowlist(&self) -> bool {
+        !self.shared_cache && self.networks.iter().any(|network| network.prefix_len() > 0)
     }
 
     /// Returns the accounts that can log in, if the rule requires a login.

@@ -1,7 +1,7 @@
 //! The cookies of a login, which services can neither read nor set.
 
 use crate::basics::prelude::*;
-use crate::protocols::head::{Fields, elements};
+use crate::protocols::head::Fields;
 
 /// A cookie that a node sets on an endpoint's host.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -68,18 +68,6 @@ pub(crate) fn strip_response(fields: &mut Fields) {
             !(name.eq_ignore_ascii_case(b"set-cookie") && is_login_cookie(line))
         });
     }
-}
-
-/// Keeps shared caches from storing a response. They do not treat a cookie as a credential.
-pub(crate) fn disable_shared_caching(fields: &mut Fields) {
-    if fields.has_token("cache-control", "private") || fields.has_token("cache-control", "no-store")
-    {
-        return;
-    }
-    let others = fields.all("cache-control").flat_map(elements);
-    let others = others.filter(|directive| !directive.eq_ignore_ascii_case(b"public"));
-    let value = [&b"private"[..]].into_iter().chain(others).collect::<Vec<_>>().join(&b", "[..]);
-    fields.set(b"Cache-Control", &value);
 }
 
 fn contains_login_cookie(line: &[u8]) -> bool {

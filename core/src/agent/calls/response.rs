@@ -2,9 +2,10 @@
 
 use super::CallContext;
 use super::{CallId, DeferredEnd, link};
+use crate::access::caching::disable_shared_caching;
+use crate::access::endpoints::Rule;
 use crate::access::endpoints::admitted::Proof;
 use crate::access::endpoints::preflight::strip_preflight_response;
-use crate::access::login::cookie;
 use crate::agent::capture::Direction;
 use crate::agent::io::Timer;
 use crate::agent::uplinks::Uplinks;
@@ -74,13 +75,13 @@ impl CallContext<'_> {
         {
             rules.apply_to_response(&mut head.fields);
         }
-        match call.admitted.as_ref().and_then(|admitted| admitted.proof.as_deref()) {
-            Some(Proof::PrivateLink(_)) => {
-                link::strip_link_cookie_updates(&mut head.fields);
-                if !head.status.is_informational() {
-                    cookie::disable_shared_caching(&mut head.fields);
-                }
-            }
+        let proof = call.admitted.as_ref().and_then(|admitted| admitted.proof.as_deref());
+        let rule = self.listeners.get(call.route.listener).access_rule.as_deref();
+        if proof.is_some_and(Proof::is_credential) || rule.is_some_and(Rule::has_private_allowlist)
+        {
+            disable_shared_caching(&mut head);
+        }
+        match proof {
             Some(Proof::Preflight(_)) => {
                 strip_preflight_response(&mut head.fields);
                 if !(interim || end) {
@@ -89,7 +90,9 @@ impl CallContext<'_> {
                     return false;
                 }
             }
-            Some(Proof::PublicPath) => link::strip_link_cookie_updates(&mut head.fields),
+            Some(Proof::PrivateLink(_) | Proof::PublicPath) => {
+                link::strip_link_cookie_updates(&mut head.fields);
+            }
             Some(Proof::Password(_) | Proof::User(_)) | None => {}
         }
         call.defers_end = call.defers_end && (interim || rules::accepts_request_body(&head));

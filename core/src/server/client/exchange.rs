@@ -49,6 +49,7 @@ pub(super) struct Exchange {
 
 /// All state of one request. It is dropped when the request [finishes](Exchange::finish).
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 struct InFlight {
     /// An agent's registration has no call, unless it is refused.
     call: Option<Box<Call>>,
@@ -61,6 +62,8 @@ struct InFlight {
     is_exempt_preflight: bool,
     /// How the client has asked for a TCP endpoint, or `None` for an HTTP request.
     connect_method: Option<ConnectMethod>,
+    /// Whether the request has passed an allowlist or has presented credentials.
+    is_restricted: bool,
     /// Whether an error response is an HTML page.
     error_page: ErrorPageState,
     /// What the response must declare in `Vary`.

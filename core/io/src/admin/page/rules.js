@@ -63,6 +63,7 @@ function editRule(rule) {
       h("div", { class: "pairs" },
         listField("Networks", "networks", "One per line, such as 192.0.2.0/24"),
         listField("Denied networks", "deny-networks", "Refused even if they are allowed", "None")),
+      choiceField("Caching by a CDN", "cache", { "": "Off if networks are restricted", on: "Allowed for these networks" }, rule?.["shared-cache"] && "on"),
       h("div", { class: "pairs" }, listField("Methods", "methods", "Such as POST"), listField("Paths", "paths", "Such as /hooks/*")),
     ],
     submit: (values) => save(objectPath("rules", rule?.endpoint ?? values.endpoint.trim()), rule, {
@@ -74,6 +75,7 @@ function editRule(rule) {
       "public-paths": splitItems(values["public-paths"], /,?\s+/),
       "cors-preflight": values.preflight === "on",
       networks: splitItems(values.networks),
+      "shared-cache": values.cache === "on",
       "deny-networks": splitItems(values["deny-networks"]),
       methods: splitItems(values.methods),
       paths: splitItems(values.paths, /,?\s+/),

@@ -79,6 +79,7 @@ pub static KEYS: Keys<Agent> = Keys {
         "access.allow",
         "access.public-paths",
         "access.cors-preflight",
+        "access.shared-cache",
         "tls.root-cas",
         "tls.cert",
         "tls.key",
@@ -228,6 +229,9 @@ const ACCESS: &[Key<Agent>] = &[
     key("service.access.cors-preflight", "true|false", "false")
         .help("Pass CORS preflight requests to the service without a password, login or link")
         .set(|a, text| a.access.set("cors-preflight", text)),
+    key("service.access.shared-cache", "true|false", "false")
+        .help("Let a CDN cache responses although service.access.networks restricts the clients")
+        .set(|a, text| a.access.set("shared-cache", text)),
 ];
 
 /// Keys for the agent's tunnels.

@@ -294,6 +294,7 @@ pub(super) const HTTP_KEYS: &[&str] = &[
     "service.access.link-lifetime",
     "service.access.public-paths",
     "service.access.cors-preflight",
+    "service.access.shared-cache",
     "access-log.query",
 ];
 

@@ -233,8 +233,8 @@ impl Row for Rule {
             Some(Value::Array(all)) => all.iter().filter_map(Value::as_str).collect(),
             Some(Value::String(one)) => vec![one.as_str()],
             Some(Value::Bool(true)) if *key == "cors-preflight" => vec!["CORS preflights"],
-            Some(Value::Bool(true)) if *key == "inherit" => vec!["true"],
-            Some(Value::Bool(true)) => vec!["passthrough"],
+            Some(Value::Bool(true)) if *key == "passthrough" => vec!["passthrough"],
+            Some(Value::Bool(true)) => vec!["true"],
             _ if inherits && ["access", "networks", "methods", "paths"].contains(key) => {
                 vec!["inherited"]
             }

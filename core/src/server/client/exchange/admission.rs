@@ -188,6 +188,11 @@ impl Exchange {
         } else {
             admission.http_credentials(rule, endpoint, head, known)?
         };
+        // A session counts without a rule, because the agent may require it.
+        self.request.is_restricted =
+            !matches!(credentials, Credentials::NotRequired | Credentials::Preflight)
+                || self.session().is_some()
+                || rule.is_some_and(EffectiveRule::has_private_allowlist);
         match credentials {
             Credentials::NotRequired => {}
             Credentials::Preflight => {

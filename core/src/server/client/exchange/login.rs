@@ -7,7 +7,6 @@ use crate::access::login::{AllowList, cookie, wire};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
-use crate::interface::host::Port;
 use crate::protocols::head::{Fields, ResponseHead};
 use crate::proxy::error_page::escape_html;
 use crate::server::admit::{LoginRoute, Visitor};
@@ -204,12 +203,6 @@ impl Exchange {
         head: &mut ResponseHead,
     ) -> bool {
         cookie::strip_response(&mut head.fields);
-        // A cache recognizes neither a session nor `X-Pico-Authorization` as credentials.
-        let replaces_login =
-            self.request.token.is_some() && !client.config.token_ports.contains(&Port::Proxy);
-        if (replaces_login || self.session().is_some()) && !head.status.is_informational() {
-            cookie::disable_shared_caching(&mut head.fields);
-        }
         let Some(login) = &self.request.login else { return false };
         let (session, can_redirect) =
             (login.session().cloned(), login.visitor.login_request.is_some());

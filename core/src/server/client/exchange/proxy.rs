@@ -2,6 +2,7 @@
 
 use super::admission::{CallKind, UnadmittedCall};
 use super::{Exchange, InFlight};
+use crate::access::caching::disable_shared_caching;
 use crate::access::endpoints::preflight::strip_preflight_response;
 use crate::basics::machine::next_action;
 use crate::basics::prelude::*;
@@ -192,6 +193,9 @@ impl Exchange {
         };
         if let StreamEvent::Response { head, .. } = &mut event {
             forward::rewrite_response(head, &client.config);
+            if self.request.is_restricted {
+                disable_shared_caching(head);
+            }
             let fields = &head.fields;
             self.request.can_end_with_grpc_status = self.request.grpc
                 && http2::is_grpc(fields)

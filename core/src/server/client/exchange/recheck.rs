@@ -29,6 +29,7 @@ impl Exchange {
         let rule = client.admission.snapshot.rules.of(&key.id);
         let rule = rule.as_ref();
         let Err(cause) = admitted.recheck(rule, self.recheck_context(client, rule)) else {
+            self.request.is_restricted |= rule.is_some_and(EffectiveRule::has_private_allowlist);
             return false;
         };
         let endpoint = key.id.clone();
