@@ -1905,8 +1905,8 @@
   killed-by: { tests: [server::login, simulator::login] }
 - name: ticket-is-sent-to-the-host-of-another-endpoint
   file: core/src/server/login/site.rs
-  find: is_plain && owner == *endpoint
-  replace: is_plain || owner == *endpoint
+  find: ".contains(host);"
+  replace: ".contains(host) || true;"
   killed-by: { tests: [server::login] }
 - name: ticket-works-in-any-browser
   file: core/src/server/login/flow.rs
@@ -2449,6 +2449,11 @@
   find: "!overrides_cache_control(name)"
   replace: "!overrides_cache_control(name) || true"
   killed-by: { tests: [server::caching] }
+- name: wildcard-endpoint-receives-any-host
+  file: core/src/routing/own_hosts.rs
+  find: ".filter(|host| self.contains(host))"
+  replace: ""
+  killed-by: { tests: [server::wildcards] }
 - name: port-in-use-is-not-retried
   file: core/src/server/worker/public_ports.rs
   find: "if error.is_some() {"

@@ -111,6 +111,16 @@ impl Hosts {
         all.filter(move |name| self.find_in_file(name).is_none_or(|holder| holder == endpoint))
     }
 
+    /// Returns whether an endpoint has a managed wildcard domain.
+    pub(crate) fn has_managed_wildcard(&self, endpoint: &EndpointId) -> bool {
+        !self.managed.wildcards.is_empty()
+            && self
+                .managed
+                .names_by_endpoint
+                .get(endpoint.as_str())
+                .is_some_and(|names| names.iter().any(|name| name.starts_with('*')))
+    }
+
     /// Returns the endpoint for `host`, ignoring any port.
     pub(crate) fn find(&self, host: &[u8]) -> Option<&EndpointId> {
         let has_file = !(self.file.exact.is_empty() && self.file.wildcards.is_empty());

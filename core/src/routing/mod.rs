@@ -74,6 +74,7 @@ mod fast_failures;
 mod hosts;
 pub(crate) mod key;
 pub(crate) mod outliers;
+pub(crate) mod own_hosts;
 mod peers;
 mod public_url;
 pub(crate) mod routes;

@@ -3,7 +3,7 @@
 
 use crate::server::cluster_queries::settings;
 use crate::server::domains::{alias, call_as, failed_lookup, lookups, resolve, to};
-use crate::server::kit::Rig;
+use crate::server::kit::{Agent, Rig};
 use crate::server::management_kit::{call, managed, ok};
 use pico_core::host::{Address, Port};
 use pico_core::internal::certificates::{AcmeReport, CertificateUpdate, Row};
@@ -89,6 +89,39 @@ fn wildcard_matches_one_label_and_yields_to_exact_names_and_to_the_server() {
     assert!(leads(rig, "a.home.pico.example.org", "acme"));
     let below = ok(rig, "GET /domains/*.acme.pico.example.org", "");
     assert_eq!(missing(&below)[1], "acme.pico.example.org", "{below}");
+}
+
+#[test]
+fn endpoint_with_a_wildcard_receives_only_its_own_hosts() {
+    const OWN: &str = "acme.pico.example.org";
+    const GIT: &str = "Git.home.example.org:8443";
+    const SELECT: &str = "x-pico-endpoint: acme";
+    let rig = &mut managed(node(true).reconfigured(|config| {
+        config.trusted_proxies = vec!["192.0.2.0/24".parse().unwrap()];
+    }));
+    ok(rig, PUT, &to("acme"));
+    ok(rig, "PUT /domains/admin.home.example.org", &to("bob"));
+    let mut agent = Agent::online(rig, 0, "acme");
+    for (target, host, header, expected) in [
+        ("/", GIT, SELECT, GIT),
+        ("/", GIT, "x-forwarded-host: nas.lan", GIT),
+        ("/", "nas.lan", SELECT, OWN),
+        ("/", "10.0.0.1", SELECT, OWN),
+        ("/", "admin.home.example.org", SELECT, OWN),
+        ("/", "a.b.home.example.org", SELECT, OWN),
+        ("/", "%61dmin.home.example.org", SELECT, OWN),
+        ("/", "acme.lan", "accept: */*", OWN),
+        ("http://nas.lan/", GIT, SELECT, OWN),
+    ] {
+        rig.ask(0, &format!("GET {target} HTTP/1.1\r\nhost: {host}\r\n{header}\r\n\r\n"));
+        let (_, head) = agent.called(rig);
+        for name in ["host", "x-forwarded-host"] {
+            assert!(head.fields.all(name).eq([expected.as_bytes()]), "{host}: {head:?}");
+        }
+    }
+    let mut without_wildcard = Agent::online(rig, 0, "bob");
+    rig.ask(0, "GET / HTTP/1.1\r\nhost: bob.lan\r\n\r\n");
+    assert_eq!(without_wildcard.called(rig).1.fields.get("host"), Some(&b"bob.lan"[..]));
 }
 
 #[test]

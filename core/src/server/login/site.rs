@@ -4,6 +4,7 @@ use crate::basics::prelude::*;
 use crate::basics::varint::{self, Cursor};
 use crate::protocols::head::RequestHead;
 use crate::proxy::error_page::is_navigation;
+use crate::routing::own_hosts::OwnHosts;
 use crate::routing::{EndpointId, Hosts, PublicUrl, host_name, host_of};
 use http::Method;
 
@@ -27,13 +28,11 @@ impl Site {
         public: &PublicUrl,
         hosts: &Hosts,
     ) -> Option<Self> {
-        let name = host_name(host_of(head).ok()?)?;
-        let is_plain =
-            name.iter().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(byte));
-        let owner = hosts.find(name).cloned().or_else(|| public.endpoint(name)?.ok())?;
+        let host = host_of(head).ok()?;
+        let name = host_name(host)?;
+        let is_own = OwnHosts { endpoint, hosts, public: Some(public) }.contains(host);
         let name = core::str::from_utf8(name).ok()?.to_ascii_lowercase();
-        (is_plain && owner == *endpoint)
-            .then(|| Self { origin: public.origin(&name), endpoint: owner })
+        is_own.then(|| Self { origin: public.origin(&name), endpoint: endpoint.clone() })
     }
 
     pub(crate) fn is_secure(&self) -> bool {

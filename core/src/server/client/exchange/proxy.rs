@@ -13,6 +13,7 @@ use crate::protocols::http2;
 use crate::protocols::rpc::{Reset, StreamEvent};
 use crate::proxy::call::{self, ResponseProgress, RoutingResult};
 use crate::proxy::local_response;
+use crate::routing::own_hosts::OwnHosts;
 use crate::routing::{Protocol, RouteKey};
 use crate::server::access::Access;
 use crate::server::client::Client;
@@ -65,6 +66,11 @@ impl Exchange {
         let is_exclusive = !context.is_trusted_proxy && version != Version::HTTP_2;
         client.uses_connection_auth |= is_exclusive && rules::uses_connection_auth(&head.fields);
         forward::rewrite_request(&mut head, &context);
+        let hosts = &client.admission.snapshot.rules.hosts;
+        if hosts.has_managed_wildcard(&endpoint) {
+            let public = client.config.public_url.as_ref();
+            OwnHosts { endpoint: &endpoint, hosts, public }.replace_foreign_hosts(&mut head.fields);
+        }
         if client.uses_connection_auth {
             let connection = forward::generate_request_id(!client.request_id_salt);
             head.fields.push(rules::CONNECTION_ID_HEADER.as_bytes(), connection.as_bytes());
