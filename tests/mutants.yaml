@@ -1794,8 +1794,8 @@
   killed-by: { tests: [server::scopes] }
 - name: tenant-api-is-served-at-every-host
   file: core/src/server/client/exchange/api.rs
-  find: "(head) == Err(Reason::MissingEndpoint)"
-  replace: "(head) != Err(Reason::Internal)"
+  find: "by_name == Err(Reason::MissingEndpoint)"
+  replace: "by_name != Err(Reason::Internal)"
   killed-by: { tests: [server::scopes] }
 - name: history-of-a-deleted-tenant-returns
   file: core/src/cluster/history/store.rs
@@ -2454,6 +2454,11 @@
   find: ".filter(|host| self.contains(host))"
   replace: ""
   killed-by: { tests: [server::wildcards] }
+- name: site-receives-the-api
+  file: core/src/server/client/exchange/api.rs
+  find: "&Hosts::default()"
+  replace: "&Hosts::clone(&self.admission.snapshot.rules.hosts)"
+  killed-by: { tests: [server::scopes] }
 - name: port-in-use-is-not-retried
   file: core/src/server/worker/public_ports.rs
   find: "if error.is_some() {"

@@ -354,6 +354,33 @@ fn api_is_served_only_if_enabled_and_at_hosts_without_an_endpoint() {
     assert!(!is_served(&mut rig.reconfigured(|config| config.tenant_api = false), "pico.test"));
 }
 
+#[test]
+fn site_on_the_servers_domain_receives_no_api_requests_and_has_no_dashboard() {
+    for (has_api, statuses) in [(true, ["401", "200", "404", "404"]), (false, ["400"; 4])] {
+        let rig = &mut managed(node().reconfigured(|config| config.tenant_api = has_api));
+        ok(rig, "PUT /domains/pico.test", r#"{"endpoint": "web"}"#);
+        let mut agent = Agent::online(rig, 0, "web");
+        for (path, status) in ["rules", "openapi.json", "?a", "page.js"].into_iter().zip(statuses) {
+            let client =
+                rig.ask(0, &format!("HEAD {API}/{path} HTTP/1.1\r\nhost: Pico.test.:443\r\n\r\n"));
+            assert_eq!(rig.text(client).get(9..12), Some(status), "{path}");
+        }
+        rig.ask(0, "GET /blog HTTP/1.1\r\nhost: pico.test\r\n\r\n");
+        assert_eq!(agent.called(rig).1.target(), b"/blog");
+    }
+}
+
+#[test]
+fn managed_rule_does_not_pass_the_servers_domain_through() {
+    let rig = &mut node();
+    ok(rig, "PUT /domains/pico.test", r#"{"endpoint": "web"}"#);
+    ok(rig, "PUT /rules/web", r#"{"passthrough": true}"#);
+    let public = PublicUrl::parse("https://*.pico.test");
+    let passes =
+        |name| rig.node.snapshot().rules.select_passthrough(public.as_ref(), name).is_some();
+    assert_eq!(["web.pico.test", "Pico.test.", "pico.test:80"].map(passes), [true, false, false]);
+}
+
 /// Encodes the headers of an HTTP/2 request for the API.
 fn http2_request(stream: u32, method: &str, path: &str, token: &str) -> Vec<u8> {
     let (path, token) = (format!("{API}{path}"), format!("Bearer {token}"));

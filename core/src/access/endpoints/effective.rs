@@ -150,6 +150,10 @@ impl<'a> EffectiveRule<'a> {
         self.passthrough
     }
 
+    pub(super) fn is_passthrough_by_file(&self) -> bool {
+        self.layers().any(|layer| layer.is_from_file() && layer.rule.passthrough)
+    }
+
     /// Returns whether a rule restricts methods or paths, which only HTTP requests have.
     pub fn needs_http(&self) -> bool {
         self.applied_layers().any(|layer| layer.rule.needs_http())

@@ -10,7 +10,7 @@ use crate::basics::port::Port;
 use crate::basics::prelude::*;
 use crate::basics::shared_map::SharedMap;
 use crate::protocols::protection::Restriction;
-use crate::routing::{EndpointId, Hosts, PublicUrl, endpoint_by_name};
+use crate::routing::{EndpointId, Hosts, PublicUrl, endpoint_by_name, host_name};
 use ipnet::IpNet;
 
 /// The access rules and custom domains of a node. Clones share their data.
@@ -268,7 +268,15 @@ impl Rules {
     #[doc(hidden)]
     pub fn select_passthrough(&self, public: Option<&PublicUrl>, name: &str) -> Option<EndpointId> {
         let endpoint = endpoint_by_name(&self.hosts, public, name.as_bytes()).ok();
-        endpoint.filter(|endpoint| endpoint.is_public() && self.is_passthrough(endpoint))
+        let endpoint =
+            endpoint.filter(|endpoint| endpoint.is_public() && self.is_passthrough(endpoint))?;
+        // Agents and commands send their tokens to the server's own domain. A tenant can change a
+        // managed rule, so only the file can give away the connections for that name.
+        let is_servers = public
+            .zip(host_name(name.as_bytes()))
+            .is_some_and(|(public, name)| name.eq_ignore_ascii_case(public.bare_host().as_bytes()));
+        let is_in_file = || self.of(&endpoint).is_some_and(|rule| rule.is_passthrough_by_file());
+        (!is_servers || is_in_file()).then_some(endpoint)
     }
 
     /// Iterates over the file's custom domains without a wildcard, and their endpoints.

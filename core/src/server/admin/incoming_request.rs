@@ -60,6 +60,12 @@ impl IncomingRequest {
         Self { port, request, body: BytesMut::new(), body_max, state: State::New }
     }
 
+    /// Returns whether the request is for a file of the dashboard.
+    pub(in crate::server) fn is_for_dashboard(&self) -> bool {
+        let Ok(Route::Page(page)) = route(&self.request.head, None) else { return false };
+        !matches!(page, AdminPage::OpenApi)
+    }
+
     /// Returns the first step.
     pub(in crate::server) fn start(
         &mut self,

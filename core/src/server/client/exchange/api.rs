@@ -11,7 +11,9 @@ use crate::protocols::http1::server::Request;
 use crate::protocols::rpc::StreamEvent;
 use crate::proxy::call;
 use crate::proxy::local_response::{self, Reply};
+use crate::routing::{Hosts, endpoint_by_host};
 use crate::server::admin::{IncomingRequest, NextStep};
+use crate::server::admit::Refusal;
 use crate::server::check::{Check, Decision};
 use crate::server::client::Client;
 use crate::server::connection::Action;
@@ -21,14 +23,18 @@ impl Client {
     /// Returns whether a request is for the API.
     #[inline]
     pub(super) fn is_api_request(&self, head: &RequestHead) -> bool {
-        self.admission.config.tenant_api && head.target().starts_with(PATH) && self.serves_api(head)
+        head.target().starts_with(PATH) && self.reserves_api_paths(head)
     }
 
-    /// A service's scripts could read the dashboard's token, so the host must select no endpoint.
+    /// Commands send their credentials to the server's own hosts, so a site that has one of those
+    /// as its custom domain must not receive the API's paths, even if the API is disabled.
     #[cold]
-    fn serves_api(&self, head: &RequestHead) -> bool {
-        // With the endpoint header, a service could put its own dashboard into a cache in front of the node.
-        self.admission.endpoint_by_host(head) == Err(Reason::MissingEndpoint)
+    fn reserves_api_paths(&self, head: &RequestHead) -> bool {
+        // With the endpoint header, a service could put its own dashboard into a cache in front of
+        // the node.
+        let by_name = endpoint_by_host(&Hosts::default(), self.config.public_url.as_ref(), head);
+        by_name == Err(Reason::MissingEndpoint)
+            && (self.config.tenant_api || !self.config.selects_by_header(&head.fields))
             && matches!(head.target().get(PATH.len()), None | Some(b'/'))
             && self.redirect_port.is_none()
     }
@@ -53,14 +59,25 @@ impl Exchange {
             return ConnectionReuse::OverLimit;
         }
         let next = match head.target().strip_prefix(PATH).unwrap_or_default() {
+            _ if !client.config.tenant_api => {
+                LocalRequest::Refuse(Refusal::Plain(Reason::MissingEndpoint))
+            }
             // The dashboard's URLs are relative to the directory.
             b"" => LocalRequest::Respond(local_response::redirect(308, b"api/")),
             rest => {
                 let head = RequestHead::new(head.method.clone(), rest, head.fields.clone());
-                LocalRequest::Api(Box::new(IncomingRequest::new(
-                    Port::Proxy,
-                    Request { head, ..*request },
-                )))
+                let intake = IncomingRequest::new(Port::Proxy, Request { head, ..*request });
+                // A site's scripts could read the token of a dashboard with the same origin.
+                if intake.is_for_dashboard()
+                    && client.admission.endpoint_by_host(&request.head).is_ok()
+                {
+                    LocalRequest::Refuse(Refusal::WithMessage(
+                        Reason::NotFound,
+                        NO_DASHBOARD_MESSAGE,
+                    ))
+                } else {
+                    LocalRequest::Api(Box::new(intake))
+                }
             }
         };
         self.charge_rate_limit(client, &head.fields, next);
@@ -154,5 +171,7 @@ impl Exchange {
 
 /// The path under which the proxy port serves the API.
 const PATH: &[u8] = b"/pico/v1/api";
+const NO_DASHBOARD_MESSAGE: &str =
+    "the dashboard is not available on a host that also serves a site; use pico status";
 /// The size up to which a response does not count toward the connection's limit on pages.
 const SMALL_RESPONSE_BYTES: usize = 4 << 10;
