@@ -282,7 +282,7 @@ fn added_restriction_takes_effect_and_admits_nobody_new() {
             }
             effective_steps += usize::from(after != before);
             for [endpoint, ..] in after.into_iter().filter(|probe| violates(*probe, key, value)) {
-                // Only a rule without `inherit` makes an exception, and never from an inherited ban.
+                // Only a rule without `inherit` makes an exception, never from an inherited ban.
                 let (status, own) = call(rig, &format!("GET /rules/{endpoint}"), "");
                 let is_exception = rule["inherit"].is_null()
                     || status == 200 && own["inherit"].is_null() && key != "deny-networks";

@@ -284,8 +284,8 @@ impl RuleKeys {
         }
     }
 
-    /// Returns whether both versions leave the same decisions to a wider rule. Otherwise they cannot
-    /// be merged, because that rule can have any restriction and any grant.
+    /// Returns whether both versions leave the same decisions to a wider rule. Otherwise they
+    /// cannot be merged, because that rule can have any restriction and any grant.
     fn inherits_like(&self, other: &Self) -> bool {
         let inherits = |keys: &Self| keys.inheritance() != Inheritance::Off;
         if !inherits(self) || !inherits(other) {

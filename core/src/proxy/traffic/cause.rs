@@ -105,7 +105,7 @@ impl Cause {
             Reason::Internal => "Check the logs of the node and the agent.",
             Reason::Unauthenticated => "Give the client a valid token or password.",
             Reason::Forbidden | Reason::NotFound | Reason::MethodNotAllowed => {
-                "Check the rule that refused the request (pico rule show, or proxy.endpoints-file), \
+                "Check the refusing rule (pico rule show, or proxy.endpoints-file), \
                  or else the client's token. For a browser user, find \"login denied\" in the log."
             }
             Reason::QuotaExceeded => "Make the client slow down, or raise the quota.",

@@ -122,7 +122,7 @@ pub(super) fn warn_about_lockouts(
         join_names(keys.iter().filter(|key| is_locked(key)).map(|key| key.id.as_str()))
     {
         let text = format!(
-            "the owner is now locked out of the private TCP endpoints {names}, because pico forward \
+            "the owner is locked out of the private TCP endpoints {names}, because pico forward \
              cannot pass a password, methods or paths; give each a rule without these keys and \
              without inherit (pico rule set NAME --unset inherit)"
         );
@@ -171,7 +171,7 @@ const NOT_INHERITED_MESSAGE: &str = "this rule is not combined with other rules,
 const CANNOT_INHERIT_MESSAGE: &str = "nothing was changed: a node older than 0.1.5 cannot combine \
     this rule with other rules; upgrade the node, or set inherit to false (--unset inherit)";
 const STARTS_INHERITING_MESSAGE: &str = "nothing was changed: a rule with only a denylist would \
-    inherit the access of the wider rule; set inherit to accept that, or also set access or networks";
+    inherit the wider rule's access; set inherit to accept that, or also set access or networks";
 const STILL_OVERRIDDEN_MESSAGE: &str = "nothing was changed: the server's endpoints file overrides \
     this rule; review the rule's access, and set inherit to apply both";
 const PUBLIC_IN_FILE_MESSAGE: &str = "nothing was changed: the endpoint would stay public, because \

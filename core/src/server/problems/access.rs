@@ -149,11 +149,11 @@ fn add_endpoints(list: &mut List, problem: &Problem, keys: impl Iterator<Item = 
 
 /// The maximum number of endpoints that are counted for one problem of replicas.
 const KEYS_MAX: usize = 1_000;
-const REPLICA_HINT: &str = "stop the other agent (see pico status agents), give all agents the same \
+const REPLICA_HINT: &str = "stop the other agent (pico status agents), give all agents the same \
     restrictions and version, or move the restrictions to the server with pico rule set";
-const BLOCKED_HINT: &str = "see pico rule list: TCP cannot pass methods or paths, a private endpoint \
-    no password, UDP no credentials, and HTTP no TLS passthrough; at security level 2, TCP needs \
-    upstream.auth or a rule with access";
+const BLOCKED_HINT: &str = "see pico rule list: TCP cannot pass methods or paths, a private \
+    endpoint no password, UDP no credentials, and HTTP no TLS passthrough; at security level 2, \
+    TCP needs upstream.auth or a rule with access";
 const NO_INHERIT_MESSAGE: &str = "the node cannot enforce rules with inherit: it refuses their \
     clients or, where another rule takes precedence, admits them to its own agents unchecked";
 const NO_LEVEL_MESSAGE: &str = "the node cannot enforce security level 2: its own TCP agents are \

@@ -7,7 +7,7 @@ use crate::routing::{RouteKey, Target};
 use crate::server::control_plane::ControlPlane;
 use serde::{Deserialize, Serialize};
 
-/// The restrictions that all agents of a group have, and that any has, as the bits of ACCESS frames.
+/// The restrictions that all agents of a group have, and that any has, as bits of ACCESS frames.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 pub(in crate::server) struct AgentRestrictions {
     all: u16,
@@ -32,7 +32,7 @@ impl AgentRestrictions {
     }
 }
 
-/// The restrictions of the agents at one node, or at several. Nodes are named by their instance IDs.
+/// The restrictions of the agents at one node, or at several. Nodes are named by instance ID.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub(in crate::server) struct AgentAccess {
@@ -76,7 +76,7 @@ impl AgentAccess {
         agents.reduce(AgentRestrictions::merge).unwrap_or_default()
     }
 
-    /// Iterates over the endpoints whose known agents differ in one of these `kinds` of restriction.
+    /// Iterates over the endpoints whose known agents differ in one of the `kinds` of restriction.
     pub(in crate::server) fn differing(
         &self,
         node: &ControlPlane,
