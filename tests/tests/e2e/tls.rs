@@ -4,7 +4,7 @@
 
 use crate::kit::{Authority, Pair};
 use pico_sim::e2e::{
-    Agent, Check, Client, Head, PATIENCE, Pattern, Runtime, Server, Service, Upgrades,
+    Agent, Check, Client, Head, PATIENCE, Pattern, Runtime, Server, Service, Upgrades, until,
 };
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::pki_types::ServerName;
@@ -24,6 +24,7 @@ pico_sim::once!(
     certificate_reload_keeps_existing_connections_open,
     failed_certificate_reload_keeps_the_old_certificate,
     client_certificates_are_verified_and_forwarded,
+    revoking_a_client_certificate_closes_only_its_connections,
     stalled_handshakes_do_not_lock_out_other_clients,
     drain_waits_for_a_pending_handshake,
     certificate_file_errors_are_reported_without_key_material,
@@ -229,6 +230,26 @@ fn failed_certificate_reload_keeps_the_old_certificate(on: &'static Runtime) {
     });
     assert!(why.contains("no private key matches"), "{why}");
     assert_eq!(shown(&rig.connect()), before);
+}
+
+fn revoking_a_client_certificate_closes_only_its_connections(on: &'static Runtime) {
+    let clients = Authority::new("clients");
+    let pairs = [clients.issue(&["stays"]), clients.issue(&["leaves"])];
+    let ca = file(on, "revoking-ca.pem", &clients.pem);
+    let list = file(on, "revoking.crl", &clients.revoke(&[]));
+    let flags = ["--proxy.tls.client-ca", path(&ca), "--proxy.tls.crl", path(&list)];
+    let mut rig = Rig::start(on, "revoking", &flags);
+    let [mut stays, mut leaves] = pairs.each_ref().map(|pair| {
+        let mut tls = connect(rig.server.proxy, client(&rig.ca, Some(pair)), "localhost").unwrap();
+        assert_eq!(call(&mut tls).unwrap(), "service");
+        tls
+    });
+    std::fs::write(&list, clients.revoke(&[&pairs[1]])).unwrap();
+    #[cfg(unix)]
+    rig.server.process.hang_up();
+    rig.server.process.wait_for("the reload", |line| line.contains("are used").then_some(()));
+    until("the connection is closed", || call(&mut leaves).is_err());
+    assert_eq!(call(&mut stays).unwrap(), "service");
 }
 
 fn client_certificates_are_verified_and_forwarded(on: &'static Runtime) {

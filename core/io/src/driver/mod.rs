@@ -10,6 +10,7 @@
 //! as concurrency rises.
 
 mod acceptor;
+mod client_certificates;
 pub mod connection;
 mod connection_balancer;
 mod datagrams;

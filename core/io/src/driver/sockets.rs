@@ -12,6 +12,7 @@ mod tests;
 
 use super::LogSink;
 use super::acceptor::Acceptor;
+use super::client_certificates::ClientCertificateMonitor;
 use super::connection::{Connection, Socket};
 use super::datagrams::Datagrams;
 use super::delayed_resets::DelayedResets;
@@ -63,6 +64,7 @@ pub(crate) struct Sockets<P: Platform, L> {
     connections: ConnMap<Connection<P>>,
     disconnect_monitor: DisconnectMonitor,
     network_monitor: NetworkMonitor,
+    certificate_monitor: ClientCertificateMonitor,
     user_timeouts: UserTimeoutUpdater,
     delayed_resets: DelayedResets<P::Stream>,
     transports: TransportFactory,
@@ -107,6 +109,7 @@ impl<P: Platform, L> Sockets<P, L> {
             connections: ConnMap::new(),
             disconnect_monitor: DisconnectMonitor::default(),
             network_monitor: NetworkMonitor::default(),
+            certificate_monitor: ClientCertificateMonitor::new(&transports),
             user_timeouts: UserTimeoutUpdater::default(),
             delayed_resets: DelayedResets::new(),
             transports,
@@ -144,6 +147,10 @@ impl<P: Platform, L> Sockets<P, L> {
         if self.disconnect_monitor.deadline().is_some_and(|due| due <= now) {
             self.report_disconnects();
         }
+        if self.certificate_monitor.deadline().is_some_and(|due| due <= now) {
+            let refused = self.certificate_monitor.poll(now, &self.transports, &self.connections);
+            self.drop_connections(refused);
+        }
         if self.network_monitor.deadline().is_some_and(|due| due <= now)
             && self.network_monitor.poll_changed(now)
             && let Some(message) = host.notice(Notice::NetworkChanged)
@@ -179,6 +186,7 @@ impl<P: Platform, L> Sockets<P, L> {
         retries
             .chain(self.public_ports.deadline())
             .chain(self.handshakes.deadline())
+            .chain(self.certificate_monitor.deadline())
             .chain(polls)
             .min()
     }
@@ -246,7 +254,7 @@ impl<P: Platform, L> Sockets<P, L> {
         let (address, endpoint) = (change.address, change.endpoint.clone());
         let result = if change.protocol == Protocol::Udp {
             let flows = self.udp.ports.close(|it| it.port() == address.port());
-            self.close_flows(flows);
+            self.drop_connections(flows);
             endpoint.map_or(Ok(()), |endpoint| {
                 let (socket, limits) = (PublicSocket::bind(address)?, change.flow_limits);
                 self.udp.ports.open(UdpPort { socket, endpoint, limits })
@@ -272,7 +280,7 @@ impl<P: Platform, L> Sockets<P, L> {
         let wake = |conn| self.scheduler.wake(Token::Read(conn));
         let (opened, stop) = self.udp.receive(index, &mut self.ids, wake);
         for NewFlow { conn, peer, info, evicted } in opened {
-            self.close_flows(evicted);
+            self.drop_connections(evicted);
             let (port, notice) = (Port::Proxy, Notice::Accepting { conn, info: Box::new(info) });
             self.add_connection(conn, Socket::UdpFlow(conn), Channel::for_udp_flow(port, peer));
             host.notice(notice)
@@ -283,8 +291,8 @@ impl<P: Platform, L> Sockets<P, L> {
         stop
     }
 
-    fn close_flows(&mut self, flows: impl IntoIterator<Item = ConnId>) {
-        for conn in flows {
+    fn drop_connections(&mut self, conns: impl IntoIterator<Item = ConnId>) {
+        for conn in conns {
             self.scheduler.push_input(Input::Lost { conn, fault: Fault::Reset });
             self.remove_connection(conn);
         }
@@ -527,7 +535,7 @@ impl<P: Platform, H: Host> Driver<H> for Sockets<P, H::Letter> {
             Action::Unlisten(port) => {
                 if port == Port::Proxy {
                     let flows = self.udp.ports.close(|_| true);
-                    self.close_flows(flows);
+                    self.drop_connections(flows);
                     self.public_ports
                         .drain()
                         .into_iter()

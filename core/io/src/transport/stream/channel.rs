@@ -11,6 +11,7 @@ use pico_core::host::{ConnectionInfo, Fault, HandshakeFailure, Input, Notice, Po
 use pico_core::id::ConnId;
 use pico_core::internal::client_hello::ParseResult;
 use pico_core::log_event::{HandshakeError, ProxyError};
+use rustls::pki_types::CertificateDer;
 use std::collections::VecDeque;
 use std::mem;
 use std::net::SocketAddr;
@@ -425,6 +426,11 @@ impl Channel {
     /// Returns whether the transport session has received any bytes.
     pub const fn has_read(&self) -> bool {
         self.has_read
+    }
+
+    /// Returns the certificates that a TLS client has presented, starting with its own.
+    pub(crate) fn client_chain(&self) -> &[CertificateDer<'static>] {
+        if let Transport::Tls(tls) = &self.transport { tls.client_chain() } else { &[] }
     }
 
     /// Returns whether the transport is TLS.

@@ -22,7 +22,7 @@ pub use noise::Noise;
 pub(crate) use preface::{PlainHttp, Preface};
 pub use tls::Tls;
 
-use super::tls::{Profile, TlsPort};
+use super::tls::{ClientVerifier, Profile, TlsPort};
 use bytes::{Bytes, BytesMut};
 use pico_core::gossip::Keyring;
 use pico_core::host::{self, Port};
@@ -273,6 +273,11 @@ impl TransportFactory {
             return self.accept(port, peer);
         };
         Channel::with_prefaces(Origin::Accepted(port, peer), Transport::Plain, prefaces.clone())
+    }
+
+    /// Iterates over the ports that verify client certificates, with their current verifiers.
+    pub(crate) fn client_verifiers(&self) -> impl Iterator<Item = (Port, Arc<ClientVerifier>)> {
+        self.tls_ports.iter().filter_map(|tls| Some((tls.port(), tls.client_verifier()?)))
     }
 
     pub(crate) fn accepts_plain(&self, port: Port) -> bool {

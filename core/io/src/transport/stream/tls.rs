@@ -10,7 +10,7 @@ use pico_core::Outbox;
 use pico_core::internal::client_hello::{self, ParseResult};
 use pico_core::log_event::{HandshakeError, TlsError};
 use rustls::client::UnbufferedClientConnection;
-use rustls::pki_types::ServerName;
+use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::server::UnbufferedServerConnection;
 use rustls::unbuffered::{
     ConnectionState, EncodeError, EncodeTlsData, EncryptError, UnbufferedStatus, WriteTraffic,
@@ -296,8 +296,12 @@ impl Tls {
 
     /// Returns the client's leaf certificate, if the client presented one.
     fn client_certificate(&self) -> Option<Bytes> {
-        let Side::Server(server) = &self.side else { return None };
-        server.peer_certificates()?.first().map(|leaf| Bytes::copy_from_slice(leaf))
+        self.client_chain().first().map(|leaf| Bytes::copy_from_slice(leaf))
+    }
+
+    pub(super) fn client_chain(&self) -> &[CertificateDer<'static>] {
+        let Side::Server(server) = &self.side else { return &[] };
+        server.peer_certificates().unwrap_or_default()
     }
 
     /// Fails the session and stores the error, because rustls reports an error only once.

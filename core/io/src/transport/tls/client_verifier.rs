@@ -3,6 +3,7 @@
 use super::crl::Crls;
 use super::provider;
 use super::rejection::attribute_to_unsupported_key;
+use crate::sys::clock::Clock;
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
@@ -13,11 +14,12 @@ use rustls::{
 };
 use std::iter::once;
 use std::sync::Arc;
+use std::time::Duration;
 use webpki::{Cert, EndEntityCert, KeyUsage, VerifiedPath, spki_for_anchor};
 
 /// Accepts a client that has a chain to a trusted CA in which no certificate is revoked.
 #[derive(Debug)]
-pub(super) struct ClientVerifier {
+pub(crate) struct ClientVerifier {
     /// Checks everything except revocation.
     chain_verifier: Arc<dyn ClientCertVerifier>,
     roots: Arc<RootCertStore>,
@@ -42,6 +44,18 @@ impl ClientVerifier {
             chains = chains.allow_unauthenticated();
         }
         Some(Self { chain_verifier: chains.build().ok()?, roots, crls })
+    }
+
+    /// Returns whether an open connection with this chain may continue. The expiry of a certificate
+    /// does not count, because a client cannot present the renewed one on that connection.
+    pub(crate) fn still_accepts(&self, chain: &[CertificateDer<'_>]) -> bool {
+        let Some((leaf, intermediates)) = chain.split_first() else { return true };
+        let now = Clock::unix_now();
+        let ends = chain.iter().filter_map(super::validity).map(|(_, end)| end);
+        [now].into_iter().chain(ends.filter(|end| *end < now)).any(|seconds| {
+            let time = UnixTime::since_unix_epoch(Duration::from_secs(seconds));
+            self.verify_client_cert(leaf, intermediates, time).is_ok()
+        })
     }
 
     fn check_path(&self, path: &VerifiedPath<'_>) -> Result<(), webpki::Error> {
@@ -128,7 +142,6 @@ mod tests {
         CrlIssuingDistributionPoint, DnType, IsCa, Issuer, KeyIdMethod, KeyPair, RevokedCertParams,
         date_time_ymd,
     };
-    use std::time::Duration;
 
     /// A certificate that can also issue certificates and CRLs.
     struct Holder(CertificateDer<'static>, Issuer<'static, KeyPair>);

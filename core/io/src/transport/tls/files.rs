@@ -48,6 +48,7 @@ pub(super) type Managed = Option<Arc<ManagedCertificates>>;
 /// The result of loading a port's TLS files.
 pub(super) struct LoadedConfig {
     pub(super) config: Arc<ServerConfig>,
+    pub(super) client_verifier: Option<Arc<ClientVerifier>>,
     /// Each certificate's file and summary.
     pub(super) files: Vec<(PathBuf, pair::CertificateSummary)>,
 }
@@ -55,7 +56,7 @@ pub(super) struct LoadedConfig {
 impl LoadedConfig {
     /// Wraps a configuration that was not loaded from files.
     pub(super) fn from_config(config: Arc<ServerConfig>) -> Arc<Self> {
-        Arc::new(Self { config, files: Vec::new() })
+        Arc::new(Self { config, client_verifier: None, files: Vec::new() })
     }
 }
 
@@ -194,15 +195,16 @@ impl Files {
             ClientVerifier::new(cas, crls, self.client_auth == OPTIONAL_CLIENT_AUTH)
                 .ok_or_else(|| vec![file_error(CLIENT_CA, file, ALL_REVOKED)])
         });
-        self.build_server_config(SniResolver { files: pairs, managed }, verifier.transpose()?)
-            .map(|config| LoadedConfig { config: Arc::new(config), files })
+        let client_verifier = verifier.transpose()?.map(Arc::new);
+        self.build_server_config(SniResolver { files: pairs, managed }, client_verifier.clone())
+            .map(|config| LoadedConfig { config: Arc::new(config), client_verifier, files })
             .map_err(|why| vec![why])
     }
 
     fn build_server_config(
         &self,
         resolver: SniResolver,
-        verifier: Option<ClientVerifier>,
+        verifier: Option<Arc<ClientVerifier>>,
     ) -> Result<ServerConfig, String> {
         let provider = provider();
         let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
@@ -210,7 +212,7 @@ impl Files {
             .map_err(|error| error.to_string())?;
         let clients = verifier.is_some();
         let builder = match verifier {
-            Some(verifier) => builder.with_client_cert_verifier(Arc::new(verifier)),
+            Some(verifier) => builder.with_client_cert_verifier(verifier),
             None => builder.with_no_client_auth(),
         };
         let mut config = builder.with_cert_resolver(Arc::new(resolver));

@@ -19,6 +19,7 @@ pub mod x509;
 
 pub(crate) use client::ReloadedConfig;
 pub use client::{ClientTls, Profile};
+pub(crate) use client_verifier::ClientVerifier;
 pub use expiry::{Expiry, RenewalUrgency, validity};
 pub use files::{ClientAuth, Files};
 pub(crate) use managed::{ManagedCertificate, ManagedCertificates};
@@ -50,7 +51,7 @@ fn provider() -> Arc<CryptoProvider> {
     })
 }
 
-/// A port's TLS configuration, shared by all workers. A reload affects only new connections.
+/// A port's TLS configuration, shared by all workers.
 pub struct TlsPort {
     name: &'static str,
     port: Port,
@@ -114,6 +115,10 @@ impl TlsPort {
     /// Returns the rustls configuration for a new connection.
     pub fn config(&self) -> Arc<ServerConfig> {
         Arc::clone(&self.loaded.get().config)
+    }
+
+    pub(crate) fn client_verifier(&self) -> Option<Arc<ClientVerifier>> {
+        self.loaded.get().client_verifier.clone()
     }
 
     /// Reloads the files if they have changed and are valid. Returns whether they are invalid.
