@@ -2459,6 +2459,11 @@
   find: "&Hosts::default()"
   replace: "&Hosts::clone(&self.admission.snapshot.rules.hosts)"
   killed-by: { tests: [server::scopes] }
+- name: empty-node-ignores-a-silent-seed
+  file: core/src/server/control_plane/bootstrap.rs
+  find: "cluster.unanswered_seeds().next().is_some()"
+  replace: "cluster.unanswered_seeds().nth(9).is_some()"
+  killed-by: { tests: [server::records_cluster] }
 - name: port-in-use-is-not-retried
   file: core/src/server/worker/public_ports.rs
   find: "if error.is_some() {"

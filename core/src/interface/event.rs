@@ -67,6 +67,12 @@ pub enum Event {
         /// The link, which is a secret.
         link: PrivateLink,
     },
+    /// A node that started without state admits nobody, because it lacks its cluster's rules.
+    #[non_exhaustive]
+    RulesMissing {
+        /// A description for people, with the seeds that have not answered.
+        why: String,
+    },
     /// The private link of a listener has expired.
     #[non_exhaustive]
     LinkExpired {

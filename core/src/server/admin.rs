@@ -134,7 +134,10 @@ impl AdminConnection {
                 self.send_reply(local_response::plain_text(200, "ready\n"));
             }
             NextStep::ReportReadiness => {
-                self.send_reply(local_response::plain_text(503, "not ready\n"));
+                let awaits_rules = self.admission.snapshot.registry.is_pending
+                    && self.admission.config.security_level >= super::config::SecurityLevel::Two;
+                let text = if awaits_rules { AWAITS_RULES_TEXT } else { "not ready\n" };
+                self.send_reply(local_response::plain_text(503, text));
             }
             NextStep::Page(page) => self.send_reply(self.renderer.render_page(page)),
             NextStep::Run(request) => {
@@ -260,3 +263,6 @@ impl Connection for AdminConnection {
         }
     }
 }
+
+const AWAITS_RULES_TEXT: &str = "not ready: waiting for the cluster's rules; a new cluster starts \
+    once all nodes in cluster.join are running\n";

@@ -44,8 +44,8 @@ pub struct NodeConfig {
     /// addresses with ports. Port 0 marks the name of a DNS SRV record. With the default, an empty
     /// list, the node starts a new cluster.
     pub seeds: Vec<(String, u16)>,
-    /// Whether the node finishes if it finds no seed in time. With `false`, the default, it serves
-    /// alone and keeps trying.
+    /// Whether the node finishes if it finds no seed in time. With `false`, the default, it keeps
+    /// trying. Meanwhile it serves alone, unless it has no stored state at [`SecurityLevel::Two`].
     pub abort_if_join_fails: bool,
     /// Confirms that only the cluster's nodes can use the TCP connections of the gossip port: either
     /// the driver authenticates and encrypts them, or the network is trusted. With `false`, the
@@ -288,6 +288,22 @@ impl NodeConfig {
     /// Returns whether the node restores managed objects, which workers must wait for.
     pub(super) fn has_stored_objects(&self) -> bool {
         self.management && self.storage.as_ref().is_some_and(StoredState::has_objects)
+    }
+
+    /// Returns whether the node joins a cluster whose records it has never had.
+    pub(super) fn starts_empty(&self) -> bool {
+        let joins = self.management && self.gossip.is_some() && !self.seeds.is_empty();
+        joins && !self.storage.as_ref().is_some_and(StoredState::is_established)
+    }
+
+    /// Returns whether workers must admit nobody until the control plane has sent them the rules.
+    pub(super) fn starts_pending(&self) -> bool {
+        self.has_stored_objects() || self.must_obtain_rules()
+    }
+
+    /// Returns whether the node admits nobody until it has the records of its cluster.
+    pub(super) fn must_obtain_rules(&self) -> bool {
+        self.security_level >= SecurityLevel::Two && self.starts_empty()
     }
 
     /// Returns whether the node receives and enforces the managed objects of other nodes.

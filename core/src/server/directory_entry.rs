@@ -26,6 +26,8 @@ pub enum DirectoryEntry {
     Records(Summary, bool),
     /// The node enforces managed objects (`spec/objects.md`).
     ObjectSupport(Option<ObjectSupport>),
+    /// Whether the node has had the cluster's records (`spec/objects.md`).
+    Bootstrap(Option<BootstrapStage>),
     /// A revocation, for nodes that predate records (`spec/tokens.md`).
     Revocation(Revocation, bool),
 }
@@ -37,6 +39,17 @@ pub enum ObjectSupport {
     Empty,
     /// The node has objects, which a new node must receive before it admits anybody.
     InUse,
+}
+
+/// How far a node is in obtaining its first copy of the cluster's records.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum BootstrapStage {
+    /// The node started empty, and one of its seeds has not answered.
+    Searching,
+    /// The node started empty, and all of its seeds are live members.
+    SeedsAnswered,
+    /// The node has had the cluster's records, or has founded the cluster.
+    Established,
 }
 
 impl DirectoryEntry {
@@ -62,6 +75,7 @@ impl DirectoryEntry {
             Self::ObjectSupport(support) => {
                 (name(&[OBJECT_SUPPORT_KEY]), encode_as_weight(&SUPPORT_LEVELS, support))
             }
+            Self::Bootstrap(stage) => (name(&[BOOTSTRAP_KEY]), encode_as_weight(&STAGES, stage)),
             Self::Revocation(revocation, is_set) => (revocation.entry(), is_set.into()),
         };
         gossip::Input::Serve { endpoint, upstreams }
@@ -86,6 +100,8 @@ impl DirectoryEntry {
             let hex = |text: &str| u64::from_str_radix(text, 16).ok().filter(|_| text.len() == 16);
             let sequence = hex(sequence).filter(|sequence| *sequence < varint::VALUE_LIMIT)?;
             Self::Records(Summary { sequence, digest: hex(digest)? }, weight > 0)
+        } else if name == BOOTSTRAP_KEY {
+            Self::Bootstrap(index.and_then(|at| STAGES.get(at).copied()))
         } else if name == OBJECT_SUPPORT_KEY {
             Self::ObjectSupport(
                 index.map(|at| SUPPORT_LEVELS.get(at).copied().unwrap_or(ObjectSupport::InUse)),
@@ -106,6 +122,9 @@ const PROTECTION_PREFIX: &str = "~pw.";
 const PLAIN_NAME_PREFIX: &str = "~pn.";
 const RECORDS_PREFIX: &str = "~records.";
 const OBJECT_SUPPORT_KEY: &str = "~objects.1";
+const BOOTSTRAP_KEY: &str = "~bootstrap";
+const STAGES: [BootstrapStage; 3] =
+    [BootstrapStage::Searching, BootstrapStage::SeedsAnswered, BootstrapStage::Established];
 /// The protections in the order of their weights. The first stands for tunnels on standby.
 const PROTECTION_LEVELS: [Protection; 3] =
     [Protection::Unspecified, Protection::Password, Protection::Exclusive];

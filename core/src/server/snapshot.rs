@@ -41,7 +41,7 @@ pub struct Snapshot {
 impl Snapshot {
     /// Returns the snapshot with which all parts of a node start.
     pub(super) fn initial(config: &NodeConfig) -> Arc<Self> {
-        let registry = Registry { is_pending: config.has_stored_objects(), ..Registry::default() };
+        let registry = Registry { is_pending: config.starts_pending(), ..Registry::default() };
         let public_host = config.public_url.as_ref().map(PublicUrl::bare_host);
         Arc::new(Self {
             rules: Arc::clone(&config.rules),

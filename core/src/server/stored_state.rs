@@ -3,7 +3,7 @@
 use crate::access::auth::Revocation;
 use crate::basics::prelude::*;
 use crate::basics::unix_time::UnixTime;
-use crate::cluster::records::Record;
+use crate::cluster::records::{Kind, Record};
 
 /// The state that earlier runs of a node have stored. Clones share their records.
 #[derive(Clone, Debug)]
@@ -34,6 +34,16 @@ impl StoredState {
         Self { now, records: Arc::new(records), revocations }
     }
 
+    /// Returns whether an earlier run has had the cluster's records.
+    pub(super) fn is_established(&self) -> bool {
+        let is_mark =
+            |record: &&Record| record.kind == Kind::LOCAL && *record.key == *INCOMPLETE_KEY;
+        match self.records.iter().rfind(is_mark) {
+            Some(mark) => mark.value.is_none(),
+            None => !self.records.is_empty(),
+        }
+    }
+
     pub(super) fn has_objects(&self) -> bool {
         self.records.iter().any(|record| record.kind.is_managed_object())
     }
@@ -44,3 +54,6 @@ impl StoredState {
 #[error("the stored records are incomplete or damaged; restore them from a backup")]
 #[non_exhaustive]
 pub struct DamagedState;
+
+/// The key of the local record that exists until the node has had the cluster's records.
+pub(super) const INCOMPLETE_KEY: &[u8] = b"incomplete";

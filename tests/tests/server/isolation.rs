@@ -59,3 +59,17 @@ fn the_last_node_is_isolated_unless_its_peer_left_gracefully() {
         assert_eq!(mesh.metric(0, "pico_isolated"), i64::from(!is_graceful));
     }
 }
+
+#[test]
+fn empty_nodes_that_reach_only_each_other_warn_at_level_one() {
+    let mut mesh = Mesh::with(&[0, 0], |node| {
+        node.management = true;
+        node.seeds = vec![("seed".into(), 1)];
+    });
+    mesh.pass(6);
+    for line in ["GET /tenants", "POST /revocations?subject=ann"] {
+        let (status, response) = mesh.request(0, line);
+        assert_eq!((status, &response["warning_codes"][0]), (200, &json!("node_isolated")));
+    }
+    assert!(mesh.request(0, "GET /status/problems").1.to_string().contains("rules_missing"));
+}

@@ -16,7 +16,9 @@ use pico_core::internal::admin::Response;
 use pico_core::internal::records::{Kind, Record, Request};
 use pico_core::internal::revocations::Index;
 use pico_core::internal::server::{EnforcedVersion, ToControlPlane, ToVerifier, ToWorker};
-use pico_core::node::{ControlPlane, Message, NodeConfig};
+use pico_core::node::{
+    ControlPlane, DriverRequest, Message, NodeConfig, SecurityLevel, StoredState,
+};
 use pico_core::server::Settings;
 use pico_core::{Instant, Machine as _, Seed, UnixTime};
 use std::collections::BTreeMap;
@@ -42,9 +44,13 @@ struct Net {
     block_records: bool,
     /// Whether the nodes have cluster keys and enforce managed objects.
     management: bool,
+    /// The records that each node has stored.
+    disks: BTreeMap<u16, Vec<Record>>,
 }
 
 const OLD: u16 = 9;
+/// A seed whose name does not resolve.
+const UNKNOWN_HOST: u16 = 8;
 const SECOND: Duration = Duration::from_secs(1);
 
 fn addr(node: u16) -> SocketAddr {
@@ -71,7 +77,31 @@ impl Net {
     }
 
     fn start(&mut self, node: u16, seed: Option<u16>) {
-        let join = seed.map(|seed| ("10.0.0.1".into(), seed)).into_iter().collect();
+        self.start_with(node, seed.as_slice(), |_| {});
+    }
+
+    /// Starts a node with whatever is on its disk.
+    fn start_at_level_two(&mut self, node: u16, seeds: &[u16]) {
+        let records = self.disks.get(&node).cloned().unwrap_or_default();
+        self.ready.remove(&node);
+        self.start_with(node, seeds, |config| {
+            config.security_level = SecurityLevel::Two;
+            config.management = true;
+            config.storage = Some(StoredState::new(UnixTime::from_unix(0), records, Vec::new()));
+        });
+    }
+
+    /// Returns the nodes that admit anybody after their joins have timed out.
+    fn admitting_nodes(&mut self) -> Vec<u16> {
+        self.pass(gossip::Timing::default().catch_up + 2 * SECOND);
+        for (number, node) in &self.nodes {
+            assert_ne!(node.snapshot().registry.is_pending, self.ready.contains_key(number));
+        }
+        self.nodes.keys().copied().filter(|node| self.ready.contains_key(node)).collect()
+    }
+
+    fn start_with(&mut self, node: u16, seeds: &[u16], change: impl FnOnce(&mut NodeConfig)) {
+        let join = seeds.iter().map(|seed| ("10.0.0.1".into(), *seed)).collect();
         let mut gossip = gossip_settings(node);
         let management = self.management;
         gossip.keys = management.then(|| gossip::Key::new([7; 32])).into_iter().collect();
@@ -81,6 +111,7 @@ impl Net {
         config.gossip = Some(gossip);
         config.seeds = join;
         config.management = management;
+        change(&mut config);
         self.nodes.insert(node, ControlPlane::new(self.now(), &config, &rng).unwrap());
     }
 
@@ -110,6 +141,13 @@ impl Net {
     fn act(&mut self, node: u16, action: Action<Message>) {
         match action {
             Action::Datagram { to, bytes } => self.datagram(node, to, &bytes),
+            Action::Letter { letter: Message::Driver(DriverRequest::Store(batch)), .. } => {
+                self.disks.entry(node).or_default().extend_from_slice(batch.records());
+                self.send(node, ToControlPlane::Stored(true));
+            }
+            Action::Resolve { ask, port: UNKNOWN_HOST, .. } => {
+                self.handle(node, Input::Resolved { ask, result: Err(Fault::NoSuchHost) });
+            }
             Action::Resolve { ask, port, .. } => {
                 self.handle(node, Input::Resolved { ask, result: Ok(vec![addr(port)]) });
             }
@@ -333,4 +371,54 @@ fn node_without_the_objects_stays_pending_after_its_join_times_out() {
     let registry = &net.nodes[&2].snapshot().registry;
     assert!(!registry.is_pending && registry.rule("db").is_some());
     assert!(net.ready.contains_key(&2));
+}
+
+#[test]
+fn empty_nodes_found_a_cluster_only_if_all_their_seeds_answer() {
+    let cases: [(&[&[u16]], &[u16]); 8] = [
+        (&[&[]], &[1]),
+        (&[&[1]], &[1]),
+        (&[&[], &[1, 3]], &[1, 2]),
+        (&[&[1, 2, 3], &[1, 2, 3], &[1]], &[1, 2, 3]),
+        (&[&[1, 2]], &[]),
+        (&[&[1, UNKNOWN_HOST]], &[]),
+        (&[&[1, 2, 3], &[1, 2, 3]], &[]),
+        (&[&[3], &[1]], &[]),
+    ];
+    for (seeds, admitting) in cases {
+        let mut net = Net::default();
+        for (node, seeds) in (1..).zip(seeds) {
+            net.start_at_level_two(node, seeds);
+        }
+        assert_eq!(net.admitting_nodes(), admitting, "{seeds:?}");
+    }
+}
+
+#[test]
+fn node_of_another_cluster_is_no_answer() {
+    let mut net = Net::default();
+    net.start_with(1, &[], |config| config.gossip.as_mut().unwrap().cluster = "other".into());
+    net.start_at_level_two(2, &[1]);
+    assert_eq!(net.admitting_nodes(), [1]);
+}
+
+#[test]
+fn empty_node_admits_nobody_until_it_has_copied_the_records_once() {
+    let mut net = Net { block_records: true, ..Net::default() };
+    net.start_at_level_two(2, &[1]);
+    net.handle(2, request(revocation("own")));
+    assert!(net.admitting_nodes().is_empty());
+    net.start_at_level_two(2, &[1]);
+    assert!(net.admitting_nodes().is_empty(), "the node's own records are no copy");
+
+    net.disks.insert(1, vec![record("former", Some(b""))]);
+    net.start_at_level_two(1, &[2]);
+    assert_eq!(net.admitting_nodes(), [1]);
+    net.block_records = false;
+    assert_eq!(net.admitting_nodes(), [1, 2]);
+    assert_eq!(net.ready[&2], 2);
+
+    net.nodes.remove(&1);
+    net.start_at_level_two(2, &[1]);
+    assert_eq!(net.admitting_nodes(), [2]);
 }

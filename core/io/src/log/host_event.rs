@@ -66,6 +66,10 @@ pub fn node_event(event: &Event) {
         let reference = reference.as_deref().unwrap_or("most nodes");
         let hint = "tokens and certificates depend on the time; synchronize the clocks with NTP";
         warn!(target: CLUSTER, node, seconds_ahead = seconds, reference, hint, "clock skew");
+    } else if let Event::RulesMissing { why, .. } = event {
+        let hint = "start all nodes in cluster.join, and open their gossip ports; only the first \
+            node of a new cluster may start without cluster.join";
+        warn!(target: CLUSTER, why, hint, "waiting for the cluster's rules");
     } else if let Event::ClockSkewEnded { node, .. } = event {
         info!(target: CLUSTER, node, "clock skew ended");
     } else if let Event::AgentStateChanged { endpoint, upstream, state, .. } = event {

@@ -133,12 +133,7 @@ fn encode(records: &[Record]) -> Vec<u8> {
 
 /// Decodes the records file. The error continues a sentence that starts with the file's path.
 fn decode(bytes: &[u8]) -> Result<(Header, Vec<Record>), String> {
-    let damaged = |why: &str| {
-        format!(
-            "is damaged ({why}); restore it from a backup, or move it away to start with only the \
-             records of the other nodes"
-        )
-    };
+    let damaged = |why: &str| format!("is damaged ({why}). {RECOVERY_ADVICE}");
     let truncated = || damaged("it is truncated");
     let rest = bytes.strip_prefix(MAGIC).ok_or_else(|| damaged("it has no valid header"))?;
     let (format, rest) = rest.split_first_chunk().ok_or_else(truncated)?;
@@ -146,7 +141,7 @@ fn decode(bytes: &[u8]) -> Result<(Header, Vec<Record>), String> {
     if format != FORMAT_VERSION {
         return Err(format!(
             "has format {format}, but this version of Pico reads only format {FORMAT_VERSION}; run \
-             the version that wrote the file, or choose another directory"
+             the version that wrote the file"
         ));
     }
     let (length, rest) = rest.split_first_chunk().ok_or_else(truncated)?;
@@ -159,6 +154,14 @@ fn decode(bytes: &[u8]) -> Result<(Header, Vec<Record>), String> {
     }
     Ok((header, Record::decode_all(body).map_err(|_| damaged("it has an invalid record"))?))
 }
+
+const RECOVERY_ADVICE: &str = "It holds the access rules and revocations, so starting without it \
+    can make protected endpoints public. If cluster.join lists another node that has its state, \
+    move the file away and start with --security-level 2, which admits nobody until the rules are \
+    copied. Otherwise keep clients out: block the proxy port and all TCP and UDP endpoints' ports \
+    in the firewall, and stop any web server in front. Then move the file away, start the server, \
+    and run pico restore with a backup, or repeat your rules and revocations, before you let \
+    clients in again";
 
 const RECORDS_FILE: &str = "records";
 const NEW_RECORDS_FILE: &str = "records.new";

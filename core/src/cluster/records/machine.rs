@@ -48,6 +48,8 @@ pub enum Input {
     UnixTime(UnixTime),
     /// A live peer advertises this summary.
     Advertised(InstanceId, Summary),
+    /// This live peer has the cluster's records. Pull them, whatever summary it has advertised.
+    CopyFrom(InstanceId),
     /// A peer has died or left.
     PeerGone(InstanceId),
     /// The response body for an [`Action::Pull`] to this peer, or `None` if the request failed.
@@ -222,6 +224,12 @@ impl Machine {
     /// records.
     pub fn is_synced(&self) -> bool {
         self.pulls.is_synced()
+    }
+
+    /// Returns whether this node has all records, apart from the history, that some peer had at
+    /// the time of its [`Input::CopyFrom`].
+    pub(crate) const fn has_copy(&self) -> bool {
+        self.pulls.has_copy()
     }
 
     /// Returns whether this node lacks more than the latest changes of a live peer.
@@ -443,6 +451,7 @@ impl crate::Machine for Machine {
         match input {
             Input::UnixTime(unix_time) => self.unix_time = unix_time,
             Input::Advertised(peer, summary) => self.pulls.update_peer(peer, summary),
+            Input::CopyFrom(peer) => self.pulls.add_source(peer),
             Input::PeerGone(peer) => self.pulls.remove_peer(peer),
             Input::Pulled(peer, body) => self.receive_page(now, peer, body.as_deref()),
             Input::Pushed(Push(records)) => self.receive(now, records),

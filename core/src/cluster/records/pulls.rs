@@ -13,6 +13,10 @@ pub(super) struct Pulls {
     /// The peers that may have changes that this node lacks.
     peers_ahead: BTreeSet<InstanceId>,
     in_flight: BTreeMap<InstanceId, Pull>,
+    /// The peers from which a first copy is wanted. Their summaries can be outdated, so only the
+    /// response to a later request proves that the copy is complete.
+    sources: BTreeSet<InstanceId>,
+    has_copy: bool,
     /// This node's latest digests. A peer with one of them has nothing that this node lacks.
     recent_local_digests: VecDeque<u64>,
     /// When to pull all records again, because some did not fit.
@@ -88,12 +92,24 @@ struct Pull {
     summary: Summary,
     /// When other peers with the same digest may be asked too.
     hedge_at: Instant,
+    /// Whether the peer was a source when the request was sent.
+    is_from_source: bool,
 }
 
 impl Pulls {
     pub(super) fn update_peer(&mut self, instance: InstanceId, summary: Summary) {
         self.peers.entry(instance).or_default().summary = summary;
         self.peers_ahead.insert(instance);
+    }
+
+    pub(super) fn add_source(&mut self, instance: InstanceId) {
+        self.peers.entry(instance).or_default();
+        self.peers_ahead.insert(instance);
+        self.sources.insert(instance);
+    }
+
+    pub(super) const fn has_copy(&self) -> bool {
+        self.has_copy
     }
 
     /// Remembers this node's current digest.
@@ -106,6 +122,7 @@ impl Pulls {
 
     pub(super) fn remove_peer(&mut self, instance: InstanceId) {
         self.peers.remove(&instance);
+        self.sources.remove(&instance);
         self.peers_ahead.remove(&instance);
     }
 
@@ -152,7 +169,12 @@ impl Pulls {
         match (peer, page) {
             (Some(peer), Some(page)) => {
                 peer.advance(page);
-                if page.last && !pull.request.skips_history && peer.summary == pull.summary {
+                if page.last && pull.is_from_source {
+                    self.has_copy = true;
+                    self.sources.clear();
+                }
+                let is_current = peer.summary == pull.summary && !self.sources.contains(&instance);
+                if page.last && !pull.request.skips_history && is_current {
                     self.peers_ahead.remove(&instance);
                 }
             }
@@ -181,9 +203,9 @@ impl Pulls {
         let mut candidates = Vec::new();
         self.peers_ahead.retain(|instance| {
             let Some(peer) = self.peers.get_mut(instance) else { return false };
-            if peer.summary.sequence <= peer.cursor
-                || self.recent_local_digests.contains(&peer.summary.digest)
-            {
+            let has_nothing_new = peer.summary.sequence <= peer.cursor
+                || self.recent_local_digests.contains(&peer.summary.digest);
+            if has_nothing_new && !self.sources.contains(instance) {
                 peer.cursor = peer.cursor.max(peer.summary.sequence);
                 (peer.synced, peer.has_more, peer.priority_pass) =
                     (true, false, PriorityPass::NotStarted);
@@ -191,7 +213,7 @@ impl Pulls {
             }
             // Prefer reliable peers, then the shortest transfer, which continues one in progress.
             // The XOR makes different nodes choose different peers.
-            let missing = peer.summary.sequence - peer.cursor;
+            let missing = peer.summary.sequence.saturating_sub(peer.cursor);
             candidates.push(((peer.failures, missing, instance.0 ^ me.0), *instance));
             true
         });
@@ -213,7 +235,9 @@ impl Pulls {
             self.next_start = Some(self.next_start.map_or(start, |next| next.min(start)));
             return None;
         }
-        self.in_flight.insert(instance, Pull { request, summary, hedge_at: now + HEDGE_DELAY });
+        let hedge_at = now + HEDGE_DELAY;
+        let is_from_source = self.sources.contains(&instance);
+        self.in_flight.insert(instance, Pull { request, summary, hedge_at, is_from_source });
         Some(request)
     }
 

@@ -58,7 +58,7 @@ impl Set {
 
     /// Returns whether records of this kind are exchanged with other nodes.
     pub(super) const fn is_replicated(&self, kind: Kind) -> bool {
-        self.share_secrets || !kind.is_secret()
+        !matches!(kind, Kind::LOCAL) && (self.share_secrets || !kind.is_secret())
     }
 
     pub(super) fn get(&self, kind: Kind, key: &[u8]) -> Option<&Record> {

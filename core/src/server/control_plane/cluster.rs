@@ -43,12 +43,21 @@ pub(super) struct Cluster {
     join_deadline: Instant,
     /// From when a lack of peers is a failure. It is `None` after a peer has left gracefully.
     expects_peers_from: Option<Instant>,
+    join_log: JoinLog,
     seeds: Seeds,
     abort_if_join_fails: bool,
     sync_timeout: Duration,
     /// Actions for the driver. The control plane drains this queue after each call.
     pub(super) actions: VecDeque<Action<Message>>,
     limits: Arc<Limits>,
+}
+
+/// When to log the join, which scripts and embedding programs take for readiness.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum JoinLog {
+    AfterSync,
+    AfterSyncAndRules,
+    AfterRules,
 }
 
 /// An event from gossip that the control plane must handle.
@@ -107,6 +116,11 @@ impl Cluster {
             awaiting_records: None,
             join_deadline,
             expects_peers_from: Some(join_deadline.min(now + WARN_INTERVAL_MIN)),
+            join_log: if config.must_obtain_rules() {
+                JoinLog::AfterSyncAndRules
+            } else {
+                JoinLog::AfterSync
+            },
             seeds,
             abort_if_join_fails: config.abort_if_join_fails,
             sync_timeout,
@@ -236,8 +250,12 @@ impl Cluster {
         let body = answer.clone().ok().filter(|(status, _)| *status == 200).map(|(_, body)| body);
         match request.purpose {
             Purpose::Gossip(ask, _) => {
-                if body.is_none() {
-                    self.seeds.record_failure(request.addr, missing);
+                match body.as_deref().map(gossip::wire::open) {
+                    None => self.seeds.record_failure(request.addr, missing),
+                    Some(Ok((envelope, _))) => {
+                        self.seeds.record_responder(request.addr, envelope.from)
+                    }
+                    Some(Err(_)) => {}
                 }
                 self.gossip.handle(now, gossip::Input::Answered { ask, answer: body });
             }
@@ -358,6 +376,16 @@ impl Cluster {
         self.peers.is_empty() && self.seeds.may_reach_other_node(self.gossip.me().addr)
     }
 
+    /// Iterates over the seeds that name anything but this node and its live peers.
+    pub(super) fn unanswered_seeds(&self) -> impl Iterator<Item = String> {
+        let me = self.gossip.me();
+        self.seeds.unanswered(move |addr, responder| {
+            addr == me.addr
+                || responder.is_some_and(|node| node == me.boot || self.peers.contains_key(&node))
+                || self.peers.values().any(|peer| peer.addr == addr)
+        })
+    }
+
     /// Describes the failure of each seed if this node is isolated (`spec/gossip.md`).
     pub(super) fn join_failures(&self, now: Instant) -> Vec<String> {
         let is_alone = self.peers.is_empty() && self.expects_peers_from.is_some_and(|at| at <= now);
@@ -373,6 +401,22 @@ impl Cluster {
             self.actions.extend(why.chain([LogEvent::Deserted]).map(Action::Note));
             return Event::JoinFailed;
         }
+        if self.join_log == JoinLog::AfterSync {
+            self.log_join(complete);
+        } else {
+            self.join_log = JoinLog::AfterRules;
+        }
+        Event::Ready
+    }
+
+    /// Logs the join if it has waited only for the cluster's rules, which the node now has.
+    pub(super) fn on_established(&mut self) {
+        if core::mem::replace(&mut self.join_log, JoinLog::AfterSync) == JoinLog::AfterRules {
+            self.log_join(true);
+        }
+    }
+
+    fn log_join(&mut self, complete: bool) {
         // Do not log the join if the node has started shutting down: it will never become ready.
         if self.gossip.me().state == State::Alive {
             // With no other node to sync from, the sync counts as complete.
@@ -381,7 +425,6 @@ impl Cluster {
             let complete = complete || alone;
             self.log(LogEvent::Joined { nodes: self.peers.len() + 1, complete });
         }
-        Event::Ready
     }
 
     fn on_member_changed(&mut self, member: &gossip::Member, known: bool) {

@@ -78,6 +78,7 @@ impl ControlPlane {
         let Operation::Manage(command) = &request.operation else { return };
         let has_unreachable_nodes = !is_granted || self.has_unreachable_nodes();
         let (is_isolated, none) = (!self.join_failures().is_empty(), Peers::new());
+        let missing_rules_warning = self.missing_rules_warning();
         let (clocks, oldest_version) = (self.clocks(), self.oldest_version());
         let (clock_lead, has_clock_skew) =
             (clocks.plausible_lead(), clocks.skews().next().is_some());
@@ -96,6 +97,7 @@ impl ControlPlane {
             is_joining: matches!(self.lifecycle, Lifecycle::Joining),
             oldest_version,
             is_isolated,
+            missing_rules_warning,
             has_unreachable_nodes,
             is_usage_storage_full: self.usage_ledger.is_full(),
             clock_lead,
@@ -210,8 +212,11 @@ impl ControlPlane {
     pub(super) fn pump_management(&mut self) {
         self.start_domain_lookups();
         self.pump_plain_names();
+        self.advance_bootstrap();
+        let awaits_rules = self.awaits_rules();
         let Some(management) = &mut self.management else { return };
-        management.update_readiness(matches!(self.lifecycle, Lifecycle::Joining), &self.records);
+        let is_joining = matches!(self.lifecycle, Lifecycle::Joining);
+        management.update_readiness(is_joining, awaits_rules, &self.records);
         self.publish_registry();
         while let Some(action) = self.management.as_mut().and_then(Management::poll) {
             match action {
@@ -227,7 +232,7 @@ impl ControlPlane {
 }
 
 /// Returns the version of Pico that a node reports.
-fn version(member: &Member) -> Option<[u32; 3]> {
+pub(super) fn version(member: &Member) -> Option<[u32; 3]> {
     let (_, text) = member.notes.iter().find(|entry| entry.0 == METADATA_PROGRAM)?;
     let mut numbers = text.split(['.', '-']).map(|it| it.parse().unwrap_or(0));
     Some(core::array::from_fn(|_| numbers.next().unwrap_or(0)))

@@ -15,6 +15,7 @@
 mod acme;
 mod admin;
 mod balance;
+mod bootstrap;
 mod clocks;
 mod cluster;
 mod confirmations;
@@ -122,6 +123,7 @@ pub struct ControlPlane {
     /// The latency from which a request is slow.
     pub(super) slow_request_threshold: core::time::Duration,
     records: records::Machine,
+    bootstrap: bootstrap::Bootstrap,
     history: Option<Box<History>>,
     revocations: Revocations,
     write_lock: write_lock::WriteLock,
@@ -199,6 +201,7 @@ impl ControlPlane {
             usage_handover: usage::Handover::default(),
             slow_request_threshold: config.slow_request,
             records: records::Machine::new(records),
+            bootstrap: bootstrap::Bootstrap::new(config),
             history: config.history.clone().map(history),
             write_lock: write_lock::WriteLock::new(records.instance),
             confirmations: confirmations::Confirmations::new(workers),
@@ -218,9 +221,14 @@ impl ControlPlane {
             events: Events::default(),
             config: shared,
         };
+        let level = format!("{:?}", config.security_level);
+        node.config_digests.insert("security-level".into(), Some(level));
         node.traffic.enable_endpoint_labels(config.endpoint_metrics);
         if let Some(stored) = &config.storage {
             node.records.enable_storage();
+            if stored.records.is_empty() && config.starts_empty() {
+                node.mark_storage_incomplete();
+            }
             node.handle(now, Input::Wall(stored.now));
             node.receive(now, ToControlPlane::Restore(stored.records.to_vec()));
             node.publish_registry();
@@ -412,6 +420,7 @@ impl ControlPlane {
             self.send_to_history(HistoryInput::Ready);
             self.publish_revocations();
             self.pump_management();
+            self.log_missing_rules();
             self.broadcast(&ToWorker::Ready(!self.snapshot.registry.is_pending));
         }
     }
@@ -465,7 +474,10 @@ impl ControlPlane {
                 self.send_to_queries(queries::Input::PeerPart(id, node, result));
             }
             Event::ForwardedResponse(id, response) => self.respond(id, response),
-            Event::MemberChanged(member) => self.report_member(&member),
+            Event::MemberChanged(member) => {
+                self.report_member(&member);
+                self.infer_peer_stage(&member);
+            }
             Event::Ready => self.mark_ready(),
             // A duplicate node ID normally stops the node immediately. A draining node is about to
             // exit anyway, so let its calls finish.
@@ -503,6 +515,7 @@ impl ControlPlane {
             DirectoryEntry::ObjectSupport(support) => {
                 self.management.iter_mut().for_each(|it| it.peers.update(node, support));
             }
+            DirectoryEntry::Bootstrap(stage) => self.on_peer_stage(node, stage),
             // A stand-in would widen its revocation to all issuers.
             DirectoryEntry::Revocation(one, true) if !one.is_placeholder() => {
                 self.send_to_revocations(RevocationsInput::Import(one));

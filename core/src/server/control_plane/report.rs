@@ -107,7 +107,7 @@ impl ControlPlane {
         });
         let endpoints = self.routes.len();
         NodeStatus {
-            ready: matches!(self.lifecycle, Lifecycle::Serving),
+            ready: matches!(self.lifecycle, Lifecycle::Serving) && !self.registry().is_pending,
             draining: !matches!(self.lifecycle, Lifecycle::Joining | Lifecycle::Serving),
             endpoints,
             endpoints_here: self.local_endpoint_count(),

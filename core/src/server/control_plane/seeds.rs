@@ -2,7 +2,7 @@
 //! their addresses failed.
 
 use crate::basics::backoff::Backoff;
-use crate::basics::id::QueryId;
+use crate::basics::id::{InstanceId, QueryId};
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::interface::host::Fault;
@@ -14,6 +14,9 @@ pub(super) struct Seeds {
     names: Vec<SeedName>,
     /// The most recent failure for each seed address.
     failures: BTreeMap<SocketAddr, JoinError>,
+    /// The instance that last responded at each seed address, which need not be the address that
+    /// the instance advertises.
+    responders: BTreeMap<SocketAddr, InstanceId>,
     /// While no other node has been found: the time of the next warning, and the current backoff.
     next_warning: Option<(Instant, Duration)>,
 }
@@ -32,6 +35,31 @@ struct SeedName {
     lookup_ids: Vec<QueryId>,
     /// The number of consecutive failed lookups.
     failed_lookups: u32,
+}
+
+impl SeedName {
+    fn to_text(&self) -> String {
+        let Self { host, port, .. } = self;
+        match port {
+            0 => host.clone(),
+            _ if host.contains(':') => format!("[{host}]:{port}"),
+            _ => format!("{host}:{port}"),
+        }
+    }
+
+    /// Returns whether every host of this name has answered. A name with equally many addresses of
+    /// both IP versions lists each host twice, so one version is enough.
+    fn is_covered(&self, has_answered: &dyn Fn(&SocketAddr) -> bool) -> bool {
+        let mut ipv4 = self.addresses.iter().filter(|addr| addr.is_ipv4());
+        let mut ipv6 = self.addresses.iter().filter(|addr| addr.is_ipv6());
+        if self.addresses.is_empty() {
+            false
+        } else if ipv4.clone().count() == ipv6.clone().count() {
+            ipv4.all(has_answered) || ipv6.all(has_answered)
+        } else {
+            self.addresses.iter().all(has_answered)
+        }
+    }
 }
 
 impl Seeds {
@@ -84,6 +112,7 @@ impl Seeds {
         let all: Vec<SocketAddr> =
             self.names.iter().flat_map(|name| &name.addresses).copied().collect();
         self.failures.retain(|addr, _| all.contains(addr));
+        self.responders.retain(|addr, _| all.contains(addr));
         Some(all)
     }
 
@@ -92,6 +121,23 @@ impl Seeds {
         if self.names.iter().any(|name| name.addresses.contains(&addr)) {
             self.failures.insert(addr, why);
         }
+    }
+
+    pub(super) fn record_responder(&mut self, addr: SocketAddr, instance: InstanceId) {
+        if self.names.iter().any(|name| name.addresses.contains(&addr)) {
+            self.responders.insert(addr, instance);
+        }
+    }
+
+    /// Iterates over the entries of `cluster.join` that may name a node outside the known members.
+    /// `is_member` receives an address and the instance that last responded there.
+    pub(super) fn unanswered(
+        &self,
+        is_member: impl Fn(SocketAddr, Option<InstanceId>) -> bool,
+    ) -> impl Iterator<Item = String> {
+        let has_answered =
+            move |addr: &SocketAddr| is_member(*addr, self.responders.get(addr).copied());
+        self.names.iter().filter(move |name| !name.is_covered(&has_answered)).map(SeedName::to_text)
     }
 
     /// Returns warnings about unreachable seeds, at exponentially growing intervals, for as long as
@@ -132,15 +178,7 @@ impl Seeds {
 
     /// Iterates over the entries of `cluster.join`, each with the reason why joining it failed.
     pub(super) fn failures(&self, me: SocketAddr) -> impl Iterator<Item = (String, JoinError)> {
-        self.names.iter().map(move |name| {
-            let SeedName { host, port, .. } = name;
-            let seed = match port {
-                0 => host.clone(),
-                _ if host.contains(':') => format!("[{host}]:{port}"),
-                _ => format!("{host}:{port}"),
-            };
-            (seed, self.join_error(name, me))
-        })
+        self.names.iter().map(move |name| (name.to_text(), self.join_error(name, me)))
     }
 
     fn join_error(&self, name: &SeedName, me: SocketAddr) -> JoinError {

@@ -62,6 +62,8 @@ pub(in crate::server) struct Context<'a> {
     pub(in crate::server) is_joining: bool,
     /// Whether the node should be part of a cluster, but reaches no other node.
     pub(in crate::server) is_isolated: bool,
+    /// Why the node may never have received the cluster's objects, if that is so.
+    pub(in crate::server) missing_rules_warning: Option<String>,
     /// Whether the node has usage that does not fit into the records.
     pub(in crate::server) is_usage_storage_full: bool,
     /// The seconds by which the clock of a token's issuer may be ahead, judging by the other nodes.
@@ -83,7 +85,7 @@ impl Management {
     pub(in crate::server) fn new(config: &NodeConfig, seed: &Seed) -> Self {
         let mut index = Index::new(config.token_ports.contains(&Port::Proxy));
         let has_objects = config.has_stored_objects();
-        index.set_pending(has_objects);
+        index.set_pending(config.starts_pending());
         let InstanceId(instance) = config.instance_id;
         Self {
             index,
@@ -120,7 +122,7 @@ impl Management {
             written_records: Vec::new(),
             audit_entry: None,
         };
-        let result = if node.is_joining || tx.registry().is_pending {
+        let mut result = if node.is_joining || tx.registry().is_pending {
             Err(Error::new(503, "not_ready", NOT_READY_MESSAGE).transient())
         } else {
             tx.require_active_caller().and_then(|()| (command.handler)(&mut tx))
@@ -130,12 +132,18 @@ impl Management {
         if let Some(audit_entry) = audit_entry.take_if(|_| result.is_err()) {
             self.audit(request, node.config, audit_entry, records);
         }
+        if let (Ok(output), Some(warning)) = (&mut result, &node.missing_rules_warning)
+            && !output.has_warning("node_isolated")
+        {
+            output.add_warning("node_isolated", warning);
+        }
+        let may_lack_changes = node.has_unreachable_nodes || node.missing_rules_warning.is_some();
         let response = match result {
             Err(error) if error.is_transient && node.now + RESPONSE_MARGIN < request.deadline => {
                 self.deferred_requests.push_back((node.now + RETRY_INTERVAL, Arc::clone(request)));
                 return None;
             }
-            Err(error) if node.has_unreachable_nodes && error.may_be_stale() => {
+            Err(error) if may_lack_changes && error.may_be_stale() => {
                 let mut output = Output::from(error);
                 output.add_warning("nodes_unreachable", STALE_MESSAGE);
                 output.into()
@@ -265,6 +273,7 @@ impl Management {
     pub(in crate::server) fn update_readiness(
         &mut self,
         is_joining: bool,
+        awaits_rules: bool,
         records: &records::Machine,
     ) {
         let mut lacks_copy = false;
@@ -279,7 +288,7 @@ impl Management {
             self.has_complete_copy = is_known && !is_joining && records.is_synced();
             lacks_copy = is_used && !self.has_complete_copy;
         }
-        self.index.set_pending(lacks_copy || is_joining && self.has_objects);
+        self.index.set_pending(awaits_rules || lacks_copy || is_joining && self.has_objects);
         let support = if self.has_objects { ObjectSupport::InUse } else { ObjectSupport::Empty };
         if records.shares_secrets() && self.advertised_support.replace(support) != Some(support) {
             self.actions.push_back(Action::Advertise(support));

@@ -41,6 +41,8 @@ pub(super) struct Part {
     replicas: access::Replicas,
     /// The nodes that cannot store their usage.
     usage_full: BTreeSet<String>,
+    /// Why each node that started empty may lack the cluster's rules.
+    rules_missing: BTreeMap<String, String>,
     /// The failing automatic certificates, by name.
     renewals: BTreeMap<String, FailedRenewal>,
     /// The digests of each node's settings.
@@ -72,6 +74,8 @@ impl ClusterQuery for Problems {
         }
         Overview::ALL.gather_node(node, cx, &mut part.health);
         part.usage_full.extend(node.is_usage_storage_full().then(|| cx.node_name.into()));
+        part.rules_missing
+            .extend(node.missing_rules_warning().map(|why| (cx.node_name.into(), why)));
         part.renewals =
             node.certificates().filter_map(FailedRenewal::from_row).take(RENEWALS_MAX).collect();
         part.digests.insert(cx.node_name.into(), node.config_digests.clone());
@@ -93,6 +97,7 @@ impl ClusterQuery for Problems {
         let capacity = RENEWALS_MAX.saturating_sub(part.renewals.len());
         part.renewals.extend(other.renewals.into_iter().take(capacity));
         // A part comes from one node.
+        part.rules_missing.extend(other.rules_missing.into_iter().take(1));
         part.digests.extend(other.digests.into_iter().take(1));
     }
 
@@ -110,6 +115,7 @@ impl ClusterQuery for Problems {
         for (name, health) in &part.health {
             nodes::check_health(&mut list, name, health, unix);
         }
+        nodes::check_missing_rules(&mut list, &part.rules_missing);
         nodes::check_usage_storage(&mut list, &part.usage_full);
         nodes::check_renewals(&mut list, &part.renewals, unix);
         drift::check_settings(&mut list, &part.digests);

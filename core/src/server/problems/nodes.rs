@@ -90,6 +90,17 @@ pub(super) fn check_health(list: &mut List, name: &str, health: &Health, unix: u
     }
 }
 
+/// Adds the nodes that started empty, and have not found the cluster's rules.
+pub(super) fn check_missing_rules(list: &mut List, nodes: &BTreeMap<String, String>) {
+    for (name, why) in nodes {
+        let problem = Problem::warning("rules_missing", why.clone()).with_hint(
+            "start the nodes in cluster.join and open their gossip ports, or remove the entries of \
+             nodes that no longer exist",
+        );
+        list.add(problem, AffectedResource::new("node", name));
+    }
+}
+
 /// Adds the nodes that cannot store the usage of tenants.
 pub(super) fn check_usage_storage(list: &mut List, nodes: &BTreeSet<String>) {
     for name in nodes {

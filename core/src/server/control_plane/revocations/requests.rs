@@ -120,7 +120,8 @@ impl ControlPlane {
                 .into_iter()
                 .flat_map(|it| nodes_without_records(it).map(move |instance| (it, instance)))
         };
-        let is_isolated = !self.join_failures().is_empty();
+        let is_isolated =
+            !self.join_failures().is_empty() || self.missing_rules_warning().is_some();
         let mut receipt = Receipt {
             added: None,
             revocations: list.len(),
