@@ -2464,6 +2464,16 @@
   find: "cluster.unanswered_seeds().next().is_some()"
   replace: "cluster.unanswered_seeds().nth(9).is_some()"
   killed-by: { tests: [server::records_cluster] }
+- name: displaced-agent-returns
+  file: core/src/agent/tunnels/standby.rs
+  find: "yields && group.role != Some(Role::Fallback)"
+  replace: "yields && group.role == Some(Role::Fallback)"
+  killed-by: { tests: [agent::standby] }
+- name: generated-name-is-shared-by-two-machines
+  file: core/src/server/control_plane/generated_names.rs
+  find: "*holder == Some(machine)"
+  replace: "holder.or(Some(machine)).is_some()"
+  killed-by: { tests: [server::precedence] }
 - name: port-in-use-is-not-retried
   file: core/src/server/worker/public_ports.rs
   find: "if error.is_some() {"

@@ -30,7 +30,9 @@ pub mod agent {
     pub use crate::agent::options::{ForwardedHost, ProxyProtocol};
     pub use crate::agent::settings::{UNIX_SCHEME, describe_unix_socket_fault, unix_socket_path};
     pub use crate::agent::status::{Outcomes, Status};
-    pub use crate::protocols::protection::{AccessReport, LOGIN_UNSUPPORTED};
+    pub use crate::protocols::protection::{
+        AccessReport, DISPLACED, LOGIN_UNSUPPORTED, NAME_IN_USE,
+    };
 }
 
 /// The JSON responses of cluster-wide queries.

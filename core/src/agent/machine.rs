@@ -248,7 +248,8 @@ impl AgentMachine {
         if let Some(recorder) = &mut self.calls.recorder {
             recorder.flush(&mut self.io);
         }
-        let is_kept = self.keep_running && self.phase == Phase::Running;
+        let is_kept = (self.keep_running || self.tunnels.has_displaced_listener())
+            && self.phase == Phase::Running;
         let is_finished = self.tunnels.is_finished() && !is_kept;
         if is_finished {
             self.with_call_context(|services, cx| services.reset_resumable(cx, None));

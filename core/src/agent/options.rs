@@ -70,6 +70,10 @@ pub struct Options {
     /// serves it. It is enough that one of the two agents sets this.
     #[doc(hidden)]
     pub prefer_protected_agents: bool,
+    /// Identifies this machine, if the endpoint names are generated, so that another machine can
+    /// have the same names by accident.
+    #[doc(hidden)]
+    pub machine: Option<u64>,
     /// Whether to report services that seem to fail because of a listener's settings.
     pub diagnose_services: bool,
     /// Whether to report a 401 or 403 that is not from a node as a proxy error. The released API
@@ -112,6 +116,7 @@ impl Options {
             report_gateways: false,
             report_access: false,
             prefer_protected_agents: false,
+            machine: None,
             worker: None,
             capture: None,
         }

@@ -41,6 +41,34 @@ impl Protection {
     }
 }
 
+/// What an agent states so that it does not share or regain its endpoint by accident.
+#[derive(Clone, Copy, Default, Debug)]
+pub(crate) struct SharingTerms {
+    /// Identifies the agent's machine, if the user has not chosen the endpoint's name.
+    pub(crate) machine: Option<u64>,
+    /// Whether the tunnel must stay on standby once a protected agent has displaced it.
+    pub(crate) is_displacement_final: bool,
+}
+
+impl SharingTerms {
+    pub(crate) fn from_headers(fields: &Fields) -> Self {
+        let machine = fields.get(MACHINE_HEADER).and_then(|value| str::from_utf8(value).ok());
+        Self {
+            machine: machine.and_then(|text| u64::from_str_radix(text, 16).ok()),
+            is_displacement_final: fields.get(STANDBY_HEADER) == Some(b"final".as_slice()),
+        }
+    }
+
+    pub(crate) fn write_headers(self, fields: &mut Fields) {
+        if let Some(machine) = self.machine {
+            fields.push(MACHINE_HEADER.as_bytes(), format!("{machine:016x}").as_bytes());
+        }
+        if self.is_displacement_final {
+            fields.push(STANDBY_HEADER.as_bytes(), b"final");
+        }
+    }
+}
+
 /// A limit on the clients that can reach an endpoint.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
@@ -144,6 +172,8 @@ pub struct AccessReport {
     pub shared: bool,
     /// Whether the tunnel gets no calls, because it yields to another agent.
     pub standby: bool,
+    /// Whether the cause of the standby is that another machine serves the generated name.
+    pub name_in_use: bool,
     /// The other nodes that hold tunnels for the endpoint, unless `shared` is set.
     pub nodes: Vec<InstanceId>,
 }
@@ -151,7 +181,10 @@ pub struct AccessReport {
 impl AccessReport {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let [restrictions, more] = Restriction::to_bits(&self.restrictions).to_le_bytes();
-        let flags = more | u8::from(self.shared) | u8::from(self.standby) << 1;
+        let flags = more
+            | u8::from(self.shared)
+            | u8::from(self.standby) << 1
+            | u8::from(self.name_in_use) << 5;
         let nodes = self.nodes.iter().flat_map(|instance| instance.0.to_be_bytes());
         [restrictions, flags].into_iter().chain(nodes).collect()
     }
@@ -163,6 +196,7 @@ impl AccessReport {
             restrictions: Restriction::from_bits(u16::from_le_bytes([*bits, *flags])).collect(),
             shared: flags & 1 != 0,
             standby: flags & 2 != 0,
+            name_in_use: flags & (1 << 5) != 0,
             nodes: nodes.iter().map(|bytes| InstanceId(u64::from_be_bytes(*bytes))).collect(),
         })
     }
@@ -172,9 +206,15 @@ impl AccessReport {
 pub(crate) const ACCESS_REPORTS_HEADER: &str = "x-pico-access";
 /// The code with which an agent gives up a listener that needs login on a server without it.
 pub const LOGIN_UNSUPPORTED: &str = "login_unsupported";
+/// The code with which an agent gives up an open listener that a protected agent has displaced.
+pub const DISPLACED: &str = "displaced";
+/// The code with which an agent gives up a generated name that another machine serves.
+pub const NAME_IN_USE: &str = "name_in_use";
 /// The maximum number of nodes in a report. One listener has tunnels to fewer nodes.
 pub(crate) const REPORTED_NODES_MAX: usize = 32;
 
+const MACHINE_HEADER: &str = "x-pico-machine";
+const STANDBY_HEADER: &str = "x-pico-standby";
 const PROTECTION_HEADER: &str = "x-pico-protection";
 const NAMES: [(Protection, &str); 3] = [
     (Protection::Yield, "yield"),

@@ -22,6 +22,8 @@ pub enum DirectoryEntry {
     Protection(ShortKey, Option<Protection>),
     /// This tenant has a tunnel for this plain name on the node (`spec/credentials.md`).
     PlainName(Arc<str>, String, bool),
+    /// A machine serves a generated name through this node (`spec/precedence.md`).
+    NameClaim(NameClaim, bool),
     /// The state of the node's records (`spec/records.md`).
     Records(Summary, bool),
     /// The node enforces managed objects (`spec/objects.md`).
@@ -30,6 +32,14 @@ pub enum DirectoryEntry {
     Bootstrap(Option<BootstrapStage>),
     /// A revocation, for nodes that predate records (`spec/tokens.md`).
     Revocation(Revocation, bool),
+}
+
+/// The claim of a machine on a generated endpoint name.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct NameClaim {
+    /// The digest of the routing key.
+    pub(super) name: u128,
+    pub(super) machine: u64,
 }
 
 /// What a node that enforces managed objects advertises.
@@ -75,6 +85,10 @@ impl DirectoryEntry {
             Self::ObjectSupport(support) => {
                 (name(&[OBJECT_SUPPORT_KEY]), encode_as_weight(&SUPPORT_LEVELS, support))
             }
+            Self::NameClaim(claim, is_set) => {
+                let text = format!("{:032x}.{:016x}", claim.name, claim.machine);
+                (name(&[CLAIM_PREFIX, &text]), is_set.into())
+            }
             Self::Bootstrap(stage) => (name(&[BOOTSTRAP_KEY]), encode_as_weight(&STAGES, stage)),
             Self::Revocation(revocation, is_set) => (revocation.entry(), is_set.into()),
         };
@@ -100,6 +114,11 @@ impl DirectoryEntry {
             let hex = |text: &str| u64::from_str_radix(text, 16).ok().filter(|_| text.len() == 16);
             let sequence = hex(sequence).filter(|sequence| *sequence < varint::VALUE_LIMIT)?;
             Self::Records(Summary { sequence, digest: hex(digest)? }, weight > 0)
+        } else if let Some(claim) = name.strip_prefix(CLAIM_PREFIX) {
+            let (name, machine) = claim.split_once('.')?;
+            let name = u128::from_str_radix(name, 16).ok().filter(|_| name.len() == 32)?;
+            let machine = u64::from_str_radix(machine, 16).ok().filter(|_| machine.len() == 16)?;
+            Self::NameClaim(NameClaim { name, machine }, weight > 0)
         } else if name == BOOTSTRAP_KEY {
             Self::Bootstrap(index.and_then(|at| STAGES.get(at).copied()))
         } else if name == OBJECT_SUPPORT_KEY {
@@ -120,6 +139,7 @@ fn encode_as_weight<T: Copy + PartialEq>(all: &[T], value: Option<T>) -> u32 {
 const AVAILABLE_PREFIX: &str = "~up.";
 const PROTECTION_PREFIX: &str = "~pw.";
 const PLAIN_NAME_PREFIX: &str = "~pn.";
+const CLAIM_PREFIX: &str = "~machine.";
 const RECORDS_PREFIX: &str = "~records.";
 const OBJECT_SUPPORT_KEY: &str = "~objects.1";
 const BOOTSTRAP_KEY: &str = "~bootstrap";

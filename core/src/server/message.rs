@@ -29,7 +29,7 @@ use crate::cluster::records::Record;
 use crate::interface::host::port_change::PortChange;
 use crate::interface::host::{Action, Address, Port};
 use crate::protocols::head::RequestHead;
-use crate::protocols::protection::{AccessReport, Protection};
+use crate::protocols::protection::{AccessReport, Protection, SharingTerms};
 use crate::protocols::rpc::StreamEvent;
 use crate::proxy::error_page::ErrorPage;
 use crate::routing::{
@@ -58,6 +58,7 @@ pub struct AgentDeclaration {
     pub(super) protection: Protection,
     /// The agent's own restrictions, as the bits of its latest ACCESS frame.
     pub(super) restrictions: u16,
+    pub(super) sharing: SharingTerms,
     pub(super) instance: Option<u64>,
     /// Whether the agent has requested access reports.
     pub(super) wants_access_reports: bool,

@@ -35,5 +35,6 @@ mod retry;
 mod routes;
 mod shortcuts;
 mod stalled_uploads;
+mod standby;
 mod tcp;
 mod tokens;

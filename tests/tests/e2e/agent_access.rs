@@ -35,9 +35,11 @@ fn a_password_displaces_an_open_agent_on_another_node(on: &'static Runtime) {
     expect(&mut open, "standby", &json!(true));
     let status = |server: &Server| server.client().call("GET", "/", "shop", "").status;
     until("the password to apply", || (0..10).all(|_| [&near, &far].map(status) == [401; 2]));
+    let mut fallback = agent(on, &near, &["http", &target, "--name=shop"]);
+    expect(&mut fallback, "standby", &json!(true));
     guarded.terminate();
-    expect(&mut open, "shared", &json!(false));
-    until("the first agent to serve again", || status(&far) == 200);
+    expect(&mut fallback, "shared", &json!(false));
+    until("only the fallback to serve", || status(&far) == 200);
 }
 
 fn the_agent_reports_the_restrictions_of_the_server(on: &Runtime) {

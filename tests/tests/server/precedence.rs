@@ -4,6 +4,7 @@ use crate::server::kit::stream_events::GET;
 use crate::server::kit::{Agent, Cluster, Rig};
 use crate::server::mesh::Mesh;
 use pico_core::host::Port;
+use pico_core::node::SecurityLevel;
 
 fn online(rig: &mut Rig, worker: usize, protection: &str) -> Agent {
     Agent::open(
@@ -116,4 +117,67 @@ fn each_agent_of_a_fleet_receives_only_the_reports_that_have_changed() {
         rig.lose(agent.at);
     }
     assert_eq!(report(&mut rig, &mut open), Some((false, false)));
+}
+
+/// Connects an agent that requests access reports, with one more header.
+fn reporting(rig: &mut Rig, protection: &str, header: (&str, &str)) -> Agent {
+    let headers = [("X-Pico-Access", "1"), ("X-Pico-Protection", protection), header];
+    Agent::open(rig, 0, Port::Upstream, "/pico/v1/listener/a", headers)
+}
+
+#[test]
+fn displaced_tunnel_stays_on_standby_unless_it_started_there() {
+    let mut rig = Rig::new(2);
+    let mut forgotten = reporting(&mut rig, "yield", ("X-Pico-Standby", "final"));
+    let protected = online(&mut rig, 0, "exclusive");
+    let mut fallback = reporting(&mut rig, "yield", ("X-Pico-Standby", "final"));
+    forgotten.pump(&mut rig);
+    rig.lose(protected.at);
+    fallback.pump(&mut rig);
+    assert!(gets_requests(&mut rig, &mut fallback));
+    rig.lose(fallback.at);
+    assert!(!gets_requests(&mut rig, &mut forgotten));
+}
+
+#[test]
+fn generated_name_belongs_to_its_first_machine_at_level_two() {
+    for (level, machine, protection, is_shared) in [
+        (SecurityLevel::Two, "1", "yield", false),
+        (SecurityLevel::Two, "1", "exclusive", false),
+        (SecurityLevel::Two, "2", "yield", true),
+        (SecurityLevel::Two, "", "yield", true),
+        (SecurityLevel::One, "1", "yield", true),
+    ] {
+        let mut rig = Rig::new(2).reconfigured(|config| config.security_level = level);
+        let mut first = reporting(&mut rig, "yield", ("X-Pico-Machine", "2"));
+        let mut second = reporting(&mut rig, protection, ("X-Pico-Machine", machine));
+        first.pump(&mut rig);
+        assert!(gets_requests(&mut rig, &mut first));
+        assert_eq!(gets_requests(&mut rig, &mut second), is_shared, "{level:?} {machine}");
+        assert_eq!(second.tunnel.take_access().unwrap().name_in_use, !is_shared);
+        rig.lose(first.at);
+        assert!(gets_requests(&mut rig, &mut second));
+    }
+}
+
+#[test]
+fn nodes_agree_on_the_machine_of_a_generated_name() {
+    // Without a head start, the lower machine ID wins.
+    for (head_start, holder) in [(2, 0), (0, 1)] {
+        let mut mesh = Mesh::with(&[0, 0], |config| config.security_level = SecurityLevel::Two);
+        let first = reporting(&mut mesh.nodes[0], "", ("X-Pico-Machine", "2"));
+        mesh.pass(head_start);
+        let mut agents = [first, reporting(&mut mesh.nodes[1], "", ("X-Pico-Machine", "1"))];
+        for _ in 0..3 {
+            mesh.pass(1);
+            for (agent, rig) in agents.iter_mut().zip(&mut mesh.nodes) {
+                agent.pump(rig);
+            }
+        }
+        for (index, rig) in mesh.nodes.iter().enumerate() {
+            let upstreams = rig.node.routes().get(&"a".parse().unwrap());
+            assert_eq!(upstreams.len(), 1);
+            assert_eq!(upstreams[0].place.is_remote(), index != holder);
+        }
+    }
 }

@@ -119,6 +119,9 @@ pub struct Agent {
     /// Whether a password takes precedence among the agents of an endpoint, as for `pico http`.
     #[doc(hidden)]
     pub password_wins: bool,
+    /// Identifies this machine, if the endpoint's name is derived from the user and the service.
+    #[doc(hidden)]
+    pub machine: Option<u64>,
     /// Whether the agent reports settings that do not suit a service.
     #[doc(hidden)]
     pub diagnose_services: bool,
@@ -279,6 +282,7 @@ impl Agent {
         options.unresponsive_timeout = self.unresponsive_timeout;
         options.resume_timeout = self.resume_timeout;
         options.diagnose_services = self.diagnose_services;
+        options.machine = self.machine;
         options.report_gateways = self.report_gateways;
         (options.report_access, options.prefer_protected_agents) =
             (self.report_access, self.password_wins);
@@ -416,6 +420,7 @@ impl Default for Agent {
             tenant_api: None,
             report_access: false,
             password_wins: false,
+            machine: None,
             diagnose_services: false,
             report_gateways: false,
             instance: None,

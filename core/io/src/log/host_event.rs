@@ -151,7 +151,7 @@ pub fn agent_event(event: &Event) {
         }
     } else if let Event::AccessChanged { endpoint, service, access, .. } = event {
         if access.standby {
-            let hint = "another agent serves the endpoint with a password or as private";
+            let hint = "a protected agent, or another machine, serves the endpoint";
             warn!(target: Part::Tunnel.name(), %endpoint, service, hint, "listener on standby");
         } else if access.shared && access.restrictions.iter().any(|it| it.is_credential()) {
             let hint = "another agent serves the endpoint; make sure that it is also protected";

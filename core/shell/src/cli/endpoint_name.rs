@@ -11,7 +11,7 @@ use pico_io::parse::address::{format_host_port, parse_service};
 use pico_io::parse::file_name::expand_home;
 use serde_json::Value;
 use std::net::IpAddr;
-use std::{env, io};
+use std::{env, fs, io};
 
 /// Generates an unguessable endpoint name. If the agent's token lists endpoints, returns the first
 /// one, with any `*` replaced by a random name.
@@ -52,6 +52,19 @@ pub(super) fn stable(token: Option<&str>, key: &str) -> String {
             format!("{}-{suffix}", if user.is_empty() { "pico" } else { &user }).to_lowercase()
         }
     }
+}
+
+/// Distinguishes this machine from the user's others, which generate the same [`stable`] names.
+pub(super) fn machine_id() -> u64 {
+    // Machines can share a default host name, and clones of an image can share the system's ID.
+    let system_id = fs::read_to_string("/etc/machine-id").unwrap_or_default();
+    let host_name = process::host_name().unwrap_or_default();
+    short_hash(&format!("pico machine\n{host_name}\n{system_id}"))
+}
+
+fn short_hash(text: &str) -> u64 {
+    let hash = digest(&SHA256, text.as_bytes());
+    hash.as_ref().iter().take(8).fold(0, |number, byte| number << 8 | u64::from(*byte))
 }
 
 /// Identifies the service at `addr` for [`stable`]. All spellings of a local port or of a folder

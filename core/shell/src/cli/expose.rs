@@ -260,8 +260,11 @@ pub(super) fn run<P: Platform>(
         return Err(Refusal(why.into()).into());
     }
     let (mut agent, show) = load_settings(name, form, matches)?;
-    if let (HTTP, CommandForm::Short) = (name, form) {
+    if let CommandForm::Short = form {
         agent.password_wins = true;
+        agent.machine = (!matches.contains_id(ENDPOINT_ARG)).then(endpoint_name::machine_id);
+    }
+    if let (HTTP, CommandForm::Short) = (name, form) {
         agent.inspector.enabled.get_or_insert_with(|| io::stdout().is_terminal());
     }
     let port = PortRequest::from_matches(&agent, matches)?;

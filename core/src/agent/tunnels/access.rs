@@ -22,6 +22,8 @@ pub(super) struct AccessView {
     link: Option<Box<LinkReport>>,
     /// Whether a reload has replaced the listener, whose restrictions are then out of date.
     pub(super) superseded: bool,
+    /// Whether the listener leaves all nodes, because one has reported a protected agent.
+    pub(super) is_displaced: bool,
 }
 
 /// A listener's private link, and the public URL with which it was last reported.
@@ -140,8 +142,10 @@ impl AccessView {
         let is_shared = |it: &&AccessReport| it.shared || is_alone && !it.nodes.iter().all(is_own);
         let shared = reports.iter().any(|it| it.standby || is_shared(it));
         // An older node keeps sending calls.
-        let standby =
-            tunnels.clone().all(|it| it.report.as_ref().map_or(it.sends_reports, |it| it.standby));
+        let standby = self.is_displaced
+            || tunnels
+                .clone()
+                .all(|it| it.report.as_ref().map_or(it.sends_reports, |it| it.standby));
         let public_paths = self.public_paths.clone();
         let access = ListenerAccess { restrictions, complete, shared, standby, public_paths };
         (self.last_reported.replace(access.clone()).as_ref() != Some(&access)).then_some(access)

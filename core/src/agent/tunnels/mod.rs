@@ -10,6 +10,7 @@ mod outage;
 mod redundancy;
 mod registration;
 mod replacement;
+mod standby;
 
 use super::dns_cache::{NameId, Waiter};
 use super::io::{Io, Timer};
@@ -70,6 +71,8 @@ pub(super) struct Tunnels {
     report_access: bool,
     report_gateway_errors: bool,
     prefer_protected_agents: bool,
+    machine: Option<u64>,
+    has_displaced_listener: bool,
     /// The number of listeners that have not been stopped or rejected.
     active_listeners: usize,
     /// Whether any listener has ever been online.
@@ -103,6 +106,8 @@ impl Tunnels {
             report_access: options.report_access,
             report_gateway_errors: options.report_gateways,
             prefer_protected_agents: options.prefer_protected_agents,
+            machine: options.machine,
+            has_displaced_listener: false,
             active_listeners: 0,
             ever_online: false,
             stage_changed: false,
@@ -290,6 +295,7 @@ impl Tunnels {
     ) {
         let RegistrationGroup { endpoint, tcp, outage, access, .. } = self.groups.at(at.listener);
         access.protection(self.prefer_protected_agents).write_header(&mut more);
+        self.sharing_terms(at).write_headers(&mut more);
         if self.report_access {
             more.push(ACCESS_REPORTS_HEADER.as_bytes(), b"1");
         }
@@ -312,9 +318,7 @@ impl Tunnels {
     ) {
         match event {
             UplinkEvent::Accepted(answer) => self.on_handshake_accepted(io, at, conn, &answer),
-            UplinkEvent::AccessReported(report) => {
-                self.group_mut(at).access.on_access_report(conn, *report);
-            }
+            UplinkEvent::AccessReported(report) => self.on_access_report(io, at, conn, *report),
             UplinkEvent::Rpc(rpc::Action::RoundTrip(rtt)) => self.on_round_trip(io, at, conn, rtt),
             UplinkEvent::Rpc(rpc::Action::Nodes(nodes)) => self.on_cluster_size(io, at, nodes),
             UplinkEvent::Rpc(rpc::Action::Urls(urls)) => {

@@ -11,6 +11,7 @@ use super::access::AccessView;
 use super::backoff::ListenerAvailability;
 use super::outage::CurrentOutage;
 use super::registration::{Registration, Stage};
+use super::standby::Role;
 use crate::agent::io::Io;
 use crate::agent::listeners::{Listener, ListenerKey};
 use crate::agent::options::TcpOptions;
@@ -40,6 +41,7 @@ pub(super) struct RegistrationGroup {
     pub(super) is_in_process: bool,
     pub(super) outage: CurrentOutage,
     pub(super) access: AccessView,
+    pub(super) role: Option<Role>,
     registrations: Vec<Registration>,
     /// The endpoint's public URLs as sent by a node.
     pub(super) public_urls: Vec<String>,
@@ -68,6 +70,7 @@ impl RegistrationGroup {
             unsupported_retries_remaining: Some(UNSUPPORTED_NODE_RETRIES),
             service_name: listener.backend.name.clone(),
             state: ListenerState::Active,
+            role: None,
             was_online: false,
             is_in_process: listener.backend.in_process_transport.is_some(),
             outage: CurrentOutage::default(),

@@ -7,7 +7,7 @@ use crate::cluster::history::AgentReport;
 use crate::interface::host::Port;
 use crate::protocols::head::{RequestHead, ResponseHead};
 use crate::protocols::http1::server::Request;
-use crate::protocols::protection::{self, Protection};
+use crate::protocols::protection::{self, Protection, SharingTerms};
 use crate::protocols::resume::handshake::{Digest, DurationHeaderName, Secret};
 use crate::protocols::tcp::{PRIVATE_REGISTRATION_SUFFIX, REGISTRATION_SUFFIX};
 use crate::protocols::tunnel::node;
@@ -15,6 +15,7 @@ use crate::protocols::tunnel::shortcut::ShortcutHeader;
 use crate::protocols::udp;
 use crate::routing::{EndpointId, Protocol, RouteKey};
 use crate::server::access::Access;
+use crate::server::config::SecurityLevel;
 use crate::server::shortcuts;
 use core::net::IpAddr;
 use core::time::Duration;
@@ -48,6 +49,7 @@ pub(in crate::server) struct AgentOrigin {
     pub(in crate::server) protection: Protection,
     /// The agent's own restrictions, as the bits of its latest ACCESS frame.
     pub(in crate::server) restrictions: u16,
+    pub(in crate::server) sharing: SharingTerms,
     /// Whether the agent has requested access reports.
     pub(in crate::server) wants_access_reports: bool,
 }
@@ -94,6 +96,11 @@ impl Admission {
         if self.snapshot.login.is_some() {
             crate::access::login::wire::announce_support(&mut response.fields);
         }
+        let mut sharing = SharingTerms::from_headers(&request.head.fields);
+        if self.config.security_level < SecurityLevel::Two {
+            // Agents without a name may be deliberate replicas.
+            sharing.machine = None;
+        }
         let origin = AgentOrigin {
             address: self.config.client_address(peer, &request.head.fields).unwrap_or(peer),
             on_proxy_port: port == Port::Proxy,
@@ -107,6 +114,7 @@ impl Admission {
                 (false, Protocol::Http) => Protection::from_headers(&request.head.fields),
             },
             restrictions: 0,
+            sharing,
             wants_access_reports,
         };
         Ok(AdmittedRegistration { key, response, token: None, shortcut, origin })

@@ -22,6 +22,7 @@ mod confirmations;
 mod domains;
 mod effective_access;
 mod evacuation;
+mod generated_names;
 mod health;
 mod history;
 mod lifecycle;
@@ -509,6 +510,7 @@ impl ControlPlane {
             DirectoryEntry::PlainName(tenant, name, is_set) => {
                 self.quotas.plain_names.set(&tenant, &name, target, is_set);
             }
+            DirectoryEntry::NameClaim(claim, is_set) => self.on_peer_claim(node, claim, is_set),
             DirectoryEntry::Records(summary, true) => {
                 self.send_to_records(records::Input::Advertised(node, summary));
             }

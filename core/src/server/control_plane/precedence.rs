@@ -2,11 +2,12 @@
 //! and reports to agents who can reach them (`spec/precedence.md`).
 
 use super::ControlPlane;
+use super::generated_names::GeneratedNames;
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::protocols::protection::{AccessReport, Protection, REPORTED_NODES_MAX};
 use crate::routing::{EndpointId, RouteChange, RouteKey, Routes, ShortKey, Target};
-use crate::server::directory_entry::DirectoryEntry;
+use crate::server::directory_entry::{DirectoryEntry, NameClaim};
 use crate::server::message::{AgentDeclaration, ToWorker};
 
 /// The protection of the cluster's agents, and the targets that are on standby as a result.
@@ -23,6 +24,9 @@ pub(super) struct Precedence {
     /// This node's directory entries.
     advertised_protection: BTreeMap<RouteKey, Protection>,
     standby: BTreeMap<RouteKey, BTreeMap<Target, RouteRole>>,
+    /// The local tunnels that stay on standby until they close.
+    displaced: BTreeSet<Target>,
+    generated_names: GeneratedNames,
 }
 
 /// The role of a target in the routes.
@@ -87,8 +91,41 @@ impl Precedence {
         }
     }
 
+    fn remove_tunnel(&mut self, target: Target) {
+        self.tunnels.remove(&target);
+        self.displaced.remove(&target);
+    }
+
+    fn machine(&self, target: Target) -> Option<u64> {
+        self.tunnels.get(&target)?.0.sharing.machine
+    }
+
+    /// Returns whether a tunnel has a generated name that another machine holds.
+    fn is_name_in_use(&self, key: &RouteKey, target: Target) -> bool {
+        self.machine(target).is_some_and(|machine| !self.generated_names.is_holder(key, machine))
+    }
+
+    /// Decides whether a target is on standby, given the `best` protection of its endpoint.
+    fn decide_standby(&mut self, key: &RouteKey, target: Target, best: Protection) -> bool {
+        if self.is_name_in_use(key, target) {
+            return true;
+        }
+        let yields = self.protection(key, target).yields_to(best);
+        if yields && let Some((agent, report)) = self.tunnels.get_mut(&target) {
+            // A tunnel that starts on standby is a deliberate fallback. For any other, the node
+            // remembers the displacement, because a suspended agent would react too late.
+            agent.sharing.is_displacement_final &= report.is_some();
+            if agent.sharing.is_displacement_final {
+                self.displaced.insert(target);
+            }
+        }
+        yields || self.displaced.contains(&target)
+    }
+
     fn protection(&self, key: &RouteKey, target: Target) -> Protection {
         let stated = match target {
+            // An agent that cannot serve must not displace the one that does.
+            Target::Tunnel { .. } if self.is_name_in_use(key, target) => None,
             Target::Tunnel { .. } => self.tunnels.get(&target).map(|(agent, _)| agent.protection),
             Target::Node(instance) => {
                 self.peer_protection.get(&(ShortKey::from_route_key(key), instance)).copied()
@@ -102,6 +139,9 @@ impl Precedence {
     /// saves an endpoint with thousands of agents a review of all tunnels for each one.
     fn is_replica(&self, key: &RouteKey, target: Target, routes: &Routes) -> bool {
         let Some((this, _)) = self.tunnels.get(&target) else { return false };
+        if this.sharing.machine.is_some() {
+            return false;
+        }
         let others = routes.upstreams(key).iter().filter(|it| it.place != target);
         let agents = others.filter_map(|it| self.tunnels.get(&it.place)).map(|(agent, _)| agent);
         let mut peers = agents.filter(|agent| agent.protection == this.protection);
@@ -149,7 +189,7 @@ impl ControlPlane {
         self.precedence.end_standby(key, *target);
         let is_replica = self.precedence.is_replica(key, *target, &self.routes);
         if weight.is_none() {
-            self.precedence.tunnels.remove(target);
+            self.precedence.remove_tunnel(*target);
         }
         apply(self, change);
         if is_replica {
@@ -169,7 +209,7 @@ impl ControlPlane {
     ) {
         if !is_open {
             self.precedence.end_standby(key, target);
-            self.precedence.tunnels.remove(&target);
+            self.precedence.remove_tunnel(target);
         }
         self.update_precedence(key);
     }
@@ -184,6 +224,13 @@ impl ControlPlane {
         self.precedence.peer_protection.insert_or_remove((key.clone(), node), level);
         let long = self.precedence.long_keys.get(&key).cloned();
         self.update_precedence(&long.unwrap_or_else(|| RouteKey::decode(key.0)));
+    }
+
+    /// Handles a change of another node's claim on a generated name.
+    pub(super) fn on_peer_claim(&mut self, node: InstanceId, claim: NameClaim, is_set: bool) {
+        if let Some(key) = self.precedence.generated_names.update_peer(node, claim, is_set) {
+            self.update_precedence(&key);
+        }
     }
 
     /// Updates the agents' reports after the endpoint rules have changed.
@@ -219,6 +266,11 @@ impl ControlPlane {
         } else if shortened.0 != *key.encode() {
             self.precedence.long_keys.insert(shortened, key.clone());
         }
+        let machines: Vec<_> =
+            targets.iter().filter_map(|(target, _)| self.precedence.machine(*target)).collect();
+        for entry in self.precedence.generated_names.update_local(key, &machines) {
+            self.advertise(entry);
+        }
         let upstreams = targets.iter().filter(|(_, it)| matches!(it, RouteRole::Upstream(_)));
         let upstreams: Vec<_> = upstreams.map(|(call_target, _)| *call_target).collect();
         let best = upstreams
@@ -232,7 +284,7 @@ impl ControlPlane {
             self.advertise_protection(key, &upstreams, best);
         }
         for (call_target, target) in targets {
-            let yields = self.precedence.protection(key, call_target).yields_to(best);
+            let yields = self.precedence.decide_standby(key, call_target, best);
             if yields != self.precedence.is_standby(key, call_target) {
                 self.set_standby(key, call_target, target, yields);
             }
@@ -302,6 +354,7 @@ impl ControlPlane {
         report.restrictions = self.restrictions(key);
         for &target in upstreams {
             report.standby = self.precedence.is_standby(key, target);
+            report.name_in_use = self.precedence.is_name_in_use(key, target);
             if let Target::Tunnel { worker, conn } = target
                 && let Some((agent, sent)) = self.precedence.tunnels.get_mut(&target)
                 && agent.wants_access_reports

@@ -164,14 +164,16 @@ impl AgentConnection {
     /// Returns what the agent has stated in its handshake, if anything.
     pub(in crate::server) fn declaration(&self) -> Option<AgentDeclaration> {
         let Registration { key, origin, .. } = self.registration.as_deref()?;
-        (origin.wants_access_reports || origin.protection != Protection::Unspecified).then(|| {
-            AgentDeclaration {
-                key: key.clone(),
-                protection: origin.protection,
-                restrictions: origin.restrictions,
-                instance: origin.agent_report.instance,
-                wants_access_reports: origin.wants_access_reports,
-            }
+        let has_stated = origin.wants_access_reports
+            || origin.protection != Protection::Unspecified
+            || origin.sharing.machine.is_some();
+        has_stated.then(|| AgentDeclaration {
+            key: key.clone(),
+            protection: origin.protection,
+            restrictions: origin.restrictions,
+            sharing: origin.sharing,
+            instance: origin.agent_report.instance,
+            wants_access_reports: origin.wants_access_reports,
         })
     }
 

@@ -1,0 +1,64 @@
+//! Gives up a listener whose return from standby would surprise its user (`spec/precedence.md`).
+
+use super::redundancy::ListenerState;
+use super::{RegistrationId, Tunnels};
+use crate::agent::io::Io;
+use crate::basics::id::ConnId;
+use crate::interface::log_event::LogEvent;
+use crate::protocols::protection::{
+    AccessReport, DISPLACED, NAME_IN_USE, Protection, SharingTerms,
+};
+
+/// How a listener started, according to its first access report.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Role {
+    /// The listener started by serving.
+    Primary,
+    /// The listener started on standby, so its user intends it to take over.
+    Fallback,
+}
+
+impl Tunnels {
+    pub(super) fn sharing_terms(&self, at: RegistrationId) -> SharingTerms {
+        let group = self.group(at);
+        let yields = group.access.protection(self.prefer_protected_agents) == Protection::Yield;
+        let is_displacement_final = yields && group.role != Some(Role::Fallback);
+        SharingTerms { machine: self.machine, is_displacement_final }
+    }
+
+    /// Returns whether a listener was displaced. The agent must then keep running, because a
+    /// supervisor would restart it, and thereby make the endpoint public again.
+    pub(in crate::agent) const fn has_displaced_listener(&self) -> bool {
+        self.has_displaced_listener
+    }
+
+    pub(super) fn on_access_report(
+        &mut self,
+        io: &mut Io,
+        at: RegistrationId,
+        conn: ConnId,
+        report: AccessReport,
+    ) {
+        let AccessReport { standby, name_in_use, .. } = report;
+        let group = self.group_mut(at);
+        let is_current = group.state == ListenerState::Active && !group.access.superseded;
+        if is_current && name_in_use && group.role.is_none() {
+            self.deactivate_listener(at.listener, ListenerState::Rejected);
+            return self.give_up(io, at, NAME_IN_USE);
+        }
+        group.role.get_or_insert(if standby { Role::Fallback } else { Role::Primary });
+        group.access.on_access_report(conn, report);
+        if is_current && standby && !name_in_use && self.sharing_terms(at).is_displacement_final {
+            self.has_displaced_listener = true;
+            self.group_mut(at).access.is_displaced = true;
+            self.report_access_change(io, at);
+            self.give_up(io, at, DISPLACED);
+        }
+    }
+
+    fn give_up(&mut self, io: &mut Io, at: RegistrationId, code: &str) {
+        self.stop_listeners(io, &[at.listener]);
+        let (endpoint, service) = self.group(at).endpoint_and_service_names();
+        io.log(LogEvent::Rejected { endpoint, service, status: 409, code: code.into() });
+    }
+}

@@ -1,0 +1,73 @@
+//! When an agent gives up its endpoint instead of opening it by accident (`spec/precedence.md`).
+
+use crate::agent::kit::{Node, Rig, SERVER, with_tunnels};
+use pico_core::agent::Options;
+use pico_core::internal::agent::AccessReport;
+use pico_core::log_event::LogEvent;
+use std::time::Duration;
+
+/// Connects an agent like `pico http` to a node that responds with `header`.
+fn connect(header: (&str, &str), change: impl FnOnce(&mut Options)) -> (Rig, Node) {
+    let mut options = with_tunnels(1);
+    options.report_access = true;
+    options.prefer_protected_agents = true;
+    change(&mut options);
+    let mut rig = Rig::new(options);
+    let conn = rig.dialed(SERVER);
+    rig.connect(conn);
+    let mut node = Node::accept_with(&mut rig, conn, 0, &[header]);
+    node.pump(&mut rig);
+    (rig, node)
+}
+
+fn report(rig: &mut Rig, node: &mut Node, state: &str) {
+    let mut report = AccessReport::default();
+    report.standby = state != "serving";
+    report.name_in_use = state == "name in use";
+    node.tunnel.send_access_report(&report);
+    node.pump(rig);
+}
+
+fn rejection(rig: &Rig) -> Option<&str> {
+    rig.log_events.iter().find_map(|event| {
+        if let LogEvent::Rejected { code, .. } = event { Some(code.as_str()) } else { None }
+    })
+}
+
+#[test]
+fn displaced_agent_neither_reconnects_nor_exits() {
+    let (mut rig, mut node) = connect(REPORTS, |_| {});
+    report(&mut rig, &mut node, "serving");
+    report(&mut rig, &mut node, "standby");
+    assert_eq!(rejection(&rig), Some("displaced"));
+    assert!(node.peer_drains);
+    rig.wait(Duration::from_hours(1));
+    assert!(rig.dials.is_empty() && !rig.done);
+    rig.drain();
+    assert!(rig.done && !rig.agent.failed());
+}
+
+#[test]
+fn deliberate_fallback_stays_connected() {
+    for (is_short_form, first) in [(true, "standby"), (false, "serving")] {
+        let (mut rig, mut node) =
+            connect(REPORTS, |options| options.prefer_protected_agents = is_short_form);
+        for state in [first, "standby", "serving", "standby"] {
+            report(&mut rig, &mut node, state);
+        }
+        assert!(rejection(&rig).is_none() && !node.peer_drains);
+    }
+}
+
+#[test]
+fn name_of_another_machine_is_fatal_only_at_the_start() {
+    for (first, is_fatal) in [("name in use", true), ("serving", false)] {
+        let (mut rig, mut node) = connect(REPORTS, |options| options.machine = Some(1));
+        report(&mut rig, &mut node, first);
+        report(&mut rig, &mut node, "name in use");
+        assert_eq!(rejection(&rig), is_fatal.then_some("name_in_use"));
+        assert_eq!(rig.agent.failed(), is_fatal);
+    }
+}
+
+const REPORTS: (&str, &str) = ("x-pico-access", "1");
