@@ -24,6 +24,8 @@ pub(super) fn grace_period(settings: &[Setting]) -> Option<Duration> {
 
 /// The variable that `pico service` and the packaged units set.
 pub(super) const STATUS_FILE_VARIABLE: &str = "PICO_DAEMON_STATUS_FILE";
+/// The variable with the endpoint name that a service had when it was installed.
+pub(super) const ENDPOINT_VARIABLE: &str = "PICO_DAEMON_ENDPOINT";
 const AGENT_GRACE: Duration = Duration::from_secs(3);
 /// The first half is the default `drain-delay`.
 const SERVER_GRACE: Duration = Duration::from_secs(10);

@@ -1,5 +1,6 @@
 //! Generates endpoint names that the agent's token allows (`spec/profiles.md`).
 
+use super::daemon;
 use aws_lc_rs::digest::{SHA256, digest};
 use pico_core::auth::EndpointPattern;
 use pico_core::internal::agent::unix_socket_path;
@@ -60,6 +61,20 @@ pub(super) fn machine_id() -> u64 {
     let system_id = fs::read_to_string("/etc/machine-id").unwrap_or_default();
     let host_name = process::host_name().unwrap_or_default();
     short_hash(&format!("pico machine\n{host_name}\n{system_id}"))
+}
+
+/// Encodes a resolved name together with the token's user, for [`pinned`].
+pub(super) fn pin(token: Option<&str>, name: &str) -> String {
+    let claims = token.and_then(token::unverified_claims).unwrap_or_default();
+    let subject = claims.get("sub").and_then(Value::as_str).unwrap_or_default();
+    format!("{:016x}:{name}", short_hash(subject))
+}
+
+/// Returns the name with which this process was installed as a service, unless the token is
+/// another user's. The server's rules are bound to that name, so a new token must not change it.
+pub(super) fn pinned(token: Option<&str>) -> Option<String> {
+    let stored = env::var(daemon::ENDPOINT_VARIABLE).ok()?;
+    stored.strip_prefix(&pin(token, "")).map(String::from)
 }
 
 fn short_hash(text: &str) -> u64 {

@@ -342,6 +342,9 @@ fn choose_endpoint_name(
     addr: &str,
     token: Option<&str>,
 ) -> Result<String, Refusal> {
+    if let (CommandForm::Short, Some(name)) = (form, endpoint_name::pinned(token)) {
+        return Ok(name);
+    }
     match (form, matches.get_one::<String>(ENDPOINT_ARG)) {
         (CommandForm::Long, Some(name)) => Ok(name.clone()),
         (CommandForm::Long, None) if public_port::is_requested(matches) => Err(Refusal(

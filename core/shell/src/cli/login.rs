@@ -68,6 +68,7 @@ pub(super) fn login(matches: &ArgMatches) -> Result<(), Failure> {
     }
     let name = matches.get_one::<String>(NAME_ARG).cloned();
     let name = name.unwrap_or_else(|| default_profile_name(&profiles, profile));
+    let previous = profiles.load(&name).ok();
     let file = profiles.save(&name, profile, invite.root_cas_pem().as_deref()).map_err(Refusal)?;
     profiles.set_current(&name).map_err(io::Error::other)?;
     let user = token_subject(profile).map(|user| format!(" as {}", log::escape(&user)));
@@ -89,8 +90,30 @@ pub(super) fn login(matches: &ArgMatches) -> Result<(), Failure> {
             "The service {name} keeps the previous login until you run: {restart}"
         ))?;
     }
+    if let Some(previous) = &previous {
+        warn_if_names_change(&name, previous, profile);
+    }
     warn_if_unencrypted(profile);
     Ok(())
+}
+
+/// Warns if the new token of the profile `name` resolves `--name` differently than the old one.
+fn warn_if_names_change(name: &str, old: &Profile, new: &Profile) {
+    if allowed_patterns(old.token.as_deref()) == allowed_patterns(new.token.as_deref()) {
+        return;
+    }
+    log::write_stderr(
+        "warning: this token covers other names than the previous one, so the same command can \
+         select another endpoint, where the server's rules for the old name do not apply",
+    );
+    for (service, is_pinned) in service::services_deriving_endpoints(name) {
+        let effect = if is_pinned && token_subject(old) == token_subject(new) {
+            "keeps its endpoint, and goes offline if this token does not cover that name"
+        } else {
+            "can get another endpoint at its next start; stop it, or protect the new name first"
+        };
+        log::write_stderr(&format!("warning: the service {service} {effect}"));
+    }
 }
 
 /// Runs `pico logout`.

@@ -30,6 +30,7 @@ pico_sim::once!(
     a_service_is_controlled_without_changing_its_files,
     a_service_depends_only_on_directories_that_it_uses,
     login_and_logout_name_the_affected_services,
+    a_new_token_does_not_rename_a_service,
     status_follows_the_endpoints_of_a_supervised_agent,
     a_service_stops_although_a_response_never_ends,
     an_agent_service_reloads_on_request,
@@ -581,6 +582,33 @@ fn login_and_logout_name_the_affected_services(on: &'static Runtime) {
         assert!(out.contains(&format!("pico service {verb} pico-shop")), "{out}");
         assert!(!out.contains("pico-tcp-22"), "{out}");
     }
+}
+
+fn a_new_token_does_not_rename_a_service(on: &'static Runtime) {
+    let host = Host::new(on, "renamed");
+    let server = Server::start(on, &["--workers", "1"]);
+    let service = Service::start("vault");
+    let log_in = |pattern: &str| {
+        let claims = serde_json::json!({ "sub": "alice", "endpoints": [pattern] });
+        let key = pico_core::gossip::Key::new([1; 32]);
+        host.write("token", &pico_io::auth::token::sign(&key, &claims).unwrap());
+        host.0.run(&format!("login --url http://{} --token-file token", server.upstream))
+    };
+    log_in("*").ok();
+    let install =
+        format!("install --manager launchd --system http {} --name vault", service.target());
+    host.run(&install).ok();
+    assert!(log_in("alice-*").err.contains("warning"));
+    host.run(&format!("{install} --replace")).refused("alice-vault");
+
+    let directory = host.0.path("root/Library/Application Support/Pico/services/pico-vault");
+    let supervisor =
+        Process::start("supervisor", on.command().args(["service", "run"]).arg(directory));
+    until("the old name to be served", || {
+        server.client().call("GET", "/", "vault", "").status == 200
+    });
+    supervisor.terminate();
+    assert!(supervisor.wait().status.success());
 }
 
 /// Installs a command for launchd as the service `it`, and starts the process that launchd would.

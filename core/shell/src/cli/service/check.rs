@@ -9,7 +9,7 @@ use super::record::Record;
 use super::{CHECK_COMMAND, CONFIG_ARG, RUN_AS_ARG};
 use crate::cli::expose::{self, CommandForm};
 use crate::cli::watch::ConfigWatch;
-use crate::cli::{cert::shell_quote_path, daemon, forward};
+use crate::cli::{cert::shell_quote_path, daemon, endpoint_name, forward};
 use clap::ArgMatches;
 use pico_core::agent::ListenerOptions;
 use pico_io::config::{
@@ -33,6 +33,8 @@ pub(super) struct Requirements {
     pub(super) profile: Option<String>,
     /// The public URL, if the command exposes one HTTP service and the profile has the domain.
     pub(super) url: Option<String>,
+    /// The value of [`daemon::ENDPOINT_VARIABLE`], if the endpoint's name depends on the token.
+    pub(super) pinned_endpoint: Option<String>,
     pub(super) grace_period: Duration,
     pub(super) state_directory: Option<PathBuf>,
     /// The other directories that the command writes to.
@@ -110,7 +112,8 @@ fn run_in(
             child.env_clear();
         }
         child.args(["service", CHECK_COMMAND]).args(arguments);
-        child.envs(environment).current_dir(directory).output()
+        child.envs(environment).env_remove(daemon::ENDPOINT_VARIABLE);
+        child.current_dir(directory).output()
     };
     let groups = account.candidate_groups();
     let is_valid = |it: &io::Result<Output>| it.as_ref().is_ok_and(|it| it.status.success());
@@ -213,7 +216,12 @@ fn agent_requirements(
     let services: Vec<_> = listeners.iter().flat_map(service_locations).collect();
     let is_local =
         |host: &str| host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+    let pinned_endpoint =
+        listeners.first().filter(|_| matches!(form, CommandForm::Short)).map(|listener| {
+            endpoint_name::pin(agent.settings.token.as_deref(), listener.endpoint.as_str())
+        });
     let needs = Requirements {
+        pinned_endpoint,
         profile,
         url,
         paths: services.iter().filter_map(|(_, path)| path.map(PathBuf::from)).collect(),

@@ -76,6 +76,17 @@ fn check_protection_kept(
             }
             Ok(_) | Err(_) => continue,
         };
+        if replaces
+            && let Some((before, after)) =
+                protection::find_implicit_rename(&record, &service.record)
+        {
+            return Err(Refusal(format!(
+                "the current token would rename {before} to {after}, where the server's rules for \
+                 {before} do not apply; nothing was changed\nto keep the name, pass --name \
+                 {before} with a token that covers it\nto rename the endpoint, pass \
+                 --{REMOVE_PROTECTION_ARG}"
+            )));
+        }
         let current = check::current_protection(&record, service);
         let lost = Vec::from_iter(protection::describe_lost_restrictions(
             &record,
@@ -171,7 +182,11 @@ fn prepare_service(
         variables: variables.cloned().collect(),
         stop_seconds: requirements.grace_period.as_secs().saturating_add(STOP_MARGIN_SECONDS),
         protection: Some(requirements.protection.clone()),
+        has_pinned_endpoint: requirements.pinned_endpoint.is_some(),
     };
+    if let Some(endpoint) = &requirements.pinned_endpoint {
+        command.environment.insert(daemon::ENDPOINT_VARIABLE.into(), endpoint.clone());
+    }
     if let Some(proxy) = (flags.manager_name() == windows::NAME).then(SystemProxy::read).flatten() {
         command.environment.insert(SystemProxy::VARIABLE.into(), proxy.to_variable());
     }

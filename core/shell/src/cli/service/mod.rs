@@ -19,7 +19,9 @@ mod systemd;
 mod windows;
 
 pub(super) use account::is_root;
-pub(super) use status::{installed_server_config, services_using_profile};
+pub(super) use status::{
+    installed_server_config, services_deriving_endpoints, services_using_profile,
+};
 pub(super) use step::write_world_readable;
 
 use super::{creatable_path_parser, flag, option, path_parser};

@@ -3,7 +3,7 @@
 use super::record::Record;
 use pico_core::agent::ListenerOptions;
 use pico_core::endpoints::Authentication;
-use pico_io::config::{AGENT_KEYS, SERVER_KEYS, Setting};
+use pico_io::config::{AGENT_KEYS, ProfileSelection, SERVER_KEYS, Setting};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -46,7 +46,8 @@ impl Protection {
     pub(super) fn of_server(settings: &[Setting]) -> Self {
         let guards = settings
             .iter()
-            .filter(|it| SERVER_KEYS.is_security_setting(&it.key) && !it.value.is_empty());
+            .filter(|it| SERVER_KEYS.is_security_setting(&it.key) && !it.value.is_empty())
+            .filter(|setting| setting.key != "security-level" || setting.value != "1");
         Self { restrictions: guards.map(|it| it.key.clone()).collect(), ..Self::default() }
     }
 
@@ -87,6 +88,24 @@ pub(super) fn describe_lost_restrictions(
         lost.extend(&security_setting_names(old) - &security_setting_names(new));
     }
     lost
+}
+
+/// Returns the old and the new endpoint, if only a new token of the same profile makes them differ.
+pub(super) fn find_implicit_rename<'a>(
+    old: &'a Record,
+    new: &'a Record,
+) -> Option<(&'a str, &'a str)> {
+    let before = old.protection.as_ref()?.first()?;
+    let after = new.protection.as_ref()?.first()?;
+    let is_unchanged = |flag| old.flag_value(flag) == new.flag_value(flag);
+    let requests_same_name = match new.flag_value("name") {
+        Some(_) => is_unchanged("name"),
+        None => old.arguments == new.arguments && old.directory == new.directory,
+    };
+    let is_implicit =
+        new.derives_endpoint() && requests_same_name && is_unchanged(ProfileSelection::FLAG);
+    (is_implicit && before.endpoint != after.endpoint)
+        .then_some((&before.endpoint, &after.endpoint))
 }
 
 /// Describes all restrictions of a service.

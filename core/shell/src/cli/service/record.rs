@@ -21,6 +21,9 @@ pub(super) struct Record {
     pub(super) stop_seconds: u64,
     /// The access restrictions at the time of the installation. Older versions omit them.
     pub(super) protection: Option<Vec<Protection>>,
+    /// Whether a new token leaves the endpoint's name unchanged. Older versions omit this field.
+    #[serde(default)]
+    pub(super) has_pinned_endpoint: bool,
 }
 
 /// The directory of one service.
@@ -43,6 +46,11 @@ impl Record {
     /// Returns whether the command is an agent, and so has endpoints.
     pub(super) fn is_agent(&self) -> bool {
         self.arguments.first().is_some_and(|name| !["server", "forward"].contains(&name.as_str()))
+    }
+
+    /// Returns whether the command derives its endpoint's name from the token.
+    pub(super) fn derives_endpoint(&self) -> bool {
+        self.arguments.first().is_some_and(|name| ["http", "tcp", "udp"].contains(&name.as_str()))
     }
 
     pub(super) fn stop_timeout(&self) -> Duration {

@@ -109,6 +109,15 @@ pub(in crate::cli) fn services_using_profile(profile: &str, verb: &str) -> Vec<(
     })
 }
 
+/// Lists the services that derive their endpoint from a profile's token, and whether each has
+/// pinned the result.
+pub(in crate::cli) fn services_deriving_endpoints(profile: &str) -> Vec<(String, bool)> {
+    filter_map_installed(|service, record| {
+        (record.derives_endpoint() && record.flag_value(ProfileSelection::FLAG)? == profile)
+            .then(|| (service.name.clone(), record.has_pinned_endpoint))
+    })
+}
+
 /// Returns the configuration file and the working directory of the server, if exactly one is
 /// installed.
 pub(in crate::cli) fn installed_server_config() -> Option<(PathBuf, PathBuf)> {
