@@ -74,6 +74,10 @@ pub struct Options {
     /// have the same names by accident.
     #[doc(hidden)]
     pub machine: Option<u64>,
+    /// Whether the user has tried to set a restriction that has no effect. The agent then does not
+    /// serve through nodes at security level 2.
+    #[doc(hidden)]
+    pub has_ignored_guard: bool,
     /// Whether to report services that seem to fail because of a listener's settings.
     pub diagnose_services: bool,
     /// Whether to report a 401 or 403 that is not from a node as a proxy error. The released API
@@ -117,6 +121,7 @@ impl Options {
             report_access: false,
             prefer_protected_agents: false,
             machine: None,
+            has_ignored_guard: false,
             worker: None,
             capture: None,
         }

@@ -210,6 +210,10 @@ pub const LOGIN_UNSUPPORTED: &str = "login_unsupported";
 pub const DISPLACED: &str = "displaced";
 /// The code with which an agent gives up a generated name that another machine serves.
 pub const NAME_IN_USE: &str = "name_in_use";
+/// The code with which an agent gives up because one of its restrictions is empty or misspelled.
+pub const SETTING_IGNORED: &str = "setting_ignored";
+/// The handshake header with which a node announces a security level above 1.
+pub(crate) const SECURITY_LEVEL_HEADER: &str = "x-pico-security-level";
 /// The maximum number of nodes in a report. One listener has tunnels to fewer nodes.
 pub(crate) const REPORTED_NODES_MAX: usize = 32;
 

@@ -70,4 +70,14 @@ fn name_of_another_machine_is_fatal_only_at_the_start() {
     }
 }
 
+#[test]
+fn agent_with_an_ignored_restriction_does_not_serve_at_level_two() {
+    let (rig, _) = connect(REPORTS, |options| options.has_ignored_guard = true);
+    assert_eq!(rejection(&rig), None);
+    let (rig, _) =
+        connect(("x-pico-security-level", "2"), |options| options.has_ignored_guard = true);
+    assert_eq!(rejection(&rig), Some("setting_ignored"));
+    assert!(rig.agent.failed());
+}
+
 const REPORTS: (&str, &str) = ("x-pico-access", "1");

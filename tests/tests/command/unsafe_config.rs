@@ -12,6 +12,8 @@ pico_sim::once!(
     an_empty_flag_for_a_security_setting_is_an_error,
     blank_security_setting_in_a_file_or_variable_causes_a_warning,
     empty_value_that_opens_more_is_reported,
+    ignored_guard_is_named_and_is_an_error_at_level_two,
+    variables_with_another_purpose_are_not_reported,
     tokens_in_plain_text_on_a_public_address_cause_a_warning,
     trust_in_the_headers_of_a_layer4_proxy_causes_a_warning,
     unauthenticated_agents_beyond_loopback_cause_a_warning,
@@ -125,6 +127,47 @@ fn empty_value_that_opens_more_is_reported(on: &'static Runtime) {
         let (code, output) = folder.run(&["config", "show", "server"], &[(variable, "")]);
         assert!(code == 0 && output.contains(variable), "{output}");
     }
+}
+
+fn ignored_guard_is_named_and_is_an_error_at_level_two(on: &'static Runtime) {
+    let folder = Folder::new(on, "ignored");
+    for (command, variable, value, expected) in [
+        ("server", "PICO_PROXY_AUTH_KEY_FILE", "keys", 0),
+        ("server --security-level=2", "PICO_PROXY_AUTH_KEY_FILE", "keys", 2),
+        ("server --security-level=2", "pico_proxy_auth_keys_file", "keys", 2),
+        ("server --security-level=2", "PICO_PROXY_AUTH_KEYS_FILE", "", 2),
+        ("server --security-level=2", "PICO_PROXY_BIND_ADDR", "", 2),
+        ("server --security-level=2", "PICO_WORKER", "1", 0),
+        ("server", "PICO_SECURITY_LEVEL", "", 2),
+        ("server", "PICO_SECURTY_LEVEL", "2", 2),
+        ("agent", "PICO_SERVICE_ACCESS_USER_FILE", "keys", 0),
+        ("agent", "PICO_BASICAUTH", "a:b", 0),
+        ("agent", "PICO_PASSWORD", "b", 0),
+    ] {
+        let arguments: Vec<_> = ["config", "show"].into_iter().chain(command.split(' ')).collect();
+        let (code, output) = folder.run(&arguments, &[(variable, value)]);
+        assert!(code == expected && output.contains(variable), "{command} {variable}: {output}");
+    }
+    for config in [
+        "security-level:",
+        "security-level: ${EMPTY}",
+        "security-level: 2\nadmin.bind-addr: ${EMPTY}:8003",
+    ] {
+        assert_eq!(folder.check(config, "").0, 2, "{config}");
+    }
+}
+
+fn variables_with_another_purpose_are_not_reported(on: &'static Runtime) {
+    let folder = Folder::new(on, "unrelated");
+    folder.check("upstream.bind-addr: 127.0.0.1:1\ncluster.keys: ${PICO_CLUSTER_KEY}", "");
+    let variables = [
+        ("PICO_CLUSTER_KEY", KEY),
+        ("PICO_SERVICE_ACCESS_USERS_FILE", "users"),
+        ("PICO_PROXY_SERVICE_HOST", "10.0.0.1"),
+        ("PICO_PROXY_PORT", "tcp://10.0.0.1:80"),
+        ("PICO_SDK_PATH", "/opt/sdk"),
+    ];
+    assert_eq!(folder.run(&["config", "show", "server"], &variables), (0, String::new()));
 }
 
 fn tokens_in_plain_text_on_a_public_address_cause_a_warning(on: &'static Runtime) {

@@ -39,7 +39,7 @@ use crate::driver::process;
 use crate::log::{Level, Logs};
 use crate::parse::address::parse_service;
 use crate::parse::secret;
-use crate::parse::yaml::LISTENERS_KEY;
+use crate::parse::yaml::{LISTENERS_KEY, is_access_restriction};
 use crate::transport::proxy::{ProxyChoice, ProxyUrl};
 use crate::transport::stream::DialProfile;
 use crate::transport::tls::{ClientTls, SuppliedTls};
@@ -122,6 +122,8 @@ pub struct Agent {
     /// Identifies this machine, if the endpoint's name is derived from the user and the service.
     #[doc(hidden)]
     pub machine: Option<u64>,
+    /// Whether an access restriction is empty or misspelled.
+    has_ignored_guard: bool,
     /// Whether the agent reports settings that do not suit a service.
     #[doc(hidden)]
     pub diagnose_services: bool,
@@ -192,6 +194,8 @@ impl Agent {
         for from in layers.blank_sources("access.allow") {
             errors.add(format!("{from}: access.allow: {}", AllowList::EMPTY_MESSAGE));
         }
+        agent.has_ignored_guard =
+            layers.ignored_guards.iter().any(|guard| is_access_restriction(&guard.key));
         agent.add_listener_items(&layers, runnable, &mut errors);
         agent.tcp.http_keys.extend(tcp::HTTP_KEYS.iter().filter(|key| layers.is_given(key)));
         if runnable {
@@ -282,6 +286,7 @@ impl Agent {
         options.unresponsive_timeout = self.unresponsive_timeout;
         options.resume_timeout = self.resume_timeout;
         options.diagnose_services = self.diagnose_services;
+        options.has_ignored_guard = self.has_ignored_guard;
         options.machine = self.machine;
         options.report_gateways = self.report_gateways;
         (options.report_access, options.prefer_protected_agents) =
@@ -421,6 +426,7 @@ impl Default for Agent {
             report_access: false,
             password_wins: false,
             machine: None,
+            has_ignored_guard: false,
             diagnose_services: false,
             report_gateways: false,
             instance: None,

@@ -2,7 +2,7 @@
 //! otherwise select something more open without notice.
 
 use super::key::{Key, Keys};
-use super::layers::Layers;
+use super::layers::{IgnoredGuard, Layers};
 
 /// A key without a value in the file, or an empty environment variable.
 pub(super) struct EmptySetting {
@@ -33,9 +33,9 @@ impl<S> Keys<S> {
                 "" => "it counts as unset".into(),
                 default => format!("its default applies ({default})"),
             };
-            let warning =
+            let message =
                 format!("{from}: {name} is empty, so {effect}; set a value, or remove it");
-            layers.other_warnings.push(warning);
+            layers.ignored_guards.push(IgnoredGuard { key: name.into(), message });
         }
     }
 }

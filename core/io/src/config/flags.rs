@@ -1,6 +1,7 @@
 //! The command-line flags, environment variables and help that are derived from configuration keys.
 
 use super::empty::{CONFIG_SETTING, EmptySetting};
+use super::ignored::prefixed_variables;
 use super::key::{Key, Keys, env_var_name};
 use super::layers::{Assignment, Sources};
 use super::{ConfigErrors, ProfileSelection, Refusal, Warning};
@@ -142,6 +143,7 @@ impl<S> Keys<S> {
             });
         }
         sources.profile = self.profile_prefix().map(|_| ProfileSelection::from_matches(matches));
+        sources.variable_names = prefixed_variables();
         for unsupported in self.unsupported {
             if matches.value_source(unsupported).is_some() {
                 sources.unsupported.push(format!("--{unsupported}"));

@@ -35,6 +35,8 @@ pub struct Sources {
     pub(super) unsupported: Vec<String>,
     /// The environment variables that are set but empty.
     pub(super) blank_variables: Vec<EmptySetting>,
+    /// The names of the environment variables to check for misspellings.
+    pub(super) variable_names: Vec<String>,
     /// Warnings about the choice of sources.
     pub(super) warnings: Vec<String>,
     /// The profile that supplies the server if no other source does.
@@ -97,10 +99,19 @@ pub(super) struct Layers {
     blank_security_settings: Vec<(String, String)>,
     /// The settings that are empty in the file or the environment.
     pub(super) empty_settings: Vec<EmptySetting>,
-    /// Warnings other than those about `blank_security_settings` and `invisible_char_warnings`.
+    pub(super) ignored_guards: Vec<IgnoredGuard>,
+    /// Warnings other than those about `ignored_guards` and `invisible_char_warnings`.
     pub(super) other_warnings: Vec<String>,
     /// Messages about invisible characters in the file.
     invisible_char_warnings: Vec<String>,
+}
+
+/// A restriction that has no effect, because its value is empty or its variable is misspelled. That
+/// is a warning at security level 1, and an error at level 2.
+pub(super) struct IgnoredGuard {
+    /// The name of the key or section.
+    pub(super) key: String,
+    pub(super) message: String,
 }
 
 /// The values of one key from the highest-precedence source that set it.
@@ -128,12 +139,8 @@ impl Layers {
 
     /// Returns warnings about a configuration that has no errors.
     pub(super) fn warnings(&self) -> Vec<String> {
-        let blank = self.blank_security_settings.iter().map(|(name, from)| {
-            format!("{from}: {name} is empty, so THIS SECURITY SETTING IS OFF; set a value, or remove it")
-        });
-        blank
-            .chain(self.other_warnings.iter().chain(&self.invisible_char_warnings).cloned())
-            .collect()
+        let ignored = self.ignored_guards.iter().map(|guard| &guard.message);
+        ignored.chain(&self.other_warnings).chain(&self.invisible_char_warnings).cloned().collect()
     }
 
     /// Adds the file location (`file:line:column`) to each error that starts with the name of a
@@ -233,6 +240,7 @@ impl<S> Keys<S> {
             }
         }
         self.warn_about_permissive_defaults(&mut layers);
+        self.report_unknown_variables(&sources.variable_names, &mut layers);
         layers
     }
 
@@ -261,7 +269,8 @@ impl<S> Keys<S> {
 
     /// Completes `layers.blank`, which so far has the keys without any value in the file.
     fn find_blank_security_settings(&self, blank_variables: &[EmptySetting], layers: &mut Layers) {
-        let Layers { assignments, blank_security_settings, .. } = layers;
+        let Layers { assignments, blank_security_settings, ignored_guards, empty_settings, .. } =
+            layers;
         blank_security_settings
             .retain(|(name, _)| !assignments.keys().any(|key| has_segment_prefix(key, name, '.')));
         for key in self.iter().filter(|key| key.is_security_setting()) {
@@ -272,10 +281,19 @@ impl<S> Keys<S> {
                 }
                 Some(_) => None,
                 None => {
-                    blank_variables.iter().any(|it| it.name == key.name).then(|| key.env_var_name())
+                    let mut empty = blank_variables.iter().chain(&*empty_settings);
+                    empty
+                        .find(|setting| setting.name == key.name)
+                        .map(|setting| setting.source.clone())
                 }
             };
             blank_security_settings.extend(from.map(|from| (key.name.to_owned(), from)));
+        }
+        for (key, from) in &*blank_security_settings {
+            let message = format!(
+                "{from}: {key} is empty, so THIS SECURITY SETTING IS OFF; set a value, or remove it"
+            );
+            ignored_guards.push(IgnoredGuard { key: key.clone(), message });
         }
     }
 
@@ -358,10 +376,10 @@ impl<S> Keys<S> {
                 layers.empty_settings.push(EmptySetting { name, source: location(at) });
             }
         }
-        let incomplete = document.empty_variable_warnings.into_iter();
-        layers
-            .other_warnings
-            .extend(incomplete.map(|(at, why)| format!("{}: {why}", location(at))));
+        for (at, key, why) in document.empty_variable_warnings {
+            let message = format!("{}: {key}: {why}", location(at));
+            layers.ignored_guards.push(IgnoredGuard { key, message });
+        }
         sort_by_position(&mut wrong);
         for (at, why) in wrong {
             errors.add(format!("{}: {why}", location(at)));

@@ -39,7 +39,7 @@ use pico_core::gossip::{self, Keyring, Timing};
 use pico_core::host::Port;
 use pico_core::internal::challenges::DNS_CONNECTIONS_MAX;
 use pico_core::internal::server::ErrorPage;
-use pico_core::node::NodeConfig;
+use pico_core::node::{NodeConfig, SecurityLevel};
 use pico_core::quotas::Quota;
 use pico_core::server::Settings;
 use std::mem;
@@ -97,6 +97,9 @@ pub struct Server {
     pub(crate) udp_ports: Vec<FixedPort>,
     /// Warnings about values that were accepted but are probably mistakes.
     value_warnings: Vec<String>,
+    /// Those of the warnings that are errors at security level 2.
+    #[doc(hidden)]
+    pub ignored_guards: Vec<String>,
     auth: Auth,
     raw_login: login::RawSettings,
     pub(crate) login_digests: login_digests::LoginDigests,
@@ -154,6 +157,14 @@ impl Server {
             server.tls.refuse_expired(&mut errors);
         }
         layers.add_locations(&mut errors);
+        for guard in &layers.ignored_guards {
+            // A mistake in the level itself must not select the level that tolerates mistakes.
+            if server.options.security_level >= SecurityLevel::Two || guard.key == "security-level"
+            {
+                errors.add(guard.message.clone());
+            }
+            server.ignored_guards.push(guard.message.clone());
+        }
         errors.finish()?;
         server.value_warnings = layers.warnings();
         server.login_digests = login_digests::LoginDigests::new(&server, &layers);
@@ -327,6 +338,7 @@ impl Default for Server {
             fixed_ports: Vec::new(),
             udp_ports: Vec::new(),
             value_warnings: Vec::new(),
+            ignored_guards: Vec::new(),
             auth: Auth::default(),
             raw_login: login::RawSettings::default(),
             login_digests: login_digests::LoginDigests::default(),

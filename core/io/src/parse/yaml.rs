@@ -19,8 +19,8 @@ pub(crate) struct Document {
     pub(crate) listeners: Vec<(Position, Vec<Entry>)>,
     /// The errors found in the file, with their positions.
     pub(crate) errors: Vec<LocatedError>,
-    /// Warnings about values of which a part is an empty environment variable.
-    pub(crate) empty_variable_warnings: Vec<LocatedError>,
+    /// The position, key and warning of each value of which a part is an empty variable.
+    pub(crate) empty_variable_warnings: Vec<(Position, String, String)>,
     /// The keys that are present without any value.
     pub(crate) blank_keys: Vec<BlankKey>,
     /// Messages about invisible characters in the file, each with its location.
@@ -318,9 +318,11 @@ impl Reader<'_> {
                 // `./${SITE}` must not serve the parent of the intended folder.
                 Ok(path) if name == "addr" && path.ends_with('/') && !path.contains("://") => {}
                 Ok(rest) if !rest.is_empty() || name.ends_with("-url") => {
-                    self.document
-                        .empty_variable_warnings
-                        .push((position, format!("{name}: {why}")));
+                    self.document.empty_variable_warnings.push((
+                        position,
+                        name.into(),
+                        why.clone(),
+                    ));
                     text = Ok(rest);
                 }
                 other => text = other,
@@ -462,7 +464,7 @@ fn expand_variables(
 
 /// Returns whether a key restricts access. Such a key must not be empty, because that would allow
 /// everything.
-fn is_access_restriction(name: &str) -> bool {
+pub(crate) fn is_access_restriction(name: &str) -> bool {
     name.trim_start_matches("service.").split('.').next() == Some("access")
 }
 

@@ -30,7 +30,9 @@ use crate::interface::event::Event;
 use crate::interface::host::Transport;
 use crate::interface::log_event::{DisconnectReason, LogEvent};
 use crate::protocols::head::Fields;
-use crate::protocols::protection::{ACCESS_REPORTS_HEADER, LOGIN_UNSUPPORTED};
+use crate::protocols::protection::{
+    ACCESS_REPORTS_HEADER, LOGIN_UNSUPPORTED, SECURITY_LEVEL_HEADER, SETTING_IGNORED,
+};
 use crate::protocols::tunnel::Refusal;
 use crate::protocols::{rpc, tcp};
 use crate::routing::EndpointId;
@@ -72,6 +74,7 @@ pub(super) struct Tunnels {
     report_gateway_errors: bool,
     prefer_protected_agents: bool,
     machine: Option<u64>,
+    has_ignored_guard: bool,
     has_displaced_listener: bool,
     /// The number of listeners that have not been stopped or rejected.
     active_listeners: usize,
@@ -107,6 +110,7 @@ impl Tunnels {
             report_gateway_errors: options.report_gateways,
             prefer_protected_agents: options.prefer_protected_agents,
             machine: options.machine,
+            has_ignored_guard: options.has_ignored_guard,
             has_displaced_listener: false,
             active_listeners: 0,
             ever_online: false,
@@ -378,6 +382,10 @@ impl Tunnels {
         conn: ConnId,
         answer: &Fields,
     ) {
+        if self.has_ignored_guard && answer.get(SECURITY_LEVEL_HEADER).is_some() {
+            self.uplinks.remove(io, conn);
+            return self.reject_registration(io, at, conn, 412, SETTING_IGNORED.into());
+        }
         if self.group(at).access.needs_login() && !wire::is_support_announced(answer) {
             return self.on_login_unsupported(io, at, conn);
         }

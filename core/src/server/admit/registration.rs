@@ -100,6 +100,8 @@ impl Admission {
         if self.config.security_level < SecurityLevel::Two {
             // Agents without a name may be deliberate replicas.
             sharing.machine = None;
+        } else {
+            response.fields.push(protection::SECURITY_LEVEL_HEADER.as_bytes(), b"2");
         }
         let origin = AgentOrigin {
             address: self.config.client_address(peer, &request.head.fields).unwrap_or(peer),
