@@ -3,7 +3,7 @@
 #![cfg(unix)]
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
-use pico_sim::e2e::Runtime;
+use pico_sim::e2e::{Runtime, Server, until};
 use std::fs;
 use std::path::PathBuf;
 use std::process::Stdio;
@@ -14,6 +14,7 @@ pico_sim::once!(
     empty_value_that_opens_more_is_reported,
     ignored_guard_is_named_and_is_an_error_at_level_two,
     variables_with_another_purpose_are_not_reported,
+    denylist_that_becomes_empty_is_reported,
     tokens_in_plain_text_on_a_public_address_cause_a_warning,
     trust_in_the_headers_of_a_layer4_proxy_causes_a_warning,
     unauthenticated_agents_beyond_loopback_cause_a_warning,
@@ -168,6 +169,25 @@ fn variables_with_another_purpose_are_not_reported(on: &'static Runtime) {
         ("PICO_SDK_PATH", "/opt/sdk"),
     ];
     assert_eq!(folder.run(&["config", "show", "server"], &variables), (0, String::new()));
+}
+
+fn denylist_that_becomes_empty_is_reported(on: &'static Runtime) {
+    let folder = Folder::new(on, "denylist");
+    fs::write(folder.1.join("banned"), "192.0.2.1").unwrap();
+    let rules = "- {endpoint: '*', deny-networks-file: banned}";
+    let warns = || folder.check("proxy.endpoints-file: rules", rules).1.contains("banned is empty");
+    assert!(!warns());
+    let server =
+        Server::start(on, &["--proxy.endpoints-file", folder.1.join("rules").to_str().unwrap()]);
+    let has_problem = || {
+        let url = format!("--url=http://{}", server.admin);
+        let output = on.command().args(["status", &url]).output().unwrap();
+        String::from_utf8_lossy(&output.stdout).contains("deny-networks-file")
+    };
+    assert!(!has_problem());
+    fs::write(folder.1.join("banned"), "# The download has failed.").unwrap();
+    until("the problem to be listed", has_problem);
+    assert!(warns());
 }
 
 fn tokens_in_plain_text_on_a_public_address_cause_a_warning(on: &'static Runtime) {

@@ -21,8 +21,11 @@ pub(super) fn open(file: PathBuf) -> Result<Reloadable<NetworkSet>, String> {
 fn parse(text: &str) -> Result<NetworkSet, String> {
     let mut networks = Vec::new();
     for (number, line) in (1..).zip(text.lines()) {
-        let entry = line.split(['#', ';']).next().unwrap_or_default();
-        for item in entry.split([',', ' ', '\t']).filter(|it| !it.is_empty()) {
+        // A lone carriage return ends a comment too.
+        let entries = line.split('\r').filter_map(|part| part.split(['#', ';']).next());
+        for item in
+            entries.flat_map(|entry| entry.split([',', ' ', '\t'])).filter(|it| !it.is_empty())
+        {
             // Published lists often have host bits set. The whole network is the safer reading.
             let whole =
                 item.parse().map_or_else(|_| item.into(), |it: IpNet| it.trunc().to_string());
@@ -51,6 +54,7 @@ mod tests {
         let text =
             "# a list\r\n1.10.16.0/20 ; SBL1\r\n\r\n192.0.2.7\t# host\n10.1.2.3/8, fd00::/8\n";
         assert_eq!(parse(text), Ok(set(&["1.10.16.0/20", "192.0.2.7", "10.0.0.0/8", "fd00::/8"])));
+        assert_eq!(parse("# a list\r192.0.2.7\r"), Ok(set(&["192.0.2.7"])));
         assert_eq!(parse(""), Ok(set(&[])));
         assert!(parse("10.0.0.0/8\n<html>").unwrap_err().starts_with("line 2: "));
         assert!(parse(&"::1\n".repeat(NETWORKS_MAX)).is_ok());

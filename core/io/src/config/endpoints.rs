@@ -90,7 +90,9 @@ impl EndpointsFile {
         let may_have_gaps =
             |rule: &&Rule| !is_exception(rule) && rule.inheritance != Inheritance::Implied;
         let gaps = rules.file().filter(may_have_gaps).filter_map(|rule| rules.gaps(rule));
-        parsed.warnings.iter().cloned().chain(gaps).collect()
+        let empty = parsed.denylists.iter().filter(|(_, (list, _))| list.get().is_empty());
+        let empty = empty.map(|(path, _)| empty_denylist_warning(path));
+        parsed.warnings.iter().cloned().chain(gaps).chain(empty).collect()
     }
 
     /// Reloads the files that changed and passes the new rules to `apply`. Returns the number of
@@ -98,12 +100,15 @@ impl EndpointsFile {
     pub(crate) fn reload_if_changed(&self, apply: impl FnOnce(Rules)) -> u64 {
         let change = self.parsed.reload_if_changed();
         let (mut has_new_list, mut unusable) = (false, u64::from(self.parsed.is_unusable()));
-        for (list, _) in self.parsed.get().denylists.values() {
+        for (path, (list, _)) in &self.parsed.get().denylists {
             let report = |why: &str| {
                 log::file_unusable(DENY_FILE, "the previous networks remain denied", why);
             };
-            let apply = |_| {
+            let apply = |networks: NetworkSet| {
                 log::file_reloaded(DENY_FILE, None);
+                if networks.is_empty() {
+                    log::suspicious_setting(&empty_denylist_warning(path));
+                }
                 has_new_list = true;
             };
             unusable += u64::from(list.poll(apply, report));
@@ -217,6 +222,10 @@ impl<'de> Visitor<'de> for RawRule {
         }
         Ok(self)
     }
+}
+
+fn empty_denylist_warning(path: &Path) -> String {
+    format!("{DENY_FILE}: {} is empty, so it bans nobody", path.display())
 }
 
 /// Iterates over the keys that a rule can have.

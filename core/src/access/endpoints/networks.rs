@@ -15,6 +15,11 @@ impl NetworkSet {
         Self(networks.into())
     }
 
+    /// Returns whether the set has no network.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     pub(crate) fn networks(&self) -> &[IpNet] {
         &self.0
     }

@@ -88,6 +88,11 @@ impl Rules {
         self.file.iter().chain(self.inheriting.all.iter().map(|(_, rule)| rule))
     }
 
+    /// Returns whether a rule of the file has a denylist without entries.
+    pub(crate) fn has_empty_denylist(&self) -> bool {
+        self.file().flat_map(|rule| &rule.deny_networks).any(NetworkSet::is_empty)
+    }
+
     /// Returns the file's rules followed by the `managed` ones.
     pub(crate) fn with_managed(
         &self,

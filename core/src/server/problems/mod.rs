@@ -43,6 +43,8 @@ pub(super) struct Part {
     usage_full: BTreeSet<String>,
     /// Why each node that started empty may lack the cluster's rules.
     rules_missing: BTreeMap<String, String>,
+    /// The nodes on which a denylist file has no entries.
+    empty_denylists: BTreeSet<String>,
     /// The failing automatic certificates, by name.
     renewals: BTreeMap<String, FailedRenewal>,
     /// The digests of each node's settings.
@@ -76,6 +78,9 @@ impl ClusterQuery for Problems {
         part.usage_full.extend(node.is_usage_storage_full().then(|| cx.node_name.into()));
         part.rules_missing
             .extend(node.missing_rules_warning().map(|why| (cx.node_name.into(), why)));
+        if node.snapshot().file_rules.has_empty_denylist() {
+            part.empty_denylists.insert(cx.node_name.into());
+        }
         part.renewals =
             node.certificates().filter_map(FailedRenewal::from_row).take(RENEWALS_MAX).collect();
         part.digests.insert(cx.node_name.into(), node.config_digests.clone());
@@ -98,6 +103,7 @@ impl ClusterQuery for Problems {
         part.renewals.extend(other.renewals.into_iter().take(capacity));
         // A part comes from one node.
         part.rules_missing.extend(other.rules_missing.into_iter().take(1));
+        part.empty_denylists.extend(other.empty_denylists.into_iter().take(1));
         part.digests.extend(other.digests.into_iter().take(1));
     }
 
@@ -116,6 +122,7 @@ impl ClusterQuery for Problems {
             nodes::check_health(&mut list, name, health, unix);
         }
         nodes::check_missing_rules(&mut list, &part.rules_missing);
+        nodes::check_denylists(&mut list, &part.empty_denylists);
         nodes::check_usage_storage(&mut list, &part.usage_full);
         nodes::check_renewals(&mut list, &part.renewals, unix);
         drift::check_settings(&mut list, &part.digests);

@@ -101,6 +101,16 @@ pub(super) fn check_missing_rules(list: &mut List, nodes: &BTreeMap<String, Stri
     }
 }
 
+/// Adds the nodes with an empty denylist file, which is what a failed download leaves behind.
+pub(super) fn check_denylists(list: &mut List, nodes: &BTreeSet<String>) {
+    for name in nodes {
+        let problem =
+            Problem::warning("denylist_empty", "a deny-networks-file is empty, so it bans nobody")
+                .with_hint("the node's log names the file; check the program that writes it");
+        list.add(problem, AffectedResource::new("node", name));
+    }
+}
+
 /// Adds the nodes that cannot store the usage of tenants.
 pub(super) fn check_usage_storage(list: &mut List, nodes: &BTreeSet<String>) {
     for name in nodes {
