@@ -359,7 +359,7 @@ fn missing_command_message(error: &clap::Error) -> String {
 /// The end of the man page.
 const EXAMPLES: &str = "\
 Examples:
-  pico init example.com && pico server --config pico.yaml
+  pico init example.com --security-level 2 && pico server --config pico.yaml
       Set up and run a server with automatic HTTPS
   pico invite alice
       On the server, print the line with which Alice logs in

@@ -99,6 +99,7 @@ fn working_setup_passes_on_the_server_and_on_the_client(on: &'static Runtime) {
     ] {
         let run = doctor(machine, dns);
         assert_eq!(checks(&run, "ok").join(" "), passed, "{run:?}");
+        assert_eq!(checks(&run, "note") == ["Security"], passed.contains("Config"), "{run:?}");
         run.ok();
     }
     host.run("revoke subject alice").ok();

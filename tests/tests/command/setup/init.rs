@@ -179,7 +179,12 @@ fn no_file_is_overwritten(on: &'static Runtime) {
 }
 
 fn interactive_prompt_accepts_the_terms_only_on_yes(on: &'static Runtime) {
-    for (answers, code) in [("\n\n", 2), ("\nno\n", 2), ("nobody\nme@example.com\nY\n", 0)] {
+    for (answers, code, level) in [
+        ("\n\n", 2, None),
+        ("\nno\n", 2, None),
+        ("nobody\nme@example.com\nY\n\n", 0, Some("2")),
+        ("me@example.com\ny\n3\n1\n", 0, Some("1")),
+    ] {
         let machine = Machine::new(on, "init-terminal");
         let terminal = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC);
         let mut terminal = File::from(terminal.unwrap());
@@ -191,6 +196,8 @@ fn interactive_prompt_accepts_the_terms_only_on_yes(on: &'static Runtime) {
         terminal.write_all(answers.as_bytes()).unwrap();
         assert_eq!(command.output().unwrap().status.code(), Some(code), "{answers}");
         let written = fs::read_to_string(machine.path("pico.yaml")).ok();
+        let mut lines = written.iter().flat_map(|text| text.lines());
+        assert_eq!(lines.find_map(|line| line.strip_prefix("security-level: ")), level);
         assert_eq!(
             written.map(|text| text.contains("me@example.com")),
             (code == 0).then_some(true)

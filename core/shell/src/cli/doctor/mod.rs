@@ -16,6 +16,7 @@ mod ports;
 mod probe;
 mod public_ports;
 mod requests;
+mod security_level;
 mod target;
 mod tunnel;
 mod web_server;
@@ -36,6 +37,8 @@ use target::{CLIENT_CERT_ARGS, TargetServer};
 enum Outcome {
     /// The check passed, with these findings.
     Passed(String),
+    /// The server works, but could be safer. Holds a headline and a list of details.
+    Advice(String, Vec<String>),
     /// The check does not apply, for this reason.
     Skipped(String),
     /// The server does not use the feature, which is not worth a line.
@@ -84,6 +87,7 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     let mut cx = Context::new::<P>(subject, resolver)?;
     let all: &[(&str, CheckFn)] = &[
         ("Config", config::check),
+        ("Security", security_level::check),
         ("DNS", dns::check),
         (WEB_SERVER_CHECK, web_server::check),
         ("Ports", ports::check),
@@ -105,6 +109,13 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         match check(&mut cx) {
             Ok(Outcome::Passed(text)) => print("ok", name, &text)?,
             Ok(Outcome::Skipped(text)) => print("skipped", name, &text)?,
+            Ok(Outcome::Advice(headline, details)) => {
+                print("note", name, &headline)?;
+                for detail in details {
+                    print("", "", &format!("- {detail}"))?;
+                }
+                continue;
+            }
             Ok(Outcome::FeatureUnused) => continue,
             Err(Problem { description, fix }) => {
                 print("FAILED", name, &description)?;

@@ -29,7 +29,11 @@ use web_server::{HTTP_PORT, HTTPS_PORT, ListeningSockets, WebServer};
 /// The flags that set the configuration key of the same name: the key, the value's placeholder,
 /// and the help.
 const CONFIG_KEY_FLAGS: [(&str, &str, &str); 13] = [
-    (SECURITY_LEVEL_KEY, "1|2", "2 is recommended [default: asked on a terminal, otherwise 1]"),
+    (
+        SECURITY_LEVEL_KEY,
+        "1|2",
+        "Security level; 2 is recommended [default: ask, or 1 in a script]",
+    ),
     (PROXY_PORTS_KEY, "FIRST-LAST", "Range of public ports for TCP and UDP [default: none]"),
     (ACME_EMAIL_KEY, "ADDRESS", "Contact address for the CA (optional)"),
     (ACME_DIRECTORY_KEY, "URL", "Directory URL of the ACME CA [default: Let's Encrypt]"),
@@ -121,6 +125,9 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     check_configuration(&plan, &files)?;
     if plan.uses_acme() && !matches.get_flag(ACCEPT_TERMS_ARG) {
         prompt_email_and_terms(&mut plan)?;
+    }
+    if is_interactive() && !matches.get_flag(ACCEPT_TERMS_ARG) {
+        prompt_security_level(&mut plan)?;
     }
     files.insert(0, NewFile::public(FILE_NAME, plan.render_config()));
     files::create(&plan.directory, &files, owner)?;
@@ -320,7 +327,7 @@ fn prompt_email_and_terms(plan: &mut Plan) -> Result<(), Failure> {
         let fix = format!("to agree, pass --{ACCEPT_TERMS_ARG}");
         Refusal(format!("certificates require that you agree to {terms}; {fix}")).into()
     };
-    if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+    if !is_interactive() {
         return Err(refusal());
     }
     while !plan.config_values.contains_key(ACME_EMAIL_KEY) {
@@ -335,6 +342,23 @@ fn prompt_email_and_terms(plan: &mut Plan) -> Result<(), Failure> {
     }
     let answer = log::prompt(&format!("Do you agree to {terms}? [y/N] "))?.to_lowercase();
     if ["y", "yes"].contains(&answer.as_str()) { Ok(()) } else { Err(refusal()) }
+}
+
+/// Asks for the security level, unless a flag has set it.
+fn prompt_security_level(plan: &mut Plan) -> io::Result<()> {
+    while !plan.config_values.contains_key(SECURITY_LEVEL_KEY) {
+        log::write_stderr(SECURITY_LEVEL_ADVICE);
+        let answer = log::prompt("Security level, 1 or 2 (recommended) [2]: ")?;
+        match validate_value(SECURITY_LEVEL_KEY, if answer.is_empty() { "2" } else { &answer }) {
+            Ok(level) => plan.config_values.extend([(SECURITY_LEVEL_KEY, level)]),
+            Err(why) => log::write_stderr(&why),
+        }
+    }
+    Ok(())
+}
+
+fn is_interactive() -> bool {
+    io::stdin().is_terminal() && io::stderr().is_terminal()
 }
 
 fn parse_domain(text: &str) -> Result<String, String> {
@@ -364,18 +388,22 @@ const UPSTREAM_ADDRESS_KEY: &str = "upstream.bind-addr";
 const ADMIN_ADDRESS_KEY: &str = "admin.bind-addr";
 const GOSSIP_ADDRESS_KEY: &str = "gossip.bind-addr";
 
+const SECURITY_LEVEL_ADVICE: &str = "\
+Security level 2 keeps endpoints from becoming public by accident.
+Choose level 1 only for scripts or nodes that need the defaults of version 0.1.4.";
+
 const NOTES: &str = "\
 Writes pico.yaml, tokens.keys and cluster.keys, and prints the DNS records to create. It never
-overwrites a file and contacts no other machine. On a terminal, it asks for an email address and
-for agreement to the CA's terms. With --accept-terms, it asks nothing.
+overwrites a file and contacts no other machine. On a terminal, it asks for an email address, for
+agreement to the CA's terms and for the security level. With --accept-terms, it asks nothing.
 
 If nginx or Caddy has port 80 or 443, Pico listens on loopback behind it, and the command prints the
 lines for that web server. Beside any other program, Pico uses port 8443.";
 
 const EXAMPLES: &str = "\
 Examples:
-  pico init example.com
-  pico init example.com --ports 20000-29999
-  pico init tunnels.example.com --accept-terms --email ops@example.com
-  pico init tunnels.example.com --web-server caddy
-  sudo \"$(command -v pico)\" init example.com --dir /etc/pico";
+  pico init example.com --security-level 2
+  pico init example.com --security-level 2 --ports 20000-29999
+  pico init tunnels.example.com --security-level 2 --accept-terms --email ops@example.com
+  pico init tunnels.example.com --security-level 2 --web-server caddy
+  sudo \"$(command -v pico)\" init example.com --security-level 2 --dir /etc/pico";
