@@ -35,10 +35,8 @@ fn restarted_node_regains_its_share_of_agents() {
     assert!(run.violation().is_none(), "{}", run.violation().expect("a violation"));
     let held = held(&run);
     let all: usize = held.iter().sum();
-    assert!(
-        (tunnels..tunnels + 12).contains(&all),
-        "only moving agents have an extra tunnel: {held:?}"
-    );
+    // An agent with two tunnels can drain the old one before or after its replacement is online.
+    assert!(all.abs_diff(tunnels) < 12, "only a few agents are moving: {held:?}");
     let share = tunnels / 3;
     // A node may exceed its share by 20%. Allow a little more, because gossiped weights are
     // rounded.
