@@ -59,9 +59,14 @@ impl Precedence {
         self.declared_keys.iter()
     }
 
-    /// Iterates over the endpoints that have a target on standby.
+    /// Iterates over the endpoints that have a target on standby because it lacks credentials.
     pub(super) fn standby_keys(&self) -> impl Iterator<Item = &RouteKey> {
-        self.standby.keys()
+        self.standby
+            .iter()
+            .filter(|(key, targets)| {
+                targets.keys().any(|target| !self.is_name_in_use(key, *target))
+            })
+            .map(|(key, _)| key)
     }
 
     /// Returns whether the agent behind `target` requires credentials.
