@@ -84,6 +84,9 @@ pub struct Options {
     /// reports every status as `DisconnectReason::Status`.
     #[doc(hidden)]
     pub report_gateways: bool,
+    /// Whether `refused_by` in request events includes the rule's key, for `split_refusal`.
+    #[doc(hidden)]
+    pub log_refused_keys: bool,
     /// Whether logged paths include the query string, which can contain secrets.
     pub log_queries: bool,
     /// The ID under which the agent reports its status to the process's admin port, if there is
@@ -118,6 +121,7 @@ impl Options {
             log_queries: false,
             diagnose_services: false,
             report_gateways: false,
+            log_refused_keys: false,
             report_access: false,
             prefer_protected_agents: false,
             machine: None,

@@ -424,8 +424,8 @@ pub struct Request {
     pub node: Option<String>,
 }
 
-/// Returns the text for [`Request::refused_by`] that names a rule and one of its keys. The released
-/// type cannot gain a field for the key.
+/// Returns a text that names a rule and one of its keys. [`Request`] cannot gain a field for the
+/// key, so `refused_by` carries this text to the programs that have set `log_refused_keys`.
 pub(crate) fn describe_refusal(rule: &str, key: &str) -> String {
     [rule, key].join(KEY_SEPARATOR)
 }

@@ -128,6 +128,9 @@ pub struct NodeConfig {
 
     /// Whether to emit a log event for every request. The default is `true`.
     pub log_requests: bool,
+    /// Whether `refused_by` in request events includes the rule's key, for `split_refusal`.
+    #[doc(hidden)]
+    pub log_refused_keys: bool,
     /// The latency from which a request counts as slow. The default is one second.
     pub slow_request: Duration,
     /// The maximum number of endpoints that get metrics of their own. The default is 0.
@@ -250,6 +253,7 @@ impl NodeConfig {
             rebalance: Rebalance::default(),
             shortcut_requests: 1_000,
             log_requests: true,
+            log_refused_keys: false,
             slow_request: DEFAULT_SLOW_THRESHOLD,
             endpoint_metrics: 0,
             node_id: "pico".into(),

@@ -521,7 +521,7 @@ fn link_and_allow_list_take_precedence_like_a_password() {
 }
 
 #[test]
-fn agent_reports_its_restrictions_and_logs_the_refusing_key() {
+fn agent_reports_its_restrictions() {
     let mut rig = Rig::new(with_public_hooks(with_password()));
     let conn = rig.dialed(SERVER);
     rig.connect(conn);
@@ -529,13 +529,25 @@ fn agent_reports_its_restrictions_and_logs_the_refusing_key() {
     node.pump(&mut rig);
     let reported = node.tunnel.take_access().unwrap().restrictions;
     assert!(reported.iter().map(|kind| kind.name()).eq(["password", "public_paths"]));
+}
 
-    let mut site = Site { rig, node };
-    site.ask("GET", "/", &[]);
-    assert!(site.rig.log_events.iter().any(|event| {
-        matches!(event, LogEvent::Request(request)
-            if request.refused_by.as_deref() == Some("access, key users"))
-    }));
+#[test]
+fn refused_by_includes_the_key_only_on_request() {
+    for (with_key, expected) in [(false, "access"), (true, "access, key users")] {
+        let mut options = with_password();
+        options.log_refused_keys = with_key;
+        let mut rig = Rig::new(options);
+        let conn = rig.dialed(SERVER);
+        rig.connect(conn);
+        let mut node = Node::accept_with(&mut rig, conn, 0, &[]);
+        node.pump(&mut rig);
+        let mut site = Site { rig, node };
+        site.ask("GET", "/", &[]);
+        assert!(site.rig.log_events.iter().any(|event| {
+            matches!(event, LogEvent::Request(request)
+                if request.refused_by.as_deref() == Some(expected))
+        }));
+    }
 }
 
 fn with_public_hooks(mut options: Options) -> Options {

@@ -114,7 +114,10 @@ fn rules_restrict_methods_paths_networks_and_authentication(on: &Runtime) {
     }
     let names = |word: &'static str| move |line: &str| line.contains(word).then_some(());
     server.process.wait_for("the denying rule in the log", names("hooks-*"));
-    server.process.wait_for("the request's log line", names("\"refused_by\":\"rule hooks-*\""));
+    server.process.wait_for("the request's log line", |line| {
+        (line.contains("\"refused_by\":\"rule hooks-*\"") && line.contains("\"refused_key\":\""))
+            .then_some(())
+    });
 }
 
 fn network_rules_use_x_forwarded_for_from_trusted_proxies(on: &Runtime) {

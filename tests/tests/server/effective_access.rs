@@ -8,6 +8,7 @@ use crate::server::tcp_tokens::tcp_agent;
 use pico_core::event::Restriction;
 use pico_core::host::Port;
 use pico_core::internal::agent::AccessReport;
+use pico_core::log_event::LogEvent;
 use pico_core::node::SecurityLevel;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -114,5 +115,10 @@ fn refusal_names_the_rule_and_the_key() {
         rig.pass(Duration::from_secs(2));
         let request = &ok(rig, "GET /status/requests/refused", "")["requests"][0];
         assert_eq!([&request["refused_by"], &request["refused_key"]], ["rule acme-*", key]);
+        // Programs compare the text in the event, so the key is not part of it.
+        assert!(rig.log_events.iter().any(|event| {
+            matches!(event, LogEvent::Request(logged)
+                if logged.refused_by.as_deref() == Some("rule acme-*"))
+        }));
     }
 }

@@ -130,6 +130,9 @@ pub struct Agent {
     /// Whether the agent distinguishes a gateway's 401 or 403 from a node's in its events.
     #[doc(hidden)]
     pub report_gateways: bool,
+    /// Whether `refused_by` in request events includes the rule's key, for `split_refusal`.
+    #[doc(hidden)]
+    pub log_refused_keys: bool,
     /// The instance ID, if several agents of one process are to be listed as one.
     pub(crate) instance: Option<u64>,
     /// Which listeners serve TCP, and their options.
@@ -289,6 +292,7 @@ impl Agent {
         options.has_ignored_guard = self.has_ignored_guard;
         options.machine = self.machine;
         options.report_gateways = self.report_gateways;
+        options.log_refused_keys = self.log_refused_keys;
         (options.report_access, options.prefer_protected_agents) =
             (self.report_access, self.password_wins);
         for (index, listener) in options.listeners.iter_mut().enumerate() {
@@ -429,6 +433,7 @@ impl Default for Agent {
             has_ignored_guard: false,
             diagnose_services: false,
             report_gateways: false,
+            log_refused_keys: false,
             instance: None,
             access: ServiceAccess::default(),
             gates: ListenerAccessRules::default(),

@@ -191,6 +191,12 @@ impl Server {
         self.node.limits = Arc::new(self.limits.clone());
     }
 
+    /// Includes the refusing key of a rule in request events. Only Pico's own log expects the key.
+    #[doc(hidden)]
+    pub const fn log_refused_keys(&mut self) {
+        self.options.log_refused_keys = true;
+    }
+
     /// Returns the configuration of the node's state machines, without the parts that exist only
     /// once the node starts: its gossip settings, storage, certificates and renderer.
     pub(crate) fn node_config(&self) -> NodeConfig {

@@ -69,6 +69,7 @@ impl Node {
         // The next node must see the file as it is then.
         file.inspect(|file| text::forget_cached(Path::new(file)));
         let (mut server, _) = loaded?;
+        server.log_refused_keys();
         process::raise_macos_descriptors();
         if let Some(descriptors) = process::descriptor_limit() {
             server.fit(descriptors);

@@ -42,6 +42,7 @@ pub(super) fn run<P: Platform>(
     agent.report_access = true;
     agent.diagnose_services = true;
     agent.report_gateways = true;
+    agent.log_refused_keys = true;
     let set_token = PresentedToken::from_config(&agent).install_diagnosis();
     let listeners = agent.options().listeners;
     let inspector = inspector::BoundInspector::new(&mut agent, &listeners)?;

@@ -20,6 +20,7 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         server.node.grace_period = grace_period;
     }
     log::start(server.logs);
+    server.log_refused_keys();
     if let Some(file) = found {
         log::using_config(&file);
     }

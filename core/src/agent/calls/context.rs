@@ -112,7 +112,8 @@ impl<'a> CallContext<'a> {
         let Some(mut record) = record else { return };
         record.endpoint = self.listeners.get(listener).endpoint.as_str().into();
         record.reason = record.reason.or(reason);
-        self.io.log(LogEvent::Request(record.into_log_event(self.io.now())));
+        let request = record.into_log_event(self.io.now(), self.calls.log_refused_keys);
+        self.io.log(LogEvent::Request(request));
     }
 
     /// Aborts a call and sends a reset to the server.

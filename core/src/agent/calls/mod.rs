@@ -53,6 +53,7 @@ pub(super) struct CallId(ConnId);
 /// The table of calls in flight. It uses the same slot map type as the connection table, so a
 /// lookup is an index operation.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the options are independent")]
 pub(super) struct Calls {
     ids: ConnIds,
     all: ConnMap<Box<Call>>,
@@ -78,6 +79,7 @@ pub(super) struct Calls {
     outcomes: Outcomes,
     log_requests: bool,
     log_queries: bool,
+    log_refused_keys: bool,
     diagnose_services: bool,
 }
 
@@ -138,6 +140,7 @@ impl Calls {
             outcomes: Outcomes::default(),
             log_requests: options.log_requests,
             log_queries: options.log_queries,
+            log_refused_keys: options.log_refused_keys,
             diagnose_services: options.diagnose_services,
         }
     }

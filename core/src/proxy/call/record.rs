@@ -33,7 +33,7 @@ pub(crate) struct Record {
     pub(crate) status: u16,
     /// Why the call failed, if it did.
     pub(crate) reason: Option<Reason>,
-    /// The access rule or quota that rejected the request, if any.
+    /// The access rule and its key, or the quota, that rejected the request, if any.
     pub(crate) refused_by: Option<String>,
     /// The number of body bytes received from the caller.
     pub(crate) bytes_in: u64,
@@ -136,8 +136,13 @@ impl Record {
         }
     }
 
-    /// Converts the record of a call that finished at `now` into an access log event.
-    pub(crate) fn into_log_event(self, now: Instant) -> log_event::Request {
+    /// Converts the record of a call that finished at `now` into an access log event. Programs
+    /// compare `refused_by`, so it includes the rule's key only `with_key`.
+    pub(crate) fn into_log_event(mut self, now: Instant, with_key: bool) -> log_event::Request {
+        if !with_key && self.refused_by.is_some() {
+            let (rule, _) = log_event::split_refusal(self.refused_by.as_deref());
+            self.refused_by = rule.map(String::from);
+        }
         let reason = self.reason.filter(|reason| !self.is_normal_close(*reason));
         log_event::Request {
             id: self.id,

@@ -201,9 +201,8 @@ impl Exchange {
         let sample = call.sample_end(now, client.admission.config.slow_request);
         client.actions.push_back(Action::RequestEnded(outcome, sample));
         if client.config.log_requests {
-            client
-                .actions
-                .push_back(Action::log(LogEvent::Request(call.record.into_log_event(now))));
+            let request = call.record.into_log_event(now, client.config.log_refused_keys);
+            client.actions.push_back(Action::log(LogEvent::Request(request)));
         }
     }
 }
