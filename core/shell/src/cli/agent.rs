@@ -54,14 +54,10 @@ pub(super) fn run<P: Platform>(
         if let [only] = &listeners[..]
             && let Some(tcp) = only.tcp.filter(|it| !it.udp && !has_port)
         {
-            let (endpoint, url) = (&only.endpoint, &profile.proxy_url);
-            // With `--url`, `pico forward` uses neither the profile's token nor its CAs.
-            let server = match agent.root_cas().filter(|_| url.starts_with("https://")) {
-                _ if tcp.private => String::new(),
-                Some(file) => format!(" --url {url} --tls.root-cas {}", shell_quote_path(file)),
-                None => format!(" --url {url}"),
-            };
-            screen.show_hint(&format!("Connect    pico forward {endpoint} LOCAL_PORT{server}"));
+            screen.show_hint(&format!("Connect    pico forward {} LOCAL_PORT", only.endpoint));
+            if !tcp.private {
+                screen.show_hint(&forward_flags_hint(&agent, &profile.proxy_url));
+            }
         }
     }
     drop(listeners);
@@ -112,6 +108,18 @@ pub(super) fn run<P: Platform>(
             Err(Failure::Runtime(io::Error::other(why)))
         }
     }
+}
+
+/// Describes the flags that `pico forward` needs on a machine without a profile. They are not part
+/// of the suggested command, because `--url` disables the profile's token and CAs.
+fn forward_flags_hint(agent: &Agent, url: &str) -> String {
+    let file = agent.root_cas().filter(|_| url.starts_with("https://"));
+    let root_cas = file.map(|file| format!(" --tls.root-cas {}", shell_quote_path(file)));
+    format!(
+        "           without a profile, add --url {url}{} and, if clients need a token, \
+         --token-file",
+        root_cas.unwrap_or_default()
+    )
 }
 
 /// Lowers the number of tunnels per endpoint to fit the file descriptor limit.

@@ -138,7 +138,9 @@ fn tcp_and_forward_commands_use_the_login_profile(on: &'static Runtime) {
     let service = Service::start("over-tcp");
     laptop.log_in(&host, "alice");
     let mut agent = laptop.start(&format!("tcp {}", service.address));
-    agent.wait_for("a hint", |line| line.contains("pico forward alice-").then_some(()));
+    let hint = agent
+        .wait_for("a hint", |line| line.contains("pico forward alice-").then(|| line.to_owned()));
+    assert!(!hint.contains("--url"), "the command would not send the profile's token: {hint}");
     let mut forward = laptop.command(&format!("forward {} --stdio", online(&mut agent)));
     let run = Run::of(&mut forward, "GET / HTTP/1.1\r\nhost: a\r\n\r\n");
     assert!(run.out.contains("over-tcp") && run.err.contains("alice@localhost"), "{run:?}");
