@@ -112,6 +112,23 @@ fn edited_ban_keeps_its_reach_and_the_wider_password() {
 }
 
 #[test]
+fn ban_does_not_make_an_exception_inherit_the_wider_grants() {
+    for wide in [r#"{"access": "public"}"#, r#"{"passthrough": true}"#] {
+        let rig = &mut node(SecurityLevel::Two, &[Port::Upstream]);
+        ok(rig, "PUT /rules/acme-*", wide);
+        ok(rig, "PUT /rules/acme-a", r#"{"inherit": false}"#);
+        for ban in [
+            r#"{"deny-networks": "10.0.0.1"}"#,
+            r#"{"deny-networks": "10.0.0.1", "inherit": false}"#,
+        ] {
+            assert_eq!(call(rig, "PUT /rules/acme-a", ban).0, 409, "{wide} {ban}");
+        }
+        assert_eq!(visit(rig, "CONNECT", ""), 407);
+        ok(rig, "PUT /rules/acme-a", r#"{"deny-networks": "10.0.0.1", "inherit": true}"#);
+    }
+}
+
+#[test]
 fn password_applies_beside_a_file_rule_but_never_replaces_its_token() {
     for (ports, with_password) in [(&[][..], ADMITTED), (&[Port::Proxy], 401)] {
         let rig = &mut node(SecurityLevel::One, ports);

@@ -23,6 +23,26 @@ pub(super) fn rules_after(
     snapshot.rules.with_managed_rule(pattern.as_str(), rule).with_tokens(snapshot.requires_tokens)
 }
 
+/// At level 2, refuses a change after which a rule has only a denylist, if the rule would then
+/// inherit the grants of a wider rule. Such a rule inherits even with `"inherit": false`.
+pub(super) fn reject_inherited_grants(
+    tx: &Transaction<'_>,
+    pattern: &EndpointPattern,
+    old: Option<&RuleKeys>,
+    new: &RuleKeys,
+) -> Result<(), Error> {
+    let rules = &tx.node.snapshot.rules;
+    if tx.node.config.security_level >= SecurityLevel::Two
+        && new.inheritance() == Inheritance::Implied
+        && rules.find_file_rule(pattern.as_str()).is_none()
+        && let Some(old) = old.and_then(|old| compile(tx, pattern, old))
+        && rules.replaced_by(&old).is_some_and(|wider| has_grants(wider) || wider.passthrough)
+    {
+        return Err(Error::conflict(STARTS_INHERITING_MESSAGE));
+    }
+    Ok(())
+}
+
 /// Sets `inherit` for a request that does not state it, so that the change adds to the other rules.
 /// Returns a warning if an older node prevents that.
 pub(super) fn default_inherit(
@@ -43,12 +63,7 @@ pub(super) fn default_inherit(
     let has_older_node = tx.node.oldest_version.is_some_and(|version| version < INHERIT_SINCE);
     let replaced_by = |keys: &RuleKeys| rules.replaced_by(&compile(tx, pattern, keys)?);
     let is_overridden = rules.find_file_rule(pattern.as_str()).is_some();
-    let has_grants = |rule: &Rule| rule.states_access() || rule.has_exemptions();
     if new.inheritance() == Inheritance::Implied {
-        // A rule that becomes a mere denylist starts to inherit, including the wider rule's grants.
-        if is_strict && !is_overridden && old.and_then(replaced_by).is_some_and(has_grants) {
-            return Err(Error::conflict(STARTS_INHERITING_MESSAGE));
-        }
         new.inherit = is_strict && !has_older_node;
         return Ok(None);
     }
@@ -150,6 +165,10 @@ pub(super) fn warn_about_exceptions(
         );
         output.add_warning("rule_gap", &text);
     }
+}
+
+const fn has_grants(rule: &Rule) -> bool {
+    rule.states_access() || rule.has_exemptions()
 }
 
 fn compile(tx: &Transaction<'_>, pattern: &EndpointPattern, keys: &RuleKeys) -> Option<Rule> {

@@ -62,6 +62,7 @@ pub(in crate::server) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> 
     let valid = rule.validate(pattern.clone(), !rule.users.is_empty(), requires_tokens);
     valid.map_err(|invalid| Error::invalid(invalid.key, invalid.message))?;
     let old = entry.object.as_ref();
+    rule_effects::reject_inherited_grants(tx, &pattern, old, &rule)?;
     let not_inherited = rule_effects::default_inherit(tx, &pattern, old, &mut rule)?;
     rule_effects::reject_ignored_credentials(tx, &pattern, old, &rule)?;
     // A node closes an endpoint whose rule has an unknown key.

@@ -11,7 +11,7 @@ import { manageHeading, objectFilters, objectParameters } from "./manage.js";
 
 const ACCESS_MODES = { "": "Server default", public: "Public", basic: "Password", login: "Login", token: "Token" };
 
-const KEYS_BESIDE_DENYLIST = ["access", "networks", "methods", "paths", "public-paths", "cors-preflight", "passthrough"];
+const KEYS_BESIDE_DENYLIST = ["access", "networks", "methods", "paths", "public-paths", "cors-preflight", "passthrough", "shared-cache"];
 
 /** A rule with only a denylist inherits without the key. */
 const inherits = (rule) => rule.inherit || (rule["deny-networks"] && !KEYS_BESIDE_DENYLIST.some((key) => rule[key]));
