@@ -68,6 +68,10 @@ pub(crate) fn warns(response: &Value, code: &str) -> bool {
     response["warning_codes"].as_array().is_some_and(|codes| codes.contains(&json!(code)))
 }
 
+fn warns_about(response: &Value, endpoint: &str) -> bool {
+    response["warnings"].to_string().contains(endpoint)
+}
+
 #[test]
 fn new_rule_keeps_the_wider_password_at_level_2_or_on_request() {
     for (level, rule, expected) in [
@@ -125,6 +129,24 @@ fn ban_does_not_make_an_exception_inherit_the_wider_grants() {
         }
         assert_eq!(visit(rig, "CONNECT", ""), 407);
         ok(rig, "PUT /rules/acme-a", r#"{"deny-networks": "10.0.0.1", "inherit": true}"#);
+    }
+}
+
+#[test]
+fn wide_rule_names_the_endpoints_that_it_does_not_restrict() {
+    for (wide, expected) in [
+        (PASSWORD, [true, true, false]),
+        (r#"{"access": "public", "deny-networks": "10.0.0.1"}"#, [true, true, false]),
+        (r#"{"inherit": true, "paths": "/a"}"#, [false, true, false]),
+        (r#"{"inherit": true, "deny-networks": "10.0.0.1"}"#, [false; 3]),
+    ] {
+        let rig = &mut node(SecurityLevel::One, &[]);
+        set_file(rig, &[("acme-a", json!({"methods": ["GET"]}))]);
+        ok(rig, "PUT /rules/acme-b", r#"{"methods": "GET"}"#);
+        ok(rig, "PUT /rules/acme-c", r#"{"methods": "GET", "inherit": true}"#);
+        let rule = ok(rig, "PUT /rules/acme-*", wide);
+        let named = ["acme-a", "acme-b", "acme-c"].map(|name| warns_about(&rule, name));
+        assert_eq!(named, expected, "{rule}");
     }
 }
 
@@ -246,8 +268,8 @@ fn admitted_probes(rig: &mut Rig) -> Vec<Probe> {
     admitted
 }
 
-/// Runs random commands at level 2. Each command that only adds a restriction must take effect or
-/// fail, and must admit no request that was refused before.
+/// Runs random commands at level 2. Each command that only adds a restriction must take effect,
+/// name its exceptions or fail, and must admit no request that was refused before.
 #[test]
 fn added_restriction_takes_effect_and_admits_nobody_new() {
     const RESTRICTIONS: [(&str, &str); 8] = [
@@ -304,6 +326,7 @@ fn added_restriction_takes_effect_and_admits_nobody_new() {
                 let is_exception = rule["inherit"].is_null()
                     || status == 200 && own["inherit"].is_null() && key != "deny-networks";
                 assert!(endpoint != name && (name != "acme-*" || is_exception), "{context}");
+                assert!(name != "acme-*" || warns_about(&rule, endpoint), "{context}");
             }
         }
     }

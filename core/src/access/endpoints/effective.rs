@@ -239,6 +239,11 @@ impl<'a> EffectiveRule<'a> {
         self.applied_layers().any(|layer| !layer.is_from_file())
     }
 
+    /// Returns whether more than the denylist of the managed rule for `pattern` applies.
+    pub(crate) fn has_managed_rule_for(&self, pattern: &EndpointPattern) -> bool {
+        self.applied_layers().any(|layer| !layer.is_from_file() && layer.rule.endpoint == *pattern)
+    }
+
     /// Returns whether the result depends on the key `inherit`, which version 0.1.4 does not know.
     pub(crate) fn depends_on_inherit(&self) -> bool {
         self.layers().any(|Layer { rule, role }| {

@@ -145,26 +145,40 @@ pub(super) fn warn_about_lockouts(
     }
 }
 
-/// Names the endpoints whose own rules replace the rule for a pattern, which has `inherit`.
-pub(super) fn warn_about_exceptions(
+/// Names the endpoints that the restrictions of the rule for a pattern miss under the `new` rules.
+pub(super) fn describe_exceptions(
     tx: &Transaction<'_>,
     pattern: &EndpointPattern,
-    output: &mut Output,
-) {
-    let records = tenant_rule_records(tx.records, owning_tenant(pattern.as_str()), "");
-    let rules = records.filter_map(|record| tx.registry().rules.get(record.key_text()));
-    let exceptions = rules
-        .filter(|rule| {
-            !rule.inherits() && rule.endpoint.is_single() && pattern.covers(&rule.endpoint)
-        })
-        .map(|rule| rule.endpoint.as_str())
-        .filter(|name| tx.node.snapshot.rules.find_file_rule(name).is_none());
-    if let Some(names) = join_names(exceptions) {
-        let text = format!(
-            "apart from a denylist, this rule does not apply to {names}; set inherit on their rules"
-        );
-        output.add_warning("rule_gap", &text);
+    keys: &RuleKeys,
+    new: &Rules,
+) -> Option<String> {
+    let applies_to = |other: &EndpointPattern| {
+        new.combine(other.as_str()).is_some_and(|rule| rule.has_managed_rule_for(pattern))
+    };
+    // A rule that applies nowhere has the warning `rule_overridden`.
+    if pattern.is_single() || !applies_to(pattern) {
+        return None;
     }
+    let wide = compile(tx, pattern, keys)?;
+    let has_replaceable_ban = !wide.inherits() && !wide.deny_networks.is_empty();
+    if wide.restrictions().next().is_none() && !has_replaceable_ban {
+        return None;
+    }
+    let records = tenant_rule_records(tx.records, owning_tenant(pattern.as_str()), "");
+    let managed = records.filter_map(|record| tx.registry().rules.get(record.key_text()));
+    let exceptions: BTreeSet<_> = managed
+        .chain(new.file())
+        .filter(|rule| pattern.covers(&rule.endpoint) && !applies_to(&rule.endpoint))
+        .map(|rule| rule.endpoint.as_str())
+        .collect();
+    let names = join_names(exceptions.into_iter())?;
+    Some(if wide.inherits() {
+        format!(
+            "apart from a denylist, this rule does not apply to {names}; set inherit on their rules"
+        )
+    } else {
+        format!("this rule does not apply to {names}; set inherit on this rule and on their rules")
+    })
 }
 
 const fn has_grants(rule: &Rule) -> bool {

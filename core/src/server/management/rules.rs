@@ -81,14 +81,14 @@ pub(in crate::server) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> 
     }
     let dropped = dropped_keys(tx, entry.object.as_ref(), &rule)?;
     let new_rules = rule_effects::rules_after(tx, &pattern, Some(&rule));
-    let may_have_exceptions = rule.inherit && !pattern.is_single();
+    let exceptions = rule_effects::describe_exceptions(tx, &pattern, &rule, &new_rules);
     tx.save_and_audit((key, key), &mut entry, Some(rule))?;
     let mut output = Output::new(&to_api(tx, key, entry)?).with_created_status(is_new);
     if let Some(text) = not_inherited {
         output.add_warning("unsupported_node", text);
     }
-    if may_have_exceptions {
-        rule_effects::warn_about_exceptions(tx, &pattern, &mut output);
+    if let Some(text) = exceptions {
+        output.add_warning("rule_gap", &text);
     }
     rule_effects::warn_about_lockouts(tx, &pattern, &new_rules, &mut output);
     if is_new {
