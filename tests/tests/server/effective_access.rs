@@ -85,6 +85,26 @@ fn dropped_and_ignored_passwords_are_problems() {
 }
 
 #[test]
+fn dropped_allowlist_is_a_problem() {
+    let rig = &mut node(SecurityLevel::One, &[]);
+    ok(rig, "PUT /rules/acme-*", r#"{"networks": "10.0.0.0/8"}"#);
+    ok(rig, "PUT /rules/acme-a", r#"{"methods": "GET"}"#);
+    assert_eq!(problems(rig), json!(["rule_gap"]));
+    ok(rig, "PATCH /rules/acme-a", r#"{"networks": "192.0.2.7"}"#);
+    assert_eq!(problems(rig), json!([]));
+}
+
+#[test]
+fn exception_for_a_tcp_endpoint_is_a_problem_only_once_it_serves_http() {
+    let rig = &mut node(SecurityLevel::Two, &[]);
+    ok(rig, "PUT /rules/acme-*", PASSWORD);
+    ok(rig, "PUT /rules/acme-a", r#"{"inherit": false}"#);
+    assert_eq!(problems(rig), json!([]));
+    online(rig, "");
+    assert_eq!(problems(rig), json!(["rule_gap"]));
+}
+
+#[test]
 fn rule_that_locks_the_owner_out_of_a_private_endpoint_says_so() {
     for rule in [PASSWORD, r#"{"methods": "GET"}"#] {
         let rig = &mut node(SecurityLevel::One, &[Port::Upstream]);

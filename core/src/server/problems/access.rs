@@ -75,24 +75,28 @@ pub(super) fn check_blocked_endpoints(list: &mut List, node: &ControlPlane, cx: 
 /// Adds the managed rules that do not protect what they appear to.
 pub(super) fn check_rules(list: &mut List, node: &ControlPlane, cx: &Context<'_>) {
     let snapshot = node.snapshot();
-    let has_credentials = |rule: &Rule| rule.authentication.is_required(false);
     for (key, rule) in snapshot.registry.rules.iter() {
         let name = key.trim_end_matches('*').parse();
         if !name.is_ok_and(|name| cx.tenant_filter().includes(&name)) {
             continue;
         }
+        let loses_guard = |wider: &Rule| {
+            wider.authentication.is_required(false)
+                || rule.networks.is_empty() && !wider.networks.is_empty()
+        };
         let problem = if let Some(message) = snapshot.rules.describe_override(key) {
             Problem::warning("rule_overridden", message).with_hint(
                 "set inherit to add restrictions; only the file can change its own access",
             )
         } else if !rule.states_access()
-            && snapshot.rules.replaced_by(rule).is_some_and(has_credentials)
+            && snapshot.rules.replaced_by(rule).is_some_and(loses_guard)
             && is_open(node, rule)
         {
-            Problem::warning("rule_gap", "the rule drops the password or login of a wider rule")
-                .with_hint(
-                    "set inherit to apply both rules, or set access to confirm the exception",
-                )
+            Problem::warning(
+                "rule_gap",
+                "the rule drops a wider rule's password, login or networks",
+            )
+            .with_hint("set inherit to apply both rules, or set access to confirm the exception")
         } else {
             continue;
         };
@@ -101,13 +105,18 @@ pub(super) fn check_rules(list: &mut List, node: &ControlPlane, cx: &Context<'_>
 }
 
 /// Returns whether a rule's endpoint is left without credentials. An endpoint that is online only
-/// for TCP needs its exception, because `pico forward` cannot send a password.
+/// for TCP needs its exception, because `pico forward` cannot send a password. While the endpoint
+/// is offline, a rule without restrictions is taken for such an exception.
 fn is_open(node: &ControlPlane, rule: &Rule) -> bool {
     let Ok(id) = rule.endpoint.as_str().parse() else { return false };
     let snapshot = node.snapshot();
     let keys = RouteKey::for_all_protocols(&id);
     let mut online = keys.iter().filter(|key| !node.routes().upstreams(key).is_empty()).peekable();
-    let is_tcp_only = online.peek().is_some() && online.all(|key| key.protocol == Protocol::Tcp);
+    let is_tcp_only = if online.peek().is_some() {
+        online.all(|key| key.protocol == Protocol::Tcp)
+    } else {
+        rule.restrictions().next().is_none()
+    };
     let effective = snapshot.rules.of(&id);
     !is_tcp_only
         && effective.is_none_or(|rule| !rule.authentication().is_required(snapshot.requires_tokens))
