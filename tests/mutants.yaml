@@ -2454,6 +2454,11 @@
   find: ".filter(|host| self.contains(host))"
   replace: ""
   killed-by: { tests: [server::wildcards] }
+- name: removed-agent-password-ends-allowed-calls
+  file: core/src/agent/machine.rs
+  find: "self.outlasts_grace_period(*key)"
+  replace: "self.outlasts_grace_period(*key) && false"
+  killed-by: { tests: [agent::gates] }
 - name: site-receives-the-api
   file: core/src/server/client/exchange/api.rs
   find: "&Hosts::default()"

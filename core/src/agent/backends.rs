@@ -151,9 +151,15 @@ impl Backend {
     /// Returns this backend with new options, unless its connections are invalid for them.
     pub(super) fn with_options(&self, options: &BackendOptions, name: String) -> Option<Self> {
         let new = Self::new(self.key, &self.endpoint, self.service, options, name);
-        let transport = |it: &Self| (it.transport, it.in_process_transport, it.protocol);
-        let is_compatible = self.name == new.name && transport(self) == transport(&new);
+        let is_compatible = self.has_same_service(&new);
         is_compatible.then_some(Self { unreachable: self.unreachable, ..new })
+    }
+
+    /// Returns whether both backends connect to the same service in the same way.
+    pub(super) fn has_same_service(&self, other: &Self) -> bool {
+        let transport =
+            |backend: &Self| (backend.transport, backend.in_process_transport, backend.protocol);
+        self.name == other.name && transport(self) == transport(other)
     }
 
     /// Returns the transport to use if a request with these headers goes to the service over

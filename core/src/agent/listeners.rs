@@ -348,6 +348,13 @@ impl Listener {
             && credentials(self) == credentials(new)
     }
 
+    /// Returns whether both listeners pass the same clients to the same service.
+    pub(super) fn serves_same_calls(&self, other: &Self) -> bool {
+        self.backend.has_same_service(&other.backend)
+            && self.tcp.map(TcpOptions::transport) == other.tcp.map(TcpOptions::transport)
+            && self.access_rule == other.access_rule
+    }
+
     pub(super) fn private_link(&self) -> Option<&PrivateLink> {
         self.access_rule.as_ref()?.private_link()
     }

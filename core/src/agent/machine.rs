@@ -451,6 +451,10 @@ impl AgentMachine {
                 });
             }
             Timer::GracePeriod(listener) => {
+                if let Some(key) = listener.filter(|key| self.outlasts_grace_period(*key)) {
+                    // The successor checks the health of the same service.
+                    return self.with_health_context(|health, cx| health.remove(cx, key));
+                }
                 if let (Phase::Draining(cut), None) = (&mut self.phase, listener) {
                     *cut = self.calls.len();
                     self.grace_expired = true;

@@ -449,6 +449,42 @@ fn reload_keeps_the_tunnel_and_closes_only_the_websockets_that_it_refuses() {
     }
 }
 
+/// Removes the password of a site with an open WebSocket, and lets the grace period pass.
+fn site_after_removing_its_password() -> (Site, Node, (StreamId, ConnId)) {
+    let mut site = Site::start(with_password());
+    let socket = site.websocket(&format!("Authorization: {}", basic("ann:sesame")));
+    site.reload(options(None));
+    let mut successor = site.rig.online();
+    site.rig.pass([&mut site.node, &mut successor], 120);
+    (site, successor, socket)
+}
+
+#[test]
+fn websocket_outlives_the_removal_of_a_password_until_a_rule_refuses_it() {
+    let (mut site, _, socket) = site_after_removing_its_password();
+    assert!(site.node.peer_drains && !site.has_closed(socket));
+    site.reload(restricted_by("methods", "PUT"));
+    assert!(site.has_closed(socket));
+}
+
+#[test]
+fn removing_or_moving_a_listener_also_ends_the_calls_of_its_predecessor() {
+    for is_moved in [false, true] {
+        let (mut site, mut successor, (_, local)) = site_after_removing_its_password();
+        if is_moved {
+            let mut moved = options(None);
+            moved.listeners[0].service.port += 1;
+            site.reload(moved);
+            successor = site.rig.online();
+        } else {
+            site.rig.input(Input::Letter(Message::RemoveListener(ListenerId(0))));
+        }
+        assert!(!site.rig.closed.contains(&local));
+        site.rig.pass([&mut site.node, &mut successor], 120);
+        assert!(site.rig.closed.contains(&local), "{is_moved}");
+    }
+}
+
 #[test]
 fn ban_reaches_a_replaced_listener_that_drains() {
     let mut site = Site::start(options(None));

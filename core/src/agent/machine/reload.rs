@@ -134,11 +134,33 @@ impl AgentMachine {
         self.tunnels.stop_listeners(&mut self.io, keys);
         for key in keys {
             self.with_call_context(|services, cx| services.drain(cx, Some(*key)));
-            self.io
-                .timers
-                .schedule(Timer::GracePeriod(Some(*key)), Some(self.io.now() + self.grace_period));
         }
         self.removed_listeners.extend(keys);
+        // The grace period also starts for predecessors that have outlasted their own.
+        let ids: BTreeSet<_> = keys.iter().map(|key| self.listeners.get(*key).former_id).collect();
+        let deadline = self.io.now() + self.grace_period;
+        for key in &self.removed_listeners {
+            if ids.contains(&self.listeners.get(*key).former_id) {
+                self.io.timers.schedule(Timer::GracePeriod(Some(*key)), Some(deadline));
+            }
+        }
+    }
+
+    /// Returns whether a draining listener keeps its calls, because only its access has changed.
+    /// An offline successor may be waiting for the listener's tunnel quota.
+    pub(super) fn outlasts_grace_period(&self, key: ListenerKey) -> bool {
+        self.successor_of(key).is_some_and(|successor| {
+            self.tunnels.is_online(successor)
+                && self.listeners.get(key).serves_same_calls(self.listeners.get(successor))
+        })
+    }
+
+    /// Returns the listener that now serves the endpoint of a replaced listener.
+    fn successor_of(&self, key: ListenerKey) -> Option<ListenerKey> {
+        let listener = self.listeners.get(key);
+        let successor = self.listeners.key_of(listener.former_id?)?;
+        let has_same_endpoint = self.listeners.get(successor).endpoint == listener.endpoint;
+        (has_same_endpoint && self.tunnels.is_superseded(key)).then_some(successor)
     }
 
     /// Frees the state of one removed listener whose tunnels have all closed. Returns `false` if

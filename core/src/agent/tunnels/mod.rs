@@ -217,6 +217,10 @@ impl Tunnels {
         self.groups.at_mut(listener).access.superseded = true;
     }
 
+    pub(super) fn is_superseded(&self, listener: ListenerKey) -> bool {
+        self.groups.at(listener).access.superseded
+    }
+
     /// Reports a private link for which no public URL has arrived.
     pub(super) fn on_link_url_timeout(&mut self, io: &mut Io, listener: ListenerKey) {
         self.report_access_change(io, RegistrationId { index: 0, listener });
