@@ -486,6 +486,18 @@ fn removing_or_moving_a_listener_also_ends_the_calls_of_its_predecessor() {
 }
 
 #[test]
+fn banned_client_that_reconnects_during_a_handover_gets_no_grace_period() {
+    let mut site = Site::start(options(None));
+    let mut moved = restricted_by("deny-networks", "192.0.2.7");
+    moved.listeners[0].service.port += 1;
+    site.reload(moved);
+    let banned = site.websocket("X-Forwarded-For: 192.0.2.7");
+    let allowed = site.websocket("X-Forwarded-For: 192.0.2.8");
+    site.rig.pass([&mut site.node], 11);
+    assert!(site.has_closed(banned) && !site.has_closed(allowed));
+}
+
+#[test]
 fn ban_reaches_a_replaced_listener_that_drains() {
     let mut site = Site::start(options(None));
     let socket = site.websocket("X-Forwarded-For: 192.0.2.7");

@@ -133,6 +133,11 @@ impl AgentMachine {
     pub(super) fn remove_listeners(&mut self, keys: &[ListenerKey]) {
         self.tunnels.stop_listeners(&mut self.io, keys);
         for key in keys {
+            // The listener of another service has admitted calls by its old rule until now.
+            if let Some(successor) = self.successor_of(*key) {
+                let rule = self.listeners.get(successor).access_rule.clone();
+                self.recheck_calls(*key, rule.as_deref());
+            }
             self.with_call_context(|services, cx| services.drain(cx, Some(*key)));
         }
         self.removed_listeners.extend(keys);
