@@ -2451,7 +2451,7 @@
   killed-by: { tests: [server::caching] }
 - name: wildcard-endpoint-receives-any-host
   file: core/src/routing/own_hosts.rs
-  find: ".filter(|host| self.contains(host))"
+  find: ".filter(is_own)"
   replace: ""
   killed-by: { tests: [server::wildcards] }
 - name: removed-agent-password-ends-allowed-calls
@@ -2459,6 +2459,11 @@
   find: "self.outlasts_grace_period(*key)"
   replace: "self.outlasts_grace_period(*key) && false"
   killed-by: { tests: [agent::gates] }
+- name: wildcard-in-the-file-receives-any-host
+  file: core/src/routing/hosts.rs
+  find: "self.wildcard_in_file(endpoint).is_some() || "
+  replace: ""
+  killed-by: { tests: [server::wildcards] }
 - name: site-receives-the-api
   file: core/src/server/client/exchange/api.rs
   find: "&Hosts::default()"

@@ -42,6 +42,8 @@ struct FileHosts {
     wildcards: BTreeMap<String, EndpointId>,
     /// The exact (non-wildcard) host names of each endpoint.
     names_by_endpoint: BTreeMap<EndpointId, Vec<String>>,
+    /// The first key in `wildcards` that was assigned to each endpoint.
+    wildcard_by_endpoint: BTreeMap<EndpointId, String>,
 }
 
 /// Why a host name cannot be assigned to an endpoint.
@@ -73,7 +75,9 @@ impl Hosts {
             return if known == endpoint { Ok(()) } else { Err(HostError::Taken(known.clone())) };
         }
         hosts.insert(name.clone(), endpoint.clone());
-        if !host.starts_with("*.") {
+        if host.starts_with("*.") {
+            file.wildcard_by_endpoint.entry(endpoint.clone()).or_insert(name);
+        } else {
             file.names_by_endpoint.entry(endpoint.clone()).or_default().push(name);
         }
         Ok(())
@@ -111,8 +115,18 @@ impl Hosts {
         all.filter(move |name| self.find_in_file(name).is_none_or(|holder| holder == endpoint))
     }
 
+    /// Returns one of the file's wildcard domains of an endpoint, without `*.`.
+    pub(super) fn wildcard_in_file(&self, endpoint: &EndpointId) -> Option<&str> {
+        self.file.wildcard_by_endpoint.get(endpoint).map(String::as_str)
+    }
+
+    /// Returns whether an endpoint has a wildcard domain, in the file or as a managed domain.
+    pub(crate) fn has_wildcard(&self, endpoint: &EndpointId) -> bool {
+        self.wildcard_in_file(endpoint).is_some() || self.has_managed_wildcard(endpoint)
+    }
+
     /// Returns whether an endpoint has a managed wildcard domain.
-    pub(crate) fn has_managed_wildcard(&self, endpoint: &EndpointId) -> bool {
+    pub(super) fn has_managed_wildcard(&self, endpoint: &EndpointId) -> bool {
         !self.managed.wildcards.is_empty()
             && self
                 .managed
@@ -179,7 +193,7 @@ impl ManagedHosts {
 }
 
 /// Returns a host in lowercase, without its port and its trailing dot.
-fn normalize(host: &[u8]) -> Option<Cow<'_, str>> {
+pub(super) fn normalize(host: &[u8]) -> Option<Cow<'_, str>> {
     let name = core::str::from_utf8(without_port(host)?).ok()?;
     let name = name.strip_suffix('.').unwrap_or(name);
     let mut name = Cow::from(Some(name).filter(|name| name.len() <= NAME_MAX)?);

@@ -5,13 +5,15 @@ use crate::server::cluster_queries::settings;
 use crate::server::domains::{alias, call_as, failed_lookup, lookups, resolve, to};
 use crate::server::kit::{Agent, Rig};
 use crate::server::management_kit::{call, managed, ok};
+use pico_core::endpoints::EndpointRules;
 use pico_core::host::{Address, Port};
 use pico_core::internal::certificates::{AcmeReport, CertificateUpdate, Row};
 use pico_core::internal::server::ToControlPlane;
 use pico_core::node::{DomainRecords, Message};
-use pico_core::routing::PublicUrl;
+use pico_core::routing::{Hosts, PublicUrl};
 use pico_core::server::Settings;
 use serde_json::{Value, json};
+use std::sync::Arc;
 
 const PUT: &str = "PUT /domains/*.home.example.org";
 const TARGET: &str = "home.example.org._acme-challenge.pico.example.org";
@@ -111,6 +113,8 @@ fn endpoint_with_a_wildcard_receives_only_its_own_hosts() {
         ("/", "a.b.home.example.org", SELECT, OWN),
         ("/", "%61dmin.home.example.org", SELECT, OWN),
         ("/", "acme.lan", "accept: */*", OWN),
+        ("/", "acme.alt.example.org", "accept: */*", "acme.alt.example.org"),
+        ("/", "bob.alt.example.org", SELECT, OWN),
         ("http://nas.lan/", GIT, SELECT, OWN),
     ] {
         rig.ask(0, &format!("GET {target} HTTP/1.1\r\nhost: {host}\r\n{header}\r\n\r\n"));
@@ -122,6 +126,32 @@ fn endpoint_with_a_wildcard_receives_only_its_own_hosts() {
     let mut without_wildcard = Agent::online(rig, 0, "bob");
     rig.ask(0, "GET / HTTP/1.1\r\nhost: bob.lan\r\n\r\n");
     assert_eq!(without_wildcard.called(rig).1.fields.get("host"), Some(&b"bob.lan"[..]));
+}
+
+#[test]
+fn endpoint_with_a_wildcard_in_the_file_receives_only_its_own_hosts() {
+    const PUBLIC: Option<&str> = Some("https://*.pico.test");
+    for (public_url, host, expected) in [
+        (PUBLIC, "a.b.home.test", "a.b.home.test"),
+        (PUBLIC, "nas.lan", "web.pico.test"),
+        (PUBLIC, "web.lan", "web.pico.test"),
+        (None, "nas.lan", "web.home.test"),
+        (None, "web.admin.home.test", "web.home.test"),
+        (None, "web.pico.test", "web.pico.test"),
+    ] {
+        let mut hosts = Hosts::default();
+        hosts.add("*.home.test", &"web".parse().unwrap()).unwrap();
+        hosts.add("*.admin.home.test", &"admin".parse().unwrap()).unwrap();
+        let endpoints = Arc::new(EndpointRules::new(Vec::new(), hosts));
+        let public_url = public_url.and_then(PublicUrl::parse);
+        let rig = &mut Rig::with(1, Settings { public_url, endpoints, ..Settings::default() });
+        let mut agent = Agent::online(rig, 0, "web");
+        rig.ask(0, &format!("GET / HTTP/1.1\r\nhost: {host}\r\nx-pico-endpoint: web\r\n\r\n"));
+        let (_, head) = agent.called(rig);
+        for name in ["host", "x-forwarded-host"] {
+            assert!(head.fields.all(name).eq([expected.as_bytes()]), "{host}: {head:?}");
+        }
+    }
 }
 
 #[test]

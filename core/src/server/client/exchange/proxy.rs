@@ -67,9 +67,10 @@ impl Exchange {
         client.uses_connection_auth |= is_exclusive && rules::uses_connection_auth(&head.fields);
         forward::rewrite_request(&mut head, &context);
         let hosts = &client.admission.snapshot.rules.hosts;
-        if hosts.has_managed_wildcard(&endpoint) {
+        if hosts.has_wildcard(&endpoint) {
             let public = client.config.public_url.as_ref();
-            OwnHosts { endpoint: &endpoint, hosts, public }.replace_foreign_hosts(&mut head.fields);
+            let own_hosts = OwnHosts { endpoint: &endpoint, hosts, public };
+            own_hosts.replace_foreign_hosts(&mut head.fields, &client.config.acme_domains);
         }
         if client.uses_connection_auth {
             let connection = forward::generate_request_id(!client.request_id_salt);
