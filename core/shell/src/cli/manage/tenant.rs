@@ -88,9 +88,9 @@ pub(super) fn run(verb: &str, matches: &ArgMatches, session: &mut Session) -> Re
             output::delete_object(session, &target, &format!("the tenant {name}"), matches)?;
             if !matches.get_flag("json") {
                 // Nodes have no list of signed tokens, so their warning can be missing.
-                log::write_stdout(&format!(
-                    "To revoke any admin tokens too, run: pico revoke subject {name}"
-                ))?;
+                log::write_stderr(&format!(
+                    "to revoke any admin tokens too, run: pico revoke subject {name}"
+                ));
             }
             return Ok(());
         }
