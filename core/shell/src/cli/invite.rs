@@ -146,6 +146,21 @@ fn create_credential<P: Platform>(
     }
     let target = AdminTarget::of_node(node, false).map_err(io::Error::other)?;
     let session = &mut Session::connect::<P>(target).map_err(io::Error::other)?;
+    let lifetime = matches.get_one::<Duration>(LIFETIME_ARG).map(Duration::as_secs);
+    let description =
+        if matches.get_flag(ADMIN) { ADMIN_INVITE_DESCRIPTION } else { INVITE_DESCRIPTION };
+    let mut body = json!({ "scope": "manage", "description": description, "lifetime": lifetime });
+    let path = format!("/tenants/{name}/credentials");
+    let created = if matches.get_flag(PLAIN_NAMES_ARG) {
+        body["plain_names"] = true.into();
+        // Ask before creating the tenant, so that a refused invite takes no names.
+        match send_unconditional(session, Method::POST, &path, &body) {
+            Err(why) if why.kind() == io::ErrorKind::NotFound => None,
+            result => Some(result?),
+        }
+    } else {
+        None
+    };
     let (tenant, is_new) = ensure_tenant(session, name, &with_adopt(json!({}), matches))?;
     let is_takeover = |it: &(&serde_json::Value, &str)| it.0 == "plain_name_taken";
     let codes = tenant["warning_codes"].as_array().into_iter().flatten();
@@ -156,15 +171,10 @@ fn create_credential<P: Platform>(
     if tenant["suspended"] == true {
         warn(&format!("{name} is suspended until you run: pico tenant resume {name}"));
     }
-    let lifetime = matches.get_one::<Duration>(LIFETIME_ARG).map(Duration::as_secs);
-    let description =
-        if matches.get_flag(ADMIN) { ADMIN_INVITE_DESCRIPTION } else { INVITE_DESCRIPTION };
-    let mut body = json!({ "scope": "manage", "description": description, "lifetime": lifetime });
-    if matches.get_flag(PLAIN_NAMES_ARG) {
-        body["plain_names"] = true.into();
-    }
-    let created =
-        send_unconditional(session, Method::POST, &format!("/tenants/{name}/credentials"), &body)?;
+    let created = match created {
+        Some(credential) => credential,
+        None => send_unconditional(session, Method::POST, &path, &body)?,
+    };
     warnings(&created).for_each(warn);
     let ports = tenant["port_ranges"].as_str().map(String::from);
     let ports = ports

@@ -39,9 +39,13 @@ pub(in crate::server) fn get(tx: &mut Transaction<'_>) -> Result<Output, Error> 
 }
 
 pub(in crate::server) fn create(tx: &mut Transaction<'_>) -> Result<Output, Error> {
-    let name = tenant_from_path(tx)?;
-    let mut credential = parse(tx, &name)?;
-    let sharing = if credential.plain_names { check_delegation(tx, &name)? } else { None };
+    let name = tenants::name_from_path(tx)?;
+    let parsed = parse(tx, &name);
+    // This refusal precedes `not_found`, so that a client need not create the tenant to get it.
+    let has_plain_names = parsed.as_ref().is_ok_and(|credential| credential.plain_names);
+    let sharing = if has_plain_names { check_delegation(tx, &name)? } else { None };
+    tx.registry().tenant(&name).ok_or_else(|| tenants::not_found(&name))?;
+    let mut credential = parsed?;
     let requested = credential.expires;
     inherit_restrictions(tx, &mut credential)?;
     let is_shortened = credential.expires != requested;

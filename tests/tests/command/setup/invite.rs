@@ -9,6 +9,7 @@ pico_sim::once!(
     pasted_invite_works_as_a_token_until_it_is_revoked,
     tcp_and_forward_commands_use_the_login_profile,
     plain_names_keep_self_service_and_status_shows_who_may_connect,
+    refused_invite_creates_no_tenant,
     only_the_operator_and_admins_see_the_status,
     invite_contains_the_configured_url_and_ca_but_no_private_key,
     revoking_an_unmatched_name_suggests_a_correction,
@@ -236,4 +237,17 @@ fn plain_names_keep_self_service_and_status_shows_who_may_connect(on: &'static R
     drop(server);
     let run = host.run("invite alice --plain-names");
     assert!(run.code == Some(1) && run.out.is_empty(), "{run:?}");
+}
+
+fn refused_invite_creates_no_tenant(on: &'static Runtime) {
+    let host = Machine::new(on, "second-holder-host");
+    let _server = host.serve("localhost", "state-dir: state\nsecurity-level: 2\n");
+    for count in 1..=2 {
+        host.run("invite alice --plain-names").ok();
+        let list = host.json("credential list alice");
+        assert_eq!(list["credentials"].as_array().map(Vec::len), Some(count));
+    }
+    let run = host.run("invite bob --plain-names");
+    assert!(run.code == Some(1) && run.out.is_empty() && run.err.contains("alice"), "{run:?}");
+    assert!(host.run("tenant show bob").err.contains("not_found"));
 }
