@@ -1564,6 +1564,11 @@
   find: "is_plain.then(|| self.name())"
   replace: "(is_plain && false).then(|| self.name())"
   killed-by: { tests: [server::ownership] }
+- name: suspension-keeps-connections-to-a-plain-name
+  file: core/src/cluster/management/registry.rs
+  find: "!tenant.suspended"
+  replace: "!tenant.suspended || true"
+  killed-by: { tests: [server::ownership] }
 - name: recovered-tenant-is-not-suspended
   file: core/src/server/management/recovery.rs
   find: "Tenant { suspended: true, ..tenant }"

@@ -105,6 +105,11 @@ impl Snapshot {
             || self.login.as_ref().map(Arc::as_ptr) != before.login.as_ref().map(Arc::as_ptr)
             || !new.rules.changes_since(&old.rules).is_empty()
             || !new.port_disconnections.changes_since(&old.port_disconnections).is_empty()
+            || new
+                .tenants
+                .changes_since(&old.tenants)
+                .into_iter()
+                .any(|name| !new.is_tenant_active(name))
     }
 
     /// Returns whether other names may need automatic certificates than with `before`.

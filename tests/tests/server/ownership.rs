@@ -4,9 +4,11 @@
 
 use crate::server::cluster_queries::settings;
 use crate::server::credentials::{PLAIN, call_as, create, online, register, sign};
-use crate::server::kit::Rig;
+use crate::server::kit::{Agent, Rig};
 use crate::server::management_kit::{UNIX, call, exchange, managed, ok, set_clock};
-use pico_core::host::Port;
+use crate::server::ports::ported;
+use crate::server::tcp::accept;
+use pico_core::host::{ConnectionInfo, Port};
 use pico_core::node::{PortRange, SecurityLevel};
 use pico_core::routing::PublicUrl;
 use pico_core::server::Settings;
@@ -245,5 +247,29 @@ fn removal_names_the_access_that_remains() {
             .map(|code| warning(&response, code));
         assert_eq!(texts.map(|text| text.is_some()), expected, "{line}");
         assert!(texts[0].is_none_or(|text| text.contains(grandchild["id"].as_str().unwrap())));
+    }
+}
+
+#[test]
+fn suspension_and_deletion_end_connections_through_the_tenants_port_for_a_plain_name() {
+    for (method, body) in [("PATCH", r#"{"suspended": true}"#), ("DELETE", "")] {
+        let rig = &mut ported(0, 101);
+        ok(rig, "PUT /ports/101", r#"{"endpoint": "a"}"#);
+        ok(rig, "PUT /tenants/acme", r#"{"ports": 1}"#);
+        let (token, _) = create(rig, PLAIN);
+        assert_eq!(call_as(rig, &token, "PUT /ports/100", r#"{"endpoint": "a"}"#).0, 201);
+        let mut agent = Agent::online(rig, 0, "a/tcp");
+        let clients = [100_u16, 101].map(|number| {
+            let mut info = ConnectionInfo::default();
+            info.endpoint = "a".parse().ok();
+            info.local = Some(([192, 0, 2, 1], number).into());
+            let client = rig.accept_with(0, Port::Proxy, info);
+            accept(rig, &mut agent);
+            client
+        });
+        ok(rig, "PUT /rules/b", PASSWORD);
+        assert!(!rig.closed.contains(&clients[0]));
+        ok(rig, &format!("{method} /tenants/acme"), body);
+        assert_eq!(clients.map(|client| rig.closed.contains(&client)), [true, false], "{method}");
     }
 }

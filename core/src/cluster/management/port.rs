@@ -82,11 +82,16 @@ impl Reservation {
         name != self.tenant.as_deref() && name.is_some_and(is_taken)
     }
 
+    /// Returns the port's tenant, if the endpoint is a plain name and not one of the tenant's.
+    pub(crate) fn plain_name_user(&self) -> Option<&str> {
+        let target = self.target.as_ref()?;
+        self.tenant.as_deref().filter(|tenant| *tenant != owning_tenant(&target.endpoint))
+    }
+
     /// Returns whether a suspended tenant holds this port for a plain name. Admission does not
     /// refuse the port's clients, because the operator's agents can serve that name too.
     pub(crate) fn is_plain_name_suspended(&self, registry: &Registry) -> bool {
-        let (Some(tenant), Some(target)) = (&self.tenant, &self.target) else { return false };
-        owning_tenant(&target.endpoint) != tenant && registry.suspended.get(tenant).is_some()
+        self.plain_name_user().is_some_and(|tenant| registry.suspended.get(tenant).is_some())
     }
 
     fn intersect(self, other: Self) -> Option<PublicPort> {

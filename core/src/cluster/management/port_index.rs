@@ -135,7 +135,13 @@ impl PortIndex {
             return None;
         }
         let endpoint = target.endpoint.parse().ok()?;
-        Some(OpenPort { number, endpoint, protocols: target.protocols().collect() })
+        let plain_name_user = port.plain_name_user().map(Arc::from);
+        Some(OpenPort {
+            number,
+            endpoint,
+            protocols: target.protocols().collect(),
+            plain_name_user,
+        })
     }
 }
 

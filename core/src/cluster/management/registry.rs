@@ -59,6 +59,8 @@ pub struct OpenPort {
     pub endpoint: EndpointId,
     /// TCP, UDP or both.
     pub protocols: Vec<Protocol>,
+    /// The port's tenant, if the endpoint is a plain name.
+    pub plain_name_user: Option<Arc<str>>,
 }
 
 /// The state of a name that belongs or has belonged to a tenant.
@@ -101,6 +103,11 @@ impl Registry {
     /// Returns the tenant with this name, if it exists.
     pub fn tenant(&self, name: &str) -> Option<&TenantState> {
         self.tenants.get(name).filter(|tenant| tenant.exists)
+    }
+
+    /// Returns whether the tenant with this name exists and is not suspended.
+    pub(crate) fn is_tenant_active(&self, name: &str) -> bool {
+        self.tenant(name).is_some_and(|tenant| !tenant.suspended)
     }
 
     /// Returns the name of the tenant that owns an endpoint ID or pattern, if that tenant exists.
