@@ -228,22 +228,26 @@ fn object_limits_and_the_audit_log_cover_plain_names() {
 #[test]
 fn removal_names_the_access_that_remains() {
     for (line, expected) in [
-        ("POST /revocations?token=ID", [true, true, false]),
-        ("POST /revocations?subject=acme", [false, false, false]),
-        ("DELETE /tenants/acme/credentials/ID", [true, true, false]),
-        ("DELETE /tenants/acme", [false, true, true]),
+        ("POST /revocations?token=ID", [true, true, true, true]),
+        ("POST /revocations?subject=acme", [false, false, true, true]),
+        ("DELETE /tenants/acme/credentials/ID", [true, true, true, true]),
+        ("DELETE /tenants/acme", [false, true, true, false]),
     ] {
         let rig = &mut node(0, SecurityLevel::One);
         let invite =
             json!({ "scope": "manage", "plain_names": true, "description": "pico invite --admin" });
         let (token, path) = create(rig, &invite.to_string());
         ok(rig, "PUT /rules/git", PASSWORD);
+        ok(rig, "PATCH /tenants/acme", r#"{"ports": 1}"#);
+        assert_eq!(call_as(rig, &token, "POST /ports", r#"{"endpoint": "db"}"#).0, 201);
+        let (_, spare) = create(rig, PLAIN);
+        assert_eq!(warning(&ok(rig, &format!("DELETE {spare}"), ""), "rules_remain"), None);
         let post = "POST /tenants/acme/credentials";
         let (_, child) = call_as(rig, &token, post, MANAGE);
         let (_, grandchild) = call_as(rig, child["token"].as_str().unwrap(), post, "");
         ok(rig, &format!("DELETE /tenants/acme/credentials/{}", child["id"].as_str().unwrap()), "");
         let response = ok(rig, &line.replace("ID", path.rsplit('/').next().unwrap()), "");
-        let texts = ["credentials_remain", "tokens_remain", "rules_remain"]
+        let texts = ["credentials_remain", "tokens_remain", "rules_remain", "ports_remain"]
             .map(|code| warning(&response, code));
         assert_eq!(texts.map(|text| text.is_some()), expected, "{line}");
         assert!(texts[0].is_none_or(|text| text.contains(grandchild["id"].as_str().unwrap())));

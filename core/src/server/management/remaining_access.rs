@@ -61,6 +61,14 @@ pub(in crate::server) fn after_revocation(
         let entry = Entry::read(records, &(credential_prefix(tenant) + &name));
         warnings.add("tokens_remain", admin_token_warning(tenant, &entry, revocations, now));
     }
+    let user = if revocation.of == Revoked::Subject { Some(&*name) } else { tenant };
+    if let Some(user) = user
+        && plain_name_credentials(registry, user).next().is_some()
+        && !grants::plain_name_holders(registry, revocations, now).contains(user)
+    {
+        warnings.add("rules_remain", plain_rules_warning(registry, user));
+        warnings.add("ports_remain", plain_ports_warning(registry, user));
+    }
 }
 
 /// Warns about the access that the holder of a credential keeps. Call this before the deletion.
@@ -68,6 +76,7 @@ pub(super) fn before_credential_deletion(tx: &Transaction<'_>, key: &str, output
     let registry = tx.registry();
     let now = tx.request.received_at;
     let (tenant, id) = key.split_once('/').unwrap_or_default();
+    warn_if_plain_names_end(tx, tenant, key, output);
     let parent =
         registry.credentials.get(key).filter(|credential| credential.scope == Scope::Manage);
     let Some(parent) = parent else { return };
@@ -114,20 +123,71 @@ pub(super) fn before_tenant_deletion(tx: &Transaction<'_>, tenant: &str, output:
         );
         output.add_warning("tokens_remain", &text);
     }
-    if credential_keys(tx, tenant).any(|key| registry.plain_name_credentials.get(key).is_some()) {
-        let keys = registry.rules.iter().map(|(key, _)| key);
-        let mut rules: Vec<_> =
-            keys.filter(|key| registry.is_plain(key)).map(String::from).collect();
-        rules.sort();
-        if !rules.is_empty() {
-            let text = format!(
-                "the rules of plain names remain, with any passwords that {tenant} has set: {}; \
-                 review them with pico rule list",
-                summarize(&rules)
-            );
-            output.add_warning("rules_remain", &text);
+    if plain_name_credentials(registry, tenant).next().is_some()
+        && let Some(text) = plain_rules_warning(registry, tenant)
+    {
+        output.add_warning("rules_remain", &text);
+    }
+}
+
+/// Warns if the credential with this key is the last that gives its tenant the plain names.
+fn warn_if_plain_names_end(tx: &Transaction<'_>, tenant: &str, key: &str, output: &mut Output) {
+    let registry = tx.registry();
+    let now = tx.request.received_at;
+    let has_other = plain_name_credentials(registry, tenant)
+        .any(|other| other != key && grants::is_valid(registry, tx.node.revocations, other, now));
+    // The calling tenant may have no right to list the rules of plain names.
+    if has_other
+        || tx.caller_tenant().is_some()
+        || registry.plain_name_credentials.get(key).is_none()
+    {
+        return;
+    }
+    if let Some(text) = plain_rules_warning(registry, tenant) {
+        output.add_warning("rules_remain", &text);
+    }
+    if let Some(text) = plain_ports_warning(registry, tenant) {
+        output.add_warning("ports_remain", &text);
+    }
+}
+
+fn plain_rules_warning(registry: &Registry, tenant: &str) -> Option<String> {
+    let keys = registry.rules.iter().map(|(key, _)| key);
+    let mut rules: Vec<_> = keys.filter(|key| registry.is_plain(key)).map(String::from).collect();
+    rules.sort();
+    (!rules.is_empty()).then(|| {
+        format!(
+            "the rules of plain names remain, with any passwords that {tenant} has set: {}; review \
+             them with pico rule list",
+            summarize(&rules)
+        )
+    })
+}
+
+fn plain_ports_warning(registry: &Registry, tenant: &str) -> Option<String> {
+    let mut ports = Vec::new();
+    for (_, port) in registry.ports.iter() {
+        if port.plain_name_user.as_deref() == Some(tenant) {
+            ports.push(format!("{} ({})", port.number, port.endpoint));
         }
     }
+    ports.sort();
+    (!ports.is_empty()).then(|| {
+        format!(
+            "the public ports of {tenant} for plain names stay open: {}; close them with pico port \
+             delete",
+            summarize(&ports)
+        )
+    })
+}
+
+/// Iterates over the keys of a tenant's credentials with plain names, including invalid ones.
+fn plain_name_credentials<'a>(
+    registry: &'a Registry,
+    tenant: &'a str,
+) -> impl Iterator<Item = &'a str> {
+    let keys = registry.plain_name_credentials.iter().map(|(key, ())| key);
+    keys.filter(move |key| key.split('/').next() == Some(tenant))
 }
 
 fn admin_token_warning(
