@@ -23,7 +23,7 @@ const LEVELS: [SecurityLevel; 2] = [SecurityLevel::One, SecurityLevel::Two];
 pub(super) fn node(number: u16, level: SecurityLevel) -> Rig {
     let tokens = vec![Port::Admin, Port::Upstream];
     let settings = Settings { tokens, agents_at_proxy: true, ..settings(number) };
-    let mut rig = managed(Rig::with(2, settings).reconfigured(|config| {
+    let mut rig = managed(Rig::with(2, settings).with_history().reconfigured(|config| {
         config.security_level = level;
         config.public_url = Some(PublicUrl::parse("http://*.pico.test").unwrap());
         config.public_ports = Some(PortRange::new(Some([127, 0, 0, 1].into()), 100..=101));
@@ -86,7 +86,12 @@ fn rule_that_a_partition_hid_from_the_takeover_is_closed_too() {
 
 #[test]
 fn takeover_warns_and_needs_adopt_at_level_two() {
-    let uses: [fn(&mut Rig); 6] = [
+    let uses: [fn(&mut Rig); 7] = [
+        |rig| {
+            let agent = online(rig, "git-web", "signed");
+            rig.lose(agent.at);
+            rig.pass(Duration::from_mins(1));
+        },
         |rig| drop(online(rig, "git-web", "signed")),
         |rig| drop(ok(rig, "PUT /rules/git-*", PASSWORD)),
         |rig| drop(ok(rig, "POST /ports", r#"{"endpoint": "git"}"#)),

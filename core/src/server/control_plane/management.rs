@@ -92,6 +92,7 @@ impl ControlPlane {
             gossip: self.cluster.as_ref().map(|cluster| &cluster.gossip),
             peers: self.cluster.as_ref().map_or(&none, |cluster| &cluster.peers),
             routes: &self.routes,
+            history: self.history.as_deref(),
             is_private: &|key| self.precedence.has_protected_agent(key, &self.routes),
             revocations: &self.revocations.list.active,
             is_joining: matches!(self.lifecycle, Lifecycle::Joining),

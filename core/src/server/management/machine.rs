@@ -9,6 +9,7 @@ use crate::basics::seed::{Rng, Seed};
 use crate::basics::time::Instant;
 use crate::cluster::api::management::AuditEntry;
 use crate::cluster::gossip;
+use crate::cluster::history::History;
 use crate::cluster::management::token::InviteWriter;
 use crate::cluster::management::{
     Credential, Entry, Index, Registry, credential_prefix, grants, owning_tenant,
@@ -52,6 +53,7 @@ pub(in crate::server) struct Context<'a> {
     pub(in crate::server) gossip: Option<&'a gossip::Machine>,
     pub(in crate::server) peers: &'a routing::Peers,
     pub(in crate::server) routes: &'a routing::Routes,
+    pub(in crate::server) history: Option<&'a History>,
     /// Returns whether a private agent serves a TCP endpoint.
     pub(in crate::server) is_private: &'a dyn Fn(&routing::RouteKey) -> bool,
     pub(in crate::server) revocations: &'a auth::index::Index,

@@ -76,8 +76,9 @@ impl Takeover {
     pub(super) fn warn(&self, output: &mut Output) {
         if let Some(uses) = self.describe() {
             let text = format!(
-                "{uses}; the tenant now controls these names with their rules and domains, other \
-                 tenants' agents lose them, and their earlier public ports are closed"
+                "{uses}; the tenant now controls these names with their rules, domains and \
+                 history, other tenants' agents lose them, and their earlier public ports are \
+                 closed"
             );
             output.add_warning("plain_name_taken", &text);
         }
@@ -97,6 +98,10 @@ fn other_uses(tx: &Transaction<'_>, tenant: &str) -> Vec<String> {
     let mut uses = BTreeSet::new();
     for (key, _) in tx.node.routes.entries().filter(|(key, _)| key.id.tenant_name() == tenant) {
         uses.insert(format!("endpoint {}", key.id));
+    }
+    // An offline agent may return, and the tenant could read its history.
+    if let Some(history) = tx.node.history {
+        uses.extend(history.served_endpoints(tenant).map(|id| format!("endpoint {id}")));
     }
     for rule in tx.node.snapshot.rules.file() {
         if owning_tenant(rule.endpoint.as_str()) == tenant {

@@ -137,6 +137,15 @@ impl Participants {
 }
 
 impl History {
+    /// Iterates over the endpoints `tenant` and `tenant-*` that have had a tunnel.
+    pub(crate) fn served_endpoints<'a>(
+        &'a self,
+        tenant: &'a str,
+    ) -> impl Iterator<Item = &'a EndpointId> {
+        let all = self.store.iter(TenantFilter::for_tenant(tenant));
+        all.filter(|(_, summary)| !summary.addresses.is_empty()).map(|(endpoint, _)| endpoint)
+    }
+
     pub(crate) const fn view<'a>(&'a self, tenant: TenantFilter<'a>) -> View<'a> {
         View { history: self, tenant }
     }
