@@ -228,6 +228,7 @@ fn object_limits_and_the_audit_log_cover_plain_names() {
     let (_, log) = call_as(rig, &token, "GET /status/audit", "");
     let objects = [0, 1, 2].map(|at| log["changes"][at]["object"].as_str().unwrap());
     assert_eq!(objects, ["rule git", "rule n99", "domain n99.test"]);
+    assert_eq!(call_as(rig, &token, "PUT /rules/acme-wiki", PASSWORD).0, 201);
 }
 
 #[test]

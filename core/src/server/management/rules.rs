@@ -77,7 +77,7 @@ pub(in crate::server) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> 
     }
     let is_new = entry.object.is_none();
     if is_new {
-        require_capacity(tx)?;
+        require_capacity(tx, key)?;
     }
     let dropped = dropped_keys(tx, entry.object.as_ref(), &rule)?;
     let new_rules = rule_effects::rules_after(tx, &pattern, Some(&rule));
@@ -121,12 +121,13 @@ pub(in crate::server) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Erro
     Ok(output)
 }
 
-/// Fails if the caller is a tenant who has too many rules, including those of its plain names.
-fn require_capacity(tx: &Transaction<'_>) -> Result<(), Error> {
+/// Fails if the caller is a tenant who has too many rules to add one with this key.
+fn require_capacity(tx: &Transaction<'_>, key: &str) -> Result<(), Error> {
     let Some(tenant) = tx.caller_tenant() else { return Ok(()) };
     let registry = tx.registry();
     let mut all: Vec<_> = tenant_rule_records(tx.records, tenant, "").collect();
-    if tx.plain_name_holders().contains(tenant) {
+    // These include the operator's rules, which must not keep a tenant from protecting its names.
+    if registry.is_plain(key) {
         all.extend(tx.records.iter(Kind::RULE).filter(|rule| registry.is_plain(rule.key_text())));
     }
     let lasting = all.iter().filter(|rule| rule.expires == NEVER_EXPIRES);
