@@ -4,7 +4,7 @@
 
 use crate::server::cluster_queries::settings;
 use crate::server::credentials::{PLAIN, call_as, create, online, register, sign};
-use crate::server::kit::{Agent, Rig};
+use crate::server::kit::{Agent, Rig, data};
 use crate::server::management_kit::{UNIX, call, exchange, managed, ok, set_clock};
 use crate::server::ports::ported;
 use crate::server::tcp::accept;
@@ -207,6 +207,24 @@ fn usage_and_rate_limit_cover_only_the_plain_names_that_the_tenant_serves() {
         rig.lose(agent.at);
         rig.pass(Duration::from_secs(9));
         assert_eq!(rig.node.usage("acme").requests, 1);
+    }
+}
+
+#[test]
+fn bandwidth_limit_covers_only_the_plain_names_that_the_tenant_serves() {
+    let rig = &mut node(0, SecurityLevel::One);
+    let (credential, _) = create(rig, PLAIN);
+    ok(rig, "PATCH /tenants/acme", r#"{"limits": {"bandwidth": 1000}}"#);
+    for (endpoint, token, is_limited) in [("git", &*credential, true), ("shop", "signed", false)] {
+        let mut agent = online(rig, endpoint, token);
+        let client = rig.ask(0, &request(endpoint, ""));
+        let (stream, _) = agent.called(rig);
+        agent.respond(rig, stream, &[], false);
+        agent.say(rig, stream, data(&[b'#'; 3_000], true));
+        let burst = rig.text(client).matches('#').count();
+        assert_eq!(burst < 3_000, is_limited, "{endpoint}");
+        rig.pass(Duration::from_secs(4));
+        assert_eq!(burst + rig.text(client).matches('#').count(), 3_000);
     }
 }
 
