@@ -35,7 +35,7 @@ pub(super) fn group_commands(pico: Command) -> Command {
     add_row(&mut text, "-V, --version", "Print the version");
     text += "\nExamples:\n";
     for (command, about) in EXAMPLES {
-        add_row(&mut text, command, about);
+        let _ = writeln!(text, "  {command:<40}  {about}");
     }
     pico.help_template(text)
 }
@@ -95,8 +95,8 @@ const GROUPS: &[(&str, &[Row])] = &[
 ];
 
 const EXAMPLES: [(&str, &str); 4] = [
-    ("pico init example.com", "Set up a server, and then run pico server"),
-    ("pico invite alice", "On the server, print an invite for Alice"),
+    ("pico init example.com --security-level 2", "Configure, and then run pico server"),
+    ("pico invite alice", "On the server, print an invite"),
     ("pico login", "On Alice's machine, paste the invite"),
     ("pico http 3000", "Expose the service at localhost:3000"),
 ];
