@@ -8,6 +8,7 @@ use pico_sim::run::Run;
 use pico_sim::scenario;
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::time::Duration;
 
 fn returning_node() -> Case {
     scenario::find(Path::new("returning-node")).expect("a known scenario")
@@ -26,6 +27,23 @@ fn held(run: &Run) -> Vec<usize> {
     nodes.into_iter().map(|instance| count(instance.machines[0])).collect()
 }
 
+/// Runs until the nodes hold exactly `tunnels` tunnels and no agent moves. Returns the number on
+/// each node.
+///
+/// A move can take minutes. Each time the load balancer picks the node of an agent's other tunnel,
+/// the agent doubles its backoff, up to two minutes, and has only one tunnel meanwhile.
+fn settle(run: &mut Run, tunnels: usize) -> Vec<usize> {
+    for _ in 0..60 {
+        let before = held(run);
+        let until = run.world.now() + Duration::from_secs(10);
+        run.world.run(until, |_| false);
+        if held(run) == before && before.iter().sum::<usize>() == tunnels {
+            break;
+        }
+    }
+    held(run)
+}
+
 #[test]
 fn restarted_node_regains_its_share_of_agents() {
     let case = returning_node();
@@ -34,9 +52,6 @@ fn restarted_node_regains_its_share_of_agents() {
     run.run_fault_phase();
     assert!(run.violation().is_none(), "{}", run.violation().expect("a violation"));
     let held = held(&run);
-    let all: usize = held.iter().sum();
-    // An agent with two tunnels can drain the old one before or after its replacement is online.
-    assert!(all.abs_diff(tunnels) < 12, "only a few agents are moving: {held:?}");
     let share = tunnels / 3;
     // A node may exceed its share by 20%. Allow a little more, because gossiped weights are
     // rounded.
@@ -50,6 +65,8 @@ fn restarted_node_regains_its_share_of_agents() {
         .map(|(_, machine, _)| machine)
         .collect();
     assert_eq!(said.len(), 2, "both other nodes asked agents to move");
+    let settled = settle(&mut run, tunnels);
+    assert_eq!(settled.iter().sum::<usize>(), tunnels, "{settled:?}");
 }
 
 #[test]
