@@ -2479,6 +2479,11 @@
   find: "cluster.unanswered_seeds().next().is_some()"
   replace: "cluster.unanswered_seeds().nth(9).is_some()"
   killed-by: { tests: [server::records_cluster] }
+- name: open-agent-inherits-a-protected-generated-name
+  file: core/src/server/control_plane/precedence.rs
+  find: "&& agent.protection.yields_to(best)"
+  replace: "&& best.yields_to(agent.protection)"
+  killed-by: { tests: [server::precedence] }
 - name: displaced-agent-returns
   file: core/src/agent/tunnels/standby.rs
   find: "yields && group.role != Some(Role::Fallback)"

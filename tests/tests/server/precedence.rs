@@ -161,6 +161,27 @@ fn generated_name_belongs_to_its_first_machine_at_level_two() {
 }
 
 #[test]
+fn open_agent_does_not_inherit_a_generated_name_from_a_protected_machine() {
+    for (protection, takes_over) in [("exclusive", false), ("yield", true)] {
+        let mut rig = Rig::new(2).reconfigured(|config| config.security_level = SecurityLevel::Two);
+        let holder = reporting(&mut rig, protection, ("X-Pico-Machine", "1"));
+        let headers = [
+            ("X-Pico-Access", "1"),
+            ("X-Pico-Protection", "yield"),
+            ("X-Pico-Machine", "2"),
+            ("X-Pico-Standby", "final"),
+        ];
+        let mut woken = Agent::open(&mut rig, 0, Port::Upstream, "/pico/v1/listener/a", headers);
+        rig.lose(holder.at);
+        woken.pump(&mut rig);
+        let access = woken.tunnel.take_access().unwrap();
+        assert!(!access.name_in_use);
+        assert_eq!(access.standby, !takes_over, "{protection}");
+        assert_eq!(gets_requests(&mut rig, &mut woken), takes_over, "{protection}");
+    }
+}
+
+#[test]
 fn nodes_agree_on_the_machine_of_a_generated_name() {
     // Without a head start, the lower machine ID wins.
     for (head_start, holder) in [(2, 0), (0, 1)] {

@@ -113,6 +113,13 @@ impl Precedence {
     /// Decides whether a target is on standby, given the `best` protection of its endpoint.
     fn decide_standby(&mut self, key: &RouteKey, target: Target, best: Protection) -> bool {
         if self.is_name_in_use(key, target) {
+            // This is no deliberate fallback: an agent that starts with its name in use exits.
+            if let Some((agent, _)) = self.tunnels.get(&target)
+                && agent.sharing.is_displacement_final
+                && agent.protection.yields_to(best)
+            {
+                self.displaced.insert(target);
+            }
             return true;
         }
         let yields = self.protection(key, target).yields_to(best);
