@@ -2484,6 +2484,11 @@
   find: "&& agent.protection.yields_to(best)"
   replace: "&& best.yields_to(agent.protection)"
   killed-by: { tests: [server::precedence] }
+- name: reload-applies-an-empty-restriction
+  file: core/src/agent/tunnels/mod.rs
+  find: "self.has_seen_level_two |= is_level_two;"
+  replace: "self.has_seen_level_two &= is_level_two;"
+  killed-by: { tests: [agent::standby] }
 - name: displaced-agent-returns
   file: core/src/agent/tunnels/standby.rs
   find: "yields && group.role != Some(Role::Fallback)"

@@ -74,10 +74,6 @@ pub struct Options {
     /// have the same names by accident.
     #[doc(hidden)]
     pub machine: Option<u64>,
-    /// Whether the user has tried to set a restriction that has no effect. The agent then does not
-    /// serve through nodes at security level 2.
-    #[doc(hidden)]
-    pub has_ignored_guard: bool,
     /// Whether to report services that seem to fail because of a listener's settings.
     pub diagnose_services: bool,
     /// Whether to report a 401 or 403 that is not from a node as a proxy error. The released API
@@ -125,7 +121,6 @@ impl Options {
             report_access: false,
             prefer_protected_agents: false,
             machine: None,
-            has_ignored_guard: false,
             worker: None,
             capture: None,
         }
@@ -173,6 +168,10 @@ pub struct ListenerOptions {
     pub protocol: Option<Protocol>,
     /// An access rule, which can only restrict what the node allows.
     pub rule: Option<Rule>,
+    /// Whether the user has tried to set a restriction that has no effect. The listener then does
+    /// not serve through nodes at security level 2.
+    #[doc(hidden)]
+    pub has_ignored_guard: bool,
     /// The options of a TCP endpoint, or `None` for an HTTP endpoint. The options above that concern
     /// only HTTP then have no effect, except that a rule with any of them rejects every connection.
     pub tcp: Option<TcpOptions>,
@@ -250,6 +249,7 @@ impl ListenerOptions {
             transport: Transport::Plain,
             protocol: None,
             rule: None,
+            has_ignored_guard: false,
             health_check: None,
             tcp: None,
             forwarded_host: ForwardedHost::Public,

@@ -289,7 +289,6 @@ impl Agent {
         options.unresponsive_timeout = self.unresponsive_timeout;
         options.resume_timeout = self.resume_timeout;
         options.diagnose_services = self.diagnose_services;
-        options.has_ignored_guard = self.has_ignored_guard;
         options.machine = self.machine;
         options.report_gateways = self.report_gateways;
         options.log_refused_keys = self.log_refused_keys;
@@ -299,6 +298,7 @@ impl Agent {
             listener.health_check = self.health_checks.get(&index).cloned();
             listener.tcp = self.tcp.get(index, listener);
             listener.rule = self.gates.complete_rule(index, listener.rule.take());
+            listener.has_ignored_guard = self.has_ignored_guard;
             listener.in_process = self.in_process.by_listener.get(&index).cloned();
             self.listener_forwarding
                 .get(&index)

@@ -74,7 +74,7 @@ pub(super) struct Tunnels {
     report_gateway_errors: bool,
     prefer_protected_agents: bool,
     machine: Option<u64>,
-    has_ignored_guard: bool,
+    has_seen_level_two: bool,
     has_displaced_listener: bool,
     /// The number of listeners that have not been stopped or rejected.
     active_listeners: usize,
@@ -110,7 +110,7 @@ impl Tunnels {
             report_gateway_errors: options.report_gateways,
             prefer_protected_agents: options.prefer_protected_agents,
             machine: options.machine,
-            has_ignored_guard: options.has_ignored_guard,
+            has_seen_level_two: false,
             has_displaced_listener: false,
             active_listeners: 0,
             ever_online: false,
@@ -210,6 +210,16 @@ impl Tunnels {
             }
             self.report_access_change(io, RegistrationId { index: 0, listener: key });
         }
+    }
+
+    /// Returns whether any node has announced security level 2.
+    pub(super) const fn has_seen_level_two(&self) -> bool {
+        self.has_seen_level_two
+    }
+
+    /// Records whether a restriction of a listener is empty or misspelled, for later handshakes.
+    pub(super) fn set_ignored_guard(&mut self, listener: ListenerKey, is_ignored: bool) {
+        self.groups.at_mut(listener).has_ignored_guard = is_ignored;
     }
 
     /// Stops reporting the access of a listener that has a successor.
@@ -386,7 +396,9 @@ impl Tunnels {
         conn: ConnId,
         answer: &Fields,
     ) {
-        if self.has_ignored_guard && answer.get(SECURITY_LEVEL_HEADER).is_some() {
+        let is_level_two = answer.get(SECURITY_LEVEL_HEADER).is_some();
+        self.has_seen_level_two |= is_level_two;
+        if is_level_two && self.group(at).has_ignored_guard {
             self.uplinks.remove(io, conn);
             return self.reject_registration(io, at, conn, 412, SETTING_IGNORED.into());
         }

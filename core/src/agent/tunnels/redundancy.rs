@@ -24,6 +24,7 @@ use crate::routing::EndpointId;
 
 /// The registrations of one listener.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(super) struct RegistrationGroup {
     listener: ListenerKey,
     pub(super) endpoint: EndpointId,
@@ -42,6 +43,7 @@ pub(super) struct RegistrationGroup {
     pub(super) outage: CurrentOutage,
     pub(super) access: AccessView,
     pub(super) role: Option<Role>,
+    pub(super) has_ignored_guard: bool,
     registrations: Vec<Registration>,
     /// The endpoint's public URLs as sent by a node.
     pub(super) public_urls: Vec<String>,
@@ -71,6 +73,7 @@ impl RegistrationGroup {
             service_name: listener.backend.name.clone(),
             state: ListenerState::Active,
             role: None,
+            has_ignored_guard: false,
             was_online: false,
             is_in_process: listener.backend.in_process_transport.is_some(),
             outage: CurrentOutage::default(),
