@@ -3,7 +3,7 @@
 #![cfg(unix)]
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
-use pico_sim::e2e::{Runtime, Server, until};
+use pico_sim::e2e::{Process, Runtime, Server, until};
 use std::fs;
 use std::path::PathBuf;
 use std::process::Stdio;
@@ -13,6 +13,7 @@ pico_sim::once!(
     blank_security_setting_in_a_file_or_variable_causes_a_warning,
     empty_value_that_opens_more_is_reported,
     ignored_guard_is_named_and_is_an_error_at_level_two,
+    agent_with_an_empty_variable_exits_at_level_two,
     variables_with_another_purpose_are_not_reported,
     denylist_that_becomes_empty_is_reported,
     tokens_in_plain_text_on_a_public_address_cause_a_warning,
@@ -144,6 +145,7 @@ fn ignored_guard_is_named_and_is_an_error_at_level_two(on: &'static Runtime) {
         ("agent", "PICO_SERVICE_ACCESS_USER_FILE", "keys", 0),
         ("agent", "PICO_BASICAUTH", "a:b", 0),
         ("agent", "PICO_PASSWORD", "b", 0),
+        ("agent", "PICO_PRIVAT", "true", 0),
     ] {
         let arguments: Vec<_> = ["config", "show"].into_iter().chain(command.split(' ')).collect();
         let (code, output) = folder.run(&arguments, &[(variable, value)]);
@@ -155,6 +157,18 @@ fn ignored_guard_is_named_and_is_an_error_at_level_two(on: &'static Runtime) {
         "security-level: 2\nadmin.bind-addr: ${EMPTY}:8003",
     ] {
         assert_eq!(folder.check(config, "").0, 2, "{config}");
+    }
+}
+
+fn agent_with_an_empty_variable_exits_at_level_two(on: &'static Runtime) {
+    let server = Server::start(on, &["--security-level", "2"]);
+    let url = format!("http://{}", server.upstream);
+    for variable in ["PICO_SERVICE_ACCESS_USERS_FILE", "PICO_CONFIG"] {
+        let mut command = on.command();
+        command.args(["http", "1", "--json", "--connect.url", &url]).env(variable, "");
+        let ended = Process::start("agent", &mut command).wait();
+        assert!(!ended.status.success(), "{ended:?}");
+        assert!(ended.stdout.concat().contains("setting_ignored"), "{ended:?}");
     }
 }
 

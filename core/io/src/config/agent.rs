@@ -197,8 +197,11 @@ impl Agent {
         for from in layers.blank_sources("access.allow") {
             errors.add(format!("{from}: access.allow: {}", AllowList::EMPTY_MESSAGE));
         }
-        agent.has_ignored_guard =
-            layers.ignored_guards.iter().any(|guard| is_access_restriction(&guard.key));
+        // The file that an empty `PICO_CONFIG` fails to name can have any restriction.
+        agent.has_ignored_guard = layers
+            .ignored_guards
+            .iter()
+            .any(|guard| is_access_restriction(&guard.key) || guard.key == CONFIG_SETTING);
         agent.add_listener_items(&layers, runnable, &mut errors);
         agent.tcp.http_keys.extend(tcp::HTTP_KEYS.iter().filter(|key| layers.is_given(key)));
         if runnable {

@@ -67,9 +67,12 @@ impl Variables {
     fn report(&self, name: &str, stem: &str, layers: &mut Layers) {
         let stems = self.0.keys().map(|known| known.trim_start_matches(PREFIX));
         // Flags such as `--private` suggest shorter variables than their keys have.
-        let unabridged = format!("SERVICE_ACCESS_{}", stem.trim_start_matches("ACCESS_"));
-        let meant =
-            stems.clone().find(|known| *known == unabridged).or_else(|| nearest(stem, stems));
+        let abridged = stem.trim_start_matches("ACCESS_");
+        let unabridged = format!("{ACCESS_PREFIX}{abridged}");
+        let short_names = stems.clone().filter_map(|known| known.strip_prefix(ACCESS_PREFIX));
+        let similar = nearest(abridged, short_names).map(|short| format!("{ACCESS_PREFIX}{short}"));
+        let exact = similar.as_deref().filter(|known| *known == unabridged);
+        let meant = exact.or_else(|| nearest(stem, stems)).or(similar.as_deref());
         let message = format!("{} is not a setting, and has no effect", name.escape_debug());
         let Some(meant) = meant else {
             if stem.split('_').any(|word| SECURITY_WORDS.contains(&word)) {
@@ -105,6 +108,7 @@ pub(super) fn prefixed_variables() -> Vec<String> {
 }
 
 const PREFIX: &str = "PICO_";
+const ACCESS_PREFIX: &str = "SERVICE_ACCESS_";
 /// The edit distance up to which a variable is taken for a misspelling, and not just for similar.
 const TYPOS_MAX: usize = 2;
 /// The words that suggest a restriction, even in a name that resembles no setting.

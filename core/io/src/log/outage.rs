@@ -151,7 +151,7 @@ const REDIRECTED_MESSAGE: &str = "check connect.url, which may need to start wit
 const NO_UPGRADE_HINT: &str = "any reverse proxy must forward the Upgrade and Connection headers";
 const TLS_PORT_HINT: &str = ": if this port uses TLS, connect.url must start with https://";
 const PROXY_PORT_HINT: &str = ": this is the proxy port; set connect.url to the upstream port";
-const SETTING_IGNORED_MESSAGE: &str = "an access setting is empty or misspelled, which the \
+const SETTING_IGNORED_MESSAGE: &str = "a security setting is empty or misspelled, which the \
     server's security level forbids; correct or remove the setting that the warning names";
 const DISPLACED_MESSAGE: &str = "an agent that requires credentials has taken over this name; this \
     agent requires none, so it stays disconnected until you restart it";
