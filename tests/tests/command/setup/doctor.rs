@@ -129,9 +129,12 @@ fn first_missing_dns_record_is_reported(on: &'static Runtime) {
 fn cluster_certificate_and_port_failures_are_reported(on: &'static Runtime) {
     let [host, laptop] = ["ill-host", "ill-laptop"].map(|name| Machine::new(on, name));
     let join = format!("cluster: {{ join: ['{}'], join-timeout: 10ms }}", dead_address());
-    let server = host.serve("pico.test", &join);
+    let mut server = host.serve("pico.test", &join);
+    server.process.wait_for("readiness", |line| line.contains("ready, alone").then_some(()));
     let dns = dns(&[DOMAIN, WILDCARD]);
-    fails(&doctor(&host, dns), "Cluster", "cluster.join");
+    let run = doctor(&host, dns);
+    fails(&run, "Cluster", "cluster.join");
+    assert!(run.out.contains("no answer from"), "level 2 would close this node: {run:?}");
     fs::remove_file(host.path("ca.pem")).unwrap();
     laptop.log_in(&host, "alice");
     fails(&doctor(&host, dns), "Certificate", "ca.pem");

@@ -18,6 +18,9 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
     for warning in node.load_and_validate().iter().flat_map(|server| &server.ignored_guards) {
         changes.push(format!("the server would not start: {warning}"));
     }
+    if let Some(why) = cx.admin.as_mut().and_then(fetch_missing_rules) {
+        changes.push(format!("a running node would stop admitting anybody: {why}"));
+    }
     let usage = cx.admin.as_mut().and_then(|admin| Usage::fetch(admin).ok());
     changes.extend(describe_changes(usage.as_ref()));
     if !node.server.join.is_empty() {
@@ -34,6 +37,14 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
     let path = shell_quote_path(&node.config_path);
     let headline = format!("level 1. With \"security-level: 2\" in {path}, which is recommended:");
     Ok(Outcome::Advice(headline, changes))
+}
+
+/// Returns why a node has never had its cluster's rules, which only level 1 tolerates.
+fn fetch_missing_rules(admin: &mut Session) -> Option<String> {
+    let list: Value = serde_json::from_str(&admin.get("/status/problems").ok()?).ok()?;
+    let problems = list["problems"].as_array()?;
+    let problem = problems.iter().find(|problem| problem["kind"] == "rules_missing")?;
+    problem["message"].as_str().map(String::from)
 }
 
 /// The names on a running server that level 2 concerns.
