@@ -18,6 +18,7 @@ mod balance;
 mod bootstrap;
 mod clocks;
 mod cluster;
+mod cluster_events;
 mod confirmations;
 mod domains;
 mod effective_access;
@@ -51,14 +52,13 @@ mod write_lock;
 use super::admin::TenantRateLimiter;
 use super::admin::queries::{self, Queries};
 use super::config::{ConfigError, NodeConfig};
-use super::directory_entry::DirectoryEntry;
 use super::management::{LastUse, Management};
 use super::message::{Message, ToControlPlane, ToWorker};
 use super::snapshot::Snapshot;
 use crate::access::auth::index::Index;
 use crate::access::auth::{Revocation, Revoked};
 use crate::access::quotas::Quota;
-use crate::basics::id::{ConnId, InstanceId, WorkerId};
+use crate::basics::id::{ConnId, WorkerId};
 use crate::basics::machine::Machine;
 use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
@@ -72,10 +72,10 @@ use crate::cluster::{gossip, records};
 use crate::interface::event::{self, Events};
 use crate::interface::host::{Action, Host, Input};
 use crate::interface::log_event::LogEvent;
-use crate::routing::{RouteChange, RouteKey, Routes, Target};
+use crate::routing::{RouteKey, Routes, Target};
 use balance::Rebalancer;
 use clocks::{Clocks, SkewLog};
-use cluster::{Cluster, Event};
+use cluster::Cluster;
 use evacuation::Evacuation;
 use health::Health;
 use lifecycle::Lifecycle;
@@ -423,107 +423,6 @@ impl ControlPlane {
             self.pump_management();
             self.log_missing_rules();
             self.broadcast(&ToWorker::Ready(!self.snapshot.registry.is_pending));
-        }
-    }
-
-    fn send_to_gossip(&mut self, input: gossip::Input) {
-        if let Some(cluster) = &mut self.cluster {
-            cluster.gossip.handle(self.clock.now(), input);
-        }
-    }
-
-    /// Changes an entry in this node's gossip directory.
-    fn advertise(&mut self, entry: DirectoryEntry) {
-        self.send_to_gossip(entry.encode());
-    }
-
-    /// Drives the cluster state and handles its events.
-    fn pump(&mut self) {
-        let Some(cluster) = &mut self.cluster else { return };
-        let events = cluster.pump(self.clock.now());
-        self.actions.append(&mut cluster.actions);
-        if events.iter().any(|event| matches!(event, Event::MemberChanged(_))) {
-            let peers = Arc::new(cluster.peers.clone());
-            self.rebalancer.set_peers(self.clock.now(), peers.keys().copied().collect());
-            if let Some(evacuation) = &mut self.evacuation {
-                evacuation.set_peers(self.clock.now(), &self.routes, &peers);
-            }
-            self.broadcast(&ToWorker::Peers(peers));
-            let me = &self.config.node_id;
-            self.acme.report_members(me, self.cluster.as_ref(), &mut self.actions);
-        }
-        for event in events {
-            self.handle_cluster_event(event);
-        }
-        let Some(cluster) = &mut self.cluster else { return };
-        if !self.lifecycle.is_stopped()
-            && let Some(event) = cluster.finish_join(self.clock.now(), &self.records)
-        {
-            self.actions.append(&mut cluster.actions);
-            self.handle_cluster_event(event);
-        }
-    }
-
-    fn handle_cluster_event(&mut self, event: Event) {
-        match event {
-            Event::DirectoryChanged(node, entry) => self.handle_directory_entry(node, entry),
-            Event::Records(input) => self.send_to_records(input),
-            Event::WriteLockResponse(request, body) => self.on_write_lock_response(request, body),
-            Event::PushResponse(request, body) => self.on_push_response(request, body),
-            Event::UsageHandedOver(to, success) => self.continue_handover(to, success),
-            Event::QueryPart(id, node, result) => {
-                self.send_to_queries(queries::Input::PeerPart(id, node, result));
-            }
-            Event::ForwardedResponse(id, response) => self.respond(id, response),
-            Event::MemberChanged(member) => {
-                self.report_member(&member);
-                self.infer_peer_stage(&member);
-            }
-            Event::Ready => self.mark_ready(),
-            // A duplicate node ID normally stops the node immediately. A draining node is about to
-            // exit anyway, so let its calls finish.
-            Event::DuplicateId if matches!(self.lifecycle, Lifecycle::Draining(_)) => {}
-            Event::DuplicateId | Event::JoinFailed => self.close_all(),
-            Event::Left => {
-                if let Lifecycle::Leaving(cut) = self.lifecycle {
-                    self.finish_shutdown(cut);
-                }
-            }
-        }
-    }
-
-    /// Handles a change in the directory of another node.
-    fn handle_directory_entry(&mut self, node: InstanceId, entry: DirectoryEntry) {
-        let target = Target::Node(node);
-        match entry {
-            DirectoryEntry::Route(key, tunnels) => {
-                let change = RouteChange { key, target, weight: (tunnels > 0).then_some(tunnels) };
-                self.on_upstream_changed(&change, Self::on_remote_upstream_changed);
-            }
-            DirectoryEntry::Available(key, count) => {
-                self.routes.set_available(&key, target, count);
-                self.has_route_changes = true;
-            }
-            DirectoryEntry::Protection(key, level) => {
-                self.on_peer_protection_changed(key, node, level);
-            }
-            DirectoryEntry::PlainName(tenant, name, is_set) => {
-                self.quotas.plain_names.set(&tenant, &name, target, is_set);
-            }
-            DirectoryEntry::NameClaim(claim, is_set) => self.on_peer_claim(node, claim, is_set),
-            DirectoryEntry::Records(summary, true) => {
-                self.send_to_records(records::Input::Advertised(node, summary));
-            }
-            DirectoryEntry::ObjectSupport(support) => {
-                self.management.iter_mut().for_each(|it| it.peers.update(node, support));
-            }
-            DirectoryEntry::Bootstrap(stage) => self.on_peer_stage(node, stage),
-            // A stand-in would widen its revocation to all issuers.
-            DirectoryEntry::Revocation(one, true) if !one.is_placeholder() => {
-                self.send_to_revocations(RevocationsInput::Import(one));
-            }
-            // A newer summary follows, and each node expires revocations on its own.
-            DirectoryEntry::Records(_, false) | DirectoryEntry::Revocation(..) => {}
         }
     }
 
