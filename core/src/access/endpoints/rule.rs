@@ -17,6 +17,7 @@ use ipnet::IpNet;
 /// The restrictions on the clients of some endpoints. An empty list imposes no restriction.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
+#[expect(clippy::struct_excessive_bools, reason = "the keys are independent")]
 pub struct Rule {
     /// The endpoints to which the rule applies.
     pub endpoint: EndpointPattern,

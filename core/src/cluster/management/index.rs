@@ -119,16 +119,13 @@ impl Index {
 
     fn apply_rule(&mut self, key: &str, record: &Record) {
         let Ok(pattern) = EndpointPattern::parse(key) else { return };
-        let rule = match Entry::<RuleKeys>::decode(record) {
-            Some(entry) => {
-                entry.object.filter(|_| entry.generation >= owner_epoch(&self.registry, key))
-            }
-            None => {
-                // The unknown rule may inherit, so the endpoints file must not override it.
-                let mut closed = RuleKeys::deny_all();
-                closed.inherit = true;
-                Some(closed)
-            }
+        let rule = if let Some(entry) = Entry::<RuleKeys>::decode(record) {
+            entry.object.filter(|_| entry.generation >= owner_epoch(&self.registry, key))
+        } else {
+            // The unknown rule may inherit, so the endpoints file must not override it.
+            let mut closed = RuleKeys::deny_all();
+            closed.inherit = true;
+            Some(closed)
         };
         let compile = |rule: &RuleKeys| rule.compile(pattern.clone(), self.requires_tokens).ok();
         let active = rule.and_then(|rule| {

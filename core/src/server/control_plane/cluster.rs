@@ -43,7 +43,7 @@ pub(super) struct Cluster {
     join_deadline: Instant,
     /// From when a lack of peers is a failure. It is `None` after a peer has left gracefully.
     expects_peers_from: Option<Instant>,
-    join_log: JoinLog,
+    join_log: JoinLogCondition,
     seeds: Seeds,
     abort_if_join_fails: bool,
     sync_timeout: Duration,
@@ -52,12 +52,13 @@ pub(super) struct Cluster {
     limits: Arc<Limits>,
 }
 
-/// When to log the join, which scripts and embedding programs take for readiness.
+/// What the node waits for before it logs the join, which scripts and embedding programs take
+/// for readiness.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum JoinLog {
-    AfterSync,
-    AfterSyncAndRules,
-    AfterRules,
+enum JoinLogCondition {
+    Sync,
+    SyncAndRules,
+    Rules,
 }
 
 /// An event from gossip that the control plane must handle.
@@ -117,9 +118,9 @@ impl Cluster {
             join_deadline,
             expects_peers_from: Some(join_deadline.min(now + WARN_INTERVAL_MIN)),
             join_log: if config.must_obtain_rules() {
-                JoinLog::AfterSyncAndRules
+                JoinLogCondition::SyncAndRules
             } else {
-                JoinLog::AfterSync
+                JoinLogCondition::Sync
             },
             seeds,
             abort_if_join_fails: config.abort_if_join_fails,
@@ -253,7 +254,7 @@ impl Cluster {
                 match body.as_deref().map(gossip::wire::open) {
                     None => self.seeds.record_failure(request.addr, missing),
                     Some(Ok((envelope, _))) => {
-                        self.seeds.record_responder(request.addr, envelope.from)
+                        self.seeds.record_responder(request.addr, envelope.from);
                     }
                     Some(Err(_)) => {}
                 }
@@ -401,17 +402,18 @@ impl Cluster {
             self.actions.extend(why.chain([LogEvent::Deserted]).map(Action::Note));
             return Event::JoinFailed;
         }
-        if self.join_log == JoinLog::AfterSync {
+        if self.join_log == JoinLogCondition::Sync {
             self.log_join(complete);
         } else {
-            self.join_log = JoinLog::AfterRules;
+            self.join_log = JoinLogCondition::Rules;
         }
         Event::Ready
     }
 
     /// Logs the join if it has waited only for the cluster's rules, which the node now has.
     pub(super) fn on_established(&mut self) {
-        if core::mem::replace(&mut self.join_log, JoinLog::AfterSync) == JoinLog::AfterRules {
+        if core::mem::replace(&mut self.join_log, JoinLogCondition::Sync) == JoinLogCondition::Rules
+        {
             self.log_join(true);
         }
     }

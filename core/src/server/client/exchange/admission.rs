@@ -286,7 +286,7 @@ impl Exchange {
         let is_required = accepts_either || *port != Port::Upstream;
         match self.on_verified(client, access) {
             Err(reason) if is_required => {
-                self.deny(client, call.endpoint.ok(), Refusal::Token(reason))
+                self.deny(client, call.endpoint.ok(), Refusal::Token(reason));
             }
             Ok(_) | Err(_) => self.start_verified_call(client, call),
         }
