@@ -2489,6 +2489,11 @@
   find: "self.has_seen_level_two |= is_level_two;"
   replace: "self.has_seen_level_two &= is_level_two;"
   killed-by: { tests: [agent::standby] }
+- name: open-agent-serves-beside-an-allowlist
+  file: core/src/protocols/protection.rs
+  find: "other >= Self::Filtered"
+  replace: "other > Self::Filtered"
+  killed-by: { tests: [server::precedence] }
 - name: displaced-agent-returns
   file: core/src/agent/tunnels/standby.rs
   find: "yields && group.role != Some(Role::Fallback)"

@@ -7,11 +7,15 @@ use crate::protocols::head::Fields;
 /// How an agent protects its endpoint, which decides among agents with the same endpoint.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
 pub enum Protection {
+    /// Like `Yield`, but the agent has no restrictions at all, and also yields to `Filtered`.
+    Open,
     /// The agent requires no credentials, and yields to any agent that does.
     Yield,
     /// The agent states nothing, as older agents do.
     #[default]
     Unspecified,
+    /// Like `Yield`, but the agent restricts networks, methods or paths.
+    Filtered,
     Password,
     /// The agent requires credentials, and displaces the agents that do not.
     Exclusive,
@@ -20,21 +24,38 @@ pub enum Protection {
 impl Protection {
     /// Reads the protection from the headers of a registration.
     pub(crate) fn from_headers(fields: &Fields) -> Self {
-        let stated =
-            NAMES.iter().find(|(_, name)| fields.get(PROTECTION_HEADER) == Some(name.as_bytes()));
-        stated.map_or(Self::Unspecified, |(protection, _)| *protection)
+        match Self::read_header(fields, PROTECTION_HEADER, &NAMES) {
+            Some(Self::Yield) => Self::from_filter_header(fields).unwrap_or(Self::Yield),
+            stated => stated.unwrap_or_default(),
+        }
+    }
+
+    /// Reads only `Open` or `Filtered`, which agents of any protocol can state.
+    pub(crate) fn from_filter_header(fields: &Fields) -> Option<Self> {
+        Self::read_header(fields, FILTER_HEADER, &FILTER_NAMES)
+    }
+
+    fn read_header(fields: &Fields, header: &str, names: &[(Self, &str)]) -> Option<Self> {
+        let value = fields.get(header)?;
+        names.iter().find(|(_, name)| name.as_bytes() == value).map(|(protection, _)| *protection)
     }
 
     pub(crate) fn write_header(self, fields: &mut Fields) {
         if let Some((_, name)) = NAMES.iter().find(|(protection, _)| *protection == self) {
             fields.push(PROTECTION_HEADER.as_bytes(), name.as_bytes());
         }
+        if let Some((_, name)) = FILTER_NAMES.iter().find(|(protection, _)| *protection == self) {
+            // Nodes before 0.1.5 read only the first header.
+            Self::Yield.write_header(fields);
+            fields.push(FILTER_HEADER.as_bytes(), name.as_bytes());
+        }
     }
 
     /// Returns whether this agent must get no calls beside an agent with the `other` protection.
     pub(crate) fn yields_to(self, other: Self) -> bool {
         match self {
-            Self::Yield => other >= Self::Password,
+            Self::Open => other >= Self::Filtered,
+            Self::Yield | Self::Filtered => other >= Self::Password,
             Self::Unspecified => other == Self::Exclusive,
             Self::Password | Self::Exclusive => false,
         }
@@ -219,6 +240,9 @@ pub(crate) const REPORTED_NODES_MAX: usize = 32;
 
 const MACHINE_HEADER: &str = "x-pico-machine";
 const STANDBY_HEADER: &str = "x-pico-standby";
+const FILTER_HEADER: &str = "x-pico-filtered";
+const FILTER_NAMES: [(Protection, &str); 2] =
+    [(Protection::Open, "0"), (Protection::Filtered, "1")];
 const PROTECTION_HEADER: &str = "x-pico-protection";
 const NAMES: [(Protection, &str); 3] = [
     (Protection::Yield, "yield"),

@@ -146,8 +146,9 @@ const BOOTSTRAP_KEY: &str = "~bootstrap";
 const STAGES: [BootstrapStage; 3] =
     [BootstrapStage::Searching, BootstrapStage::SeedsAnswered, BootstrapStage::Established];
 /// The protections in the order of their weights. The first stands for tunnels on standby.
-const PROTECTION_LEVELS: [Protection; 3] =
-    [Protection::Unspecified, Protection::Password, Protection::Exclusive];
+/// Nodes before 0.1.5 read the last as no entry.
+const PROTECTION_LEVELS: [Protection; 4] =
+    [Protection::Unspecified, Protection::Password, Protection::Exclusive, Protection::Filtered];
 const SUPPORT_LEVELS: [ObjectSupport; 2] = [ObjectSupport::Empty, ObjectSupport::InUse];
 
 #[cfg(test)]
@@ -181,6 +182,7 @@ mod tests {
             (protection(Some(Protection::Unspecified)), "~pw.a", 1),
             (protection(Some(Protection::Password)), "~pw.a", 2),
             (protection(Some(Protection::Exclusive)), "~pw.a", 3),
+            (protection(Some(Protection::Filtered)), "~pw.a", 4),
             (Entry::PlainName("ann".into(), "git".into(), true), "~pn.ann.git", 1),
             (Entry::Records(summary, false), records, 0),
             (Entry::Records(summary, true), records, 1),

@@ -569,6 +569,23 @@ fn link_and_allow_list_take_precedence_like_a_password() {
 }
 
 #[test]
+fn agent_without_credentials_yields_and_states_whether_it_filters() {
+    for (mut options, header) in [
+        (settings(&["a"]), "x-pico-filtered: 0"),
+        (restricted_by("networks", "192.0.2.7"), "x-pico-filtered: 1"),
+        (restricted_by("deny-networks", "192.0.2.7"), "x-pico-filtered: 1"),
+    ] {
+        options.prefer_protected_agents = true;
+        let mut rig = Rig::new(options);
+        let conn = rig.dialed(SERVER);
+        rig.connect(conn);
+        let request = rig.text(conn);
+        assert!(request.contains("x-pico-protection: yield"), "{request}");
+        assert!(request.contains(header), "{request}");
+    }
+}
+
+#[test]
 fn agent_reports_its_restrictions() {
     let mut rig = Rig::new(with_public_hooks(with_password()));
     let conn = rig.dialed(SERVER);

@@ -140,6 +140,33 @@ fn displaced_tunnel_stays_on_standby_unless_it_started_there() {
 }
 
 #[test]
+fn filter_displaces_only_an_agent_that_states_no_restrictions() {
+    for (filter, other_protection, other_filter, yields) in [
+        ("0", "yield", "1", true),
+        ("0", "yield", "0", false),
+        ("0", "", "", false),
+        ("", "yield", "1", false),
+        ("1", "yield", "1", false),
+        ("1", "password", "", true),
+    ] {
+        for node in [0, 1] {
+            let mut mesh = Mesh::new(&[0, 0]);
+            let mut first = reporting(&mut mesh.nodes[0], "yield", ("X-Pico-Filtered", filter));
+            let header = ("X-Pico-Filtered", other_filter);
+            let mut other = reporting(&mut mesh.nodes[node], other_protection, header);
+            for _ in 0..3 {
+                mesh.pass(1);
+                first.pump(&mut mesh.nodes[0]);
+                other.pump(&mut mesh.nodes[node]);
+            }
+            let case = (filter, other_protection, other_filter, node);
+            assert_eq!(first.tunnel.take_access().unwrap().standby, yields, "{case:?}");
+            assert!(!other.tunnel.take_access().unwrap().standby, "{case:?}");
+        }
+    }
+}
+
+#[test]
 fn generated_name_belongs_to_its_first_machine_at_level_two() {
     for (level, machine, protection, is_shared) in [
         (SecurityLevel::Two, "1", "yield", false),

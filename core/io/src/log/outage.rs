@@ -153,8 +153,8 @@ const TLS_PORT_HINT: &str = ": if this port uses TLS, connect.url must start wit
 const PROXY_PORT_HINT: &str = ": this is the proxy port; set connect.url to the upstream port";
 const SETTING_IGNORED_MESSAGE: &str = "a security setting is empty or misspelled, which the \
     server's security level forbids; correct or remove the setting that the warning names";
-const DISPLACED_MESSAGE: &str = "an agent that requires credentials has taken over this name; this \
-    agent requires none, so it stays disconnected until you restart it";
+const DISPLACED_MESSAGE: &str = "a better protected agent has taken over this name; this agent \
+    stays disconnected until you restart it";
 const NAME_IN_USE_MESSAGE: &str = "another machine serves this generated name; pass --name with \
     another name, or with this one to share the traffic";
 const LOGIN_UNSUPPORTED_MESSAGE: &str = "the server offers no browser login, which --allow \

@@ -182,7 +182,8 @@ impl AccessView {
         match (self.local_restrictions.iter().any(|it| it.is_credential()), password_wins) {
             (true, true) => Protection::Exclusive,
             (true, false) => Protection::Password,
-            (false, true) => Protection::Yield,
+            (false, true) if self.local_restrictions.is_empty() => Protection::Open,
+            (false, true) => Protection::Filtered,
             (false, false) => Protection::Unspecified,
         }
     }

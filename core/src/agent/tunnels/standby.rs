@@ -21,7 +21,8 @@ pub(super) enum Role {
 impl Tunnels {
     pub(super) fn sharing_terms(&self, at: RegistrationId) -> SharingTerms {
         let group = self.group(at);
-        let yields = group.access.protection(self.prefer_protected_agents) == Protection::Yield;
+        let protection = group.access.protection(self.prefer_protected_agents);
+        let yields = protection.yields_to(Protection::Password);
         let is_displacement_final = yields && group.role != Some(Role::Fallback);
         SharingTerms { machine: self.machine, is_displacement_final }
     }

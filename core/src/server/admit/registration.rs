@@ -112,7 +112,9 @@ impl Admission {
             uptime: DurationHeaderName::Uptime.read(&request.head.fields),
             protection: match (is_private, key.protocol) {
                 (true, _) => Protection::Exclusive,
-                (false, Protocol::Tcp | Protocol::Udp) => Protection::Unspecified,
+                (false, Protocol::Tcp | Protocol::Udp) => {
+                    Protection::from_filter_header(&request.head.fields).unwrap_or_default()
+                }
                 (false, Protocol::Http) => Protection::from_headers(&request.head.fields),
             },
             restrictions: 0,

@@ -1,4 +1,4 @@
-//! Keeps agents without a password out of the routes while an agent with one serves their endpoint,
+//! Keeps agents out of the routes while a better protected agent serves their endpoint,
 //! and reports to agents who can reach them (`spec/precedence.md`).
 
 use super::ControlPlane;
@@ -59,7 +59,7 @@ impl Precedence {
         self.declared_keys.iter()
     }
 
-    /// Iterates over the endpoints that have a target on standby because it lacks credentials.
+    /// Iterates over the endpoints that have a target on standby because it is less protected.
     pub(super) fn standby_keys(&self) -> impl Iterator<Item = &RouteKey> {
         self.standby
             .iter()
@@ -78,9 +78,12 @@ impl Precedence {
         routes.upstreams(key).iter().any(|upstream| self.is_protected(key, upstream.place))
     }
 
-    /// Iterates over the endpoints for which this node has a directory entry.
+    /// Iterates over the endpoints for which this node advertises credentials or a standby.
     pub(super) fn advertised_keys(&self) -> impl Iterator<Item = &RouteKey> {
-        self.advertised_protection.keys()
+        self.advertised_protection
+            .iter()
+            .filter(|(_, protection)| **protection != Protection::Filtered)
+            .map(|(key, _)| key)
     }
 
     pub(super) fn is_standby(&self, key: &RouteKey, target: Target) -> bool {
@@ -138,6 +141,7 @@ impl Precedence {
         let stated = match target {
             // An agent that cannot serve must not displace the one that does.
             Target::Tunnel { .. } if self.is_name_in_use(key, target) => None,
+            Target::Tunnel { .. } if self.displaced.contains(&target) => Some(Protection::Open),
             Target::Tunnel { .. } => self.tunnels.get(&target).map(|(agent, _)| agent.protection),
             Target::Node(instance) => {
                 self.peer_protection.get(&(ShortKey::from_route_key(key), instance)).copied()
@@ -292,7 +296,7 @@ impl ControlPlane {
             .unwrap_or_default();
         // The entry precedes the removal of a route and outlasts its return, so that other nodes
         // never conclude that the agent on standby is gone.
-        if best >= Protection::Password {
+        if best >= Protection::Filtered {
             self.advertise_protection(key, &upstreams, best);
         }
         for (call_target, target) in targets {
@@ -346,11 +350,12 @@ impl ControlPlane {
     }
 
     fn advertise_protection(&mut self, key: &RouteKey, upstreams: &[Target], best: Protection) {
-        let entry = |target: &Target| match self.precedence.protection(key, *target) {
-            protection @ (Protection::Password | Protection::Exclusive) => Some(protection),
-            protection @ (Protection::Yield | Protection::Unspecified) => {
-                protection.yields_to(best).then_some(Protection::Unspecified)
+        let entry = |target: &Target| {
+            let protection = self.precedence.protection(key, *target);
+            if protection.yields_to(best) {
+                return Some(Protection::Unspecified);
             }
+            (protection >= Protection::Filtered).then_some(protection)
         };
         let protection =
             upstreams.iter().filter(|target| !target.is_remote()).filter_map(entry).max();

@@ -57,7 +57,7 @@ pub(super) fn check_replicas(list: &mut List, node: &ControlPlane, replicas: &Re
     let differing = replicas.agents.differing(node, &[Networks, Denylist, Requests, PublicPaths]);
     add_endpoints(list, &problem, differing);
 
-    let message = "an agent without credentials takes over if the protected agent disconnects";
+    let message = "a less restricted agent takes over if the protected agent disconnects";
     let problem = Problem::warning("open_standby", message).with_hint(REPLICA_HINT);
     add_endpoints(list, &problem, replicas.standby.iter().filter_map(|key| key.parse().ok()));
 }

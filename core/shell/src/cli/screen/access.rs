@@ -21,7 +21,7 @@ pub(super) fn lines(name: &str, service: &str, access: &ListenerAccess) -> Vec<S
 fn describe(service: &str, access: &ListenerAccess) -> String {
     let has = |restriction| access.restrictions.contains(&restriction);
     if access.standby {
-        return "nobody: an agent with credentials, or another machine, has taken this name".into();
+        return "nobody: a better protected agent, or another machine, has taken this name".into();
     }
     if has(Restriction::Blocked) && service.starts_with("udp://") {
         return UDP_NEEDS_PORT_MESSAGE.into();
