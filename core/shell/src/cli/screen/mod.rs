@@ -405,6 +405,14 @@ impl AmbiguousListeners {
     }
 }
 
+/// Returns the key of the agent that has refused a request. A request without credentials has none,
+/// because it is the normal start of a login.
+fn refusing_key(request: &Request) -> Option<String> {
+    let (_, key) = pico_core::log_event::split_refusal(request.refused_by.as_deref());
+    let key = key.filter(|_| request.reason != Some(Reason::Unauthenticated))?;
+    Some(format!("access.{key}"))
+}
+
 /// Describes why a request failed. For body and write timeouts, the text names the agent's keys.
 /// A write timeout can come from the connection to the service or from the tunnel.
 fn describe_failure(reason: Reason) -> String {

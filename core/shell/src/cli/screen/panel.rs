@@ -329,7 +329,7 @@ impl StatusPanel {
                 format_size(*bytes_out)
             }
         };
-        let end = reason.map_or_else(size, |reason| describe_reason(reason, most));
+        let end = reason.map_or_else(size, |reason| describe_reason(request, reason, most));
         let colour = match status {
             100..=399 => Style::new().green(),
             400..=499 => Style::new().yellow(),
@@ -393,8 +393,9 @@ fn wrap_line(line: &str, viewport: Viewport) -> Vec<String> {
 }
 
 /// Describes why a request failed, or returns the error code if the description does not fit.
-fn describe_reason(reason: Reason, most: usize) -> String {
-    let words = super::describe_failure(reason);
+fn describe_reason(request: &Request, reason: Reason, most: usize) -> String {
+    let words = super::refusing_key(request)
+        .map_or_else(|| super::describe_failure(reason), |key| format!("refused by {key}"));
     if measure_text_width(&words) <= most { words } else { reason.codes().code.into() }
 }
 

@@ -106,7 +106,7 @@ pub(super) fn append_request(mut line: String, request: &Request, many: bool) ->
     line += digits.format(millis(*took));
     line += " ms  ";
     line = match reason {
-        Some(reason) => line + &super::describe_failure(*reason),
+        Some(reason) => append_refusing_key(line + &super::describe_failure(*reason), request),
         None => append_size(line, *bytes_out),
     };
     if *http2 {
@@ -128,6 +128,13 @@ pub(super) fn connection_line(request: &Request) -> String {
         None => line,
         Some(Reason::Canceled) => line + "  reset by the client or the node",
         Some(Reason::NotFound) => line + "  reset on shutdown or because it was not resumed",
-        Some(reason) => format!("{line}  {reason}"),
+        Some(reason) => append_refusing_key(format!("{line}  {reason}"), request),
     }
+}
+
+fn append_refusing_key(mut line: String, request: &Request) -> String {
+    if let Some(key) = super::refusing_key(request) {
+        line.extend([" (", key.as_str(), ")"]);
+    }
+    line
 }

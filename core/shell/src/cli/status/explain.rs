@@ -117,8 +117,9 @@ fn describe_attempt(attempt: &Hop, request: &Request) -> String {
 const WAIT_DISPLAY_THRESHOLD_MS: f64 = 100.0;
 
 const UNKNOWN_REQUEST_MESSAGE: &str = "Nodes keep only the latest requests that failed or were \
-    slow, until they restart. This request may have succeeded, may still be in progress, or may be \
-    too old. pico status failures lists the latest ones.";
+    slow, until they restart. If an agent's own access rule refused this request, see that \
+    agent's log. Otherwise, it may have succeeded, may still be in progress, or may be too old. \
+    pico status failures lists the latest ones.";
 
 const HELP: &str = "\
 Searches all nodes of the cluster. Exits with status 1 if no node has a record of the request.

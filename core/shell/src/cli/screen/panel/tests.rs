@@ -111,7 +111,7 @@ fn request_line_truncates_the_path_but_not_the_failure_reason() {
             path: path.into(),
             status: if reason.is_none() { 200 } else { 0 },
             reason,
-            refused_by: None,
+            refused_by: (reason == Some(Reason::Forbidden)).then(|| "access, key networks".into()),
             bytes_in: 0,
             bytes_out: 2_048,
             first: None,
@@ -132,6 +132,8 @@ fn request_line_truncates_the_path_but_not_the_failure_reason() {
     assert!(failed.ends_with("   service_unreachable"), "{failed}");
     let failed = line(Some(Reason::ServiceUnreachable), 100);
     assert!(failed.ends_with("   the agent cannot reach the local service"), "{failed}");
+    let refused = line(Some(Reason::Forbidden), 80);
+    assert!(refused.ends_with("   refused by access.networks"), "{refused}");
 }
 
 #[test]
