@@ -142,3 +142,22 @@ fn refusal_names_the_rule_and_the_key() {
         }));
     }
 }
+
+#[test]
+fn rules_that_admit_nobody_are_reported_as_blocked() {
+    let office = r#"{"networks": "10.0.0.0/8"}"#;
+    for (wide, narrow, is_blocked) in [
+        (office, r#"{"networks": "192.0.2.7"}"#, true),
+        (office, r#"{"networks": "10.0.0.1"}"#, false),
+        (office, r#"{"deny-networks": ["10.0.0.0/9", "10.128.0.0/9"]}"#, true),
+        (office, r#"{"deny-networks": ["10.0.0.0/9", "10.192.0.0/10"]}"#, false),
+        (r#"{"methods": "PUT"}"#, r#"{"methods": "POST"}"#, true),
+        (r#"{"methods": "PUT"}"#, r#"{"methods": ["POST", "PUT"]}"#, false),
+    ] {
+        let rig = &mut node(SecurityLevel::Two, &[]);
+        online(rig, "");
+        ok(rig, "PUT /rules/acme-*", wide);
+        ok(rig, "PUT /rules/acme-a", narrow);
+        assert_eq!(access(rig)[0] == "blocked", is_blocked, "{narrow}");
+    }
+}

@@ -1,5 +1,6 @@
 //! The combination of all rules that apply to one endpoint (`spec/access.md`).
 
+use super::networks::NetworkSet;
 use super::rule::Inheritance;
 use super::{Authentication, EndpointPattern, Rule, RuleRejection};
 use crate::access::login::AllowList;
@@ -8,6 +9,7 @@ use crate::basics::reason::Reason;
 use crate::protocols::head::RequestHead;
 use crate::protocols::protection::Restriction;
 use http::Method;
+use ipnet::{IpAdd as _, IpNet, Ipv4Net, Ipv6Net};
 
 /// The rules that apply to an endpoint. A client must pass the lists of all of them, and present
 /// the credentials of one.
@@ -221,6 +223,56 @@ impl<'a> EffectiveRule<'a> {
     /// Returns whether a TCP client that presents a token is refused, as `pico forward` then is.
     pub(crate) fn refuses_tcp_tokens(&self) -> bool {
         self.needs_http() || matches!(self.authentication(), Authentication::Basic(_))
+    }
+
+    /// Returns whether the rules leave no user, no method or no client address.
+    pub(crate) fn admits_nobody(&self) -> bool {
+        let exempting = self.exemptions.map(|layer| layer.rule);
+        let has_no_user =
+            matches!(self.authentication(), Authentication::Basic(users) if users.is_empty());
+        has_no_user && !exempting.is_some_and(Rule::has_exemptions)
+            || !self.allows_any_method() && exempting.is_none_or(|rule| !rule.cors_preflight)
+            || !self.allows_any_address()
+    }
+
+    fn allows_any_method(&self) -> bool {
+        let mut listed = self.applied_layers().flat_map(|layer| &layer.rule.methods).peekable();
+        listed.peek().is_none()
+            || listed
+                .any(|method| self.applied_layers().all(|layer| layer.rule.allows_method(method)))
+    }
+
+    fn allows_any_address(&self) -> bool {
+        let lists = || self.applied_layers().map(|layer| &layer.rule.networks);
+        let everything = [IpNet::V4(Ipv4Net::default()), IpNet::V6(Ipv6Net::default())];
+        // Networks are nested or disjoint, so an intersection consists of listed networks.
+        lists().flatten().copied().chain(everything).any(|network| {
+            !self.denies_network(network)
+                && lists().all(|list| {
+                    list.is_empty() || list.iter().any(|wider| wider.contains(&network))
+                })
+        })
+    }
+
+    fn denylists(&self) -> impl Iterator<Item = &NetworkSet> {
+        self.layers().flat_map(|layer| &layer.rule.deny_networks)
+    }
+
+    /// Returns whether the denylists together cover all of `network`.
+    fn denies_network(&self, network: IpNet) -> bool {
+        let mut next = network.network();
+        loop {
+            let Some(denied) = self.denylists().find_map(|set| set.find(next)) else {
+                return false;
+            };
+            if denied.broadcast() >= network.broadcast() {
+                return true;
+            }
+            next = match denied.broadcast() {
+                IpAddr::V4(last) => IpAddr::V4(last.saturating_add(1_u32)),
+                IpAddr::V6(last) => IpAddr::V6(last.saturating_add(1_u128)),
+            };
+        }
     }
 
     /// Returns the restrictions that the rules impose, apart from those of the port.

@@ -25,8 +25,14 @@ impl NetworkSet {
     }
 
     pub(crate) fn contains(&self, address: IpAddr) -> bool {
+        self.find(address).is_some()
+    }
+
+    /// Returns the network that contains `address`.
+    #[inline]
+    pub(super) fn find(&self, address: IpAddr) -> Option<&IpNet> {
         let after = self.0.partition_point(|network| network.addr() <= address);
-        after.checked_sub(1).and_then(|at| self.0.get(at)).is_some_and(|it| it.contains(&address))
+        self.0.get(after.checked_sub(1)?).filter(|network| network.contains(&address))
     }
 }
 

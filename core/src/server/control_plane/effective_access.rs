@@ -92,10 +92,13 @@ impl ControlPlane {
     /// Returns whether the rules of an endpoint refuse every client that its agents could serve.
     pub(in crate::server) fn is_blocked_by_rules(&self, key: &RouteKey) -> bool {
         let rules = &self.snapshot.rules;
+        let rule = rules.of(&key.id);
+        if rule.as_ref().is_some_and(EffectiveRule::admits_nobody) {
+            return true;
+        }
         match key.protocol {
             Protocol::Http => rules.is_passthrough(&key.id),
             Protocol::Tcp => {
-                let rule = rules.of(&key.id);
                 let is_private = self.precedence.has_protected_agent(key, &self.routes);
                 let lacks_keys = !self.config.token_ports.contains(&Port::Upstream)
                     && self.config.level_requires_tcp_token(rule.as_ref())

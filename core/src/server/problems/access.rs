@@ -64,7 +64,7 @@ pub(super) fn check_replicas(list: &mut List, node: &ControlPlane, replicas: &Re
 
 /// Adds the online endpoints to which nobody can connect.
 pub(super) fn check_blocked_endpoints(list: &mut List, node: &ControlPlane, cx: &Context<'_>) {
-    let message = "nobody can connect, because the server's rules reject this kind of endpoint";
+    let message = "nobody can connect, because the server's rules reject every client";
     let problem = Problem::warning("blocked", message).with_hint(BLOCKED_HINT);
     let online = node.routes().entries().map(|(key, _)| key);
     let blocked =
@@ -160,7 +160,8 @@ fn add_endpoints(list: &mut List, problem: &Problem, keys: impl Iterator<Item = 
 const KEYS_MAX: usize = 1_000;
 const REPLICA_HINT: &str = "stop the other agent (pico status agents), give all agents the same \
     restrictions and version, or move the restrictions to the server with pico rule set";
-const BLOCKED_HINT: &str = "see pico rule list: TCP cannot pass methods or paths, a private \
+const BLOCKED_HINT: &str = "see pico rule list: the combined rules must leave a user, a method \
+    and a network; TCP cannot pass methods or paths, a private \
     endpoint no password, UDP no credentials, and HTTP no TLS passthrough; at security level 2, \
     TCP needs upstream.auth or a rule with access";
 const NO_INHERIT_MESSAGE: &str = "the node cannot enforce rules with inherit: it refuses their \

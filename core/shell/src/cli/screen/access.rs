@@ -27,7 +27,8 @@ fn describe(service: &str, access: &ListenerAccess) -> String {
         return UDP_NEEDS_PORT_MESSAGE.into();
     }
     if has(Restriction::Blocked) {
-        return "nobody: the server's rule for this name rejects this kind of listener".into();
+        return "nobody: the server's rule for this name rejects every client of this listener"
+            .into();
     }
     let conditions = [
         (has(Restriction::Private), "with your token (private)"),
