@@ -2191,6 +2191,11 @@
   find: "role == Role::FileWithTokens"
   replace: "false"
   killed-by: { tests: [server::inherit] }
+- name: rule-change-hides-the-tcp-endpoint-that-it-opens
+  file: core/src/server/management/rule_effects.rs
+  find: '" (TCP)", true'
+  replace: '" (TCP)", false'
+  killed-by: { tests: [server::effective_access] }
 - name: replaced-rule-loses-its-denylist
   file: core/src/access/endpoints/effective.rs
   find: "rule.denies_address(client)"

@@ -147,4 +147,17 @@ impl Snapshot {
             Arc::new(all.with_tokens(self.requires_tokens))
         };
     }
+
+    /// Returns whether clients can reach an endpoint without HTTP: by a port or TLS passthrough.
+    pub(super) fn has_direct_way(&self, key: &RouteKey, config: &NodeConfig) -> bool {
+        let is_configured = match key.protocol {
+            Protocol::Http => return false,
+            Protocol::Tcp => {
+                self.rules.is_passthrough(&key.id)
+                    || config.fixed_ports.iter().any(|(_, id)| *id == key.id)
+            }
+            Protocol::Udp => config.udp_endpoints.contains(&key.id),
+        };
+        is_configured || self.registry.ports_of(key).next().is_some()
+    }
 }

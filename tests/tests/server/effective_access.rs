@@ -161,3 +161,35 @@ fn rules_that_admit_nobody_are_reported_as_blocked() {
         assert_eq!(access(rig)[0] == "blocked", is_blocked, "{narrow}");
     }
 }
+
+#[test]
+fn rule_change_names_the_tcp_endpoint_that_it_opens() {
+    for (rule, text) in [
+        (r#"{"access": "public"}"#, "no credentials for acme-a (TCP)"),
+        (PASSWORD, "a password (rule acme-*) for acme-a (TCP)"),
+    ] {
+        for (suffix, is_opened) in [("tcp", true), ("tcp/private", false)] {
+            let rig = &mut node(SecurityLevel::Two, &[Port::Upstream]);
+            tcp_agent(rig, suffix);
+            let response = ok(rig, "PUT /rules/acme-*", rule).to_string();
+            assert_eq!(response.contains(text), is_opened, "{response}");
+        }
+    }
+}
+
+#[test]
+fn lost_passwords_and_bans_are_named_at_level_two() {
+    for level in [SecurityLevel::One, SecurityLevel::Two] {
+        let rig = &mut node(level, &[]);
+        online(rig, "");
+        ok(rig, "PUT /rules/acme-*", PASSWORD);
+        ok(rig, "PUT /rules/acme-a", r#"{"deny-networks": ["10.0.0.1", "192.0.2.7"]}"#);
+        for (request, body, text) in [
+            ("PUT /rules/acme-a", r#"{"deny-networks": "10.0.0.0/8"}"#, "covers 192.0.2.7/32"),
+            ("DELETE /rules/acme-*", "", "no credentials for acme-*, acme-a;"),
+        ] {
+            let response = ok(rig, request, body).to_string();
+            assert_eq!(response.contains(text), level == SecurityLevel::Two, "{response}");
+        }
+    }
+}

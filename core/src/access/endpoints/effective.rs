@@ -258,6 +258,16 @@ impl<'a> EffectiveRule<'a> {
         self.layers().flat_map(|layer| &layer.rule.deny_networks)
     }
 
+    /// Returns the denied networks that the `new` rules do not deny completely.
+    pub(crate) fn unbanned_by(&self, new: Option<&Self>) -> BTreeSet<IpNet> {
+        self.denylists()
+            .filter(|set| new.is_none_or(|new| new.denylists().all(|kept| kept != *set)))
+            .flat_map(NetworkSet::networks)
+            .copied()
+            .filter(|network| new.is_none_or(|new| !new.denies_network(*network)))
+            .collect()
+    }
+
     /// Returns whether the denylists together cover all of `network`.
     fn denies_network(&self, network: IpNet) -> bool {
         let mut next = network.network();

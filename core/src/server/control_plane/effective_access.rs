@@ -102,7 +102,7 @@ impl ControlPlane {
                 let is_private = self.precedence.has_protected_agent(key, &self.routes);
                 let lacks_keys = !self.config.token_ports.contains(&Port::Upstream)
                     && self.config.level_requires_tcp_token(rule.as_ref())
-                    && !self.has_direct_way(key);
+                    && !self.snapshot.has_direct_way(key, &self.config);
                 lacks_keys
                     || rule.is_some_and(|rule| {
                         rule.needs_http() || is_private && rule.refuses_tcp_tokens()
@@ -113,23 +113,10 @@ impl ControlPlane {
         }
     }
 
-    /// Returns whether clients can reach an endpoint without HTTP: by a port or TLS passthrough.
-    fn has_direct_way(&self, key: &RouteKey) -> bool {
-        let is_configured = match key.protocol {
-            Protocol::Http => return false,
-            Protocol::Tcp => {
-                self.snapshot.rules.is_passthrough(&key.id)
-                    || self.config.fixed_ports.iter().any(|(_, id)| *id == key.id)
-            }
-            Protocol::Udp => self.config.udp_endpoints.contains(&key.id),
-        };
-        is_configured || self.snapshot.registry.ports_of(key).next().is_some()
-    }
-
     /// Returns the restrictions that this node enforces on every way to an endpoint.
     pub(super) fn restrictions(&self, key: &RouteKey) -> Vec<Restriction> {
         let is_blocked = self.is_blocked_by_rules(key);
-        let is_direct = self.has_direct_way(key);
+        let is_direct = self.snapshot.has_direct_way(key, &self.config);
         if key.protocol == Protocol::Udp && (is_blocked || !is_direct) {
             return vec![Restriction::Blocked];
         }

@@ -108,10 +108,117 @@ pub(super) fn reject_ignored_credentials(
     Ok(())
 }
 
-/// Names the online TCP endpoints that their owners cannot reach under the `new` rules.
-pub(super) fn warn_about_lockouts(
+/// Compares the access to the endpoints of `pattern` under the current and the `new` rules.
+pub(super) fn warn_about_access(
     tx: &Transaction<'_>,
     pattern: &EndpointPattern,
+    new: &Rules,
+    output: &mut Output,
+) {
+    let routes = &tx.node.routes;
+    // Only a wildcard needs a search of the routes.
+    let online: Vec<RouteKey> = if let Ok(id) = pattern.as_str().parse() {
+        let keys = RouteKey::for_all_protocols(&id);
+        keys.into_iter().filter(|key| !routes.upstreams(key).is_empty()).collect()
+    } else {
+        routes.entries().map(|(key, _)| key).filter(|key| pattern.fits(&key.id)).cloned().collect()
+    };
+    warn_about_lockouts(tx, &online, new, output);
+    if tx.node.config.security_level >= SecurityLevel::Two {
+        warn_about_credentials(tx, pattern, &online, new, output);
+        warn_about_unbanned_networks(tx, pattern, new, output);
+    }
+}
+
+/// Names the endpoints whose credentials the `new` rules remove or replace.
+fn warn_about_credentials(
+    tx: &Transaction<'_>,
+    pattern: &EndpointPattern,
+    online: &[RouteKey],
+    new: &Rules,
+    output: &mut Output,
+) {
+    let mut changes: BTreeMap<(String, String), Vec<String>> = BTreeMap::new();
+    let mut compare = |name: &str, suffix: &str, is_connect: bool| {
+        let after = describe_credentials(tx, new, name, is_connect);
+        if let Some(before) = describe_credentials(tx, &tx.node.snapshot.rules, name, is_connect)
+            && after.as_ref() != Some(&before)
+        {
+            let after = after.unwrap_or_else(|| "no credentials".into());
+            changes.entry((before, after)).or_default().push(format!("{name}{suffix}"));
+        }
+    };
+    // The pattern stands for the endpoints that are offline.
+    if online.is_empty() || !pattern.is_single() {
+        compare(pattern.as_str(), "", false);
+    }
+    for key in online {
+        let name = key.id.as_str();
+        match key.protocol {
+            Protocol::Http => compare(name, "", false),
+            Protocol::Udp => compare(name, " (UDP)", false),
+            // No rule opens a private endpoint.
+            Protocol::Tcp if (tx.node.is_private)(key) => {}
+            Protocol::Tcp => {
+                compare(name, " (TCP)", true);
+                if tx.node.snapshot.has_direct_way(key, tx.node.config) {
+                    compare(name, " (TCP port)", false);
+                }
+            }
+        }
+    }
+    for ((before, after), names) in changes {
+        let names = join_names(names.iter().map(String::as_str)).unwrap_or_default();
+        let text = format!("the server now requires {after} for {names}; it required {before}");
+        output.add_warning("credentials_changed", &text);
+    }
+}
+
+/// Describes the credentials that the server requires for an endpoint or a pattern, if any.
+/// `is_connect` selects those for `CONNECT` and `pico forward`.
+fn describe_credentials(
+    tx: &Transaction<'_>,
+    rules: &Rules,
+    name: &str,
+    is_connect: bool,
+) -> Option<String> {
+    let effective = rules.combine(name);
+    let needs_token = tx.node.snapshot.requires_tokens
+        || is_connect && tx.node.config.level_requires_tcp_token(effective.as_ref());
+    let token = || String::from("a token");
+    let Some(effective) = effective else { return needs_token.then(token) };
+    let source = effective.authenticating_rule().endpoint.as_str();
+    match effective.authentication() {
+        Authentication::Public => None,
+        Authentication::Token => needs_token.then(token),
+        Authentication::Basic(_) => Some(format!("a password (rule {source})")),
+        Authentication::Login(_) if is_connect => Some(token()),
+        Authentication::Login(_) | Authentication::Link(_) => {
+            Some(format!("a login (rule {source})"))
+        }
+    }
+}
+
+fn warn_about_unbanned_networks(
+    tx: &Transaction<'_>,
+    pattern: &EndpointPattern,
+    new: &Rules,
+    output: &mut Output,
+) {
+    let name = pattern.as_str();
+    let Some(before) = tx.node.snapshot.rules.combine(name) else { return };
+    let unbanned = before.unbanned_by(new.combine(name).as_ref());
+    let unbanned: Vec<_> = unbanned.iter().map(ToString::to_string).collect();
+    if let Some(networks) = join_names(unbanned.iter().map(String::as_str)) {
+        let text = format!("the denylist for {name} no longer covers {networks}");
+        output.add_warning("networks_unbanned", &text);
+    }
+}
+
+/// Names the online TCP endpoints that their owners cannot reach under the `new` rules.
+fn warn_about_lockouts(
+    tx: &Transaction<'_>,
+    online: &[RouteKey],
     new: &Rules,
     output: &mut Output,
 ) {
@@ -120,21 +227,12 @@ pub(super) fn warn_about_lockouts(
             let before = tx.node.snapshot.rules.of(&key.id);
             (tx.node.is_private)(key) || tx.node.config.level_requires_tcp_token(before.as_ref())
         };
-        new.of(&key.id).is_some_and(|rule| rule.refuses_tcp_tokens()) && needed_token()
-    };
-    // Only a wildcard needs a search of the routes.
-    let keys: Vec<_> = if let Ok(id) = pattern.as_str().parse() {
-        let key = RouteKey::new(Protocol::Tcp, id).ok();
-        key.filter(|key| !tx.node.routes.upstreams(key).is_empty()).into_iter().collect()
-    } else {
-        let online = tx.node.routes.entries().map(|(key, _)| key);
-        online
-            .filter(|key| key.protocol == Protocol::Tcp && pattern.fits(&key.id))
-            .cloned()
-            .collect()
+        key.protocol == Protocol::Tcp
+            && new.of(&key.id).is_some_and(|rule| rule.refuses_tcp_tokens())
+            && needed_token()
     };
     if let Some(names) =
-        join_names(keys.iter().filter(|key| is_locked(key)).map(|key| key.id.as_str()))
+        join_names(online.iter().filter(|key| is_locked(key)).map(|key| key.id.as_str()))
     {
         let text = format!(
             "the owner is locked out of the private TCP endpoints {names}, because pico forward \
@@ -197,7 +295,7 @@ fn join_names<'a>(mut names: impl Iterator<Item = &'a str>) -> Option<String> {
     }
 }
 
-/// The maximum number of endpoints that a warning names.
+/// The maximum number of endpoints or networks that a warning names.
 const NAMES_MAX: usize = 10;
 const NOT_INHERITED_MESSAGE: &str = "this rule is not combined with other rules, because a node is \
     older than 0.1.5; upgrade the node, and then set inherit";

@@ -90,7 +90,7 @@ pub(in crate::server) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> 
     if let Some(text) = exceptions {
         output.add_warning("rule_gap", &text);
     }
-    rule_effects::warn_about_lockouts(tx, &pattern, &new_rules, &mut output);
+    rule_effects::warn_about_access(tx, &pattern, &new_rules, &mut output);
     if is_new {
         tx.warn_if_unowned(&mut output, key);
     } else if tx.is_patch() || !tx.has_if_match() {
@@ -117,7 +117,7 @@ pub(in crate::server) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Erro
     tx.save_and_audit((key, key), &mut entry, None)?;
     let mut output = Output::deleted();
     let new_rules = rule_effects::rules_after(tx, &pattern, None);
-    rule_effects::warn_about_lockouts(tx, &pattern, &new_rules, &mut output);
+    rule_effects::warn_about_access(tx, &pattern, &new_rules, &mut output);
     Ok(output)
 }
 

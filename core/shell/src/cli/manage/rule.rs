@@ -1,7 +1,9 @@
 //! `pico rule`.
 
 use super::output::{self, Row};
-use super::requests::{get, get_if_exists, parse, replace_if_match, warn, warn_if_unchanged};
+use super::requests::{
+    get, get_if_exists, has_warning, parse, replace_if_match, warn, warn_if_unchanged,
+};
 use super::{
     api_command, arg_value, command_group, flag_values, list_command, positional_arg,
     tenant_filter_flag,
@@ -113,6 +115,10 @@ fn set(name: &str, matches: &ArgMatches, session: &mut Session) -> Result<(), Fa
     let saved = replace_if_match(session, &rule_api_path(name), body["etag"].as_str(), &body)?;
     output::print_object::<Rule>(matches, &saved)?;
     warn_if_unchanged(current.as_ref(), &saved);
+    // Only a node at security level 2 reports the resulting credentials.
+    if has_warning(&saved, "credentials_changed") {
+        return Ok(());
+    }
     if had_users && body["access"].is_null() && saved["inherit"] == true {
         warn(&format!(
             "{name} no longer has its own password or login, and is public unless a wider rule or \
