@@ -170,7 +170,7 @@ impl Rules {
             return Some(format!("this rule has no effect, {CAUSE}"));
         }
         let ignored = self.combine(key)?.overridden_key(rule)?;
-        Some(format!("the key {ignored} of this rule has no effect, {CAUSE}"))
+        Some(format!("this rule's `{ignored}` key has no effect, {CAUSE}"))
     }
 
     /// Returns the wider rule that the rule for one endpoint replaces, unless it inherits.
@@ -231,7 +231,7 @@ impl Rules {
         (!lost.is_empty()).then(|| {
             format!(
                 "the rule for {name} replaces the rule for {wider}, and drops its {lost}; \
-                 set inherit to apply both rules"
+                 repeat the keys that you need or, for an HTTP endpoint, set inherit"
             )
         })
     }

@@ -30,8 +30,10 @@ impl ControlPlane {
             && (!server_is_protected || restrictions.contains(&Restriction::PublicPaths))
             && (!is_protected || agents.any_has(Restriction::PublicPaths));
         restrictions.retain(|kind| *kind != Restriction::PublicPaths);
+        // The order of the lists does not depend on who enforces them.
         for kind in [Restriction::Networks, Restriction::Requests, Restriction::Denylist] {
-            if agents.all_have(kind) && !restrictions.contains(&kind) {
+            if agents.all_have(kind) || restrictions.contains(&kind) {
+                restrictions.retain(|other| *other != kind);
                 restrictions.push(kind);
             }
         }

@@ -76,9 +76,9 @@ impl Takeover {
     pub(super) fn warn(&self, output: &mut Output) {
         if let Some(uses) = self.describe() {
             let text = format!(
-                "{uses}; the tenant now controls these names with their rules, domains and \
-                 history, other tenants' agents lose them, and their earlier public ports are \
-                 closed"
+                "{uses}; the tenant now controls these names with their domains, history and \
+                 rules (except those in the endpoints file), other tenants' agents lose them, and \
+                 their earlier public ports are closed"
             );
             output.add_warning("plain_name_taken", &text);
         }

@@ -237,7 +237,8 @@ fn warn_about_lockouts(
         let text = format!(
             "the owner is locked out of the private TCP endpoints {names}, because pico forward \
              cannot pass a password, methods or paths; give each a rule without these keys and \
-             without inherit (pico rule set NAME --unset inherit)"
+             without inherit (pico rule set NAME --unset inherit), and repeat any networks of \
+             the wider rule in it"
         );
         output.add_warning("owner_locked_out", &text);
     }

@@ -85,9 +85,11 @@ pub(super) fn check_rules(list: &mut List, node: &ControlPlane, cx: &Context<'_>
                 || rule.networks.is_empty() && !wider.networks.is_empty()
         };
         let problem = if let Some(message) = snapshot.rules.describe_override(key) {
-            Problem::warning("rule_overridden", message).with_hint(
-                "set inherit to add restrictions; only the file can change its own access",
-            )
+            Problem::warning("rule_overridden", message).with_hint(if rule.inherits() {
+                "remove the key, or ask the operator to change the endpoints file"
+            } else {
+                "set inherit to add restrictions; only the file can change its own access"
+            })
         } else if !rule.states_access()
             && snapshot.rules.replaced_by(rule).is_some_and(loses_guard)
             && is_open(node, rule)

@@ -18,8 +18,8 @@ const RESTRICTIONS = { agent: "agent's credentials", networks: "some networks", 
 /** Describes who may connect to an online endpoint. */
 export function accessText({ access }) {
   if (!access) return access;
-  const anyone = access.every((name) => name === "denylist") ? ["anyone"] : [];
-  return [...anyone, ...access.map((name) => RESTRICTIONS[name] ?? name)].join(" + ");
+  const names = access.filter((name) => name !== "denylist").map((name) => RESTRICTIONS[name] ?? name);
+  return (names.join(" + ") || "anyone") + (access.includes("denylist") ? " (some networks denied)" : "");
 }
 
 export const publicLink = (url) => /^https?:\/\//.test(url ?? "") && h("a", { href: url, target: "_blank", rel: "noreferrer" }, url);

@@ -13,6 +13,7 @@ use pico_core::internal::management::{is_bookkeeping, parse_tenant_name, recover
 use pico_core::internal::records::Kind;
 use pico_io::config::{Refusal, create_private};
 use pico_io::driver::process::random_bytes;
+use pico_io::log;
 use pico_io::run::Failure;
 use pico_io::sys::clock::Clock;
 use serde_json::{Value, json};
@@ -108,7 +109,11 @@ pub(super) fn restore(matches: &ArgMatches, session: &mut Session) -> Result<(),
              changed or deleted after the backup."
         ),
     };
-    output::print(matches, &json!(total), &text)
+    output::print(matches, &json!(total), &text)?;
+    if tenant.is_none() && superseded > 0 && !matches.get_flag("json") {
+        log::write_stderr("to undo the deletion of a tenant, add --tenant NAME");
+    }
+    Ok(())
 }
 
 /// Returns the bodies of the requests that restore the backup, or only its `--tenant`.

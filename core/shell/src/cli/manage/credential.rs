@@ -70,6 +70,7 @@ pub(super) fn run(verb: &str, matches: &ArgMatches, session: &mut Session) -> Re
         "list" => output::print_list::<Credential>(session, &all, &[], matches),
         "delete" => {
             output::delete_object(session, &target, &format!("the credential {id}"), matches)
+                .map(drop)
         }
         "set" => {
             let mut patch = json!({});

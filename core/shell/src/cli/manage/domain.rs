@@ -46,7 +46,8 @@ pub(super) fn run(verb: &str, matches: &ArgMatches, session: &mut Session) -> Re
     let response = match verb {
         "list" => return output::print_list::<Domain>(session, "/domains", &["tenant"], matches),
         "remove" => {
-            return output::delete_object(session, &target, &format!("the domain {host}"), matches);
+            return output::delete_object(session, &target, &format!("the domain {host}"), matches)
+                .map(drop);
         }
         "add" => add(&target, matches, session)?,
         _ => get(session, &target)?,

@@ -58,19 +58,20 @@ pub(super) fn print_list<T: Row>(
     Ok(())
 }
 
-/// Deletes the object at `target`, which `what` describes.
+/// Deletes the object at `target`, which `what` describes, and returns the response.
 pub(super) fn delete_object(
     session: &mut Session,
     target: &str,
     what: &str,
     matches: &ArgMatches,
-) -> Result<(), Failure> {
+) -> Result<Value, Failure> {
     let existed = get_if_exists(session, target)?.is_some();
     let response = send_unconditional(session, Method::DELETE, target, &Value::Null)?;
     if !existed {
         warn(&format!("nothing changed, because {what} was already deleted"));
     }
-    print(matches, &response, &format!("Deleted {}.", log::escape(what)))
+    print(matches, &response, &format!("Deleted {}.", log::escape(what)))?;
+    Ok(response)
 }
 
 pub(super) fn format_table<T: Row>(page: &Value) -> io::Result<String> {

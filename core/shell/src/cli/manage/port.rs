@@ -48,7 +48,8 @@ pub(super) fn run(verb: &str, matches: &ArgMatches, session: &mut Session) -> Re
         "list" => return output::print_list::<Port>(session, "/ports", &["tenant"], matches),
         "delete" if matches.get_flag("disconnect") => return disconnect(session, number, matches),
         "delete" => {
-            return output::delete_object(session, &target, &format!("the port {number}"), matches);
+            return output::delete_object(session, &target, &format!("the port {number}"), matches)
+                .map(drop);
         }
         "add" => {
             let named: Vec<_> =

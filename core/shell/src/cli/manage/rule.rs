@@ -81,7 +81,8 @@ pub(super) fn run(verb: &str, matches: &ArgMatches, session: &mut Session) -> Re
             &rule_api_path(name),
             &format!("the rule for {name}"),
             matches,
-        ),
+        )
+        .map(drop),
         _ => output::print_object::<Rule>(matches, &get(session, &rule_api_path(name))?),
     }
 }

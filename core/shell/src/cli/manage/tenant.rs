@@ -2,7 +2,8 @@
 
 use super::output::{self, Row, format_time};
 use super::requests::{
-    ensure_tenant, get, get_if_exists, replace_if_match, update, warn, warn_if_unchanged,
+    ensure_tenant, get, get_if_exists, has_warning, replace_if_match, update, warn,
+    warn_if_unchanged,
 };
 use super::{
     adopt_flag, api_command, arg_value, command_group, flag_values, list_command, positional_arg,
@@ -85,8 +86,9 @@ pub(super) fn run(verb: &str, matches: &ArgMatches, session: &mut Session) -> Re
         "list" => return output::print_list::<Tenant>(session, "/tenants", &["metadata"], matches),
         "delete" => {
             confirm_deletion(name, matches)?;
-            output::delete_object(session, &target, &format!("the tenant {name}"), matches)?;
-            if !matches.get_flag("json") {
+            let response =
+                output::delete_object(session, &target, &format!("the tenant {name}"), matches)?;
+            if !matches.get_flag("json") && !has_warning(&response, "tokens_remain") {
                 // Nodes have no list of signed tokens, so their warning can be missing.
                 log::write_stderr(&format!(
                     "to revoke any admin tokens too, run: pico revoke subject {name}"

@@ -46,12 +46,12 @@ fn describe(service: &str, access: &ListenerAccess) -> String {
         format!("only clients {}", conditions.join(" and "))
     };
     let requests = if has(Restriction::Requests) { ", for some methods or paths" } else { "" };
-    let denied = if has(Restriction::Denylist) { ", except from denied networks" } else { "" };
+    let denied = if has(Restriction::Denylist) { "; some networks are denied" } else { "" };
     // Clients can also reach the name through the other agent, whose rules are unknown.
     let scope =
         if access.shared && !access.restrictions.is_empty() { VARIES_BY_AGENT_MESSAGE } else { "" };
     format!(
-        "{scope}{clients}{denied}{requests}{}",
+        "{scope}{clients}{requests}{denied}{}",
         if access.complete { "" } else { OLDER_SERVER_MESSAGE }
     )
 }

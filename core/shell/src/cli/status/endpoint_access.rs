@@ -33,7 +33,7 @@ impl EndpointAccess {
 /// Describes who may connect, if the node has reported that.
 pub(super) fn describe_access(row: &Row) -> Option<String> {
     let access = row.access.as_ref()?;
-    let names = access.iter().map(|name| match &**name {
+    let names = access.iter().filter(|name| *name != "denylist").map(|name| match &**name {
         "agent" => "agent's credentials",
         "networks" => "some networks",
         "requests" => "some requests",
@@ -41,7 +41,9 @@ pub(super) fn describe_access(row: &Row) -> Option<String> {
         other => other,
     });
     let anyone = access.iter().all(|name| name == "denylist").then_some("anyone");
-    Some(anyone.into_iter().chain(names).collect::<Vec<_>>().join(" + "))
+    let has_denylist = access.iter().any(|name| name == "denylist");
+    let denied = if has_denylist { " (some networks denied)" } else { "" };
+    Some(anyone.into_iter().chain(names).collect::<Vec<_>>().join(" + ") + denied)
 }
 
 /// Returns the lines for the details of an endpoint.
