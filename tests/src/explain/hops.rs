@@ -31,7 +31,7 @@ pub(super) struct Hop {
 pub(crate) fn call(text: &str) -> Option<&str> {
     let from = text.find("call: CallId {")?;
     let rest = &text[from..];
-    rest.split_once(", word:").map(|(call, _)| call)
+    rest.split_once(", event:").map(|(call, _)| call)
 }
 
 impl RequestPath {
@@ -76,8 +76,8 @@ impl RequestPath {
         for entry in step.actions.iter().filter(|entry| entry.text.contains(target)) {
             let Some(call) = call(&entry.text) else { continue };
             let said = |what| entry.text.split_once(what).map(|(_, rest)| rest);
-            let asks = said("letter: Ask { to: ConnId {");
-            let asks = asks.or_else(|| said("letter: Relay { to: ConnId {"));
+            let asks = said("letter: CallerEvent { to: ConnId {");
+            let asks = asks.or_else(|| said("letter: RelayedRequest { to: ConnId {"));
             let worker = entry.text.split_once("to: Worker(WorkerId(").map(|(_, rest)| rest);
             let worker = worker.and_then(|rest| rest.split(')').next()?.parse().ok());
             let (Some(rest), Some(worker)) = (asks, worker) else { continue };
