@@ -15,6 +15,8 @@ pub mod endpoints;
 mod flags;
 mod forward;
 mod ignored;
+#[doc(hidden)]
+pub mod in_memory;
 mod key;
 #[cfg(feature = "cli")]
 mod kind;

@@ -11,8 +11,7 @@ use crate::driver::ready::{ReadyQueue, Token};
 use crate::log;
 use crate::sys::listen;
 use crate::sys::platform::Platform;
-use crate::transport::stream::preface::{FixedEndpoint, Preface};
-use crate::transport::stream::{Channel, Origin, Stop, Transport};
+use crate::transport::stream::{Channel, Stop};
 use pico_core::Instant;
 use pico_core::host::Port;
 use pico_core::routing::EndpointId;
@@ -35,7 +34,7 @@ pub(super) struct PublicPorts<P: Platform> {
 
 struct Listener<P: Platform> {
     acceptor: Acceptor<P>,
-    endpoint_preface: Arc<dyn Preface>,
+    endpoint: EndpointId,
 }
 
 impl<P: Platform> PublicPorts<P> {
@@ -56,10 +55,7 @@ impl<P: Platform> PublicPorts<P> {
     ) -> io::Result<()> {
         let token = Token::PublicPort(address.port());
         let acceptor = Acceptor::open(token, Port::Proxy, listen::bind(address)?, ready)?;
-        self.open.insert(
-            address.port(),
-            Listener { acceptor, endpoint_preface: Arc::new(FixedEndpoint(endpoint)) },
-        );
+        self.open.insert(address.port(), Listener { acceptor, endpoint });
         ready.waker(token).wake();
         Ok(())
     }
@@ -122,9 +118,7 @@ impl<P: Platform> PublicPorts<P> {
 impl<P: Platform> Listener<P> {
     fn accept(&mut self) -> io::Result<Option<(P::Stream, Channel)>> {
         let Poll::Ready((stream, peer)) = self.acceptor.poll_accept()? else { return Ok(None) };
-        let (origin, prefaces) =
-            (Origin::Accepted(Port::Proxy, peer), [Arc::clone(&self.endpoint_preface)]);
-        Ok(Some((stream, Channel::with_prefaces(origin, Transport::Plain, prefaces.into()))))
+        Ok(Some((stream, Channel::for_public_port(self.endpoint.clone(), peer))))
     }
 }
 

@@ -1,7 +1,7 @@
 //! Moves one connection's bytes between its state machine and its socket. All transports and all
 //! drivers, including the simulator, share this read loop and write loop.
 
-use super::preface::{Preface, Rejection, Stage};
+use super::preface::{FixedEndpoint, Preface, Rejection, Stage};
 use super::proxy_tls::ProxyTls;
 use super::{Event, Session as _, Transport};
 use crate::transport::tls;
@@ -11,6 +11,7 @@ use pico_core::host::{ConnectionInfo, Fault, HandshakeFailure, Input, Notice, Po
 use pico_core::id::ConnId;
 use pico_core::internal::client_hello::ParseResult;
 use pico_core::log_event::{HandshakeError, ProxyError};
+use pico_core::routing::EndpointId;
 use rustls::pki_types::CertificateDer;
 use std::collections::VecDeque;
 use std::mem;
@@ -110,8 +111,16 @@ pub(super) enum WriteShutdown {
 
 impl Channel {
     /// Creates the channel of a UDP flow, to which no preface or encryption applies.
-    pub(crate) fn for_udp_flow(port: Port, peer: SocketAddr) -> Self {
+    #[doc(hidden)]
+    pub fn for_udp_flow(port: Port, peer: SocketAddr) -> Self {
         Self::with_prefaces(Origin::Accepted(port, peer), Transport::Plain, VecDeque::new())
+    }
+
+    /// Creates the channel of a connection to the public port of `endpoint`.
+    #[doc(hidden)]
+    pub fn for_public_port(endpoint: EndpointId, peer: SocketAddr) -> Self {
+        let preface: Arc<dyn Preface> = Arc::new(FixedEndpoint(endpoint));
+        Self::with_prefaces(Origin::Accepted(Port::Proxy, peer), Transport::Plain, [preface].into())
     }
 
     /// Creates a channel that runs `prefaces` before it starts the transport `transport`.
