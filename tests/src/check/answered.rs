@@ -1,11 +1,11 @@
 //! Invariant 6: every request gets a response or a clean error.
 
-use super::{Cursor, Invariant, InvariantChecker, Violation};
+use super::{Cursor, Excuse, Invariant, InvariantChecker, Violation};
 use crate::actors::{Client, Outcome, Plan, Record};
 use crate::case::{Chance, Kind, Role};
 use crate::explain::describe;
 use crate::run::{Instance, Phase, Run};
-use pico_core::Reason;
+use pico_core::{Instant, Reason};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Checks that every request finishes exactly once, with an outcome that the faults permit.
@@ -79,6 +79,12 @@ impl Checker {
         let disrupted = (!run.is_fault_free() || run.has_short_warm_up())
             && (!late || !reachable(run, plan.endpoint));
         let may_fail = disrupted || excused;
+        let excuse = Excuse::PlannedFailure
+            .when(excused && !plan.is_half_closed() || plan.is(Kind::ClientAborts))
+            .or(Excuse::Unserved.when(!is_served(run, plan.endpoint, record.began, record.ended)))
+            .or(Excuse::AnyFault.when(may_fail));
+        run.verdicts.judge_unless(excuse);
+        run.verdicts.count_request(excuse, !late);
         let permitted = match &record.outcome {
             Outcome::Complete { .. } => true,
             Outcome::Error { status: 503, code } if code == crate::actors::SICK => disrupted,
@@ -150,6 +156,20 @@ pub(super) fn reachable(run: &Run, endpoint: usize) -> bool {
     let surely = run.case.link.loss == Chance::NEVER;
     let has_node = run.instances.alive().any(|it| run.case.shape.takes_agents(it.member));
     surely && front && has_node && run.instances.alive().any(serves)
+}
+
+/// Returns whether a node, and an agent of the endpoint with its service, ran for a whole period.
+pub(super) fn is_served(run: &Run, endpoint: usize, from: Instant, until: Instant) -> bool {
+    let running = |role| {
+        run.instances.of(role).filter(move |instance| {
+            instance.started <= from && instance.ended.is_none_or(|ended| ended > until)
+        })
+    };
+    let serves = |agent: &Instance| {
+        agent.member.at % run.case.shape.endpoints == endpoint
+            && running(Role::Service).any(|service| service.member.at == agent.member.at)
+    };
+    running(Role::Node).next().is_some() && running(Role::Agent).any(serves)
 }
 
 /// Returns whether Pico defines an error with this status and code.

@@ -52,6 +52,7 @@ impl InvariantChecker for Checker {
             let machine = instance.machines[0];
             for record in self.records.of(machine, run.world.host::<Client>(machine).records()) {
                 let plan = run.work.plan(record.id);
+                run.verdicts.judge();
                 let wrong = if plan.is(Kind::Unauthorized) {
                     matches!(record.outcome, Outcome::Complete { .. })
                 } else {
@@ -94,6 +95,7 @@ impl Checker {
             let is_due = now > confirmation.at + REVOCATION_DEADLINE
                 && run.covers(&confirmation.revocations[0], ended.who);
             let Some(agent) = run.instances.current(ended.who).filter(|_| is_due) else { continue };
+            run.verdicts.judge();
             let machine = agent.machines[0];
             if self.tunnels.get(&machine).is_some_and(Tunnels::is_online) {
                 let detail =

@@ -32,6 +32,7 @@ impl InvariantChecker for Checker {
                 continue;
             }
             for machine in &instance.machines {
+                run.verdicts.judge();
                 let waiting = run.world.waiting_max(*machine);
                 if waiting > most {
                     let detail = format!(

@@ -32,6 +32,7 @@ impl InvariantChecker for Checker {
             let machine = instance.machines[0];
             let client = run.world.host::<Client>(machine);
             for record in self.records.of(machine, client.records()) {
+                run.verdicts.judge();
                 if !record.leaked.is_empty() || matches!(record.outcome, Outcome::Wrong(_)) {
                     let plan = run.work.plan(record.id);
                     let violation = self.violation(run, describe::verdict(record, &plan));

@@ -1,6 +1,6 @@
 //! Invariant 27: the nodes obtain the certificates that they need, within the CA's limits.
 
-use super::{Invariant, InvariantChecker, Violation};
+use super::{Excuse, Invariant, InvariantChecker, Violation};
 use crate::run::{Phase, Run};
 use crate::sometimes;
 
@@ -40,6 +40,7 @@ impl InvariantChecker for Checker {
             let detail = format!("{name} got an extra certificate although no fault was injected");
             return Err(self.violation(run, detail));
         }
+        run.verdicts.judge_unless(Excuse::NoSeed.when(!run.can_be_joined()));
         run.missing_certificate().map_or(Ok(()), |detail| Err(self.violation(run, detail)))
     }
 }

@@ -21,6 +21,7 @@ impl InvariantChecker for Checker {
     fn check(&mut self, run: &Run) -> Result<(), Violation> {
         for machine in run.instances.of(Role::Node).flat_map(Instance::workers) {
             let worker = run.world.host::<Worker>(*machine);
+            run.verdicts.judge();
             // Check both the requests from clients and the requests forwarded by other nodes.
             for counts in [worker.counts(), worker.relayed()] {
                 if counts.begun != counts.answered + counts.failed + counts.under_way {

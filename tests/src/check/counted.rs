@@ -1,6 +1,6 @@
 //! Invariant 22: the traffic statistics match what the clients saw.
 
-use super::{Invariant, InvariantChecker, Violation};
+use super::{Excuse, Invariant, InvariantChecker, Violation};
 use crate::actors::{Client, Outcome};
 use crate::case::Role;
 use crate::run::{Instance, Phase, Run};
@@ -38,11 +38,12 @@ impl InvariantChecker for Checker {
         let is_whole = run.instances.of(Role::Node).all(Instance::is_alive);
         for (endpoint, (sent, seen)) in seen(run) {
             let counted = counted.get(endpoint).unwrap_or(&none);
+            let must_cover = run.verdicts.judge_unless(Excuse::LostState.when(!is_whole));
             let covers = |(code, count)| counted.failures.get(code) >= Some(count);
             let is_covered = counted.requests >= seen.requests
                 && counted.bytes_out >= seen.bytes_out
                 && seen.failures.iter().all(covers);
-            if counted.requests > sent || is_whole && !is_covered {
+            if counted.requests > sent || must_cover && !is_covered {
                 let detail = format!(
                     "clients sent {sent} requests to {endpoint} and saw {seen:?}, but the nodes \
                      counted {counted:?}"

@@ -1,6 +1,6 @@
 //! Invariant 11: graceful shutdown loses no requests.
 
-use super::{Cursor, Invariant, InvariantChecker, Violation};
+use super::{Cursor, Excuse, Invariant, InvariantChecker, Violation};
 use crate::actors::{Client, Outcome, Record};
 use crate::case::{Fault, Kind, Role};
 use crate::explain::describe;
@@ -57,6 +57,13 @@ fn lost(run: &Run, record: &Record) -> bool {
         return false;
     }
     let served = upstream_available(run, record, plan.endpoint);
+    let is_draining = |instance: &Instance| {
+        instance.stop_requested.is_some_and(|stop| stop <= record.ended)
+            && instance.ran_within(record.began, record.ended)
+    };
+    if run.instances.of(Role::Node).chain(run.instances.of(Role::Agent)).any(is_draining) {
+        run.verdicts.judge_unless(Excuse::AnyFault.when(!served));
+    }
     match &record.outcome {
         Outcome::Complete { .. } | Outcome::Aborted => false,
         Outcome::Broken { begun: true, .. } | Outcome::Silence | Outcome::Wrong(_) => true,

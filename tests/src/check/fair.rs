@@ -35,6 +35,7 @@ impl InvariantChecker for Checker {
                 if !plan.kinds.is_empty() || record.behind.is_some() {
                     continue;
                 }
+                run.verdicts.judge();
                 let took = record.head.unwrap_or(record.ended).since(record.began);
                 // An HTTP/2 client may itself hold a request until it has a free stream.
                 let is_timed = run.case.link.is_fast() && !run.case.shape.http2;

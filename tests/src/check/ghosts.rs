@@ -29,7 +29,11 @@ impl InvariantChecker for Checker {
     fn check(&mut self, run: &Run) -> Result<(), Violation> {
         let all = gossipers::all(run);
         let some = self.round_robin.of(&all, run.phase == Phase::Idle);
-        match self.tombstones.check(&all, &some) {
+        let checked = self.tombstones.check(&all, &some);
+        if !self.tombstones.gone.is_empty() {
+            run.verdicts.judge();
+        }
+        match checked {
             Ok(()) => Ok(()),
             Err(Finding { machine, detail }) => Err(self.violation(run, detail).by(machine)),
         }

@@ -28,6 +28,9 @@ impl InvariantChecker for Checker {
                 // accepts its whole backlog at once.
                 for port in [Port::Proxy, Port::Upstream, Port::Admin] {
                     let count = run.world.handshakes(*machine, port);
+                    if count > 0 {
+                        run.verdicts.judge();
+                    }
                     if count > HANDSHAKES && instance.stop_requested.is_none() {
                         let detail =
                             format!("{count} handshakes are in progress on the {port:?} port");

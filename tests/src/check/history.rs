@@ -1,6 +1,6 @@
 //! Invariant 21: the history and the webhook agree with what happened.
 
-use super::{Invariant, InvariantChecker, Violation, gossipers};
+use super::{Excuse, Invariant, InvariantChecker, Violation, gossipers};
 use crate::case::{Fault, Role};
 use crate::run::{Instance, Phase, Run, Tunnels};
 use crate::sometimes;
@@ -24,7 +24,10 @@ impl InvariantChecker for Checker {
     }
 
     fn check(&mut self, run: &Run) -> Result<(), Violation> {
-        if run.phase != Phase::Idle || !run.case.shape.history || !gossipers::is_one_cluster(run) {
+        if run.phase != Phase::Idle || !run.case.shape.history {
+            return Ok(());
+        }
+        if !run.verdicts.judge_unless(Excuse::NoSeed.when(!gossipers::is_one_cluster(run))) {
             return Ok(());
         }
         let agents = connected_agents(run);

@@ -28,6 +28,9 @@ impl InvariantChecker for Checker {
         let ours = gossipers::all(run);
         let theirs = gossipers::foreign(run);
         let some = self.round_robin.of(&ours, run.phase == Phase::Idle);
+        if run.intrusions() > 0 || !theirs.is_empty() {
+            run.verdicts.judge();
+        }
         let owners = gossipers::owners(&ours);
         let instance_ids: BTreeSet<InstanceId> = gossipers::owners(&theirs).into_keys().collect();
         let found = some.iter().find_map(|one| check_members(one, &owners).err());

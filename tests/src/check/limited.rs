@@ -37,6 +37,7 @@ impl InvariantChecker for Checker {
                 run.world.log_events().iter().filter(|(_, by, _)| node.machines.contains(by));
             let log: Vec<_> = log_events.map(|(at, _, event)| (*at, event)).collect();
             for (quota, most) in run.case.shape.quota_limits() {
+                run.verdicts.judge();
                 check_excess(run, &log, quota, most)
                     .and_then(|()| check_reservations(run, node, quota))
                     .map_err(|why| format!("{}, with {} of {most}: {why}", node.name, quota.key()))

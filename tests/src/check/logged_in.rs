@@ -25,6 +25,7 @@ impl InvariantChecker for Checker {
     fn check(&mut self, run: &Run) -> Result<(), Violation> {
         let loads = run.page_loads();
         for load in &loads[core::mem::replace(&mut self.checked, loads.len())..] {
+            run.verdicts.judge();
             // Two clocks can err in opposite directions, and each counts whole seconds.
             if !is_correct(load, 2 * (run.clock_error() + Duration::from_secs(1))) {
                 let detail = format!("{:?} got the status {}", load.step, load.status);

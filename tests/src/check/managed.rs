@@ -1,6 +1,6 @@
 //! Invariant 31: changes of managed objects have one order, last and spread, and usage adds up.
 
-use super::{Invariant, InvariantChecker, Violation, gossipers};
+use super::{Excuse, Invariant, InvariantChecker, Violation, gossipers};
 use crate::actors::{Answer, Client, Outcome, Query};
 use crate::case::Role;
 use crate::kernel::MachineId;
@@ -117,7 +117,8 @@ fn check_changes(run: &Run, node: &Instance, registry: &Registry) -> Result<(), 
             ["rules", key] if body["users"][1].is_null() => !admits_both_users(registry, key),
             _ => true,
         };
-        if !is_enforced && must_have(run, node, change, run.world.now()) {
+        let excuse = Excuse::Converging.when(!must_have(run, node, change, run.world.now()));
+        if run.verdicts.judge_unless(excuse) && !is_enforced {
             return Err(format!(
                 "does not enforce {method} {path}, which node-{} confirmed",
                 change.to

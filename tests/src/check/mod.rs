@@ -10,6 +10,7 @@ mod cluster_queries;
 mod conserved;
 mod counted;
 mod drained;
+mod excuse;
 mod fair;
 pub mod ghosts;
 pub mod gossipers;
@@ -37,6 +38,10 @@ mod survived;
 mod told;
 pub(crate) mod truth;
 mod unharmed;
+mod verdicts;
+
+pub use excuse::Excuse;
+pub use verdicts::{VerdictCounter, VerdictReport, Verdicts};
 
 use crate::actors::Service;
 use crate::case::Role;
@@ -181,6 +186,13 @@ pub fn checkers() -> Vec<Box<dyn InvariantChecker>> {
         Box::<counted::Checker>::default(),
         Box::<logged_in::Checker>::default(),
     ]
+}
+
+/// Returns all invariants, ordered by number.
+pub fn invariants() -> Vec<Invariant> {
+    let mut all: Vec<_> = checkers().iter().map(|checker| checker.invariant()).collect();
+    all.sort_by_key(|invariant| invariant.number);
+    all
 }
 
 /// Tracks, for each state machine, how much of its append-only list of records has been checked.

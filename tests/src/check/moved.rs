@@ -36,6 +36,11 @@ impl InvariantChecker for Checker {
             let tunnels = self.tunnels.entry(*machine).or_default();
             let before = tunnels.clone();
             tunnels.apply(event);
+            let is_waiting =
+                |node: &Instance| before.is_at(&node.name) && could_wait(run, node, *at);
+            if matches!(event, LogEvent::Moving { .. }) && run.instances.alive().any(is_waiting) {
+                run.verdicts.judge();
+            }
             let LogEvent::Offline { endpoint, .. } = event else { continue };
             let serves = |agent: &Instance| {
                 run.endpoint_of(agent.member) == endpoint

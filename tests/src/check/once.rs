@@ -25,6 +25,7 @@ impl InvariantChecker for Checker {
     fn check(&mut self, run: &Run) -> Result<(), Violation> {
         for (machine, service) in super::services(run) {
             for arrival in self.new.of(machine, service.arrivals()) {
+                run.verdicts.judge();
                 let count = self.arrived.entry(arrival.id).or_default();
                 *count += 1;
                 let (count, plan) = (*count, run.work.plan(arrival.id));

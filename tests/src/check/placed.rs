@@ -35,6 +35,7 @@ impl InvariantChecker for Checker {
             let endpoint = instance.member.at % run.case.shape.endpoints;
             let service = run.world.host::<crate::actors::Service>(machine);
             for arrival in self.arrivals.of(machine, service.arrivals()) {
+                run.verdicts.judge();
                 self.saw.insert((arrival.id, machine));
                 let plan = run.work.plan(arrival.id);
                 if plan.endpoint != endpoint {

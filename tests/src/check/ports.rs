@@ -40,6 +40,7 @@ impl Checker {
         let open: BTreeSet<_> =
             node.machines.iter().flat_map(|it| run.world.public_ports(*it)).collect();
         for &(port, _, endpoint) in &open {
+            run.verdicts.judge();
             let tenant = owning_tenant(endpoint);
             if !may_have(run, tenant, port) {
                 return Err(format!(

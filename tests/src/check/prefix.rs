@@ -31,6 +31,9 @@ impl InvariantChecker for Checker {
     fn check(&mut self, run: &Run) -> Result<(), Violation> {
         let all = gossipers::all(run);
         let some = self.round_robin.of(&all, run.phase == Phase::Idle);
+        if all.len() > 1 {
+            run.verdicts.judge();
+        }
         match self.logs.check(&all, &some) {
             Ok(()) => Ok(()),
             Err(Finding { machine, detail }) => Err(self.violation(run, detail).by(machine)),

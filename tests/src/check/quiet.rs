@@ -1,7 +1,7 @@
 //! Invariant 5: gossip stays within its size limits, and a healthy cluster raises no suspicions.
 
 use super::gossipers::{self, Finding, Gossiper, RoundRobin};
-use super::{Invariant, InvariantChecker, Violation};
+use super::{Excuse, Invariant, InvariantChecker, Violation};
 use crate::case::Fault;
 use crate::kernel::MachineId;
 use crate::run::{Phase, Run};
@@ -56,7 +56,8 @@ impl Checker {
         let calm = run.is_fault_free() && run.phase < Phase::Stopping;
         let settled = gossipers::stable_since(run)
             .is_some_and(|since| run.world.now() >= since + gossipers::bound(run));
-        if !calm && !settled {
+        let excuse = Excuse::Converging.when(!calm && !settled);
+        if all.len() < 2 || !run.verdicts.judge_unless(excuse) {
             self.before.clear();
             return None;
         }

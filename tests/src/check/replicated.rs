@@ -72,6 +72,7 @@ impl Checker {
             run.disk(node.member).map(|disk| ("the disk of ", newest(disk.durable_records())));
         for (place, found) in [("", records(run, node))].into_iter().chain(disk) {
             for (key, record) in expected {
+                run.verdicts.judge();
                 if found.get(key).is_none_or(|found| record.supersedes(found)) {
                     let (name, version) = (String::from_utf8_lossy(&record.key), record.version);
                     let detail = format!("{place}{} lacks version {version} of {name}", node.name);

@@ -24,6 +24,9 @@ impl InvariantChecker for Checker {
     }
 
     fn check(&mut self, run: &Run) -> Result<(), Violation> {
+        if matches!(run.phase, Phase::Idle | Phase::Over) {
+            run.verdicts.judge();
+        }
         let found = match run.phase {
             Phase::Chaos | Phase::Healed | Phase::Stopping => None,
             Phase::Idle => run.instances.alive().find_map(|instance| find_leak(run, instance)),

@@ -2,7 +2,7 @@
 //! Invariant 20 checks its bytes, under all faults.
 
 use super::answered::reachable;
-use super::{Invariant, InvariantChecker, Violation, gossipers};
+use super::{Excuse, Invariant, InvariantChecker, Violation, gossipers};
 use crate::actors::tcp::TcpOutcome;
 use crate::case::{Fault, Member, Role};
 use crate::run::{Phase, Run};
@@ -32,9 +32,11 @@ impl InvariantChecker for Checker {
                 let Some(forwarding) = run.forwarders.get(&record.id) else { continue };
                 let is_clean = record.outcome == TcpOutcome::Complete
                     && forwarding.outcome().is_some_and(|it| it.failure.is_none());
+                let excuse = Excuse::AnyFault.when(!must_survive(run, record.id, service));
+                let is_required = run.verdicts.judge_unless(excuse);
                 let what = if forwarding.outcome().is_some() && forwarding.budget.used() > 0 {
                     "still holds buffers"
-                } else if !is_clean && must_survive(run, record.id, service) {
+                } else if !is_clean && is_required {
                     "was not resumed"
                 } else {
                     continue;

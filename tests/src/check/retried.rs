@@ -30,6 +30,10 @@ impl InvariantChecker for Checker {
         for instance in run.instances.of(Role::Client) {
             let machine = instance.machines[0];
             for record in self.new.of(machine, run.world.host::<Client>(machine).records()) {
+                let endpoint = run.work.plan(record.id).endpoint;
+                if !run.case.faults.is_empty() && can_fail_over(run, endpoint, record) {
+                    run.verdicts.judge();
+                }
                 let Outcome::Error { code, .. } = &record.outcome else { continue };
                 let plan = run.work.plan(record.id);
                 if code == "service_unreachable"

@@ -133,6 +133,7 @@ impl Checker {
             .alive()
             .filter(|instance| run.case.shape.takes_agents(instance.member))
             .count();
+        run.verdicts.judge();
         let wanted = run.case.shape.tunnels.min(nodes);
         let mut agents =
             run.instances.alive().filter(|instance| instance.member.role == Role::Agent);

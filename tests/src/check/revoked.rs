@@ -1,7 +1,7 @@
 //! Invariant 23: confirmed changes of the revocations last.
 
 use super::replicated::newest;
-use super::{Invariant, InvariantChecker, Violation};
+use super::{Excuse, Invariant, InvariantChecker, Violation};
 use crate::actors::{Answer, Query};
 use crate::case::Role;
 use crate::kernel::{MachineId, START_UNIX_SECS};
@@ -109,7 +109,11 @@ fn check_list(run: &Run, change: &Confirmation<'_>, list: &[Revocation]) -> Resu
         let includes = |it: &Revocation| it.name == changed.name && it.at >= changed.at;
         if is_removal { list.contains(changed) } else { !list.iter().any(includes) }
     };
-    match change.revocations.iter().find(is_wrong).filter(|_| !may_be_undone(run, change)) {
+    let excuse = Excuse::ConcurrentChange.when(may_be_undone(run, change));
+    if !run.verdicts.judge_unless(excuse) {
+        return Ok(());
+    }
+    match change.revocations.iter().find(is_wrong) {
         Some(wrong) => Err(format!("{} {}", if is_removal { "has" } else { "lacks" }, wrong.key())),
         None => Ok(()),
     }

@@ -31,6 +31,7 @@ impl InvariantChecker for Checker {
         check_private(run).map_err(|detail| self.violation(run, detail))?;
         let arrivals = arrivals(run);
         for visit in run.visits() {
+            run.verdicts.judge();
             if let Err(detail) = judge(run, &visit, arrivals.get(&visit.id).copied()) {
                 let rules = run.rules_in_force(&visit, visit.decided);
                 let violation =

@@ -1,7 +1,7 @@
 //! Invariant 20: a TCP connection delivers its bytes complete and in order, or is reset.
 
-use super::answered::reachable;
-use super::{Invariant, InvariantChecker, Violation};
+use super::answered::{is_served, reachable};
+use super::{Excuse, Invariant, InvariantChecker, Violation};
 use crate::actors::tcp::{TcpOutcome, TcpRecord};
 use crate::case::Role;
 use crate::run::{Phase, Run};
@@ -35,6 +35,21 @@ impl InvariantChecker for Checker {
                     || plan.client.resets
                     || plan.service.resets
                     || *outcome == TcpOutcome::Refused && run.may_refuse(&run.tcp_visit(record));
+                if !is_service {
+                    let is_disrupted =
+                        (!run.is_fault_free() || run.has_short_warm_up()) && !has_healed;
+                    let excuse = Excuse::PlannedFailure
+                        .when(plan.client.resets || plan.service.resets)
+                        .or(Excuse::Unserved.when(!is_served(
+                            run,
+                            plan.endpoint,
+                            record.began,
+                            record.decided,
+                        )))
+                        .or(Excuse::AnyFault.when(is_disrupted));
+                    run.verdicts.judge_unless(excuse);
+                    run.verdicts.count_request(excuse, *id < run.case.load.requests);
+                }
                 let what = match outcome {
                     TcpOutcome::Wrong(what) => what,
                     _ if is_service && member.at % run.case.shape.endpoints != plan.endpoint => {

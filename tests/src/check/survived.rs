@@ -28,6 +28,9 @@ impl InvariantChecker for Checker {
             let plan = plans.of(record.id);
             let was_open = record.is_established && record.decided < start;
             let resets = plan.client.resets || plan.service.resets;
+            if was_open && !resets {
+                run.verdicts.judge();
+            }
             if was_open && !resets && record.outcome == TcpOutcome::Broken {
                 let detail = format!("TCP connection {} did not survive the outage", record.id);
                 return Err(self.violation(run, detail).seen(format_args!("{record:?}, {plan:?}")));

@@ -1,6 +1,6 @@
 //! Invariant 15: status API queries get a timely and truthful response.
 
-use super::{Cursor, Invariant, InvariantChecker, Violation, cluster_queries};
+use super::{Cursor, Excuse, Invariant, InvariantChecker, Violation, cluster_queries};
 use crate::actors::{Answer, Operator, Query};
 use crate::case::{Fault, Member, Role};
 use crate::kernel::MachineId;
@@ -76,6 +76,7 @@ fn is_permitted(run: &Run, machine: MachineId, query: &Query) -> bool {
     let mut instances = run.instances.of(Role::Node).filter(|instance| instance.member == asked);
     let gone = !instances.any(|instance| throughout(instance, query.began, ended));
     let excused = hit || gone || may_be_slow(run, asked);
+    run.verdicts.judge_unless(Excuse::Converging.when(!calm));
     match &query.answer {
         Answer::Open | Answer::Wrong(_) => false,
         Answer::Said(200, _) => is_timely(query, ended) || excused,

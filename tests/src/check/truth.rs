@@ -1,7 +1,7 @@
 //! Invariant 3: every node's view of the cluster converges after the faults end.
 
 use super::gossipers::{self, Gossiper, RoundRobin};
-use super::{Invariant, InvariantChecker, Violation};
+use super::{Excuse, Invariant, InvariantChecker, Violation};
 use crate::case::Case;
 use crate::kernel::MachineId;
 use crate::run::{Phase, Run};
@@ -44,7 +44,8 @@ impl InvariantChecker for Checker {
         if self.heads != heads {
             (self.heads, self.written) = (heads, now);
         }
-        if now < since + gossipers::bound(run) {
+        let is_converging = now < since + gossipers::bound(run);
+        if all.is_empty() || !run.verdicts.judge_unless(Excuse::Converging.when(is_converging)) {
             return Ok(());
         }
         let some = self.round_robin.of(&all, run.phase == Phase::Idle);

@@ -34,6 +34,7 @@ impl InvariantChecker for Checker {
             let is_lost =
                 matches!(failure, Some(Failure::NotResumed(_) | Failure::Reset(Reason::NotFound)))
                     || matches!(reports.last(), Some(Report::Suspended(..)));
+            run.verdicts.judge();
             let what = if is_lost && !resets {
                 "ended"
             } else if reports

@@ -18,6 +18,7 @@ mod run;
 mod shrink;
 mod summary;
 mod swarm;
+mod verdict_totals;
 
 use crate::case::CaseError;
 use clap::{Parser, Subcommand};

@@ -4,9 +4,10 @@ use super::choose::CaseOptions;
 use super::crash::{self, Panic};
 use super::print::Failure;
 use super::summary::pluralize;
+use super::verdict_totals::VerdictTotals;
 use super::{CommandError, Context, Verdict};
 use crate::case::Span;
-use crate::check::Violation;
+use crate::check::{VerdictReport, Violation};
 use crate::kernel::Trace;
 use crate::sometimes::{self, Point, Reached};
 use clap::Args;
@@ -40,7 +41,7 @@ pub(super) struct Swarm {
     /// Print each seed's trace hash, to compare the behavior of two builds
     #[arg(long)]
     traces: bool,
-    /// Fail if a coverage point was never reached
+    /// Fail if a coverage point was never reached, or an invariant was never judged
     #[arg(long)]
     cover: bool,
     #[command(flatten)]
@@ -52,6 +53,7 @@ struct SeedResult {
     seed: u64,
     fails: Option<SeedFailure>,
     reached: Reached,
+    verdicts: VerdictReport,
     /// The hash of the run's event trace, or `None` if the run panicked.
     trace: Option<u64>,
     events: u64,
@@ -95,6 +97,7 @@ struct Totals {
     faults: usize,
     effective: usize,
     reached: BTreeMap<Point, u64>,
+    verdicts: VerdictTotals,
 }
 
 impl Swarm {
@@ -121,7 +124,8 @@ impl Swarm {
         let whole = self.cover || totals.violations + totals.panicked == 0;
         let text = || totals.text(whole);
         context.print(text, || totals.json())?;
-        let missed = self.cover && Point::ALL.iter().any(|point| totals.missed(*point));
+        let has_missed_point = Point::ALL.iter().any(|point| totals.missed(*point));
+        let missed = self.cover && (has_missed_point || !totals.verdicts.is_complete());
         Ok(if totals.violations + totals.panicked > 0 || missed {
             Verdict::Broken
         } else {
@@ -221,8 +225,16 @@ impl Runner {
         let on_panic = move |panic| {
             let fails = Some(SeedFailure::Panics(panic));
             let reached = Reached::default();
-            let played =
-                SeedResult { seed, fails, reached, trace: None, events: 0, faults, effective: 0 };
+            let played = SeedResult {
+                seed,
+                fails,
+                reached,
+                verdicts: VerdictReport::default(),
+                trace: None,
+                events: 0,
+                faults,
+                effective: 0,
+            };
             let _ = successor.sender.send(Message::SeedResult(seed, Ok(Box::new(played))));
             successor.spawn();
         };
@@ -232,7 +244,9 @@ impl Runner {
             run.violation().map(|violation| SeedFailure::Broken(Box::new(violation.clone())));
         let (events, effective) = (run.world.events(), run.triggered_faults().len());
         let trace = Some(run.world.trace().sum());
-        let played = SeedResult { seed, fails, reached, trace, events, faults, effective };
+        let verdicts = run.verdicts.report();
+        let played =
+            SeedResult { seed, fails, reached, verdicts, trace, events, faults, effective };
         self.sender.send(Message::SeedResult(seed, Ok(Box::new(played)))).is_ok()
     }
 }
@@ -240,6 +254,7 @@ impl Runner {
 impl Totals {
     fn add(&mut self, played: &SeedResult) {
         self.played += 1;
+        self.verdicts.add(&played.verdicts);
         self.events += played.events;
         self.faults += played.faults;
         self.effective += played.effective;
@@ -267,6 +282,9 @@ impl Totals {
             let mark = if count == 0 { "  <- never" } else { "" };
             lines.push(format!("{count:7}  {}{mark}", point.name()));
         }
+        if whole {
+            lines.extend(self.verdicts.lines());
+        }
         let Self { played, violations, panicked, faults, effective, .. } = self;
         lines.push(format!("{effective} of {} took effect", pluralize(*faults, "generated fault")));
         let panicked = match panicked {
@@ -288,14 +306,16 @@ impl Totals {
                 (point.name().to_owned(), count.into())
             })
             .collect();
-        json!({
+        let mut report = json!({
             "played": self.played,
             "broken": self.violations,
             "panicked": self.panicked,
             "events": self.events,
             "faults": { "drawn": self.faults, "befell": self.effective },
             "coverage": coverage,
-        })
+        });
+        self.verdicts.write_json(&mut report);
+        report
     }
 }
 

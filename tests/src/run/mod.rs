@@ -44,7 +44,7 @@ pub use tunnels::Tunnels;
 
 use crate::actors::{Balancer, CLUSTER_PATHS, Client, ProxiedConn, Request, Workload};
 use crate::case::{Case, Fault, Kind, Member, Role, Span};
-use crate::check::{self, InvariantChecker, Violation};
+use crate::check::{self, InvariantChecker, VerdictCounter, Violation};
 use crate::gossip::Peer;
 use crate::kernel::{MachineId, Trace, World};
 use core::time::Duration;
@@ -74,6 +74,8 @@ pub struct Run {
     pub phase: Phase,
     /// The forwarders of TCP connections, by connection ID.
     pub forwarders: BTreeMap<u64, Forwarding>,
+    /// How often each invariant has been judged and excused.
+    pub verdicts: VerdictCounter,
     schedule: Schedule,
     intruder: Intruder,
     /// The TLS configuration of each node's ports, if the case uses TLS.
@@ -142,6 +144,7 @@ impl Run {
             instances: Instances::default(),
             work,
             phase: Phase::Chaos,
+            verdicts: VerdictCounter::default(),
             schedule: Schedule::of(&case),
             intruder: Intruder::new(&seed),
             tls_ports: BTreeMap::new(),
@@ -374,7 +377,10 @@ impl Run {
             return;
         }
         let mut checkers = core::mem::take(&mut self.checkers);
-        self.violation = checkers.iter_mut().find_map(|checker| checker.check(self).err());
+        self.violation = checkers.iter_mut().find_map(|checker| {
+            self.verdicts.select(checker.invariant().number);
+            checker.check(self).err()
+        });
         self.checkers = checkers;
     }
 }
