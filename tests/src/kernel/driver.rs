@@ -6,6 +6,7 @@ use super::net::{Datagram, DialOutcome, Dialling, Incoming, Socket};
 use super::rng::Rng;
 use super::scheduled::Readiness;
 use super::turn::DriverTurn;
+use super::udp::Udp;
 use super::world::{ProcessInstance, Shared};
 use crate::draw::Draw as _;
 use crate::tls;
@@ -55,6 +56,7 @@ pub(super) struct Sockets<L> {
     /// The datagrams in the receive buffer of the UDP socket.
     pub(super) datagrams: VecDeque<Datagram>,
     datagram_bytes: usize,
+    pub(super) udp: Udp,
     pub(super) done: bool,
     /// The wall-clock time last reported to the state machine.
     pub(super) unix_time: Option<UnixTime>,
@@ -86,6 +88,8 @@ pub(super) struct Conn {
 pub(super) enum Line {
     Dialling(Dialling),
     Open(Socket),
+    /// A UDP flow, at a node or at an agent.
+    Udp,
 }
 
 /// An event that the simulation delivers to a driver.
@@ -159,6 +163,7 @@ impl<H: Host> Driver<H> {
             bound: None,
             datagrams: VecDeque::new(),
             datagram_bytes: 0,
+            udp: Udp::default(),
             done: false,
             unix_time: None,
             transports: TransportFactory::plain(),
@@ -174,28 +179,6 @@ impl<H: Host> Driver<H> {
     pub(super) fn use_production_order(&mut self) {
         let burst = *self.sockets.rng.pick(&[BURST_BYTES, 16 * 1024, 64]);
         self.sockets.scheduler = Some(Scheduler::new(burst));
-    }
-}
-
-impl<H: Host> Driver<H> {
-    /// Records the public ports that the state machine opens and closes. One attempt in four finds
-    /// the port in use. Returns whether there were any changes.
-    fn change_ports(&mut self, out: &mut Shared) -> bool {
-        let changes: Vec<_> = std::iter::from_fn(|| self.host.poll_port_change()).collect();
-        for change in &changes {
-            let key = (self.sockets.id, change.address.port(), change.protocol);
-            let is_busy = change.endpoint.is_some() && self.sockets.rng.chance(1, 4);
-            out.public_ports.remove(&key);
-            out.public_ports
-                .extend(change.endpoint.clone().filter(|_| !is_busy).map(|it| (key, it)));
-            let result = if is_busy { Err("address in use".into()) } else { Ok(()) };
-            if let Some(message) =
-                self.host.notice(Notice::PortChanged(change.clone().into(), result))
-            {
-                self.sockets.push(Input::Letter(message), 0);
-            }
-        }
-        !changes.is_empty()
     }
 }
 
@@ -253,7 +236,10 @@ where
                     sockets.push(Input::Letter(message), 0);
                 }
             }
-            Delivery::Datagram(datagram) => sockets.receive(datagram),
+            Delivery::Datagram(datagram) if sockets.bound == Some(datagram.to) => {
+                sockets.receive(datagram);
+            }
+            Delivery::Datagram(datagram) => sockets.udp.arrived.push(datagram),
             Delivery::Wake(conn) => sockets.mark_ready(conn),
         }
     }
@@ -270,11 +256,12 @@ where
         let clock = sockets.clock;
         let mut turn = DriverTurn::new(now, sockets, out);
         turn.drop_late_handshakes();
+        turn.receive_flows(&self.host);
         let deadline = drive(&mut self.host, clock.local(now), &mut turn);
+        let has_changed_ports = turn.change_ports(&mut self.host);
         let (spent, inputs, bytes) = (turn.is_spent(), turn.inputs, turn.bytes);
         let events = std::iter::from_fn(|| self.host.poll_event());
         out.host_events.extend(events.map(|event| (now, self.sockets.id, event)));
-        let has_changed_ports = self.change_ports(out);
         // Run again immediately only if this turn reached its limit of socket inputs. Any other
         // work that `settle` left undone waits for an event, as in a real driver.
         let sockets = &mut self.sockets;
@@ -295,6 +282,7 @@ where
         for (id, conn) in self.sockets.conns.iter() {
             match conn.line {
                 Line::Dialling(dialling) => net.cancel(dialling),
+                Line::Udp => {}
                 Line::Open(socket) if self.host.is_raw(id) => net.close(now, socket, cause, events),
                 Line::Open(socket) => net.close_on_exit(now, socket, cause, events),
             }
@@ -372,6 +360,14 @@ impl<L> Sockets<L> {
     pub(super) fn push(&mut self, input: Input<L>, cause: u64) {
         self.inbox.push_back((input, cause));
         self.wake(Token::Mailbox);
+    }
+
+    /// Queues an input that the state machine must receive before anything from a socket.
+    pub(super) fn push_first(&mut self, input: Input<L>, cause: u64) {
+        match &mut self.scheduler {
+            Some(scheduler) => scheduler.push_input(input),
+            None => self.inbox.push_back((input, cause)),
+        }
     }
 
     /// Frees the capacity that a connection's handshake occupied.

@@ -18,11 +18,13 @@ mod driver;
 mod events;
 mod faults;
 mod net;
+mod ports;
 mod rng;
 mod scheduled;
 mod slab;
 mod trace;
 mod turn;
+mod udp;
 mod walk;
 mod world;
 

@@ -6,14 +6,16 @@ use super::net::{Datagram, Incoming, Read, Socket};
 use super::rng::Rng;
 use super::scheduled::Readiness;
 use super::trace::about_input;
+use super::udp::Udp;
 use super::world::{Event, Shared};
+use super::{MachineId, ProcessId};
 use crate::draw::Draw as _;
 use bytes::{Bytes, BytesMut};
 use core::any::Any;
 use core::fmt::Debug;
 use core::net::SocketAddr;
 use core::time::Duration;
-use pico_core::host::{self, Action, Address, DATAGRAM_MAX, Fault, Host, Input};
+use pico_core::host::{self, Action, Address, DATAGRAM_MAX, Fault, Host, Input, Port};
 use pico_core::id::{ConnId, QueryId};
 use pico_core::log_event::HandshakeError;
 use pico_core::{Driver, Instant, Outbox};
@@ -42,7 +44,7 @@ pub(super) struct DriverTurn<'a, L> {
 pub(super) struct Stream<'a> {
     now: Instant,
     turn: u64,
-    socket: Socket,
+    medium: Medium<'a>,
     out: &'a mut Shared,
     /// RNG for occasional short reads. `None` for encrypted transports, which already split the
     /// input into their own records.
@@ -50,6 +52,12 @@ pub(super) struct Stream<'a> {
     /// For tracing: the number of the sender's driver turn that wrote the most recently read data.
     cause: &'a mut u64,
     pub(super) readiness: &'a mut Readiness,
+}
+
+/// What carries the bytes of a connection.
+enum Medium<'a> {
+    Tcp(Socket),
+    Udp { udp: &'a mut Udp, conn: ConnId, machine: MachineId, process: ProcessId },
 }
 
 impl<'a, L> DriverTurn<'a, L> {
@@ -87,6 +95,11 @@ where
         self.out.trace.action(&self.sockets.name, &action);
         let scheduled = self.sockets.scheduler.is_some();
         match action {
+            Action::Dial { conn, to, .. }
+                if host.socket_options(conn).udp && !self.out.has_flows_as_streams =>
+            {
+                self.connect_udp(conn, to);
+            }
             Action::Dial { conn, to, wire: transport } => self.dial(conn, to, transport),
             Action::Resolve { ask, host, port } => self.resolve(ask, &host, port),
             Action::Write(conn) => match &mut self.sockets.scheduler {
@@ -109,6 +122,9 @@ where
             Action::Close(conn) => self.close(conn),
             Action::Unlisten(port) => {
                 self.out.net.unlisten(self.sockets.id, Some(port));
+                if port == Port::Proxy {
+                    self.close_udp_ports(None);
+                }
                 self.sockets.closing.push(port);
                 self.sockets.wake(Token::Accept(0));
             }
@@ -153,10 +169,13 @@ impl<L: Debug + 'static> DriverTurn<'_, L> {
         if self.sockets.backlog.is_empty() || !self.sockets.rng.chance(chance, of) {
             return None;
         }
-        while let Some(Incoming { socket, peer, port, index, cause }) = self.sockets.incoming() {
+        while let Some(Incoming { socket, local, peer, port, index, cause }) =
+            self.sockets.incoming()
+        {
             let conn = self.sockets.ids.issue();
-            let channel =
-                self.sockets.transports.accept_at(index.unwrap_or(usize::MAX), port, peer);
+            let channel = self.public_channel(local, peer).unwrap_or_else(|| {
+                self.sockets.transports.accept_at(index.unwrap_or(usize::MAX), port, peer)
+            });
             let mut held = Conn::new(channel, Line::Open(socket));
             let known = held.channel.is_known();
             held.readiness.read_blocked = true;
@@ -220,16 +239,17 @@ impl<L: Debug + 'static> DriverTurn<'_, L> {
         &mut self,
         conn: ConnId,
     ) -> Option<(&mut Channel, &mut ScheduleState, Stream<'_>)> {
-        let Sockets { conns, rng, .. } = &mut *self.sockets;
-        let Conn { channel, line: Line::Open(socket), cause, slot, readiness, .. } =
-            conns.get_mut(conn)?
-        else {
-            return None;
+        let Sockets { conns, rng, udp, id, instance, .. } = &mut *self.sockets;
+        let Conn { channel, line, cause, slot, readiness, .. } = conns.get_mut(conn)?;
+        let medium = match line {
+            Line::Dialling(_) => return None,
+            Line::Open(socket) => Medium::Tcp(*socket),
+            Line::Udp => Medium::Udp { udp, conn, machine: *id, process: instance.process },
         };
         let rng = channel.is_plain().then_some(rng);
-        let (now, turn) = (self.now, self.turn);
-        let (socket, out) = (*socket, &mut *self.out);
-        Some((channel, slot, Stream { now, turn, socket, out, rng, cause, readiness }))
+        let out = &mut *self.out;
+        let stream = Stream { now: self.now, turn: self.turn, medium, out, rng, cause, readiness };
+        Some((channel, slot, stream))
     }
 
     fn read(&mut self, host: &impl Host<Letter = L>, conn: ConnId) -> Option<(Input<L>, u64)> {
@@ -284,6 +304,7 @@ impl<L: Debug + 'static> DriverTurn<'_, L> {
         let Some(held) = self.sockets.drop_conn(conn) else { return };
         match held.line {
             Line::Dialling(dialling) => self.out.net.cancel(dialling),
+            Line::Udp => self.sockets.udp.close(self.now, conn),
             Line::Open(socket) => {
                 self.out.net.close(self.now, socket, self.turn, &mut self.out.events);
             }
@@ -360,10 +381,18 @@ impl<L: Debug + 'static> DriverTurn<'_, L> {
 
 impl stream::Socket for Stream<'_> {
     fn read(&mut self) -> Result<BytesMut, Stop> {
+        let socket = match &mut self.medium {
+            Medium::Tcp(socket) => *socket,
+            Medium::Udp { udp, conn, .. } => {
+                let read = udp.read(self.now, *conn);
+                self.readiness.read_blocked |= matches!(read, Err(Stop::Pending));
+                return read;
+            }
+        };
         let rng = self.rng.as_mut();
         let part = rng.and_then(|rng| rng.chance(1, 4).then(|| rng.piece(READ_MAX)));
         let most = part.unwrap_or(READ_MAX);
-        let read = self.out.net.read(self.now, self.socket, most, &mut self.out.events);
+        let read = self.out.net.read(self.now, socket, most, &mut self.out.events);
         let (bytes, cause) = match read {
             Read::Later => {
                 self.readiness.read_blocked = true;
@@ -379,7 +408,20 @@ impl stream::Socket for Stream<'_> {
 
     fn write(&mut self, outbox: &Outbox) -> Result<usize, Stop> {
         let Shared { net, events, .. } = &mut *self.out;
-        match net.write(self.now, self.socket, outbox, self.turn, events) {
+        let socket = match &mut self.medium {
+            Medium::Tcp(socket) => *socket,
+            Medium::Udp { udp, conn, machine, process } => {
+                for datagram in udp.write(self.now, *conn, outbox, self.turn) {
+                    if net.is_closed_udp_port(datagram.to) {
+                        udp.fail(*conn, Fault::Refused);
+                        events.add(self.now, Event::Deliver(*machine, Delivery::Wake(*conn)));
+                    }
+                    net.send_datagram(self.now, *process, datagram, events);
+                }
+                return Ok(outbox.len());
+            }
+        };
+        match net.write(self.now, socket, outbox, self.turn, events) {
             Ok(0) => {
                 self.readiness.write_blocked = true;
                 Err(Stop::Pending)
@@ -390,7 +432,14 @@ impl stream::Socket for Stream<'_> {
     }
 
     fn finish(&mut self) {
-        self.out.net.finish(self.now, self.socket, self.turn, &mut self.out.events);
+        let Shared { net, events, .. } = &mut *self.out;
+        match &mut self.medium {
+            Medium::Tcp(socket) => net.finish(self.now, *socket, self.turn, events),
+            Medium::Udp { udp, conn, machine, .. } => {
+                udp.fail(*conn, Fault::Reset);
+                events.add(self.now, Event::Deliver(*machine, Delivery::Wake(*conn)));
+            }
+        }
     }
 }
 

@@ -85,6 +85,8 @@ struct MachineSlot {
 
 /// The simulation state shared by all drivers, which their turns modify.
 pub(super) struct Shared {
+    /// Whether TCP connections stand for UDP flows.
+    pub(super) has_flows_as_streams: bool,
     pub(super) net: Net,
     pub(super) events: Events<Event>,
     pub(super) trace: Trace,
@@ -93,6 +95,8 @@ pub(super) struct Shared {
     pub(super) host_events: Vec<(Instant, MachineId, pico_core::event::Event)>,
     /// The endpoint of each public port on which a state machine listens or, if it has ended, listened.
     pub(super) public_ports: BTreeMap<(MachineId, u16, Protocol), EndpointId>,
+    /// Whether one attempt in four to open a public port finds it in use.
+    pub(super) has_busy_ports: bool,
 }
 
 /// An entry in the simulation's event queue.
@@ -145,6 +149,8 @@ impl World {
                 log_events: Vec::new(),
                 host_events: Vec::new(),
                 public_ports: BTreeMap::new(),
+                has_flows_as_streams: case.shape.udp,
+                has_busy_ports: case.shape.public_ports,
             },
             handled: 0,
         }

@@ -74,6 +74,12 @@ impl Net {
         self.bound.get(&addr).copied()
     }
 
+    /// Returns whether the host of `addr` responds to a datagram with "port unreachable".
+    pub(in crate::kernel) fn is_closed_udp_port(&self, addr: SocketAddr) -> bool {
+        let has_power = self.ips.get(&addr.ip()).is_some_and(|process| self.hosts[process.0].on);
+        has_power && self.bound(addr).is_none()
+    }
+
     /// Closes all UDP sockets of a process.
     pub(in crate::kernel) fn unbind(&mut self, process: ProcessId) {
         let ip = self.hosts[process.0].ip;

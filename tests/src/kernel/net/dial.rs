@@ -55,12 +55,10 @@ impl Net {
         events: EventQueue<'_>,
     ) -> Dialling {
         self.counts.dials += 1;
+        let peer = self.next_source_address(process);
         let host = &mut self.hosts[process.0];
         let nth = host.dials;
         host.dials += 1;
-        host.port = if host.port < PORTS.0 { PORTS.0 } else { host.port };
-        let peer = SocketAddr::new(host.ip, host.port);
-        host.port = if host.port == PORTS.1 { PORTS.0 } else { host.port + 1 };
         let mut conn_faults = host.faults_by_dial.remove(&nth).unwrap_or_default();
         if now >= self.heal {
             conn_faults = ConnFaults::default();
@@ -96,6 +94,15 @@ impl Net {
             self.try_dial(now, Dialling(key), events);
         }
         Dialling(key)
+    }
+
+    /// Returns a host's address with its next ephemeral port.
+    pub(in crate::kernel) fn next_source_address(&mut self, process: ProcessId) -> SocketAddr {
+        let host = &mut self.hosts[process.0];
+        host.port = if host.port < PORTS.0 { PORTS.0 } else { host.port };
+        let address = SocketAddr::new(host.ip, host.port);
+        host.port = if host.port == PORTS.1 { PORTS.0 } else { host.port + 1 };
+        address
     }
 
     /// Cancels a connection attempt.

@@ -28,6 +28,7 @@ pub(in crate::kernel) struct Listener {
 #[derive(Clone, Copy, Debug)]
 pub(in crate::kernel) struct Incoming {
     pub(in crate::kernel) socket: Socket,
+    pub(in crate::kernel) local: SocketAddr,
     pub(in crate::kernel) peer: SocketAddr,
     pub(in crate::kernel) port: Port,
     pub(in crate::kernel) index: Option<usize>,
@@ -48,6 +49,11 @@ impl Net {
             addr,
             Listener { process, port, index, machines, waiting: 0, next_accept: Instant::ZERO },
         );
+    }
+
+    /// Closes the listener at `addr`, if there is one.
+    pub(in crate::kernel) fn close_listener(&mut self, addr: SocketAddr) {
+        self.listeners.remove(&addr);
     }
 
     /// Stops a state machine from accepting on `port`, or on all ports if `port` is `None`.
@@ -86,6 +92,7 @@ impl Net {
             machine,
             Incoming {
                 socket,
+                local: found.to,
                 peer: found.peer,
                 port: listener.port,
                 index: listener.index,
