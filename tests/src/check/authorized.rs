@@ -1,8 +1,8 @@
 //! Invariant 17: only clients and agents with valid tokens are served.
 
-use super::{Cursor, Invariant, InvariantChecker, Violation};
+use super::{Cursor, Excuse, Invariant, InvariantChecker, Violation, disruptions};
 use crate::actors::{Client, Outcome, Record};
-use crate::case::{Fault, Kind, Role};
+use crate::case::{Kind, Member, Role};
 use crate::explain::describe;
 use crate::kernel::MachineId;
 use crate::run::{Run, Tunnels};
@@ -56,7 +56,8 @@ impl InvariantChecker for Checker {
                 let wrong = if plan.is(Kind::Unauthorized) {
                     matches!(record.outcome, Outcome::Complete { .. })
                 } else {
-                    is_refused(record) && !has_wrong_date(run)
+                    is_refused(record)
+                        && disruptions::wrong_date(run, record.began, record.ended).is_none()
                 };
                 if wrong {
                     let violation = self.violation(run, describe::verdict(record, &plan));
@@ -78,7 +79,16 @@ impl Checker {
         self.read = log_events.len();
         let now = run.world.now();
         let confirmations = run.confirmations();
-        for ended in run.revocations().iter().filter(|one| now < one.until && is_plain(run)) {
+        for ended in run.revocations().iter().filter(|one| now < one.until) {
+            let is_involved = |host: Member| {
+                matches!(host.role, Role::Node | Role::Operator) || host == ended.who
+            };
+            let is_slow = run.has_loss(ended.at) || run.case.link.rate > 0;
+            let fault =
+                disruptions::among_except(run, is_involved, ended.at..now, &[Excuse::InvalidToken]);
+            if !run.verdicts.judge_unless(fault.or(Excuse::SlowLink.when(is_slow))) {
+                continue;
+            }
             let mut own = confirmations.iter().filter(|it| {
                 it.query.method == Method::POST
                     && it.query.began >= ended.at
@@ -95,7 +105,6 @@ impl Checker {
             let is_due = now > confirmation.at + REVOCATION_DEADLINE
                 && run.covers(&confirmation.revocations[0], ended.who);
             let Some(agent) = run.instances.current(ended.who).filter(|_| is_due) else { continue };
-            run.verdicts.judge();
             let machine = agent.machines[0];
             if self.tunnels.get(&machine).is_some_and(Tunnels::is_online) {
                 let detail =
@@ -111,18 +120,6 @@ impl Checker {
 fn is_refused(record: &Record) -> bool {
     let refusals = [Reason::Unauthenticated, Reason::Forbidden].map(|reason| reason.codes().status);
     matches!(&record.outcome, Outcome::Error { status, .. } if refusals.contains(status))
-}
-
-/// Returns whether the case sets a wrong wall clock, which can make valid tokens appear expired.
-fn has_wrong_date(run: &Run) -> bool {
-    run.case.faults.iter().any(|fault| matches!(fault, Fault::WrongDate { .. }))
-}
-
-/// Returns whether the case has no faults that could delay the propagation of a revocation.
-fn is_plain(run: &Run) -> bool {
-    let harmless = |fault: &Fault| matches!(fault, Fault::Revoke { .. } | Fault::Renewal { .. });
-    let link = &run.case.link;
-    link.loss.millionths() == 0 && link.rate == 0 && run.case.faults.iter().all(harmless)
 }
 
 /// The time within which all nodes must enforce a revocation.

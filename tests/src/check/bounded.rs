@@ -1,9 +1,7 @@
 //! Invariant 10: buffers are bounded, and a stalled stream does not block other streams.
 
 use super::{Cursor, Invariant, InvariantChecker, Violation};
-use crate::actors::Client;
 use crate::case::{Kind, Role};
-use crate::explain::describe;
 use crate::run::Run;
 use core::time::Duration;
 use pico_core::Limits;
@@ -32,7 +30,6 @@ impl InvariantChecker for Checker {
                 continue;
             }
             for machine in &instance.machines {
-                run.verdicts.judge();
                 let waiting = run.world.waiting_max(*machine);
                 if waiting > most {
                     let detail = format!(
@@ -42,23 +39,13 @@ impl InvariantChecker for Checker {
                 }
             }
         }
-        if !run.is_fault_free() {
-            return Ok(());
-        }
-        for instance in run.instances.of(Role::Client) {
-            let machine = instance.machines[0];
-            for record in self.new.of(machine, run.world.host::<Client>(machine).records()) {
-                let plan = run.work.plan(record.id);
-                // Two causes of a stall are legitimate: the request's own client or service is
-                // slow, or the link is slow, so that all streams queue in the tunnel's send buffer.
-                let own = plan.is(Kind::SlowReader) || plan.is(Kind::ServiceHangs);
-                if record.gap > GAP_MAX && !own && run.case.link.is_fast() {
-                    let verdict = describe::verdict(record, &plan);
-                    let detail = format!("stalled for {:.1?} and {verdict}", record.gap);
-                    let violation = self.violation(run, detail).of_request(record.id);
-                    let violation = violation.seen(format_args!("{record:?}"));
-                    return Err(violation.at(record.ended).by(machine));
-                }
+        for request in self.new.requests(run) {
+            let gap = request.record.gap;
+            let is_own = request.plan.is(Kind::SlowReader) || request.plan.is(Kind::ServiceHangs);
+            if !is_own && run.verdicts.is_violation(gap > GAP_MAX, request.delay_excuse(run)) {
+                let mut violation = request.violation(self, run);
+                violation.detail = format!("stalled for {gap:.1?} and {}", violation.detail);
+                return Err(violation);
             }
         }
         Ok(())

@@ -10,8 +10,34 @@ pub enum Excuse {
     PlannedFailure,
     /// No node is running, or no agent of the endpoint with its service.
     Unserved,
-    /// The case has a fault.
-    AnyFault,
+    /// A process that the request needs has only just started.
+    Starting,
+    /// A process on the path has crashed or lost power.
+    Crash,
+    /// A process on the path is paused or very slow.
+    Frozen,
+    /// A link or connection on the path has failed, or a name cannot be resolved.
+    Network,
+    /// A service of the endpoint fails all requests.
+    SickService,
+    /// A wrong date makes a token or certificate invalid.
+    WrongDate,
+    /// The agent's token is revoked, or has expired while the agent was cut off.
+    InvalidToken,
+    /// A shutdown has reached the end of its grace period.
+    GracePeriod,
+    /// A client has reused an idle connection while the node was closing it.
+    IdleConnection,
+    /// A client has sent its FIN, and the response has taken more than a second.
+    HalfClosed,
+    /// The endpoint has more tunnels to dead services than a request has retries.
+    RetryLimit,
+    /// A quota has refused the client or an agent.
+    Quota,
+    /// The client's access has changed during the request.
+    AccessChanged,
+    /// The link is so slow or lossy that streams wait for each other.
+    SlowLink,
     /// The cluster has not had time to converge since the last fault.
     Converging,
     /// No seed is running, so some nodes cannot find each other.
@@ -20,6 +46,19 @@ pub enum Excuse {
     LostState,
     /// Two changes were concurrent, so either may win.
     ConcurrentChange,
+    /// Pico could avoid the failure, but does not yet.
+    #[serde(untagged)]
+    Known(KnownFailure),
+}
+
+/// A defect that the swarm counts instead of reporting it as a violation.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum KnownFailure {
+    /// A silent agent gets new requests although another replica is healthy.
+    SilentReplica,
+    /// The last node refuses new requests while it waits for open connections.
+    LastNodeDraining,
 }
 
 impl Excuse {

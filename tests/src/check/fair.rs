@@ -1,9 +1,6 @@
 //! Invariant 18: an endpoint within its limits is served whatever another endpoint does.
 
 use super::{Cursor, Invariant, InvariantChecker, Violation};
-use crate::actors::{Client, Outcome};
-use crate::case::Role;
-use crate::explain::describe;
 use crate::run::Run;
 use core::time::Duration;
 
@@ -23,30 +20,23 @@ impl InvariantChecker for Checker {
     }
 
     fn check(&mut self, run: &Run) -> Result<(), Violation> {
-        // Under faults, a failure cannot be attributed to another endpoint.
-        if run.case.load.greedy_endpoints == 0 || !run.is_fault_free() || run.has_short_warm_up() {
+        if run.case.load.greedy_endpoints == 0 {
             return Ok(());
         }
-        for instance in run.instances.of(Role::Client) {
-            let machine = instance.machines[0];
-            for record in self.new.of(machine, run.world.host::<Client>(machine).records()) {
-                let plan = run.work.plan(record.id);
-                // No request for a greedy endpoint is plain.
-                if !plan.kinds.is_empty() || record.behind.is_some() {
-                    continue;
-                }
-                run.verdicts.judge();
-                let took = record.head.unwrap_or(record.ended).since(record.began);
-                // An HTTP/2 client may itself hold a request until it has a free stream.
-                let is_timed = run.case.link.is_fast() && !run.case.shape.http2;
-                let is_late = is_timed && took > plan.think + DELAY_MAX;
-                if is_late || !matches!(record.outcome, Outcome::Complete { .. }) {
-                    let (endpoint, verdict) = (plan.endpoint, describe::verdict(record, &plan));
-                    let detail = format!("waited {took:.1?} for endpoint-{endpoint} and {verdict}");
-                    let violation = self.violation(run, detail).of_request(record.id);
-                    let violation = violation.seen(format_args!("{record:?}"));
-                    return Err(violation.at(record.ended).by(machine));
-                }
+        for request in self.new.requests(run) {
+            let record = request.record;
+            // No request for a greedy endpoint is plain.
+            let is_plain = request.plan.kinds.is_empty() && record.behind.is_none();
+            if !is_plain || !run.verdicts.judge_unless(request.excuse(run)) {
+                continue;
+            }
+            let took = record.head.unwrap_or(record.ended).since(record.began);
+            // An HTTP/2 client may itself hold a request until it has a free stream.
+            let is_timed = request.delay_excuse(run).is_none() && !run.case.shape.http2;
+            if request.has_failed(run) || is_timed && took > request.plan.think + DELAY_MAX {
+                let mut violation = request.violation(self, run);
+                violation.detail = format!("waited {took:.1?} and {}", violation.detail);
+                return Err(violation);
             }
         }
         Ok(())

@@ -117,7 +117,7 @@ pub(super) fn stable_since(run: &Run) -> Option<Instant> {
 
 /// Returns the time within which the cluster must converge after the faults end.
 ///
-/// The bound is the design target for links with 1 ms latency, doubled if there is packet loss. It
+/// The bound is the design target for links with 1 ms latency. It
 /// is longer if more nodes died recently than remain, because the survivors must probe them all.
 pub fn bound(run: &Run) -> Duration {
     let lately = Instant::ZERO + run.case.heal.0.saturating_sub(LATELY);
@@ -140,8 +140,7 @@ pub fn bound(run: &Run) -> Duration {
         let decades = (up + dead).ilog10() + 1;
         detected += period * (up + dead) + Duration::from_secs(24) * decades;
     }
-    let lossless = run.case.link.loss.millionths() == 0;
-    if lossless { healed + detected } else { (healed + detected) * 2 }
+    healed + detected
 }
 
 /// Selects a different subset of nodes for each check, round-robin, to keep checks of a large

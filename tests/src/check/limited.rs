@@ -197,9 +197,7 @@ fn check_reservations(run: &Run, node: &Instance, quota: Quota) -> Result<(), St
 /// faults are not judged.
 fn is_needlessly_refused(run: &Run, all: &[Visit], visit: &Visit) -> bool {
     let is_late = visit.id >= run.case.load.requests;
-    if !is_over_quota(run, visit)
-        || !(run.is_fault_free() || is_late && run.case.link.loss.millionths() == 0)
-    {
+    if !is_over_quota(run, visit) || !(run.is_fault_free() || is_late) {
         return false;
     }
     !run.case.shape.quota_limits().any(|(quota, most)| {

@@ -155,8 +155,7 @@ fn check_races(run: &Run) -> Result<(), String> {
     for (path, all) in races {
         let is_healed = gossipers::stable_since(run)
             .is_some_and(|at| at + gossipers::bound(run) < all[0].began);
-        let is_calm =
-            (run.is_fault_free() || is_healed) && link.is_fast() && link.loss.millionths() == 0;
+        let is_calm = (run.is_fault_free() || is_healed) && link.is_fast();
         let is_certain = |it: &&Query| {
             matches!(it.answer, Answer::Said(200 | 201, _))
                 && !it.body["warning_codes"].to_string().contains("unsupported_node")

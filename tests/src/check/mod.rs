@@ -7,8 +7,11 @@ mod bounded;
 mod bytes;
 mod certified;
 mod cluster_queries;
+mod connections;
 mod conserved;
 mod counted;
+mod dependencies;
+pub(crate) mod disruptions;
 mod drained;
 mod excuse;
 mod fair;
@@ -27,6 +30,7 @@ mod ports;
 pub mod prefix;
 mod quiet;
 mod replicated;
+mod requests;
 mod rest;
 mod resumed;
 mod retried;
@@ -40,7 +44,8 @@ pub(crate) mod truth;
 mod unharmed;
 mod verdicts;
 
-pub use excuse::Excuse;
+pub(crate) use disruptions::Disruption;
+pub use excuse::{Excuse, KnownFailure};
 pub use verdicts::{VerdictCounter, VerdictReport, Verdicts};
 
 use crate::actors::Service;
@@ -153,6 +158,9 @@ pub fn checkers() -> Vec<Box<dyn InvariantChecker>> {
     vec![
         Box::<fair::Checker>::default(),
         Box::<bounded::Checker>::default(),
+        // These come before invariant 6, because they name the cause of a failed request.
+        Box::<drained::Checker>::default(),
+        Box::<retried::Checker>::default(),
         Box::<answered::Checker>::default(),
         Box::<once::Checker>::default(),
         Box::<placed::Checker>::default(),
@@ -162,7 +170,6 @@ pub fn checkers() -> Vec<Box<dyn InvariantChecker>> {
         Box::<resumed::Checker>::default(),
         Box::<unharmed::Checker>::default(),
         Box::<moved::Checker>::default(),
-        Box::<drained::Checker>::default(),
         Box::<rest::Checker>::default(),
         Box::<conserved::Checker>::default(),
         Box::<prefix::Checker>::default(),
@@ -177,7 +184,6 @@ pub fn checkers() -> Vec<Box<dyn InvariantChecker>> {
         Box::<ruled::Checker>::default(),
         Box::<limited::Checker>::default(),
         Box::<certified::Checker>::default(),
-        Box::<retried::Checker>::default(),
         Box::<revoked::Checker>::default(),
         Box::<managed::Checker>::default(),
         Box::<ports::Checker>::default(),

@@ -1,7 +1,7 @@
 //! Invariant 28: a draining node waits for the agents that can move.
 
-use super::{Invariant, InvariantChecker, Violation};
-use crate::case::{Fault, Role};
+use super::{Excuse, Invariant, InvariantChecker, Violation, disruptions};
+use crate::case::{Member, Role};
 use crate::kernel::MachineId;
 use crate::run::{Instance, Run, Tunnels};
 use core::time::Duration;
@@ -9,7 +9,7 @@ use pico_core::Instant;
 use pico_core::log_event::LogEvent;
 use std::collections::BTreeMap;
 
-/// Checks that no endpoint goes offline in runs whose only faults are graceful shutdowns of nodes.
+/// Checks that no endpoint goes offline because its node shuts down.
 #[derive(Debug, Default)]
 pub(super) struct Checker {
     read: usize,
@@ -29,17 +29,26 @@ impl InvariantChecker for Checker {
     fn check(&mut self, run: &Run) -> Result<(), Violation> {
         let log_events = run.world.log_events();
         let new = &log_events[core::mem::replace(&mut self.read, log_events.len())..];
-        if !applies(run) {
-            return Ok(());
-        }
         for (at, machine, event) in new {
+            if !matches!(
+                event,
+                LogEvent::Online { .. }
+                    | LogEvent::Offline { .. }
+                    | LogEvent::TunnelUp { .. }
+                    | LogEvent::TunnelDown { .. }
+                    | LogEvent::Moving { .. }
+            ) {
+                continue;
+            }
+            let mut agents = run.instances.of(Role::Agent);
+            let Some(agent) = agents.find(|agent| agent.machines[0] == *machine) else { continue };
             let tunnels = self.tunnels.entry(*machine).or_default();
             let before = tunnels.clone();
             tunnels.apply(event);
             let is_waiting =
                 |node: &Instance| before.is_at(&node.name) && could_wait(run, node, *at);
             if matches!(event, LogEvent::Moving { .. }) && run.instances.alive().any(is_waiting) {
-                run.verdicts.judge();
+                run.verdicts.judge_unless(excuse(run, agent, *at));
             }
             let LogEvent::Offline { endpoint, .. } = event else { continue };
             let serves = |agent: &Instance| {
@@ -50,6 +59,7 @@ impl InvariantChecker for Checker {
             let node = nodes.filter(|node| before.is_at(&node.name) && node.started < *at).last();
             if let Some(node) = node.filter(|node| could_wait(run, node, *at))
                 && !run.instances.of(Role::Agent).any(serves)
+                && excuse(run, agent, *at).is_none()
             {
                 let detail = format!("{} closed the last tunnel of {endpoint}", node.name);
                 return Err(self.violation(run, detail).at(*at).by(*machine));
@@ -59,15 +69,17 @@ impl InvariantChecker for Checker {
     }
 }
 
-/// Returns whether nothing but the rate of new connections keeps agents from moving.
-fn applies(run: &Run) -> bool {
+/// Returns what, other than the rate of new connections, can keep an agent from moving.
+fn excuse(run: &Run, agent: &Instance, at: Instant) -> Option<Excuse> {
     let shape = &run.case.shape;
-    let stops_node =
-        |fault: &Fault| matches!(fault, Fault::Stop { who, .. } if who.starts_with("node"));
-    run.case.faults.iter().all(stops_node)
-        && run.case.link.loss.millionths() == 0
-        && !shape.limits_tunnels()
-        && (!shape.balancer || shape.retires_late < shape.drain_delay)
+    let is_involved =
+        |host: Member| matches!(host.role, Role::Node | Role::Balancer) || host == agent.member;
+    let tolerated = [Excuse::Starting, Excuse::Converging, Excuse::LostState];
+    let is_stopping = agent.stop_requested.is_some_and(|stop| stop <= at);
+    disruptions::among_except(run, is_involved, at..at, &tolerated)
+        .or(Excuse::Unserved.when(is_stopping))
+        .or(Excuse::Quota.when(shape.limits_tunnels()))
+        .or(Excuse::GracePeriod.when(shape.balancer && shape.retires_late >= shape.drain_delay))
 }
 
 /// Returns whether a draining node still had time at `at`, and another node had accepted agents

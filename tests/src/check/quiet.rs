@@ -50,7 +50,7 @@ impl Checker {
     fn suspicious(&mut self, run: &Run, all: &[Gossiper<'_>]) -> Option<Finding> {
         let link = &run.case.link;
         // A link with limited bandwidth also loses packets, when its queue overflows.
-        if link.loss.millionths() > 0 || link.rate > 0 {
+        if link.rate > 0 {
             return None;
         }
         let calm = run.is_fault_free() && run.phase < Phase::Stopping;

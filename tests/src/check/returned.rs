@@ -1,8 +1,8 @@
 //! Invariant 14: after a node dies, its agents reconnect promptly and spread evenly over the
 //! remaining nodes.
 
-use super::{Invariant, InvariantChecker, Violation};
-use crate::case::{Fault, Member, Role};
+use super::{Excuse, Invariant, InvariantChecker, Violation, disruptions};
+use crate::case::{Member, Role};
 use crate::kernel::MachineId;
 use crate::run::{Instance, Phase, Run, Tunnels};
 use core::time::Duration;
@@ -53,9 +53,6 @@ impl InvariantChecker for Checker {
             return Ok(());
         }
         self.check_tunnel_counts(run)?;
-        if !only_node_exits(run) {
-            return Ok(());
-        }
         self.check_deadlines(run)?;
         self.check_balance(run)
     }
@@ -113,7 +110,12 @@ impl Checker {
                 .instances
                 .owner_of(machine)
                 .is_some_and(|instance| instance.is_alive() && instance.stop_requested.is_none());
-            if there && could_return(run, due) {
+            let agent = run.instances.owner_of(machine).map(|instance| instance.member);
+            let died = Instant::ZERO + due.since(Instant::ZERO + RECONNECT_DEADLINE);
+            if there
+                && could_return(run, due)
+                && run.verdicts.judge_unless(other_fault(run, agent, died))
+            {
                 let detail = format!("{at} died, and one of its agents has no tunnel yet");
                 return Err(self.violation(run, detail).by(machine));
             }
@@ -165,6 +167,7 @@ impl Checker {
             let most = wave.came.iter().max_by_key(|(_, came)| **came);
             if let Some((machine, came)) = most.filter(|(_, came)| **came > 2 * share)
                 && share >= SHARE_MIN
+                && other_fault(run, None, wave.began).is_none()
             {
                 let detail =
                     format!("{came} of {} agents reconnected to one of {nodes} nodes", wave.lost);
@@ -175,42 +178,14 @@ impl Checker {
     }
 }
 
-/// Returns whether node exits are the only faults that can affect reconnection.
-fn only_node_exits(run: &Run) -> bool {
-    let ends = |fault: &Fault| match fault {
-        Fault::Crash { who, .. } | Fault::PowerLoss { who, .. } | Fault::Stop { who, .. } => {
-            let hosts = run.case.shape.hosts();
-            hosts.iter().filter(|host| run.case.shape.selects(who, **host)).all(is_node)
-        }
-        Fault::ClockBack { .. }
-        | Fault::Disk { .. }
-        | Fault::Renewal { .. }
-        | Fault::Intruder { .. } => true,
-        Fault::Pause { .. }
-        | Fault::Slow { .. }
-        | Fault::Overload { .. }
-        | Fault::Sick { .. }
-        | Fault::Drift { .. }
-        | Fault::WrongDate { .. }
-        | Fault::Revoke { .. }
-        | Fault::Namesake { .. }
-        | Fault::Recycled { .. }
-        | Fault::Turnover { .. }
-        | Fault::Churn { .. }
-        | Fault::Cut { .. }
-        | Fault::Weather { .. }
-        | Fault::Reset { .. }
-        | Fault::Stall { .. }
-        | Fault::Refuse { .. }
-        | Fault::Blackhole { .. }
-        | Fault::Names { .. } => false,
+/// Returns the excuse of a fault other than an exit that can keep agents from reconnecting.
+fn other_fault(run: &Run, agent: Option<Member>, died: Instant) -> Option<Excuse> {
+    let is_involved = |host: Member| {
+        matches!(host.role, Role::Node | Role::Balancer)
+            || host.role == Role::Agent && agent.is_none_or(|agent| agent == host)
     };
-    let link = &run.case.link;
-    link.loss.millionths() == 0 && link.rate == 0 && run.case.faults.iter().all(ends)
-}
-
-fn is_node(member: &Member) -> bool {
-    member.role == Role::Node
+    let tolerated = [Excuse::Crash, Excuse::Starting, Excuse::Converging, Excuse::LostState];
+    disruptions::among_except(run, is_involved, died..died + RECONNECT_DEADLINE, &tolerated)
 }
 
 /// Returns whether some node was able to accept agents for the whole time from a node's death until

@@ -1,8 +1,8 @@
 //! Invariant 25: the endpoint rules decide which requests reach a service.
 
-use super::answered::reachable;
-use super::{Invariant, InvariantChecker, Violation, gossipers};
-use crate::case::{Fault, Member, Role};
+use super::dependencies::Dependencies;
+use super::{Invariant, InvariantChecker, Violation, connections, disruptions};
+use crate::case::Role;
 use crate::rules::{Denial, Visit};
 use crate::run::{Phase, Run};
 use crate::sometimes;
@@ -48,22 +48,20 @@ impl InvariantChecker for Checker {
 /// nobody while it must be online.
 fn check_private(run: &Run) -> Result<(), String> {
     let shape = &run.case.shape;
-    for (service, peer) in run.tcp_peers(Role::Service) {
-        let owner = Member { role: Role::Agent, at: service.at % shape.endpoints };
-        for id in peer.records().iter().map(|it| it.id).filter(|_| shape.is_private(owner.at)) {
-            let has_healed = id >= run.case.load.requests
-                && run.instances.current(owner).is_some()
-                && reachable(run, owner.at)
-                && gossipers::is_one_cluster(run);
-            let is_online = has_healed || run.is_fault_free() && !run.has_short_warm_up();
-            if service.at == owner.at && run.is_stranger(id) {
-                return Err(format!("TCP connection {id} reached another user's private service"));
-            }
-            if service.at != owner.at && is_online {
-                return Err(format!(
-                    "TCP connection {id} reached an agent that must be on standby"
-                ));
-            }
+    for connection in connections::all(run) {
+        let id = connection.client.id;
+        let Some((service, _)) = connection.service else { continue };
+        let owner = service.at % shape.endpoints;
+        if !shape.is_private(owner) {
+            continue;
+        }
+        if service.at == owner && run.is_stranger(id) {
+            return Err(format!("TCP connection {id} reached another user's private service"));
+        }
+        let ended = connection.dependencies.answered;
+        let of_owner = Dependencies { replicas: vec![owner], ended, ..connection.dependencies };
+        if run.verdicts.is_violation(service.at != owner, of_owner.excuse(run)) {
+            return Err(format!("TCP connection {id} reached an agent that must be on standby"));
         }
     }
     Ok(())
@@ -98,7 +96,7 @@ fn judge(run: &Run, visit: &Visit, arrived: Option<Instant>) -> Result<(), Strin
     let Some(status @ (401 | 403 | 404 | 405 | 407 | 421)) = visit.refusal else { return Ok(()) };
     sometimes!(RuleDenied if denials.iter().any(|denial| *denial != Denial::Credentials));
     // A valid token can appear expired to a node with a wrong clock.
-    let has_wrong_date = run.case.faults.iter().any(|it| matches!(it, Fault::WrongDate { .. }));
+    let has_wrong_date = disruptions::wrong_date(run, visit.began, visit.decided).is_some();
     let may_be_expired =
         has_wrong_date && matches!(status, 401 | 407) && visit.visitor.login.is_none();
     let is_private = run.is_stranger(visit.id) && Denial::Credentials.explains(status, true);

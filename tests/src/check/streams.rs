@@ -1,7 +1,6 @@
 //! Invariant 20: a TCP connection delivers its bytes complete and in order, or is reset.
 
-use super::answered::{is_served, reachable};
-use super::{Excuse, Invariant, InvariantChecker, Violation};
+use super::{Invariant, InvariantChecker, Violation, connections};
 use crate::actors::tcp::{TcpOutcome, TcpRecord};
 use crate::case::Role;
 use crate::run::{Phase, Run};
@@ -30,38 +29,26 @@ impl InvariantChecker for Checker {
             for record @ TcpRecord { id, outcome, .. } in peer.records() {
                 let plan = plans.of(*id);
                 let is_service = member.role == Role::Service;
-                let has_healed = *id >= run.case.load.requests && reachable(run, plan.endpoint);
-                let may_fail = (!run.is_fault_free() || run.has_short_warm_up()) && !has_healed
-                    || plan.client.resets
-                    || plan.service.resets
-                    || *outcome == TcpOutcome::Refused && run.may_refuse(&run.tcp_visit(record));
-                if !is_service {
-                    let is_disrupted =
-                        (!run.is_fault_free() || run.has_short_warm_up()) && !has_healed;
-                    let excuse = Excuse::PlannedFailure
-                        .when(plan.client.resets || plan.service.resets)
-                        .or(Excuse::Unserved.when(!is_served(
-                            run,
-                            plan.endpoint,
-                            record.began,
-                            record.decided,
-                        )))
-                        .or(Excuse::AnyFault.when(is_disrupted));
-                    run.verdicts.judge_unless(excuse);
-                    run.verdicts.count_request(excuse, *id < run.case.load.requests);
-                }
                 let what = match outcome {
                     TcpOutcome::Wrong(what) => what,
                     _ if is_service && member.at % run.case.shape.endpoints != plan.endpoint => {
                         "reached a service of another endpoint"
                     }
                     _ if is_service && !arrived.insert(*id) => "reached two services",
-                    TcpOutcome::Refused if !may_fail => "was refused although no fault was active",
-                    TcpOutcome::Broken if !may_fail => "was reset although no fault was active",
                     TcpOutcome::Complete | TcpOutcome::Refused | TcpOutcome::Broken => continue,
                 };
                 let detail = format!("TCP connection {id} at {}: {what}", member.name());
                 return Err(self.violation(run, detail).seen(format_args!("{record:?}, {plan:?}")));
+            }
+        }
+        for connection in connections::all(run) {
+            let TcpRecord { id, outcome, began, .. } = connection.client;
+            let excuse = connection.excuse(run);
+            run.verdicts.count_request(excuse, run.is_before_heal(*began));
+            if run.verdicts.is_violation(connection.has_failed(run), excuse) {
+                let what = if *outcome == TcpOutcome::Refused { "refused" } else { "reset" };
+                let detail = format!("TCP connection {id} was {what} without a fault on its path");
+                return Err(self.violation(run, detail).seen(format_args!("{connection:?}")));
             }
         }
         Ok(())

@@ -1,12 +1,12 @@
 //! Invariant 29: an open TCP connection survives an outage between agents and nodes.
 
-use super::{Invariant, InvariantChecker, Violation};
-use crate::actors::tcp::TcpOutcome;
-use crate::case::{Case, Chance, Fault, Role, Span};
+use super::{Invariant, InvariantChecker, Violation, connections};
+use crate::case::{Case, Chance, Fault, Span};
 use crate::run::{Phase, Run};
+use core::time::Duration;
 use pico_core::Instant;
 
-/// Checks the records of TCP clients in runs whose only fault is such an outage.
+/// Checks the TCP connections in runs whose only fault is such an outage.
 #[derive(Debug, Default)]
 pub(super) struct Checker;
 
@@ -20,35 +20,35 @@ impl InvariantChecker for Checker {
     }
 
     fn check(&mut self, run: &Run) -> Result<(), Violation> {
-        let Some(start) = outage_start(&run.case).filter(|_| run.phase == Phase::Idle) else {
+        let Some((start, lasts)) = outage(&run.case).filter(|_| run.phase == Phase::Idle) else {
             return Ok(());
         };
-        let plans = run.tcp_plans();
-        for record in run.tcp_peers(Role::Client).flat_map(|(_, client)| client.records()) {
-            let plan = plans.of(record.id);
-            let was_open = record.is_established && record.decided < start;
-            let resets = plan.client.resets || plan.service.resets;
-            if was_open && !resets {
-                run.verdicts.judge();
+        for connection in connections::all(run) {
+            let record = connection.client;
+            if !(record.is_established
+                && record.decided < start
+                && start < connection.dependencies.ended)
+            {
+                continue;
             }
-            if was_open && !resets && record.outcome == TcpOutcome::Broken {
+            // TCP's backoff can double the silence.
+            let excuse = connection.own_excuse(run).or(connections::token_expiry(run, lasts * 2));
+            if run.verdicts.is_violation(connection.has_failed(run), excuse) {
                 let detail = format!("TCP connection {} did not survive the outage", record.id);
-                return Err(self.violation(run, detail).seen(format_args!("{record:?}, {plan:?}")));
+                return Err(self.violation(run, detail).seen(format_args!("{connection:?}")));
             }
         }
         Ok(())
     }
 }
 
-/// Returns when the outage starts, if nothing else can break a connection. A token can, because it
-/// may expire before its replacement gets through.
-fn outage_start(case: &Case) -> Option<Instant> {
+/// Returns the start and the duration of the outage, if it is the only fault.
+fn outage(case: &Case) -> Option<(Instant, Duration)> {
     let [Fault::Cut { from, to, at, lasts, .. }] = &case.faults[..] else { return None };
     let applies = from.starts_with("agent")
         && to.starts_with("node")
         && *lasts <= Span::secs(90)
         && !case.shape.udp
-        && case.link.loss == Chance::NEVER
-        && case.shape.token_lifetime.0.is_zero();
-    applies.then(|| Instant::ZERO + at.0)
+        && case.link.loss == Chance::NEVER;
+    applies.then(|| (Instant::ZERO + at.0, lasts.0))
 }

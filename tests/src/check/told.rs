@@ -1,8 +1,8 @@
 //! Invariant 15: status API queries get a timely and truthful response.
 
-use super::{Cursor, Excuse, Invariant, InvariantChecker, Violation, cluster_queries};
+use super::{Cursor, Excuse, Invariant, InvariantChecker, Violation, cluster_queries, disruptions};
 use crate::actors::{Answer, Operator, Query};
-use crate::case::{Fault, Member, Role};
+use crate::case::{Member, Role};
 use crate::kernel::MachineId;
 use crate::run::{Instance, Phase, Run};
 use core::time::Duration;
@@ -75,7 +75,7 @@ fn is_permitted(run: &Run, machine: MachineId, query: &Query) -> bool {
     let asked = Member { role: Role::Node, at: query.to };
     let mut instances = run.instances.of(Role::Node).filter(|instance| instance.member == asked);
     let gone = !instances.any(|instance| throughout(instance, query.began, ended));
-    let excused = hit || gone || may_be_slow(run, asked);
+    let excused = hit || gone || was_frozen(run, asked, query.began, ended);
     run.verdicts.judge_unless(Excuse::Converging.when(!calm));
     match &query.answer {
         Answer::Open | Answer::Wrong(_) => false,
@@ -158,7 +158,7 @@ fn is_expected_error(status: u16, query: &Query, run: &Run) -> bool {
 /// Returns whether, at time `at`, all faults have ended and the cluster has had time to converge.
 fn calm(run: &Run, at: Instant) -> bool {
     let healed = Instant::ZERO + run.case.heal.0 + super::gossipers::bound(run);
-    at >= healed && run.phase < Phase::Stopping && run.case.link.loss.millionths() == 0
+    at >= healed && run.phase < Phase::Stopping
 }
 
 /// Returns whether a process ran for the whole period between the times `from` and `to` without
@@ -169,33 +169,12 @@ fn throughout(instance: &Instance, from: Instant, to: Instant) -> bool {
         && instance.stop_requested.is_none_or(|stop| stop > to)
 }
 
-/// Returns whether the case pauses or slows down the given node.
-fn may_be_slow(run: &Run, member: Member) -> bool {
-    run.case.faults.iter().any(|fault| match fault {
-        Fault::Pause { who, .. } | Fault::Slow { who, .. } => run.case.shape.selects(who, member),
-        Fault::Crash { .. }
-        | Fault::PowerLoss { .. }
-        | Fault::Stop { .. }
-        | Fault::Overload { .. }
-        | Fault::Sick { .. }
-        | Fault::Drift { .. }
-        | Fault::Disk { .. }
-        | Fault::ClockBack { .. }
-        | Fault::WrongDate { .. }
-        | Fault::Renewal { .. }
-        | Fault::Revoke { .. }
-        | Fault::Namesake { .. }
-        | Fault::Recycled { .. }
-        | Fault::Turnover { .. }
-        | Fault::Intruder { .. }
-        | Fault::Churn { .. }
-        | Fault::Cut { .. }
-        | Fault::Weather { .. }
-        | Fault::Reset { .. }
-        | Fault::Stall { .. }
-        | Fault::Refuse { .. }
-        | Fault::Blackhole { .. }
-        | Fault::Names { .. } => false,
+/// Returns whether a node was paused or slow in a period.
+fn was_frozen(run: &Run, node: Member, from: Instant, until: Instant) -> bool {
+    disruptions::all(run).iter().any(|fault| {
+        fault.excuse == Excuse::Frozen
+            && fault.is_among(|host| host == node)
+            && fault.overlaps(from, until)
     })
 }
 

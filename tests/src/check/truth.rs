@@ -188,20 +188,17 @@ fn remote(known: &Known<'_>) -> BTreeMap<(EndpointId, InstanceId), u32> {
     held
 }
 
-/// The time within which a change must reach every node, even with packet loss.
+/// The time within which a change must reach every node.
 const SPREAD: Duration = Duration::from_secs(10);
 /// Returns the additional time allowed for replicating an endpoint log with this many entries. The
 /// transfer time is doubled, because the node that supplies the log may first have to fetch it.
 ///
-/// The slowest simulated stream carries `WINDOW` bytes per round trip. On a lossy link, each lost
-/// packet delays the following data by one retransmission timeout.
+/// The slowest simulated stream carries `WINDOW` bytes per round trip.
 fn transfer_time(case: &Case, entries: u64) -> Duration {
     let (link, name) = (&case.link, case.shape.name_bytes * 2);
     let bytes = entries * (name.max(NAME_BYTES) + ENTRY_OVERHEAD) as u64;
     let round = (link.latency.0 + link.jitter.0 + link.zone_latency.0) * 2;
-    let lost = RETRANSMIT_TIMEOUT.as_nanos() * 2 * u128::from(link.loss.millionths()) / 1_000_000;
-    let window = round.as_nanos() + lost;
-    let paced = window * u128::from(bytes) / WINDOW;
+    let paced = round.as_nanos() * u128::from(bytes) / WINDOW;
     let rated = u128::from(bytes) * 1_000_000_000 / u128::from(link.rate.max(1));
     let nanos = 2 * (paced + if link.rate > 0 { rated } else { 0 });
     Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
@@ -214,5 +211,3 @@ const ENTRY_OVERHEAD: usize = 4;
 /// A lower bound on the bytes that a TCP stream carries per round trip: a quarter of the smallest
 /// TCP window in the simulated network.
 const WINDOW: u128 = 1_000;
-/// The initial TCP retransmission timeout.
-const RETRANSMIT_TIMEOUT: Duration = Duration::from_millis(200);

@@ -1,6 +1,6 @@
 //! Invariant 33: resumption is never worse than no resumption on a path that is only slow.
 
-use super::{Invariant, InvariantChecker, Violation};
+use super::{Invariant, InvariantChecker, Violation, connections};
 use crate::case::{Case, Chance, Fault, Link, Span};
 use crate::run::{Phase, Run};
 use core::time::Duration;
@@ -27,15 +27,20 @@ impl InvariantChecker for Checker {
         };
         // A needless move costs the dial, TLS, the opening handshake and the first record.
         let pause_max = round_trip * 4 + Duration::from_secs(2);
-        for (id, forwarding) in &run.forwarders {
-            let (plan, reports) = (run.tcp_plans().of(*id), &forwarding.reports);
+        for connection in connections::all(run) {
+            let id = connection.client.id;
+            let Some(forwarding) = run.forwarders.get(&id) else { continue };
+            if !connection.client.is_established
+                || !run.verdicts.judge_unless(connection.own_excuse(run))
+            {
+                continue;
+            }
+            let reports = &forwarding.reports;
             let failure = forwarding.outcome().and_then(|it| it.failure.as_ref());
-            let resets = plan.client.resets || plan.service.resets;
             let is_lost =
                 matches!(failure, Some(Failure::NotResumed(_) | Failure::Reset(Reason::NotFound)))
                     || matches!(reports.last(), Some(Report::Suspended(..)));
-            run.verdicts.judge();
-            let what = if is_lost && !resets {
+            let what = if is_lost {
                 "ended"
             } else if reports
                 .iter()
@@ -61,8 +66,6 @@ fn round_trip(case: &Case) -> Option<Duration> {
         && is_clear(link)
         && is_clear(&case.link)
         && link.latency <= Span::secs(5)
-        && case.load.body_bytes <= 100
-        && !case.shape.has_rules()
-        && case.shape.token_lifetime.0.is_zero();
+        && case.load.body_bytes <= 100;
     applies.then(|| (link.latency.0 + link.jitter.0) * 2)
 }

@@ -2,7 +2,7 @@
 //!
 //! An invariant that is never judged passes every run, so these counts show what a swarm has tested.
 
-use super::Excuse;
+use super::{Excuse, KnownFailure};
 use core::cell::RefCell;
 use std::collections::BTreeMap;
 
@@ -45,6 +45,8 @@ pub struct VerdictReport {
     pub requests: Verdicts,
     /// The part of `requests` that started before `heal`.
     pub requests_before_heal: Verdicts,
+    /// How often each known failure has occurred.
+    pub known_failures: BTreeMap<KnownFailure, u64>,
 }
 
 impl VerdictReport {
@@ -52,6 +54,9 @@ impl VerdictReport {
     pub fn add(&mut self, other: &Self) {
         for (number, verdicts) in &other.invariants {
             self.invariants.entry(*number).or_default().add(verdicts);
+        }
+        for (failure, count) in &other.known_failures {
+            *self.known_failures.entry(*failure).or_default() += count;
         }
         self.requests.add(&other.requests);
         self.requests_before_heal.add(&other.requests_before_heal);
@@ -91,6 +96,15 @@ impl VerdictCounter {
     pub(super) fn judge_unless(&self, excuse: Option<Excuse>) -> bool {
         self.report.borrow_mut().invariants.entry(self.invariant).or_default().count(excuse);
         excuse.is_none()
+    }
+
+    /// Counts a check, and its failure if that is a known one. Returns whether the invariant is
+    /// violated.
+    pub(super) fn is_violation(&self, has_failed: bool, excuse: Option<Excuse>) -> bool {
+        if has_failed && let Some(Excuse::Known(failure)) = excuse {
+            *self.report.borrow_mut().known_failures.entry(failure).or_default() += 1;
+        }
+        self.judge_unless(excuse) && has_failed
     }
 
     /// Counts a request or connection, if it is well-formed and its endpoint is served.

@@ -38,6 +38,10 @@ impl VerdictTotals {
             share(&self.sum.requests),
             share(&self.sum.requests_before_heal),
         ));
+        for (failure, count) in &self.sum.known_failures {
+            let name = json!(failure);
+            lines.push(format!("known failure {}: {count}", name.as_str().unwrap_or_default()));
+        }
         lines
     }
 
@@ -50,6 +54,7 @@ impl VerdictTotals {
             row["seeds"] = seeds.into();
             report["invariants"][invariant.name] = row;
         }
+        report["known_failures"] = json!(self.sum.known_failures);
         report["requests"] = verdicts_json(&self.sum.requests);
         report["requests_before_heal"] = verdicts_json(&self.sum.requests_before_heal);
     }

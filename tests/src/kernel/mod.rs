@@ -29,7 +29,7 @@ mod walk;
 mod world;
 
 pub use clock::START_UNIX_SECS;
-pub use net::{CapturedDatagram, Counts, Net};
+pub use net::{CapturedDatagram, Counts, Incident, Net};
 pub use trace::{Entry, Step, Trace};
 pub use world::{Location, World};
 

@@ -295,6 +295,11 @@ impl World {
         self.out.events.add(self.now, Event::Deliver(machine, Delivery::Notice(notice)));
     }
 
+    /// Makes the packet loss of the case's `link` end with the faults.
+    pub const fn end_loss_at_heal(&mut self) {
+        self.out.net.end_loss_at_heal();
+    }
+
     /// Starts capturing datagrams on the network.
     pub fn start_capture(&mut self) {
         self.out.net.start_capture();

@@ -247,23 +247,35 @@ impl Run {
         Member { role: Role::Client, at }
     }
 
-    /// Returns whether a rule or a quota may be the reason why a visit has failed. Invariants 25
-    /// and 26 check those decisions.
-    pub fn may_refuse(&self, visit: &Visit) -> bool {
+    /// Returns whether a quota may be the reason why a visit has failed. Invariant 26 checks those
+    /// decisions.
+    pub fn may_be_over_quota(&self, visit: &Visit) -> bool {
         let shape = &self.case.shape;
         // A direct connection is refused with a reset, which names no reason.
         let is_direct = visit.way.is_some_and(TcpWay::is_direct);
         let is_limited = shape.limits_clients() && (is_direct || visit.refusal == Some(429));
         // The agent that a quota has kept out needs time to replace a lost tunnel.
         let lacks_tunnel = shape.limits_tunnels() && !self.is_fault_free();
+        is_limited || lacks_tunnel && (is_direct || visit.refusal == Some(502))
+    }
+
+    /// Returns whether a rule may be the reason why a visit was refused. Invariant 25 checks those
+    /// decisions.
+    pub fn may_be_denied(&self, visit: &Visit) -> bool {
+        let is_direct = visit.way.is_some_and(TcpWay::is_direct);
         let rules = self.rules_in_force(visit, visit.decided);
         let private = self.is_stranger(visit.id).then_some(Denial::Credentials);
-        let is_denied =
-            rules.iter().filter_map(|rule| rule.denial(visit)).chain(private).any(|denial| {
-                is_direct
-                    || visit.refusal.is_some_and(|it| denial.explains(it, visit.way.is_some()))
-            });
-        is_denied || is_limited || lacks_tunnel && (is_direct || visit.refusal == Some(502))
+
+        rules.iter().filter_map(|rule| rule.denial(visit)).chain(private).any(|denial| {
+            is_direct || visit.refusal.is_some_and(|it| denial.explains(it, visit.way.is_some()))
+        })
+    }
+
+    /// Returns whether the rules have both allowed and denied a visit before it ended.
+    pub fn has_access_changed(&self, visit: &Visit, ended: Instant) -> bool {
+        let rules = self.rules_in_force(visit, ended);
+        let denials = rules.iter().filter_map(|rule| rule.denial(visit)).count();
+        0 < denials && denials < rules.len()
     }
 }
 

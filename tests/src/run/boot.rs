@@ -106,6 +106,8 @@ impl Run {
             started,
             stop_requested,
             ended,
+            has_drained: false,
+            has_lost_power: false,
         });
     }
 
@@ -276,6 +278,8 @@ impl Run {
                 started,
                 stop_requested,
                 ended,
+                has_drained: false,
+                has_lost_power: false,
             };
             self.instances.begin(instance);
         }

@@ -32,6 +32,10 @@ pub struct Instance {
     pub stop_requested: Option<Instant>,
     /// When the process exited.
     pub ended: Option<Instant>,
+    /// Whether the process exited at the end of a graceful shutdown.
+    pub has_drained: bool,
+    /// Whether the process ended because its host lost power.
+    pub has_lost_power: bool,
 }
 
 impl Instance {

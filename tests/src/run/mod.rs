@@ -30,6 +30,7 @@ mod stats;
 mod tcp;
 mod tls;
 mod tokens;
+mod tunnel_history;
 mod tunnels;
 mod vendor;
 
@@ -44,9 +45,10 @@ pub use tunnels::Tunnels;
 
 use crate::actors::{Balancer, CLUSTER_PATHS, Client, ProxiedConn, Request, Workload};
 use crate::case::{Case, Fault, Kind, Member, Role, Span};
-use crate::check::{self, InvariantChecker, VerdictCounter, Violation};
+use crate::check::{self, Disruption, InvariantChecker, VerdictCounter, Violation};
 use crate::gossip::Peer;
 use crate::kernel::{MachineId, Trace, World};
+use core::cell::OnceCell;
 use core::time::Duration;
 use intruder::Intruder;
 use pico_core::agent::AgentMachine;
@@ -76,6 +78,9 @@ pub struct Run {
     pub forwarders: BTreeMap<u64, Forwarding>,
     /// How often each invariant has been judged and excused.
     pub verdicts: VerdictCounter,
+    /// The disruptions that the case schedules. The checkers compute them on first use.
+    pub(crate) scheduled_disruptions: OnceCell<Vec<Disruption>>,
+    pub(crate) tunnel_history: tunnel_history::TunnelHistory,
     schedule: Schedule,
     intruder: Intruder,
     /// The TLS configuration of each node's ports, if the case uses TLS.
@@ -145,6 +150,8 @@ impl Run {
             work,
             phase: Phase::Chaos,
             verdicts: VerdictCounter::default(),
+            scheduled_disruptions: OnceCell::new(),
+            tunnel_history: tunnel_history::TunnelHistory::default(),
             schedule: Schedule::of(&case),
             intruder: Intruder::new(&seed),
             tls_ports: BTreeMap::new(),
@@ -168,6 +175,7 @@ impl Run {
         if run.case.faults.iter().any(|fault| matches!(fault, Fault::Intruder { .. })) {
             run.world.start_capture();
         }
+        run.world.end_loss_at_heal();
         run.prepare();
         run
     }
@@ -192,10 +200,25 @@ impl Run {
         self.case.faults.iter().all(harmless) && self.case.link.loss.millionths() == 0
     }
 
+    /// Returns whether all links lose packets at the time `when`.
+    pub fn has_loss(&self, when: Instant) -> bool {
+        self.case.link.loss.millionths() > 0 && self.is_before_heal(when)
+    }
+
+    /// Returns whether a time is in the warm-up or the fault phase.
+    pub fn is_before_heal(&self, when: Instant) -> bool {
+        when < at(self.case.heal)
+    }
+
     /// Returns whether the warm-up is too short to guarantee that agents register before clients
     /// start.
+    pub fn has_short_warm_up(&self) -> bool {
+        self.case.warm_up.0 < self.startup_time(Role::Node)
+    }
+
+    /// Returns how long after its start a process must serve requests.
     ///
-    /// The required warm-up has three parts:
+    /// For a node, the time has three parts:
     ///
     /// - A load balancer admits agents only after its readiness check, which runs every second,
     ///   finds a ready node.
@@ -203,15 +226,17 @@ impl Run {
     ///   16 nodes start together. The node must then advertise its endpoints.
     /// - An agent that the load balancer has rejected for 4 s may back off for three times as long,
     ///   12 s, before it reconnects.
-    pub fn has_short_warm_up(&self) -> bool {
+    pub fn startup_time(&self, role: Role) -> Duration {
         let shape = &self.case.shape;
-        self.case.warm_up
-            < match (shape.nodes, shape.balancer) {
-                (2.., true) => Span::secs(16),
-                (2.., false) => Span::secs(5),
-                (_, true) => Span::millis(3_500),
-                (_, false) => Span::millis(500),
-            }
+        let millis = match (role, shape.nodes, shape.balancer) {
+            (_, ..2, false) => 500,
+            (Role::Agent, ..) => 2_000,
+            (_, ..2, true) => 3_500,
+            (_, 2.., false) => 5_000,
+            (_, 2.., true) => 16_000,
+        };
+        let retransmissions = if self.has_loss(Instant::ZERO) { 3_000 } else { 0 };
+        Duration::from_millis(millis + retransmissions)
     }
 
     /// Runs all phases of the simulation.
@@ -360,6 +385,23 @@ impl Run {
         self.instances.owner_of(peer).map(|instance| instance.member)
     }
 
+    /// Returns whether a fault or packet loss has affected a connection, or its continuation behind
+    /// the load balancer.
+    pub fn was_hit(&self, machine: MachineId, conn: ConnId) -> bool {
+        let net = self.world.net();
+        let is_hit_behind = |(far, front)| {
+            let mut balancers = self.instances.of(Role::Balancer);
+            if !balancers.any(|balancer| balancer.machines[0] == far) {
+                return false;
+            }
+            let all = self.world.host::<Balancer>(far).proxied_conns().iter();
+            let mut dials =
+                all.filter(|proxied| proxied.front == front).flat_map(|proxied| &proxied.dials);
+            dials.any(|(_, back)| net.was_hit(far, *back))
+        };
+        net.was_hit(machine, conn) || net.other_end(machine, conn).is_some_and(is_hit_behind)
+    }
+
     /// Returns the endpoint that an agent serves.
     pub fn endpoint_of(&self, agent: Member) -> &str {
         &self.work.endpoints[agent.at % self.work.endpoints.len()]
@@ -376,6 +418,7 @@ impl Run {
         if self.violation.is_some() {
             return;
         }
+        self.tunnel_history.update(&self.world, &self.instances);
         let mut checkers = core::mem::take(&mut self.checkers);
         self.violation = checkers.iter_mut().find_map(|checker| {
             self.verdicts.select(checker.invariant().number);

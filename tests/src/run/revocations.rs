@@ -188,8 +188,9 @@ impl Run {
 
     /// Returns how long after `heal` wrong clocks can keep a new token from being accepted: a fast
     /// clock revokes tokens of the future, and a slow clock rejects a new token as postdated.
-    pub(super) fn reinstatement_delay(&self) -> Duration {
-        let error = if self.revocations.is_empty() { Duration::ZERO } else { self.clock_error() };
+    pub(crate) fn reinstatement_delay(&self) -> Duration {
+        let revokes = self.case.faults.iter().any(|fault| matches!(fault, Fault::Revoke { .. }));
+        let error = if revokes { self.clock_error() } else { Duration::ZERO };
         2 * error.min(Duration::from_secs(CLOCK_SKEW))
     }
 

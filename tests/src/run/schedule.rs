@@ -299,6 +299,7 @@ impl Run {
             ProcessAction::PowerOff { back } => {
                 let Some(instance) = self.instances.current_mut(member) else { return };
                 instance.ended = Some(now);
+                instance.has_lost_power = true;
                 self.world.power_off(instance.process);
                 self.disk(member).inspect(|disk| disk.lose_power());
                 self.schedule_restart(member, back, false);
@@ -394,6 +395,7 @@ impl Run {
             }
             let now = self.world.now();
             if let Some(instance) = self.instances.current_mut(member) {
+                instance.has_drained = true;
                 instance.ended = Some(now);
                 self.world.crash(instance.process);
                 self.schedule_restart(member, back, false);

@@ -70,6 +70,8 @@ pub struct TcpRecord {
     pub began: Instant,
     /// When the connection was established, or else when it ended.
     pub decided: Instant,
+    /// When the connection ended.
+    pub ended: Instant,
 }
 
 /// The ways in which a connection can end.
@@ -304,6 +306,7 @@ impl TcpPeer {
             status: held.framing.status,
             is_established: held.established.is_some(),
             began: self.clock.read(held.began),
+            ended: self.clock.read(self.io.clock.now()),
             decided: self.clock.read(held.established.unwrap_or(self.io.clock.now())),
         });
     }

@@ -74,6 +74,9 @@ impl Net {
             self.counts.hits += 1;
             self.hit.insert(from);
         }
+        if hit && let Some(target) = target {
+            self.record_incident([process, target], now, refused.then_some(Duration::ZERO));
+        }
         let (tries, again) = (0, now);
         let key = self.dials.insert(Dial {
             from,
@@ -206,6 +209,15 @@ impl Net {
         let dial = self.dials.get_mut(key)?;
         let mut rng = dial.rng.split();
         let lost = self.paths.losses(way, now, 1, &mut false, &mut rng) > 0;
+        if lost
+            && dial.tries > 1
+            && let Some((target, ..)) = dial.ways
+            && !self.paths.has_active_fault(way, now)
+        {
+            let ends = [dial.process, target];
+            let silence = dial.again.since(now);
+            self.record_incident(ends, now, Some(silence));
+        }
         (!lost).then(|| self.paths.arrival(way, now, &mut rng))
     }
 

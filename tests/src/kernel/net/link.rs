@@ -218,6 +218,10 @@ impl Link {
         self.hit
     }
 
+    pub(super) const fn processes(&self) -> [ProcessId; 2] {
+        [self.dialler.process, self.acceptor.process]
+    }
+
     pub(super) fn owners(&self) -> impl Iterator<Item = (MachineId, ConnId)> {
         [self.dialler.owner, self.acceptor.owner].into_iter().flatten()
     }

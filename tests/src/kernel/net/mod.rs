@@ -58,8 +58,21 @@ pub struct Net {
     triggered_faults: BTreeSet<usize>,
     peers: BTreeMap<(MachineId, ConnId), (MachineId, ConnId)>,
     counts: Counts,
+    incidents: Vec<Incident>,
     /// Captured datagrams, or `None` if capture is off.
     captured: Option<Vec<CapturedDatagram>>,
+}
+
+/// A failure of one connection whose time the case does not determine: a fault at a byte offset or
+/// of a connection attempt, or repeated loss of the same packet.
+#[derive(Clone, Copy, Debug)]
+pub struct Incident {
+    /// The hosts at the ends of the connection.
+    pub hosts: [Member; 2],
+    /// When the connection failed or stalled.
+    pub at: Instant,
+    /// How long the connection was silent, or `None` if it stayed silent.
+    pub silence: Option<Duration>,
 }
 
 /// Traffic and loss counters of the simulated network.
@@ -86,6 +99,7 @@ pub struct Counts {
 /// The network state of one host.
 #[derive(Debug)]
 struct Host {
+    member: Member,
     ip: IpAddr,
     key: u64,
     zone: usize,
@@ -127,6 +141,7 @@ impl Net {
             triggered_faults: BTreeSet::new(),
             peers: BTreeMap::new(),
             counts: Counts::default(),
+            incidents: Vec::new(),
             captured: None,
         }
     }
@@ -136,6 +151,7 @@ impl Net {
         let ip = member.ip();
         self.ips.insert(ip, ProcessId(self.hosts.len()));
         self.hosts.push(Host {
+            member,
             ip,
             key: (member.role as u64) << 32 | member.at as u64,
             zone: plan.zone(member),
@@ -221,6 +237,20 @@ impl Net {
     /// Returns all connections of a state machine that were ever fully established and accepted.
     pub fn conns_of(&self, machine: MachineId) -> impl Iterator<Item = ConnId> {
         self.peers.keys().filter(move |(of, _)| *of == machine).map(|(_, conn)| *conn)
+    }
+
+    /// Returns the failures of single connections so far.
+    pub fn incidents(&self) -> &[Incident] {
+        &self.incidents
+    }
+
+    pub(super) const fn end_loss_at_heal(&mut self) {
+        self.paths.end_loss(self.heal);
+    }
+
+    fn record_incident(&mut self, ends: [ProcessId; 2], at: Instant, silence: Option<Duration>) {
+        let hosts = ends.map(|process| self.hosts[process.0].member);
+        self.incidents.push(Incident { hosts, at, silence });
     }
 
     /// Returns the traffic counters.

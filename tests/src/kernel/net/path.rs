@@ -15,6 +15,8 @@ pub(super) struct Paths {
     /// must be cheap.
     rows: Vec<Vec<Option<Path>>>,
     baseline: Wire,
+    /// The time at which the baseline's packet loss ends, and the parameters from then on.
+    healed: Option<(Instant, Wire)>,
     /// All faults that partition or degrade paths. A degrading fault comes with the link parameters
     /// that apply while it is active.
     path_faults: Vec<(PathFault, Option<Wire>)>,
@@ -146,7 +148,12 @@ impl Paths {
         };
         let path_faults = path_faults.into_iter().map(|path_fault| (wire(&path_fault), path_fault));
         let path_faults = path_faults.map(|(wire, path_fault)| (path_fault, wire)).collect();
-        Self { rows: Vec::new(), baseline: Wire::new(baseline), path_faults, rng }
+        Self { rows: Vec::new(), baseline: Wire::new(baseline), healed: None, path_faults, rng }
+    }
+
+    /// Ends the baseline's packet loss at the time `at`.
+    pub(super) const fn end_loss(&mut self, at: Instant) {
+        self.healed = Some((at, Wire { loss: Loss::new(0, 1), ..self.baseline }));
     }
 
     /// Returns the path from one host to another, creating it if necessary.
@@ -199,7 +206,11 @@ impl Paths {
             path_fault.triggered.set(true);
             Some(wire)
         });
-        changed.last().unwrap_or(&self.baseline)
+        match (changed.last(), &self.healed) {
+            (Some(wire), _) => wire,
+            (None, Some((heal, wire))) if at >= *heal => wire,
+            (None, _) => &self.baseline,
+        }
     }
 
     /// Returns whether a partition drops the given type of traffic at time `at`.

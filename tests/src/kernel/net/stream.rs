@@ -99,6 +99,7 @@ impl Net {
     fn inject_faults(&mut self, now: Instant, socket: Socket, cause: u64, events: EventQueue<'_>) {
         loop {
             let Some(link) = self.links.get_mut(socket.link) else { return };
+            let ends = link.processes();
             let flow = link.flow_mut(socket.way);
             let Some((_, ByteFault { fault_index, what })) =
                 flow.hits.pop_front_if(|(byte, _)| *byte <= flow.sent)
@@ -111,6 +112,7 @@ impl Net {
             self.triggered_faults.insert(fault_index);
             match what {
                 StreamFault::Reset => {
+                    self.record_incident(ends, now, Some(Duration::ZERO));
                     self.hit(socket.link);
                     for way in [Way::Up, Way::Down] {
                         self.reset(now, Socket { way, ..socket }, cause, events);
@@ -120,8 +122,12 @@ impl Net {
                 }
                 StreamFault::Stall(Some(span)) => {
                     flow.stalled = flow.stalled.max((now + span).min(self.heal));
+                    self.record_incident(ends, now, Some(span));
                 }
-                StreamFault::Stall(None) => flow.silent = true,
+                StreamFault::Stall(None) => {
+                    flow.silent = true;
+                    self.record_incident(ends, now, None);
+                }
             }
             self.hit(socket.link);
         }
@@ -145,6 +151,7 @@ impl Net {
     ) {
         let Some(link) = self.links.get_mut(socket.link) else { return };
         self.counts.segments += 1;
+        let ends = link.processes();
         let receiver = link.end(socket.way.other()).owner;
         let (flow, back) = link.both_ways(socket.way);
         self.unacknowledging.extend(receiver.filter(|_| flow.silent || back.silent));
@@ -174,7 +181,11 @@ impl Net {
         flow.flights.push_back(Flight { leave, land, what, cause });
         events.add(land, Event::Arrive(socket));
         let late = leave > depart;
-        if late || self.paths.has_active_fault(flow.path, depart) {
+        let has_fault = self.paths.has_active_fault(flow.path, depart);
+        if !has_fault && leave.since(depart) >= LONG_DELAY {
+            self.record_incident(ends, depart, Some(leave.since(depart)));
+        }
+        if late || has_fault {
             self.counts.late += u64::from(late);
             self.hit(socket.link);
         }
@@ -458,3 +469,6 @@ impl Net {
         link.end(socket.way).owner
     }
 }
+
+/// The delay of a packet that has been lost three times in a row.
+const LONG_DELAY: Duration = Duration::from_millis(1_400);

@@ -1,0 +1,318 @@
+//! Decides whether a disruption excuses a request. This is the only place that does so.
+//!
+//! A request depends on its client, its entry node, the agents and services of its endpoint, the
+//! nodes that have their tunnels, and the links between these hosts. Any other host matters only
+//! while one of those hosts has to reconnect or to join.
+
+use super::disruptions::{self, Disruption, Effect, TRANSIT};
+use super::{Excuse, KnownFailure, gossipers};
+use crate::case::{Member, Role};
+use crate::run::{Instance, Run};
+use core::ops::Range;
+use core::time::Duration;
+use pico_core::Instant;
+
+/// The hosts that a request or connection could depend on, and its times.
+#[derive(Clone, Debug)]
+pub(super) struct Dependencies {
+    pub(super) client: Member,
+    /// The node that the client has reached, if it is known.
+    pub(super) entry: Option<Member>,
+    /// The indexes of the agents and services of the endpoint.
+    pub(super) replicas: Vec<usize>,
+    pub(super) began: Instant,
+    /// When the response started, or else when the request ended.
+    pub(super) answered: Instant,
+    pub(super) ended: Instant,
+}
+
+impl Dependencies {
+    /// Returns why the request may fail, or `None` if it must succeed.
+    pub(super) fn excuse(&self, run: &Run) -> Option<Excuse> {
+        if let Some(excuse) = self.lack_of_processes(run) {
+            return Some(excuse);
+        }
+        let causes = self.causes(run);
+        let Some(first) = causes.first() else {
+            return Excuse::NoSeed.when(!run.can_be_joined() && !gossipers::is_one_cluster(run));
+        };
+        let is_old_silence = |cause: &Disruption| {
+            matches!(cause.excuse, Excuse::Crash | Excuse::Frozen | Excuse::Network)
+                && cause.is_among(|host| matches!(host.role, Role::Agent | Role::Node))
+                && cause.from + AVOIDANCE < self.began
+        };
+        let is_healthy = |replica: &usize| {
+            Self { replicas: vec![*replica], ..self.clone() }.excuse(run).is_none()
+        };
+        if self.replicas.len() > 1
+            && causes.iter().all(is_old_silence)
+            && self.replicas.iter().any(is_healthy)
+        {
+            return Some(Excuse::Known(KnownFailure::SilentReplica));
+        }
+        Some(first.excuse)
+    }
+
+    /// Returns the excuse of any fault on the path, including one that must only cause a delay.
+    pub(super) fn delay_excuse(&self, run: &Run) -> Option<Excuse> {
+        let applies = |fault: &Disruption| {
+            fault.effect != Effect::Transition
+                && fault.overlaps(self.began, self.ended)
+                && self.is_on_path(run, fault)
+        };
+        disruptions::all(run).into_iter().find(applies).map(|fault| fault.excuse)
+    }
+
+    /// Returns the excuse of a client that tries only one node, if that node had closed its ports.
+    pub(super) fn closed_entry(&self, run: &Run) -> Option<Excuse> {
+        let entry = self.entry.filter(|_| run.case.shape.nodes > 1)?;
+        let is_open = |node: &Instance| {
+            let period = serving_period(node, run.case.shape.drain_delay.0);
+            node.member == entry
+                && !node.foreign
+                && period.start <= self.began
+                && self.answered < period.end
+        };
+        Excuse::Unserved.when(!run.instances.of(Role::Node).any(is_open))
+    }
+
+    /// Iterates over the nodes and agents on the path that were shutting down during the request.
+    pub(super) fn draining<'a>(&'a self, run: &'a Run) -> impl Iterator<Item = &'a Instance> {
+        run.instances.of(Role::Node).chain(run.instances.of(Role::Agent)).filter(|instance| {
+            instance.stop_requested.is_some_and(|stop| stop <= self.ended)
+                && instance.ran_within(self.began, self.ended)
+                && self.uses_host(run, instance.member, self.began)
+        })
+    }
+
+    /// Returns the number of replicas whose service did not run for the whole request.
+    pub(super) fn dead_services(&self, run: &Run) -> usize {
+        let is_up = |replica: usize| {
+            run.instances.of(Role::Service).any(|service| {
+                let period = serving_period(service, Duration::ZERO);
+                service.member.at == replica
+                    && period.start <= self.began
+                    && self.answered < period.end
+            })
+        };
+        self.replicas.iter().filter(|replica| !is_up(**replica)).count()
+    }
+
+    /// Returns an excuse if the request needed a process that was not running, or not yet ready.
+    fn lack_of_processes(&self, run: &Run) -> Option<Excuse> {
+        let shape = &run.case.shape;
+        let lacks = |periods| {
+            gaps(periods).iter().any(|gap| gap.start <= self.answered && self.began < gap.end)
+        };
+        let lifetime = |instance: &Instance| instance.started..instance.ended.unwrap_or(NEVER);
+        if lacks(self.replica_periods(run, Duration::ZERO))
+            || lacks(nodes_for_agents(run).map(lifetime).collect())
+            || shape.balancer && lacks(run.instances.of(Role::Balancer).map(lifetime).collect())
+        {
+            return Some(Excuse::Unserved);
+        }
+        if lacks(node_periods(run, Duration::ZERO)) {
+            return Some(Excuse::Known(KnownFailure::LastNodeDraining));
+        }
+        // Without a load balancer, a client can reach a node that is not ready.
+        let is_joining = |node: &Instance| {
+            Some(node.member) == self.entry
+                && node.started <= self.answered
+                && self.began < node.started + run.startup_time(Role::Node)
+        };
+        if lacks(self.replica_periods(run, run.startup_time(Role::Agent)))
+            || lacks(node_periods(run, run.startup_time(Role::Node)))
+            || !shape.balancer && run.instances.of(Role::Node).any(is_joining)
+        {
+            return Some(Excuse::Starting);
+        }
+        let is_overdue = |instance: &Instance| {
+            instance
+                .stop_requested
+                .is_some_and(|stop| stop + shape.grace_period.0 <= self.ended + TRANSIT)
+        };
+        if self.draining(run).any(is_overdue) {
+            return Some(Excuse::GracePeriod);
+        }
+        // An agent opens one extra tunnel while its others carry large bodies.
+        let tunnels = shape.tunnels.min(shape.nodes) + 1;
+        Excuse::RetryLimit.when(self.dead_services(run) * tunnels > REFUSALS_MAX)
+    }
+
+    /// Returns the disruptions that can have failed the request.
+    fn causes(&self, run: &Run) -> Vec<Disruption> {
+        let mut all = disruptions::all(run);
+        all.retain(|disruption| {
+            disruption.from <= self.ended && disruption.excuse != Excuse::LostState
+        });
+        let helps_to_reconnect = |host: Member| {
+            matches!(host.role, Role::Node | Role::Balancer) || self.is_replica(host, Role::Agent)
+        };
+        let related: Vec<_> =
+            all.iter().filter(|other| other.is_among(helps_to_reconnect)).collect();
+        // Returns the end of the recovery, which each related disruption can delay.
+        let recovery = |from: Instant, mut until: Instant| {
+            for other in &related {
+                if other.from <= disruptions::recovered(from, until)
+                    && other.effect != Effect::Transition
+                {
+                    until = until.max(other.until);
+                }
+            }
+            disruptions::recovered(from, until)
+        };
+        let hinders_transition = |fault: &Disruption| {
+            related.iter().any(|other| {
+                other.effect == Effect::Transition
+                    && fault.overlaps(other.from, other.until)
+                    && self.is_on_path(run, other)
+            })
+        };
+        let mut causes = Vec::new();
+        for fault in all.iter().filter(|fault| fault.effect != Effect::Transition) {
+            let breaks = || fault.effect == Effect::Breaks && self.is_on_path(run, fault);
+            let applies = if fault.is_among(helps_to_reconnect) {
+                self.began < recovery(fault.from, fault.until)
+                    && (breaks() || hinders_transition(fault))
+            } else {
+                self.began < fault.recovered() && breaks()
+            };
+            if applies {
+                causes.push(fault.clone());
+            }
+        }
+        // Agents back off while no node accepts them.
+        for gap in gaps(node_periods(run, run.startup_time(Role::Node))) {
+            if Instant::ZERO < gap.start
+                && gap.end <= self.began
+                && self.began < recovery(gap.start, gap.end)
+            {
+                causes.push(Disruption {
+                    scope: disruptions::Scope::Host(self.client),
+                    effect: Effect::Breaks,
+                    excuse: Excuse::Starting,
+                    from: gap.start,
+                    until: gap.end,
+                });
+            }
+        }
+        causes
+    }
+
+    fn is_on_path(&self, run: &Run, disruption: &Disruption) -> bool {
+        let uses = |host| self.uses_host(run, host, disruption.from.min(self.began));
+        disruption.affects(uses, |one, other| {
+            let is_hop = match (one.role, other.role) {
+                (Role::Client | Role::Operator, Role::Node) => self.is_entry(other),
+                (Role::Node, Role::Node) => {
+                    one != other && (self.is_entry(one) || has_splices(run))
+                }
+                (Role::Agent, Role::Service) => one.at == other.at,
+                // A client reaches its forwarder by loopback.
+                (Role::Client, Role::Client)
+                | (Role::Agent, Role::Node)
+                | (Role::Client | Role::Agent | Role::Node, Role::Balancer) => true,
+                _ => false,
+            };
+            is_hop && uses(one) && uses(other)
+        })
+    }
+
+    /// Returns whether a host was on a possible path at any time from `since` to the request's end.
+    fn uses_host(&self, run: &Run, host: Member, since: Instant) -> bool {
+        match host.role {
+            Role::Node => {
+                let has_tunnel =
+                    |agent: &usize| run.tunnel_history.connects(*agent, host, since, self.ended);
+                self.is_entry(host) || has_splices(run) || self.replicas.iter().any(has_tunnel)
+            }
+            Role::Agent | Role::Service => self.is_replica(host, host.role),
+            Role::Balancer => true,
+            Role::Client | Role::Operator | Role::Ca => host == self.client,
+        }
+    }
+
+    fn is_entry(&self, node: Member) -> bool {
+        self.entry.is_none_or(|entry| entry == node)
+    }
+
+    fn is_replica(&self, host: Member, role: Role) -> bool {
+        host.role == role && self.replicas.contains(&host.at)
+    }
+
+    /// Returns the periods in which an agent had run for `startup`, and its service was running.
+    fn replica_periods(&self, run: &Run, startup: Duration) -> Vec<Range<Instant>> {
+        let mut periods = Vec::new();
+        for agent in
+            run.instances.of(Role::Agent).filter(|agent| self.is_replica(agent.member, Role::Agent))
+        {
+            let own = serving_period(agent, Duration::ZERO);
+            for service in run
+                .instances
+                .of(Role::Service)
+                .filter(|service| service.member.at == agent.member.at)
+            {
+                let other = serving_period(service, Duration::ZERO);
+                periods.push((own.start + startup).max(other.start)..own.end.min(other.end));
+            }
+        }
+        periods
+    }
+}
+
+/// Returns the indexes of the agents that serve an endpoint of the load.
+pub(super) fn replicas_of(run: &Run, endpoint: usize) -> Vec<usize> {
+    let shape = &run.case.shape;
+    // The other agents of a private endpoint are on standby.
+    if shape.is_private(endpoint) {
+        return vec![endpoint];
+    }
+    (endpoint..shape.agents).step_by(shape.endpoints).collect()
+}
+
+/// Returns whether the load can cause shortcuts, which any node can splice.
+fn has_splices(run: &Run) -> bool {
+    (1..=run.case.load.requests).contains(&run.case.shape.shortcut_requests.into())
+}
+
+fn nodes_for_agents(run: &Run) -> impl Iterator<Item = &Instance> {
+    run.instances
+        .of(Role::Node)
+        .filter(|node| !node.foreign && run.case.shape.takes_agents(node.member))
+}
+
+/// Returns the periods in which a node had run for `startup`, and had to accept new requests.
+fn node_periods(run: &Run, startup: Duration) -> Vec<Range<Instant>> {
+    let shape = &run.case.shape;
+    // A load balancer avoids a node from the start of its shutdown.
+    let delay = if shape.balancer { Duration::ZERO } else { shape.drain_delay.0 };
+    let periods = nodes_for_agents(run).map(|node| serving_period(node, delay));
+    periods.map(|period| period.start + startup..period.end).collect()
+}
+
+/// Returns the period from the start of a process until `drain_delay` into its shutdown.
+fn serving_period(instance: &Instance, drain_delay: Duration) -> Range<Instant> {
+    let closed = instance.stop_requested.map_or(NEVER, |stop| stop + drain_delay);
+    instance.started..closed.min(instance.ended.unwrap_or(NEVER))
+}
+
+/// Returns the times that no period covers.
+fn gaps(mut periods: Vec<Range<Instant>>) -> Vec<Range<Instant>> {
+    periods.retain(|period| !period.is_empty());
+    periods.sort_by_key(|period| period.start);
+    let mut gaps = Vec::new();
+    let mut covered = Instant::ZERO;
+    for period in periods.into_iter().chain([NEVER..NEVER]) {
+        if covered < period.start {
+            gaps.push(covered..period.start);
+        }
+        covered = covered.max(period.end);
+    }
+    gaps
+}
+
+const NEVER: Instant = Instant::from_nanos(u64::MAX);
+/// The time within which a node could stop using a silent agent.
+const AVOIDANCE: Duration = Duration::from_secs(2);
+/// The number of refusals after which a node still retries a call (`spec/errors.md`).
+const REFUSALS_MAX: usize = 3;

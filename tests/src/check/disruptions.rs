@@ -1,0 +1,246 @@
+//! Where and when a run was disrupted, and how long Pico may take to recover.
+
+use super::Excuse;
+use crate::case::{Case, Chance, Fault, Member, Role, Span, Traffic};
+use crate::run::{Instance, Run};
+use core::ops::Range;
+use core::time::Duration;
+use pico_core::Instant;
+use std::rc::Rc;
+
+/// A fault, a start or a shutdown, reduced to its place and time.
+#[derive(Clone, Debug)]
+pub(crate) struct Disruption {
+    pub(super) scope: Scope,
+    pub(super) effect: Effect,
+    pub(super) excuse: Excuse,
+    pub(super) from: Instant,
+    pub(super) until: Instant,
+}
+
+/// The hosts or links that a disruption affects.
+#[derive(Clone, Debug)]
+pub(super) enum Scope {
+    Host(Member),
+    /// The links between two groups of hosts.
+    Links(Rc<[Member]>, Rc<[Member]>),
+}
+
+/// What a disruption can do to the requests that depend on its hosts or links.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Effect {
+    /// Requests can fail.
+    Breaks,
+    /// Requests must succeed, but recovery from another disruption can take longer.
+    DelaysRecovery,
+    /// A process starts or shuts down. Requests must succeed, but they now also depend on the hosts
+    /// that are needed to join the cluster or to move a tunnel.
+    Transition,
+}
+
+impl Disruption {
+    /// Returns when the disruption stops being an excuse, unless another one delays the recovery.
+    pub(super) fn recovered(&self) -> Instant {
+        match (&self.scope, self.effect) {
+            (_, Effect::Transition) => self.until,
+            // Nobody has to reconnect, so only the requests that are on their way are affected.
+            (Scope::Host(Member { role: Role::Service | Role::Client, .. }), _) => {
+                self.until + TRANSIT
+            }
+            _ => recovered(self.from, self.until),
+        }
+    }
+
+    /// Returns whether the disruption or the recovery from it overlaps a period.
+    pub(super) fn overlaps(&self, from: Instant, until: Instant) -> bool {
+        self.from <= until && from <= self.recovered()
+    }
+
+    /// Returns whether the disruption affects a host or a link that the predicates select.
+    pub(super) fn affects(
+        &self,
+        host: impl Fn(Member) -> bool,
+        link: impl Fn(Member, Member) -> bool,
+    ) -> bool {
+        match &self.scope {
+            Scope::Host(member) => host(*member),
+            Scope::Links(ones, others) => ones
+                .iter()
+                .any(|one| others.iter().any(|other| link(*one, *other) || link(*other, *one))),
+        }
+    }
+
+    /// Returns whether the disruption affects one of some hosts, or a link between two of them.
+    pub(super) fn is_among(&self, includes: impl Fn(Member) -> bool) -> bool {
+        self.affects(&includes, |one, other| one != other && includes(one) && includes(other))
+    }
+}
+
+/// Returns when Pico must have recovered from an outage. TCP and reconnecting agents back off
+/// exponentially, so the time grows with the length of the outage.
+pub(super) fn recovered(from: Instant, until: Instant) -> Instant {
+    until + (RECOVERY_MIN + until.since(from) * 3).min(RECOVERY_MAX)
+}
+
+/// Returns all disruptions that are known so far, ordered by their start.
+pub(super) fn all(run: &Run) -> Vec<Disruption> {
+    let mut all = run.scheduled_disruptions.get_or_init(|| scheduled(run)).clone();
+    for role in [Role::Node, Role::Balancer, Role::Agent, Role::Service] {
+        for instance in run.instances.of(role) {
+            add_lifecycle(run, instance, &mut all);
+        }
+    }
+    for incident in run.world.net().incidents() {
+        let [one, other] = incident.hosts.map(|host| Rc::from([host]));
+        all.push(Disruption {
+            scope: Scope::Links(one, other),
+            effect: Effect::Breaks,
+            excuse: Excuse::Network,
+            from: incident.at,
+            until: end_of(&run.case, incident.at, incident.silence.unwrap_or(DETECTION)),
+        });
+    }
+    all.sort_by_key(|disruption| disruption.from);
+    all
+}
+
+/// Returns the excuse of a disruption of some hosts, or of the links between them, in a period.
+/// Disruptions with one of the `tolerated` excuses do not count.
+pub(crate) fn among_except(
+    run: &Run,
+    includes: impl Fn(Member) -> bool,
+    period: Range<Instant>,
+    tolerated: &[Excuse],
+) -> Option<Excuse> {
+    let applies = |disruption: &Disruption| {
+        !tolerated.contains(&disruption.excuse)
+            && disruption.overlaps(period.start, period.end)
+            && disruption.is_among(&includes)
+    };
+    all(run).into_iter().find(applies).map(|disruption| disruption.excuse)
+}
+
+/// Returns whether a node's date was so wrong in a period that valid tokens could be rejected.
+pub(super) fn wrong_date(run: &Run, from: Instant, until: Instant) -> Option<Excuse> {
+    Excuse::WrongDate.when(all(run).iter().any(|disruption| {
+        disruption.excuse == Excuse::WrongDate
+            && disruption.is_among(|host| host.role == Role::Node)
+            && disruption.overlaps(from, until)
+    }))
+}
+
+/// Adds the start, the shutdown and the exit of a process.
+fn add_lifecycle(run: &Run, instance: &Instance, all: &mut Vec<Disruption>) {
+    let role = instance.member.role;
+    let mut add = |effect, excuse, from, until| {
+        all.push(Disruption { scope: Scope::Host(instance.member), effect, excuse, from, until });
+    };
+    if role != Role::Service {
+        let ready = instance.started + run.startup_time(role);
+        add(Effect::Transition, Excuse::Starting, instance.started, ready);
+    }
+    if let Some(stop) = instance.stop_requested.filter(|_| role == Role::Node) {
+        let moved = instance.ended.unwrap_or(run.world.now());
+        add(Effect::Transition, Excuse::Converging, stop, moved);
+    }
+    let Some(ended) = instance.ended else { return };
+    if instance.has_drained {
+        return;
+    }
+    // Peers notice a crash by its resets, unless those are lost.
+    let is_silent = instance.has_lost_power || run.has_loss(ended);
+    let silence = if is_silent { DETECTION } else { Duration::ZERO };
+    add(Effect::Breaks, Excuse::Crash, ended, end_of(&run.case, ended, silence));
+}
+
+/// Returns the disruptions whose times the case determines.
+fn scheduled(run: &Run) -> Vec<Disruption> {
+    let case = &run.case;
+    let select = |who: &str| -> Rc<[Member]> {
+        case.shape.hosts().into_iter().filter(|host| case.shape.selects(who, *host)).collect()
+    };
+    let mut all = Vec::new();
+    if case.link.loss > LIGHT_LOSS {
+        all.push(Disruption {
+            scope: Scope::Links(select("all"), select("all")),
+            effect: Effect::Breaks,
+            excuse: Excuse::Network,
+            from: Instant::ZERO,
+            until: Instant::ZERO + case.heal.0,
+        });
+    }
+    for fault in &case.faults {
+        let Some((effect, excuse)) = classify(case, fault) else { continue };
+        let from = Instant::ZERO + fault.at().unwrap_or_default().0;
+        let mut until = end_of(case, from, fault.lasts().or(fault.back()).unwrap_or(case.heal).0);
+        if excuse == Excuse::InvalidToken {
+            until = until + run.reinstatement_delay();
+        }
+        if let Fault::Cut { from: ones, to: others, .. }
+        | Fault::Weather { from: ones, to: others, .. } = fault
+        {
+            let scope = Scope::Links(select(ones), select(others));
+            all.push(Disruption { scope, effect, excuse, from, until });
+            continue;
+        }
+        for host in select(&fault.names().join(",")).iter() {
+            // A client resolves the name and verifies the certificate for each connection.
+            let effect = if host.role == Role::Client { Effect::Breaks } else { effect };
+            all.push(Disruption { scope: Scope::Host(*host), effect, excuse, from, until });
+        }
+    }
+    all
+}
+
+/// Returns the effect of a fault during its scheduled time.
+fn classify(case: &Case, fault: &Fault) -> Option<(Effect, Excuse)> {
+    let breaks_if = |breaks| if breaks { Effect::Breaks } else { Effect::DelaysRecovery };
+    let is_long = fault.lasts() >= Some(TOLERATED);
+    Some(match fault {
+        Fault::Pause { .. } => (breaks_if(is_long), Excuse::Frozen),
+        Fault::Slow { times, .. } => (breaks_if(is_long && *times > 30), Excuse::Frozen),
+        Fault::Cut { only, .. } => (breaks_if(is_long && *only != Traffic::Datagrams), Excuse::Network),
+        Fault::Weather { .. } => (breaks_if(is_long), Excuse::Network),
+        Fault::Names { .. } | Fault::Recycled { .. } => (Effect::DelaysRecovery, Excuse::Network),
+        Fault::Sick { .. } => (Effect::Breaks, Excuse::SickService),
+        Fault::Revoke { .. } => (Effect::Breaks, Excuse::InvalidToken),
+        Fault::Namesake { .. } => (Effect::Breaks, Excuse::Crash),
+        Fault::Disk { .. } => (Effect::DelaysRecovery, Excuse::LostState),
+        Fault::WrongDate { by, .. } if *by > Span::secs(30) => {
+            (breaks_if(!case.shape.token_lifetime.0.is_zero()), Excuse::WrongDate)
+        }
+        // The records of processes and of the network have the actual times of these.
+        Fault::Crash { .. }
+        | Fault::PowerLoss { .. }
+        | Fault::Stop { .. }
+        | Fault::Turnover { .. }
+        | Fault::Reset { .. }
+        | Fault::Stall { .. }
+        | Fault::Refuse { .. }
+        | Fault::Blackhole { .. }
+        // These excuse nothing.
+        | Fault::WrongDate { .. }
+        | Fault::Overload { .. }
+        | Fault::Drift { .. }
+        | Fault::ClockBack { .. }
+        | Fault::Renewal { .. }
+        | Fault::Intruder { .. }
+        | Fault::Churn { .. } => return None,
+    })
+}
+
+/// Returns the end of a fault. No fault lasts beyond `heal`.
+fn end_of(case: &Case, from: Instant, lasts: Duration) -> Instant {
+    (from + lasts).min(Instant::ZERO + case.heal.0).max(from)
+}
+
+/// The highest packet loss under which requests must succeed.
+const LIGHT_LOSS: Chance = Chance::percent(5);
+/// A pause or network fault that is shorter than this must only delay requests.
+const TOLERATED: Span = Span::millis(500);
+/// The time in which a silent peer is detected: two heartbeat intervals.
+const DETECTION: Duration = Duration::from_secs(20);
+/// The time in which a request reaches its service.
+pub(super) const TRANSIT: Duration = Duration::from_secs(1);
+const RECOVERY_MIN: Duration = Duration::from_secs(5);
+const RECOVERY_MAX: Duration = Duration::from_secs(30);

@@ -1,0 +1,102 @@
+//! What the invariants require of the HTTP requests of the load.
+
+use super::dependencies::{Dependencies, replicas_of};
+use super::{Cursor, Excuse, InvariantChecker, Violation};
+use crate::actors::{Client, Outcome, Plan, Record};
+use crate::case::{Kind, Role};
+use crate::explain::describe;
+use crate::kernel::MachineId;
+use crate::run::Run;
+use pico_core::Limits;
+use std::rc::Rc;
+
+/// A request that has ended.
+pub(super) struct FinishedRequest<'a> {
+    pub(super) machine: MachineId,
+    pub(super) record: &'a Record,
+    pub(super) plan: Rc<Plan>,
+    pub(super) dependencies: Dependencies,
+}
+
+impl Cursor {
+    /// Returns the requests that have ended since the last call.
+    pub(super) fn requests<'a>(&mut self, run: &'a Run) -> Vec<FinishedRequest<'a>> {
+        let mut requests = Vec::new();
+        for client in run.instances.of(Role::Client) {
+            let machine = client.machines[0];
+            for record in self.of(machine, run.world.host::<Client>(machine).records()) {
+                let plan = run.work.plan(record.id);
+                let dependencies = Dependencies {
+                    client: client.member,
+                    entry: run.peer(machine, record.conn),
+                    replicas: replicas_of(run, plan.endpoint),
+                    began: record.began,
+                    answered: record.head.unwrap_or(record.ended),
+                    ended: record.ended,
+                };
+                requests.push(FinishedRequest { machine, record, plan, dependencies });
+            }
+        }
+        requests
+    }
+}
+
+impl FinishedRequest<'_> {
+    /// Returns whether the request got neither its response nor a refusal that a rule requires.
+    pub(super) fn has_failed(&self, run: &Run) -> bool {
+        match self.record.outcome {
+            Outcome::Complete { .. } | Outcome::Aborted => false,
+            Outcome::Error { .. } => !run.may_be_denied(&run.visit(self.record)),
+            Outcome::Broken { .. }
+            | Outcome::Unreachable
+            | Outcome::Silence
+            | Outcome::Wrong(_) => true,
+        }
+    }
+
+    /// Returns why the request may fail, or `None` if it must succeed.
+    pub(super) fn excuse(&self, run: &Run) -> Option<Excuse> {
+        let Self { record, plan, .. } = self;
+        let is_planned =
+            plan.is_failed() || plan.is(Kind::Unauthorized) || record.outcome == Outcome::Aborted;
+        if is_planned || self.follows_failure(run) {
+            return Some(Excuse::PlannedFailure);
+        }
+        if let Some(excuse) = self.dependencies.excuse(run) {
+            return Some(excuse);
+        }
+        let visit = run.visit(record);
+        let is_slow = record.ended.since(record.began) >= Limits::default().half_close_timeout;
+        let has_lost_race = record.outcome == Outcome::Broken { begun: false, reused: true }
+            && self.dependencies.draining(run).any(|instance| instance.member.role == Role::Node);
+        Excuse::HalfClosed
+            .when(plan.is_half_closed() && is_slow)
+            .or(Excuse::IdleConnection.when(has_lost_race))
+            .or(Excuse::Quota.when(run.may_be_over_quota(&visit)))
+            .or(Excuse::AccessChanged.when(run.has_access_changed(&visit, record.ended)))
+    }
+
+    /// Returns why the request may be delayed by more than a second.
+    pub(super) fn delay_excuse(&self, run: &Run) -> Option<Excuse> {
+        let is_slow = !run.case.link.is_fast() || run.has_loss(self.record.began);
+        Excuse::SlowLink.when(is_slow).or_else(|| self.dependencies.delay_excuse(run))
+    }
+
+    /// Reports the request's outcome as a violation of a checker's invariant.
+    pub(super) fn violation(&self, checker: &impl InvariantChecker, run: &Run) -> Violation {
+        let Self { record, plan, dependencies, .. } = self;
+        let violation = checker.violation(run, describe::verdict(record, plan));
+        let violation =
+            violation.seen(format_args!("{record:?}, {dependencies:?}, planned as {plan:?}"));
+        violation.of_request(record.id).at(record.ended).by(self.machine)
+    }
+
+    /// Returns whether the request was pipelined after one that failed, which can close the
+    /// connection.
+    fn follows_failure(&self, run: &Run) -> bool {
+        let Some(id) = self.record.behind else { return false };
+        let records = run.world.host::<Client>(self.machine).records();
+        let earlier = records.iter().rfind(|record| record.id == id);
+        earlier.is_some_and(|record| !matches!(record.outcome, Outcome::Complete { .. }))
+    }
+}
