@@ -1,6 +1,7 @@
 //! The login settings of simulated nodes, and a provider that keeps no state.
 //!
-//! The endpoints with login have no agents, so an admitted request gets `no_upstream`.
+//! The endpoints with login have agents only in a case with `init`. Otherwise an admitted request
+//! gets `no_upstream`.
 
 use core::time::Duration;
 use data_encoding::BASE64URL_NOPAD;

@@ -44,6 +44,7 @@ struct Search<F> {
 impl<F: FnMut(&Case) -> bool> Search<F> {
     /// Adopts `smaller` as the current case if it also fails. Returns whether it was adopted.
     fn try_candidate(&mut self, mut smaller: Case) -> bool {
+        smaller.shape.apply_init();
         let shape = smaller.shape.clone();
         smaller
             .faults
@@ -129,6 +130,10 @@ impl<F: FnMut(&Case) -> bool> Search<F> {
             |case, value| case.shape.workers = u16::try_from(value).unwrap_or(1),
             |case| usize::from(case.shape.workers),
         );
+        self.try_candidate(self.with(|case| case.shape.tenants = false));
+        self.try_candidate(self.with(|case| case.shape.login = false));
+        self.try_candidate(self.with(|case| case.shape.node_added_at = Span::default()));
+        self.try_candidate(self.with(|case| case.shape.init &= case.shape.tenants));
         self.try_candidate(self.with(|case| case.shape.balancer = false));
         self.try_candidate(self.with(|case| case.shape.disk = false));
         self.try_candidate(self.with(|case| case.shape.history = false));

@@ -3,7 +3,7 @@
 use super::record::ActorClock;
 use super::wire::{Event, Head, Reader};
 use crate::draw::Draw as _;
-use crate::login::{self, DOMAIN, SITES, USERS};
+use crate::login::{self, SITES, USERS};
 use core::net::SocketAddr;
 use core::time::Duration;
 use pico_core::host::{Action, App, Event as Socket, Input, Io, Raw, Transport};
@@ -18,6 +18,8 @@ pub struct Browsers {
     /// The proxy port of each node.
     nodes: Vec<SocketAddr>,
     transport: Transport,
+    /// The domain of the public URL.
+    domain: &'static str,
     /// When to stop, on the actor's clock.
     until: Instant,
     /// The browsers that have a session, each with the time at which it arrived.
@@ -59,6 +61,8 @@ pub enum Step {
 pub struct PageLoad {
     /// The browser, as it was before the response.
     pub browser: Browser,
+    /// The index of the node that responded.
+    pub node: usize,
     /// What the request was for.
     pub step: Step,
     /// When the request started, in simulation time.
@@ -75,6 +79,7 @@ pub struct PageLoad {
 pub struct Connection {
     /// The request, until its response has ended.
     request: Option<(Browser, Step, Instant)>,
+    node: usize,
     reader: Reader,
     head: Option<Head>,
 }
@@ -85,6 +90,7 @@ impl Browsers {
         actor_clock: ActorClock,
         seed: &Seed,
         (nodes, transport): (Vec<SocketAddr>, Transport),
+        domain: &'static str,
         lasts: Duration,
     ) -> Self {
         let mut io = Io::default();
@@ -95,6 +101,7 @@ impl Browsers {
             rng,
             nodes,
             transport,
+            domain,
             until,
             sessions: Vec::new(),
             loads: Vec::new(),
@@ -124,10 +131,10 @@ impl Browsers {
     }
 
     fn send(&mut self, browser: Browser, step: Step, target: &str) {
-        let site = |index: usize| format!("{}.{DOMAIN}", SITES[index].0);
+        let site = |index: usize| format!("{}.{}", SITES[index].0, self.domain);
         let (host, mode, cookies) = match step {
             Step::Start | Step::Finish => (site(browser.site), "navigate", &*browser.cookies),
-            Step::Callback => (DOMAIN.into(), "navigate", "theme=dark"),
+            Step::Callback => (self.domain.into(), "navigate", "theme=dark"),
             Step::StolenTicket => (site(browser.site), "navigate", OTHER_BINDING),
             Step::Fetch(index, _) => (site(index), "cors", &*browser.cookies),
         };
@@ -135,9 +142,10 @@ impl Browsers {
         let (now, mut outbox) = (self.io.clock.now(), Outbox::new());
         outbox.put(format!("GET {target} HTTP/1.1\r\n{headers}\r\n\r\n").as_bytes());
         let request = Some((browser, step, self.actor_clock.read(now)));
-        let connection = Connection { request, reader: Reader::responses(), head: None };
+        let node = self.rng.index(self.nodes.len());
+        let connection = Connection { request, node, reader: Reader::responses(), head: None };
         let conn = self.io.reserve(Raw::new(outbox), connection);
-        let to = *self.rng.pick(&self.nodes);
+        let to = self.nodes[node];
         self.io.actions.push_back(Action::Dial { conn, to, wire: self.transport });
         self.io.timers.set(Some(conn), now + GIVE_UP);
     }
@@ -151,11 +159,12 @@ impl Browsers {
                 Event::Body(_) => {}
                 Event::Bad(why) => panic!("a node sent an invalid response: {why}"),
                 Event::End(_) => {
+                    let node = connection.node;
                     let ended = connection.request.take().zip(connection.head.take());
                     self.finish(conn);
                     self.io.timers.set(Some(conn), self.io.clock.now() + LINGER);
                     if let Some((request, head)) = ended {
-                        self.follow(request, &head);
+                        self.follow(request, node, &head);
                     }
                     return;
                 }
@@ -164,13 +173,19 @@ impl Browsers {
     }
 
     /// Records a response, and takes the next step of its login.
-    fn follow(&mut self, (mut browser, step, began): (Browser, Step, Instant), head: &Head) {
+    fn follow(
+        &mut self,
+        (mut browser, step, began): (Browser, Step, Instant),
+        node: usize,
+        head: &Head,
+    ) {
         let ended = self.actor_clock.read(self.io.clock.now());
         let cookie = head.field("set-cookie").and_then(|line| line.split(';').next());
         let has_session = cookie.is_some_and(|it| it.starts_with("__Host-pico-session="));
         let status = head.status;
         self.loads.push(PageLoad {
             browser: browser.clone(),
+            node,
             step,
             began,
             ended,
@@ -189,7 +204,7 @@ impl Browsers {
                 );
             }
             Step::Callback => {
-                let origin = format!("https://{}.{DOMAIN}", SITES[browser.site].0);
+                let origin = format!("https://{}.{}", SITES[browser.site].0, self.domain);
                 let target = location.strip_prefix(&origin).expect("the redirect is to the site");
                 // A node whose clock is far ahead sends the browser back to its page.
                 if target != "/page" {

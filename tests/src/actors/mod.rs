@@ -21,7 +21,9 @@ mod pace;
 mod plan;
 mod record;
 mod service;
+mod site_service;
 pub mod tcp;
+mod visitor;
 pub mod wire;
 mod workload;
 
@@ -33,4 +35,6 @@ pub use pace::Pace;
 pub use plan::{Abort, AfterResponse, Body, Plan};
 pub use record::{ActorClock, Arrival, End, Outcome, Record, ServiceId, Stray};
 pub use service::{Defect, HEALTH_PATH, SICK, Service};
+pub use site_service::{SiteArrival, SiteService};
+pub use visitor::{VisitOrder, VisitRecord, Visitor};
 pub use workload::{ClientConfig, Target, Workload};

@@ -46,7 +46,7 @@ impl Shape {
     /// invariants of the other features expect.
     pub fn has_login(&self) -> bool {
         let has_others = self.gossip_only || self.tcp || self.acme || self.tenants;
-        self.login && self.operator && !has_others && !self.limits_clients()
+        self.login && (self.init || self.operator && !has_others && !self.limits_clients())
     }
 
     /// Returns whether the proxy port requires the PROXY protocol. Only TCP clients send the header,

@@ -137,6 +137,12 @@ impl Case {
         if shape.quota_limits().count() < shape.quotas.len() {
             return Err("shape.quotas has an unknown key; spec/access.md lists the keys".into());
         }
+        if let Some(key) = shape.conflict_with_init() {
+            return Err(format!("shape.init cannot be combined with shape.{key}"));
+        }
+        if shape.node_added_at > self.heal {
+            return Err("shape.node-added-at must not be later than heal".into());
+        }
         if shape.acme && shape.nodes > 1 && !shape.keys {
             return Err("shape.acme requires shape.keys in a cluster".into());
         }

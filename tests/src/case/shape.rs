@@ -14,6 +14,12 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct Shape {
     /// The number of nodes.
     pub nodes: usize,
+    /// When the last node is added to a running cluster, with an empty disk. With 0, it starts with
+    /// the other nodes.
+    pub node_added_at: Span,
+    /// Whether the nodes run the configuration that `pico init` writes, with users who publish
+    /// [sites](crate::sites). This sets `tls`, `keys`, `disk`, `history`, `acme` and `operator`.
+    pub init: bool,
     /// The number of workers per node.
     pub workers: u16,
     /// The number of agents. Each agent has its own service.
@@ -88,12 +94,12 @@ pub struct Shape {
     /// Whether the operator also sends cluster-wide queries, and each of them once more at rest.
     pub cluster_queries: bool,
     /// Whether a vendor's backend changes tenants and their objects until `heal`. This has no effect
-    /// without `operator` and tokens, or in a cluster without `keys`.
+    /// without `operator` and either tokens or `init`, or in a cluster without `keys`.
     pub tenants: bool,
     /// Whether, with `tenants`, further tenants get and use public ports.
     pub public_ports: bool,
-    /// Whether browsers log in to endpoints of their own. This has no effect without `operator`, or
-    /// with `tcp`, `acme`, `tenants` or quotas on clients.
+    /// Whether browsers log in to endpoints of their own. Without `init`, this has no effect
+    /// without `operator`, or with `tcp`, `acme`, `tenants` or quotas on clients.
     pub login: bool,
     /// How long the load balancer keeps sending connections to a node that has left.
     pub retires_late: Span,
@@ -144,6 +150,8 @@ impl Default for Shape {
     fn default() -> Self {
         Self {
             nodes: 1,
+            node_added_at: Span::default(),
+            init: false,
             workers: 2,
             agents: 3,
             tunnels: 2,
@@ -286,6 +294,12 @@ impl Shape {
     /// Returns whether the given host is a node that accepts agent connections.
     pub fn takes_agents(&self, member: Member) -> bool {
         member.role == Role::Node && member.at < self.nodes.saturating_sub(self.client_only_nodes)
+    }
+
+    /// Returns the node that is added later, if there is one.
+    pub fn added_node(&self) -> Option<Member> {
+        let is_added = self.nodes > 1 && !self.node_added_at.0.is_zero();
+        is_added.then(|| Member { role: Role::Node, at: self.nodes - 1 })
     }
 
     /// Returns the zone of a host.

@@ -71,6 +71,8 @@ fn is_clean(run: &Run, request: &FinishedRequest<'_>) -> bool {
                 || is_disrupted()
         }
         Outcome::Unreachable => is_disrupted(),
+        // An HTTP/2 client keeps reconnecting to a load balancer without nodes.
+        Outcome::Silence if record.to.is_none() => is_disrupted(),
         // A client can time out only if Pico had no way to notify it.
         Outcome::Silence => {
             let mut conns = record.tried.iter().chain([&record.conn]);

@@ -132,7 +132,8 @@ fn check_truth(run: &Run, node: &Instance, query: &Query) -> Result<(), String> 
         "/status/traffic/endpoints" => {
             let served = list(&body["endpoints"]).filter(|row| row["upstreams"] != 0);
             expect("served endpoints", &served.map(|it| text(&it["endpoint"])).collect(), &online)?;
-            let mut rows = list(&body["endpoints"]);
+            let mut rows = list(&body["endpoints"])
+                .filter(|row| !run.administration.has_deleted_owner(text(&row["endpoint"])));
             rows.try_for_each(|row| check_requests(row, Some(text(&row["endpoint"]))))
         }
         "/status/failures" => {

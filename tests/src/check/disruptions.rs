@@ -207,7 +207,7 @@ fn classify(case: &Case, fault: &Fault) -> Option<(Effect, Excuse)> {
         Fault::Namesake { .. } => (Effect::Breaks, Excuse::Crash),
         Fault::Disk { .. } => (Effect::DelaysRecovery, Excuse::LostState),
         Fault::WrongDate { by, .. } if *by > Span::secs(30) => {
-            (breaks_if(!case.shape.token_lifetime.0.is_zero()), Excuse::WrongDate)
+            (breaks_if(case.shape.init || !case.shape.token_lifetime.0.is_zero()), Excuse::WrongDate)
         }
         // The records of processes and of the network have the actual times of these.
         Fault::Crash { .. }

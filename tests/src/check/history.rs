@@ -105,6 +105,7 @@ fn check_webhook(run: &Run, online: &BTreeSet<&str>) -> Result<(), String> {
         }
         last.insert(endpoint, attempt);
     }
+    last.retain(|endpoint, _| !run.administration.has_deleted_owner(endpoint.as_str()));
     for (endpoint, attempt) in last {
         let (id, is_online) = (&attempt.delivery.id, online.contains(endpoint.as_str()));
         let is_kept = run.instances.owner_of(attempt.machine).is_some_and(Instance::is_alive);

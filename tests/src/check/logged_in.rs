@@ -1,9 +1,13 @@
 //! Invariant 32: a session admits exactly its user, at its site, for its lifetime, on every node.
 
-use super::{Invariant, InvariantChecker, Violation};
+use super::dependencies::Dependencies;
+use super::{Excuse, Invariant, InvariantChecker, Violation};
 use crate::actors::{PageLoad, Step};
+use crate::case::{Member, Role};
 use crate::login::{LIFETIME, SITES, USERS};
 use crate::run::Run;
+use crate::sites::{Site, SiteAgent};
+use crate::sometimes;
 use core::time::Duration;
 
 /// Compares each response to a browser with the responses that are correct for its request.
@@ -25,9 +29,16 @@ impl InvariantChecker for Checker {
     fn check(&mut self, run: &Run) -> Result<(), Violation> {
         let loads = run.page_loads();
         for load in &loads[core::mem::replace(&mut self.checked, loads.len())..] {
-            run.verdicts.judge();
             // Two clocks can err in opposite directions, and each counts whole seconds.
-            if !is_correct(load, 2 * (run.clock_error() + Duration::from_secs(1))) {
+            let error = 2 * (run.clock_error() + Duration::from_secs(1));
+            sometimes!(LoginServed if load.status == 200);
+            let admitted = if run.case.shape.init { 200 } else { 502 };
+            let has_failed = matches!(load.status, 408 | 502..=504)
+                && load.status != admitted
+                && !load.has_session;
+            if run.verdicts.is_violation(has_failed, excuse(run, load))
+                || !(has_failed || is_correct(load, error, admitted))
+            {
                 let detail = format!("{:?} got the status {}", load.step, load.status);
                 return Err(self
                     .violation(run, detail)
@@ -39,13 +50,29 @@ impl InvariantChecker for Checker {
     }
 }
 
-fn is_correct(load: &PageLoad, error: Duration) -> bool {
-    let PageLoad { browser, step, began, ended, status, has_session } = load;
+/// Returns why a request may get an error instead of a decision.
+fn excuse(run: &Run, load: &PageLoad) -> Option<Excuse> {
+    // The simulated provider is sometimes unavailable.
+    if load.step == Step::Callback && load.status == 503 {
+        return Some(Excuse::PlannedFailure);
+    }
+    let dependencies = Dependencies {
+        client: Member { role: Role::Operator, at: 0 },
+        entry: Some(Member { role: Role::Node, at: load.node }),
+        replicas: SiteAgent::hosts_of(Site::Login(load.browser.site), &run.case.shape),
+        began: load.began,
+        answered: load.ended,
+        ended: load.ended,
+    };
+    dependencies.closed_entry(run).or_else(|| dependencies.excuse(run))
+}
+
+/// Returns whether a decision is correct. `admitted` is the status of an admitted request.
+fn is_correct(load: &PageLoad, error: Duration, admitted: u16) -> bool {
+    let PageLoad { browser, step, began, ended, status, has_session, .. } = load;
     // Tickets have the same lifetime as the sessions of a simulation.
     let may_have_expired = ended.since(browser.started) + error >= LIFETIME;
     match (*step, *status) {
-        // The provider or the node is unavailable, or the request was delayed on its way.
-        (_, 408 | 503) => !has_session,
         (Step::Start | Step::Callback | Step::StolenTicket, status) => {
             status == 302 && !has_session
         }
@@ -56,7 +83,7 @@ fn is_correct(load: &PageLoad, error: Duration) -> bool {
             let is_allowed = SITES[site].2.contains(&USERS[browser.user]);
             site == browser.site
                 && began.since(since) <= LIFETIME + error
-                && status == if is_allowed { 502 } else { 403 }
+                && status == if is_allowed { admitted } else { 403 }
         }
     }
 }

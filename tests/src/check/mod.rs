@@ -32,6 +32,7 @@ mod quiet;
 mod replicated;
 mod requests;
 mod rest;
+mod restricted;
 mod resumed;
 mod retried;
 mod returned;
@@ -43,6 +44,9 @@ mod told;
 pub(crate) mod truth;
 mod unharmed;
 mod verdicts;
+mod visited;
+mod visits;
+mod withdrawn;
 
 pub(crate) use disruptions::Disruption;
 pub use excuse::{Excuse, KnownFailure};
@@ -191,6 +195,9 @@ pub fn checkers() -> Vec<Box<dyn InvariantChecker>> {
         Box::<history::Checker>::default(),
         Box::<counted::Checker>::default(),
         Box::<logged_in::Checker>::default(),
+        Box::<visited::Checker>::default(),
+        Box::<restricted::Checker>::default(),
+        Box::<withdrawn::Checker>::default(),
     ]
 }
 

@@ -79,14 +79,18 @@ impl Run {
     /// Gives a node that starts now the case's rules, quotas and proxies.
     pub(super) fn configure_access(&self, member: Member, config: &mut NodeConfig) {
         let shape = &self.case.shape;
-        config.rules = Arc::new(rules::compile(&self.case, self.rules_version(member)));
+        config.rules = Arc::new(if shape.init {
+            self.administration.policy().load_endpoints_file(shape.has_login())
+        } else {
+            rules::compile(&self.case, self.rules_version(member))
+        });
         config.quotas = Quotas { most: shape.quota_limits().collect(), workers: shape.workers };
         if shape.proxy_protocol {
             let clients = shape.hosts().into_iter().filter(|host| host.role == Role::Client);
             config.trusted_proxies = clients.map(|client| client.ip().into()).collect();
         }
         if shape.has_login() {
-            config.public_url = crate::login::public_url();
+            config.public_url = config.public_url.take().or_else(crate::login::public_url);
             config.login = Some(Arc::new(crate::login::settings()));
         }
     }
@@ -100,7 +104,7 @@ impl Run {
         machines: &[MachineId],
     ) {
         let shape = &self.case.shape;
-        if !shape.has_rules() && shape.tcp_ways.is_empty() && !shape.proxy_protocol {
+        if !shape.init && !shape.has_rules() && shape.tcp_ways.is_empty() && !shape.proxy_protocol {
             return;
         }
         let (workers, is_udp) = (shape.workers, shape.udp);
@@ -187,8 +191,8 @@ impl Run {
         periods.map(|period| Rule::of(&self.case, period.version, visit.endpoint)).collect()
     }
 
-    /// Returns when a node must have applied rules that it was sent at the time `sent`.
-    fn applied_by(&self, node: Member, sent: Instant) -> Instant {
+    /// Returns when a host must have applied rules that it was sent at the time `sent`.
+    pub(super) fn applied_by(&self, node: Member, sent: Instant) -> Instant {
         let stalls = self.case.faults.iter().filter_map(|fault| {
             let (Fault::Pause { who, at: from, lasts } | Fault::Slow { who, at: from, lasts, .. }) =
                 fault

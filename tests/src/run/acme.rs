@@ -5,6 +5,7 @@ use crate::acme::{AcmeDriver, Ca, CaServer, DNS_PORT, FakeCrypto, HTTP_PORT, ORI
 use crate::case::{Member, Role};
 use crate::kernel::{Location, MachineId, ProcessId, START_UNIX_SECS};
 use crate::rules::{Rule, host_name};
+use crate::sites;
 use core::net::SocketAddr;
 use core::time::Duration;
 use pico_core::Seed;
@@ -103,7 +104,12 @@ impl Run {
             let rule = Rule::of(&self.case, version, index);
             (rule.has_domain && !rule.passthrough).then(|| host_name(endpoint, true))
         });
-        custom.chain(DOMAINS.map(String::from)).collect()
+        // A wildcard domain gets no certificate, because its owner has not delegated the challenge.
+        let registry = self.node(node).map(|node| &node.snapshot().registry);
+        let is_assigned =
+            registry.is_some_and(|registry| registry.domains.get(sites::DOMAIN).is_some());
+        let managed = is_assigned.then(|| sites::DOMAIN.to_owned());
+        custom.chain(managed).chain(DOMAINS.map(String::from)).collect()
     }
 }
 

@@ -8,6 +8,7 @@ use crate::actors::{
 };
 use crate::case::{Fault, Member, Role};
 use crate::kernel::{Location, MachineId, ProcessId};
+use crate::sites::Tenant;
 use core::net::SocketAddr;
 use core::ops::Range;
 use core::time::Duration;
@@ -46,11 +47,7 @@ impl Run {
     /// Sets up DNS, creates a process for every host, and starts all except the clients.
     pub(super) fn prepare(&mut self) {
         let hosts = self.case.shape.hosts();
-        let front = if self.case.shape.balancer { Role::Balancer } else { Role::Node };
-        let ips = hosts.iter().filter(|host| host.role == front).map(|host| host.ip());
-        self.world.name(NAME, ips.collect());
-        let nodes = hosts.iter().filter(|host| host.role == Role::Node);
-        self.world.name(nodes::NAME, nodes.map(|node| node.ip()).collect());
+        self.publish_names(self.case.shape.added_node());
         for member in &hosts {
             self.world.process(*member);
         }
@@ -59,8 +56,24 @@ impl Run {
             [Role::Ca, Role::Node, Role::Balancer, Role::Service, Role::Agent, Role::Operator]
         {
             for member in hosts.iter().filter(|host| host.role == role) {
-                self.boot(*member, StartAs::Own);
+                // With `init`, agents start once they have their credentials.
+                let shape = &self.case.shape;
+                let starts_later =
+                    shape.init && role == Role::Agent || shape.added_node() == Some(*member);
+                if !starts_later {
+                    self.boot(*member, StartAs::Own);
+                }
             }
+        }
+    }
+
+    /// Sets the DNS records for clients and for nodes, without a node that does not exist yet.
+    fn publish_names(&mut self, missing: Option<Member>) {
+        let front = if self.case.shape.balancer { Role::Balancer } else { Role::Node };
+        for (name, role) in [(NAME, front), (nodes::NAME, Role::Node)] {
+            let mut hosts = self.case.shape.hosts();
+            hosts.retain(|host| host.role == role && Some(*host) != missing);
+            self.world.name(name, hosts.into_iter().map(Member::ip).collect());
         }
     }
 
@@ -77,9 +90,16 @@ impl Run {
         if number > 0 {
             self.world.restart(process);
         }
+        if self.case.shape.added_node() == Some(member) {
+            self.publish_names(None);
+        }
         let machines = match member.role {
             Role::Node => self.add_node(member, process, &name, foreign),
-            Role::Agent => vec![self.add_agent(member, process, &name)],
+            Role::Agent => {
+                let mut machines = vec![self.add_agent(member, process, &name)];
+                machines.extend(self.add_site_agents(member, process));
+                machines
+            }
             Role::Service => vec![self.add_service(member, process, &name, number)],
             Role::Balancer => vec![self.add_balancer(member, process, &name)],
             Role::Operator => {
@@ -88,6 +108,9 @@ impl Run {
                     machines.push(self.add_operator(process, "vendor", true));
                 }
                 self.start_browsers(process);
+                if self.case.shape.init {
+                    self.start_api_clients(process);
+                }
                 machines
             }
             Role::Ca => vec![self.add_ca(process, &name)],
@@ -129,21 +152,43 @@ impl Run {
             tcp.private = self.case.shape.is_private(member.at);
             (listener.tcp, listener.service.port) = (Some(tcp), TCP_SERVICE);
         }
-        let port = PORTS[1].1;
+        let mut options = self.agent_options(member, name, vec![listener]);
+        let credential = self.administration.tokens.get(&Tenant::Load).cloned();
+        options.token = credential.or_else(|| self.agent_token(member)).map(BearerToken);
+        self.start_agent(process, WorkerId(0), options)
+    }
+
+    /// Returns the options of an agent that starts now, without its token.
+    pub(super) fn agent_options(
+        &self,
+        host: Member,
+        name: &str,
+        listeners: Vec<ListenerOptions>,
+    ) -> Options {
+        let shape = &self.case.shape;
+        let port = if shape.init { PORTS[0].1 } else { PORTS[1].1 };
         let server = agent::Server { host: NAME.into(), port, prefix: String::new() };
-        let me = Identity { id: name.to_owned(), agent: "sim".into() };
-        let tunnels = self.case.shape.tunnels;
-        let transport = self.transport();
-        let token = self.agent_token(member);
-        let mut options = Options::new(server, me, vec![listener]);
-        (options.tunnels, options.transport) = (tunnels, transport);
-        (options.can_refresh_token, options.token) = (token.is_some(), token.map(BearerToken));
-        let agent_id = (member.at as u64) << 32 | (self.instances.start_count(member) as u64) << 1;
-        options.instance = self.case.shape.history.then_some(agent_id);
-        options.report_access = self.case.shape.history;
+        let identity = Identity { id: name.to_owned(), agent: "sim".into() };
+        let instance = (host.at as u64) << 32 | (self.instances.start_count(host) as u64) << 1;
+        let mut options = Options::new(server, identity, listeners);
+        options.tunnels = shape.tunnels;
+        options.transport = self.transport();
+        options.can_refresh_token = shape.init || self.requires_tokens();
+        options.instance = shape.history.then_some(instance);
+        options.report_access = shape.history;
+        options
+    }
+
+    pub(super) fn start_agent(
+        &mut self,
+        process: ProcessId,
+        worker: WorkerId,
+        options: Options,
+    ) -> MachineId {
         let limits = self.limits();
-        let location = Location { process, address: Address::Worker(WorkerId(0)) };
-        let machine = self.world.add_machine(location, name, |seed, now| {
+        let name = options.identity.id.clone();
+        let location = Location { process, address: Address::Worker(worker) };
+        let machine = self.world.add_machine(location, &name, |seed, now| {
             AgentMachine::new(now, options, seed.clone(), limits)
                 .expect("the agent settings are valid")
         });
@@ -172,6 +217,7 @@ impl Run {
         if self.case.shape.tcp {
             self.add_tcp_service(member, process);
         }
+        self.add_site_services(member, process);
         machine
     }
 
@@ -217,13 +263,14 @@ impl Run {
         let admin = |node: &Member| SocketAddr::new(node.ip(), PORTS[2].1);
         let nodes: Vec<_> = nodes.map(|node| (admin(node), self.node_name(&node.name()))).collect();
         let started = self.world.now();
-        let (until, address) = if is_vendor {
-            (Instant::ZERO, Address::Worker(WorkerId(0)))
-        } else {
-            (Instant::ZERO + self.case.heal.0 + OPERATOR_AFTER_HEAL, Address::Node)
-        };
+        // Every case with `init` has an operator, but not all of them need the costly random queries.
+        let is_silent = is_vendor || self.case.shape.init && !self.case.shape.cluster_queries;
+        let lasts = if is_silent { Duration::ZERO } else { self.case.heal.0 + OPERATOR_AFTER_HEAL };
+        let until = Instant::ZERO + lasts;
+        let address = if is_vendor { Address::Worker(WorkerId(0)) } else { Address::Node };
         let location = Location { process, address };
-        let (transport, token) = (self.transport(), self.operator_token());
+        let transport = self.transport();
+        let token = self.operator_token();
         let cluster_queries = self.case.shape.cluster_queries;
         let machine = self.world.add_machine(location, name, |seed, now| {
             let actor_clock = ActorClock::new(now, started);
@@ -266,6 +313,9 @@ impl Run {
             self.enable_tls_client(machine);
             if shape.tcp {
                 self.add_tcp_client(member, process, late);
+            }
+            if shape.init && !late {
+                self.add_visitor(member, process);
             }
             let (machines, foreign, stop_requested, ended) = (vec![machine], false, None, None);
             let instance = Instance {

@@ -24,7 +24,7 @@ pub struct Instance {
     /// The simulator's ID for the process, which stays the same when the host restarts.
     pub process: ProcessId,
     /// The process's state machines. For a node, the control plane comes first, then the workers.
-    /// Other roles have one state machine.
+    /// For an agent's host, the agent of the load comes first, then those of the users' sites.
     pub machines: Vec<MachineId>,
     /// When the process started.
     pub started: Instant,

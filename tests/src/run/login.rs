@@ -1,7 +1,7 @@
 //! Browser login in a run: the browsers, and each node's client of the provider.
 
 use super::Run;
-use super::boot::PORTS;
+use super::boot::{NAME, PORTS};
 use crate::actors::{ActorClock, Browsers, PageLoad};
 use crate::case::Role;
 use crate::draw::Draw as _;
@@ -87,8 +87,9 @@ impl Run {
         let (transport, started) = (self.transport(), self.world.now());
         let lasts = self.case.heal.0 + login::LIFETIME;
         let location = Location { process, address: Address::Worker(WorkerId(1)) };
+        let domain = if self.case.shape.init { NAME } else { login::DOMAIN };
         let machine = self.world.add_machine(location, "browsers", |seed, now| {
-            Browsers::new(ActorClock::new(now, started), seed, (nodes, transport), lasts)
+            Browsers::new(ActorClock::new(now, started), seed, (nodes, transport), domain, lasts)
         });
         self.browsers = Some(self.enable_tls_client(machine));
     }

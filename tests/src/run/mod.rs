@@ -12,6 +12,7 @@
 
 mod access;
 mod acme;
+mod administration;
 mod boot;
 mod churn;
 mod disks;
@@ -26,6 +27,7 @@ mod ports;
 mod resolver;
 mod revocations;
 mod schedule;
+mod sites;
 mod stats;
 mod tcp;
 mod tls;
@@ -34,6 +36,7 @@ mod tunnel_history;
 mod tunnels;
 mod vendor;
 
+pub use administration::Administration;
 pub use forwarders::Forwarding;
 pub use history::{Attempt, WEBHOOK_DELAY};
 pub use instances::{Instance, Instances};
@@ -76,12 +79,15 @@ pub struct Run {
     pub phase: Phase,
     /// The forwarders of TCP connections, by connection ID.
     pub forwarders: BTreeMap<u64, Forwarding>,
+    /// What the operator and the users have configured, in a case with `init`.
+    pub administration: Administration,
     /// How often each invariant has been judged and excused.
     pub verdicts: VerdictCounter,
     /// The disruptions that the case schedules. The checkers compute them on first use.
     pub(crate) scheduled_disruptions: OnceCell<Vec<Disruption>>,
     pub(crate) tunnel_history: tunnel_history::TunnelHistory,
     schedule: Schedule,
+    sites: sites::Sites,
     intruder: Intruder,
     /// The TLS configuration of each node's ports, if the case uses TLS.
     tls_ports: BTreeMap<Member, Vec<Arc<TlsPort>>>,
@@ -129,6 +135,7 @@ pub enum Phase {
 impl Run {
     /// Creates a run of `case` at time zero, with all processes started except the clients.
     pub fn new(mut case: Case, trace: Trace) -> Self {
+        case.shape.apply_init();
         if case.shape.token_lifetime.0.is_zero() {
             case.load.kinds.remove(&Kind::Unauthorized);
         }
@@ -153,6 +160,8 @@ impl Run {
             scheduled_disruptions: OnceCell::new(),
             tunnel_history: tunnel_history::TunnelHistory::default(),
             schedule: Schedule::of(&case),
+            administration: Administration::new(&seed),
+            sites: sites::Sites::default(),
             intruder: Intruder::new(&seed),
             tls_ports: BTreeMap::new(),
             tcp_machines: Vec::new(),
@@ -245,6 +254,7 @@ impl Run {
         self.heal();
         self.phase = Phase::Healed;
         self.until(Span(self.case.heal.0 + RECOVERY + self.reinstatement_delay()));
+        self.finish_visits();
         self.until_clients_are_done();
         self.race();
         self.add_clients(true);

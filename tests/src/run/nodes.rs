@@ -4,6 +4,7 @@ use super::Run;
 use super::boot::PORTS;
 use crate::case::{Fault, Join, Member, Role};
 use crate::gossip::{GENERATION, Order, Peer};
+use crate::init;
 use crate::kernel::{Location, MachineId, ProcessId};
 use core::net::SocketAddr;
 use pico_core::Seed;
@@ -81,7 +82,8 @@ impl Run {
     /// Returns the configuration of a node that starts now, without its tokens and storage.
     fn node_config(&self, member: Member, name: &str, foreign: bool) -> NodeConfig {
         let shape = &self.case.shape;
-        let mut config = NodeConfig::minimal();
+        let mut config =
+            if shape.init { init::server().config.clone() } else { NodeConfig::minimal() };
         config.node_id = self.node_name(name);
         config.instance_id = self.instance_id(member);
         if config.instance_id != InstanceId(0) {
@@ -94,8 +96,13 @@ impl Run {
         config.shortcut_requests = shape.shortcut_requests;
         config.drain_delay = shape.drain_delay.0;
         config.grace_period = shape.grace_period.0;
-        // The plans pause for minutes, and expect no timeout.
-        config.udp_idle_timeout = core::time::Duration::from_hours(24);
+        if shape.udp {
+            // The plans pause for minutes, and expect no timeout.
+            config.udp_idle_timeout = core::time::Duration::from_hours(24);
+        }
+        if shape.init {
+            config.proxy_address = Some(SocketAddr::new(member.ip(), PORTS[0].1));
+        }
         config.management = true;
         config.endpoint_metrics = usize::MAX;
         pico_io::admin::enable_admin_pages(&mut config);
@@ -199,7 +206,10 @@ impl Run {
     /// list, or all nodes when joining by DNS.
     fn seeds(&self) -> Vec<Member> {
         let hosts = self.case.shape.hosts();
-        let nodes = hosts.into_iter().filter(|host| host.role == Role::Node);
+        let missing =
+            self.case.shape.added_node().filter(|node| self.instances.start_count(*node) == 0);
+        let nodes =
+            hosts.into_iter().filter(|host| host.role == Role::Node && Some(*host) != missing);
         match self.case.shape.join {
             Join::First => nodes.take(3).collect(),
             Join::Name => nodes.collect(),
@@ -217,7 +227,7 @@ impl Run {
 
     fn join(&self) -> Vec<(String, u16)> {
         match self.case.shape.join {
-            Join::First | Join::Name if self.case.shape.nodes == 1 => Vec::new(),
+            Join::First | Join::Name if self.seeds().len() == 1 => Vec::new(),
             Join::First => {
                 self.seeds().into_iter().map(|node| (node.ip().to_string(), GOSSIP)).collect()
             }

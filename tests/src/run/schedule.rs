@@ -74,7 +74,7 @@ impl Schedule {
     /// Builds the schedule from the faults of `case`. Clients, operators and the CA are not part of
     /// the deployment, so faults on a group of hosts skip them.
     pub(super) fn of(case: &Case) -> Self {
-        let mut schedule = Self::default();
+        let mut schedule = Self::with_added_node(case);
         let hosts = case.shape.hosts();
         for (of, fault) in case.faults.iter().enumerate() {
             let begins = Some(of);
@@ -169,6 +169,15 @@ impl Schedule {
         schedule
     }
 
+    fn with_added_node(case: &Case) -> Self {
+        let mut schedule = Self::default();
+        if let Some(node) = case.shape.added_node() {
+            let start = ProcessAction::Start { renamed: false };
+            schedule.add(at(case.shape.node_added_at), node, start, None);
+        }
+        schedule
+    }
+
     fn add(&mut self, when: Instant, member: Member, action: ProcessAction, of: Option<usize>) {
         self.added += 1;
         self.actions.insert((when, self.added), ScheduledAction { member, action, of });
@@ -192,6 +201,8 @@ impl Run {
             self.renew_tokens();
             self.replace_revoked_tokens();
             self.reload_rules();
+            self.administer();
+            self.visit_sites();
             self.manage_tenants();
             self.intrude();
             self.reap();
@@ -372,7 +383,11 @@ impl Run {
                 self.world.send(machine, gossip::Order::Leave);
             }
             Role::Node => self.world.send(machine, Message::drain()),
-            Role::Agent => self.world.send(machine, agent::Message::Drain),
+            Role::Agent => {
+                for machine in &instance.machines {
+                    self.world.send(*machine, agent::Message::Drain);
+                }
+            }
             Role::Service | Role::Balancer | Role::Client | Role::Operator | Role::Ca => {
                 return self.execute(member, ProcessAction::Crash { back, renamed: false });
             }

@@ -166,7 +166,7 @@ impl Run {
     pub(super) fn tcp_credentials(&self, id: u64) -> Option<String> {
         let index = self.tcp_plans().of(id).endpoint;
         let mut tokens = self.credentials(&self.client_of(id).name());
-        if self.case.shape.is_private(index) && !self.is_stranger(id) {
+        if self.case.shape.init || self.case.shape.is_private(index) && !self.is_stranger(id) {
             tokens.valid = Some(self.owner_token(Member { role: Role::Agent, at: index }));
         }
         self.work.plan(id).authorization(&tokens)

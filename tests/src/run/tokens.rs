@@ -21,7 +21,7 @@ pub struct Credentials {
 }
 
 impl Run {
-    /// Returns whether the nodes' ports require tokens.
+    /// Returns whether all ports of the nodes require signed tokens.
     pub(super) fn requires_tokens(&self) -> bool {
         !self.case.shape.token_lifetime.0.is_zero() && !self.case.shape.gossip_only
     }
@@ -33,16 +33,28 @@ impl Run {
         process: ProcessId,
         name: &str,
     ) -> (Option<MachineId>, Vec<Port>) {
-        if !self.requires_tokens() {
-            return (None, Vec::new());
+        let required = self.token_ports();
+        if required.is_empty() {
+            return (None, required);
         }
         let keys = [KEY].into_iter().collect();
-        let ports = PORTS.map(|(name, port)| AuthPort::ready(name, port, &keys));
+        let ports = PORTS.into_iter().filter(|(_, port)| required.contains(port));
+        let ports = ports.map(|(name, port)| AuthPort::ready(name, port, &keys)).collect();
         let workers = self.case.shape.workers;
         let location = Location { process, address: Address::Verifier };
-        let make = |_: &_, now| Verifier::offline(now, ports.to_vec(), workers);
+        let make = |_: &_, now| Verifier::offline(now, ports, workers);
         let verifier = self.world.add_machine(location, &format!("{name}/verifier"), make);
-        (Some(verifier), PORTS.map(|(_, port)| port).into())
+        (Some(verifier), required)
+    }
+
+    fn token_ports(&self) -> Vec<Port> {
+        if self.case.shape.init {
+            crate::init::server().config.token_ports.clone()
+        } else if self.requires_tokens() {
+            PORTS.map(|(_, port)| port).into()
+        } else {
+            Vec::new()
+        }
     }
 
     /// Issues a token for an agent, if the case uses tokens.
@@ -58,7 +70,9 @@ impl Run {
 
     /// Issues a token for the operator, if the case uses tokens.
     pub(super) fn operator_token(&self) -> Option<String> {
-        self.requires_tokens().then(|| self.token("admin", "operator", "*", LONG))
+        self.token_ports()
+            .contains(&Port::Admin)
+            .then(|| self.token("admin", "operator", "*", LONG))
     }
 
     /// Issues the valid and invalid tokens for a client, if the case uses tokens.

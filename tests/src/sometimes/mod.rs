@@ -179,6 +179,18 @@ points! {
     WildcardCertified: "certified-by-dns", "the CA validated a wildcard at a node's DNS responder";
     DomainCertified: "certified-by-http", "the CA validated a custom domain at a node's HTTP port";
     ValidationFailed: "validation-failed", "the CA could not validate a name, and the nodes retried";
+    ManagedDomain: "site-by-managed-domain", "a visit of a managed domain was served";
+    WildcardDomain: "site-by-wildcard-domain", "a visit of a wildcard domain was served";
+    PlainName: "site-by-plain-name", "a visit of a plain name was served";
+    PrivateSite: "site-by-owners-token", "a credential reached its tenant's private endpoint";
+    PathRoute: "site-by-path-route", "a visit was served by the service of a path route";
+    PublicTcpPort: "site-by-public-tcp-port", "a connection to a public port was served";
+    PublicUdpPort: "site-by-public-udp-port", "a datagram to a public port was answered";
+    LoginServed: "site-by-login", "a request with a session reached its service";
+    PausedDownload: "download-paused-across-a-change",
+        "a paused download completed although the configuration changed meanwhile";
+    IdleWebSocket: "websocket-idle-across-a-change",
+        "an idle WebSocket still worked although the configuration changed meanwhile";
     RaceLost: "idle-connection-closed-under-a-request",
         "a request was sent on an idle connection just as the connection was closed";
 }

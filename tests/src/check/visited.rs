@@ -1,0 +1,103 @@
+//! Invariant 35: a site serves everybody whom its rules admit, while other things change.
+
+use super::visits::{self, FinishedVisit};
+use super::{Excuse, Invariant, InvariantChecker, Violation};
+use crate::actors::{Query, VisitRecord};
+use crate::run::Run;
+use crate::sites::{HostName, PolicyVersion, Site, VisitKind};
+use crate::sometimes;
+use core::time::Duration;
+use pico_core::Instant;
+
+/// Checks that each visit of a published site is served or refused, and the responses to changes.
+#[derive(Debug, Default)]
+pub(super) struct Checker;
+
+impl InvariantChecker for Checker {
+    fn invariant(&self) -> Invariant {
+        Invariant {
+            number: 35,
+            name: "visited",
+            description: "a visit that the rules admit is served to its end, whatever else the \
+                          operator and the users change",
+        }
+    }
+
+    fn check(&mut self, run: &Run) -> Result<(), Violation> {
+        if let Some(Query { method, path, to, answer, body, .. }) = &run.administration.refusal {
+            let detail = format!("{method} {path} at node-{to} failed: {answer:?} {body}");
+            return Err(self.violation(run, detail));
+        }
+        for visit in visits::at_rest(run) {
+            let record = visit.record;
+            if record.is_corrupt {
+                return Err(visit.violation(self, run, "received wrong bytes"));
+            }
+            let policy = &run.administration.in_force(record.began, record.began)[0].policy;
+            let Some(site) =
+                policy.site(record.visit.host).filter(|site| policy.is_published(*site))
+            else {
+                continue;
+            };
+            let is_admitted = policy.decide(Some(site), &record.visit).is_admitted();
+            let excuse = excuse(run, &visit, site, is_admitted);
+            let has_failed = !(record.is_complete || !is_admitted && is_refused(record));
+            run.verdicts.count_request(excuse, run.is_before_heal(record.began));
+            if run.verdicts.is_violation(has_failed, excuse) {
+                let what = match record.status {
+                    Some(status @ 300..) => format!("got the status {status}"),
+                    _ if record.answered.is_some() => "was cut".into(),
+                    _ => "got no response".into(),
+                };
+                return Err(visit.violation(self, run, &what));
+            }
+            if record.is_complete {
+                note_coverage(run, &visit, site);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns whether a visitor has got a refusal, as far as the protocol has one.
+fn is_refused(record: &VisitRecord) -> bool {
+    matches!(record.status, Some(401 | 403..=405 | 407))
+        || matches!(record.visit.kind, VisitKind::PublicPort | VisitKind::Datagram)
+}
+
+/// Returns why a visit may get another result than the model required at its start.
+fn excuse(run: &Run, visit: &FinishedVisit<'_>, site: Site, is_admitted: bool) -> Option<Excuse> {
+    let record = visit.record;
+    let differs = |PolicyVersion { policy, .. }: &PolicyVersion| {
+        policy.site(record.visit.host) != Some(site)
+            || !policy.is_published(site)
+            || policy.decide(Some(site), &record.visit).is_admitted() != is_admitted
+            || site == Site::Notes && policy.has_orphaned_rule
+    };
+    let has_changed = run.administration.in_force(record.began, visit.ended).iter().any(differs);
+    let lately = Instant::ZERO + record.began.since(Instant::ZERO + REGISTRATION);
+    let mut recent = run.administration.in_force(lately, record.began).iter();
+    let dependencies = visit.dependencies(run, site);
+    dependencies
+        .closed_entry(run)
+        .or_else(|| dependencies.excuse(run))
+        .or(Excuse::AccessChanged.when(has_changed))
+        .or(Excuse::Starting.when(recent.any(|version| !version.policy.is_published(site))))
+}
+
+fn note_coverage(run: &Run, visit: &FinishedVisit<'_>, site: Site) {
+    let planned = &visit.record.visit;
+    let has_seen_change = visit.decisions(run, visit.ended).len() > 1;
+    sometimes!(ManagedDomain if planned.host == HostName::Domain);
+    sometimes!(WildcardDomain if planned.host == HostName::Wildcard);
+    sometimes!(PlainName if site == Site::Notes);
+    sometimes!(PrivateSite if site == Site::Database);
+    sometimes!(PathRoute if visit.arrivals.iter().any(|arrival| arrival.is_routed));
+    sometimes!(PublicTcpPort if planned.kind == VisitKind::PublicPort);
+    sometimes!(PublicUdpPort if planned.kind == VisitKind::Datagram);
+    sometimes!(PausedDownload if planned.kind == VisitKind::Download && has_seen_change);
+    sometimes!(IdleWebSocket if planned.kind == VisitKind::WebSocket && has_seen_change);
+}
+
+/// The time in which an agent that was refused registers again: its longest backoff and a dial.
+const REGISTRATION: Duration = Duration::from_secs(20);

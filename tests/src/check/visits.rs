@@ -1,0 +1,77 @@
+//! The visits of the users' sites, with what the model requires of each.
+
+use super::dependencies::Dependencies;
+use super::{InvariantChecker, Violation};
+use crate::actors::{SiteArrival, VisitRecord};
+use crate::case::{Member, Role};
+use crate::run::{Phase, Run};
+use crate::sites::{Decision, Site, SiteAgent};
+use pico_core::Instant;
+
+/// A visit that has ended.
+#[derive(Debug)]
+pub(super) struct FinishedVisit<'a> {
+    pub(super) record: &'a VisitRecord,
+    /// What has reached a service, in the order of arrival.
+    pub(super) arrivals: Vec<SiteArrival>,
+    pub(super) ended: Instant,
+}
+
+/// Returns all visits once the run has come to rest, and none at other times.
+pub(super) fn at_rest(run: &Run) -> Vec<FinishedVisit<'_>> {
+    if run.phase != Phase::Idle {
+        return Vec::new();
+    }
+    let mut all_arrivals: Vec<_> = run.site_arrivals().copied().collect();
+    all_arrivals.sort_by_key(|arrival| arrival.at);
+    let mut visits = Vec::new();
+    for record in run.site_visits() {
+        let arrivals = all_arrivals.iter().filter(|arrival| arrival.id == record.visit.id);
+        let ended = record.ended.expect("the run has waited for all visits");
+        visits.push(FinishedVisit { record, arrivals: arrivals.copied().collect(), ended });
+    }
+    visits.sort_by_key(|visit| visit.record.visit.id);
+    visits
+}
+
+impl FinishedVisit<'_> {
+    /// Returns the decision of each policy that may have been in force from the start to `until`.
+    pub(super) fn decisions(&self, run: &Run, until: Instant) -> Vec<Decision> {
+        let visit = &self.record.visit;
+        let versions = run.administration.in_force(self.record.began, until);
+        versions
+            .iter()
+            .map(|version| version.policy.decide(version.policy.site(visit.host), visit))
+            .collect()
+    }
+
+    /// Returns the hosts that the visit of `site` could depend on.
+    pub(super) fn dependencies(&self, run: &Run, site: Site) -> Dependencies {
+        let VisitRecord { visit, began, answered, .. } = self.record;
+        Dependencies {
+            client: Member { role: Role::Client, at: visit.client },
+            entry: Some(Member { role: Role::Node, at: visit.node }),
+            replicas: SiteAgent::hosts_of(site, &run.case.shape),
+            began: *began,
+            answered: answered.unwrap_or(self.ended),
+            ended: self.ended,
+        }
+    }
+
+    /// Reports the visit as a violation of a checker's invariant.
+    pub(super) fn violation(
+        &self,
+        checker: &impl InvariantChecker,
+        run: &Run,
+        what: &str,
+    ) -> Violation {
+        let VisitRecord { visit, began, .. } = self.record;
+        let seconds = began.since(Instant::ZERO).as_secs_f64();
+        let detail = format!(
+            "visit {} ({:?} for {:?}, from client-{} to node-{} at {seconds:.3} s) {what}",
+            visit.id, visit.kind, visit.host, visit.client, visit.node
+        );
+        let policies = run.administration.in_force(*began, self.ended);
+        checker.violation(run, detail).at(self.ended).seen(format_args!("{self:?}, {policies:?}"))
+    }
+}

@@ -1,0 +1,54 @@
+//! Invariant 37: withdrawn access ends at once.
+
+use super::visits;
+use super::{Excuse, Invariant, InvariantChecker, KnownFailure, Violation};
+use crate::run::Run;
+use crate::sites::{Decision, PolicyVersion};
+
+/// Checks the sessions whose access was withdrawn while they were idle.
+#[derive(Debug, Default)]
+pub(super) struct Checker;
+
+impl InvariantChecker for Checker {
+    fn invariant(&self) -> Invariant {
+        Invariant {
+            number: 37,
+            name: "withdrawn",
+            description: "an open connection carries no more data once its client's access has been \
+                          withdrawn",
+        }
+    }
+
+    fn check(&mut self, run: &Run) -> Result<(), Violation> {
+        for visit in visits::at_rest(run) {
+            let record = visit.record;
+            let Some((first, opened)) = visit
+                .arrivals
+                .first()
+                .zip(record.answered)
+                .filter(|_| record.visit.kind.is_session())
+            else {
+                continue;
+            };
+            let resumed = record.resumed.unwrap_or(opened + record.visit.pause);
+            let decide =
+                |version: &PolicyVersion| version.policy.decide(Some(first.site), &record.visit);
+            let withdraws = |version: &&PolicyVersion| {
+                opened < version.requested
+                    && version.enforced.is_some_and(|at| at < resumed)
+                    && !decide(version).is_admitted()
+            };
+            let Some(version) = run.administration.versions.iter().find(withdraws) else {
+                continue;
+            };
+            let has_continued = visit.arrivals.iter().any(|arrival| arrival.is_after_pause);
+            let excuse = Excuse::Known(KnownFailure::AccessNotWithdrawn)
+                .when(decide(version) == Decision::Restricted);
+            if run.verdicts.is_violation(has_continued, excuse) {
+                let what = format!("stayed open, but the model requires {:?}", decide(version));
+                return Err(visit.violation(self, run, &what));
+            }
+        }
+        Ok(())
+    }
+}

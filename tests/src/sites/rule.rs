@@ -1,0 +1,81 @@
+//! The access rules of sites.
+
+use super::Visit;
+use crate::case::{Member, Role};
+use crate::draw::Draw as _;
+use core::net::IpAddr;
+use pico_core::Rng;
+use serde_json::{Value, json};
+
+/// A rule in the endpoints file, in the management API or at an agent.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub struct Rule {
+    /// The only `user:password` that the rule admits.
+    pub password: Option<&'static str>,
+    /// Whether only GET is allowed.
+    pub is_read_only: bool,
+    /// Whether the allowed paths exclude `/admin`.
+    pub hides_admin: bool,
+    /// The index of the only client on the allowlist.
+    pub allowed: Option<usize>,
+    /// The index of the client on the denylist.
+    pub denied: Option<usize>,
+}
+
+impl Rule {
+    /// Generates a rule with one or two restrictions.
+    pub(super) fn draw(rng: &mut Rng, clients: usize) -> Self {
+        let mut rule = Self::default();
+        for _ in 0..=rng.below(2) {
+            match rng.below(7) {
+                0 | 1 => rule.password = Some(*rng.pick(&PASSWORDS)),
+                2 => rule.is_read_only = true,
+                3 => rule.hides_admin = true,
+                4 => rule.allowed = Some(rng.index(clients)),
+                _ => rule.denied = Some(rng.index(clients)),
+            }
+        }
+        rule
+    }
+
+    /// Returns whether the rule has nothing but a denylist.
+    pub(super) fn is_ban(&self) -> bool {
+        Self { denied: None, ..*self } == Self::default()
+    }
+
+    /// Returns whether the rule's networks, methods and paths allow a visit.
+    pub(super) fn allows(&self, visit: &Visit) -> bool {
+        let is_http = visit.kind.is_http();
+        self.denied != Some(visit.client)
+            && self.allowed.is_none_or(|client| client == visit.client)
+            && (!self.is_read_only || is_http && visit.method == "GET")
+            && (!self.hides_admin || is_http && visit.path != "/admin")
+    }
+
+    /// Returns the keys that the file and the API have in common.
+    pub(super) fn keys(&self) -> Value {
+        let mut keys = json!({});
+        if self.is_read_only {
+            keys["methods"] = json!(["GET"]);
+        }
+        if self.hides_admin {
+            keys["paths"] = json!(["/page", "/api/*"]);
+        }
+        if let Some(client) = self.allowed {
+            keys["networks"] = json!([address_of(client).to_string()]);
+        }
+        if let Some(client) = self.denied {
+            keys["deny-networks"] = json!([address_of(client).to_string()]);
+        }
+        keys
+    }
+}
+
+pub(super) fn address_of(client: usize) -> IpAddr {
+    Member { role: Role::Client, at: client }.ip()
+}
+
+/// The passwords of the server's rules.
+pub(super) const PASSWORDS: [&str; 2] = ["ann:first password", "ann:second password"];
+/// The passwords of an agent's rule.
+pub(super) const AGENT_PASSWORDS: [&str; 2] = ["guest:third password", "guest:fourth password"];
