@@ -69,11 +69,6 @@ const CATEGORIES: [Category; 14] = [
 
 /// Generates the faults between nodes.
 pub(super) fn faults(case: &Case, most: u64, root: &Seed) -> Vec<Fault> {
-    // Some cases verify that graceful shutdown alone loses no requests, so they get no cluster
-    // faults.
-    if super::is_shutdown_only(root) {
-        return Vec::new();
-    }
     let mut rng = root.fork("cluster-kinds").into_rng();
     let on: Vec<Category> = CATEGORIES.into_iter().filter(|_| rng.chance(1, 4)).collect();
     if on.is_empty() || case.shape.nodes < 2 {
@@ -85,7 +80,13 @@ pub(super) fn faults(case: &Case, most: u64, root: &Seed) -> Vec<Fault> {
         let when = When::draw(case, rng, &mut root.fork_at("plight-begins", at).into_rng());
         fault(case, &on, &when, rng)
     };
-    (0..count).flat_map(draw).collect()
+    let mut all: Vec<_> = (0..count).flat_map(draw).collect();
+    // An intruder excuses nothing, so it can join any other faults.
+    if rng.chance(1, 5) {
+        let when = When::under_load(case, &mut rng);
+        all.extend(fault(case, &[Category::Intruder], &when, &mut rng));
+    }
+    all
 }
 
 fn fault(case: &Case, on: &[Category], when: &When, rng: &mut Rng) -> Vec<Fault> {

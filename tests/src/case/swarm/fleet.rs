@@ -1,6 +1,5 @@
 //! Generates rolling restarts under a fleet that reconnects slowly, from a separate RNG stream.
 
-use super::is_shutdown_only;
 use crate::case::{Case, Fault, Span};
 use crate::draw::Draw as _;
 use pico_core::Seed;
@@ -11,7 +10,7 @@ pub(super) fn apply(root: &Seed, case: &mut Case) {
     let first = Span(case.warm_up.0 + Span::millis(rng.between(5_000, 10_000)).0);
     let second = Span(first.0 + Span::millis(rng.between(0, 25_000)).0);
     let fits = (2..=4).contains(&shape.nodes) && !shape.gossip_only && !shape.acme;
-    if !(fits && is_shutdown_only(root) && second < case.heal && rng.chance(1, 2)) {
+    if !(fits && second < case.heal && rng.chance(1, 2)) {
         return;
     }
     shape.agents = 6 + rng.index(10);

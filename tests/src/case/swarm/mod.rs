@@ -2,16 +2,17 @@
 
 mod cluster;
 mod fleet;
-mod latency;
-mod outage;
+mod focus;
+mod init;
 mod overload;
 mod state;
 mod tls;
 mod tokens;
 mod traffic;
 
-use super::{Answer, Case, Chance, Fault, Kind, Link, Load, Shape, Span, Way};
+use super::{Answer, Case, Chance, Fault, Kind, Link, Load, Shape, Span, Traffic, Way};
 use crate::draw::Draw as _;
+use focus::Focus;
 use pico_core::{Rng, Seed};
 
 /// The bounds for generated cases: their maximum size and number of faults.
@@ -56,12 +57,20 @@ impl Case {
     /// disabled for the whole run.
     pub fn swarm(seed: u64, swarm: &Swarm) -> Self {
         let root = Seed::from_u64(seed).fork("case");
+        let is_init = init::is_selected(seed, swarm);
+        let focus = Focus::draw(&root, swarm, is_init);
         let mut rng = root.fork("shape").into_rng();
         let mut shape = shape(&mut rng, &swarm.most);
-        shape.nodes = swarm.nodes.unwrap_or_else(|| cluster::nodes(&root, swarm.most.nodes));
+        // The size of a cluster matters little to a focus, and large clusters are expensive.
+        let most_nodes =
+            if focus == Focus::Mixed { swarm.most.nodes } else { swarm.most.nodes.min(5) };
+        shape.nodes = swarm.nodes.unwrap_or_else(|| cluster::nodes(&root, most_nodes));
+        // The faults of these focuses are on the links between agents or clients and the nodes.
+        shape.balancer &= !matches!(focus, Focus::Outage | Focus::Latency);
         shape.keys = shape.nodes > 1 && root.fork("keys").into_rng().chance(1, 2);
         if shape.nodes > 1 {
             cluster::shape(&root, &mut shape);
+            shape.gossip_only &= focus == Focus::Mixed && !is_init;
         }
         if root.fork("tunnels").into_rng().chance(1, 2) {
             shape.tunnels = 1;
@@ -78,7 +87,7 @@ impl Case {
         let mut load = load(&mut root.fork("load").into_rng(), &swarm.load);
         tokens::shape(&root, &mut shape, &mut load);
         state::shape(&root, &mut shape);
-        traffic::shape(&root, &mut shape, &mut load);
+        traffic::shape(&root, focus, &mut shape, &mut load);
         shape.login = root.fork("login").into_rng().chance(1, 2);
         shape.login = shape.has_login();
         let lossy = swarm.faults > 0;
@@ -93,13 +102,23 @@ impl Case {
         };
         let warm_up = if rng.chance(1, 10) { Span::default() } else { warm };
         let warm_up = Span(warm_up.0.min(swarm.heal.0 / 2));
-        let case = Self { seed, shape, link, load, warm_up, heal: swarm.heal, ..Self::default() };
-        let faults = all_faults(&case, swarm.faults, &root);
-        let mut case = Self { faults, ..case };
-        if swarm.faults > 1 {
-            outage::apply(&root, &mut case);
-            latency::apply(&root, &mut case);
+        let mut case =
+            Self { seed, shape, link, load, warm_up, heal: swarm.heal, ..Self::default() };
+        if is_init {
+            init::shape(&root, &mut case);
+        }
+        if focus == Focus::Mixed {
+            if root.fork("steady").into_rng().chance(1, 3) {
+                focus::spread_load(&mut case);
+            }
+            case.draw_faults(swarm);
+        }
+        focus.apply(&root, &mut case);
+        if focus == Focus::Shutdowns {
             fleet::apply(&root, &mut case);
+        }
+        if is_init {
+            init::supervise(&mut case.faults);
         }
         case
     }
@@ -113,6 +132,8 @@ impl Case {
 
 /// Generates host and link faults, followed by cluster, TLS, token, state and overload faults.
 fn all_faults(case: &Case, most: u64, root: &Seed) -> Vec<Fault> {
+    // The sites are in use all the time, so fewer faults suffice to hit them.
+    let most = if case.shape.init { most.div_ceil(3) } else { most };
     let mut all = faults(case, most, root);
     all.extend(cluster::faults(case, most, root));
     if case.shape.tls && most > 0 {
@@ -212,18 +233,9 @@ const CATEGORIES: [Category; 14] = [
     Category::Names,
 ];
 
-/// Returns whether the case generated from this seed has no faults other than graceful shutdowns.
-fn is_shutdown_only(root: &Seed) -> bool {
-    root.fork("order").into_rng().chance(1, 8)
-}
-
 fn faults(case: &Case, most: u64, root: &Seed) -> Vec<Fault> {
     let mut rng = root.fork("kinds").into_rng();
-    let mut on: Vec<Category> = CATEGORIES.into_iter().filter(|_| rng.chance(1, 3)).collect();
-    // A shutdown-only case verifies that graceful shutdown alone loses no requests.
-    if is_shutdown_only(root) {
-        on = vec![Category::Stop];
-    }
+    let on: Vec<Category> = CATEGORIES.into_iter().filter(|_| rng.chance(1, 3)).collect();
     let count = if on.is_empty() { 0 } else { rng.between(0, most) };
     let draw = |at| {
         let rng = &mut root.fork_at("fault", at).into_rng();
@@ -240,11 +252,22 @@ struct When {
 }
 
 impl When {
+    /// Picks a start time after the warm-up, and a duration that ends before `heal`.
+    fn under_load(case: &Case, rng: &mut Rng) -> Self {
+        let at = rng.span(case.warm_up.0, case.heal.0.saturating_sub(Span::millis(2).0));
+        let rest = case.heal.0.saturating_sub(at);
+        let longest = *rng.pick(&[rest / 8, rest]);
+        Self { at: Span(at), lasts: Span(rng.span(Span::millis(1).0, longest)) }
+    }
+
     /// Picks a start time and a duration that end before `heal`.
     ///
     /// Most activity happens in the first seconds, so the start time is biased toward process
     /// startup in half of the cases and toward the first requests in the other half.
     fn draw(case: &Case, rng: &mut Rng, begins: &mut Rng) -> Self {
+        if case.shape.init {
+            return Self::under_load(case, rng);
+        }
         let heal = case.heal.0;
         let latest = *rng.pick(&[heal / 20, heal / 4, heal]);
         let since = if begins.chance(1, 2) { case.warm_up.0 } else { Span::default().0 };
@@ -290,7 +313,9 @@ fn fault(case: &Case, on: &[Category], when: &When, rng: &mut Rng) -> Fault {
             let (from, to) = (anyone(rng), anyone(rng));
             let flaps = rng.chance(1, 3).then(|| Span::millis(rng.between(10, 3_000)));
             let both = rng.chance(1, 2);
-            Fault::Cut { from, to, both, only: super::Traffic::All, at, lasts, flaps }
+            let only =
+                *rng.pick(&[Traffic::All, Traffic::All, Traffic::Streams, Traffic::Datagrams]);
+            Fault::Cut { from, to, both, only, at, lasts, flaps }
         }
         Category::Weather => {
             let (from, to) = (anyone(rng), anyone(rng));

@@ -1,7 +1,7 @@
 //! Generates the settings and faults that concern a node's state, from separate RNG streams: the
 //! history, disks and wall clocks.
 
-use super::{When, host, is_shutdown_only};
+use super::{When, host};
 use crate::case::{Case, DiskFault, Fault, Shape, Span};
 use crate::draw::Draw as _;
 use pico_core::Seed;
@@ -20,7 +20,7 @@ pub(super) fn shape(root: &Seed, shape: &mut Shape) {
 /// Generates disk faults and clock jumps, and outages that follow them or one of the `earlier`
 /// faults' revocations closely.
 pub(super) fn faults(case: &Case, earlier: &[Fault], root: &Seed) -> Vec<Fault> {
-    if case.shape.gossip_only || is_shutdown_only(root) {
+    if case.shape.gossip_only {
         return Vec::new();
     }
     let (mut rng, mut begins) =

@@ -1,7 +1,7 @@
 //! Generates TLS faults from separate RNG streams: certificate renewals under load, and wrong dates
 //! that make certificates invalid. The general stream faults cover stalled and reset handshakes.
 
-use super::{When, host, is_shutdown_only};
+use super::{When, host};
 use crate::case::{Case, Fault, Span};
 use crate::draw::Draw as _;
 use pico_core::Seed;
@@ -14,7 +14,7 @@ pub(super) fn faults(case: &Case, root: &Seed) -> Vec<Fault> {
         let When { at, .. } = When::draw(case, &mut rng, &mut begins);
         all.push(Fault::Renewal { who: host(case, &["node"], &mut rng), at });
     }
-    if !is_shutdown_only(root) && rng.chance(1, 4) {
+    if rng.chance(1, 4) {
         let When { at, lasts } = When::draw(case, &mut rng, &mut begins);
         let who = host(case, &["agent", "client"], &mut rng);
         let (by, back) = (Span::secs(365 * 86_400), rng.chance(1, 2));

@@ -1,7 +1,7 @@
 //! Generates the features on the path of a request from separate RNG streams: endpoint rules,
 //! quotas, health checks, TCP endpoints and automatic certificates, and their faults.
 
-use super::{When, host, is_shutdown_only};
+use super::{Focus, When, host};
 use crate::acme::Quirk;
 use crate::case::access::QUOTAS;
 use crate::case::{Case, Fault, Load, Shape, Span, TcpWay, Traffic};
@@ -9,14 +9,14 @@ use crate::draw::Draw as _;
 use pico_core::Seed;
 use pico_core::quotas::Quota;
 
-pub(super) fn shape(root: &Seed, shape: &mut Shape, load: &mut Load) {
+pub(super) fn shape(root: &Seed, focus: Focus, shape: &mut Shape, load: &mut Load) {
     if shape.gossip_only {
         return;
     }
     let mut rng = root.fork("traffic").into_rng();
     // TCP connections and orders last for minutes, which are expensive in a large cluster.
     let is_small = shape.nodes <= 6;
-    shape.tcp = rng.chance(1, 7) && is_small;
+    shape.tcp = focus.needs_tcp().unwrap_or(rng.chance(1, 5) && is_small);
     shape.acme = rng.chance(1, 7) && is_small;
     if shape.acme {
         let mut rng = root.fork("ca").into_rng();
@@ -64,17 +64,12 @@ pub(super) fn shape(root: &Seed, shape: &mut Shape, load: &mut Load) {
     if shape.private && shape.token_lifetime.0.is_zero() {
         shape.token_lifetime = Span::secs(240);
     }
-    shape.udp = shape.tcp && !shape.private && root.fork("udp").into_rng().chance(1, 4);
-    if shape.udp {
-        shape.tcp_ways = [TcpWay::FixedPort].into();
-        (shape.proxy_protocol, shape.forwarders) = (false, false);
-    }
 }
 
-/// Generates sick services, and partitions between nodes and the CA.
+/// Generates services that are sick, hang or crash, and partitions between nodes and the CA.
 pub(super) fn faults(case: &Case, root: &Seed) -> Vec<Fault> {
     let (shape, mut all) = (&case.shape, Vec::new());
-    if shape.gossip_only || is_shutdown_only(root) {
+    if shape.gossip_only {
         return all;
     }
     let mut rng = root.fork("traffic-faults").into_rng();
@@ -82,6 +77,15 @@ pub(super) fn faults(case: &Case, root: &Seed) -> Vec<Fault> {
     if rng.chance(if shape.health_checks || shape.tcp { 8 } else { 1 }, 10) {
         let When { at, lasts } = When::draw(case, &mut rng, &mut begins);
         all.push(Fault::Sick { who: host(case, &["service"], &mut rng), at, lasts });
+    }
+    if rng.chance(1, 4) {
+        let When { at, lasts } = When::draw(case, &mut rng, &mut begins);
+        let who = host(case, &["service"], &mut rng);
+        all.push(if rng.chance(1, 2) {
+            Fault::Pause { who, at, lasts }
+        } else {
+            Fault::Crash { who, at, back: Some(lasts), renamed: false }
+        });
     }
     if shape.acme && rng.chance(1, 2) {
         let When { at, lasts } = When::draw(case, &mut rng, &mut begins);

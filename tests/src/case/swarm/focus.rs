@@ -1,0 +1,156 @@
+//! Gives half of the cases one kind of fault, with the hosts and the load that put it to the test.
+//!
+//! Random combinations of faults rarely meet the preconditions of a promise such as "a rolling
+//! restart loses no request", or else another fault excuses the result.
+
+use super::{Swarm, When};
+use crate::case::{Case, Chance, Fault, Link, Span, TcpWay, Traffic};
+use crate::draw::Draw as _;
+use core::time::Duration;
+use pico_core::{Rng, Seed};
+
+/// The promise that a case tests.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Focus {
+    /// Any combination of faults.
+    Mixed,
+    /// Graceful shutdowns (invariants 11 and 28).
+    Shutdowns,
+    /// Crashes of services beside a replica (19).
+    ServiceCrashes,
+    /// An endpoint that holds all the calls that it can (18).
+    GreedyEndpoint,
+    /// One outage between all agents and nodes (29).
+    Outage,
+    /// Forwarded connections at round trips of up to 10 s (33).
+    Latency,
+}
+
+impl Focus {
+    pub(super) fn draw(root: &Seed, swarm: &Swarm, is_init: bool) -> Self {
+        if swarm.faults <= 1 || swarm.most.gossip_only {
+            return Self::Mixed;
+        }
+        // An outage or a long delay would excuse most visits of sites, so both are rarer there.
+        match (root.fork("focus").into_rng().below(100), is_init) {
+            (0..14, _) => Self::Shutdowns,
+            (14..21, _) => Self::ServiceCrashes,
+            (21..30, _) => Self::GreedyEndpoint,
+            (30..33, _) | (36..46, false) => Self::Outage,
+            (33..36, _) | (46..56, false) => Self::Latency,
+            _ => Self::Mixed,
+        }
+    }
+
+    /// Returns whether the load must be TCP or must be HTTP, if either.
+    pub(super) const fn needs_tcp(self) -> Option<bool> {
+        match self {
+            Self::Mixed | Self::Shutdowns => None,
+            Self::ServiceCrashes | Self::GreedyEndpoint => Some(false),
+            Self::Outage | Self::Latency => Some(true),
+        }
+    }
+
+    /// Adjusts a case that has no faults yet, and gives it those of the focus.
+    pub(super) fn apply(self, root: &Seed, case: &mut Case) {
+        let rng = &mut root.fork("focused-faults").into_rng();
+        match self {
+            Self::Mixed => {}
+            Self::Shutdowns => shutdowns(case, rng),
+            Self::ServiceCrashes => service_crashes(case, rng),
+            Self::GreedyEndpoint => greedy_endpoint(case, rng),
+            Self::Outage => outage(case, rng),
+            Self::Latency => latency(case, rng),
+        }
+    }
+}
+
+/// Spreads the requests evenly over the fault phase.
+pub(super) fn spread_load(case: &mut Case) {
+    let per_client = case.load.requests.div_ceil(case.shape.clients as u64).max(1);
+    case.load.every = Span(fault_phase(case) / u32::try_from(per_client).unwrap_or(u32::MAX));
+}
+
+fn shutdowns(case: &mut Case, rng: &mut Rng) {
+    case.load.requests *= 3;
+    spread_load(case);
+    for index in 0..=rng.below(4) {
+        let When { at, lasts } = When::under_load(case, rng);
+        let roles: &[&str] = if index == 0 { &["node"] } else { &["node", "agent"] };
+        let who = super::host(case, roles, rng);
+        let back = rng.chance(7, 8).then_some(lasts.min(Span::secs(3)));
+        case.faults.push(Fault::Stop { who, at, back, apart: None });
+    }
+}
+
+fn service_crashes(case: &mut Case, rng: &mut Rng) {
+    case.shape.endpoints = case.shape.endpoints.min(2);
+    case.shape.agents = 2 * case.shape.endpoints;
+    case.load.requests *= 3;
+    spread_load(case);
+    for _ in 0..=rng.below(2) {
+        let When { at, lasts } = When::under_load(case, rng);
+        let who = format!("service-{}", rng.index(case.shape.agents));
+        let back = Some(lasts.max(Span::secs(5)));
+        case.faults.push(Fault::Crash { who, at, back, renamed: false });
+    }
+}
+
+fn greedy_endpoint(case: &mut Case, rng: &mut Rng) {
+    case.shape.endpoints = 2 + rng.index(2);
+    case.shape.agents = case.shape.endpoints;
+    // The sessions of sites need more streams than that.
+    if !case.shape.init {
+        case.shape.streams = 8;
+    }
+    case.load.greedy_endpoints = 1;
+    case.load.requests *= 4;
+    case.load.every = Span::millis(250);
+    case.load.body_bytes = case.load.body_bytes.min(20_000);
+    case.load.kinds.clear();
+}
+
+fn outage(case: &mut Case, rng: &mut Rng) {
+    let at = soon_after_warm_up(case, rng);
+    let lasts = Span::millis(rng.between(1_000, 90_000));
+    // The longest outage exceeds the default fault phase.
+    if case.heal == Swarm::with_faults().heal {
+        case.heal = case.heal.max(Span(at.0 + lasts.0));
+    }
+    case.link.loss = Chance::NEVER;
+    case.faults = vec![Fault::Cut {
+        from: "agents".into(),
+        to: "nodes".into(),
+        both: rng.chance(3, 4),
+        only: Traffic::All,
+        at,
+        lasts,
+        flaps: None,
+    }];
+}
+
+fn latency(case: &mut Case, rng: &mut Rng) {
+    case.shape.forwarders = true;
+    case.shape.proxy_protocol = false;
+    case.shape.tcp_ways = [TcpWay::Websocket].into();
+    case.link.loss = Chance::NEVER;
+    case.link.rate = 0;
+    case.load.body_bytes = case.load.body_bytes.min(100);
+    let at = soon_after_warm_up(case, rng);
+    case.faults = vec![Fault::Weather {
+        from: (*rng.pick(&["agents", "agents", "clients"])).into(),
+        to: "nodes".into(),
+        both: true,
+        at,
+        lasts: Span(case.heal.0.saturating_sub(at.0)),
+        link: Link { latency: Span::millis(rng.between(1_000, 5_000)), ..case.link.clone() },
+    }];
+}
+
+fn soon_after_warm_up(case: &Case, rng: &mut Rng) -> Span {
+    Span(case.warm_up.0 + rng.span(fault_phase(case) / 500, fault_phase(case) / 6))
+}
+
+const fn fault_phase(case: &Case) -> Duration {
+    case.heal.0.saturating_sub(case.warm_up.0)
+}
