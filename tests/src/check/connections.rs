@@ -24,13 +24,15 @@ pub(super) fn all(run: &Run) -> Vec<FinishedConnection<'_>> {
     let mut all = Vec::new();
     for (host, client) in records(Role::Client) {
         let service = records(Role::Service).find(|(_, record)| record.id == client.id);
+        let endpoint = run.tcp_plans().of(client.id).endpoint;
         let mut nodes = (0..run.case.shape.nodes).map(|at| Member { role: Role::Node, at });
         let dependencies = Dependencies {
             client: host,
             entry: nodes.find(|node| Some(node.ip()) == client.to),
+            endpoint: run.work.endpoints[endpoint].clone(),
             replicas: match service {
                 Some((service, _)) => vec![service.at],
-                None => replicas_of(run, run.tcp_plans().of(client.id).endpoint),
+                None => replicas_of(run, endpoint),
             },
             began: client.began,
             answered: client.decided,

@@ -4,7 +4,7 @@
 //! nodes that have their tunnels, and the links between these hosts. Any other host matters only
 //! while one of those hosts has to reconnect or to join.
 
-use super::disruptions::{self, Disruption, Effect, TRANSIT};
+use super::disruptions::{self, Disruption, Effect, Scope, TRANSIT};
 use super::{Excuse, KnownFailure, gossipers};
 use crate::case::{Member, Role};
 use crate::run::{Instance, Run};
@@ -18,6 +18,7 @@ pub(super) struct Dependencies {
     pub(super) client: Member,
     /// The node that the client has reached, if it is known.
     pub(super) entry: Option<Member>,
+    pub(super) endpoint: String,
     /// The indexes of the agents and services of the endpoint.
     pub(super) replicas: Vec<usize>,
     pub(super) began: Instant,
@@ -151,20 +152,22 @@ impl Dependencies {
         let related: Vec<_> =
             all.iter().filter(|other| other.is_among(helps_to_reconnect)).collect();
         // Returns the end of the recovery, which each related disruption can delay.
-        let recovery = |from: Instant, mut until: Instant| {
+        let recovery = |fault: &Disruption| {
+            let mut outage = fault.clone();
             for other in &related {
-                if other.from <= disruptions::recovered(from, until)
-                    && other.effect != Effect::Transition
+                if other.from <= self.recovered(run, &outage) && other.effect != Effect::Transition
                 {
-                    until = until.max(other.until);
+                    outage.until = outage.until.max(other.until);
+                    outage.is_silent |= other.is_silent && other.from >= outage.from;
                 }
             }
-            disruptions::recovered(from, until)
+            self.recovered(run, &outage)
         };
         let hinders_transition = |fault: &Disruption| {
             related.iter().any(|other| {
                 other.effect == Effect::Transition
-                    && fault.overlaps(other.from, other.until)
+                    && fault.from <= other.until
+                    && other.from <= self.recovered(run, fault)
                     && self.is_on_path(run, other)
             })
         };
@@ -172,10 +175,9 @@ impl Dependencies {
         for fault in all.iter().filter(|fault| fault.effect != Effect::Transition) {
             let breaks = || fault.effect == Effect::Breaks && self.is_on_path(run, fault);
             let applies = if fault.is_among(helps_to_reconnect) {
-                self.began < recovery(fault.from, fault.until)
-                    && (breaks() || hinders_transition(fault))
+                self.began < recovery(fault) && (breaks() || hinders_transition(fault))
             } else {
-                self.began < fault.recovered() && breaks()
+                self.began < self.recovered(run, fault) && breaks()
             };
             if applies {
                 causes.push(fault.clone());
@@ -183,20 +185,23 @@ impl Dependencies {
         }
         // Agents back off while no node accepts them.
         for gap in gaps(node_periods(run, run.startup_time(Role::Node))) {
-            if Instant::ZERO < gap.start
-                && gap.end <= self.began
-                && self.began < recovery(gap.start, gap.end)
+            let outage = Disruption::new(Scope::AllNodes, Effect::Breaks, Excuse::Starting, gap);
+            if Instant::ZERO < outage.from
+                && outage.until <= self.began
+                && self.began < recovery(&outage)
             {
-                causes.push(Disruption {
-                    scope: disruptions::Scope::Host(self.client),
-                    effect: Effect::Breaks,
-                    excuse: Excuse::Starting,
-                    from: gap.start,
-                    until: gap.end,
-                });
+                causes.push(outage);
             }
         }
         causes
+    }
+
+    /// Returns when the endpoint had recovered from an outage, or else when it should have.
+    fn recovered(&self, run: &Run, outage: &Disruption) -> Instant {
+        let deadline = outage.deadline();
+        run.recoveries
+            .first_after(&self.endpoint, outage.until)
+            .map_or(deadline, |at| at.min(deadline))
     }
 
     fn is_on_path(&self, run: &Run, disruption: &Disruption) -> bool {

@@ -16,12 +16,15 @@ pub(crate) struct Disruption {
     pub(super) excuse: Excuse,
     pub(super) from: Instant,
     pub(super) until: Instant,
+    /// Whether the peers notice the failure only by a timeout.
+    pub(super) is_silent: bool,
 }
 
 /// The hosts or links that a disruption affects.
 #[derive(Clone, Debug)]
 pub(super) enum Scope {
     Host(Member),
+    AllNodes,
     /// The links between two groups of hosts.
     Links(Rc<[Member]>, Rc<[Member]>),
 }
@@ -39,21 +42,31 @@ pub(super) enum Effect {
 }
 
 impl Disruption {
-    /// Returns when the disruption stops being an excuse, unless another one delays the recovery.
-    pub(super) fn recovered(&self) -> Instant {
-        match (&self.scope, self.effect) {
-            (_, Effect::Transition) => self.until,
+    pub(super) const fn new(
+        scope: Scope,
+        effect: Effect,
+        excuse: Excuse,
+        period: Range<Instant>,
+    ) -> Self {
+        Self { scope, effect, excuse, from: period.start, until: period.end, is_silent: false }
+    }
+
+    /// Returns when Pico must have recovered, unless another disruption delays the recovery.
+    pub(super) fn deadline(&self) -> Instant {
+        let recovery = match (&self.scope, self.effect) {
+            (_, Effect::Transition) => Duration::ZERO,
+            _ if self.is_silent => RECOVERY_MAX,
             // Nobody has to reconnect, so only the requests that are on their way are affected.
-            (Scope::Host(Member { role: Role::Service | Role::Client, .. }), _) => {
-                self.until + TRANSIT
-            }
-            _ => recovered(self.from, self.until),
-        }
+            (Scope::Host(Member { role: Role::Service | Role::Client, .. }), _) => TRANSIT,
+            // TCP and agents back off exponentially, so the time grows with the length of the outage.
+            _ => (RECOVERY_MIN + self.until.since(self.from) * 3).min(RECOVERY_MAX),
+        };
+        self.until + recovery
     }
 
     /// Returns whether the disruption or the recovery from it overlaps a period.
     pub(super) fn overlaps(&self, from: Instant, until: Instant) -> bool {
-        self.from <= until && from <= self.recovered()
+        self.from <= until && from <= self.deadline()
     }
 
     /// Returns whether the disruption affects a host or a link that the predicates select.
@@ -64,6 +77,7 @@ impl Disruption {
     ) -> bool {
         match &self.scope {
             Scope::Host(member) => host(*member),
+            Scope::AllNodes => host(Member { role: Role::Node, at: 0 }),
             Scope::Links(ones, others) => ones
                 .iter()
                 .any(|one| others.iter().any(|other| link(*one, *other) || link(*other, *one))),
@@ -76,12 +90,6 @@ impl Disruption {
     }
 }
 
-/// Returns when Pico must have recovered from an outage. TCP and reconnecting agents back off
-/// exponentially, so the time grows with the length of the outage.
-pub(super) fn recovered(from: Instant, until: Instant) -> Instant {
-    until + (RECOVERY_MIN + until.since(from) * 3).min(RECOVERY_MAX)
-}
-
 /// Returns all disruptions that are known so far, ordered by their start.
 pub(super) fn all(run: &Run) -> Vec<Disruption> {
     let mut all = run.scheduled_disruptions.get_or_init(|| scheduled(run)).clone();
@@ -92,13 +100,11 @@ pub(super) fn all(run: &Run) -> Vec<Disruption> {
     }
     for incident in run.world.net().incidents() {
         let [one, other] = incident.hosts.map(|host| Rc::from([host]));
-        all.push(Disruption {
-            scope: Scope::Links(one, other),
-            effect: Effect::Breaks,
-            excuse: Excuse::Network,
-            from: incident.at,
-            until: end_of(&run.case, incident.at, incident.silence.unwrap_or(DETECTION)),
-        });
+        let period =
+            incident.at..end_of(&run.case, incident.at, incident.silence.unwrap_or_default());
+        let disruption =
+            Disruption::new(Scope::Links(one, other), Effect::Breaks, Excuse::Network, period);
+        all.push(Disruption { is_silent: incident.silence.is_none(), ..disruption });
     }
     all.sort_by_key(|disruption| disruption.from);
     all
@@ -133,7 +139,7 @@ pub(super) fn wrong_date(run: &Run, from: Instant, until: Instant) -> Option<Exc
 fn add_lifecycle(run: &Run, instance: &Instance, all: &mut Vec<Disruption>) {
     let role = instance.member.role;
     let mut add = |effect, excuse, from, until| {
-        all.push(Disruption { scope: Scope::Host(instance.member), effect, excuse, from, until });
+        all.push(Disruption::new(Scope::Host(instance.member), effect, excuse, from..until));
     };
     if role != Role::Service {
         let ready = instance.started + run.startup_time(role);
@@ -149,8 +155,9 @@ fn add_lifecycle(run: &Run, instance: &Instance, all: &mut Vec<Disruption>) {
     }
     // Peers notice a crash by its resets, unless those are lost.
     let is_silent = instance.has_lost_power || run.has_loss(ended);
-    let silence = if is_silent { DETECTION } else { Duration::ZERO };
-    add(Effect::Breaks, Excuse::Crash, ended, end_of(&run.case, ended, silence));
+    let crash =
+        Disruption::new(Scope::Host(instance.member), Effect::Breaks, Excuse::Crash, ended..ended);
+    all.push(Disruption { is_silent, ..crash });
 }
 
 /// Returns the disruptions whose times the case determines.
@@ -161,32 +168,30 @@ fn scheduled(run: &Run) -> Vec<Disruption> {
     };
     let mut all = Vec::new();
     if case.link.loss > LIGHT_LOSS {
-        all.push(Disruption {
-            scope: Scope::Links(select("all"), select("all")),
-            effect: Effect::Breaks,
-            excuse: Excuse::Network,
-            from: Instant::ZERO,
-            until: Instant::ZERO + case.heal.0,
-        });
+        let scope = Scope::Links(select("all"), select("all"));
+        let period = Instant::ZERO..Instant::ZERO + case.heal.0;
+        all.push(Disruption::new(scope, Effect::Breaks, Excuse::Network, period));
     }
     for fault in &case.faults {
         let Some((effect, excuse)) = classify(case, fault) else { continue };
         let from = Instant::ZERO + fault.at().unwrap_or_default().0;
         let mut until = end_of(case, from, fault.lasts().or(fault.back()).unwrap_or(case.heal).0);
         if excuse == Excuse::InvalidToken {
-            until = until + run.reinstatement_delay();
+            until = until + run.reinstatement_delay() + TRANSIT;
+        } else if excuse == Excuse::WrongDate {
+            until = until + CLOCK_CHECK;
         }
         if let Fault::Cut { from: ones, to: others, .. }
         | Fault::Weather { from: ones, to: others, .. } = fault
         {
             let scope = Scope::Links(select(ones), select(others));
-            all.push(Disruption { scope, effect, excuse, from, until });
+            all.push(Disruption::new(scope, effect, excuse, from..until));
             continue;
         }
         for host in select(&fault.names().join(",")).iter() {
             // A client resolves the name and verifies the certificate for each connection.
             let effect = if host.role == Role::Client { Effect::Breaks } else { effect };
-            all.push(Disruption { scope: Scope::Host(*host), effect, excuse, from, until });
+            all.push(Disruption::new(Scope::Host(*host), effect, excuse, from..until));
         }
     }
     all
@@ -200,7 +205,10 @@ fn classify(case: &Case, fault: &Fault) -> Option<(Effect, Excuse)> {
         Fault::Pause { .. } => (breaks_if(is_long), Excuse::Frozen),
         Fault::Slow { times, .. } => (breaks_if(is_long && *times > 30), Excuse::Frozen),
         Fault::Cut { only, .. } => (breaks_if(is_long && *only != Traffic::Datagrams), Excuse::Network),
-        Fault::Weather { .. } => (breaks_if(is_long), Excuse::Network),
+        Fault::Weather { link, .. } => {
+let is_only_distant = link.loss <= case.link.loss && link.rate == case.link.rate && link.latency < TOLERATED;
+(breaks_if(is_long && !is_only_distant), Excuse::Network)
+}
         Fault::Names { .. } | Fault::Recycled { .. } => (Effect::DelaysRecovery, Excuse::Network),
         Fault::Sick { .. } => (Effect::Breaks, Excuse::SickService),
         Fault::Revoke { .. } => (Effect::Breaks, Excuse::InvalidToken),
@@ -238,8 +246,8 @@ fn end_of(case: &Case, from: Instant, lasts: Duration) -> Instant {
 const LIGHT_LOSS: Chance = Chance::percent(5);
 /// A pause or network fault that is shorter than this must only delay requests.
 const TOLERATED: Span = Span::millis(500);
-/// The time in which a silent peer is detected: two heartbeat intervals.
-const DETECTION: Duration = Duration::from_secs(20);
+/// The time in which a node notices that its clock has been set.
+const CLOCK_CHECK: Duration = Duration::from_secs(5);
 /// The time in which a request reaches its service.
 pub(super) const TRANSIT: Duration = Duration::from_secs(1);
 const RECOVERY_MIN: Duration = Duration::from_secs(5);

@@ -56,10 +56,12 @@ fn excuse(run: &Run, load: &PageLoad) -> Option<Excuse> {
     if load.step == Step::Callback && load.status == 503 {
         return Some(Excuse::PlannedFailure);
     }
+    let site = Site::Login(load.browser.site);
     let dependencies = Dependencies {
         client: Member { role: Role::Operator, at: 0 },
         entry: Some(Member { role: Role::Node, at: load.node }),
-        replicas: SiteAgent::hosts_of(Site::Login(load.browser.site), &run.case.shape),
+        endpoint: site.endpoint().into(),
+        replicas: SiteAgent::hosts_of(site, &run.case.shape),
         began: load.began,
         answered: load.ended,
         ended: load.ended,

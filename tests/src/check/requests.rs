@@ -29,6 +29,7 @@ impl Cursor {
                 let dependencies = Dependencies {
                     client: client.member,
                     entry: run.peer(machine, record.conn),
+                    endpoint: run.work.endpoint(&plan).into(),
                     replicas: replicas_of(run, plan.endpoint),
                     began: record.began,
                     answered: record.head.unwrap_or(record.ended),

@@ -4,7 +4,7 @@ use super::visits::{self, FinishedVisit};
 use super::{Excuse, Invariant, InvariantChecker, Violation};
 use crate::actors::{Query, VisitRecord};
 use crate::run::Run;
-use crate::sites::{HostName, PolicyVersion, Site, VisitKind};
+use crate::sites::{HostName, Policy, PolicyVersion, Site, VisitKind};
 use crate::sometimes;
 use core::time::Duration;
 use pico_core::Instant;
@@ -39,7 +39,9 @@ impl InvariantChecker for Checker {
             else {
                 continue;
             };
-            let is_admitted = policy.decide(Some(site), &record.visit).is_admitted();
+            let versions = run.administration.in_force(record.began, visit.ended);
+            let is_admitted =
+                versions.iter().all(|version| must_admit(&version.policy, site, record));
             let excuse = excuse(run, &visit, site, is_admitted);
             let has_failed = !(record.is_complete || !is_admitted && is_refused(record));
             run.verdicts.count_request(excuse, run.is_before_heal(record.began));
@@ -59,22 +61,25 @@ impl InvariantChecker for Checker {
     }
 }
 
+fn must_admit(policy: &Policy, site: Site, record: &VisitRecord) -> bool {
+    let is_orphaned = site == Site::Notes && policy.has_orphaned_rule;
+    !is_orphaned && policy.decide(Some(site), &record.visit).is_admitted()
+}
+
 /// Returns whether a visitor has got a refusal, as far as the protocol has one.
 fn is_refused(record: &VisitRecord) -> bool {
     matches!(record.status, Some(401 | 403..=405 | 407))
         || matches!(record.visit.kind, VisitKind::PublicPort | VisitKind::Datagram)
 }
 
-/// Returns why a visit may get another result than the model required at its start.
+/// Returns why a visit may be neither served nor refused.
 fn excuse(run: &Run, visit: &FinishedVisit<'_>, site: Site, is_admitted: bool) -> Option<Excuse> {
     let record = visit.record;
-    let differs = |PolicyVersion { policy, .. }: &PolicyVersion| {
-        policy.site(record.visit.host) != Some(site)
-            || !policy.is_published(site)
-            || policy.decide(Some(site), &record.visit).is_admitted() != is_admitted
-            || site == Site::Notes && policy.has_orphaned_rule
+    let has_moved = |PolicyVersion { policy, .. }: &PolicyVersion| {
+        policy.site(record.visit.host) != Some(site) || !policy.is_published(site)
     };
-    let has_changed = run.administration.in_force(record.began, visit.ended).iter().any(differs);
+    let has_changed = !is_admitted && !visit.arrivals.is_empty()
+        || run.administration.in_force(record.began, visit.ended).iter().any(has_moved);
     let lately = Instant::ZERO + record.began.since(Instant::ZERO + REGISTRATION);
     let mut recent = run.administration.in_force(lately, record.began).iter();
     let dependencies = visit.dependencies(run, site);

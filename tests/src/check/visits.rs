@@ -51,6 +51,7 @@ impl FinishedVisit<'_> {
         Dependencies {
             client: Member { role: Role::Client, at: visit.client },
             entry: Some(Member { role: Role::Node, at: visit.node }),
+            endpoint: site.endpoint().into(),
             replicas: SiteAgent::hosts_of(site, &run.case.shape),
             began: *began,
             answered: answered.unwrap_or(self.ended),

@@ -24,6 +24,7 @@ mod intruder;
 mod login;
 mod nodes;
 mod ports;
+mod recovery;
 mod resolver;
 mod revocations;
 mod schedule;
@@ -86,6 +87,7 @@ pub struct Run {
     /// The disruptions that the case schedules. The checkers compute them on first use.
     pub(crate) scheduled_disruptions: OnceCell<Vec<Disruption>>,
     pub(crate) tunnel_history: tunnel_history::TunnelHistory,
+    pub(crate) recoveries: recovery::Recoveries,
     schedule: Schedule,
     sites: sites::Sites,
     intruder: Intruder,
@@ -159,6 +161,7 @@ impl Run {
             verdicts: VerdictCounter::default(),
             scheduled_disruptions: OnceCell::new(),
             tunnel_history: tunnel_history::TunnelHistory::default(),
+            recoveries: recovery::Recoveries::default(),
             schedule: Schedule::of(&case),
             administration: Administration::new(&seed),
             sites: sites::Sites::default(),
@@ -429,6 +432,7 @@ impl Run {
             return;
         }
         self.tunnel_history.update(&self.world, &self.instances);
+        self.observe_recovery();
         let mut checkers = core::mem::take(&mut self.checkers);
         self.violation = checkers.iter_mut().find_map(|checker| {
             self.verdicts.select(checker.invariant().number);

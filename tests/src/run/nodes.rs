@@ -89,7 +89,7 @@ impl Run {
         if config.instance_id != InstanceId(0) {
             let gossip = self.gossip_settings(member, name, foreign);
             config.gossip = Some(gossip);
-            config.seeds = self.join();
+            config.seeds = self.join(member);
         }
         config.workers = shape.workers;
         config.limits = self.limits();
@@ -225,9 +225,9 @@ impl Run {
         })
     }
 
-    fn join(&self) -> Vec<(String, u16)> {
+    fn join(&self, member: Member) -> Vec<(String, u16)> {
         match self.case.shape.join {
-            Join::First | Join::Name if self.seeds().len() == 1 => Vec::new(),
+            Join::First | Join::Name if self.seeds() == [member] => Vec::new(),
             Join::First => {
                 self.seeds().into_iter().map(|node| (node.ip().to_string(), GOSSIP)).collect()
             }

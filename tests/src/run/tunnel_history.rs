@@ -42,6 +42,17 @@ impl TunnelHistory {
         })
     }
 
+    /// Iterates over the endpoints whose running agents are all online.
+    pub(super) fn online_endpoints(&self, world: &World) -> impl Iterator<Item = &str> {
+        let mut endpoints = BTreeMap::new();
+        for ((machine, endpoint), tunnels) in &self.listeners {
+            if !world.is_done(*machine) {
+                *endpoints.entry(endpoint.as_str()).or_insert(true) &= tunnels.is_online();
+            }
+        }
+        endpoints.into_iter().filter(|(_, is_online)| *is_online).map(|(endpoint, _)| endpoint)
+    }
+
     /// Reads the new log events.
     pub(super) fn update(&mut self, world: &World, instances: &Instances) {
         let events = &world.log_events()[self.read..];

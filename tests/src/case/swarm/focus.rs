@@ -14,6 +14,8 @@ use pico_core::{Rng, Seed};
 pub(super) enum Focus {
     /// Any combination of faults.
     Mixed,
+    /// No faults, so that nothing excuses the effects of the users' changes.
+    Changes,
     /// Graceful shutdowns (invariants 11 and 28).
     Shutdowns,
     /// Crashes of services beside a replica (19).
@@ -34,10 +36,11 @@ impl Focus {
         // An outage or a long delay would excuse most visits of sites, so both are rarer there.
         match (root.fork("focus").into_rng().below(100), is_init) {
             (0..14, _) => Self::Shutdowns,
-            (14..21, _) => Self::ServiceCrashes,
-            (21..30, _) => Self::GreedyEndpoint,
-            (30..33, _) | (36..46, false) => Self::Outage,
-            (33..36, _) | (46..56, false) => Self::Latency,
+            (14..22, _) => Self::ServiceCrashes,
+            (22..30, _) => Self::GreedyEndpoint,
+            (30..33, _) | (36..48, false) => Self::Outage,
+            (33..36, _) | (48..56, false) => Self::Latency,
+            (36..56, true) => Self::Changes,
             _ => Self::Mixed,
         }
     }
@@ -45,7 +48,7 @@ impl Focus {
     /// Returns whether the load must be TCP or must be HTTP, if either.
     pub(super) const fn needs_tcp(self) -> Option<bool> {
         match self {
-            Self::Mixed | Self::Shutdowns => None,
+            Self::Mixed | Self::Changes | Self::Shutdowns => None,
             Self::ServiceCrashes | Self::GreedyEndpoint => Some(false),
             Self::Outage | Self::Latency => Some(true),
         }
@@ -55,7 +58,7 @@ impl Focus {
     pub(super) fn apply(self, root: &Seed, case: &mut Case) {
         let rng = &mut root.fork("focused-faults").into_rng();
         match self {
-            Self::Mixed => {}
+            Self::Mixed | Self::Changes => {}
             Self::Shutdowns => shutdowns(case, rng),
             Self::ServiceCrashes => service_crashes(case, rng),
             Self::GreedyEndpoint => greedy_endpoint(case, rng),

@@ -1,7 +1,7 @@
 //! Generates the cases whose nodes run the configuration of `pico init`.
 
 use super::{Swarm, When};
-use crate::case::{Case, Fault, Kind, Shape, Span};
+use crate::case::{Case, Chance, Fault, Kind, Shape, Span};
 use crate::draw::Draw as _;
 use pico_core::Seed;
 
@@ -44,7 +44,8 @@ pub(super) fn shape(root: &Seed, case: &mut Case) {
     case.shape.apply_init();
     case.load.kinds.remove(&Kind::Unauthorized);
     // The users need time to get their credentials.
-    case.warm_up = Span::secs(16).min(Span(case.heal.0 / 2));
+    let setup = Span::secs(if case.link.loss == Chance::NEVER { 12 } else { 22 });
+    case.warm_up = setup.min(Span(case.heal.0 / 2));
     if case.shape.nodes > 1 && rng.chance(1, 2) {
         case.shape.node_added_at = When::under_load(case, &mut rng).at;
     }

@@ -65,6 +65,9 @@ impl Case {
         let most_nodes =
             if focus == Focus::Mixed { swarm.most.nodes } else { swarm.most.nodes.min(5) };
         shape.nodes = swarm.nodes.unwrap_or_else(|| cluster::nodes(&root, most_nodes));
+        if focus == Focus::Shutdowns && swarm.nodes.is_none() && rng.chance(3, 4) {
+            shape.nodes = shape.nodes.max(most_nodes.min(3));
+        }
         // The faults of these focuses are on the links between agents or clients and the nodes.
         shape.balancer &= !matches!(focus, Focus::Outage | Focus::Latency);
         shape.keys = shape.nodes > 1 && root.fork("keys").into_rng().chance(1, 2);
@@ -100,7 +103,9 @@ impl Case {
             (2.., false) | (_, true) => Span::secs(5),
             (_, false) => Span::secs(1),
         };
-        let warm_up = if rng.chance(1, 10) { Span::default() } else { warm };
+        let retransmissions = Span::secs(if link.loss == Chance::NEVER { 0 } else { 3 });
+        let warm_up =
+            if rng.chance(1, 10) { Span::default() } else { Span(warm.0 + retransmissions.0) };
         let warm_up = Span(warm_up.0.min(swarm.heal.0 / 2));
         let mut case =
             Self { seed, shape, link, load, warm_up, heal: swarm.heal, ..Self::default() };

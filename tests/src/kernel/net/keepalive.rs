@@ -71,6 +71,25 @@ impl Net {
         })
     }
 
+    /// Returns whether an open connection on the path of requests is still delayed or half-open.
+    pub fn has_damaged_connection(&self, now: Instant) -> bool {
+        let soon = now + Duration::from_secs(1);
+        let is_damaged = |link: &Link, way: Way| {
+            let end = link.end(way);
+            let flow = link.flow(way);
+            let role = self.hosts[end.process.0].member.role;
+            let is_in_use = end.open
+                && end.broken.is_none()
+                && !matches!(role, Role::Service | Role::Operator | Role::Ca);
+            let is_half_open =
+                link.end(way.other()).aborted && link.flow(way.other()).flights.is_empty();
+            let is_delayed = flow.flights.back().is_some_and(|flight| flight.land > soon)
+                || flow.window_updates.back().is_some_and(|(at, _)| *at > soon);
+            is_in_use && (flow.will_time_out || is_half_open || is_delayed)
+        };
+        self.links.iter().any(|(_, link)| is_damaged(link, Way::Up) || is_damaged(link, Way::Down))
+    }
+
     /// Starts the keepalive timer at each end of a new connection that enables keepalive.
     pub(super) fn start_keepalive(&self, now: Instant, socket: Socket, events: EventQueue<'_>) {
         let Some(link) = self.links.get(socket.link) else { return };
