@@ -1184,8 +1184,8 @@
 
 - name: link-timeout-ignores-the-round-trip-time
   file: core/src/server/tunnel/outbound.rs
-  find: self.open_deadline = Some(since + trips.max(self.config.limits.link_timeout));
-  replace: self.open_deadline = Some(since + self.config.limits.link_timeout.min(trips.max(self.config.limits.link_timeout)));
+  find: self.open_deadline.max(Some(since + trips))
+  replace: self.open_deadline.or(Some(since + trips))
   killed-by: { tests: [server::link_handshake, server::link_dialing] }
 - name: call-refused-by-another-node-is-not-retried
   file: core/src/proxy/call/mod.rs

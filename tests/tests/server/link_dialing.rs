@@ -59,14 +59,20 @@ fn lost_syn_to_the_only_serving_node_delays_requests_but_fails_none() {
 }
 
 #[test]
+fn three_lost_syns_fail_no_request() {
+    let run = played(Limits::default().link_timeout * 3);
+    assert_eq!(run.violation(), None);
+}
+
+#[test]
 fn unreachable_node_gives_502_after_two_dial_timeouts() {
     let limit = Limits::default().link_timeout;
-    let run = played(limit * 5);
+    let run = played(limit * 8);
     let violation = run.violation().expect("a violation, because the checks expect no fault");
     assert!(violation.detail.contains("got the error 502"), "{violation}");
     // The first request starts at once, and fails after two consecutive dials have timed out.
     let after = violation.at.since(Instant::ZERO + run.case.warm_up.0);
-    assert!(after >= limit * 2 && after < limit * 5 / 2, "{after:?}");
+    assert!(after >= limit * 5 && after < limit * 11 / 2, "{after:?}");
 }
 
 #[test]

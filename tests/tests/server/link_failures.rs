@@ -215,6 +215,7 @@ fn request_gets_502_after_two_unanswered_dials_to_the_only_serving_node() {
     c.mute.insert(1);
     let client = c.ask(0, 0, GET);
     c.pass(Limits::default().link_timeout);
+    c.pass(Limits::default().link_timeout * 3);
     assert_eq!(c.text(client), "", "the second dial is in progress");
     c.pass(Limits::default().link_timeout);
     let text = c.text(client);

@@ -85,6 +85,12 @@ impl OutboundLink {
         (self.call_capacity, self.is_overflow) = (full.call_capacity.max(1), true);
     }
 
+    /// Gives the link time for several retransmissions, because its calls are not retried again.
+    pub(in crate::server) fn mark_retry(&mut self) {
+        let timeout = self.config.limits.link_timeout.saturating_mul(RETRY_TIMEOUTS);
+        self.open_deadline = Some(self.clock.now() + timeout);
+    }
+
     /// Returns the instance ID of the peer.
     pub(in crate::server) const fn instance_id(&self) -> InstanceId {
         self.instance
@@ -166,7 +172,7 @@ impl OutboundLink {
         // Connecting took one round trip. Scale the handshake timeout by that time, so that a node
         // on a high-latency link is not mistaken for a dead one.
         let trips = now.since(since).saturating_mul(OPEN_ROUND_TRIPS);
-        self.open_deadline = Some(since + trips.max(self.config.limits.link_timeout));
+        self.open_deadline = self.open_deadline.max(Some(since + trips));
         let mut more = Fields::with_capacity(1, 32);
         node::push_instance_id(&mut more, self.config.instance_id);
         shortcuts::announce_support(&self.config, &mut more);
@@ -414,6 +420,9 @@ impl Connection for OutboundLink {
     }
 }
 
+/// The timeout of the first retry, in multiples of `link_timeout`. TCP retransmits a SYN after 1 s
+/// and after 3 s.
+const RETRY_TIMEOUTS: u32 = 4;
 /// The number of round trips that a link may take to open, if that is longer than `link_timeout`.
 /// It allows one each for TCP, the key exchange and the hello, three for a TCP retransmission
 /// timeout (RFC 6298, section 2.2), and one spare.

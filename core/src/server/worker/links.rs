@@ -89,6 +89,14 @@ impl Links {
         true
     }
 
+    /// Returns whether a link has just failed for the first time. Packet loss can explain that, and
+    /// the next links carry the last attempts of its calls.
+    fn has_new_failure(&self, now: Instant, limits: &Limits) -> bool {
+        self.backoffs
+            .values()
+            .any(|backoff| now < backoff.until && backoff.delay == limits.avoid_min)
+    }
+
     /// Ends the backoff for the node with the ID `instance`, because a link to it is up.
     fn mark_up(&mut self, instance: InstanceId, now: Instant) {
         if let Some(avoided) = self.backoffs.get_mut(&instance) {
@@ -219,6 +227,9 @@ impl Worker {
         let (now, (conn, to, seed)) = (self.clock.now(), self.dial_peer(instance)?);
         let mut link = OutboundLink::new(now, instance, to, seed, Arc::clone(&self.config));
         link.enforces_objects = self.shares_objects;
+        if self.links.has_new_failure(now, &self.config.limits) {
+            link.mark_retry();
+        }
         if let Some(full) =
             self.links.links_to(instance).first().and_then(|first| self.link(*first))
         {
