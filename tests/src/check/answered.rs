@@ -62,12 +62,12 @@ fn is_clean(run: &Run, request: &FinishedRequest<'_>) -> bool {
         Outcome::Error { status: 503, code } if code == crate::actors::SICK => is_disrupted(),
         Outcome::Error { status, code } => is_defined_error(*status, code),
         // The response may have started at the node even if the client received no headers.
-        Outcome::Broken { begun, reused } => {
+        Outcome::Broken { begun, .. } => {
             *begun
                 || super::reached_service(run, record.id)
                 || record.behind.is_some()
                 || plan.is_half_closed()
-                || *reused && dependencies.draining(run).next().is_some()
+                || request.has_lost_close_race(run)
                 || is_disrupted()
         }
         Outcome::Unreachable => is_disrupted(),

@@ -54,6 +54,26 @@ impl Dependencies {
         Some(first.excuse)
     }
 
+    /// Returns whether the endpoint's agents were online in an intact cluster until the response.
+    pub(super) fn was_connected(&self, run: &Run) -> bool {
+        run.recoveries.was_connected(&self.endpoint, self.began, self.answered)
+    }
+
+    /// Returns whether the entry node was ready and reachable. A refusal needs nothing else.
+    pub(super) fn has_sound_entry(&self, run: &Run) -> bool {
+        let is_ready = |node: &Instance| {
+            Some(node.member) == self.entry
+                && !node.foreign
+                && run.recoveries.ready_at(node).is_some_and(|ready| ready <= self.began)
+                && self.ended < serving_period(node, Duration::ZERO).end
+        };
+        let is_involved = |host| host == self.client || Some(host) == self.entry;
+        let tolerated = [Excuse::Starting, Excuse::Crash, Excuse::LostState];
+        run.instances.of(Role::Node).any(is_ready)
+            && disruptions::among_except(run, is_involved, self.began..self.ended, &tolerated)
+                .is_none()
+    }
+
     /// Returns the excuse of any fault on the path, including one that must only cause a delay.
     pub(super) fn delay_excuse(&self, run: &Run) -> Option<Excuse> {
         let applies = |fault: &Disruption| {
@@ -112,19 +132,19 @@ impl Dependencies {
         {
             return Some(Excuse::Unserved);
         }
-        if lacks(node_periods(run, Duration::ZERO)) {
+        if lacks(node_periods(run, |node| node.started)) {
             return Some(Excuse::Known(KnownFailure::LastNodeDraining));
         }
         // Without a load balancer, a client can reach a node that is not ready.
         let is_joining = |node: &Instance| {
             Some(node.member) == self.entry
                 && node.started <= self.answered
-                && self.began < node.started + run.startup_time(Role::Node)
+                && self.began < end_of_startup(run, node)
         };
-        if lacks(self.replica_periods(run, run.startup_time(Role::Agent)))
-            || lacks(node_periods(run, run.startup_time(Role::Node)))
-            || !shape.balancer && run.instances.of(Role::Node).any(is_joining)
-        {
+        let is_starting = lacks(self.replica_periods(run, run.startup_time(Role::Agent)))
+            || lacks(node_periods(run, |node| end_of_startup(run, node)))
+            || !shape.balancer && run.instances.of(Role::Node).any(is_joining);
+        if is_starting && !self.was_connected(run) {
             return Some(Excuse::Starting);
         }
         let is_overdue = |instance: &Instance| {
@@ -143,8 +163,11 @@ impl Dependencies {
     /// Returns the disruptions that can have failed the request.
     fn causes(&self, run: &Run) -> Vec<Disruption> {
         let mut all = disruptions::all(run);
+        let can_be_sick = run.work.endpoints.contains(&self.endpoint);
         all.retain(|disruption| {
-            disruption.from <= self.ended && disruption.excuse != Excuse::LostState
+            disruption.from <= self.ended
+                && disruption.excuse != Excuse::LostState
+                && (can_be_sick || disruption.excuse != Excuse::SickService)
         });
         let helps_to_reconnect = |host: Member| {
             matches!(host.role, Role::Node | Role::Balancer) || self.is_replica(host, Role::Agent)
@@ -184,7 +207,7 @@ impl Dependencies {
             }
         }
         // Agents back off while no node accepts them.
-        for gap in gaps(node_periods(run, run.startup_time(Role::Node))) {
+        for gap in gaps(node_periods(run, |node| end_of_startup(run, node))) {
             let outage = Disruption::new(Scope::AllNodes, Effect::Breaks, Excuse::Starting, gap);
             if Instant::ZERO < outage.from
                 && outage.until <= self.began
@@ -286,13 +309,22 @@ fn nodes_for_agents(run: &Run) -> impl Iterator<Item = &Instance> {
         .filter(|node| !node.foreign && run.case.shape.takes_agents(node.member))
 }
 
-/// Returns the periods in which a node had run for `startup`, and had to accept new requests.
-fn node_periods(run: &Run, startup: Duration) -> Vec<Range<Instant>> {
+/// Returns from when a node must serve: once it reports that it is ready, or should have done so.
+fn end_of_startup(run: &Run, node: &Instance) -> Instant {
+    let latest = node.started + run.startup_time(Role::Node);
+    // The first nodes also wait for their agents, and a load balancer checks readiness only later.
+    if node.started == Instant::ZERO || run.case.shape.balancer {
+        return latest;
+    }
+    run.recoveries.ready_at(node).map_or(latest, |ready| ready.min(latest))
+}
+
+/// Returns the periods in which a node had to accept new requests, each from the given start.
+fn node_periods(run: &Run, start: impl Fn(&Instance) -> Instant) -> Vec<Range<Instant>> {
     let shape = &run.case.shape;
     // A load balancer avoids a node from the start of its shutdown.
     let delay = if shape.balancer { Duration::ZERO } else { shape.drain_delay.0 };
-    let periods = nodes_for_agents(run).map(|node| serving_period(node, delay));
-    periods.map(|period| period.start + startup..period.end).collect()
+    nodes_for_agents(run).map(|node| start(node)..serving_period(node, delay).end).collect()
 }
 
 /// Returns the period from the start of a process until `drain_delay` into its shutdown.

@@ -26,8 +26,8 @@ pub enum Excuse {
     InvalidToken,
     /// A shutdown has reached the end of its grace period.
     GracePeriod,
-    /// A client has reused an idle connection while the node was closing it.
-    IdleConnection,
+    /// A draining node has closed an idle connection or its port while the request was on its way.
+    CloseRace,
     /// A client has sent its FIN, and the response has taken more than a second.
     HalfClosed,
     /// The endpoint has more tunnels to dead services than a request has retries.

@@ -68,13 +68,18 @@ impl FinishedRequest<'_> {
         }
         let visit = run.visit(record);
         let is_slow = record.ended.since(record.began) >= Limits::default().half_close_timeout;
-        let has_lost_race = record.outcome == Outcome::Broken { begun: false, reused: true }
-            && self.dependencies.draining(run).any(|instance| instance.member.role == Role::Node);
         Excuse::HalfClosed
             .when(plan.is_half_closed() && is_slow)
-            .or(Excuse::IdleConnection.when(has_lost_race))
+            .or(Excuse::CloseRace.when(self.has_lost_close_race(run)))
             .or(Excuse::Quota.when(run.may_be_over_quota(&visit)))
             .or(Excuse::AccessChanged.when(run.has_access_changed(&visit, record.ended)))
+    }
+
+    /// Returns whether a draining node has closed a connection that was idle or not yet accepted.
+    pub(super) fn has_lost_close_race(&self, run: &Run) -> bool {
+        let Outcome::Broken { begun: false, reused } = self.record.outcome else { return false };
+        (reused || self.dependencies.entry.is_none())
+            && self.dependencies.draining(run).any(|instance| instance.member.role == Role::Node)
     }
 
     /// Returns why the request may be delayed by more than a second.

@@ -5,11 +5,13 @@ use super::{Instance, Run, at};
 use crate::actors::Balancer;
 use crate::case::Role;
 use crate::check::gossipers;
+use crate::kernel::MachineId;
 use core::ops::Range;
 use core::time::Duration;
 use pico_core::Instant;
 use pico_core::gossip::directory::Replica;
 use pico_core::gossip::{Machine, State};
+use pico_core::node::ControlPlane;
 use std::collections::BTreeMap;
 
 /// The periods in which an endpoint's agents were online, and the cluster and network were intact.
@@ -17,9 +19,22 @@ use std::collections::BTreeMap;
 pub(crate) struct Recoveries {
     periods: BTreeMap<String, Vec<Range<Instant>>>,
     last_update: Instant,
+    /// When each control plane reported that its node is ready.
+    ready: BTreeMap<MachineId, Instant>,
 }
 
 impl Recoveries {
+    /// Returns when a node became ready, if it has.
+    pub(crate) fn ready_at(&self, node: &Instance) -> Option<Instant> {
+        self.ready.get(&node.machines[0]).copied()
+    }
+
+    /// Returns whether an endpoint was connected in a period, and for a while before.
+    pub(crate) fn was_connected(&self, endpoint: &str, from: Instant, until: Instant) -> bool {
+        let mut periods = self.periods.get(endpoint).into_iter().flatten();
+        periods.any(|period| period.start + STABLE <= from && until <= period.end)
+    }
+
     /// Returns the first time after `since` at which an endpoint had been connected for a while.
     pub(crate) fn first_after(&self, endpoint: &str, since: Instant) -> Option<Instant> {
         self.periods.get(endpoint)?.iter().find_map(|period| {
@@ -30,9 +45,14 @@ impl Recoveries {
 }
 
 impl Run {
-    /// Records which endpoints are fully connected now.
+    /// Records which nodes are ready, and which endpoints are fully connected now.
     pub(super) fn observe_recovery(&mut self) {
         let now = self.world.now();
+        for node in self.instances.alive() {
+            if self.node(node).is_some_and(ControlPlane::is_ready) {
+                self.recoveries.ready.entry(node.machines[0]).or_insert(now);
+            }
+        }
         let before = core::mem::replace(&mut self.recoveries.last_update, now);
         let is_needed = !self.case.shape.gossip_only && now < at(self.case.heal) + OBSERVATION;
         if !is_needed || self.world.net().has_damaged_connection(now) || !self.is_cluster_intact() {
@@ -62,7 +82,7 @@ impl Run {
             let mut balancers = self.instances.of(Role::Balancer);
             balancers.all(|balancer| {
                 self.world.host::<Balancer>(balancer.machines[0]).uses(node.member.at)
-            }) && self.node(node).is_some_and(|node| !node.snapshot().registry.is_pending)
+            }) && self.node(node).is_some_and(ControlPlane::is_ready)
                 && node.stop_requested.is_none()
         };
         all.iter().all(is_current) && nodes.iter().all(is_ready)

@@ -45,6 +45,12 @@ impl ControlPlane {
         }
     }
 
+    /// Returns whether the node reports that it is ready. For the simulator.
+    #[doc(hidden)]
+    pub fn is_ready(&self) -> bool {
+        matches!(self.lifecycle, Lifecycle::Serving) && !self.snapshot.registry.is_pending
+    }
+
     /// Sends the routing table to the workers, if it has changed.
     pub(super) fn publish_routes(&mut self) {
         if core::mem::take(&mut self.has_route_changes) {

@@ -18,7 +18,7 @@ pub(super) enum Focus {
     Changes,
     /// Graceful shutdowns (invariants 11 and 28).
     Shutdowns,
-    /// Crashes of services beside a replica (19).
+    /// Crashes of services beside a replica (19), and revocations (23).
     ServiceCrashes,
     /// An endpoint that holds all the calls that it can (18).
     GreedyEndpoint,
@@ -36,7 +36,7 @@ impl Focus {
         // An outage or a long delay would excuse most visits of sites, so both are rarer there.
         match (root.fork("focus").into_rng().below(100), is_init) {
             (0..14, _) => Self::Shutdowns,
-            (14..22, _) => Self::ServiceCrashes,
+            (14..22, _) | (56..60, false) => Self::ServiceCrashes,
             (22..30, _) => Self::GreedyEndpoint,
             (30..33, _) | (36..48, false) => Self::Outage,
             (33..36, _) | (48..56, false) => Self::Latency,
@@ -60,7 +60,12 @@ impl Focus {
         match self {
             Self::Mixed | Self::Changes => {}
             Self::Shutdowns => shutdowns(case, rng),
-            Self::ServiceCrashes => service_crashes(case, rng),
+            Self::ServiceCrashes => {
+                service_crashes(case, rng);
+                if !case.shape.token_lifetime.0.is_zero() {
+                    case.faults.extend(super::tokens::faults(case, root));
+                }
+            }
             Self::GreedyEndpoint => greedy_endpoint(case, rng),
             Self::Outage => outage(case, rng),
             Self::Latency => latency(case, rng),
@@ -114,6 +119,7 @@ fn greedy_endpoint(case: &mut Case, rng: &mut Rng) {
 }
 
 fn outage(case: &mut Case, rng: &mut Rng) {
+    keep_connections_open(case);
     let at = soon_after_warm_up(case, rng);
     let lasts = Span::millis(rng.between(1_000, 90_000));
     // The longest outage exceeds the default fault phase.
@@ -133,6 +139,7 @@ fn outage(case: &mut Case, rng: &mut Rng) {
 }
 
 fn latency(case: &mut Case, rng: &mut Rng) {
+    keep_connections_open(case);
     case.shape.forwarders = true;
     case.shape.proxy_protocol = false;
     case.shape.tcp_ways = [TcpWay::Websocket].into();
@@ -148,6 +155,13 @@ fn latency(case: &mut Case, rng: &mut Rng) {
         lasts: Span(case.heal.0.saturating_sub(at.0)),
         link: Link { latency: Span::millis(rng.between(1_000, 5_000)), ..case.link.clone() },
     }];
+}
+
+/// Keeps the first version of any rules, because later versions would end most connections.
+const fn keep_connections_open(case: &mut Case) {
+    if case.shape.has_rules() {
+        case.shape.rules_every = Span::secs(3_600);
+    }
 }
 
 fn soon_after_warm_up(case: &Case, rng: &mut Rng) -> Span {

@@ -50,7 +50,7 @@ pub(super) fn shape(root: &Seed, focus: Focus, shape: &mut Shape, load: &mut Loa
                 }
                 Quota::AgentConnections | Quota::TokenTunnels => &[100],
                 Quota::TokenEndpoints => &[1],
-                Quota::EndpointTunnels => &[1, 100],
+                Quota::EndpointTunnels => &[1, 1, 100],
             };
             let limit = (quota.key().to_owned(), *rng.pick(limits));
             shape.quotas.extend(rng.chance(1, 2).then_some(limit));
