@@ -1,5 +1,8 @@
 # Pico server for pico.test. Run `pico config reference` to list all keys.
 
+# Level 2 keeps endpoints from becoming public by accident. The default is 1.
+security-level: 2
+
 # Certificates are obtained and renewed automatically.
 acme:
   domains: ["pico.test", "*.pico.test"]

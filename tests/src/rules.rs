@@ -24,7 +24,7 @@ pub struct Rule {
     limits_paths: bool,
 }
 
-#[derive(Clone, Copy, Default, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 enum Access {
     #[default]
     Token,
@@ -131,6 +131,15 @@ impl Rule {
             (!is_authenticated, Denial::Credentials),
         ];
         checks.into_iter().find_map(|(fails, denial)| fails.then_some(denial))
+    }
+
+    /// Returns whether the rule requires a kind of credentials that `other` does not verify.
+    pub fn requires_more_than(&self, other: &Self, has_tokens: bool) -> bool {
+        match self.access {
+            Access::Public => false,
+            Access::Token => has_tokens && other.access != Access::Token,
+            Access::Basic(_) => !matches!(other.access, Access::Basic(_)),
+        }
     }
 
     /// Returns whether a visit that the rule allows must wait for a password hash.

@@ -62,6 +62,7 @@ scenarios! {
     "slow-network": "links have high latency, low bandwidth and bursts of packet loss",
     "half-open": "agent connections stall without closing, in either direction",
     "tenants": "a vendor changes tenants during a partition, a wrong date and a power loss",
+    "sites": "users change rules and tenants under traffic, and an isolated node is added",
     "login": "browsers log in across nodes during a partition, a wrong date and a power loss",
     "thundering-herd": "the only node crashes, then 50 agents and all clients reconnect at once",
     "large-bodies": "drivers read large bodies in bursts while processes pause and connections fail",

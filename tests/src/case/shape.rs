@@ -20,6 +20,8 @@ pub struct Shape {
     /// Whether the nodes run the configuration that `pico init` writes, with users who publish
     /// [sites](crate::sites). This sets `tls`, `keys`, `disk`, `history`, `acme` and `operator`.
     pub init: bool,
+    /// The security level of the nodes with `init`: 1 or 2. Other nodes run at level 1.
+    pub security_level: u8,
     /// The number of workers per node.
     pub workers: u16,
     /// The number of agents. Each agent has its own service.
@@ -152,6 +154,7 @@ impl Default for Shape {
             nodes: 1,
             node_added_at: Span::default(),
             init: false,
+            security_level: 2,
             workers: 2,
             agents: 3,
             tunnels: 2,

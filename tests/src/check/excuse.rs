@@ -59,10 +59,6 @@ pub enum KnownFailure {
     SilentReplica,
     /// The last node refuses new requests while it waits for open connections.
     LastNodeDraining,
-    /// A connection or UDP flow stays open although its client's access has been withdrawn.
-    AccessNotWithdrawn,
-    /// A plain name loses its rule when a tenant takes the name and is deleted again.
-    RuleLostWithTenant,
 }
 
 impl Excuse {

@@ -28,11 +28,11 @@ mod once;
 mod placed;
 mod ports;
 pub mod prefix;
+mod protection;
 mod quiet;
 mod replicated;
 mod requests;
 mod rest;
-mod restricted;
 mod resumed;
 mod retried;
 mod returned;
@@ -58,6 +58,7 @@ use crate::kernel::MachineId;
 use crate::run::Run;
 use core::fmt;
 use pico_core::Instant;
+use protection::Law;
 use std::collections::BTreeMap;
 
 /// A property that every run must satisfy.
@@ -195,9 +196,12 @@ pub fn checkers() -> Vec<Box<dyn InvariantChecker>> {
         Box::<history::Checker>::default(),
         Box::<counted::Checker>::default(),
         Box::<logged_in::Checker>::default(),
-        Box::<visited::Checker>::default(),
-        Box::<restricted::Checker>::default(),
+        Box::new(Law::Restricted),
+        Box::new(Law::Closed),
+        Box::new(Law::Owned),
+        Box::new(Law::Established),
         Box::<withdrawn::Checker>::default(),
+        Box::<visited::Checker>::default(),
     ]
 }
 

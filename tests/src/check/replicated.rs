@@ -54,7 +54,9 @@ impl InvariantChecker for Checker {
             }
         }
         let all = nodes.iter().flat_map(|node| records(run, node).into_values());
-        let shared: Vec<_> = all.filter(|it| run.case.shape.keys || !it.kind.is_secret()).collect();
+        let is_shared =
+            |kind: Kind| kind != Kind::LOCAL && (run.case.shape.keys || !kind.is_secret());
+        let shared: Vec<_> = all.filter(|record| is_shared(record.kind)).collect();
         let shared = if gossipers::is_one_cluster(run) { &shared[..] } else { &[] };
         let expected = |node: &&Instance| {
             let own = records(run, node).into_values();

@@ -94,6 +94,12 @@ fn judge(run: &Run, visit: &Visit, arrived: Option<Instant>) -> Result<(), Strin
         sometimes!(PasswordHashed if rules.iter().all(|rule| rule.hashes(visit)));
     }
     let Some(status @ (401 | 403 | 404 | 405 | 407 | 421)) = visit.refusal else { return Ok(()) };
+    // A later rule can refuse a request that is waiting for its response.
+    let rules = run.rules_in_force(visit, visit.decided);
+    let mut denials: Vec<Denial> = rules.iter().filter_map(|rule| rule.denial(visit)).collect();
+    if run.requires_new_credentials(&rules) {
+        denials.push(Denial::Credentials);
+    }
     sometimes!(RuleDenied if denials.iter().any(|denial| *denial != Denial::Credentials));
     // A valid token can appear expired to a node with a wrong clock.
     let has_wrong_date = disruptions::wrong_date(run, visit.began, visit.decided).is_some();

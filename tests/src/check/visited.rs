@@ -4,7 +4,7 @@ use super::visits::{self, FinishedVisit};
 use super::{Excuse, Invariant, InvariantChecker, Violation};
 use crate::actors::{Query, VisitRecord};
 use crate::run::Run;
-use crate::sites::{HostName, Policy, PolicyVersion, Site, VisitKind};
+use crate::sites::{Decision, HostName, PolicyVersion, Site, VisitKind};
 use crate::sometimes;
 use core::time::Duration;
 use pico_core::Instant;
@@ -24,7 +24,8 @@ impl InvariantChecker for Checker {
     }
 
     fn check(&mut self, run: &Run) -> Result<(), Violation> {
-        if let Some(Query { method, path, to, answer, body, .. }) = &run.administration.refusal {
+        if let Some((_, query)) = &run.administration.wrong_response {
+            let Query { method, path, to, answer, body, .. } = query;
             let detail = format!("{method} {path} at node-{to} failed: {answer:?} {body}");
             return Err(self.violation(run, detail));
         }
@@ -34,14 +35,19 @@ impl InvariantChecker for Checker {
                 return Err(visit.violation(self, run, "received wrong bytes"));
             }
             let policy = &run.administration.in_force(record.began, record.began)[0].policy;
-            let Some(site) =
-                policy.site(record.visit.host).filter(|site| policy.is_published(*site))
+            let Some(site) = policy
+                .site(record.visit.host)
+                .filter(|site| policy.is_published(*site) && !site.belongs_to_operator())
             else {
                 continue;
             };
             let versions = run.administration.in_force(record.began, visit.ended);
-            let is_admitted =
-                versions.iter().all(|version| must_admit(&version.policy, site, record));
+            let is_admitted = versions
+                .iter()
+                .all(|version| version.policy.decide(Some(site), &record.visit).is_admitted())
+                && !versions.windows(2).any(|pair| {
+                    pair[1].policy.requires_more_than(&pair[0].policy, site, &record.visit)
+                });
             let excuse = excuse(run, &visit, site, is_admitted);
             let has_failed = !(record.is_complete || !is_admitted && is_refused(record));
             run.verdicts.count_request(excuse, run.is_before_heal(record.began));
@@ -61,11 +67,6 @@ impl InvariantChecker for Checker {
     }
 }
 
-fn must_admit(policy: &Policy, site: Site, record: &VisitRecord) -> bool {
-    let is_orphaned = site == Site::Notes && policy.has_orphaned_rule;
-    !is_orphaned && policy.decide(Some(site), &record.visit).is_admitted()
-}
-
 /// Returns whether a visitor has got a refusal, as far as the protocol has one.
 fn is_refused(record: &VisitRecord) -> bool {
     matches!(record.status, Some(401 | 403..=405 | 407))
@@ -75,19 +76,31 @@ fn is_refused(record: &VisitRecord) -> bool {
 /// Returns why a visit may be neither served nor refused.
 fn excuse(run: &Run, visit: &FinishedVisit<'_>, site: Site, is_admitted: bool) -> Option<Excuse> {
     let record = visit.record;
+    let dependencies = visit.dependencies(run, site);
+    let is_refused_by_node =
+        |decision: &Decision| matches!(decision, Decision::Restricted | Decision::Closed);
+    if visit.decisions(run, visit.ended).iter().all(is_refused_by_node)
+        && dependencies.has_sound_entry(run)
+    {
+        return None;
+    }
     let has_moved = |PolicyVersion { policy, .. }: &PolicyVersion| {
         policy.site(record.visit.host) != Some(site) || !policy.is_published(site)
     };
-    let has_changed = !is_admitted && !visit.arrivals.is_empty()
+    // A change can cut only a visit that lasts. Invariant 37 requires the cut.
+    let lasts = record.visit.kind.is_session() || record.visit.kind == VisitKind::Download;
+    let was_open = record.status.is_some_and(|status| status < 300) || !visit.arrivals.is_empty();
+    let has_changed = !is_admitted && was_open && (lasts || !record.is_complete)
         || run.administration.in_force(record.began, visit.ended).iter().any(has_moved);
     let lately = Instant::ZERO + record.began.since(Instant::ZERO + REGISTRATION);
     let mut recent = run.administration.in_force(lately, record.began).iter();
-    let dependencies = visit.dependencies(run, site);
+    let is_registering = recent.any(|version| !version.policy.is_published(site))
+        && !dependencies.was_connected(run);
     dependencies
         .closed_entry(run)
         .or_else(|| dependencies.excuse(run))
         .or(Excuse::AccessChanged.when(has_changed))
-        .or(Excuse::Starting.when(recent.any(|version| !version.policy.is_published(site))))
+        .or(Excuse::Starting.when(is_registering))
 }
 
 fn note_coverage(run: &Run, visit: &FinishedVisit<'_>, site: Site) {

@@ -1,9 +1,10 @@
-//! Invariant 37: withdrawn access ends at once.
+//! Invariant 37: withdrawn access ends at once (law 3 of `spec/protection.md`). Invariant 35 checks
+//! that no other access ends.
 
 use super::visits;
-use super::{Excuse, Invariant, InvariantChecker, KnownFailure, Violation};
+use super::{Invariant, InvariantChecker, Violation};
 use crate::run::Run;
-use crate::sites::{Decision, PolicyVersion};
+use crate::sites::PolicyVersion;
 
 /// Checks the sessions whose access was withdrawn while they were idle.
 #[derive(Debug, Default)]
@@ -42,9 +43,7 @@ impl InvariantChecker for Checker {
                 continue;
             };
             let has_continued = visit.arrivals.iter().any(|arrival| arrival.is_after_pause);
-            let excuse = Excuse::Known(KnownFailure::AccessNotWithdrawn)
-                .when(decide(version) == Decision::Restricted);
-            if run.verdicts.is_violation(has_continued, excuse) {
+            if run.verdicts.is_violation(has_continued, None) {
                 let what = format!("stayed open, but the model requires {:?}", decide(version));
                 return Err(visit.violation(self, run, &what));
             }

@@ -275,11 +275,17 @@ impl Run {
         })
     }
 
-    /// Returns whether the rules have both allowed and denied a visit before it ended.
+    /// Returns whether the rules have allowed a visit, and also denied it or required other
+    /// credentials before it ended.
     pub fn has_access_changed(&self, visit: &Visit, ended: Instant) -> bool {
         let rules = self.rules_in_force(visit, ended);
         let denials = rules.iter().filter_map(|rule| rule.denial(visit)).count();
-        0 < denials && denials < rules.len()
+        denials < rules.len() && (denials > 0 || self.requires_new_credentials(&rules))
+    }
+
+    /// Returns whether one of these versions requires credentials that the previous did not verify.
+    pub fn requires_new_credentials(&self, rules: &[Rule]) -> bool {
+        rules.windows(2).any(|pair| pair[1].requires_more_than(&pair[0], self.requires_tokens()))
     }
 }
 

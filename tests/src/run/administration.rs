@@ -6,7 +6,7 @@
 use super::Run;
 use super::boot::{PORTS, StartAs};
 use crate::actors::{ActorClock, Answer, Operator, Query, Request};
-use crate::case::{Member, Role};
+use crate::case::{Member, Role, Shape};
 use crate::check::{disruptions, gossipers};
 use crate::draw::Draw as _;
 use crate::kernel::{Location, MachineId, ProcessId};
@@ -25,8 +25,8 @@ use std::collections::BTreeMap;
 pub struct Administration {
     /// All policies so far, starting with the empty one.
     pub versions: Vec<PolicyVersion>,
-    /// A valid request that an undisturbed cluster has refused.
-    pub refusal: Option<Query>,
+    /// A valid change that an undisturbed cluster has refused, or a forbidden one that it has not.
+    pub wrong_response: Option<(Change, Query)>,
     pub(super) tokens: BTreeMap<Tenant, String>,
     pub(super) ports: BTreeMap<Site, u16>,
     /// The clients of the admin API and of the tenants' API.
@@ -47,15 +47,15 @@ struct PendingChange {
 }
 
 impl Administration {
-    pub(super) fn new(seed: &Seed) -> Self {
-        let policy = Policy::default();
+    pub(super) fn new(seed: &Seed, shape: &Shape) -> Self {
+        let policy = Policy::new(shape.is_level_two());
         Self {
             versions: vec![PolicyVersion {
                 policy,
                 requested: Instant::ZERO,
                 enforced: Some(Instant::ZERO),
             }],
-            refusal: None,
+            wrong_response: None,
             tokens: BTreeMap::new(),
             ports: BTreeMap::new(),
             api_clients: Vec::new(),
@@ -178,8 +178,9 @@ impl Run {
         if self.is_undisturbed_since(query.began) {
             let has_warning = query.body["warning_codes"].to_string().contains("nodes_unreachable");
             let enforced = if has_warning { ended + SPREAD } else { ended };
-            if !matches!(query.answer, Answer::Said(200 | 201, _)) {
-                self.administration.refusal = Some(query);
+            let expected = if change.is_forbidden() { 409..=409 } else { 200..=201 };
+            if !matches!(query.answer, Answer::Said(status, _) if expected.contains(&status)) {
+                self.administration.wrong_response = Some((change, query));
             } else if enforced <= now {
                 self.administration.mark_enforced(enforced);
                 self.use_response(&change, &query.body);
@@ -219,7 +220,7 @@ impl Run {
     }
 
     /// Returns whether all nodes have been running, and could reach each other, since `from`.
-    fn is_undisturbed_since(&self, from: Instant) -> bool {
+    pub(super) fn is_undisturbed_since(&self, from: Instant) -> bool {
         let is_involved = |host: Member| matches!(host.role, Role::Node | Role::Operator);
         self.instances.of(Role::Node).all(|node| self.instances.current(node.member).is_some())
             && disruptions::among_except(self, is_involved, from..self.world.now(), &[]).is_none()

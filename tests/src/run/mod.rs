@@ -23,6 +23,7 @@ mod instances;
 mod intruder;
 mod login;
 mod nodes;
+mod operator_agents;
 mod ports;
 mod recovery;
 mod resolver;
@@ -88,6 +89,7 @@ pub struct Run {
     pub(crate) scheduled_disruptions: OnceCell<Vec<Disruption>>,
     pub(crate) tunnel_history: tunnel_history::TunnelHistory,
     pub(crate) recoveries: recovery::Recoveries,
+    pub(crate) operator_agents: operator_agents::OperatorAgents,
     schedule: Schedule,
     sites: sites::Sites,
     intruder: Intruder,
@@ -163,8 +165,9 @@ impl Run {
             tunnel_history: tunnel_history::TunnelHistory::default(),
             recoveries: recovery::Recoveries::default(),
             schedule: Schedule::of(&case),
-            administration: Administration::new(&seed),
+            administration: Administration::new(&seed, &case.shape),
             sites: sites::Sites::default(),
+            operator_agents: operator_agents::OperatorAgents::default(),
             intruder: Intruder::new(&seed),
             tls_ports: BTreeMap::new(),
             tcp_machines: Vec::new(),

@@ -11,7 +11,7 @@ use pico_core::Seed;
 use pico_core::gossip::{self, METADATA_PROGRAM, NodeId};
 use pico_core::host::{Address, Port};
 use pico_core::id::{InstanceId, WorkerId};
-use pico_core::node::{ControlPlane, Message, NodeConfig, PortRange, Worker};
+use pico_core::node::{ControlPlane, Message, NodeConfig, PortRange, SecurityLevel, Worker};
 
 /// The host name that resolves to all nodes, used when nodes join by DNS.
 pub(super) const NAME: &str = "nodes.pico.test";
@@ -102,6 +102,9 @@ impl Run {
         }
         if shape.init {
             config.proxy_address = Some(SocketAddr::new(member.ip(), PORTS[0].1));
+        }
+        if !shape.is_level_two() {
+            config.security_level = SecurityLevel::One;
         }
         config.management = true;
         config.endpoint_metrics = usize::MAX;

@@ -202,6 +202,7 @@ impl Run {
             self.replace_revoked_tokens();
             self.reload_rules();
             self.administer();
+            self.run_operator_agents();
             self.visit_sites();
             self.manage_tenants();
             self.intrude();

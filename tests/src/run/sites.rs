@@ -78,7 +78,7 @@ impl Run {
         }
     }
 
-    fn add_site_service(
+    pub(super) fn add_site_service(
         &mut self,
         process: ProcessId,
         address: SocketAddr,
@@ -120,7 +120,7 @@ impl Run {
         if self.sites.visitors.is_empty() || !(due..self.end_of_visits()).contains(&now) {
             return;
         }
-        let id = self.sites.visits.into();
+        let id = 2 * u64::from(self.sites.visits);
         self.sites.visits += 1;
         if !self.administration.is_set_up() {
             return;
@@ -129,15 +129,27 @@ impl Run {
         let client = rng.index(self.sites.visitors.len());
         let node = *rng.pick(&self.nodes_in_dns());
         let visit = Visit::draw(&mut rng, id, client, node);
+        self.start_visit(visit);
+        if let Some((site, node)) = self.operator_site_to_visit(&mut rng, node) {
+            let visit = Visit::draw(&mut rng, id + 1, client, node);
+            self.start_visit(Visit {
+                host: HostName::Own(site),
+                kind: VisitKind::Request,
+                ..visit
+            });
+        }
+    }
+
+    fn start_visit(&mut self, visit: Visit) {
         let port = match (visit.kind, visit.host) {
             (VisitKind::PublicPort | VisitKind::Datagram, HostName::Own(site)) => {
                 self.administration.ports[&site]
             }
             _ => PORTS[0].1,
         };
-        let to = SocketAddr::new(Member { role: Role::Node, at: node }.ip(), port);
+        let to = SocketAddr::new(Member { role: Role::Node, at: visit.node }.ip(), port);
         let token = visit.token.map(|tenant| self.administration.tokens[&tenant].clone());
-        self.world.send(self.sites.visitors[client], VisitOrder { visit, to, token });
+        self.world.send(self.sites.visitors[visit.client], VisitOrder { visit, to, token });
     }
 
     /// Returns the indexes of the nodes that users connect to. Like DNS with health checks, the list
@@ -187,7 +199,7 @@ impl Run {
         while self.case.shape.init && self.violation.is_none() && is_busy(self) {
             self.advance(CHECK_INTERVAL);
         }
-        for machine in self.sites.agents.values() {
+        for machine in self.sites.agents.values().chain(&self.operator_agents.machines) {
             self.world.send(*machine, Message::Drain);
         }
     }

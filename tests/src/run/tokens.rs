@@ -75,6 +75,11 @@ impl Run {
             .then(|| self.token("admin", "operator", "*", LONG))
     }
 
+    /// Issues a token for an agent of the operator.
+    pub(super) fn operator_agent_token(&self, endpoint: &str) -> String {
+        self.token("upstream", "operator", endpoint, LONG)
+    }
+
     /// Issues the valid and invalid tokens for a client, if the case uses tokens.
     pub(super) fn credentials(&self, name: &str) -> Credentials {
         if !self.requires_tokens() {

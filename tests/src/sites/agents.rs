@@ -91,19 +91,22 @@ impl Listener {
             let prefix = PathPrefix::parse("/api").expect("the prefix is valid");
             options.routes.push(RouteOptions::new(prefix, service(self.port + 1)));
         }
-        options.rule = policy.agent_rules.get(&self.site).map(|model| {
-            let pattern = EndpointPattern::parse(self.site.endpoint()).expect("the name is valid");
-            let mut rule = Rule::new(pattern, Authentication::Public);
-            if let Some(password) = model.password {
-                let mut users = Users::default();
-                assert!(users.add(password), "the line is valid");
-                rule.authentication = Authentication::Basic(users);
-            }
-            if let Some(client) = model.denied {
-                rule.deny_networks.push(NetworkSet::new(vec![address_of(client).into()]));
-            }
-            rule
-        });
+        options.rule = policy.agent_rules.get(&self.site).map(|model| self.compile(model));
         options
+    }
+
+    /// Returns the agent's rule for a rule of the model.
+    pub fn compile(self, model: &super::Rule) -> Rule {
+        let pattern = EndpointPattern::parse(self.site.endpoint()).expect("the name is valid");
+        let mut rule = Rule::new(pattern, Authentication::Public);
+        if let Some(password) = model.password {
+            let mut users = Users::default();
+            assert!(users.add(password), "the line is valid");
+            rule.authentication = Authentication::Basic(users);
+        }
+        if let Some(client) = model.denied {
+            rule.deny_networks.push(NetworkSet::new(vec![address_of(client).into()]));
+        }
+        rule
     }
 }

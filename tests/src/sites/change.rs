@@ -1,6 +1,6 @@
 //! What the operator and the users do while traffic flows.
 
-use super::rule::AGENT_PASSWORDS;
+use super::rule::{AGENT_PASSWORDS, NOBODY, PASSWORDS};
 use super::{DOMAIN, Policy, Rule, Site, Tenant, WILDCARD};
 use crate::actors::Request;
 use crate::draw::Draw as _;
@@ -13,6 +13,10 @@ use serde_json::json;
 pub enum Change {
     /// Creates a tenant.
     CreateTenant(Tenant),
+    /// Tries to create [`Tenant::Dev`] over a name in use, without `adopt`.
+    SilentTakeover,
+    /// Tries to give plain names to a second tenant.
+    SecondHolder,
     /// Deletes a tenant.
     DeleteTenant(Tenant),
     /// Creates a credential, and gives it to the tenant's agents.
@@ -23,6 +27,10 @@ pub enum Change {
     OpenPort(Site),
     /// Sets or deletes a managed rule.
     Rule(&'static str, Option<Rule>),
+    /// Sets a managed rule with `inherit: false`.
+    Exception(&'static str, Rule),
+    /// Gives the endpoints of the load `access: public`, because their clients have no tokens.
+    PublishLoad,
     /// Assigns or deletes the custom domain.
     Domain(Option<Site>),
     /// Creates or deletes the wildcard domain.
@@ -37,9 +45,11 @@ pub enum Change {
 
 impl Change {
     /// The steps that precede the start of the agents.
-    pub const SETUP: [Self; 10] = [
+    pub const SETUP: [Self; 12] = [
         Self::CreateTenant(Tenant::Load),
         Self::Invite(Tenant::Load),
+        Self::PublishLoad,
+        Self::Rule(Site::Status.endpoint(), Some(Rule::with_password(PASSWORDS[0]))),
         Self::CreateTenant(Tenant::Alice),
         Self::Invite(Tenant::Alice),
         Self::CreateTenant(Tenant::Bob),
@@ -64,7 +74,8 @@ impl Change {
                 _ => {}
             }
         }
-        match rng.below(24) {
+        let has_notes_rule = policy.managed_rules.contains_key(Site::Notes.endpoint());
+        match rng.below(27) {
             0 if has_bob && rng.chance(1, 2) => Self::DeleteTenant(Tenant::Bob),
             0 if has_bob => Self::SuspendBob(true),
             1 if !has_dev => Self::CreateTenant(Tenant::Dev),
@@ -87,18 +98,39 @@ impl Change {
                 };
                 Self::AgentRule(site, Some(rule).filter(|rule| *rule != Rule::default()))
             }
+            13 if policy.is_level_two && has_notes_rule && !has_dev => Self::SilentTakeover,
+            13 if policy.is_level_two => Self::SecondHolder,
+            14 => Self::Invite(Tenant::Alice),
             _ => {
                 let sites =
                     [Site::Wiki, Site::Notes, Site::Notes, Site::Blog, Site::Shell, Site::Game];
                 let site = *rng.pick(&sites);
                 let is_wide = !policy.is_published(site) || rng.chance(1, 4);
                 let pattern = if is_wide { "alice-*" } else { site.endpoint() };
-                let is_orphaned = site == Site::Notes && policy.has_orphaned_rule;
-                let deletes =
-                    policy.managed_rules.contains_key(pattern) && !is_orphaned && rng.chance(2, 3);
-                Self::Rule(pattern, (!deletes).then(|| Rule::draw(rng, clients)))
+                Self::draw_rule(rng, policy, pattern, clients)
             }
         }
+    }
+
+    fn draw_rule(rng: &mut Rng, policy: &Policy, pattern: &'static str, clients: usize) -> Self {
+        let old = policy.managed_rules.get(pattern);
+        if old.is_some() && rng.chance(1, 2) {
+            return Self::Rule(pattern, None);
+        }
+        let mut rule = Rule::draw(rng, clients);
+        // Level 2 can refuse to edit an exception unless the request states `inherit`.
+        let is_exception = policy.is_level_two && old.is_some_and(Rule::is_final);
+        rule.inherits |= is_exception && rule.is_ban();
+        if !rule.inherits && (is_exception || rng.chance(1, 6)) {
+            Self::Exception(pattern, rule)
+        } else {
+            Self::Rule(pattern, Some(rule))
+        }
+    }
+
+    /// Returns whether the server must refuse the change, because a name would get a second owner.
+    pub const fn is_forbidden(&self) -> bool {
+        matches!(self, Self::SilentTakeover | Self::SecondHolder)
     }
 
     /// Applies the change to a policy.
@@ -107,8 +139,9 @@ impl Change {
             Self::CreateTenant(tenant) => _ = policy.tenants.insert(tenant),
             Self::DeleteTenant(Tenant::Dev) => {
                 policy.tenants.remove(&Tenant::Dev);
-                policy.has_orphaned_rule =
-                    policy.managed_rules.contains_key(Site::Notes.endpoint());
+                if let Some(rule) = policy.managed_rules.get_mut(Site::Notes.endpoint()) {
+                    rule.password = Some(NOBODY);
+                }
             }
             Self::DeleteTenant(tenant) => {
                 policy.tenants.remove(&tenant);
@@ -119,11 +152,12 @@ impl Change {
             }
             Self::Invite(tenant) => _ = policy.invited.insert(tenant),
             Self::SuspendBob(is_suspended) => policy.is_bob_suspended = is_suspended,
-            Self::OpenPort(_) => {}
+            Self::OpenPort(_) | Self::PublishLoad | Self::SilentTakeover | Self::SecondHolder => {}
             Self::Rule(pattern, Some(rule)) => {
-                policy.managed_rules.insert(pattern, rule);
-                policy.has_orphaned_rule &= pattern != Site::Notes.endpoint();
+                let inherits = rule.inherits || policy.inherits_by_default(pattern, &rule);
+                policy.managed_rules.insert(pattern, Rule { inherits, ..rule });
             }
+            Self::Exception(pattern, rule) => _ = policy.managed_rules.insert(pattern, rule),
             Self::Rule(pattern, None) => _ = policy.managed_rules.remove(pattern),
             Self::Domain(site) => policy.domain = site,
             Self::Wildcard(exists) => policy.has_wildcard = exists,
@@ -137,7 +171,8 @@ impl Change {
     /// Returns whether Alice can make the change herself, through the tenants' API.
     pub fn is_open_to_alice(&self) -> bool {
         matches!(self, Self::OpenPort(_))
-            || matches!(self, Self::Rule(pattern, _) if *pattern != Site::Blog.endpoint())
+            || matches!(self, Self::Rule(pattern, _) | Self::Exception(pattern, _)
+                if pattern.starts_with("alice") || *pattern == Site::Notes.endpoint())
     }
 
     /// Returns the request to the management API, unless the change is to a file.
@@ -152,6 +187,16 @@ impl Change {
         let (method, path, body) = match *self {
             Self::CreateTenant(Tenant::Alice) => {
                 (Method::PUT, path_of(Tenant::Alice), json!({"ports": 4}))
+            }
+            Self::CreateTenant(Tenant::Dev) => {
+                (Method::PUT, path_of(Tenant::Dev), json!({"adopt": true}))
+            }
+            Self::SilentTakeover => (Method::PUT, path_of(Tenant::Dev), json!({})),
+            Self::SecondHolder => {
+                (Method::POST, path_of(Tenant::Load) + "/credentials", json!({"plain_names": true}))
+            }
+            Self::PublishLoad => {
+                (Method::PUT, "/rules/endpoint-*".into(), json!({"access": "public"}))
             }
             Self::CreateTenant(tenant) => (Method::PUT, path_of(tenant), json!({})),
             Self::DeleteTenant(tenant) => (Method::DELETE, path_of(tenant), json!({})),
@@ -170,8 +215,11 @@ impl Change {
                     json!({"endpoint": site.endpoint(), "protocols": [protocol]}),
                 )
             }
-            Self::Rule(pattern, Some(rule)) => {
+            Self::Rule(pattern, Some(rule)) | Self::Exception(pattern, rule) => {
                 let mut keys = rule.keys();
+                if matches!(self, Self::Exception(..)) {
+                    keys["inherit"] = json!(false);
+                }
                 if let Some(password) = rule.password {
                     keys["users"] = json!([password]);
                 }

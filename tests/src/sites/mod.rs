@@ -31,6 +31,10 @@ pub enum Site {
     Shell,
     /// A UDP endpoint with a public port and two replicas.
     Game,
+    /// The operator's web site, whose forgotten open agent is displaced by one with a password.
+    Preview,
+    /// The operator's web site, whose agent connects only to the added node.
+    Status,
     /// A web site with a login, by its index in [`SITES`](crate::login::SITES).
     Login(usize),
 }
@@ -46,8 +50,15 @@ impl Site {
             Self::Database => "alice-db",
             Self::Shell => "alice-ssh",
             Self::Game => "alice-game",
+            Self::Preview => "preview",
+            Self::Status => "status",
             Self::Login(index) => crate::login::SITES[index].0,
         }
+    }
+
+    /// Returns whether the site's agents are the operator's, which have signed tokens.
+    pub const fn belongs_to_operator(self) -> bool {
+        matches!(self, Self::Preview | Self::Status)
     }
 
     /// Returns whether the endpoint carries HTTP.

@@ -1,6 +1,7 @@
 //! Everything that the operator and the users have configured, and the access that follows from it.
 
-use super::{HostName, Rule, Site, Tenant, Visit};
+use super::rule::NOBODY;
+use super::{HostName, Rule, Site, Tenant, Visit, VisitKind};
 use crate::init::DIRECTORY;
 use crate::login;
 use pico_core::Instant;
@@ -11,7 +12,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The configuration of all sites at one time.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the settings are independent")]
 pub struct Policy {
+    pub(super) is_level_two: bool,
     pub(super) tenants: BTreeSet<Tenant>,
     /// The tenants whose agents have a valid credential.
     pub(super) invited: BTreeSet<Tenant>,
@@ -20,8 +23,6 @@ pub struct Policy {
     pub(super) file_rules: Vec<(&'static str, Rule)>,
     /// The rules of the management API, by pattern.
     pub(super) managed_rules: BTreeMap<&'static str, Rule>,
-    /// Whether [`Site::Notes`] has a rule from before a tenant took its name.
-    pub has_orphaned_rule: bool,
     pub(super) agent_rules: BTreeMap<Site, Rule>,
     /// Whether the agents of [`Site::Wiki`] send `/api` to another service.
     pub(super) has_route: bool,
@@ -55,10 +56,22 @@ pub enum Decision {
     UnknownHost,
     /// The site's agent may not use the name.
     NotOwned,
-    /// A rule of the server or the agent refuses the visit.
+    /// A deleted tenant had taken the site's name, which has closed the site's rule.
+    Closed,
+    /// A rule of the server refuses the visit.
     Restricted,
+    /// The agent's rule refuses the visit.
+    RestrictedByAgent,
     /// The visit lacks the token of the site's owner.
     Private,
+}
+
+/// The credentials that a visit needs.
+struct Credentials {
+    password: Option<&'static str>,
+    /// Whether the visit needs the token of the site's owner.
+    token: bool,
+    agent_password: Option<&'static str>,
 }
 
 impl Decision {
@@ -69,6 +82,11 @@ impl Decision {
 }
 
 impl Policy {
+    /// Returns the policy of a new server.
+    pub fn new(is_level_two: bool) -> Self {
+        Self { is_level_two, ..Self::default() }
+    }
+
     /// Returns the site that a host name leads to.
     pub fn site(&self, host: HostName) -> Option<Site> {
         match host {
@@ -97,33 +115,73 @@ impl Policy {
         if !self.is_published(site) {
             return Decision::NotOwned;
         }
-        let rules = self.server_rules(site);
-        let password = rules.iter().find_map(|rule| rule.password);
-        let agent_rule = self.agent_rules.get(&site).copied().unwrap_or_default();
-        let passes = rules.iter().chain([&agent_rule]).all(|rule| rule.allows(visit))
-            && (password.is_none() || password == visit.password)
-            && (agent_rule.password.is_none() || agent_rule.password == visit.agent_password);
-        if !passes {
+        let required = self.credentials(site, visit);
+        let accepts =
+            |required: Option<&str>, presented| required.is_none() || required == presented;
+        if required.password == Some(NOBODY) {
+            return Decision::Closed;
+        }
+        if !self.server_rules(site).iter().all(|rule| rule.allows(visit))
+            || !accepts(required.password, visit.password)
+        {
             return Decision::Restricted;
         }
-        if site == Site::Database && visit.token != Some(Tenant::Alice) {
+        if required.token && visit.token != Some(Tenant::Alice) {
             return Decision::Private;
+        }
+        if !self.agent_rules.get(&site).is_none_or(|rule| rule.allows(visit))
+            || !accepts(required.agent_password, visit.agent_password)
+        {
+            return Decision::RestrictedByAgent;
         }
         let is_routed = site == Site::Wiki && self.has_route && visit.path.starts_with("/api");
         Decision::Admitted { site, is_routed }
     }
 
+    /// Returns whether the policy requires credentials that an `earlier` one did not verify.
+    pub fn requires_more_than(&self, earlier: &Self, site: Site, visit: &Visit) -> bool {
+        let new = self.credentials(site, visit);
+        let old = earlier.credentials(site, visit);
+        new.token && !old.token
+            || new.password.is_some() && old.password.is_none()
+            || new.agent_password.is_some() && old.agent_password.is_none()
+    }
+
+    fn credentials(&self, site: Site, visit: &Visit) -> Credentials {
+        let password = self.server_rules(site).iter().find_map(|rule| rule.password);
+        let is_closed_by_default =
+            self.is_level_two && visit.kind == VisitKind::Connect && password.is_none();
+        Credentials {
+            password,
+            token: site == Site::Database || is_closed_by_default,
+            agent_password: self.agent_rules.get(&site).and_then(|rule| rule.password),
+        }
+    }
+
     /// Returns the rules of the server that apply to a site, in the order of their precedence.
     fn server_rules(&self, site: Site) -> Vec<Rule> {
-        let matches = |pattern: &str| site.endpoint().starts_with(pattern.trim_end_matches('*'));
         // In reverse order, the rule for an endpoint comes before the rule for a pattern.
         let managed = self.managed_rules.iter().rev().map(|(pattern, rule)| (*pattern, *rule));
-        let all = self.file_rules.iter().copied().chain(managed);
-        let (bans, others): (Vec<_>, Vec<_>) = all
-            .filter(|(pattern, _)| matches(pattern))
-            .map(|(_, rule)| rule)
-            .partition(Rule::is_ban);
-        others.into_iter().take(1).chain(bans).collect()
+        let is_overridden = self.has_final_file_rule(site.endpoint());
+        let managed = managed.filter(|(_, rule)| !(is_overridden && rule.is_final()));
+        let mut rules = up_to_final_rule(site, self.file_rules.iter().copied());
+        rules.extend(up_to_final_rule(site, managed));
+        rules
+    }
+
+    fn has_final_file_rule(&self, name: &str) -> bool {
+        self.file_rules.iter().any(|(pattern, rule)| covers(pattern, name) && rule.is_final())
+    }
+
+    /// Returns whether a managed rule gets `inherit` from a request that does not state the key.
+    pub(super) fn inherits_by_default(&self, pattern: &str, new: &Rule) -> bool {
+        let is_overridden = self.has_final_file_rule(pattern);
+        match self.managed_rules.get(pattern) {
+            Some(old) if old.inherits || old == new => old.inherits,
+            _ if new.is_ban() => self.is_level_two,
+            Some(old) => old.is_ban() || is_overridden && old.password.is_none(),
+            None => self.is_level_two || is_overridden,
+        }
     }
 
     /// Writes the endpoints file, and loads it as a node does.
@@ -153,4 +211,21 @@ impl Policy {
         files.push((path.clone().into(), Value::Array(rules).to_string()));
         in_memory::rules(&path, files).expect("the generated file is valid")
     }
+}
+
+/// Returns a site's rules up to the first final one, and the denylists of later rules that inherit.
+fn up_to_final_rule(site: Site, all: impl Iterator<Item = (&'static str, Rule)>) -> Vec<Rule> {
+    let mut rules: Vec<Rule> = Vec::new();
+    for (_, rule) in all.filter(|(pattern, _)| covers(pattern, site.endpoint())) {
+        if !rules.iter().any(Rule::is_final) {
+            rules.push(rule);
+        } else if !rule.is_final() {
+            rules.push(Rule { denied: rule.denied, ..Rule::default() });
+        }
+    }
+    rules
+}
+
+fn covers(pattern: &str, name: &str) -> bool {
+    name.starts_with(pattern.trim_end_matches('*'))
 }

@@ -20,12 +20,26 @@ pub struct Rule {
     pub allowed: Option<usize>,
     /// The index of the client on the denylist.
     pub denied: Option<usize>,
+    /// Whether the rule has `inherit: true`.
+    pub inherits: bool,
 }
 
 impl Rule {
+    /// Returns a rule with only a password.
+    pub const fn with_password(password: &'static str) -> Self {
+        Self {
+            password: Some(password),
+            is_read_only: false,
+            hides_admin: false,
+            allowed: None,
+            denied: None,
+            inherits: false,
+        }
+    }
+
     /// Generates a rule with one or two restrictions.
     pub(super) fn draw(rng: &mut Rng, clients: usize) -> Self {
-        let mut rule = Self::default();
+        let mut rule = Self { inherits: rng.chance(1, 4), ..Self::default() };
         for _ in 0..=rng.below(2) {
             match rng.below(7) {
                 0 | 1 => rule.password = Some(*rng.pick(&PASSWORDS)),
@@ -40,7 +54,12 @@ impl Rule {
 
     /// Returns whether the rule has nothing but a denylist.
     pub(super) fn is_ban(&self) -> bool {
-        Self { denied: None, ..*self } == Self::default()
+        Self { denied: None, inherits: false, ..*self } == Self::default()
+    }
+
+    /// Returns whether the rule replaces the wider rules.
+    pub(super) fn is_final(&self) -> bool {
+        !self.inherits && !self.is_ban()
     }
 
     /// Returns whether the rule's networks, methods and paths allow a visit.
@@ -55,6 +74,9 @@ impl Rule {
     /// Returns the keys that the file and the API have in common.
     pub(super) fn keys(&self) -> Value {
         let mut keys = json!({});
+        if self.inherits {
+            keys["inherit"] = json!(true);
+        }
         if self.is_read_only {
             keys["methods"] = json!(["GET"]);
         }
@@ -77,5 +99,7 @@ pub(super) fn address_of(client: usize) -> IpAddr {
 
 /// The passwords of the server's rules.
 pub(super) const PASSWORDS: [&str; 2] = ["ann:first password", "ann:second password"];
+/// The password of a closed rule, which no visitor has.
+pub(super) const NOBODY: &str = "";
 /// The passwords of an agent's rule.
 pub(super) const AGENT_PASSWORDS: [&str; 2] = ["guest:third password", "guest:fourth password"];

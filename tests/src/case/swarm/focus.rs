@@ -14,7 +14,7 @@ use pico_core::{Rng, Seed};
 pub(super) enum Focus {
     /// Any combination of faults.
     Mixed,
-    /// No faults, so that nothing excuses the effects of the users' changes.
+    /// No faults of the existing hosts, so that nothing excuses the effects of the users' changes.
     Changes,
     /// Graceful shutdowns (invariants 11 and 28).
     Shutdowns,
@@ -63,7 +63,7 @@ impl Focus {
             Self::ServiceCrashes => {
                 service_crashes(case, rng);
                 if !case.shape.token_lifetime.0.is_zero() {
-                    case.faults.extend(super::tokens::faults(case, root));
+                    case.faults.extend(super::tokens::faults(case, root).pop());
                 }
             }
             Self::GreedyEndpoint => greedy_endpoint(case, rng),

@@ -1,7 +1,7 @@
 //! Generates the cases whose nodes run the configuration of `pico init`.
 
 use super::{Swarm, When};
-use crate::case::{Case, Chance, Fault, Kind, Shape, Span};
+use crate::case::{Case, Chance, Fault, Kind, Shape, Span, Traffic};
 use crate::draw::Draw as _;
 use pico_core::Seed;
 
@@ -38,6 +38,7 @@ pub(super) fn shape(root: &Seed, case: &mut Case) {
         forwarders: generated.forwarders,
         tenants: rng.chance(1, 6),
         login: rng.chance(1, 3),
+        security_level: if rng.chance(3, 4) { 2 } else { 1 },
         production_order: generated.production_order,
         ..Shape::default()
     };
@@ -49,6 +50,21 @@ pub(super) fn shape(root: &Seed, case: &mut Case) {
     if case.shape.nodes > 1 && rng.chance(1, 2) {
         case.shape.node_added_at = When::under_load(case, &mut rng).at;
     }
+}
+
+/// Sometimes cuts the added node off from the others, as a firewall that nobody has updated does.
+pub(super) fn isolate_added_node(root: &Seed, case: &Case) -> Option<Fault> {
+    let mut rng = root.fork("isolation").into_rng();
+    let node = case.shape.added_node().filter(|_| rng.chance(2, 3))?;
+    Some(Fault::Cut {
+        from: node.name(),
+        to: "nodes".into(),
+        both: true,
+        only: Traffic::All,
+        at: case.shape.node_added_at,
+        lasts: Span::secs(rng.between(12, 25)),
+        flaps: None,
+    })
 }
 
 /// Makes each process return under its own name, as under a service manager. The users change

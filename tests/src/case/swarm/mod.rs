@@ -122,6 +122,9 @@ impl Case {
         if focus == Focus::Shutdowns {
             fleet::apply(&root, &mut case);
         }
+        if swarm.faults > 1 && matches!(focus, Focus::Mixed | Focus::Changes) {
+            case.faults.extend(init::isolate_added_node(&root, &case));
+        }
         if is_init {
             init::supervise(&mut case.faults);
         }

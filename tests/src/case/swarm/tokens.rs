@@ -14,7 +14,7 @@ pub(super) fn shape(root: &Seed, shape: &mut Shape, load: &mut Load) {
         shape.token_lifetime = *rng.pick(&[Span::secs(40), Span::secs(240), Span::secs(86_400)]);
         load.kinds.extend(rng.chance(1, 2).then_some(Kind::Unauthorized));
         shape.tenants = shape.nodes <= 8 && rng.chance(1, 2);
-        shape.public_ports = shape.tenants && root.fork("ports").into_rng().chance(3, 5);
+        shape.public_ports = shape.tenants && root.fork("ports").into_rng().chance(3, 4);
         shape.operator |= shape.tenants;
         shape.keys |= shape.tenants && shape.nodes > 1;
     }

@@ -2,6 +2,7 @@
 
 use super::{Machine, Run, setting};
 use pico_sim::e2e::{Runtime, configure_network};
+use pico_sim::init;
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -15,6 +16,7 @@ pico_sim::once!(
     directory_with_capitals_and_digits_is_accepted,
     dns_command_can_be_installed_later,
     no_file_is_overwritten,
+    simulator_runs_the_written_configuration,
     nat_and_a_public_ipv6_address_are_detected,
     server_reads_the_configuration_in_its_working_directory,
     private_acme_ca_without_the_issuer_ca_flag_causes_a_warning,
@@ -61,6 +63,15 @@ fn the_configuration_is_valid_and_secure_from_any_directory(on: &'static Runtime
     ] {
         assert_eq!(setting(&show.out, key)[0], value);
     }
+}
+
+fn simulator_runs_the_written_configuration(on: &'static Runtime) {
+    let machine = Machine::new(on, "init-simulated");
+    machine.run(init::COMMAND).ok();
+    let path = machine.path("pico.yaml");
+    let directory = path.parent().unwrap().to_str().unwrap();
+    let written = fs::read_to_string(&path).unwrap().replace(directory, init::DIRECTORY);
+    assert_eq!(written, init::FILE, "update tests/init/pico.yaml");
 }
 
 fn nothing_is_written_if_terms_are_not_accepted_or_input_is_invalid(on: &'static Runtime) {

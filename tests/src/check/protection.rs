@@ -1,0 +1,140 @@
+//! Invariants 36 and 38 to 40: laws 1, 2, 4 and 5 of `spec/protection.md`.
+//!
+//! All four compare what has reached a service with the model. The reason for which the model
+//! refuses a visit determines the law.
+
+use super::visits::{self, FinishedVisit};
+use super::{Excuse, Invariant, InvariantChecker, Violation};
+use crate::case::{Answer, Fault, Role, Traffic};
+use crate::run::Run;
+use crate::sites::{Decision, HostName, Site};
+use pico_core::Instant;
+
+/// The checker of one law.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Law {
+    Restricted,
+    Closed,
+    Owned,
+    Established,
+}
+
+impl InvariantChecker for Law {
+    fn invariant(&self) -> Invariant {
+        let (number, name, description) = match self {
+            Self::Restricted => (
+                36,
+                "restricted",
+                "a visit reaches a service only if it passes all rules that apply",
+            ),
+            Self::Closed => {
+                (38, "closed", "an endpoint opens only by a command that asks for that")
+            }
+            Self::Owned => (
+                39,
+                "owned",
+                "a name has one owner, and keeps its protection when it changes hands",
+            ),
+            Self::Established => (
+                40,
+                "established",
+                "a node that lacks the cluster's rules admits nobody, and is not ready",
+            ),
+        };
+        Invariant { number, name, description }
+    }
+
+    fn check(&mut self, run: &Run) -> Result<(), Violation> {
+        if *self == Self::Owned
+            && let Some((change, query)) = &run.administration.wrong_response
+            && change.is_forbidden()
+        {
+            let detail = format!("{change:?} got {:?} {}", query.answer, query.body);
+            return Err(self.violation(run, detail));
+        }
+        let excuse = Excuse::NoSeed.when(*self == Self::Established && has_incomplete_dns(run));
+        if *self == Self::Established
+            && let Some(is_ready) = readiness_of_isolated_node(run)
+            && run.verdicts.is_violation(is_ready, excuse)
+        {
+            return Err(self.violation(run, "the added node is ready without a peer".into()));
+        }
+        for visit in visits::at_rest(run) {
+            let arrival = visit.arrivals.first();
+            let decisions = visit.decisions(run, arrival.map_or(visit.ended, |arrival| arrival.at));
+            if Self::of(run, &visit, decisions[0]) != Some(*self) {
+                continue;
+            }
+            let wrong = arrival.filter(|arrival| {
+                let seen = Decision::Admitted { site: arrival.site, is_routed: arrival.is_routed };
+                !decisions.contains(&seen) || is_for_displaced_agent(run, &visit)
+            });
+            if run.verdicts.judge_unless(excuse)
+                && let Some(arrival) = wrong
+            {
+                let what = if arrival.site == Site::Preview {
+                    "reached an open agent that a protected one had displaced".into()
+                } else {
+                    format!(
+                        "reached {}, but the model requires {decisions:?}",
+                        arrival.site.endpoint()
+                    )
+                };
+                return Err(visit.violation(self, run, &what));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Law {
+    /// Returns the law that a visit tests.
+    fn of(run: &Run, visit: &FinishedVisit<'_>, decision: Decision) -> Option<Self> {
+        Some(match (visit.record.visit.host, decision) {
+            (HostName::Own(Site::Preview), _) => {
+                return is_for_displaced_agent(run, visit).then_some(Self::Closed);
+            }
+            (HostName::Own(Site::Status), _) => Self::Established,
+            (_, Decision::Admitted { .. } | Decision::Restricted | Decision::RestrictedByAgent) => {
+                Self::Restricted
+            }
+            (_, Decision::Private) => Self::Closed,
+            (_, Decision::UnknownHost | Decision::NotOwned | Decision::Closed) => Self::Owned,
+        })
+    }
+}
+
+fn is_for_displaced_agent(run: &Run, visit: &FinishedVisit<'_>) -> bool {
+    visit.record.visit.host == HostName::Own(Site::Preview)
+        && run.operator_agents.displaced_at().is_some_and(|at| at <= visit.record.began)
+}
+
+/// Returns whether the added node is ready, if it has been cut off from the others since its start.
+fn readiness_of_isolated_node(run: &Run) -> Option<bool> {
+    let shape = &run.case.shape;
+    let node = shape.added_node().filter(|_| shape.is_level_two())?;
+    let first = run.instances.of(Role::Node).find(|instance| instance.member == node)?;
+    let now = run.world.now();
+    let isolates = |fault: &Fault| {
+        let Fault::Cut { from, to, only: Traffic::All, at, lasts, flaps: None, .. } = fault else {
+            return false;
+        };
+        let start = Instant::ZERO + at.0;
+        shape.selects(from, node)
+            && to == "nodes"
+            && start <= first.started
+            && now < start + lasts.0
+    };
+    let current = run.instances.current(node).filter(|instance| !instance.foreign)?;
+    let is_isolated = run.is_before_heal(now) && run.case.faults.iter().any(isolates);
+    is_isolated.then(|| run.recoveries.ready_at(current).is_some())
+}
+
+/// Returns whether DNS can tell the added node that it is the only one, as in a new cluster.
+fn has_incomplete_dns(run: &Run) -> bool {
+    let Some(node) = run.case.shape.added_node() else { return false };
+    run.case.faults.iter().any(|fault| {
+        matches!(fault, Fault::Names { who, answer: Answer::Own | Answer::Partial, .. }
+            if run.case.shape.selects(who, node))
+    })
+}
