@@ -1544,11 +1544,6 @@
   find: "&& !is_taken"
   replace: "&& (!is_taken || true)"
   killed-by: { tests: [server::credentials] }
-- name: deleted-tenant-erases-the-rules-that-it-took-over
-  file: core/src/server/management/ownership.rs
-  find: "entry.generation.max(generation)"
-  replace: "entry.generation.min(generation)"
-  killed-by: { tests: [server::ownership] }
 - name: takeover-needs-no-adopt
   file: core/src/server/management/ownership.rs
   find: "!adopt"
@@ -2439,11 +2434,6 @@
   find: self.changes_in_flight > 0 || !self.changes.is_empty()
   replace: self.changes_in_flight > 0 && !self.changes.is_empty()
   killed-by: { tests: [server::ports] }
-- name: rule-change-spares-open-calls
-  file: core/src/server/snapshot.rs
-  find: "|| !new.rules.changes_since(&old.rules).is_empty()"
-  replace: ""
-  killed-by: { tests: [server::withdrawal] }
 - name: changed-hash-keeps-its-calls
   file: core/src/access/endpoints/users.rs
   find: "self.hash.as_ref() == Some(&check.hash)"
@@ -2524,3 +2514,30 @@
   find: "it.eq_ignore_ascii_case(&target)"
   replace: "!it.is_empty() && !target.is_empty()"
   killed-by: { tests: [server::wildcards] }
+
+# The laws of protection, each with the behavior of version 0.1.4
+- name: added-rule-replaces-the-other-rules
+  file: core/src/server/management/rule_effects.rs
+  find: "new.inherit = should_inherit;"
+  replace: "new.inherit = false;"
+  killed-by: { simulator: swarm --scenario sites --seeds 0..20 }
+- name: forgotten-agent-reopens-a-site
+  file: core/src/agent/tunnels/standby.rs
+  find: "== Protection::Yield;"
+  replace: "== Protection::Yield && false;"
+  killed-by: { simulator: swarm --scenario sites --seeds 0..20 }
+- name: empty-node-serves-after-its-join-timeout
+  file: core/src/server/control_plane/bootstrap.rs
+  find: "self.config.security_level >= SecurityLevel::Two"
+  replace: "false"
+  killed-by: { simulator: swarm --scenario sites --seeds 0..20 }
+- name: rule-change-spares-open-calls
+  file: core/src/server/snapshot.rs
+  find: "|| !new.rules.changes_since(&old.rules).is_empty()"
+  replace: ""
+  killed-by: { simulator: swarm --scenario sites --seeds 0..20 }
+- name: deleted-tenant-erases-the-rules-that-it-took-over
+  file: core/src/server/management/ownership.rs
+  find: "entry.generation.max(generation)"
+  replace: "entry.generation.min(generation)"
+  killed-by: { simulator: swarm --scenario sites --seeds 0..20 }
