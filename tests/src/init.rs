@@ -1,6 +1,6 @@
 //! The configuration that `pico init` writes, as the real loader reads it.
 
-use crate::case::Shape;
+use crate::case::{Shape, Span};
 use data_encoding::BASE64;
 use pico_io::config::in_memory::{self, LoadedServer};
 use std::sync::LazyLock;
@@ -14,6 +14,9 @@ pub const FILE: &str = include_str!("../init/pico.yaml");
 
 /// The directory of the server's files. They exist only in memory.
 pub const DIRECTORY: &str = "/srv/pico";
+
+/// The time that the users need to get their credentials, on a link without loss.
+pub const SETUP_TIME: Span = Span::secs(12);
 
 /// Returns the loaded configuration.
 pub fn server() -> &'static LoadedServer {

@@ -133,7 +133,10 @@ impl<F: FnMut(&Case) -> bool> Search<F> {
         self.try_candidate(self.with(|case| case.shape.tenants = false));
         self.try_candidate(self.with(|case| case.shape.login = false));
         self.try_candidate(self.with(|case| case.shape.node_added_at = Span::default()));
-        self.try_candidate(self.with(|case| case.shape.init &= case.shape.tenants));
+        self.try_candidate(self.with(|case| {
+            case.shape.init = false;
+            case.shape.tenants = false;
+        }));
         self.try_candidate(self.with(|case| case.shape.balancer = false));
         self.try_candidate(self.with(|case| case.shape.disk = false));
         self.try_candidate(self.with(|case| case.shape.history = false));

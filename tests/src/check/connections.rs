@@ -1,7 +1,7 @@
 //! What the invariants require of the TCP connections of the load.
 
-use super::Excuse;
 use super::dependencies::{Dependencies, replicas_of};
+use super::{Excuse, KnownFailure};
 use crate::actors::tcp::{TcpOutcome, TcpRecord};
 use crate::case::{Member, Role};
 use crate::run::Run;
@@ -72,7 +72,7 @@ impl FinishedConnection<'_> {
         self.own_excuse(run)
             .or_else(|| self.dependencies.closed_entry(run))
             .or_else(|| self.dependencies.excuse(run))
-            .or(Excuse::GracePeriod.when(is_drained_flow))
+            .or(Excuse::Known(KnownFailure::FlowEndedByDrain).when(is_drained_flow))
             .or(Excuse::Quota
                 .when(is_refused && run.may_be_over_quota(&run.tcp_visit(self.client))))
     }

@@ -22,7 +22,7 @@ pub(super) struct Dependencies {
     /// The indexes of the agents and services of the endpoint.
     pub(super) replicas: Vec<usize>,
     pub(super) began: Instant,
-    /// When the response started, or else when the request ended.
+    /// When the request had reached a service at the latest, or else when it ended.
     pub(super) answered: Instant,
     pub(super) ended: Instant,
 }
@@ -94,7 +94,7 @@ impl Dependencies {
                 && period.start <= self.began
                 && self.answered < period.end
         };
-        Excuse::Unserved.when(!run.instances.of(Role::Node).any(is_open))
+        Excuse::ClosedEntry.when(!run.instances.of(Role::Node).any(is_open))
     }
 
     /// Iterates over the nodes and agents on the path that were shutting down during the request.
@@ -227,7 +227,7 @@ impl Dependencies {
             .map_or(deadline, |at| at.min(deadline))
     }
 
-    fn is_on_path(&self, run: &Run, disruption: &Disruption) -> bool {
+    pub(super) fn is_on_path(&self, run: &Run, disruption: &Disruption) -> bool {
         let uses = |host| self.uses_host(run, host, disruption.from.min(self.began));
         disruption.affects(uses, |one, other| {
             let is_hop = match (one.role, other.role) {

@@ -204,18 +204,24 @@ fn classify(case: &Case, fault: &Fault) -> Option<(Effect, Excuse)> {
     Some(match fault {
         Fault::Pause { .. } => (breaks_if(is_long), Excuse::Frozen),
         Fault::Slow { times, .. } => (breaks_if(is_long && *times > 30), Excuse::Frozen),
-        Fault::Cut { only, .. } => (breaks_if(is_long && *only != Traffic::Datagrams), Excuse::Network),
+        Fault::Cut { only, .. } => {
+            (breaks_if(is_long && *only != Traffic::Datagrams), Excuse::Network)
+        }
         Fault::Weather { link, .. } => {
-let is_only_distant = link.loss <= case.link.loss && link.rate == case.link.rate && link.latency < TOLERATED;
-(breaks_if(is_long && !is_only_distant), Excuse::Network)
-}
+            let is_mild = link.loss <= LIGHT_LOSS
+                && link.burst <= case.link.burst
+                && link.rate == case.link.rate
+                && link.latency < TOLERATED;
+            (breaks_if(is_long && !is_mild), Excuse::Network)
+        }
         Fault::Names { .. } | Fault::Recycled { .. } => (Effect::DelaysRecovery, Excuse::Network),
         Fault::Sick { .. } => (Effect::Breaks, Excuse::SickService),
         Fault::Revoke { .. } => (Effect::Breaks, Excuse::InvalidToken),
         Fault::Namesake { .. } => (Effect::Breaks, Excuse::Crash),
         Fault::Disk { .. } => (Effect::DelaysRecovery, Excuse::LostState),
         Fault::WrongDate { by, .. } if *by > Span::secs(30) => {
-            (breaks_if(case.shape.init || !case.shape.token_lifetime.0.is_zero()), Excuse::WrongDate)
+            let has_tokens = case.shape.init || !case.shape.token_lifetime.0.is_zero();
+            (breaks_if(has_tokens), Excuse::WrongDate)
         }
         // The records of processes and of the network have the actual times of these.
         Fault::Crash { .. }

@@ -10,6 +10,8 @@ pub enum Excuse {
     PlannedFailure,
     /// No node is running, or no agent of the endpoint with its service.
     Unserved,
+    /// A client that tries only one node has chosen a node that is down.
+    ClosedEntry,
     /// A process that the request needs has only just started.
     Starting,
     /// A process on the path has crashed or lost power.
@@ -59,6 +61,8 @@ pub enum KnownFailure {
     SilentReplica,
     /// The last node refuses new requests while it waits for open connections.
     LastNodeDraining,
+    /// A graceful shutdown ends UDP flows at once.
+    FlowEndedByDrain,
 }
 
 impl Excuse {

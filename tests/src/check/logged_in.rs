@@ -52,8 +52,7 @@ impl InvariantChecker for Checker {
 
 /// Returns why a request may get an error instead of a decision.
 fn excuse(run: &Run, load: &PageLoad) -> Option<Excuse> {
-    // The simulated provider is sometimes unavailable.
-    if load.step == Step::Callback && load.status == 503 {
+    if load.step == Step::Callback && load.status == 503 && run.has_provider_failed(load) {
         return Some(Excuse::PlannedFailure);
     }
     let site = Site::Login(load.browser.site);

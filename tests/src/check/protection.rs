@@ -69,6 +69,13 @@ impl InvariantChecker for Law {
                 let seen = Decision::Admitted { site: arrival.site, is_routed: arrival.is_routed };
                 !decisions.contains(&seen) || is_for_displaced_agent(run, &visit)
             });
+            // Only a visit that must be refused counts as a test.
+            if wrong.is_none()
+                && *self != Self::Closed
+                && decisions.iter().any(|decision| decision.is_admitted())
+            {
+                continue;
+            }
             if run.verdicts.judge_unless(excuse)
                 && let Some(arrival) = wrong
             {
@@ -94,7 +101,9 @@ impl Law {
             (HostName::Own(Site::Preview), _) => {
                 return is_for_displaced_agent(run, visit).then_some(Self::Closed);
             }
-            (HostName::Own(Site::Status), _) => Self::Established,
+            (HostName::Own(Site::Status), _) if may_lack_rules(run, visit.record.began) => {
+                Self::Established
+            }
             (_, Decision::Admitted { .. } | Decision::Restricted | Decision::RestrictedByAgent) => {
                 Self::Restricted
             }
@@ -130,11 +139,22 @@ fn readiness_of_isolated_node(run: &Run) -> Option<bool> {
     is_isolated.then(|| run.recoveries.ready_at(current).is_some())
 }
 
+/// Returns whether the added node has not yet been part of an intact cluster.
+fn may_lack_rules(run: &Run, when: Instant) -> bool {
+    let added = Instant::ZERO + run.case.shape.node_added_at.0;
+    run.recoveries.first_after(Site::Wiki.endpoint(), added).is_none_or(|joined| when < joined)
+}
+
 /// Returns whether DNS can tell the added node that it is the only one, as in a new cluster.
 fn has_incomplete_dns(run: &Run) -> bool {
     let Some(node) = run.case.shape.added_node() else { return false };
     run.case.faults.iter().any(|fault| {
-        matches!(fault, Fault::Names { who, answer: Answer::Own | Answer::Partial, .. }
-            if run.case.shape.selects(who, node))
+        let Fault::Names { who, answer: Answer::Own | Answer::Partial, at, lasts } = fault else {
+            return false;
+        };
+        let added = run.case.shape.node_added_at;
+        run.case.shape.selects(who, node)
+            && added.0 <= at.0 + lasts.0
+            && may_lack_rules(run, Instant::ZERO + at.0)
     })
 }

@@ -7,7 +7,7 @@ use crate::case::{Kind, Role};
 use crate::explain::describe;
 use crate::kernel::MachineId;
 use crate::run::Run;
-use pico_core::Limits;
+use pico_core::{Instant, Limits};
 use std::rc::Rc;
 
 /// A request that has ended.
@@ -32,7 +32,7 @@ impl Cursor {
                     endpoint: run.work.endpoint(&plan).into(),
                     replicas: replicas_of(run, plan.endpoint),
                     began: record.began,
-                    answered: record.head.unwrap_or(record.ended),
+                    answered: delivery(run, record),
                     ended: record.ended,
                 };
                 requests.push(FinishedRequest { machine, record, plan, dependencies });
@@ -40,6 +40,18 @@ impl Cursor {
         }
         requests
     }
+}
+
+/// Returns when a request last needed a process that accepts new requests.
+fn delivery(run: &Run, record: &Record) -> Instant {
+    let latest = record.head.unwrap_or(record.ended);
+    // The search is expensive, and matters only for a failure.
+    if matches!(record.outcome, Outcome::Complete { .. }) {
+        return latest;
+    }
+    let arrivals = super::services(run).flat_map(|(_, service)| service.arrivals());
+    let own = arrivals.filter(|arrival| arrival.id == record.id);
+    own.map(|arrival| arrival.began).max().unwrap_or(latest)
 }
 
 impl FinishedRequest<'_> {
@@ -103,6 +115,7 @@ impl FinishedRequest<'_> {
         let Some(id) = self.record.behind else { return false };
         let records = run.world.host::<Client>(self.machine).records();
         let earlier = records.iter().rfind(|record| record.id == id);
-        earlier.is_some_and(|record| !matches!(record.outcome, Outcome::Complete { .. }))
+        matches!(self.record.outcome, Outcome::Broken { .. } | Outcome::Silence)
+            && earlier.is_some_and(|record| !matches!(record.outcome, Outcome::Complete { .. }))
     }
 }

@@ -74,8 +74,11 @@ fn excuse(run: &Run, connection: &FinishedConnection<'_>, service: Member) -> Op
     let is_on_standby =
         shape.is_private(service.at % shape.endpoints) && !shape.is_private(service.at);
     let has_node = run.instances.alive().any(|node| shape.takes_agents(node.member));
-    let is_too_long =
-        |fault: &Disruption| fault.until.since(fault.from) >= DEFAULT_SUSPENSION_TIMEOUT * 3 / 4;
+    let is_too_long = |fault: &Disruption| {
+        fault.until.since(fault.from) >= DEFAULT_SUSPENSION_TIMEOUT * 3 / 4
+            && fault.overlaps(began, ended)
+            && connection.dependencies.is_on_path(run, fault)
+    };
     let faults = disruptions::all(run);
     connection
         .own_excuse(run)

@@ -85,10 +85,10 @@ impl Checker {
         let log_events = run.world.log_events();
         for (at, machine, event) in log_events.get(self.read..).unwrap_or_default() {
             let tunnels = self.at.entry(*machine).or_default();
-            if tunnels.apply(event) && tunnels.is_online() {
-                self.due.remove(machine);
+            if tunnels.apply(event) && tunnels.is_online() && self.due.remove(machine).is_some() {
+                run.verdicts.judge();
             }
-            if let LogEvent::Registered { .. } = event
+            if let LogEvent::Registered { .. } | LogEvent::RegisteredBy { .. } = event
                 && let Some(node) = run.instances.owner_of(*machine)
             {
                 for wave in &mut self.waves {

@@ -45,6 +45,8 @@ pub struct VerdictReport {
     pub requests: Verdicts,
     /// The part of `requests` that started before `heal`.
     pub requests_before_heal: Verdicts,
+    /// The part of `requests` that were visits of sites, and not the load.
+    pub visits: Verdicts,
     /// How often each known failure has occurred.
     pub known_failures: BTreeMap<KnownFailure, u64>,
 }
@@ -59,6 +61,7 @@ impl VerdictReport {
             *self.known_failures.entry(*failure).or_default() += count;
         }
         self.requests.add(&other.requests);
+        self.visits.add(&other.visits);
         self.requests_before_heal.add(&other.requests_before_heal);
     }
 
@@ -107,9 +110,17 @@ impl VerdictCounter {
         self.judge_unless(excuse) && has_failed
     }
 
+    /// Counts a visit of a site as a request.
+    pub(super) fn count_visit(&self, excuse: Option<Excuse>, is_before_heal: bool) {
+        self.count_request(excuse, is_before_heal);
+        if could_succeed(excuse) {
+            self.report.borrow_mut().visits.count(excuse);
+        }
+    }
+
     /// Counts a request or connection, if it is well-formed and its endpoint is served.
     pub(super) fn count_request(&self, excuse: Option<Excuse>, is_before_heal: bool) {
-        if matches!(excuse, Some(Excuse::PlannedFailure | Excuse::Unserved)) {
+        if !could_succeed(excuse) {
             return;
         }
         let mut report = self.report.borrow_mut();
@@ -118,4 +129,9 @@ impl VerdictCounter {
             report.requests_before_heal.count(excuse);
         }
     }
+}
+
+/// Returns whether a request with this excuse is well-formed, and its endpoint is served.
+const fn could_succeed(excuse: Option<Excuse>) -> bool {
+    !matches!(excuse, Some(Excuse::PlannedFailure | Excuse::Unserved))
 }

@@ -34,14 +34,17 @@ impl InvariantChecker for Checker {
             if record.is_corrupt {
                 return Err(visit.violation(self, run, "received wrong bytes"));
             }
-            let policy = &run.administration.in_force(record.began, record.began)[0].policy;
+            let policy =
+                &run.administration.in_force(record.visit.node, record.began, record.began)[0]
+                    .policy;
             let Some(site) = policy
                 .site(record.visit.host)
                 .filter(|site| policy.is_published(*site) && !site.belongs_to_operator())
             else {
                 continue;
             };
-            let versions = run.administration.in_force(record.began, visit.ended);
+            let versions =
+                run.administration.in_force(record.visit.node, record.began, visit.ended);
             let is_admitted = versions
                 .iter()
                 .all(|version| version.policy.decide(Some(site), &record.visit).is_admitted())
@@ -50,7 +53,7 @@ impl InvariantChecker for Checker {
                 });
             let excuse = excuse(run, &visit, site, is_admitted);
             let has_failed = !(record.is_complete || !is_admitted && is_refused(record));
-            run.verdicts.count_request(excuse, run.is_before_heal(record.began));
+            run.verdicts.count_visit(excuse, run.is_before_heal(record.began));
             if run.verdicts.is_violation(has_failed, excuse) {
                 let what = match record.status {
                     Some(status @ 300..) => format!("got the status {status}"),
@@ -87,13 +90,17 @@ fn excuse(run: &Run, visit: &FinishedVisit<'_>, site: Site, is_admitted: bool) -
     let has_moved = |PolicyVersion { policy, .. }: &PolicyVersion| {
         policy.site(record.visit.host) != Some(site) || !policy.is_published(site)
     };
-    // A change can cut only a visit that lasts. Invariant 37 requires the cut.
+    // A change can cut only a visit that lasts.
     let lasts = record.visit.kind.is_session() || record.visit.kind == VisitKind::Download;
     let was_open = record.status.is_some_and(|status| status < 300) || !visit.arrivals.is_empty();
     let has_changed = !is_admitted && was_open && (lasts || !record.is_complete)
-        || run.administration.in_force(record.began, visit.ended).iter().any(has_moved);
+        || run
+            .administration
+            .in_force(record.visit.node, record.began, visit.ended)
+            .iter()
+            .any(has_moved);
     let lately = Instant::ZERO + record.began.since(Instant::ZERO + REGISTRATION);
-    let mut recent = run.administration.in_force(lately, record.began).iter();
+    let mut recent = run.administration.in_force(record.visit.node, lately, record.began).iter();
     let is_registering = recent.any(|version| !version.policy.is_published(site))
         && !dependencies.was_connected(run);
     dependencies

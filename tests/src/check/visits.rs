@@ -6,6 +6,7 @@ use crate::actors::{SiteArrival, VisitRecord};
 use crate::case::{Member, Role};
 use crate::run::{Phase, Run};
 use crate::sites::{Decision, Site, SiteAgent};
+use core::fmt::Write as _;
 use pico_core::Instant;
 
 /// A visit that has ended.
@@ -38,7 +39,7 @@ impl FinishedVisit<'_> {
     /// Returns the decision of each policy that may have been in force from the start to `until`.
     pub(super) fn decisions(&self, run: &Run, until: Instant) -> Vec<Decision> {
         let visit = &self.record.visit;
-        let versions = run.administration.in_force(self.record.began, until);
+        let versions = run.administration.in_force(visit.node, self.record.began, until);
         versions
             .iter()
             .map(|version| version.policy.decide(version.policy.site(visit.host), visit))
@@ -68,11 +69,29 @@ impl FinishedVisit<'_> {
     ) -> Violation {
         let VisitRecord { visit, began, .. } = self.record;
         let seconds = began.since(Instant::ZERO).as_secs_f64();
-        let detail = format!(
-            "visit {} ({:?} for {:?}, from client-{} to node-{} at {seconds:.3} s) {what}",
-            visit.id, visit.kind, visit.host, visit.client, visit.node
+        let mut detail = format!(
+            "visit {} ({:?} for {}, from client-{} to node-{} at {seconds:.3} s) {what}",
+            visit.id,
+            visit.kind,
+            visit.host.name(),
+            visit.client,
+            visit.node
         );
-        let policies = run.administration.in_force(*began, self.ended);
-        checker.violation(run, detail).at(self.ended).seen(format_args!("{self:?}, {policies:?}"))
+        let changes = &run.administration.changes;
+        let count = changes.partition_point(|(at, _)| *at <= self.ended);
+        for (at, change) in &changes[count.saturating_sub(CHANGES_SHOWN)..count] {
+            let seconds = at.since(Instant::ZERO).as_secs_f64();
+            write!(detail, "\n  change at {seconds:.3} s: {change:?}")
+                .expect("writing to a String cannot fail");
+        }
+        let policies = run.administration.in_force(visit.node, *began, self.ended);
+        checker
+            .violation(run, detail)
+            .by(run.visitor_of(visit.client))
+            .at(self.ended)
+            .seen(format_args!("{self:?}, {policies:?}"))
     }
 }
+
+/// The number of recent changes that a violation lists.
+const CHANGES_SHOWN: usize = 3;

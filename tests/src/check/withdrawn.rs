@@ -36,7 +36,7 @@ impl InvariantChecker for Checker {
                 |version: &PolicyVersion| version.policy.decide(Some(first.site), &record.visit);
             let withdraws = |version: &&PolicyVersion| {
                 opened < version.requested
-                    && version.enforced.is_some_and(|at| at < resumed)
+                    && version.is_enforced(record.visit.node, resumed)
                     && !decide(version).is_admitted()
             };
             let Some(version) = run.administration.versions.iter().find(withdraws) else {

@@ -35,6 +35,8 @@ pub(super) struct Summary {
     cluster_stats: ClusterStats,
     /// For each node that died or shut down, how quickly its agents reconnected.
     reconnections: Vec<Reconnection>,
+    /// A line about the visits and changes, in a case with `init`.
+    sites: Option<String>,
 }
 
 /// The names of a request outcome in text output and in JSON output.
@@ -42,6 +44,17 @@ pub(super) struct Summary {
 struct OutcomeName {
     text: String,
     json: String,
+}
+
+fn describe_sites(run: &Run) -> String {
+    if !run.administration.is_set_up() {
+        return "no agent has started, because the setup needs all nodes running and connected\n"
+            .into();
+    }
+    let visits = pluralize(run.site_visits().count(), "visit");
+    let served = run.site_visits().filter(|visit| visit.is_complete).count();
+    let changes = pluralize(run.administration.changes.len(), "change");
+    format!("{visits} of sites, of which {served} were admitted and completed; {changes}\n")
 }
 
 impl Summary {
@@ -77,7 +90,9 @@ impl Summary {
         let count = |wanted: fn(&LogEvent) -> bool| {
             run.world.log_events().iter().filter(|(_, _, event)| wanted(event)).count()
         };
-        let came = count(|event| matches!(event, LogEvent::Registered { .. }));
+        let came = count(|event| {
+            matches!(event, LogEvent::Registered { .. } | LogEvent::RegisteredBy { .. })
+        });
         let went = count(|event| matches!(event, LogEvent::Unregistered { .. }));
         let alive = run.instances.alive().count();
         let all: usize = Role::ALL.into_iter().map(|role| run.instances.of(role).count()).sum();
@@ -101,6 +116,7 @@ impl Summary {
             phases: Phases::of(run, &records),
             cluster_stats: run.cluster_stats(),
             reconnections: run.reconnections(),
+            sites: run.case.shape.init.then(|| describe_sites(run)),
         }
     }
 
@@ -118,6 +134,7 @@ impl Summary {
             put(&mut text, format_args!("  {count:6}  {}\n", how.text));
         }
         text += &self.phases.text();
+        text.extend(self.sites.as_deref());
         let ((came, went), deaths, hits) = (self.tunnels, self.deaths, self.hits);
         if came + went > 0 {
             let came = pluralize(came, "tunnel");

@@ -34,9 +34,10 @@ impl VerdictTotals {
             lines.push(format!("{number:3} {name:12}{counts}{mark}"));
         }
         lines.push(format!(
-            "requests with a required outcome: {}; before heal: {}",
+            "requests with a required outcome: {}; before heal: {}; visits of sites: {}",
             share(&self.sum.requests),
             share(&self.sum.requests_before_heal),
+            share(&self.sum.visits),
         ));
         for (failure, count) in &self.sum.known_failures {
             let name = json!(failure);
@@ -55,6 +56,7 @@ impl VerdictTotals {
             report["invariants"][invariant.name] = row;
         }
         report["known_failures"] = json!(self.sum.known_failures);
+        report["visits"] = verdicts_json(&self.sum.visits);
         report["requests"] = verdicts_json(&self.sum.requests);
         report["requests_before_heal"] = verdicts_json(&self.sum.requests_before_heal);
     }

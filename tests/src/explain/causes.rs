@@ -19,8 +19,12 @@ pub(super) fn of(run: &Run, violation: &Violation) -> (RequestPath, Vec<Line>, u
     let turns = match run.phase {
         // A violation found after the load has ended suggests a resource leak, so show the
         // connections that were never closed.
-        Phase::Idle | Phase::Stopping | Phase::Over => open_connection_steps(run, machine),
-        Phase::Chaos | Phase::Healed => BTreeSet::new(),
+        Phase::Idle | Phase::Stopping | Phase::Over if violation.at == run.world.now() => {
+            open_connection_steps(run, machine)
+        }
+        Phase::Chaos | Phase::Healed | Phase::Idle | Phase::Stopping | Phase::Over => {
+            BTreeSet::new()
+        }
     };
     let turns = if turns.is_empty() { causes(steps, machine, violation.at) } else { turns };
     let selected = steps.iter().filter(|step| turns.contains(&step.serial));

@@ -25,6 +25,8 @@ use std::collections::BTreeMap;
 pub struct Administration {
     /// All policies so far, starting with the empty one.
     pub versions: Vec<PolicyVersion>,
+    /// All changes so far, each with the time at which it was first requested.
+    pub changes: Vec<(Instant, Change)>,
     /// A valid change that an undisturbed cluster has refused, or a forbidden one that it has not.
     pub wrong_response: Option<(Change, Query)>,
     pub(super) tokens: BTreeMap<Tenant, String>,
@@ -50,11 +52,8 @@ impl Administration {
     pub(super) fn new(seed: &Seed, shape: &Shape) -> Self {
         let policy = Policy::new(shape.is_level_two());
         Self {
-            versions: vec![PolicyVersion {
-                policy,
-                requested: Instant::ZERO,
-                enforced: Some(Instant::ZERO),
-            }],
+            versions: vec![PolicyVersion::new(policy, Instant::ZERO)],
+            changes: Vec::new(),
             wrong_response: None,
             tokens: BTreeMap::new(),
             ports: BTreeMap::new(),
@@ -75,9 +74,9 @@ impl Administration {
         self.versions.get(Change::SETUP.len()).is_some_and(|version| version.enforced.is_some())
     }
 
-    /// Returns the policies that some node or agent may have enforced in a period.
-    pub fn in_force(&self, from: Instant, until: Instant) -> &[PolicyVersion] {
-        let is_enforced = |version: &PolicyVersion| version.enforced.is_some_and(|at| at <= from);
+    /// Returns the policies that may have applied to the clients of a node in a period.
+    pub fn in_force(&self, node: usize, from: Instant, until: Instant) -> &[PolicyVersion] {
+        let is_enforced = |version: &PolicyVersion| version.is_enforced(node, from);
         let first = self.versions.iter().rposition(is_enforced).unwrap_or_default();
         let count = self.versions.partition_point(|version| version.requested <= until.max(from));
         &self.versions[first..count]
@@ -140,7 +139,8 @@ impl Run {
             None => Change::draw(&mut state.rng, &policy, self.case.shape.clients),
         };
         change.apply(&mut policy);
-        state.versions.push(PolicyVersion { policy, requested: now, enforced: None });
+        state.versions.push(PolicyVersion::new(policy, now));
+        state.changes.push((now, change.clone()));
         if let Some(request) = change.request() {
             self.send_change(change, request);
         } else {
@@ -175,6 +175,12 @@ impl Run {
         let queries = self.world.host::<Operator>(client).queries();
         let Some(query) = queries.get(index).cloned() else { return };
         let Some(ended) = query.ended else { return };
+        if matches!(change, Change::Rule(..) | Change::Exception(..))
+            && matches!(query.answer, Answer::Said(200 | 201, _))
+            && let Some(version) = self.administration.versions.last_mut()
+        {
+            version.confirmation.get_or_insert((query.to, ended));
+        }
         if self.is_undisturbed_since(query.began) {
             let has_warning = query.body["warning_codes"].to_string().contains("nodes_unreachable");
             let enforced = if has_warning { ended + SPREAD } else { ended };

@@ -14,14 +14,17 @@ use pico_core::id::{ConnId, WorkerId};
 use pico_core::internal::host::Recipient;
 use pico_core::internal::login::{CodeExchange, Failure};
 use pico_core::node::{DriverRequest, Message};
-use pico_core::{Rng, Seed};
+use pico_core::{Instant, Rng, Seed};
 
 /// Redeems codes at a provider that is sometimes unavailable, or slower than the node's timeout.
 struct ProviderClient {
     io: Io<Self>,
     rng: Rng,
-    /// All requests. The index of each is also the key of its timer.
-    requests: Vec<CodeExchange>,
+    clock: ActorClock,
+    /// All requests, each with whether the provider is down for it. The index is the timer's key.
+    requests: Vec<(CodeExchange, bool)>,
+    /// When the requests arrived for which the provider is slow or down.
+    failures: Vec<Instant>,
 }
 
 impl App for ProviderClient {
@@ -42,17 +45,22 @@ impl App for ProviderClient {
         let Input::Letter(Message::Driver(DriverRequest::RedeemCode(request))) = input else {
             return;
         };
-        let most = Duration::from_secs(if self.rng.chance(1, 6) { 60 } else { 1 });
+        let is_slow = self.rng.chance(1, 6);
+        let is_down = self.rng.chance(1, 10);
+        let most = Duration::from_secs(if is_slow { 60 } else { 1 });
         let done = self.io.clock.now() + self.rng.span(Duration::ZERO, most);
         self.io.timers.set(self.requests.len(), done);
-        self.requests.push(*request);
+        self.requests.push((*request, is_down));
+        if is_slow || is_down {
+            self.failures.push(self.clock.read(self.io.clock.now()));
+        }
     }
 
     fn act(&mut self, _: ConnId, _: Event) {}
 
     fn fire(&mut self, index: usize) {
-        let (request, is_down) = (&self.requests[index], self.rng.chance(1, 10));
-        let result = if is_down { Err(Failure::Unavailable) } else { login::redeem(request) };
+        let (request, is_down) = &self.requests[index];
+        let result = if *is_down { Err(Failure::Unavailable) } else { login::redeem(request) };
         self.io.actions.push_back(request.reply(result));
     }
 }
@@ -63,17 +71,32 @@ impl Run {
         self.browsers.map_or(&[], |machine| self.world.host::<Browsers>(machine).loads())
     }
 
+    /// Returns whether the provider has failed or delayed a request during a page load.
+    pub fn has_provider_failed(&self, load: &PageLoad) -> bool {
+        // The clock of a node can drift.
+        let margin = load.ended.since(Instant::ZERO) / 100;
+        let clients =
+            self.provider_clients.iter().map(|machine| self.world.host::<ProviderClient>(*machine));
+        let mut failures = clients.flat_map(|client| &client.failures);
+        failures.any(|at| load.began <= *at + margin && *at <= load.ended + margin)
+    }
+
     /// Starts a node's client of the provider, if the case has login.
     pub(super) fn start_login(&mut self, process: ProcessId, name: &str) {
         if self.case.shape.has_login() {
             let location = Location { process, address: Recipient::Login.address() };
-            self.world.add_machine(location, &format!("{name}/login"), |seed: &Seed, _| {
-                ProviderClient {
-                    io: Io::default(),
-                    rng: seed.clone().into_rng(),
-                    requests: Vec::new(),
-                }
-            });
+            let started = self.world.now();
+            let machine =
+                self.world.add_machine(location, &format!("{name}/login"), |seed: &Seed, now| {
+                    ProviderClient {
+                        io: Io::default(),
+                        rng: seed.clone().into_rng(),
+                        requests: Vec::new(),
+                        clock: ActorClock::new(now, started),
+                        failures: Vec::new(),
+                    }
+                });
+            self.provider_clients.push(machine);
         }
     }
 

@@ -99,6 +99,8 @@ pub struct Run {
     tcp_machines: Vec<(Member, MachineId)>,
     /// The state machine of the browsers, if the case has login.
     browsers: Option<MachineId>,
+    /// The clients of the login provider on all nodes.
+    provider_clients: Vec<MachineId>,
     /// The versions of the endpoint rules that each node has had.
     rule_periods: Vec<access::RulePeriod>,
     /// The driver of the ACME client of each control plane.
@@ -140,6 +142,9 @@ impl Run {
     /// Creates a run of `case` at time zero, with all processes started except the clients.
     pub fn new(mut case: Case, trace: Trace) -> Self {
         case.shape.apply_init();
+        if case.shape.init && case.warm_up == Case::default().warm_up {
+            case.warm_up = crate::init::SETUP_TIME.min(case.heal);
+        }
         if case.shape.token_lifetime.0.is_zero() {
             case.load.kinds.remove(&Kind::Unauthorized);
         }
@@ -173,6 +178,7 @@ impl Run {
             tcp_machines: Vec::new(),
             forwarders: BTreeMap::new(),
             browsers: None,
+            provider_clients: Vec::new(),
             rule_periods: Vec::new(),
             acme_drivers: BTreeMap::new(),
             tokens_due: Instant::ZERO,
@@ -251,7 +257,8 @@ impl Run {
             (_, 2.., true) => 16_000,
         };
         let retransmissions = if self.has_loss(Instant::ZERO) { 3_000 } else { 0 };
-        Duration::from_millis(millis + retransmissions)
+        // DNS, TCP, TLS, the WebSocket and the hello each take a round trip.
+        Duration::from_millis(millis + retransmissions) + self.case.link.latency.0 * 10
     }
 
     /// Runs all phases of the simulation.

@@ -37,6 +37,11 @@ impl Run {
             .flat_map(|machine| self.world.host::<Visitor>(*machine).records())
     }
 
+    /// Returns the visitor on the host of the client with this index.
+    pub fn visitor_of(&self, client: usize) -> MachineId {
+        self.sites.visitors[client]
+    }
+
     /// Iterates over everything that has reached the services of sites.
     pub fn site_arrivals(&self) -> impl Iterator<Item = &SiteArrival> {
         self.sites

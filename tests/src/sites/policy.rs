@@ -40,6 +40,21 @@ pub struct PolicyVersion {
     pub requested: Instant,
     /// From when all nodes and agents must enforce the change.
     pub enforced: Option<Instant>,
+    /// The index of the first node that has confirmed a change of a rule, and when it did.
+    pub confirmation: Option<(usize, Instant)>,
+}
+
+impl PolicyVersion {
+    /// Creates a version that nobody has to enforce yet.
+    pub const fn new(policy: Policy, requested: Instant) -> Self {
+        Self { policy, requested, enforced: None, confirmation: None }
+    }
+
+    /// Returns whether the policy had to hold at a time for the clients of a node.
+    pub fn is_enforced(&self, node: usize, when: Instant) -> bool {
+        self.enforced.is_some_and(|at| at <= when)
+            || self.confirmation.is_some_and(|(by, at)| by == node && at <= when)
+    }
 }
 
 /// What a policy requires for a visit.

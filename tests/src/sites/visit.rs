@@ -46,6 +46,17 @@ pub enum HostName {
     Wildcard,
 }
 
+impl HostName {
+    /// Returns the DNS name.
+    pub fn name(self) -> String {
+        match self {
+            Self::Own(site) => format!("{}.pico.test", site.endpoint()),
+            Self::Domain => DOMAIN.into(),
+            Self::Wildcard => WILDCARD.replace('*', "photos"),
+        }
+    }
+}
+
 /// The protocol of a visit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum VisitKind {
@@ -124,11 +135,7 @@ impl Visit {
 
     /// Returns the head of the HTTP or CONNECT request. `token` is that of the visit's tenant.
     pub fn request_head(&self, token: Option<&str>) -> String {
-        let host = match self.host {
-            HostName::Own(site) => format!("{}.pico.test", site.endpoint()),
-            HostName::Domain => DOMAIN.into(),
-            HostName::Wildcard => WILDCARD.replace('*', "photos"),
-        };
+        let host = self.host.name();
         let basic = |password: &str| format!("Basic {}", BASE64.encode(password.as_bytes()));
         let only_for = |kind, value: &str| (self.kind == kind).then(|| value.to_owned());
         let (mut head, headers) = if self.kind == VisitKind::Connect {

@@ -1,4 +1,4 @@
-//! Checks that randomly generated cases (a swarm) reach every coverage point.
+//! Checks that randomly generated cases (a swarm) reach every coverage point and invariant.
 
 use pico_sim::case::{Case, Swarm};
 use pico_sim::effort;
@@ -16,9 +16,13 @@ fn swarm_reaches_every_coverage_point_without_violations() {
     let (run, all) = sometimes::play(rolling, Trace::default());
     assert!(run.violation().is_none() && all.has(Point::DrainForwarded), "{all:?}");
     let all = Mutex::new(all);
+    let unjudged = Mutex::new(pico_sim::check::invariants());
     let missed = || {
         let all = all.lock().expect("no other thread has panicked");
-        Point::ALL.iter().filter(|point| !all.has(**point)).collect::<Vec<_>>()
+        let points = Point::ALL.iter().filter(|point| !all.has(**point));
+        let mut names: Vec<_> = points.map(|point| point.name()).collect();
+        names.extend(unjudged.lock().unwrap().iter().map(|invariant| invariant.name));
+        names
     };
     let seeds = RARE.into_iter().chain(SEEDS.filter(|seed| !RARE.contains(seed)));
     effort::on_all_cores(seeds.take_while(|_| effort::is_full() || !missed().is_empty()), |seed| {
@@ -29,6 +33,8 @@ fn swarm_reaches_every_coverage_point_without_violations() {
             "seed {seed}: {}",
             run.violation().expect("an invariant was violated")
         );
+        let verdicts = run.verdicts.report();
+        unjudged.lock().unwrap().retain(|invariant| !verdicts.has_judged(invariant.number));
         reached
             .points()
             .for_each(|point| all.lock().expect("no other thread has panicked").add(point));

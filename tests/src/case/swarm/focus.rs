@@ -1,4 +1,4 @@
-//! Gives half of the cases one kind of fault, with the hosts and the load that put it to the test.
+//! Gives more than half of the cases one kind of fault, with the hosts and the load that put it to the test.
 //!
 //! Random combinations of faults rarely meet the preconditions of a promise such as "a rolling
 //! restart loses no request", or else another fault excuses the result.
@@ -37,10 +37,10 @@ impl Focus {
         match (root.fork("focus").into_rng().below(100), is_init) {
             (0..14, _) => Self::Shutdowns,
             (14..22, _) | (56..60, false) => Self::ServiceCrashes,
-            (22..30, _) => Self::GreedyEndpoint,
+            (22..30 | 60..64, false) => Self::GreedyEndpoint,
             (30..33, _) | (36..48, false) => Self::Outage,
             (33..36, _) | (48..56, false) => Self::Latency,
-            (36..56, true) => Self::Changes,
+            (22..30 | 36..56, true) => Self::Changes,
             _ => Self::Mixed,
         }
     }
@@ -107,10 +107,7 @@ fn service_crashes(case: &mut Case, rng: &mut Rng) {
 fn greedy_endpoint(case: &mut Case, rng: &mut Rng) {
     case.shape.endpoints = 2 + rng.index(2);
     case.shape.agents = case.shape.endpoints;
-    // The sessions of sites need more streams than that.
-    if !case.shape.init {
-        case.shape.streams = 8;
-    }
+    case.shape.streams = 8;
     case.load.greedy_endpoints = 1;
     case.load.requests *= 4;
     case.load.every = Span::millis(250);

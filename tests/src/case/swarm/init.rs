@@ -44,8 +44,8 @@ pub(super) fn shape(root: &Seed, case: &mut Case) {
     };
     case.shape.apply_init();
     case.load.kinds.remove(&Kind::Unauthorized);
-    // The users need time to get their credentials.
-    let setup = Span::secs(if case.link.loss == Chance::NEVER { 12 } else { 22 });
+    let setup =
+        if case.link.loss == Chance::NEVER { crate::init::SETUP_TIME } else { Span::secs(22) };
     case.warm_up = setup.min(Span(case.heal.0 / 2));
     if case.shape.nodes > 1 && rng.chance(1, 2) {
         case.shape.node_added_at = When::under_load(case, &mut rng).at;
