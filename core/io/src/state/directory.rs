@@ -53,7 +53,10 @@ impl<F: FileSystem> StateDir<F> {
         // The previous process may have died between a compaction's rename and its sync. A power
         // loss would then bring back the old file, without the records that this process appends.
         dir.fs.sync_dir(path).map_err(unwritable)?;
-        dir.file = Some((dir.fs.open(&file).map_err(unwritable)?, header));
+        // Likewise, the last header may be only in the cache, but its records now count as stored.
+        let file = dir.fs.open(&file).map_err(unwritable)?;
+        dir.fs.sync_data(&file).map_err(unwritable)?;
+        dir.file = Some((file, header));
         Ok((dir, records))
     }
 
