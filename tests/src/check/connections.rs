@@ -46,11 +46,17 @@ pub(super) fn all(run: &Run) -> Vec<FinishedConnection<'_>> {
 impl FinishedConnection<'_> {
     /// Returns whether the connection was reset, or refused although no rule requires that.
     pub(super) fn has_failed(&self, run: &Run) -> bool {
-        if self.client.outcome == TcpOutcome::Refused {
+        if self.is_refused(run) {
             return !run.may_be_denied(&run.tcp_visit(self.client));
         }
         self.client.outcome != TcpOutcome::Complete
             || self.service.is_some_and(|(_, record)| record.outcome != TcpOutcome::Complete)
+    }
+
+    fn is_refused(&self, run: &Run) -> bool {
+        // UDP has no refusal, and nobody retransmits a lost reset.
+        let may_be_silent = run.case.shape.udp || run.has_loss(self.client.began);
+        self.client.outcome == TcpOutcome::Refused || may_be_silent && !self.client.is_established
     }
 
     /// Returns why the connection may end early even without a fault.
@@ -65,7 +71,7 @@ impl FinishedConnection<'_> {
 
     /// Returns why the connection may fail, or `None` if it must succeed.
     pub(super) fn excuse(&self, run: &Run) -> Option<Excuse> {
-        let is_refused = self.client.outcome == TcpOutcome::Refused;
+        let is_refused = self.is_refused(run);
         // A shutdown ends UDP flows at once, and the client's next datagram starts a new one.
         let is_drained_flow =
             run.case.shape.udp && self.dependencies.draining(run).next().is_some();

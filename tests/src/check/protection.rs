@@ -140,7 +140,7 @@ fn readiness_of_isolated_node(run: &Run) -> Option<bool> {
 }
 
 /// Returns whether the added node has not yet been part of an intact cluster.
-fn may_lack_rules(run: &Run, when: Instant) -> bool {
+pub(super) fn may_lack_rules(run: &Run, when: Instant) -> bool {
     let added = Instant::ZERO + run.case.shape.node_added_at.0;
     run.recoveries.first_after(Site::Wiki.endpoint(), added).is_none_or(|joined| when < joined)
 }

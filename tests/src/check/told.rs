@@ -158,7 +158,10 @@ fn is_expected_error(status: u16, query: &Query, run: &Run) -> bool {
 /// Returns whether, at time `at`, all faults have ended and the cluster has had time to converge.
 fn calm(run: &Run, at: Instant) -> bool {
     let healed = Instant::ZERO + run.case.heal.0 + super::gossipers::bound(run);
-    at >= healed && run.phase < Phase::Stopping
+    // A node whose shutdown outlasts `heal` restarts later.
+    let is_joining =
+        |node: &Instance| (node.started..node.started + run.startup_time(Role::Node)).contains(&at);
+    at >= healed && run.phase < Phase::Stopping && !run.instances.of(Role::Node).any(is_joining)
 }
 
 /// Returns whether a process ran for the whole period between the times `from` and `to` without

@@ -1,5 +1,6 @@
 //! Invariant 35: a site serves everybody whom its rules admit, while other things change.
 
+use super::protection::may_lack_rules;
 use super::visits::{self, FinishedVisit};
 use super::{Excuse, Invariant, InvariantChecker, Violation};
 use crate::actors::{Query, VisitRecord};
@@ -82,7 +83,11 @@ fn excuse(run: &Run, visit: &FinishedVisit<'_>, site: Site, is_admitted: bool) -
     let dependencies = visit.dependencies(run, site);
     let is_refused_by_node =
         |decision: &Decision| matches!(decision, Decision::Restricted | Decision::Closed);
-    if visit.decisions(run, visit.ended).iter().all(is_refused_by_node)
+    // At level 1, an empty node is ready without the rules.
+    let is_empty =
+        dependencies.entry == run.case.shape.added_node() && may_lack_rules(run, record.began);
+    if !is_empty
+        && visit.decisions(run, visit.ended).iter().all(is_refused_by_node)
         && dependencies.has_sound_entry(run)
     {
         return None;

@@ -62,9 +62,10 @@ fn points_have_unique_names() {
 }
 
 const SEEDS: core::ops::Range<u64> = 0..500;
-/// Seeds that run first. When they were selected, the first 20 reached every coverage point, and the
+/// Seeds that run first. When they were selected, the first 23 reached every coverage point, and the
 /// rest reached nearly all again. The other seeds follow if any points are still missing.
-const RARE: [u64; 37] = [
-    223, 209, 231, 488, 112, 42, 15, 44, 151, 8, 248, 257, 63, 161, 184, 72, 79, 186, 111, 213,
-    437, 21, 97, 26, 126, 74, 131, 317, 225, 33, 7, 164, 39, 159, 62, 57, 211,
+const RARE: [u64; 47] = [
+    484, 106, 257, 60, 477, 340, 77, 192, 437, 450, 359, 61, 479, 326, 456, 151, 365, 131, 68, 241,
+    37, 86, 137, 119, 325, 256, 497, 270, 462, 262, 265, 475, 227, 25, 42, 74, 16, 2, 341, 1, 124,
+    21, 271, 466, 264, 335, 442,
 ];

@@ -28,12 +28,8 @@ fn work(seed: &Seed) -> Workload {
 fn talk(number: u64, swarm: &Swarm) -> (World, MachineId, MachineId) {
     let work = work(&Seed::from_u64(number));
     let shape = Shape { agents: 1, clients: 1, ..Shape::default() };
-    let drawn = Case::swarm(number, swarm);
-    let here = drawn
-        .faults
-        .into_iter()
-        .filter(|fault| fault.names().iter().all(|n| shape.is_valid_selector(n)));
-    let case = Case { faults: here.collect(), link: Link::default(), shape, ..drawn };
+    let mut case = Case { seed: number, link: Link::default(), shape, ..Case::default() };
+    case.draw_faults(swarm);
     let mut world = World::new(&case, Trace::default());
     let [left, right] = [Role::Client, Role::Service].map(|role| {
         let process = world.process(Member { role, at: 0 });
