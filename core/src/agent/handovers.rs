@@ -46,7 +46,7 @@ impl Handovers {
             if tunnels.is_online(successor) {
                 handover.drain_deadline = handover.drain_deadline.min(now + OVERLAP);
             }
-            handover.drain_deadline <= now || !tunnels.is_online(handover.predecessor)
+            handover.drain_deadline <= now || !tunnels.is_serving(handover.predecessor)
         };
         self.0.retain(|id, all| {
             due.extend(all.extract_if(.., |it| is_due(*id, it)).map(|it| it.predecessor));

@@ -54,7 +54,7 @@ impl AgentMachine {
         }
         // An offline listener starts over, because the server may have rejected it for good.
         if let Some(key) = self.listeners.key_of(id)
-            && (self.tunnels.is_online(key)
+            && (self.tunnels.is_serving(key)
                 || self.calls.has_calls_for_listener(key)
                 || self.services.has_resumable(key))
             && self.listeners.update(key, &options)

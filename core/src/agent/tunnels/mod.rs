@@ -158,6 +158,11 @@ impl Tunnels {
         self.groups.at(listener).is_online()
     }
 
+    /// Returns whether a listener has an online or draining tunnel.
+    pub(super) fn is_serving(&self, listener: ListenerKey) -> bool {
+        self.groups.at(listener).is_serving()
+    }
+
     /// Returns the DNS cache entry of the host that tunnels dial.
     pub(super) const fn server_name_id(&self) -> NameId {
         self.server_name_id

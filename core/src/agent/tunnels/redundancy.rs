@@ -119,11 +119,15 @@ impl RegistrationGroup {
         self.all().any(Registration::is_online)
     }
 
+    pub(super) fn is_serving(&self) -> bool {
+        self.all().any(Registration::is_serving)
+    }
+
     /// Returns the delay until the next attempt, if the listener is reconnecting and has no online
     /// or draining tunnel.
     pub(super) fn reconnect_delay(&self, now: Instant) -> Option<Duration> {
         let retry = self.all().filter_map(|one| one.retry_delay(now)).min();
-        retry.filter(|_| !self.all().any(Registration::is_serving))
+        retry.filter(|_| !self.is_serving())
     }
 
     /// Returns whether the listener has an online tunnel, only a draining one, or none, ignoring
