@@ -63,7 +63,7 @@ pub struct Visit {
     pub passes_port: bool,
     /// When the client started.
     pub began: Instant,
-    /// When the client received the first response, or else gave up.
+    /// When the client received the final response head, or else gave up.
     pub decided: Instant,
     /// The status of the error response, if the client received one.
     pub refusal: Option<u16>,
@@ -184,7 +184,7 @@ impl Denial {
     /// Returns whether a denial can cause an error response with this status.
     pub const fn explains(self, status: u16, is_tcp: bool) -> bool {
         match self {
-            Self::UnknownDomain => matches!(status, 401 | 403 | 407 | 502),
+            Self::UnknownDomain => matches!(status, 401 | 403 | 407 | 502 | 503),
             Self::Passthrough => status == 421,
             Self::Network => status == 403,
             Self::Request if is_tcp => status == 403,

@@ -68,7 +68,7 @@ impl Dependencies {
                 && self.ended < serving_period(node, Duration::ZERO).end
         };
         let is_involved = |host| host == self.client || Some(host) == self.entry;
-        let tolerated = [Excuse::Starting, Excuse::Crash, Excuse::LostState];
+        let tolerated = [Excuse::Starting, Excuse::LostState];
         run.instances.of(Role::Node).any(is_ready)
             && disruptions::among_except(run, is_involved, self.began..self.ended, &tolerated)
                 .is_none()

@@ -97,9 +97,10 @@ fn judge(run: &Run, visit: &Visit, arrived: Option<Instant>) -> Result<(), Strin
     // A later rule can refuse a request that is waiting for its response.
     let rules = run.rules_in_force(visit, visit.decided);
     let mut denials: Vec<Denial> = rules.iter().filter_map(|rule| rule.denial(visit)).collect();
-    // Passthrough refuses only new requests, but the rule's other keys apply to all.
+    // Passthrough and domains route only new requests, but the rule's other keys apply to all.
     for mut rule in rules.iter().copied().skip(1) {
         rule.passthrough = false;
+        rule.has_domain = true;
         denials.extend(rule.denial(visit));
     }
     if run.requires_new_credentials(&rules) {

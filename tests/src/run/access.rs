@@ -227,7 +227,7 @@ impl Run {
             visitor: plan.visitor,
             passes_port: has_token || !self.requires_tokens(),
             began: record.began,
-            decided: record.answered.unwrap_or(record.ended),
+            decided: record.head.unwrap_or(record.ended),
             refusal: if let Outcome::Error { status, .. } = record.outcome {
                 Some(status)
             } else {
