@@ -108,6 +108,8 @@ fn greedy_endpoint(case: &mut Case, rng: &mut Rng) {
     case.shape.endpoints = 2 + rng.index(2);
     case.shape.agents = case.shape.endpoints;
     case.shape.streams = 8;
+    // With so few streams, an HTTP/2 client would queue most requests itself.
+    case.shape.http2 = false;
     case.load.greedy_endpoints = 1;
     case.load.requests *= 4;
     case.load.every = Span::millis(250);
