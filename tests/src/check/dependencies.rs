@@ -59,6 +59,15 @@ impl Dependencies {
         run.recoveries.was_connected(&self.endpoint, self.began, self.answered)
     }
 
+    /// Returns whether all nodes have been draining, and so refusing agents, from `when` until the
+    /// response.
+    pub(super) fn is_locked_out_since(&self, run: &Run, when: Instant) -> bool {
+        let accepts = |node: &Instance| {
+            node.started <= self.began && when + TRANSIT < serving_period(node, Duration::ZERO).end
+        };
+        when <= self.answered && !nodes_for_agents(run).any(accepts)
+    }
+
     /// Returns whether the entry node was ready and reachable. A refusal needs nothing else.
     pub(super) fn has_sound_entry(&self, run: &Run) -> bool {
         let is_ready = |node: &Instance| {
@@ -132,7 +141,13 @@ impl Dependencies {
         {
             return Some(Excuse::Unserved);
         }
-        if lacks(node_periods(run, |node| node.started)) {
+        let is_refused_agent = |agent: &Instance| {
+            self.is_replica(agent.member, Role::Agent)
+                && self.is_locked_out_since(run, agent.started)
+        };
+        if lacks(node_periods(run, |node| node.started))
+            || run.instances.of(Role::Agent).any(is_refused_agent)
+        {
             return Some(Excuse::Known(KnownFailure::LastNodeDraining));
         }
         // Without a load balancer, a client can reach a node that is not ready.

@@ -59,7 +59,7 @@ pub enum Excuse {
 pub enum KnownFailure {
     /// A silent agent gets new requests although another replica is healthy.
     SilentReplica,
-    /// The last node refuses new requests while it waits for open connections.
+    /// The last node refuses new agents and requests while it waits for open connections.
     LastNodeDraining,
     /// A graceful shutdown ends UDP flows at once.
     FlowEndedByDrain,

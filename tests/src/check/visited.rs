@@ -2,10 +2,10 @@
 
 use super::protection::may_lack_rules;
 use super::visits::{self, FinishedVisit};
-use super::{Excuse, Invariant, InvariantChecker, Violation};
+use super::{Excuse, Invariant, InvariantChecker, KnownFailure, Violation};
 use crate::actors::{Query, VisitRecord};
 use crate::run::Run;
-use crate::sites::{Decision, HostName, PolicyVersion, Site, VisitKind};
+use crate::sites::{Change, Decision, HostName, PolicyVersion, Site, VisitKind};
 use crate::sometimes;
 use core::time::Duration;
 use pico_core::Instant;
@@ -108,11 +108,18 @@ fn excuse(run: &Run, visit: &FinishedVisit<'_>, site: Site, is_admitted: bool) -
     let mut recent = run.administration.in_force(record.visit.node, lately, record.began).iter();
     let is_registering = recent.any(|version| !version.policy.is_published(site))
         && !dependencies.was_connected(run);
+    // Another kind of credentials needs a new tunnel.
+    let is_locked_out = run.administration.changes.iter().any(|(at, change)| {
+        matches!(change, Change::AgentRule(changed, _) if *changed == site)
+            && *at + HANDOVER <= visit.ended
+            && dependencies.is_locked_out_since(run, *at)
+    });
     dependencies
         .closed_entry(run)
         .or_else(|| dependencies.excuse(run))
         .or(Excuse::AccessChanged.when(has_changed))
         .or(Excuse::Starting.when(is_registering))
+        .or(Excuse::Known(KnownFailure::LastNodeDraining).when(is_locked_out))
 }
 
 fn note_coverage(run: &Run, visit: &FinishedVisit<'_>, site: Site) {
@@ -129,5 +136,7 @@ fn note_coverage(run: &Run, visit: &FinishedVisit<'_>, site: Site) {
     sometimes!(IdleWebSocket if planned.kind == VisitKind::WebSocket && has_seen_change);
 }
 
+/// How long a replaced listener serves while its successor is offline.
+const HANDOVER: Duration = Duration::from_secs(10);
 /// The time in which an agent that was refused registers again: its longest backoff and a dial.
 const REGISTRATION: Duration = Duration::from_secs(20);
