@@ -2523,8 +2523,8 @@
   killed-by: { simulator: swarm --scenario sites --seeds 0..20 }
 - name: forgotten-agent-reopens-a-site
   file: core/src/agent/tunnels/standby.rs
-  find: "== Protection::Yield;"
-  replace: "== Protection::Yield && false;"
+  find: "protection.yields_to(Protection::Password)"
+  replace: "protection.yields_to(Protection::Password) && false"
   killed-by: { simulator: swarm --scenario sites --seeds 0..20 }
 - name: empty-node-serves-after-its-join-timeout
   file: core/src/server/control_plane/bootstrap.rs
