@@ -1544,10 +1544,10 @@
   find: "&& !is_taken"
   replace: "&& (!is_taken || true)"
   killed-by: { tests: [server::credentials] }
-- name: takeover-needs-no-adopt
+- name: deleted-tenant-erases-the-rules-that-it-took-over
   file: core/src/server/management/ownership.rs
-  find: "!adopt"
-  replace: "(!adopt && false)"
+  find: "entry.generation.max(generation)"
+  replace: "entry.generation.min(generation)"
   killed-by: { tests: [server::ownership] }
 - name: tenant-extends-any-credential
   file: core/src/server/management/credentials.rs
@@ -2520,7 +2520,7 @@
   file: core/src/server/management/rule_effects.rs
   find: "new.inherit = should_inherit;"
   replace: "new.inherit = false;"
-  killed-by: { simulator: swarm --scenario sites --seeds 0..20 }
+  killed-by: { simulator: swarm --scenario sites --seeds 0..20 --set shape.security-level=1 }
 - name: forgotten-agent-reopens-a-site
   file: core/src/agent/tunnels/standby.rs
   find: "protection.yields_to(Protection::Password)"
@@ -2536,8 +2536,8 @@
   find: "|| !new.rules.changes_since(&old.rules).is_empty()"
   replace: ""
   killed-by: { simulator: swarm --scenario sites --seeds 0..20 }
-- name: deleted-tenant-erases-the-rules-that-it-took-over
+- name: takeover-needs-no-adopt
   file: core/src/server/management/ownership.rs
-  find: "entry.generation.max(generation)"
-  replace: "entry.generation.min(generation)"
+  find: "!adopt"
+  replace: "(!adopt && false)"
   killed-by: { simulator: swarm --scenario sites --seeds 0..20 }
