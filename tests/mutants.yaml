@@ -2384,20 +2384,50 @@
   find: now.since(it.arrived) > QUEUE_DELAY_MAX
   replace: now.since(it.arrived) > QUEUE_DELAY_MAX * 9
   killed-by: { tests: [server::tcp] }
-- name: flood-evicts-an-assured-flow
-  file: core/src/protocols/udp/flows.rs
-  find: "*stage < Stage::Assured"
-  replace: "*stage <= Stage::Assured"
+- name: active-flow-is-evicted
+  file: core/src/protocols/udp/eviction.rs
+  find: "fronts.into_iter().flatten().filter(is_idle).min()"
+  replace: "fronts.into_iter().flatten().min()"
   killed-by: { tests: [server::tcp] }
-- name: port-keeps-all-flows
+- name: oldest-flow-is-evicted
+  file: core/src/protocols/udp/eviction.rs
+  find: "entry.idle_at = now + age.saturating_mul(2).clamp(SILENCE_MIN, SILENCE_MAX);"
+  replace: "let _ = (age, SILENCE_MAX);"
+  killed-by: { simulator: run --scenario udp }
+- name: assured-flows-never-make-room
+  file: core/src/protocols/udp/eviction.rs
+  find: "[group.answered.first(), group.assured.first()]"
+  replace: "[group.answered.first(), None]"
+  killed-by: { simulator: run --scenario udp }
+- name: tenant-fills-the-table-of-flows
   file: core/src/protocols/udp/flows.rs
-  find: "largest.len() > own.map_or(0, BTreeSet::len) + 1"
-  replace: "largest.len() > own.map_or(0, BTreeSet::len) + 9"
+  find: "held >= (self.capacity - self.open.len()) * FLOWS_PER_FREE_SLOT"
+  replace: "self.open.len() >= self.capacity"
+  killed-by: { tests: [server::tcp] }
+- name: udp-session-ends-with-its-call
+  file: core/src/agent/services/udp.rs
+  find: "if is_final || session.client.is_none()"
+  replace: "if is_final || session.client.is_some()"
+  killed-by: { simulator: run --scenario udp }
+- name: udp-session-ignores-the-destination
+  file: core/src/protocols/udp/client_key.rs
+  find: "destination: addresses.destination"
+  replace: "destination: source"
+  killed-by: { simulator: run --scenario udp }
+- name: returning-udp-client-gets-any-replica
+  file: core/src/server/worker/udp_sessions.rs
+  find: "core::mem::take(&mut flow.must_search)"
+  replace: "core::mem::take(&mut flow.must_search) && false"
+  killed-by: { simulator: run --scenario udp }
+- name: refused-udp-flow-counts-as-a-success
+  file: core/src/server/worker/health.rs
+  find: "endpoint.protocol != Protocol::Http"
+  replace: "endpoint.protocol == Protocol::Tcp"
   killed-by: { tests: [server::tcp] }
 - name: forged-source-gets-the-full-reply-rate
   file: core/src/protocols/udp/flows.rs
-  find: "*stage == Stage::Assured"
-  replace: "*stage <= Stage::Assured"
+  find: "if self.eviction.is_assured(conn)"
+  replace: "if true"
   killed-by: { tests: [server::tcp] }
 - name: refused-flow-does-not-rest
   file: core/src/protocols/udp/flows.rs

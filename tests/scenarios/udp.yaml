@@ -1,19 +1,17 @@
-# UDP flows cross a cluster of three nodes while a node crashes, and a node and an agent stop. No
-# flow reaches two services or delays a shutdown, and new flows work afterward.
+# Players keep their UDP sessions while crowds fill the tables of flows, a node crashes, and the
+# other nodes restart.
 seed: 1
 shape:
-  nodes: 3
-  agents: 4
-  tcp: true
-  tcp-ways: [fixed-port]
+  init: true
   udp: true
-load:
-  requests: 160
-  every: 500ms
-  body-bytes: 100000
-warm-up: 5s
-heal: 50s
+  nodes: 3
+  agents: 2
+  endpoints: 1
+  clients: 3
+load: { requests: 5, every: 18s, body-bytes: 200, kinds: [] }
+warm-up: 12s
+heal: 130s
 faults:
-  - { fault: crash, who: node-1, at: 10s, back: 5s }
-  - { fault: stop, who: agent-0, at: 20s, back: 2s }
-  - { fault: stop, who: node-0, at: 25s, back: 2s }
+  - { fault: crash, who: node-1, at: 30s, back: 5s }
+  - { fault: stop, who: node-0, at: 60s, back: 2s }
+  - { fault: stop, who: node-2, at: 100s, back: 2s }

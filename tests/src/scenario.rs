@@ -99,7 +99,7 @@ scenarios! {
     "tcp-latency": "connections through pico forward keep working at a round trip of 6 s",
     "tcp-resumption": "connections through pico forward survive restarts, crashes and sleep",
     "public-ports": "tenants get public ports on both sides of a partition",
-    "udp": "UDP flows cross a cluster while nodes and an agent stop",
+    "udp": "UDP sessions last while crowds fill the tables and nodes restart",
     "certificates": "nodes order certificates for changing names, and the ordering node loses power",
     "namesakes": "a node starts with the ID of another node",
     "new-names": "ten times per second, a node crashes and a node with a new name replaces it",

@@ -265,8 +265,10 @@ impl DnsCache {
             .unwrap_or(0)
     }
 
-    /// Makes new UDP flows use the next address, if they use the address that has refused one.
+    /// Makes new UDP flows look the name up again, and use the next address if they use the address
+    /// that has refused one.
     pub(super) fn on_udp_refused(&mut self, id: NameId, address: SocketAddr) {
+        self.invalidate(id);
         if self.nth_address(id, self.first_address_index(id) + self.first_ipv4_index(id), 0)
             == Some(address)
         {

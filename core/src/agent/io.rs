@@ -336,6 +336,11 @@ impl Io {
         }
     }
 
+    /// Returns the number of sockets that are open or being dialed.
+    pub(super) fn socket_count(&self) -> usize {
+        self.sockets.len()
+    }
+
     pub(super) fn conns(&self) -> Vec<ConnId> {
         self.sockets.ids().collect()
     }

@@ -92,6 +92,9 @@ pub struct Options {
     /// How to capture calls for the process's inspector, if there is one.
     #[doc(hidden)]
     pub capture: Option<CaptureOptions>,
+    /// The number of open sockets from which idle UDP sessions make room for new sockets.
+    #[doc(hidden)]
+    pub socket_limit: usize,
 }
 
 impl Options {
@@ -123,6 +126,7 @@ impl Options {
             machine: None,
             worker: None,
             capture: None,
+            socket_limit: usize::MAX,
         }
     }
 

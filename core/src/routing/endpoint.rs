@@ -46,7 +46,8 @@ impl EndpointId {
     }
 
     /// Returns the name of the tenant that owns this endpoint, if such a tenant exists.
-    pub(crate) fn tenant_name(&self) -> &str {
+    #[doc(hidden)]
+    pub fn tenant_name(&self) -> &str {
         self.0.split_once('-').map_or(&self.0, |(name, _)| name)
     }
 }

@@ -35,6 +35,6 @@ pub use pace::Pace;
 pub use plan::{Abort, AfterResponse, Body, Plan};
 pub use record::{ActorClock, Arrival, End, Outcome, Record, ServiceId, Stray};
 pub use service::{Defect, HEALTH_PATH, SICK, Service};
-pub use site_service::{SiteArrival, SiteService};
+pub use site_service::{IGNORED_DATAGRAM, SiteArrival, SiteService, UdpArrival};
 pub use visitor::{VisitOrder, VisitRecord, Visitor};
 pub use workload::{ClientConfig, Target, Workload};

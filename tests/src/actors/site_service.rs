@@ -16,7 +16,22 @@ pub struct SiteService {
     site: Site,
     is_routed: bool,
     arrivals: Vec<SiteArrival>,
+    udp_arrivals: Vec<UdpArrival>,
 }
+
+/// A datagram from a player or a member of a crowd that has reached a service.
+#[derive(Clone, Copy, Debug)]
+pub struct UdpArrival {
+    /// The number of the client.
+    pub client: u32,
+    /// The source port, which the agent has chosen.
+    pub port: u16,
+    /// The time of the arrival, in simulation time.
+    pub at: Instant,
+}
+
+/// What a client sends instead of its number to get no reply.
+pub const IGNORED_DATAGRAM: &str = "junk";
 
 /// A request, line or datagram of a visit that has reached a service.
 #[derive(Clone, Copy, Debug)]
@@ -43,12 +58,35 @@ pub struct Connection {
 impl SiteService {
     /// Creates the service of a site, or of its path route.
     pub fn new(clock: ActorClock, site: Site, is_routed: bool) -> Self {
-        Self { io: Io::default(), clock, site, is_routed, arrivals: Vec::new() }
+        Self {
+            io: Io::default(),
+            clock,
+            site,
+            is_routed,
+            arrivals: Vec::new(),
+            udp_arrivals: Vec::new(),
+        }
     }
 
     /// Returns what has arrived so far.
     pub fn arrivals(&self) -> &[SiteArrival] {
         &self.arrivals
+    }
+
+    /// Returns the datagrams of players and crowds so far.
+    pub fn udp_arrivals(&self) -> &[UdpArrival] {
+        &self.udp_arrivals
+    }
+
+    /// Records a datagram, and returns whether it gets a reply.
+    fn record_datagram(&mut self, port: u16, text: &str) -> bool {
+        let Some(client) = text.strip_prefix("client ") else {
+            self.record(text);
+            return true;
+        };
+        let at = self.clock.read(self.io.clock.now());
+        self.udp_arrivals.extend(client.parse().map(|client| UdpArrival { client, port, at }));
+        client != IGNORED_DATAGRAM
     }
 
     /// Records the arrival of the visit whose ID is in the last of `lines`, and returns the ID.
@@ -123,8 +161,9 @@ impl App for SiteService {
                 reader.upgrade();
             }
             self.io.accept(conn, Raw::default(), Connection { reader, lines: Vec::new() });
-        } else if let Input::Datagram { from, bytes } = input {
-            self.record(&String::from_utf8_lossy(&bytes));
+        } else if let Input::Datagram { from, bytes } = input
+            && self.record_datagram(from.port(), &String::from_utf8_lossy(&bytes))
+        {
             self.io.actions.push_back(Action::Datagram { to: from, bytes: bytes.freeze() });
         }
     }

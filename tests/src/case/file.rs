@@ -137,6 +137,9 @@ impl Case {
         if shape.quota_limits().count() < shape.quotas.len() {
             return Err("shape.quotas has an unknown key; spec/access.md lists the keys".into());
         }
+        if shape.udp && !shape.init {
+            return Err("shape.udp needs shape.init".into());
+        }
         if let Some(key) = shape.conflict_with_init() {
             return Err(format!("shape.init cannot be combined with shape.{key}"));
         }

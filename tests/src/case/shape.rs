@@ -69,8 +69,8 @@ pub struct Shape {
     /// Whether the first agent of each TCP endpoint is private, which puts the endpoint's other
     /// agents on standby. This has no effect without tokens.
     pub private: bool,
-    /// Whether the connections to fixed ports stand for UDP flows, as a driver presents them. The
-    /// case must have `tcp`, and no other way in.
+    /// Whether the nodes have small tables of UDP flows, which players and crowds fill. This needs
+    /// `init`.
     pub udp: bool,
     /// Whether TCP clients open each WebSocket through `pico forward`, which resumes it.
     pub forwarders: bool,

@@ -1,7 +1,7 @@
 //! What the invariants require of the TCP connections of the load.
 
+use super::Excuse;
 use super::dependencies::{Dependencies, replicas_of};
-use super::{Excuse, KnownFailure};
 use crate::actors::tcp::{TcpOutcome, TcpRecord};
 use crate::case::{Member, Role};
 use crate::run::Run;
@@ -54,8 +54,8 @@ impl FinishedConnection<'_> {
     }
 
     fn is_refused(&self, run: &Run) -> bool {
-        // UDP has no refusal, and nobody retransmits a lost reset.
-        let may_be_silent = run.case.shape.udp || run.has_loss(self.client.began);
+        // Nobody retransmits a lost reset.
+        let may_be_silent = run.has_loss(self.client.began);
         self.client.outcome == TcpOutcome::Refused || may_be_silent && !self.client.is_established
     }
 
@@ -72,13 +72,9 @@ impl FinishedConnection<'_> {
     /// Returns why the connection may fail, or `None` if it must succeed.
     pub(super) fn excuse(&self, run: &Run) -> Option<Excuse> {
         let is_refused = self.is_refused(run);
-        // A shutdown ends UDP flows at once, and the client's next datagram starts a new one.
-        let is_drained_flow =
-            run.case.shape.udp && self.dependencies.draining(run).next().is_some();
         self.own_excuse(run)
             .or_else(|| self.dependencies.closed_entry(run))
             .or_else(|| self.dependencies.excuse(run))
-            .or(Excuse::Known(KnownFailure::FlowEndedByDrain).when(is_drained_flow))
             .or(Excuse::Quota
                 .when(is_refused && run.may_be_over_quota(&run.tcp_visit(self.client))))
     }

@@ -61,8 +61,6 @@ pub enum KnownFailure {
     SilentReplica,
     /// The last node refuses new agents and requests while it waits for open connections.
     LastNodeDraining,
-    /// A graceful shutdown ends UDP flows at once.
-    FlowEndedByDrain,
 }
 
 impl Excuse {

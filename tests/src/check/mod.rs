@@ -13,6 +13,7 @@ mod counted;
 mod dependencies;
 pub(crate) mod disruptions;
 mod drained;
+mod evicted;
 mod excuse;
 mod fair;
 pub mod ghosts;
@@ -38,6 +39,7 @@ mod retried;
 mod returned;
 mod revoked;
 mod ruled;
+mod sessions;
 mod streams;
 mod survived;
 mod told;
@@ -202,6 +204,8 @@ pub fn checkers() -> Vec<Box<dyn InvariantChecker>> {
         Box::new(Law::Established),
         Box::<withdrawn::Checker>::default(),
         Box::<visited::Checker>::default(),
+        Box::<evicted::Checker>::default(),
+        Box::<sessions::Checker>::default(),
     ]
 }
 

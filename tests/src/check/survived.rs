@@ -48,7 +48,6 @@ fn outage(case: &Case) -> Option<(Instant, Duration)> {
     let applies = from.starts_with("agent")
         && to.starts_with("node")
         && *lasts <= Span::secs(90)
-        && !case.shape.udp
         && case.link.loss == Chance::NEVER;
     applies.then(|| (Instant::ZERO + at.0, lasts.0))
 }

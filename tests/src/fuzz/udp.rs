@@ -34,6 +34,7 @@ type Open = (FlowKey, Vec<(Instant, Vec<u8>)>);
 fn run_flows(choices: &mut Choices) {
     let (mut flows, mut ids) =
         (Flows::new(4 * FLOWS_MAX, REPLY_RATE), ConnIds::new(Side::Accepted));
+    flows.open_port(1, "other".into());
     let (mut now, mut open) = (Instant::ZERO, BTreeMap::<ConnId, Open>::new());
     let (mut offered, mut passed, mut allowed, mut replied) = (0_u64, 0, 0, 0);
     while !choices.is_empty() && offered < 200 {
@@ -71,8 +72,10 @@ fn run_flows(choices: &mut Choices) {
                 let key = FlowKey { socket_index: choices.below(2), local_ip: None, peer };
                 (offered, allowed) = (offered + 1, allowed + 3 * (size + 28));
                 let arrival = flows.receive(now, key, &datagram, || ids.issue());
-                if let ReceiveOutcome::Opened { conn, evicted } = arrival {
-                    assert!(evicted.is_none_or(|it| open.remove(&it).is_some()));
+                while let Some(evicted) = flows.poll_evicted() {
+                    assert!(open.remove(&evicted).is_some(), "a closed flow was evicted");
+                }
+                if let ReceiveOutcome::Opened(conn) = arrival {
                     assert!(open.values().all(|it| it.0 != key), "a client has two flows");
                     open.insert(conn, (key, Vec::new()));
                     // The limit of an address starts again once all its flows have ended.
@@ -84,7 +87,8 @@ fn run_flows(choices: &mut Choices) {
             }
         }
         let seconds = usize::try_from(now.since(Instant::ZERO).as_secs()).expect("a short run") + 1;
-        assert!(open.len() <= FLOWS_MAX && replied <= allowed + REPLY_RATE * seconds);
+        // The table has one more slot for a second tenant.
+        assert!(open.len() <= FLOWS_MAX + 1 && replied <= allowed + REPLY_RATE * seconds);
     }
     for conn in open.into_keys() {
         flows.close(now, conn);

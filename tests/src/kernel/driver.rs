@@ -96,10 +96,16 @@ pub(super) enum Line {
 pub(super) enum Delivery {
     Dialled(DialOutcome),
     Incoming(Incoming),
-    Resolved { ask: QueryId, result: Result<Vec<SocketAddr>, Fault>, cause: u64 },
+    Resolved {
+        ask: QueryId,
+        result: Result<Vec<SocketAddr>, Fault>,
+        cause: u64,
+    },
     Letter(Box<dyn Any>, u64),
     Notice(Notice),
     Datagram(Datagram),
+    /// A fixed UDP port to serve.
+    UdpPort(SocketAddr, pico_core::routing::EndpointId),
     Wake(ConnId),
 }
 
@@ -240,6 +246,10 @@ where
                 sockets.receive(datagram);
             }
             Delivery::Datagram(datagram) => sockets.udp.arrived.push(datagram),
+            Delivery::UdpPort(address, endpoint) => {
+                let tenant = endpoint.tenant_name().into();
+                sockets.udp.open_port(address, endpoint, tenant, super::udp::SMALL_LIMITS);
+            }
             Delivery::Wake(conn) => sockets.mark_ready(conn),
         }
     }

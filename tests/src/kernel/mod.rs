@@ -17,6 +17,7 @@ mod cpu;
 mod driver;
 mod events;
 mod faults;
+mod flow_log;
 mod net;
 mod ports;
 mod rng;
@@ -29,8 +30,10 @@ mod walk;
 mod world;
 
 pub use clock::START_UNIX_SECS;
+pub use flow_log::{FlowDecision, ObservedFlow};
 pub use net::{CapturedDatagram, Counts, Incident, Net};
 pub use trace::{Entry, Step, Trace};
+pub use udp::SMALL_FLOW_TABLE;
 pub use world::{Location, World};
 
 /// Identifies one state machine in the simulation. IDs are assigned in order of creation.

@@ -2,6 +2,7 @@
 
 use super::driver::{Conn, Line};
 use super::turn::DriverTurn;
+use super::udp::SMALL_LIMITS;
 use crate::draw::Draw as _;
 use core::fmt::Debug;
 use core::net::SocketAddr;
@@ -43,7 +44,9 @@ impl<L: Debug + 'static> DriverTurn<'_, L> {
         self.out.public_ports.insert(key, endpoint.clone());
         if change.protocol == Protocol::Udp {
             self.out.net.bind(address, machine);
-            self.sockets.udp.open_port(address, endpoint.clone(), change.flow_limits);
+            let limits =
+                if self.out.has_small_flow_tables { SMALL_LIMITS } else { change.flow_limits };
+            self.sockets.udp.open_port(address, endpoint.clone(), change.tenant.clone(), limits);
         } else {
             let process = self.sockets.instance.process;
             self.out.net.listen(process, address, (Port::Proxy, None), vec![machine]);
@@ -68,13 +71,17 @@ impl<L: Debug + 'static> DriverTurn<'_, L> {
     /// Assigns the datagrams that have arrived to their flows, and reports new flows.
     pub(super) fn receive_flows(&mut self, host: &impl Host<Letter = L>) {
         for datagram in core::mem::take(&mut self.sockets.udp.arrived) {
-            match self.sockets.udp.receive(self.now, &datagram, &mut self.sockets.ids) {
+            let (outcome, evicted) =
+                self.sockets.udp.receive(self.now, &datagram, &mut self.sockets.ids);
+            let decisions = self.sockets.udp.log.decisions.drain(..);
+            self.out.flow_decisions.extend(decisions.map(|decision| (self.sockets.id, decision)));
+            for conn in evicted {
+                self.close_flow(conn);
+            }
+            match outcome {
                 ReceiveOutcome::Handled => {}
                 ReceiveOutcome::Readable(conn) => self.sockets.mark_ready(conn),
-                ReceiveOutcome::Opened { conn, evicted } => {
-                    if let Some(evicted) = evicted {
-                        self.close_flow(evicted);
-                    }
+                ReceiveOutcome::Opened(conn) => {
                     let info = Box::new(self.sockets.udp.connection_info(datagram.to));
                     if let Some(message) = host.notice(Notice::Accepting { conn, info }) {
                         self.sockets.push_first(Input::Letter(message), datagram.cause);

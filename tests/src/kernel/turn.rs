@@ -95,9 +95,7 @@ where
         self.out.trace.action(&self.sockets.name, &action);
         let scheduled = self.sockets.scheduler.is_some();
         match action {
-            Action::Dial { conn, to, .. }
-                if host.socket_options(conn).udp && !self.out.has_flows_as_streams =>
-            {
+            Action::Dial { conn, to, .. } if host.socket_options(conn).udp => {
                 self.connect_udp(conn, to);
             }
             Action::Dial { conn, to, wire: transport } => self.dial(conn, to, transport),

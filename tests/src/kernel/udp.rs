@@ -1,5 +1,6 @@
 //! Presents UDP flows to a state machine as connections, with the production flow table.
 
+use super::flow_log::{FlowLog, ObservedFlow};
 use super::net::Datagram;
 use super::world::Shared;
 use super::{MachineId, ProcessId};
@@ -12,6 +13,7 @@ use pico_core::routing::EndpointId;
 use pico_core::{Instant, Outbox};
 use pico_io::transport::stream::Stop;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// A node's public UDP ports, or an agent's sockets to UDP services.
 #[derive(Default)]
@@ -19,6 +21,7 @@ pub(super) struct Udp {
     /// The datagrams that have arrived since the driver's last turn.
     pub(super) arrived: Vec<Datagram>,
     flows: Option<Flows>,
+    pub(super) log: FlowLog,
     /// The open ports. As in production, no index is used twice.
     ports: BTreeMap<usize, (SocketAddr, EndpointId)>,
     next_index: usize,
@@ -39,9 +42,11 @@ impl Udp {
         &mut self,
         address: SocketAddr,
         endpoint: EndpointId,
+        tenant: Arc<str>,
         limits: (usize, usize),
     ) {
-        self.flows.get_or_insert_with(|| Flows::new(limits.0, limits.1));
+        let flows = self.flows.get_or_insert_with(|| Flows::new(limits.0, limits.1));
+        flows.open_port(self.next_index, tenant);
         self.ports.insert(self.next_index, (address, endpoint));
         self.next_index += 1;
     }
@@ -52,7 +57,7 @@ impl Udp {
             self.ports.extract_if(.., |_, (address, _)| only.is_none_or(|only| only == *address));
         let mut conns = Vec::new();
         for (index, _) in closed {
-            conns.extend(self.flows.iter().flat_map(|flows| flows.flows_on_port(index)));
+            conns.extend(self.flows.iter_mut().flat_map(|flows| flows.close_port(index)));
         }
         conns
     }
@@ -78,24 +83,37 @@ impl Udp {
         self.services.insert(conn, socket);
     }
 
-    /// Assigns a datagram to its connection.
+    /// Assigns a datagram to its connection. Also returns the flows that have made room.
     pub(super) fn receive(
         &mut self,
         now: Instant,
         datagram: &Datagram,
         ids: &mut ConnIds,
-    ) -> ReceiveOutcome {
+    ) -> (ReceiveOutcome, Vec<ConnId>) {
         let mut services = self.services.iter_mut();
         if let Some((conn, socket)) = services.find(|(_, socket)| socket.local == datagram.to) {
             socket.queue.push(now, &datagram.bytes, &mut DropCounts::default());
-            return ReceiveOutcome::Readable(*conn);
+            return (ReceiveOutcome::Readable(*conn), Vec::new());
         }
         let port = self.ports.iter().find(|(_, (address, _))| *address == datagram.to);
-        let (Some((&socket_index, _)), Some(flows)) = (port, &mut self.flows) else {
-            return ReceiveOutcome::Handled;
+        let (Some((&socket_index, (_, endpoint))), Some(flows)) = (port, &mut self.flows) else {
+            return (ReceiveOutcome::Handled, Vec::new());
         };
         let key = FlowKey { socket_index, local_ip: None, peer: datagram.from };
-        flows.receive(now, key, &datagram.bytes, || ids.issue())
+        let outcome = flows.receive(now, key, &datagram.bytes, || ids.issue());
+        let evicted: Vec<_> = core::iter::from_fn(|| flows.poll_evicted()).collect();
+        let newcomer = ObservedFlow {
+            client: datagram.from,
+            port: datagram.to,
+            tenant: endpoint.as_str().split('-').next().unwrap_or_default().into(),
+            opened: now,
+            last_datagram: now,
+            is_answered: false,
+            is_assured: false,
+        };
+        let opened = if let ReceiveOutcome::Opened(conn) = outcome { Some(conn) } else { None };
+        self.log.on_request(newcomer, &evicted, opened);
+        (outcome, evicted)
     }
 
     /// Describes a new flow of the port at `local`.
@@ -132,6 +150,7 @@ impl Udp {
             if let Some(socket) = self.services.get_mut(&conn) {
                 socket.decoder.push(piece, |bytes| send(socket.local, socket.service, bytes));
             } else if let Some(flows) = &mut self.flows {
+                self.log.on_reply(now, conn);
                 flows.write_replies(now, conn, piece, |key, bytes| {
                     let Some((address, _)) = self.ports.get(&key.socket_index) else {
                         return false;
@@ -153,8 +172,14 @@ impl Udp {
 
     pub(super) fn close(&mut self, now: Instant, conn: ConnId) {
         self.services.remove(&conn);
+        self.log.on_close(now, conn);
         if let Some(flows) = &mut self.flows {
             flows.close(now, conn);
         }
     }
 }
+
+/// The number of flows that a single tenant can have on a worker, in a case with `udp`.
+pub const SMALL_FLOW_TABLE: usize = 16;
+/// The connection limit that results in that number, and the default limit on replies.
+pub(super) const SMALL_LIMITS: (usize, usize) = (4 * SMALL_FLOW_TABLE, Flows::DEFAULT_REPLY_RATE);

@@ -85,8 +85,9 @@ struct MachineSlot {
 
 /// The simulation state shared by all drivers, which their turns modify.
 pub(super) struct Shared {
-    /// Whether TCP connections stand for UDP flows.
-    pub(super) has_flows_as_streams: bool,
+    /// Whether the tables of UDP flows have the size [`SMALL_FLOW_TABLE`](super::SMALL_FLOW_TABLE).
+    pub(super) has_small_flow_tables: bool,
+    pub(super) flow_decisions: Vec<(MachineId, super::FlowDecision)>,
     pub(super) net: Net,
     pub(super) events: Events<Event>,
     pub(super) trace: Trace,
@@ -149,7 +150,8 @@ impl World {
                 log_events: Vec::new(),
                 host_events: Vec::new(),
                 public_ports: BTreeMap::new(),
-                has_flows_as_streams: case.shape.udp,
+                has_small_flow_tables: case.shape.udp,
+                flow_decisions: Vec::new(),
                 has_busy_ports: case.shape.public_ports,
             },
             handled: 0,
@@ -293,6 +295,13 @@ impl World {
     /// Makes a state machine's driver pass a notice to it.
     pub fn notify(&mut self, machine: MachineId, notice: Notice) {
         self.out.events.add(self.now, Event::Deliver(machine, Delivery::Notice(notice)));
+    }
+
+    /// Gives a worker a fixed UDP port for an endpoint.
+    pub fn open_udp_port(&mut self, worker: MachineId, address: SocketAddr, endpoint: &str) {
+        self.out.net.bind(address, worker);
+        let endpoint = endpoint.parse().expect("the name is valid");
+        self.out.events.add(self.now, Event::Deliver(worker, Delivery::UdpPort(address, endpoint)));
     }
 
     /// Makes the packet loss of the case's `link` end with the faults.

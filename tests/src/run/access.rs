@@ -1,7 +1,6 @@
 //! Access control in a run: gives the nodes their endpoint rules, quotas and prefaces, replaces the
 //! rules at run time, and determines which refusals they permit.
 
-use super::tcp::UdpFlow;
 use super::{Run, at};
 use crate::actors::{Outcome, Record};
 use crate::case::{Fault, Kind, Member, Role, TcpWay};
@@ -107,7 +106,7 @@ impl Run {
         if !shape.init && !shape.has_rules() && shape.tcp_ways.is_empty() && !shape.proxy_protocol {
             return;
         }
-        let (workers, is_udp) = (shape.workers, shape.udp);
+        let workers = shape.workers;
         let headers = ProxyProtocol { proxy: shape.proxy_port_reads_header(), upstream: false };
         let fixed_ports = self.open_fixed_ports(member, &machines[1..]);
         let passthrough = Arc::new(Passthrough::new(config));
@@ -115,11 +114,7 @@ impl Run {
             self.world.update_transports(*worker, |transports| {
                 let passthrough = Arc::clone(&passthrough);
                 let ports = fixed_ports.clone();
-                let transports = prefaces::install(transports, config, headers, ports, passthrough);
-                let udp_ports = fixed_ports.iter().enumerate().filter(|_| is_udp);
-                udp_ports.fold(transports, |transports, (index, (endpoint, _))| {
-                    transports.with_listener(index, vec![Arc::new(UdpFlow(endpoint.clone()))])
-                })
+                prefaces::install(transports, config, headers, ports, passthrough)
             });
         }
         for (recipient, part) in [(Recipient::Passwords, "hasher"), (Recipient::Preface, "preface")]

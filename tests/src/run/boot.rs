@@ -148,7 +148,6 @@ impl Run {
             .map(HealthCheck::new);
         if self.case.shape.tcp {
             let mut tcp = TcpOptions::default();
-            tcp.udp = self.case.shape.udp;
             tcp.private = self.case.shape.is_private(member.at);
             (listener.tcp, listener.service.port) = (Some(tcp), TCP_SERVICE);
         }

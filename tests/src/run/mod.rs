@@ -36,6 +36,7 @@ mod tls;
 mod tokens;
 mod tunnel_history;
 mod tunnels;
+mod udp_clients;
 mod vendor;
 
 pub use administration::Administration;
@@ -92,6 +93,7 @@ pub struct Run {
     pub(crate) operator_agents: operator_agents::OperatorAgents,
     schedule: Schedule,
     sites: sites::Sites,
+    udp_clients: udp_clients::UdpClients,
     intruder: Intruder,
     /// The TLS configuration of each node's ports, if the case uses TLS.
     tls_ports: BTreeMap<Member, Vec<Arc<TlsPort>>>,
@@ -172,6 +174,7 @@ impl Run {
             schedule: Schedule::of(&case),
             administration: Administration::new(&seed, &case.shape),
             sites: sites::Sites::default(),
+            udp_clients: udp_clients::UdpClients::default(),
             operator_agents: operator_agents::OperatorAgents::default(),
             intruder: Intruder::new(&seed),
             tls_ports: BTreeMap::new(),

@@ -65,6 +65,7 @@ impl Run {
         }
         if !foreign {
             self.start_access((member, process), name, &config, &machines);
+            self.open_udp_ports(member, &machines[1..]);
         }
         if config.public_url.is_some() {
             self.start_resolver(process, name);
@@ -96,10 +97,6 @@ impl Run {
         config.shortcut_requests = shape.shortcut_requests;
         config.drain_delay = shape.drain_delay.0;
         config.grace_period = shape.grace_period.0;
-        if shape.udp {
-            // The plans pause for minutes, and expect no timeout.
-            config.udp_idle_timeout = core::time::Duration::from_hours(24);
-        }
         if shape.init {
             config.proxy_address = Some(SocketAddr::new(member.ip(), PORTS[0].1));
         }

@@ -204,6 +204,7 @@ impl Run {
             self.administer();
             self.run_operator_agents();
             self.visit_sites();
+            self.send_udp_datagrams();
             self.manage_tenants();
             self.intrude();
             self.reap();

@@ -2,7 +2,9 @@
 
 use super::boot::PORTS;
 use super::{CHECK_INTERVAL, RECOVERY, Run, at};
-use crate::actors::{ActorClock, SiteArrival, SiteService, VisitOrder, VisitRecord, Visitor};
+use crate::actors::{
+    ActorClock, SiteArrival, SiteService, UdpArrival, VisitOrder, VisitRecord, Visitor,
+};
 use crate::case::{Member, Role};
 use crate::check::gossipers;
 use crate::draw::Draw as _;
@@ -23,6 +25,8 @@ pub(super) struct Sites {
     agents: BTreeMap<SiteAgent, MachineId>,
     /// All services, including those that have exited.
     services: Vec<MachineId>,
+    /// Those of the services that use UDP, each with its host.
+    udp_services: Vec<(Member, MachineId)>,
     /// The visitor on each client's host.
     visitors: Vec<MachineId>,
     visits: u32,
@@ -48,6 +52,12 @@ impl Run {
             .services
             .iter()
             .flat_map(|machine| self.world.host::<SiteService>(*machine).arrivals())
+    }
+
+    /// Iterates over the UDP services, with their hosts and the datagrams of players and crowds.
+    pub fn udp_arrivals(&self) -> impl Iterator<Item = (Member, &[UdpArrival])> {
+        let arrivals = |machine| self.world.host::<SiteService>(machine).udp_arrivals();
+        self.sites.udp_services.iter().map(move |(host, machine)| (*host, arrivals(*machine)))
     }
 
     /// Starts the users' agents that run on a host.
@@ -76,6 +86,10 @@ impl Run {
             for listener in agent.listeners(&self.case.shape) {
                 let address = |port| SocketAddr::new(host.ip(), port);
                 self.add_site_service(process, address(listener.port), listener.site, false);
+                if listener.site.is_udp() {
+                    let started = self.sites.services.last().map(|machine| (host, *machine));
+                    self.sites.udp_services.extend(started);
+                }
                 if listener.site == Site::Wiki {
                     self.add_site_service(process, address(listener.port + 1), listener.site, true);
                 }
@@ -96,7 +110,7 @@ impl Run {
         let machine = self.world.add_machine(location, &name, |_, now| {
             SiteService::new(ActorClock::new(now, started), site, is_routed)
         });
-        if site == Site::Game {
+        if site.is_udp() {
             self.world.bind(address, machine);
         } else {
             self.world.listen(address, Port::Proxy, vec![machine]);

@@ -14,22 +14,6 @@ use pico_core::host::{Address, Port, Transport};
 use pico_core::id::WorkerId;
 use pico_core::internal::proxy_protocol::{encode_v1, encode_v2};
 use pico_core::routing::EndpointId;
-use pico_io::transport::stream::preface::{ConnectionMetadata, Preface, Verdict};
-
-/// Presents the connections of a fixed port as UDP flows.
-#[derive(Debug)]
-pub(super) struct UdpFlow(pub(super) EndpointId);
-
-impl Preface for UdpFlow {
-    fn limit(&self) -> usize {
-        1
-    }
-
-    fn inspect(&self, _: &[u8], facts: &mut ConnectionMetadata) -> Verdict {
-        (facts.info.endpoint, facts.info.is_udp) = (Some(self.0.clone()), true);
-        Verdict::Continue(0)
-    }
-}
 
 impl Run {
     /// Returns the plans of the TCP connections.

@@ -64,6 +64,7 @@ impl SiteAgent {
                 vec![Site::Wiki, Site::Home, Site::Notes, Site::Database, Site::Shell, Site::Game]
             }
             Self::Replica => vec![Site::Wiki, Site::Game],
+            Self::Bob if shape.udp => vec![Site::Blog, Site::Arcade],
             Self::Bob => vec![Site::Blog],
         };
         if self == Self::Replica && shape.has_login() {
@@ -83,7 +84,7 @@ impl Listener {
         let mut options = ListenerOptions::new(endpoint, service(self.port));
         if !self.site.is_http() {
             let mut tcp = TcpOptions::default();
-            tcp.udp = self.site == Site::Game;
+            tcp.udp = self.site.is_udp();
             tcp.private = self.site == Site::Database;
             options.tcp = Some(tcp);
         }

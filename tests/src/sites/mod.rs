@@ -31,6 +31,8 @@ pub enum Site {
     Shell,
     /// A UDP endpoint with a public port and two replicas.
     Game,
+    /// Bob's UDP endpoint with fixed ports, in a case with `udp`.
+    Arcade,
     /// The operator's web site, whose forgotten open agent is displaced by one with a password.
     Preview,
     /// The operator's web site, whose agent connects only to the added node.
@@ -50,6 +52,7 @@ impl Site {
             Self::Database => "alice-db",
             Self::Shell => "alice-ssh",
             Self::Game => "alice-game",
+            Self::Arcade => "bob-arcade",
             Self::Preview => "preview",
             Self::Status => "status",
             Self::Login(index) => crate::login::SITES[index].0,
@@ -63,7 +66,12 @@ impl Site {
 
     /// Returns whether the endpoint carries HTTP.
     pub const fn is_http(self) -> bool {
-        !matches!(self, Self::Database | Self::Shell | Self::Game)
+        !matches!(self, Self::Database | Self::Shell) && !self.is_udp()
+    }
+
+    /// Returns whether the endpoint carries UDP.
+    pub const fn is_udp(self) -> bool {
+        matches!(self, Self::Game | Self::Arcade)
     }
 }
 

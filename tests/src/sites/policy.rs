@@ -118,7 +118,7 @@ impl Policy {
 
     /// Returns whether the agents of a site may register it.
     pub fn is_published(&self, site: Site) -> bool {
-        if site == Site::Blog {
+        if matches!(site, Site::Blog | Site::Arcade) {
             return self.invited.contains(&Tenant::Bob) && !self.is_bob_suspended;
         }
         site != Site::Notes || !self.tenants.contains(&Tenant::Dev)

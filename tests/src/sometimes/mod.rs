@@ -186,6 +186,11 @@ points! {
     PathRoute: "site-by-path-route", "a visit was served by the service of a path route";
     PublicTcpPort: "site-by-public-tcp-port", "a connection to a public port was served";
     PublicUdpPort: "site-by-public-udp-port", "a datagram to a public port was answered";
+    IdleFlowEvicted: "idle-udp-flow-evicted", "a finished UDP visit made room for a new flow";
+    OtherTenantsFlowEvicted: "udp-flow-evicted-for-another-tenant",
+        "a UDP flow made room for a flow of another tenant";
+    UdpSessionSurvived: "udp-session-outlived-a-node",
+        "a UDP client kept its source port although a node exited meanwhile";
     LoginServed: "site-by-login", "a request with a session reached its service";
     PausedDownload: "download-paused-across-a-change",
         "a paused download completed although the configuration changed meanwhile";

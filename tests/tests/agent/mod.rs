@@ -38,3 +38,4 @@ mod stalled_uploads;
 mod standby;
 mod tcp;
 mod tokens;
+mod udp;

@@ -216,6 +216,10 @@ fn every_guard_applies_to_the_ways_that_the_table_lists() {
             "{row:?}"
         );
         for (port, way) in ways().filter(|_| !TESTED_ELSEWHERE.contains(&guard)) {
+            // Only active flows use up this quota for UDP. They need an agent, as in `tcp::udp`.
+            if guard == Quota::ClientConnections.key() && way == "udp" {
+                continue;
+            }
             let cell = &*cells[columns.iter().position(|name| name == way).expect(way)];
             let mut node = Guarded::new(guard, way);
             let admitted = [(); 2].map(|()| node.admits(port, way));

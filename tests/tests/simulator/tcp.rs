@@ -80,9 +80,11 @@ fn long_round_trips_do_not_freeze_forwarded_connections() {
 }
 
 #[test]
-fn udp_flows_reach_one_service_and_work_again_after_faults() {
+fn udp_sessions_last_while_crowds_fill_the_tables_and_nodes_restart() {
     let run = Run::play(scenario::find(Path::new("udp")).expect("a scenario"), Trace::default());
     assert_eq!(run.violation(), None);
-    let records = run.tcp_peers(Role::Client).flat_map(|(_, client)| client.records());
-    assert!(records.filter(|it| it.outcome == TcpOutcome::Complete).count() >= 20);
+    let decisions = run.world.flow_decisions().iter();
+    assert!(decisions.filter(|(_, decision)| decision.evicted.is_some()).count() >= 20);
+    let arrivals = run.udp_arrivals().flat_map(|(_, arrivals)| arrivals);
+    assert!(arrivals.filter(|arrival| arrival.client == 0).count() >= 100);
 }

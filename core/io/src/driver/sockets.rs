@@ -24,7 +24,7 @@ use super::read_buffer::ReadBuffer;
 use super::ready::{ReadyQueue, Token};
 use super::resolver::Resolver;
 use super::retransmissions::UserTimeoutUpdater;
-use super::udp::{NewFlow, ServiceSocket, Udp, UdpPort};
+use super::udp::{FlowChange, ServiceSocket, Udp, UdpPort};
 use crate::log;
 use crate::sys::clock::Clock;
 use crate::sys::platform::Platform;
@@ -143,6 +143,7 @@ impl<P: Platform, L> Sockets<P, L> {
             self.remove_connection(conn);
         }
         self.delayed_resets.tick(now);
+        self.udp.wake_due_error_checks();
         self.public_ports.begin_turn(now, &mut self.scheduler);
         if self.disconnect_monitor.deadline().is_some_and(|due| due <= now) {
             self.report_disconnects();
@@ -185,6 +186,7 @@ impl<P: Platform, L> Sockets<P, L> {
             polls.chain(self.network_monitor.deadline()).chain(self.user_timeouts.deadline());
         retries
             .chain(self.public_ports.deadline())
+            .chain(self.udp.deadline())
             .chain(self.handshakes.deadline())
             .chain(self.certificate_monitor.deadline())
             .chain(polls)
@@ -257,7 +259,8 @@ impl<P: Platform, L> Sockets<P, L> {
             self.drop_connections(flows);
             endpoint.map_or(Ok(()), |endpoint| {
                 let (socket, limits) = (PublicSocket::bind(address)?, change.flow_limits);
-                self.udp.ports.open(UdpPort { socket, endpoint, limits })
+                let tenant = Arc::clone(&change.tenant);
+                self.udp.ports.open(UdpPort { socket, endpoint, tenant, limits })
             })
         } else {
             self.public_ports.close(address.port());
@@ -278,10 +281,16 @@ impl<P: Platform, L> Sockets<P, L> {
     /// Receives on a public UDP port, and reports the new flows as connections.
     fn receive_flows(&mut self, host: &impl Host<Letter = L>, index: usize) -> Stop {
         let wake = |conn| self.scheduler.wake(Token::Read(conn));
-        let (opened, stop) = self.udp.receive(index, &mut self.ids, wake);
-        for NewFlow { conn, peer, info, evicted } in opened {
-            self.drop_connections(evicted);
-            let (port, notice) = (Port::Proxy, Notice::Accepting { conn, info: Box::new(info) });
+        let (changes, stop) = self.udp.receive(index, &mut self.ids, wake);
+        for change in changes {
+            let (conn, peer, info) = match change {
+                FlowChange::Opened { conn, peer, info } => (conn, peer, info),
+                FlowChange::Evicted(conn) => {
+                    self.drop_connections([conn]);
+                    continue;
+                }
+            };
+            let (port, notice) = (Port::Proxy, Notice::Accepting { conn, info });
             self.add_connection(conn, Socket::UdpFlow(conn), Channel::for_udp_flow(port, peer));
             host.notice(notice)
                 .into_iter()

@@ -101,7 +101,8 @@ impl Plan {
             let socket =
                 bind("proxy.udp", *address, PublicSocket::bind).map_err(&mut report).ok()?;
             let limits = (server.node.limits.connections, server.options.udp_reply_rate);
-            Some(UdpPort { socket, endpoint: endpoint.clone(), limits })
+            let tenant = endpoint.tenant_name().into();
+            Some(UdpPort { socket, endpoint: endpoint.clone(), tenant, limits })
         });
         let udp = udp.collect();
         let acme = acme::BoundClient::bind(&server).map_err(&mut report).ok().flatten();

@@ -33,11 +33,28 @@ impl PublicSocket {
 pub(crate) fn connect(to: SocketAddr) -> io::Result<UdpSocket> {
     let any: IpAddr =
         if to.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-    let socket = listen::bind_datagrams((any, 0).into())?;
+    // Without a free port, the system is out of a resource that closing a socket returns.
+    let socket = listen::bind_datagrams((any, 0).into()).map_err(|error| {
+        let has_no_port = error.kind() == io::ErrorKind::AddrInUse;
+        if has_no_port { io::Error::new(io::ErrorKind::OutOfMemory, error) } else { error }
+    })?;
     socket.connect(to)?;
     enlarge_buffers(&socket);
     Ok(socket)
 }
+
+/// Sets whether a socket reports "host unreachable". By default, Linux reports only a closed port.
+/// Turning the option off also empties the socket's error queue.
+#[cfg(any(target_os = "android", target_os = "linux"))]
+pub(crate) fn report_unreachable(socket: &SockRef<'_>, is_enabled: bool) {
+    use nix::sys::socket::{setsockopt, sockopt};
+    // The option of the other address family fails, or has no effect.
+    _ = setsockopt(&**socket, sockopt::Ipv4RecvErr, &is_enabled);
+    _ = setsockopt(&**socket, sockopt::Ipv6RecvErr, &is_enabled);
+}
+
+#[cfg(not(any(target_os = "android", target_os = "linux")))]
+pub(crate) const fn report_unreachable(_: &SockRef<'_>, _: bool) {}
 
 /// Makes room for bursts. The default send buffer of macOS is smaller than the largest datagram.
 fn enlarge_buffers(socket: &UdpSocket) {

@@ -122,6 +122,14 @@ impl<'a> CallContext<'a> {
         self.finish(id, Some(reason));
     }
 
+    /// Ends a call that has only asked for a UDP session, which the agent does not have. That is
+    /// neither a request nor a failure, so the call is not logged or counted.
+    pub(crate) fn decline(&mut self, id: CallId) {
+        let reset = Reset { reason: Reason::NoUpstream, started: false };
+        self.send_to_server(id, StreamEvent::Reset(reset));
+        self.calls.remove(id);
+    }
+
     /// Ends a TCP call whose service has reset its connection. The node gets the reason that all
     /// versions know, and translates it.
     pub(crate) fn on_service_reset(&mut self, id: CallId) {

@@ -56,7 +56,8 @@ impl AgentMachine {
         if let Some(key) = self.listeners.key_of(id)
             && (self.tunnels.is_serving(key)
                 || self.calls.has_calls_for_listener(key)
-                || self.services.has_resumable(key))
+                || self.services.has_resumable(key)
+                || self.services.has_udp_sessions(key))
             && self.listeners.update(key, &options)
         {
             self.set_routes(key, &options.routes);

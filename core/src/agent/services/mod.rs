@@ -47,6 +47,7 @@ mod pool;
 mod resumable;
 mod route;
 mod tcp;
+mod udp;
 
 pub(super) use route::Route;
 
@@ -68,6 +69,7 @@ use http1::Http1Connections;
 use http2::Http2Connections;
 use route::ServiceConnState;
 use tcp::TcpConnections;
+use udp::UdpSessions;
 
 /// The connections to all services, by protocol. A call keeps its protocol across retries.
 #[derive(Debug)]
@@ -75,6 +77,7 @@ pub(super) struct Services {
     http1: Http1Connections,
     http2: Http2Connections,
     tcp: TcpConnections,
+    udp: UdpSessions,
 }
 
 impl Services {
@@ -85,6 +88,7 @@ impl Services {
         Self {
             http1: Http1Connections::new(limits),
             http2,
+            udp: UdpSessions::new(options.socket_limit),
             tcp: TcpConnections::new(options.resume_timeout),
         }
     }
@@ -122,7 +126,7 @@ impl Services {
 
     /// Returns `true` if `conn` leads to a UDP service.
     pub(super) fn is_udp(&self, conn: ConnId) -> bool {
-        self.tcp.is_udp(conn)
+        self.udp.connection(conn).is_some()
     }
 
     /// Returns `true` if any connection to a TCP service is open, even if only to write the last
@@ -136,6 +140,11 @@ impl Services {
         self.tcp.resumable_conns(Some(listener)).next().is_some()
     }
 
+    /// Returns `true` if a listener has UDP sessions, which may have no call.
+    pub(super) fn has_udp_sessions(&self, listener: ListenerKey) -> bool {
+        self.udp.sessions_of(Some(listener)).next().is_some()
+    }
+
     /// Starts the drain of one listener, or of all listeners: announces that connections cannot be
     /// resumed anymore, and ends the UDP flows, which would never finish.
     pub(super) fn drain(&mut self, cx: &mut CallContext<'_>, listener: Option<ListenerKey>) {
@@ -143,6 +152,7 @@ impl Services {
         for flow in cx.calls.udp_flows(listener) {
             self.abort(cx, flow, Reason::Draining);
         }
+        self.udp.end_all(cx, listener);
     }
 
     /// Ends the calls and the suspended connections of a listener whose client `is_refused`.
@@ -158,13 +168,15 @@ impl Services {
         }
     }
 
-    /// Resets the resumable connections of one listener, or of all listeners.
+    /// Resets what can outlive a call, for one listener or for all listeners: resumable connections
+    /// and UDP sessions.
     pub(super) fn reset_resumable(
         &mut self,
         cx: &mut CallContext<'_>,
         listener: Option<ListenerKey>,
     ) {
         self.tcp.reset_resumable(cx, listener);
+        self.udp.end_all(cx, listener);
     }
 
     pub(super) fn on_connection_event(
@@ -175,6 +187,9 @@ impl Services {
     ) {
         if self.is_tcp(conn) {
             return self.tcp.on_connection_event(cx, conn, change);
+        }
+        if self.is_udp(conn) {
+            return self.udp.on_connection_event(cx, conn, change);
         }
         match (change, self.http2.connection(conn).is_some()) {
             (ConnectionEvent::Connected, false) => self.http1.on_connected(cx, conn),
@@ -193,16 +208,17 @@ impl Services {
         self.http1.close(io, conn);
         self.http2.close(io, conn);
         self.tcp.close(io, conn);
+        self.udp.close(io, conn);
     }
 
     pub(super) fn connection(&self, conn: ConnId) -> Option<&dyn Connection> {
         let http = self.http1.connection(conn).or_else(|| self.http2.connection(conn));
-        http.or_else(|| self.tcp.connection(conn))
+        http.or_else(|| self.tcp.connection(conn)).or_else(|| self.udp.connection(conn))
     }
 
     pub(super) fn connection_mut(&mut self, conn: ConnId) -> Option<&mut dyn Connection> {
         let http = self.http1.connection_mut(conn).or_else(|| self.http2.connection_mut(conn));
-        http.or_else(|| self.tcp.connection_mut(conn))
+        http.or_else(|| self.tcp.connection_mut(conn)).or_else(|| self.udp.connection_mut(conn))
     }
 
     /// Handles all pending actions of a connection, and then schedules its I/O and its timer.
@@ -211,6 +227,8 @@ impl Services {
             self.http2.poll(cx, conn);
         } else if self.is_tcp(conn) {
             self.tcp.poll(cx, conn);
+        } else if self.is_udp(conn) {
+            self.udp.poll(cx, conn);
         } else {
             self.http1.poll(cx, conn);
         }
@@ -223,6 +241,12 @@ impl Services {
         };
         // A call on a pooled connection needs no addresses, but the agent must notice a change.
         cx.io.touch_dns_entry(route.service);
+        if route.udp {
+            return self.udp.connect(cx, id);
+        }
+        if !self.udp.is_empty() {
+            self.udp.make_room(cx);
+        }
         if route.http2 {
             self.http2.connect(cx, route.backend, id);
         } else if route.tcp {
@@ -245,6 +269,8 @@ impl Services {
             self.http2.dial(cx, id, route, next);
         } else if route.tcp {
             self.tcp.dial(cx, id, route, next);
+        } else if route.udp {
+            self.udp.dial(cx, id, next);
         } else {
             self.http1.dial(cx, id, route, next);
         }
@@ -330,6 +356,7 @@ impl Services {
                 self.http2.send(io, conn, stream, event);
             }
             ServiceConnState::Open { conn, .. } if route.tcp => self.tcp.send(io, conn, event),
+            ServiceConnState::Open { conn, .. } if route.udp => self.udp.send(io, conn, event),
             ServiceConnState::Open { conn, .. } => self.http1.send(io, conn, event),
             ServiceConnState::Resolving { .. } | ServiceConnState::Dialing { .. } => {}
         }

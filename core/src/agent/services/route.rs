@@ -18,7 +18,7 @@ pub(crate) struct Route {
     pub(crate) backend: BackendKey,
     pub(crate) http2: bool,
     pub(super) tcp: bool,
-    /// Whether the call is a UDP flow, for which `tcp` is set too.
+    /// Whether the call is a UDP flow.
     pub(crate) udp: bool,
     pub(super) service: NameId,
     pub(super) transport: Transport,
@@ -54,7 +54,7 @@ impl Route {
     pub(crate) fn new(listener: &Listener, backend: &Backend, http2: Option<Transport>) -> Self {
         let transport = backend.in_process_transport.or(http2).unwrap_or(backend.transport);
         let path = ServiceConnState::Resolving { stale: None };
-        let (http2, tcp) = (http2.is_some(), listener.tcp.is_some());
+        let (http2, tcp) = (http2.is_some(), listener.tcp.is_some_and(|it| !it.udp));
         let (Backend { key, service, .. }, udp) = (backend, listener.tcp.is_some_and(|it| it.udp));
         let (key, service) = (*key, *service);
         Self {

@@ -1,5 +1,4 @@
 //! Connections to TCP services, each of which belongs to one call at a time (`spec/tcp.md`).
-//! The driver makes the socket of a UDP flow look like such a connection (`spec/udp.md`).
 
 use super::resumable::Session;
 use super::route::{DialStep, Route, ServiceConnState};
@@ -44,7 +43,6 @@ struct Conn {
     deadline: Option<Instant>,
     /// The state of a resumable connection, which can outlive both the call and the socket.
     resumable_session: Option<Box<Session>>,
-    transport: TransportProtocol,
 }
 
 impl TcpConnections {
@@ -54,10 +52,6 @@ impl TcpConnections {
 
     pub(super) fn is_empty(&self) -> bool {
         self.conns.is_empty()
-    }
-
-    pub(super) fn is_udp(&self, conn: ConnId) -> bool {
-        self.conns.get(conn).is_some_and(|it| it.transport == TransportProtocol::Udp)
     }
 
     pub(super) fn connection(&self, conn: ConnId) -> Option<&dyn Connection> {
@@ -70,11 +64,7 @@ impl TcpConnections {
 
     /// Starts connecting for a new call.
     pub(super) fn connect(&mut self, cx: &mut CallContext<'_>, id: CallId) {
-        let is_stopping = cx.is_stopping(id);
         let Some(call) = cx.calls.get_mut(id) else { return };
-        if call.route.udp && is_stopping {
-            return cx.reset(id, Reason::Draining, false);
-        }
         if let Some(Request::Resume(ticket, attempt)) =
             call.request.head().and_then(|head| Request::from_headers(&head.fields))
         {
@@ -214,15 +204,8 @@ impl TcpConnections {
             DialStep::Fail(fault) => cx.on_unreachable(id, fault),
             DialStep::Dial(conn, to) => {
                 let deadline = Some(cx.io.dial_service(conn, route.service, to, route.transport));
-                let transport =
-                    if route.udp { TransportProtocol::Udp } else { TransportProtocol::Tcp };
-                let local = Conn {
-                    call: Some(id),
-                    stream: None,
-                    deadline,
-                    resumable_session: None,
-                    transport,
-                };
+                let local =
+                    Conn { call: Some(id), stream: None, deadline, resumable_session: None };
                 self.conns.insert(conn, Box::new(local));
             }
         }
@@ -238,8 +221,7 @@ impl TcpConnections {
         match (change, &mut local.stream) {
             (ConnectionEvent::Connected, _) => {
                 // Suspended connections occupy no stream, so they need a limit of their own.
-                if local.transport == TransportProtocol::Tcp
-                    && !self.resume_timeout.is_zero()
+                if !self.resume_timeout.is_zero()
                     && self.conns_by_ticket.len() < cx.io.limits.connections
                 {
                     let digest = local.make_resumable(cx, self.resume_timeout, &self.memory_budget);
@@ -252,13 +234,6 @@ impl TcpConnections {
                 self.on_dial_failed(cx, conn, fault);
             }
             (ConnectionEvent::Lost(fault), Some(stream)) => {
-                // Only an ICMP error shows that a UDP service is down, or has another address.
-                if let Some(route) = udp_route(cx, local.call) {
-                    cx.io
-                        .peer(conn)
-                        .inspect(|to| cx.io.dns_cache.on_udp_refused(route.service, *to));
-                    cx.listeners.set_unreachable(cx.io, route.backend, fault);
-                }
                 cx.io.set_lost(conn, fault);
                 stream.on_socket_event(cx.io.now(), Event::Lost(fault));
                 self.poll(cx, conn);
@@ -343,9 +318,6 @@ impl TcpConnections {
                 (tcp::Action::Written(_), None) => local.deadline = None,
                 (tcp::Action::Data { .. } | tcp::Action::Reset(_), None) => {}
                 (tcp::Action::Data { bytes, end }, Some(id)) => {
-                    if let Some(route) = udp_route(cx, Some(id)) {
-                        cx.listeners.set_reachable(route.backend);
-                    }
                     local.call = (!cx.forward_data(id, bytes, end)).then_some(id);
                 }
                 (tcp::Action::Written(count), Some(id)) => cx.return_credit(id, count),
@@ -400,9 +372,7 @@ impl Conn {
         else {
             return debug_assert!(false, "a dial ends with its call");
         };
-        if !route.udp {
-            cx.listeners.set_reachable(route.backend);
-        }
+        cx.listeners.set_reachable(route.backend);
         let version = cx.listeners.get(route.listener).tcp.and_then(|tcp| tcp.proxy_protocol);
         let Some(call) = cx.calls.get_mut(id) else { return };
         call.route.conn_state = ServiceConnState::Open { conn, stream: 0 };
@@ -425,13 +395,8 @@ impl Conn {
         }
         stream.add_credit(now, call.request.response_credit());
         call.request.accept_upgrade(|event| send(stream, now, event));
-        cx.forward_response_head(id, tcp::call::build_response(self.transport), false);
+        cx.forward_response_head(id, tcp::call::build_response(TransportProtocol::Tcp), false);
     }
-}
-
-/// Returns the route of a call that is a UDP flow.
-fn udp_route(cx: &mut CallContext<'_>, call: Option<CallId>) -> Option<Route> {
-    Some(cx.calls.get_mut(call?)?.route).filter(|route| route.udp)
 }
 
 fn send(stream: &mut Stream, now: Instant, event: StreamEvent) {

@@ -23,4 +23,7 @@ pub struct PortChange {
     /// The maximum number of UDP flows, and the limit on replies to one address.
     #[doc(hidden)]
     pub flow_limits: (usize, usize),
+    /// The tenant to whom the UDP flows count.
+    #[doc(hidden)]
+    pub tenant: Arc<str>,
 }

@@ -232,6 +232,11 @@ pub(crate) const RESUME_HEADER: &str = "x-pico-resume";
 /// The header in which an attempt to resume states how long its agent has been silent.
 pub(crate) const SILENCE_HEADER: &str = "x-pico-silence";
 
+/// The header that names the entry node of a UDP flow (`spec/udp.md`).
+pub(crate) const ENTRY_HEADER: &str = "x-pico-entry";
+/// The header with which a UDP flow asks only for an existing session.
+pub(crate) const SESSION_HEADER: &str = "x-pico-session";
+
 /// Returns whether a field is one of the internal headers that travel to the agent's tunnel.
 pub(crate) fn is_header_for_agent(name: &[u8]) -> bool {
     [
@@ -244,6 +249,8 @@ pub(crate) fn is_header_for_agent(name: &[u8]) -> bool {
         RESUME_HEADER,
         SILENCE_HEADER,
         IDENTITY_HEADER,
+        ENTRY_HEADER,
+        SESSION_HEADER,
     ]
     .iter()
     .any(|known| is(name, known.as_bytes()))

@@ -2,7 +2,7 @@
 
 use super::framing::QUEUE_DELAY_MAX;
 use super::sources::SourceLimits;
-use super::{Decoder, DropCounts, DropReason, Queue};
+use super::{Decoder, DropCounts, DropReason, EvictionQueue, Queue};
 use crate::basics::id::{ConnId, ConnMap};
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
@@ -15,8 +15,11 @@ pub struct Flows {
     open: ConnMap<Box<Flow>>,
     /// The open flows, and those that rest (`None`).
     by_key: BTreeMap<FlowKey, Option<ConnId>>,
-    /// The open flows of each port, in the order of eviction.
-    eviction_order_by_port: BTreeMap<usize, BTreeSet<EvictionRank>>,
+    /// The tenant of each port.
+    tenants: BTreeMap<usize, Arc<str>>,
+    eviction: EvictionQueue<ConnId, Arc<str>>,
+    /// The flows that have made room, and whose connections the driver has yet to close.
+    evicted: VecDeque<ConnId>,
     /// The closed flows, which count for their address until the given time.
     recently_closed: VecDeque<(Instant, FlowKey)>,
     source_limits: SourceLimits,
@@ -43,36 +46,19 @@ pub enum ReceiveOutcome {
     Handled,
     /// Read from this flow.
     Readable(ConnId),
-    /// Report a new connection and read from it, after closing the connection of another flow.
-    Opened {
-        /// The new flow.
-        conn: ConnId,
-        /// The flow that has made room. It is already closed here.
-        evicted: Option<ConnId>,
-    },
+    /// Report this new connection, and read from it.
+    Opened(ConnId),
 }
 
 #[derive(Debug)]
 struct Flow {
     key: FlowKey,
     opened_at: Instant,
-    stage: Stage,
     queue: Queue,
     decoder: Decoder,
     /// The bytes of replies that the client's own datagrams justify.
     reply_allowance: usize,
 }
-
-/// The evidence that a client is real, like the states of Linux's connection tracking.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-enum Stage {
-    Unanswered,
-    Answered,
-    /// The client has sent a datagram after a reply.
-    Assured,
-}
-
-type EvictionRank = (Stage, Instant, ConnId);
 
 impl Flows {
     /// The default limit on replies to one address, in bytes per second: 100 Mbit/s.
@@ -80,19 +66,35 @@ impl Flows {
 
     /// Creates a table for a worker with a limit of `connections`, most of which it leaves to TCP.
     pub fn new(connections: usize, reply_rate: usize) -> Self {
+        let per_tenant = (connections / 4).clamp(1, FLOWS_MAX);
         Self {
             drops: DropCounts::default(),
             open: ConnMap::new(),
             by_key: BTreeMap::new(),
-            eviction_order_by_port: BTreeMap::new(),
+            tenants: BTreeMap::new(),
+            eviction: EvictionQueue::default(),
+            evicted: VecDeque::new(),
             recently_closed: VecDeque::new(),
             source_limits: SourceLimits::new(reply_rate),
-            capacity: (connections / 4).clamp(1, FLOWS_MAX),
+            capacity: per_tenant + per_tenant.div_ceil(FLOWS_PER_FREE_SLOT),
             queue_memory: (0, Instant::ZERO),
         }
     }
 
-    /// Handles a datagram from a client. `issue` returns an unused ID for a new flow.
+    /// Sets the tenant to whom the flows of a new port count.
+    pub fn open_port(&mut self, port: usize, tenant: Arc<str>) {
+        self.tenants.insert(port, tenant);
+    }
+
+    /// Forgets a port. Returns its flows, which the driver must close.
+    pub fn close_port(&mut self, port: usize) -> Vec<ConnId> {
+        self.tenants.remove(&port);
+        let own = self.open.iter().filter(|(_, flow)| flow.key.socket_index == port);
+        own.map(|(conn, _)| conn).collect()
+    }
+
+    /// Handles a datagram from a client. `issue` returns an unused ID for a new flow. Call
+    /// [`poll_evicted`](Self::poll_evicted) afterward.
     pub fn receive(
         &mut self,
         now: Instant,
@@ -107,12 +109,18 @@ impl Flows {
             }
             Some(Some(_)) => Ok(ReceiveOutcome::Handled),
             Some(None) => Err(DropReason::Refused),
-            None => self.open(now, key, issue).map(|(conn, evicted)| {
+            None => self.open(now, key, issue).map(|conn| {
                 self.enqueue(now, conn, datagram);
-                ReceiveOutcome::Opened { conn, evicted }
+                ReceiveOutcome::Opened(conn)
             }),
         };
         opened.inspect_err(|loss| self.drops.add(*loss, 1)).unwrap_or(ReceiveOutcome::Handled)
+    }
+
+    /// Returns the next flow that has made room. It is already closed here, and the driver must
+    /// close its connection.
+    pub fn poll_evicted(&mut self) -> Option<ConnId> {
+        self.evicted.pop_front()
     }
 
     /// Returns the next encoded datagrams of a flow.
@@ -133,10 +141,10 @@ impl Flows {
         mut send: impl FnMut(&FlowKey, &[u8]) -> bool,
     ) {
         let Some(flow) = self.open.get_mut(conn) else { return };
-        let Flow { key, stage, decoder, reply_allowance, .. } = &mut **flow;
+        let Flow { key, decoder, reply_allowance, .. } = &mut **flow;
+        let weight = if self.eviction.is_assured(conn) { 1 } else { UNASSURED_REPLY_COST_FACTOR };
         decoder.push(bytes, |datagram| {
             let size = datagram.len() + IP_UDP_HEADER_BYTES;
-            let weight = if *stage == Stage::Assured { 1 } else { UNASSURED_REPLY_COST_FACTOR };
             let excess = size.saturating_sub(*reply_allowance) * weight;
             if excess > 0 && !self.source_limits.try_charge_reply(now, key.peer.ip(), excess) {
                 return self.drops.add(DropReason::ReplyLimit, 1);
@@ -144,12 +152,7 @@ impl Flows {
             *reply_allowance = reply_allowance.saturating_sub(size);
             self.drops.add(DropReason::Socket, u64::from(!send(key, datagram)));
         });
-        flow.advance_stage(
-            conn,
-            Stage::Unanswered,
-            Stage::Answered,
-            &mut self.eviction_order_by_port,
-        );
+        self.eviction.record_reply(now, conn);
     }
 
     /// Removes a flow. If it was short-lived, its client's datagrams are dropped for a moment, so
@@ -158,13 +161,8 @@ impl Flows {
         let Some(mut flow) = self.open.remove(conn) else { return };
         self.queue_memory.0 -= flow.queue.memory_usage();
         flow.queue.clear(&mut self.drops);
-        let Flow { key, stage, opened_at, .. } = *flow;
-        if let Some(ranks) = self.eviction_order_by_port.get_mut(&key.socket_index) {
-            ranks.remove(&(stage, opened_at, conn));
-            if ranks.is_empty() {
-                self.eviction_order_by_port.remove(&key.socket_index);
-            }
-        }
+        let Flow { key, opened_at, .. } = *flow;
+        self.eviction.remove(conn);
         if now.since(opened_at) < FAILURE_COOLDOWN {
             self.by_key.insert(key, None);
             self.recently_closed.push_back((now + FAILURE_COOLDOWN, key));
@@ -175,44 +173,50 @@ impl Flows {
         }
     }
 
-    /// Iterates over the flows of a port.
-    pub fn flows_on_port(&self, port: usize) -> impl Iterator<Item = ConnId> {
-        self.eviction_order_by_port.get(&port).into_iter().flatten().map(|(_, _, conn)| *conn)
-    }
-
     fn open(
         &mut self,
         now: Instant,
         key: FlowKey,
         issue: impl FnOnce() -> ConnId,
-    ) -> Result<(ConnId, Option<ConnId>), DropReason> {
-        let is_full = self.open.len() >= self.capacity;
-        let evicted = is_full
-            .then(|| self.eviction_candidate(key.socket_index).ok_or(DropReason::FlowLimit))
-            .transpose()?;
+    ) -> Result<ConnId, DropReason> {
         if !self.source_limits.try_add_flow(now, key.peer.ip()) {
             return Err(DropReason::FlowLimit);
         }
-        if let Some(conn) = evicted {
-            self.close(now, conn);
+        let tenant = self.tenants.get(&key.socket_index).cloned().unwrap_or_default();
+        if !self.make_room(now, &tenant) {
+            self.source_limits.remove_flow(key.peer.ip());
+            return Err(DropReason::FlowLimit);
         }
-        let (conn, stage, (queue, decoder)) = (issue(), Stage::Unanswered, Default::default());
-        let flow = Flow { key, opened_at: now, stage, queue, decoder, reply_allowance: 0 };
+        let conn = issue();
+        let flow = Flow {
+            key,
+            opened_at: now,
+            queue: Queue::default(),
+            decoder: Decoder::default(),
+            reply_allowance: 0,
+        };
         self.open.insert(conn, Box::new(flow));
         self.by_key.insert(key, Some(conn));
-        self.eviction_order_by_port.entry(key.socket_index).or_default().insert((stage, now, conn));
-        Ok((conn, evicted))
+        self.eviction.insert(now, conn, tenant);
+        Ok(conn)
     }
 
-    /// Chooses the flow that makes room for a new one on `port`. The port with the most flows gives
-    /// one up, so that a flood on one port cannot harm another tenant.
-    fn eviction_candidate(&self, port: usize) -> Option<ConnId> {
-        let own = self.eviction_order_by_port.get(&port);
-        let largest = self.eviction_order_by_port.values().max_by_key(|ranks| ranks.len())?;
-        if largest.len() > own.map_or(0, BTreeSet::len) + 1 {
-            return largest.first().map(|(_, _, conn)| *conn);
+    /// Evicts flows until a tenant may start one. Returns `false` if the flows must all stay.
+    ///
+    /// Active flows are never evicted, so a tenant's limit must leave room for the other tenants. It
+    /// is a multiple of the free slots (dynamic thresholds, Choudhury and Hahne, 1998).
+    fn make_room(&mut self, now: Instant, tenant: &Arc<str>) -> bool {
+        let held = self.eviction.count_in(tenant);
+        while held >= (self.capacity - self.open.len()) * FLOWS_PER_FREE_SLOT {
+            let Some(conn) = self.eviction.candidate(now) else { return false };
+            self.close(now, conn);
+            self.evicted.push_back(conn);
+            // A tenant can always replace a flow of its own.
+            if self.eviction.count_in(tenant) < held {
+                break;
+            }
         }
-        own?.first().filter(|(stage, ..)| *stage < Stage::Assured).map(|(_, _, conn)| *conn)
+        true
     }
 
     /// Queues a datagram, and returns whether the flow had nothing to read before.
@@ -225,7 +229,7 @@ impl Flows {
                 (self.open.iter().map(|(_, flow)| flow.queue.memory_usage()).sum(), now);
         }
         let Some(flow) = self.open.get_mut(conn) else { return false };
-        flow.advance_stage(conn, Stage::Answered, Stage::Assured, &mut self.eviction_order_by_port);
+        self.eviction.record_request(now, conn);
         let earned = (datagram.len() + IP_UDP_HEADER_BYTES) * AMPLIFICATION_FACTOR;
         flow.reply_allowance = (flow.reply_allowance + earned).min(REPLY_ALLOWANCE_MAX);
         let before = flow.queue.memory_usage();
@@ -251,26 +255,10 @@ impl Flows {
     }
 }
 
-impl Flow {
-    fn advance_stage(
-        &mut self,
-        conn: ConnId,
-        from: Stage,
-        to: Stage,
-        ports: &mut BTreeMap<usize, BTreeSet<EvictionRank>>,
-    ) {
-        if self.stage == from
-            && let Some(ranks) = ports.get_mut(&self.key.socket_index)
-        {
-            ranks.remove(&(from, self.opened_at, conn));
-            ranks.insert((to, self.opened_at, conn));
-            self.stage = to;
-        }
-    }
-}
-
-/// The maximum number of flows. Each uses one of the agent's ephemeral ports.
+/// The maximum number of flows of one tenant. Each uses one of an agent's ephemeral ports.
 const FLOWS_MAX: usize = 8_192;
+/// The number of flows that a tenant may have for each free slot of the table.
+const FLOWS_PER_FREE_SLOT: usize = 8;
 /// The memory of all queues from which only small queues grow.
 const QUEUED_BYTES_MAX: usize = 32 << 20;
 const SMALL_QUEUE_BYTES: usize = 4 * 1024;

@@ -1,6 +1,7 @@
 //! Datagrams in a byte stream, each after its length as a 16-bit big-endian number.
 
 use super::{DropCounts, DropReason};
+use crate::basics::outbox::{release_read_buffer, split_front};
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 
@@ -104,6 +105,28 @@ impl Decoder {
                 self.0 = Vec::new();
             }
         }
+    }
+}
+
+/// Cuts a byte stream at the boundaries of datagrams. It holds at most one incomplete datagram.
+#[derive(Default, Debug)]
+pub(crate) struct Reassembler(BytesMut);
+
+impl Reassembler {
+    /// Returns the datagrams that `bytes` completes, with their length prefixes.
+    pub(crate) fn push(&mut self, bytes: BytesMut) -> BytesMut {
+        self.0.unsplit(bytes);
+        let mut rest = &*self.0;
+        while let Some((_, next)) = split_first_datagram(rest) {
+            rest = next;
+        }
+        let length = self.0.len() - rest.len();
+        if length == 0 {
+            return BytesMut::new();
+        }
+        let whole = split_front(&mut self.0, length);
+        release_read_buffer(&mut self.0);
+        whole
     }
 }
 

@@ -4,12 +4,19 @@
 //! flow as a connection whose bytes are datagrams with a length prefix, so nodes and agents treat it
 //! like a TCP connection. The types here convert between the two forms, and decide what to drop.
 
+mod client_key;
+mod eviction;
 mod flows;
 mod framing;
+mod search;
 mod sources;
 
+pub(crate) use client_key::ClientKey;
+pub(crate) use eviction::EvictionQueue;
 pub use flows::{FlowKey, Flows, ReceiveOutcome};
+pub(crate) use framing::Reassembler;
 pub use framing::{Decoder, Queue};
+pub(crate) use search::SessionSearch;
 
 use core::time::Duration;
 

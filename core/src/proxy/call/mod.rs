@@ -12,6 +12,7 @@ mod record;
 mod response;
 mod resumable;
 mod retry;
+mod session_search;
 mod stats;
 mod unsent_body;
 

@@ -74,6 +74,8 @@ impl Call {
             return self.try_next_resume_target(failed, out);
         } else if self.record.is_resumable && self.caller != Caller::Node {
             return self.forward_reset(reset, out);
+        } else if self.record.is_udp && self.continue_session_search(failed, out) {
+            return;
         }
         let retry_request = if self.may_retry(failed) { self.retry_request.take() } else { None };
         let tried = match self.bypassed_node {
@@ -109,7 +111,9 @@ impl Call {
             if self.response_progress < ResponseProgress::Ended
                 || self.duplex && reset.reason != Reason::Closed
             {
-                let passes = reset.reason == Reason::ServiceReset && self.is_upgraded();
+                let passes = reset.reason == Reason::ServiceReset && self.is_upgraded()
+                    || self.record.is_accepted_udp_flow()
+                        && self.record.is_normal_close(reset.reason);
                 let mapped = reason_for_client(reset.reason, self.may_have_reached_service);
                 self.fail(if passes { reset.reason } else { mapped }, out);
             } else if self.is_upgraded() {

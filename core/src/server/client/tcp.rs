@@ -392,6 +392,12 @@ impl Connection for TcpConnection {
             self.begin_admission(now);
         }
         if self.idle_deadline().is_some_and(|due| due <= now) {
+            // After the usual reset, the agent would keep a flow's socket for the client's return.
+            if self.transport == TransportProtocol::Udp
+                && let Some(call) = self.exchange.call_mut()
+            {
+                call.cancel(Reason::IdleTimeout, &mut self.client.call_actions);
+            }
             self.abort(Reason::IdleTimeout);
         }
         if self.postgres_deadline().is_some_and(|due| due <= now) {

@@ -5,6 +5,7 @@ mod calls;
 mod history;
 mod lease;
 mod opening;
+mod udp_streams;
 
 use super::handshake::ServerHandshake;
 use super::registration::{Registration, ReportedState};
@@ -33,6 +34,7 @@ use crate::server::connection::{Action, Connection, Inactivity, Role, ShutdownSt
 use crate::server::message::{AgentDeclaration, CallId};
 use crate::server::status::ShortcutKind;
 use crate::server::status::entries::{TunnelEntry, TunnelHealth};
+use udp_streams::UdpStreams;
 
 /// The server side of an agent's connection.
 #[derive(Debug)]
@@ -43,6 +45,7 @@ pub(in crate::server) struct AgentConnection {
     /// The tunnel's registration, once the handshake has been accepted.
     registration: Option<Box<Registration>>,
     streams: Streams,
+    udp_streams: UdpStreams,
     pub(in crate::server) outage_grace: OutageGrace,
     actions: VecDeque<Action>,
     clock: Monotonic,
@@ -75,6 +78,7 @@ impl AgentConnection {
             pending_check: None,
             registration: None,
             streams: Streams::default(),
+            udp_streams: UdpStreams::default(),
             outage_grace: OutageGrace::default(),
             actions: VecDeque::new(),
             clock: Monotonic::starting_at(now),
@@ -260,6 +264,7 @@ impl AgentConnection {
                             &self.admission,
                         );
                         self.streams.on_callee_event(stream, &event);
+                        self.udp_streams.observe_agent(now, stream, &event);
                         return Some(Action::ToCaller(call, event));
                     }
                     tunnel::Action::Rpc(action) => self.handle_rpc(now, action),

@@ -134,6 +134,11 @@ impl Streams {
         self.open.iter().find(|(_, open)| open.content == content).map(|(_, open)| open.call)
     }
 
+    /// Returns the call that is in flight on a stream.
+    pub(super) fn call_on(&self, stream: StreamId) -> Option<CallId> {
+        self.open.get(stream).map(|open| open.call)
+    }
+
     /// Dequeues the oldest call without starting it, and returns it with its events so far.
     pub(super) fn pop_queued(
         &mut self,

@@ -62,6 +62,11 @@ impl Worker {
         if resumes {
             return self.route_resumption(*pending, &refused_at, forwarded);
         }
+        if pending.endpoint.protocol == Protocol::Udp
+            && self.search_udp_session(&mut pending, &mut refused_at, forwarded)
+        {
+            return;
+        }
         if holder.is_some_and(|holder| !self.reroute_lost_call(holder, &mut pending, node_asked)) {
             return self.send_to_control_plane(ToControlPlane::FindUpstream(pending));
         }
@@ -184,7 +189,7 @@ impl Worker {
 
     /// Notifies a caller on this worker of its call's target, if any. Returns whether the call
     /// should still be sent.
-    fn notify_routed(&mut self, call: CallId, placement: Option<RoutingResult>) -> bool {
+    pub(super) fn notify_routed(&mut self, call: CallId, placement: Option<RoutingResult>) -> bool {
         let now = self.clock.now();
         let Some(entry) = self.conns.get_mut(call.conn) else { return false };
         let goes = entry.refreshed_connection(now, self.unix_time, &self.snapshot).on_routed(

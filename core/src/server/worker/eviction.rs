@@ -1,6 +1,7 @@
 //! Eviction at the connection limit: closes the longest idle or stalled connections to admit new
 //! ones.
 
+use super::Worker;
 use super::connections::Entry;
 use crate::basics::id::{ConnId, ConnMap};
 use crate::basics::prelude::*;
@@ -29,15 +30,36 @@ enum EvictionOrder {
     RecentlyIdle(Instant),
 }
 
+impl Worker {
+    /// Evicts connections until fewer than `most` remain, as far as that is possible.
+    ///
+    /// Closing an idle connection loses nothing, and resetting a stalled one loses its requests.
+    /// UDP flows rank in between.
+    pub(super) fn evict_connections(&mut self, most: usize) {
+        let now = self.clock.now();
+        while self.conns.len() >= most {
+            let inactive = self.eviction_candidates.next(now, &self.conns, most);
+            let order = inactive.and_then(|conn| rank(self.conns.get(conn)?, now));
+            if matches!(order, None | Some(EvictionOrder::Stalled(_)))
+                && let Some(flow) = self.udp_flows.eviction_candidate(now)
+            {
+                self.evict_udp_flow(flow);
+            } else if let Some(conn) = inactive
+                && let Some(entry) = self.conns.get_mut(conn)
+            {
+                entry.connection_mut().evict(now);
+                self.poll_connection(conn);
+            } else {
+                return;
+            }
+        }
+    }
+}
+
 impl EvictionCandidates {
     /// Returns the next connection to evict so that fewer than `most` remain. Returns `None` if
     /// there is room, or if too few connections are inactive to make room.
-    pub(super) fn next(
-        &mut self,
-        now: Instant,
-        conns: &ConnMap<Entry>,
-        most: usize,
-    ) -> Option<ConnId> {
+    fn next(&mut self, now: Instant, conns: &ConnMap<Entry>, most: usize) -> Option<ConnId> {
         let excess = conns.len().checked_sub(most).filter(|_| now >= self.next_scan_at)?;
         let ranked = &mut self.ranked;
         loop {

@@ -210,13 +210,13 @@ impl Health {
         self.record_stable_connections(now);
         let Some(attempt) = self.attempts.get_mut(&key) else { return };
         let (before, endpoint) = (attempt.stage, &attempt.endpoint);
-        let is_tcp = || endpoint.protocol == Protocol::Tcp;
+        let is_raw = || endpoint.protocol != Protocol::Http;
         let expects_data = || self.fast_failures.has_sent_data(endpoint);
         let outcome = match (&mut attempt.record_readers, event) {
             (Some(readers), StreamEvent::Data { bytes, .. }) => {
                 attempt.stage.on_callee_records(readers.callee.scan(bytes), expects_data)
             }
-            _ => attempt.stage.on_callee_event(event, is_tcp, expects_data),
+            _ => attempt.stage.on_callee_event(event, is_raw, expects_data),
         };
         if attempt.stage.is_open_connection() && attempt.stage != before {
             if before == Stage::Requested {

@@ -24,6 +24,8 @@ mod refusals;
 mod shortcuts;
 mod snapshots;
 mod traffic;
+mod udp_flows;
+mod udp_sessions;
 
 use super::admin::{AdminConnection, OpenRequests, Renderer};
 use super::admit::{self, Admission};
@@ -65,6 +67,8 @@ use pings::Pings;
 use public_ports::PublicPorts;
 use rechecks::Rechecks;
 use refusals::RefusalLogThrottles;
+use udp_flows::UdpFlows;
+use udp_sessions::ReturningClients;
 
 /// The state machine of one worker thread: its connections, and the calls between them.
 ///
@@ -116,6 +120,8 @@ pub struct Worker {
     /// The facts about the connection that the driver reports next.
     next_connection_info: Option<(ConnId, Box<ConnectionInfo>)>,
     eviction_candidates: EvictionCandidates,
+    udp_flows: UdpFlows,
+    returning_clients: ReturningClients,
     counters: Counters,
     traffic_meter: Meter,
     refusal_throttles: RefusalLogThrottles,
@@ -198,6 +204,8 @@ impl Worker {
             accepted_count: 0,
             next_connection_info: None,
             eviction_candidates: EvictionCandidates::default(),
+            udp_flows: UdpFlows::default(),
+            returning_clients: ReturningClients::new(now),
             counters: Counters::default(),
             traffic_meter: Meter::default(),
             refusal_throttles: RefusalLogThrottles::default(),
@@ -223,13 +231,7 @@ impl Worker {
         let info = accepting.map(|(_, info)| *info).unwrap_or_default();
         let now = self.clock.now();
         let beyond = if port == Port::Admin { admit::OVERFLOW_CONNECTIONS / 2 } else { 0 };
-        let most = self.config.limits.connections.saturating_add(beyond);
-        while let Some(inactive) = self.eviction_candidates.next(now, &self.conns, most)
-            && let Some(entry) = self.conns.get_mut(inactive)
-        {
-            entry.connection_mut().evict(now);
-            self.poll_connection(inactive);
-        }
+        self.evict_connections(self.config.limits.connections.saturating_add(beyond));
         let limits = &self.config.limits;
         let full = match admit::check_connection_limit(
             self.conns.len(),
@@ -280,7 +282,10 @@ impl Worker {
         self.conns.insert(conn, Entry::new(kind));
         self.update_role_counts(conn);
         self.sync_drain_step(conn);
-        self.claim_connection_quota(conn, port, peer.ip());
+        match info.endpoint.filter(|_| info.is_udp) {
+            Some(endpoint) => self.admit_udp_flow(conn, peer, info.local, &endpoint),
+            None => self.claim_connection_quota(conn, port, peer.ip()),
+        }
         self.start_connection(conn);
     }
 
@@ -322,6 +327,9 @@ impl Worker {
             }
             let now = self.clock.now();
             entry.last_io = now;
+            if matches!(entry.kind, Kind::Tcp(_)) && !self.udp_flows.is_empty() {
+                self.udp_flows.observe(now, conn, &event);
+            }
             entry
                 .refreshed_connection(now, self.unix_time, &self.snapshot)
                 .on_socket_event(now, event);
@@ -397,6 +405,9 @@ impl Worker {
         host::close(conn, entry.connection().was_truncated(), &mut self.actions);
         self.timer_queue.forget(conn);
         self.retired_tunnels.remove(&conn);
+        if !self.udp_flows.is_empty() {
+            self.forget_udp_flow(conn);
+        }
         self.authorizer.remove_connection(conn);
         self.decrement_role_count(entry.counted_role);
         self.release_quota(conn, entry.quota_state);

@@ -17,8 +17,8 @@ pub(super) enum Stage {
     Requested,
     /// The body of a successful response is arriving.
     Body,
-    /// A TCP connection is open, but its service has sent nothing. A kernel or a port mapping also
-    /// accepts connections for a dead service, so there is no verdict yet.
+    /// A TCP connection or UDP flow is open, but its service has sent nothing. A kernel or a port
+    /// mapping also accepts connections for a dead service, so there is no verdict yet.
     Accepted { client_ended: bool },
     /// The service has accepted an upgrade, or has sent data on a TCP connection.
     Established,
@@ -43,14 +43,14 @@ impl Stage {
     pub(super) fn on_callee_event(
         &mut self,
         event: &StreamEvent,
-        is_tcp: impl FnOnce() -> bool,
+        is_raw: impl FnOnce() -> bool,
         expects_data: impl FnOnce() -> bool,
     ) -> Outcome {
         let is_end =
             matches!(event, StreamEvent::Data { end: true, .. } | StreamEvent::Trailers(_));
         match (*self, event) {
             (Self::Requested, StreamEvent::Response { head, end }) => {
-                self.on_response(head, *end, is_tcp)
+                self.on_response(head, *end, is_raw)
             }
             (Self::Requested, StreamEvent::Reset(reset)) => {
                 (Some(verdict_of_reset(reset.reason)), Some(AttemptEnd::Other))
@@ -172,7 +172,7 @@ impl Stage {
         &mut self,
         head: &ResponseHead,
         end: bool,
-        is_tcp: impl FnOnce() -> bool,
+        is_raw: impl FnOnce() -> bool,
     ) -> Outcome {
         let switches = head.status == StatusCode::SWITCHING_PROTOCOLS;
         // A gRPC call that fails at once has status 200, and its error code in the headers.
@@ -184,7 +184,7 @@ impl Stage {
             (Some(AttemptOutcome::Failure), Some(AttemptEnd::Other))
         } else if head.status.is_client_error() || grpc.is_some() || switches && end {
             (Some(AttemptOutcome::Success), Some(AttemptEnd::FastFailure))
-        } else if switches && is_tcp() {
+        } else if switches && is_raw() {
             *self = Self::Accepted { client_ended: false };
             (None, None)
         } else {
@@ -209,6 +209,6 @@ fn verdict_of_reset(reason: Reason) -> AttemptOutcome {
 const GRPC_ERRORS: [&[u8]; 6] = [b"2", b"4", b"12", b"13", b"14", b"15"];
 /// How long a client must have waited for its cancellation to count as a failure of the service.
 pub(super) const CANCEL_FAILURE_THRESHOLD: Duration = Duration::from_millis(500);
-/// The reasons for a reset that concern a tunnel or a link, and not the service.
-const ROUTE_ERRORS: [Reason; 3] =
-    [Reason::UpstreamLost, Reason::Draining, Reason::HeartbeatTimeout];
+/// The reasons for a reset that concern a tunnel, a link or an eviction, and not the service.
+const ROUTE_ERRORS: [Reason; 4] =
+    [Reason::UpstreamLost, Reason::Draining, Reason::HeartbeatTimeout, Reason::IdleTimeout];

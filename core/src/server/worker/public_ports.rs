@@ -57,7 +57,7 @@ impl PublicPorts {
             for protocol in [Protocol::Tcp, Protocol::Udp] {
                 let target = endpoint(new, protocol);
                 if number % self.workers == self.worker.0 && target != endpoint(old, protocol) {
-                    self.request_change((number, protocol), target);
+                    self.request_change((number, protocol), target, registry);
                 }
             }
         }
@@ -85,6 +85,7 @@ impl PublicPorts {
                 self.request_change(
                     (number, protocol),
                     endpoint(registry.ports.get(&key(number)), protocol),
+                    registry,
                 );
             }
         }
@@ -127,13 +128,15 @@ impl PublicPorts {
         &mut self,
         (number, protocol): (u16, Protocol),
         endpoint: Option<EndpointId>,
+        registry: &Registry,
     ) {
         let Some(address) = self.config.public_address(number) else {
             return self
                 .set_failure((number, protocol), endpoint.map(|_| OUT_OF_RANGE_MESSAGE.into()));
         };
         let flow_limits = (self.config.limits.connections, self.config.udp_reply_rate);
-        let change = PortChange { address, protocol, endpoint, flow_limits };
+        let tenant = endpoint.as_ref().map_or("", |id| registry.charged_tenant(id)).into();
+        let change = PortChange { address, protocol, endpoint, flow_limits, tenant };
         if !self.is_stopped {
             self.changes.push_back(change);
         }

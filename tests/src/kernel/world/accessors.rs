@@ -79,6 +79,11 @@ impl World {
         &self.out.log_events
     }
 
+    /// Returns the evictions and refusals in the tables of UDP flows, each with its worker.
+    pub fn flow_decisions(&self) -> &[(MachineId, crate::kernel::FlowDecision)] {
+        &self.out.flow_decisions
+    }
+
     /// Returns the events that hosts have reported through `Host::poll_event`.
     pub fn host_events(&self) -> &[(Instant, MachineId, pico_core::event::Event)] {
         &self.out.host_events

@@ -14,8 +14,11 @@ struct Table {
 
 impl Table {
     fn new(flows: usize) -> Self {
-        let (flows, ids) = (Flows::new(4 * flows, 1_000_000), ConnIds::new(Side::Accepted));
-        Self { flows, ids, now: Instant::ZERO }
+        let mut flows = Flows::new(4 * flows, 1_000_000);
+        for (port, tenant) in ["alice", "bob", "alice"].into_iter().enumerate() {
+            flows.open_port(port, tenant.into());
+        }
+        Self { flows, ids: ConnIds::new(Side::Accepted), now: Instant::ZERO }
     }
 
     fn send(&mut self, port: usize, peer: &str) -> ReceiveOutcome {
@@ -23,10 +26,11 @@ impl Table {
         self.flows.receive(self.now, key, b"hi", || self.ids.issue())
     }
 
-    /// Returns the new flow and the evicted one.
+    /// Returns the new flow and the first flow that has made room.
     fn open(&mut self, port: usize, peer: &str) -> Option<(ConnId, Option<ConnId>)> {
-        let ReceiveOutcome::Opened { conn, evicted } = self.send(port, peer) else { return None };
-        Some((conn, evicted))
+        let ReceiveOutcome::Opened(conn) = self.send(port, peer) else { return None };
+        let evicted: Vec<_> = std::iter::from_fn(|| self.flows.poll_evicted()).collect();
+        Some((conn, evicted.first().copied()))
     }
 
     /// Returns how many of `count` replies of 1,000 bytes are sent.
@@ -81,27 +85,82 @@ fn a_datagram_that_has_waited_too_long_is_dropped_and_counted() {
 }
 
 #[test]
-fn a_flood_evicts_unanswered_flows_and_never_an_assured_one() {
-    let mut table = Table::new(3);
-    table.assured(0, "192.0.2.1:1");
-    let (answered, _) = table.open(0, "192.0.2.2:1").unwrap();
-    table.reply(answered, 1);
-    let (unanswered, _) = table.open(0, "192.0.2.3:1").unwrap();
-    for (peer, victim) in [("192.0.2.4:1", unanswered), ("192.0.2.5:1", answered)] {
-        let (conn, evicted) = table.open(0, peer).unwrap();
-        assert_eq!(evicted, Some(victim));
-        table.reply(conn, 1);
-        table.send(0, peer);
+fn unanswered_flows_make_room_first_and_then_the_longest_idle_of_the_largest_tenant() {
+    let mut table = Table::new(16);
+    let bobs = table.assured(1, "192.0.2.9:1");
+    let mut alices = Vec::new();
+    // Alice's two ports count together.
+    for number in 0..14 {
+        table.pass(1);
+        alices.push(table.assured(number % 2 * 2, &format!("192.0.2.1:{number}")));
     }
-    assert_eq!((table.open(0, "192.0.2.6:1"), table.lost(DropReason::FlowLimit)), (None, 1));
+    let (unanswered, evicted) = table.open(1, "192.0.2.9:2").unwrap();
+    let (last, _) = table.open(0, "192.0.2.1:99").unwrap();
+    table.reply(last, 1);
+    assert_eq!(evicted, None);
+    table.pass(2_000);
+    table.send(0, "192.0.2.1:0");
+    for (number, expected) in [unanswered, alices[1], alices[2]].into_iter().enumerate() {
+        let peer = format!("192.0.2.2:{number}");
+        let (conn, evicted) = table.open(0, &peer).unwrap();
+        assert_eq!(evicted, Some(expected), "{number}");
+        table.reply(conn, 1);
+        table.send(0, &peer);
+    }
+    assert_eq!(table.flows.close_port(1), [bobs]);
 }
 
 #[test]
-fn a_port_cannot_keep_more_than_its_share_of_a_full_table() {
-    let mut table = Table::new(4);
-    (0..4).for_each(|port| _ = table.assured(0, &format!("192.0.2.1:{port}")));
-    (0..9).for_each(|port| _ = table.open(1, &format!("192.0.2.2:{port}")));
-    assert_eq!([0, 1].map(|port| table.flows.flows_on_port(port).count()), [2, 2]);
+fn forged_datagrams_evict_no_peer_between_its_keep_alives() {
+    // The service ignores the datagrams, or answers them, or the forger also sends a second one.
+    for round_trips in 0..3 {
+        let mut table = Table::new(16);
+        let peer = table.assured(0, "192.0.2.1:1");
+        if round_trips == 2 {
+            table.pass(25_000);
+            table.send(0, "192.0.2.1:1");
+        }
+        for number in 0..2_500 {
+            table.pass(10);
+            let forged = format!("192.0.2.2:{number}");
+            let Some((conn, evicted)) = table.open(0, &forged) else { continue };
+            assert_ne!(evicted, Some(peer), "{round_trips}");
+            if round_trips > 0 {
+                table.reply(conn, 1);
+            }
+            if round_trips > 1 {
+                table.send(0, &forged);
+            }
+        }
+        assert_eq!(table.lost(DropReason::FlowLimit) > 0, round_trips == 2);
+    }
+}
+
+#[test]
+fn new_flows_get_time_for_a_reply_in_a_table_of_finished_visits() {
+    let mut table = Table::new(16);
+    let visits: Vec<_> = (0..16).map(|it| table.assured(0, &format!("192.0.2.1:{it}"))).collect();
+    table.pass(1_000);
+    for number in 0..4 {
+        let (_, evicted) = table.open(0, &format!("192.0.2.2:{number}")).unwrap();
+        assert!(visits.contains(&evicted.unwrap()));
+    }
+}
+
+#[test]
+fn active_flows_stay_and_leave_room_for_another_tenant() {
+    let mut table = Table::new(16);
+    (0..16).for_each(|number| _ = table.assured(0, &format!("192.0.2.1:{number}")));
+    assert_eq!((table.open(2, "192.0.2.2:1"), table.lost(DropReason::FlowLimit)), (None, 1));
+    for number in 0..50 {
+        let (conn, _) = table.open(1, &format!("192.0.2.3:{number}")).unwrap();
+        table.pass(1_000);
+        (0..16).for_each(|number| _ = table.send(0, &format!("192.0.2.1:{number}")));
+        // Bob's idle flow makes room, but the larger tenant does not get the slot.
+        assert_eq!(table.open(0, "192.0.2.2:1"), None);
+        assert_eq!(table.flows.poll_evicted(), Some(conn));
+    }
+    assert_eq!(table.flows.close_port(0).len(), 16);
 }
 
 #[test]

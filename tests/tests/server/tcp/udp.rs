@@ -2,12 +2,13 @@
 
 use crate::server::kit::{Agent, At, Cluster, Rig, data};
 use http::StatusCode;
-use pico_core::Reason;
-use pico_core::head::{Fields, ResponseHead};
+use pico_core::head::{Fields, RequestHead, ResponseHead};
 use pico_core::host::{ConnectionInfo, Port};
 use pico_core::id::StreamId;
+use pico_core::quotas::{Quota, Quotas};
 use pico_core::rpc::{Reset, StreamEvent};
 use pico_core::server::Settings;
+use pico_core::{Limits, Reason};
 use std::time::Duration;
 
 fn agent(rig: &mut Rig, protocol: &str) -> Agent {
@@ -92,6 +93,8 @@ fn a_flow_reaches_no_agent_of_another_protocol() {
 fn datagrams_are_sent_again_only_if_no_service_has_received_them() {
     for (reason, started) in [(Reason::ServiceUnreachable, false), (Reason::ConnectionLost, true)] {
         let mut rig = Rig::new(1);
+        // A node that has just started would first search for the client's session.
+        rig.pass(Duration::from_mins(1));
         let mut agents = [(); 2].map(|()| agent(&mut rig, "udp"));
         flow(&mut rig);
         for agent in &mut agents {
@@ -105,3 +108,142 @@ fn datagrams_are_sent_again_only_if_no_service_has_received_them() {
         assert_eq!(has_datagram, !started);
     }
 }
+
+/// Starts a flow through a node's only agent, and exchanges datagrams until the flow is assured.
+fn visit(rig: &mut Rig, agent: &mut Agent) -> At {
+    let client = flow(rig);
+    let (stream, _) = agent.called(rig);
+    agent.say(rig, stream, accepted());
+    agent.say(rig, stream, data(b"\0\0", false));
+    assert_eq!(rig.bytes(client), b"\0\0");
+    rig.receive(client, b"\0\0");
+    agent.pump(rig);
+    client
+}
+
+/// Starts a flow that stays active and two that become idle. Returns the first idle flow.
+fn player_beside_two_visits(rig: &mut Rig, agent: &mut Agent) -> At {
+    let player = visit(rig, agent);
+    let first = visit(rig, agent);
+    rig.pass(Duration::from_millis(900));
+    visit(rig, agent);
+    rig.receive(player, b"\0\0");
+    rig.pass(Duration::from_millis(1_100));
+    assert!(rig.closed.is_empty(), "no flow is evicted below a limit");
+    first
+}
+
+fn with_connections(connections: usize) -> Settings {
+    let limits = Limits { connections, ..Limits::default() };
+    Settings { limits: limits.into(), ..Settings::default() }
+}
+
+#[test]
+fn idle_flow_makes_room_at_the_connection_limit() {
+    let mut rig = Rig::with(1, with_connections(4));
+    let mut agent = agent(&mut rig, "udp");
+    let idle = player_beside_two_visits(&mut rig, &mut agent);
+    let browser = rig.ask(0, GET);
+    assert!(rig.text(browser).starts_with("HTTP/1.1 502"));
+    assert_eq!(rig.closed, [idle].into());
+}
+
+#[test]
+fn flows_of_an_address_replace_each_other_and_leave_its_quota_for_connections() {
+    let quotas = Quotas { most: [(Quota::ClientConnections, 3)].into(), workers: 1 };
+    let mut rig = Rig::with(1, Settings { quotas, ..Settings::default() });
+    let mut agent = agent(&mut rig, "udp");
+    let idle = player_beside_two_visits(&mut rig, &mut agent);
+    visit(&mut rig, &mut agent);
+    assert_eq!(rig.closed, [idle].into());
+    visit(&mut rig, &mut agent);
+    // All three flows are active now.
+    let refused = flow(&mut rig);
+    assert!(rig.closed.contains(&refused) && rig.closed.len() == 3);
+    let browser = rig.ask(0, GET);
+    assert!(rig.text(browser).starts_with("HTTP/1.1 502"));
+}
+
+#[test]
+fn idle_flow_makes_room_at_the_stream_limit_of_a_tunnel() {
+    let limits = Limits { connections: 3, streams: 3, ..Limits::default() };
+    let mut rig = Rig::with(2, Settings { limits: limits.into(), ..Settings::default() });
+    let mut agent = Agent::open(&mut rig, 1, Port::Upstream, "/pico/v1/listener/a/udp", None);
+    let idle = player_beside_two_visits(&mut rig, &mut agent);
+    let mut info = ConnectionInfo::default();
+    (info.endpoint, info.is_udp) = ("a".parse().ok(), true);
+    // This worker is below its connection limit.
+    rig.accept_with(1, Port::Proxy, info);
+    agent.called(&mut rig);
+    assert_eq!(rig.closed, [idle].into());
+    assert_eq!(rig.workers[0].counts().failed, 0);
+}
+
+#[test]
+fn replica_whose_service_refuses_flows_is_avoided() {
+    let mut rig = Rig::new(1);
+    rig.pass(Duration::from_mins(1));
+    let [mut healthy, mut dead] = [(); 2].map(|()| agent(&mut rig, "udp"));
+    let mut lost = 0;
+    for _ in 0..60 {
+        flow(&mut rig);
+        healthy.pump(&mut rig);
+        dead.pump(&mut rig);
+        while let Some((stream, _)) = dead.called.pop_front() {
+            dead.say(&mut rig, stream, accepted());
+            let reset = Reset { reason: Reason::ConnectionLost, started: true };
+            dead.say(&mut rig, stream, StreamEvent::Reset(reset));
+            lost += 1;
+        }
+        while let Some((stream, _)) = healthy.called.pop_front() {
+            healthy.say(&mut rig, stream, accepted());
+            healthy.say(&mut rig, stream, data(b"\0\0", false));
+        }
+    }
+    assert!((1..=10).contains(&lost), "{lost} of 60 flows went to the dead replica");
+}
+
+fn is_search(head: &RequestHead) -> bool {
+    head.fields.get("x-pico-session").is_some()
+}
+
+#[test]
+fn returning_client_finds_the_replica_with_its_session_and_a_new_client_asks_nobody() {
+    for owner in 0..3 {
+        let mut c = Cluster::new(&[1, 1]);
+        for node in [0, 1, 1] {
+            c.agents.push((node, agent(&mut c.nodes[node], "udp")));
+        }
+        c.route_with(0, "~udp~a", 1, 2);
+        // Answers the calls of a flow. Returns the agent that has accepted it, and whether by a search.
+        let serve = |c: &mut Cluster| loop {
+            c.settle();
+            let at = (0..3).find(|at| !c.idle(*at)).expect("an agent has the call");
+            let (stream, head) = c.called(at);
+            if is_search(&head) && at != owner {
+                c.say(at, stream, NO_SESSION);
+                continue;
+            }
+            assert!(c.heard(at, stream).contains(&data(b"\0\x02hi", false)));
+            c.say(at, stream, accepted());
+            c.say(at, stream, data(b"\0\0", false));
+            break (at, is_search(&head));
+        };
+        // The node has just started, so it does not know its clients.
+        let client = flow(&mut c.nodes[0]);
+        assert_eq!(serve(&mut c), (owner, true));
+        c.nodes[0].receive(client, b"\0\0");
+        (0..60).for_each(|_| c.pass(Duration::from_secs(1)));
+        c.nodes[0].lose(client);
+        let client = flow(&mut c.nodes[0]);
+        assert_eq!(serve(&mut c), (owner, true));
+        c.nodes[0].lose(client);
+        (0..120).for_each(|_| c.pass(Duration::from_secs(1)));
+        flow(&mut c.nodes[0]);
+        assert!(!serve(&mut c).1, "the session has expired");
+    }
+}
+
+const GET: &str = "GET / HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: b\r\n\r\n";
+const NO_SESSION: StreamEvent =
+    StreamEvent::Reset(Reset { reason: Reason::NoUpstream, started: false });

@@ -5,7 +5,7 @@ mod service;
 mod support;
 
 pub use ports::UdpPort;
-pub(super) use ports::{NewFlow, Ports};
+pub(super) use ports::{FlowChange, Ports};
 pub(super) use service::ServiceSocket;
 pub(crate) use support::check_support;
 
@@ -13,9 +13,11 @@ use super::ready::ReadyQueue;
 use crate::sys::platform::Platform;
 use pico_core::Instant;
 use pico_core::internal::udp::{DropCounts, DropReason};
+use std::collections::VecDeque;
 use std::mem;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::Waker;
 
 /// The state that all flows of a driver share.
 pub(crate) struct Udp<P: Platform> {
@@ -25,12 +27,25 @@ pub(crate) struct Udp<P: Platform> {
     drops: DropCounts,
     /// The space for one batch of datagrams. It is allocated on first use.
     buffer: Vec<u8>,
+    /// The readers of sockets to services that must look for an ICMP error, with the times to do so.
+    error_checks: VecDeque<(Instant, Waker)>,
 }
 
 impl<P: Platform> Udp<P> {
     pub(super) fn new(ready: &Arc<ReadyQueue>) -> Self {
         let (ports, drops) = (Ports::new(ready), DropCounts::default());
-        Self { now: Instant::ZERO, ports, drops, buffer: Vec::new() }
+        Self { now: Instant::ZERO, ports, drops, buffer: Vec::new(), error_checks: VecDeque::new() }
+    }
+
+    pub(super) fn wake_due_error_checks(&mut self) {
+        while let Some((_, reader)) = self.error_checks.pop_front_if(|(at, _)| *at <= self.now) {
+            reader.wake();
+        }
+    }
+
+    /// Returns when the next check for an ICMP error is due.
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.error_checks.front().map(|(at, _)| *at)
     }
 
     /// Adds the datagrams that this turn has dropped to the process's counters.

@@ -14,6 +14,7 @@ use pico_core::routing::EndpointId;
 use quinn_udp::{RecvMeta, Transmit, UdpSocketState};
 use std::collections::BTreeMap;
 use std::io::{self, IoSliceMut};
+use std::iter;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
@@ -25,6 +26,8 @@ pub struct UdpPort {
     pub socket: PublicSocket,
     /// The endpoint to which all flows go.
     pub endpoint: EndpointId,
+    /// The tenant to whom the flows count when the table is full.
+    pub tenant: Arc<str>,
     /// The worker's connection limit, and the limit on replies to one address in bytes per second.
     pub limits: (usize, usize),
 }
@@ -46,13 +49,10 @@ struct Port<P: Platform> {
     waker: Waker,
 }
 
-/// A new flow, which the driver must report as a connection.
-pub(crate) struct NewFlow {
-    pub(crate) conn: ConnId,
-    pub(crate) peer: SocketAddr,
-    pub(crate) info: ConnectionInfo,
-    /// The flow that has made room, whose connection the driver must close.
-    pub(crate) evicted: Option<ConnId>,
+/// A change in the table of flows, which the driver must apply to its connections.
+pub(crate) enum FlowChange {
+    Opened { conn: ConnId, peer: SocketAddr, info: Box<ConnectionInfo> },
+    Evicted(ConnId),
 }
 
 impl<P: Platform> Ports<P> {
@@ -61,11 +61,13 @@ impl<P: Platform> Ports<P> {
     }
 
     pub(crate) fn open(&mut self, port: UdpPort) -> io::Result<()> {
-        let UdpPort { socket: PublicSocket { socket, state, address }, endpoint, limits } = port;
+        let UdpPort { socket: PublicSocket { socket, state, address }, endpoint, tenant, limits } =
+            port;
         let socket = support::register::<P>(socket)?;
         let waker = self.ready.waker(Token::Udp(self.next_index));
         waker.wake_by_ref();
-        self.flows.get_or_insert_with(|| Box::new(Flows::new(limits.0, limits.1)));
+        let flows = self.flows.get_or_insert_with(|| Box::new(Flows::new(limits.0, limits.1)));
+        flows.open_port(self.next_index, tenant);
         self.open.insert(self.next_index, Port { socket, state, address, endpoint, waker });
         self.next_index += 1;
         Ok(())
@@ -73,10 +75,9 @@ impl<P: Platform> Ports<P> {
 
     /// Closes the ports whose addresses match. Returns their flows, which the driver must close.
     pub(crate) fn close(&mut self, matches: impl Fn(SocketAddr) -> bool) -> Vec<ConnId> {
+        let Some(flows) = &mut self.flows else { return Vec::new() };
         let closed = self.open.extract_if(.., |_, port| matches(port.address));
-        closed
-            .flat_map(|(at, _)| self.flows.iter().flat_map(move |it| it.flows_on_port(at)))
-            .collect()
+        closed.flat_map(|(index, _)| flows.close_port(index)).collect()
     }
 
     pub(super) fn drops(&mut self) -> Option<&mut DropCounts> {
@@ -85,18 +86,18 @@ impl<P: Platform> Ports<P> {
 }
 
 impl<P: Platform> Udp<P> {
-    /// Receives on a port, and calls `wake` for each flow that has become readable. Returns the new
-    /// flows, and why receiving has stopped.
+    /// Receives on a port, and calls `wake` for each flow that has become readable. Returns the
+    /// changes of the table, and why receiving has stopped.
     pub(crate) fn receive(
         &mut self,
         index: usize,
         ids: &mut ConnIds,
         mut wake: impl FnMut(ConnId),
-    ) -> (Vec<NewFlow>, Stop) {
-        let mut opened = Vec::new();
+    ) -> (Vec<FlowChange>, Stop) {
+        let mut changes = Vec::new();
         let (Some(port), Some(flows)) = (self.ports.open.get_mut(&index), &mut self.ports.flows)
         else {
-            return (opened, Stop::Pending);
+            return (changes, Stop::Pending);
         };
         let (space, mut metas) = (
             batch_buffer(&mut self.buffer, RECEIVE_BATCH_SIZE),
@@ -114,31 +115,29 @@ impl<P: Platform> Udp<P> {
                 Poll::Ready(Ok(count)) => count,
                 // Windows reports the ICMP error of an earlier reply here.
                 Poll::Ready(Err(error)) if error.kind() != io::ErrorKind::Unsupported => continue,
-                Poll::Ready(Err(_)) | Poll::Pending => return (opened, Stop::Pending),
+                Poll::Ready(Err(_)) | Poll::Pending => return (changes, Stop::Pending),
             };
             for (meta, slot) in metas.iter().zip(&slots).take(count) {
                 let key = FlowKey { socket_index: index, local_ip: meta.dst_ip, peer: meta.addr };
                 // Receive offload can combine several datagrams of one sender.
                 let datagrams = slot.get(..meta.len).unwrap_or_default().chunks(meta.stride.max(1));
                 for datagram in datagrams.chain((meta.len == 0).then_some(&[][..])) {
-                    match flows.receive(self.now, key, datagram, || ids.issue()) {
+                    let outcome = flows.receive(self.now, key, datagram, || ids.issue());
+                    changes.extend(iter::from_fn(|| flows.poll_evicted()).map(FlowChange::Evicted));
+                    match outcome {
                         ReceiveOutcome::Handled => {}
                         ReceiveOutcome::Readable(conn) => wake(conn),
-                        ReceiveOutcome::Opened { conn, evicted } => {
+                        ReceiveOutcome::Opened(conn) => {
                             let peer =
                                 SocketAddr::new(key.peer.ip().to_canonical(), key.peer.port());
-                            opened.push(NewFlow {
-                                conn,
-                                peer,
-                                info: port.connection_info(&key),
-                                evicted,
-                            });
+                            let info = Box::new(port.connection_info(&key));
+                            changes.push(FlowChange::Opened { conn, peer, info });
                         }
                     }
                 }
             }
         }
-        (opened, Stop::Later)
+        (changes, Stop::Later)
     }
 
     /// Returns the socket of a flow's connection.

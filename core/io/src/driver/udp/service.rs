@@ -6,30 +6,45 @@ use crate::sys::platform::{Datagrams as _, Platform};
 use crate::sys::udp;
 use crate::transport::stream::{self, Stop};
 use bytes::BytesMut;
-use pico_core::Outbox;
 use pico_core::host::Fault;
 use pico_core::internal::udp::{Decoder, DropReason, Queue};
+use pico_core::{Instant, Outbox};
 use std::io::{self, Read as _};
 use std::net::SocketAddr;
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 
 /// A socket that is connected to a UDP service.
 pub(crate) struct ServiceSocket<P: Platform> {
     socket: P::Datagrams,
     queue: Queue,
     decoder: Decoder,
-    is_answered: bool,
+    health: Health,
     /// The ICMP error that has ended the flow.
     failure: Option<Fault>,
 }
 
+/// Whether the service replies, which decides how closely the socket is watched for ICMP errors.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Health {
+    /// A reply has followed the last datagram.
+    Answered,
+    /// No reply has followed the datagram that was sent at this time. A session must survive a short
+    /// outage of the network, so "host unreachable" is ignored.
+    Waiting(Instant),
+    /// The service has never replied, or not for a long time. Any ICMP error ends the flow.
+    InDoubt { last_sent_at: Instant, next_check_at: Option<Instant> },
+}
+
 impl<P: Platform> ServiceSocket<P> {
     pub(crate) fn connect(to: SocketAddr) -> io::Result<Self> {
+        let socket = udp::connect(to)?;
+        udp::report_unreachable(&(&socket).into(), true);
         Ok(Self {
-            socket: super::support::register::<P>(udp::connect(to)?)?,
+            socket: super::support::register::<P>(socket)?,
             queue: Queue::default(),
             decoder: Decoder::default(),
-            is_answered: false,
+            health: Health::InDoubt { last_sent_at: Instant::ZERO, next_check_at: None },
             failure: None,
         })
     }
@@ -37,12 +52,17 @@ impl<P: Platform> ServiceSocket<P> {
     /// Moves the service's datagrams into the queue, even if the tunnel has no room. In the
     /// kernel's buffer, they could wait for any time.
     pub(crate) fn receive(&mut self, udp: &mut Udp<P>, waker: &Waker) {
+        if let Health::InDoubt { next_check_at, .. } = &mut self.health
+            && next_check_at.take_if(|at| *at <= udp.now).is_some()
+        {
+            self.check_for_error(udp, waker);
+        }
         let (space, cx) = (batch_buffer(&mut udp.buffer, 1), &mut Context::from_waker(waker));
         for _ in 0..DATAGRAMS_PER_TURN {
             match self.socket.poll_read_with(cx, &mut |socket| (&*socket).read(space)) {
                 Poll::Pending => return,
                 Poll::Ready(Ok(length)) => {
-                    self.is_answered = true;
+                    self.set_health(Health::Answered);
                     let datagram = space.get(..length).unwrap_or_default();
                     self.queue.push(udp.now, datagram, &mut udp.drops);
                 }
@@ -60,6 +80,41 @@ impl<P: Platform> ServiceSocket<P> {
     ) -> impl stream::Socket {
         Io { service: self, udp, waker }
     }
+
+    fn record_send(&mut self, now: Instant) {
+        self.set_health(match self.health {
+            Health::Answered => Health::Waiting(now),
+            Health::Waiting(since) if now.since(since) < OUTAGE_TOLERANCE => self.health,
+            Health::Waiting(_) => Health::InDoubt { last_sent_at: now, next_check_at: None },
+            Health::InDoubt { next_check_at, .. } => {
+                Health::InDoubt { last_sent_at: now, next_check_at }
+            }
+        });
+    }
+
+    fn set_health(&mut self, health: Health) {
+        let was_in_doubt = matches!(self.health, Health::InDoubt { .. });
+        let is_in_doubt = matches!(health, Health::InDoubt { .. });
+        if is_in_doubt != was_in_doubt
+            && let Some(socket) = self.socket.socket()
+        {
+            udp::report_unreachable(&socket, is_in_doubt);
+        }
+        self.health = health;
+    }
+
+    /// Looks for an ICMP error now, and again while one can still arrive. Not every runtime wakes a
+    /// reader for an error, and a client with a single query causes no further send.
+    fn check_for_error(&mut self, udp: &mut Udp<P>, reader: &Waker) {
+        let Health::InDoubt { last_sent_at, next_check_at } = &mut self.health else { return };
+        if let Some(Ok(Some(error))) = self.socket.socket().map(|socket| socket.take_error()) {
+            self.failure = self.failure.or(service_error(&error));
+        }
+        if next_check_at.is_none() && udp.now.since(*last_sent_at) < ICMP_DELAY_MAX {
+            let at = *next_check_at.insert(udp.now + ERROR_CHECK_INTERVAL);
+            udp.error_checks.push_back((at, reader.clone()));
+        }
+    }
 }
 
 struct Io<'a, P: Platform> {
@@ -75,7 +130,7 @@ impl<P: Platform> stream::Socket for Io<'_, P> {
     }
 
     fn write(&mut self, outbox: &Outbox) -> Result<usize, Stop> {
-        let ServiceSocket { socket, decoder, is_answered, failure, .. } = self.service;
+        let ServiceSocket { socket, decoder, failure, .. } = self.service;
         let socket = socket.socket().ok_or(Stop::Broken(Fault::Other))?;
         for piece in outbox.pieces() {
             decoder.push(piece, |datagram| {
@@ -85,11 +140,9 @@ impl<P: Platform> stream::Socket for Io<'_, P> {
                 }
             });
         }
-        // A local service refuses at once, but not every runtime wakes a reader for that.
-        if !*is_answered && let Ok(Some(error)) = socket.take_error() {
-            *failure = failure.or(service_error(&error));
-        }
-        if failure.is_some() {
+        self.service.record_send(self.udp.now);
+        self.service.check_for_error(self.udp, self.waker);
+        if self.service.failure.is_some() {
             self.waker.wake_by_ref();
         }
         Ok(outbox.len())
@@ -108,3 +161,9 @@ fn service_error(error: &io::Error) -> Option<Fault> {
     let is_closed = matches!(fault, Fault::Refused | Fault::Reset);
     is_closed.then_some(Fault::Refused).or(Some(fault).filter(|it| *it == Fault::Unreachable))
 }
+
+/// How long a service that has replied before may be silent until "host unreachable" ends its flow.
+const OUTAGE_TOLERANCE: Duration = Duration::from_secs(10);
+/// How late an ICMP error can arrive. Address resolution (ARP) gives up after 3 s.
+const ICMP_DELAY_MAX: Duration = Duration::from_secs(4);
+const ERROR_CHECK_INTERVAL: Duration = Duration::from_millis(500);

@@ -8,6 +8,7 @@ use crate::interface::log_event::describe_refusal;
 use crate::protocols::resume::handshake::{DurationHeaderName, Request};
 use crate::protocols::rpc::StreamEvent;
 use crate::protocols::tcp::call::{self, ClientAddresses, TransportProtocol};
+use crate::protocols::udp::ClientKey;
 use crate::proxy::call::Record;
 use crate::routing::{EndpointId, Protocol, RouteKey};
 use crate::server::admit::TcpRequest;
@@ -41,6 +42,12 @@ impl Exchange {
         self.request.connect_method = Some(method);
         let name = endpoint.as_ref().map_or("", EndpointId::as_str);
         let mut request = call::build_request(transport, name, origin, &id);
+        if transport == TransportProtocol::Udp
+            && let Some(gossip) = &client.config.gossip
+        {
+            // Unlike the node's ID, its address stays the same across a restart.
+            ClientKey::write_entry(&mut request.fields, peer.ip(), gossip.addr.ip());
+        }
         let protocol = Protocol::from_request(&request);
         self.record_route(endpoint.clone().ok().map(|id| RouteKey { protocol, id }), b"");
         if let Some(resumption) = resumption {

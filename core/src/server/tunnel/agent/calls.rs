@@ -28,7 +28,7 @@ impl AgentConnection {
     ) {
         let now = self.clock.advance(now);
         let replaces = matches!(&event, StreamEvent::Request { head, .. }
-            if self.free_stream_for_resumption(now, head));
+            if self.free_stream(now, head));
         if let (Stage::Open(tunnel), Some(registration)) = (&self.stage, &mut self.registration) {
             if matches!(event, StreamEvent::Request { .. }) && registration.record_call(now) {
                 self.actions.push_back(Action::TunnelUnresponsive);
@@ -72,6 +72,7 @@ impl AgentConnection {
             if let Some(input) =
                 event.and_then(|event| self.streams.on_caller_event(call, event, tunnel))
             {
+                self.udp_streams.observe_caller(now, &input);
                 self.stage.handle_rpc_input(now, input);
             }
         } else if matches!(event, StreamEvent::Request { .. }) {
@@ -80,19 +81,26 @@ impl AgentConnection {
         }
     }
 
-    /// At the stream limit, resets the call whose connection a request resumes, so that the request
-    /// can take its stream. Returns whether there was such a call.
-    fn free_stream_for_resumption(&mut self, now: Instant, head: &RequestHead) -> bool {
+    /// At the stream limit, resets a call so that a request can take its stream: the call whose
+    /// connection the request resumes, or an idle UDP flow. Returns whether there was such a call.
+    fn free_stream(&mut self, now: Instant, head: &RequestHead) -> bool {
         let Stage::Open(tunnel) = &self.stage else { return false };
         if !is_tcp_or_udp_request(head) || !tunnel.is_busy() {
             return false;
         }
-        let Some(Request::Resume(ticket, _)) = Request::from_headers(&head.fields) else {
-            return false;
+        let (old, reason) = match Request::from_headers(&head.fields) {
+            Some(Request::Resume(ticket, _)) => {
+                (self.streams.call_for_ticket(ticket), ResumeReason::MovedToNewCall.to_wire())
+            }
+            Some(_) | None => {
+                let idle = self.udp_streams.eviction_candidate(now);
+                (idle.and_then(|stream| self.streams.call_on(stream)), Reason::IdleTimeout)
+            }
         };
-        let Some(old) = self.streams.call_for_ticket(ticket) else { return false };
-        let reset = Reset { reason: ResumeReason::MovedToNewCall.to_wire(), started: true };
+        let Some(old) = old else { return false };
+        let reset = Reset { reason, started: true };
         if let Some(input) = self.streams.on_caller_event(old, StreamEvent::Reset(reset), tunnel) {
+            self.udp_streams.observe_caller(now, &input);
             self.stage.handle_rpc_input(now, input);
         }
         self.actions.push_back(Action::ToCaller(old, StreamEvent::Reset(reset)));
@@ -112,7 +120,10 @@ impl AgentConnection {
             && !self.is_suspected()
             && let Some(inputs) = self.streams.start_next(tunnel)
         {
-            inputs.for_each(|input| self.stage.handle_rpc_input(now, input));
+            for input in inputs {
+                self.udp_streams.observe_caller(now, &input);
+                self.stage.handle_rpc_input(now, input);
+            }
             any = true;
         }
         any

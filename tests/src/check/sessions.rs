@@ -1,0 +1,130 @@
+//! Invariant 42: a UDP client keeps its source port at the service, and shares it with nobody.
+
+use super::dependencies::Dependencies;
+use super::{Excuse, Invariant, InvariantChecker, Violation};
+use crate::actors::UdpArrival;
+use crate::case::{Member, Role};
+use crate::run::{Instance, Phase, Run};
+use crate::sometimes;
+use core::time::Duration;
+use std::collections::BTreeMap;
+
+/// Checks the source ports that the UDP services have recorded.
+#[derive(Debug, Default)]
+pub(super) struct Checker;
+
+impl InvariantChecker for Checker {
+    fn invariant(&self) -> Invariant {
+        Invariant {
+            number: 42,
+            name: "sessions",
+            description: "while its agent runs, a UDP client keeps its source port at the service, \
+                          and no other client gets that port",
+        }
+    }
+
+    fn check(&mut self, run: &Run) -> Result<(), Violation> {
+        if run.phase != Phase::Idle {
+            return Ok(());
+        }
+        self.check_ports(run)?;
+        self.check_replicas(run)
+    }
+}
+
+impl Checker {
+    /// Checks the source ports at each service.
+    fn check_ports(&self, run: &Run) -> Result<(), Violation> {
+        for (host, arrivals) in run.udp_arrivals() {
+            let mut by_client = BTreeMap::new();
+            let mut by_port = BTreeMap::new();
+            for arrival in arrivals {
+                let UdpArrival { client, port, at } = *arrival;
+                if let Some(earlier) = by_port.insert(port, arrival)
+                    && earlier.client != client
+                    && has_one_agent(run, host, earlier, arrival)
+                {
+                    let other = earlier.client;
+                    let detail = format!("the clients {other} and {client} had the port {port}");
+                    return Err(self.violation(run, detail).at(at));
+                }
+                let earlier = by_client.insert(client, arrival);
+                let Some(earlier) = earlier.filter(|it| at.since(it.at) < SESSION_TIMEOUT) else {
+                    continue;
+                };
+                let excuse = Excuse::Unserved.when(!has_one_agent(run, host, earlier, arrival));
+                if run.verdicts.is_violation(earlier.port != port, excuse) {
+                    let old = earlier.port;
+                    let detail = format!("client {client} moved from the port {old} to {port}");
+                    return Err(self.violation(run, detail).at(at));
+                }
+                let has_ended = |node: &Instance| {
+                    node.ended.is_some_and(|ended| (earlier.at..at).contains(&ended))
+                };
+                sometimes!(UdpSessionSurvived
+                    if excuse.is_none() && run.instances.of(Role::Node).any(has_ended));
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that a player stays with its replica unless a fault cuts that replica off.
+    fn check_replicas(&self, run: &Run) -> Result<(), Violation> {
+        let mut by_client = BTreeMap::<_, Vec<_>>::new();
+        for (host, arrivals) in run.udp_arrivals() {
+            for arrival in arrivals {
+                by_client.entry(arrival.client).or_default().push((arrival.at, host));
+            }
+        }
+        for (client, mut arrivals) in by_client {
+            let Some((site, entry)) = run.udp_player(client) else { continue };
+            arrivals.sort_by_key(|(at, _)| *at);
+            let mut last_move = None;
+            // The third datagram shows that the session was established.
+            for window in arrivals.windows(4) {
+                let [.., (before, old), (at, new)] = *window else { continue };
+                if old == new {
+                    continue;
+                }
+                // After an excused move, two replicas have a session until the older one expires.
+                let has_two =
+                    last_move.replace(at).is_some_and(|it| at.since(it) < 2 * SESSION_TIMEOUT);
+                if has_two || at.since(before) >= RETURN_TIME {
+                    continue;
+                }
+                let dependencies = Dependencies {
+                    client: Member { role: Role::Client, at: 0 },
+                    entry: Some(entry),
+                    endpoint: site.endpoint().into(),
+                    replicas: vec![old.at],
+                    began: before,
+                    answered: at,
+                    ended: at,
+                };
+                let is_established = window[..3].iter().all(|(_, host)| *host == old);
+                if is_established && run.verdicts.judge_unless(dependencies.excuse(run)) {
+                    let (old, new) = (old.name(), new.name());
+                    let detail = format!("client {client} moved from {old} to {new}");
+                    return Err(self.violation(run, detail).at(at));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns whether one run of the agent for the service on `host` has sent both datagrams.
+fn has_one_agent(run: &Run, host: Member, first: &UdpArrival, second: &UdpArrival) -> bool {
+    run.instances.of(Role::Agent).any(|agent| {
+        agent.member.at == host.at
+            && agent.started + TRANSIT <= first.at
+            && agent.ended.is_none_or(|ended| second.at <= ended)
+    })
+}
+
+/// The silence that a session must survive: the idle timeout, less a margin for delays.
+const SESSION_TIMEOUT: Duration = Duration::from_secs(100);
+/// The time within which a client must return for a restarted node to search for its session.
+const RETURN_TIME: Duration = Duration::from_secs(45);
+/// How long a datagram of an agent's previous run can still be on its way.
+const TRANSIT: Duration = Duration::from_secs(2);
