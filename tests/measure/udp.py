@@ -5,6 +5,7 @@ Run it manually on Linux:
 
     tests/measure/udp.py PICO [--seconds S] [--rounds R] [--size BYTES]
                               [--nginx PROGRAM] [--rathole PROGRAM] [--idle N]
+    tests/measure/udp.py PICO --visits N [--descriptors N] [--node-flag FLAG]...
 
 Each system is two processes on loopback, with one worker each and without encryption: a node and its
 agent, two chained nginx `stream` proxies, and a rathole server and its client. nginx and rathole run
@@ -16,6 +17,11 @@ them equally. Figures and ratios are medians over the rounds. Losses are totals.
 
 With --idle N, the script instead compares the memory of N idle flows with that of N idle TCP
 connections through a fixed port. The kernel's socket memory is not included.
+
+With --visits N, the script instead makes N short visits of one or two round trips, each from an
+address of its own. Meanwhile a player sends ten datagrams per second, and a peer sends a keep-alive
+every 25 s. The script fails if a visit gets no reply, or if either session changes its source port.
+--descriptors limits the agent's file descriptors.
 """
 import argparse
 import contextlib
@@ -33,6 +39,7 @@ import statistics
 import sys
 import tempfile
 import time
+from collections.abc import Sequence
 from pathlib import Path
 
 from processes import cpu, memory, start, start_node
@@ -46,6 +53,9 @@ ARGS.add_argument("--size", type=int, default=1200)
 ARGS.add_argument("--nginx", default=shutil.which("nginx"))
 ARGS.add_argument("--rathole", default=shutil.which("rathole"))
 ARGS.add_argument("--idle", type=int)
+ARGS.add_argument("--visits", type=int)
+ARGS.add_argument("--descriptors", type=int)
+ARGS.add_argument("--node-flag", action="append", default=[])
 
 UDP, TCP = socket.SOCK_DGRAM, socket.SOCK_STREAM
 # The length of one time slice, and the time after which a datagram counts as lost, in seconds.
@@ -97,6 +107,13 @@ def echo(service: socket.socket) -> None:
         service.sendto(*service.recvfrom(1 << 16))
 
 
+def tell_port(service: socket.socket) -> None:
+    """Replies with the source port, by which a game recognizes its players."""
+    while True:
+        peer = service.recvfrom(1 << 16)[1]
+        service.sendto(str(peer[1]).encode(), peer)
+
+
 def readable(sock: socket.socket) -> bool:
     poll = select.poll()
     poll.register(sock, select.POLLIN)
@@ -111,10 +128,13 @@ def answers(client: socket.socket, size: int) -> bool:
     return False
 
 
-def pico(stack: contextlib.ExitStack, program: str, kind: int, target: int) -> System:
+def pico(stack: contextlib.ExitStack, program: str, kind: int, target: int,
+         node_flags: Sequence[str] = (), descriptors: int | None = None) -> System:
     port, protocol = free_port(kind), "udp" if kind == UDP else "tcp"
-    node, ports = start_node(stack, program, f"--proxy.{protocol}=bind-addr={HOST}:{port},endpoint=echo")
-    agent = start(stack, program, "agent", protocol, "echo", f"{HOST}:{target}", "--quiet",
+    node, ports = start_node(stack, program, f"--proxy.{protocol}=bind-addr={HOST}:{port},endpoint=echo",
+                             *node_flags)
+    limit = ["prlimit", f"--nofile={descriptors}"] if descriptors else []
+    agent = start(stack, *limit, program, "agent", protocol, "echo", f"{HOST}:{target}", "--quiet",
                   f"--connect.url=http://{ports['upstream']}", "--log.level=error")
 
     def is_online() -> bool:
@@ -232,11 +252,66 @@ def idle_memory(args: argparse.Namespace, kind: int, echo_port: int) -> list[flo
         return [(new - old) / args.idle for old, new in zip(before, after, strict=True)]
 
 
+def ask(client: socket.socket) -> tuple[bytes | None, int]:
+    """Returns the reply to a datagram, and the number of retransmissions that it has needed."""
+    for retries in range(3):
+        client.send(b"?")
+        if readable(client):
+            return client.recv(1 << 16), retries
+    return None, retries
+
+
+def visit_beside_sessions(stack: contextlib.ExitStack, args: argparse.Namespace, target: int) -> None:
+    port, pids = pico(stack, args.pico, UDP, target, args.node_flag, args.descriptors)
+    # Each session has its interval, the time of its next datagram, and the replies so far.
+    intervals = {connect(stack, UDP, port): interval for interval in (0.1, 25)}
+    due = dict.fromkeys(intervals, 0.0)
+    replies: dict[socket.socket, set[bytes | None]] = {client: set() for client in intervals}
+    repeated = 0
+
+    def play(everybody: bool = False) -> None:
+        nonlocal repeated
+        for client, interval in intervals.items():
+            if everybody or time.monotonic() >= due[client]:
+                reply, retries = ask(client)
+                replies[client].add(reply)
+                repeated += retries
+                due[client] = time.monotonic() + interval
+
+    # Before its first keep-alive, the peer looks like a visit that has ended.
+    began = time.monotonic()
+    while time.monotonic() < began + 26:
+        play()
+        time.sleep(0.01)
+    began, failed, delayed = time.monotonic(), 0, 0
+    for number in range(args.visits):
+        play()
+        with socket.socket(type=UDP) as visitor:
+            visitor.bind((f"127.{1 + number // 62500}.{number // 250 % 250}.{1 + number % 250}", 0))
+            visitor.connect((HOST, port))
+            results = [ask(visitor) for _ in range(1 + (number % 8 > 0))]
+        failed += any(reply is None for reply, _ in results)
+        delayed += any(retries for _, retries in results)
+    play(everybody=True)
+    seconds = time.monotonic() - began
+    kept = sum(len(seen) == 1 and None not in seen for seen in replies.values())
+    print(f"{args.visits} visits in {seconds:.0f} s: {failed} failed, {delayed} needed a retransmission")
+    print(f"{kept} of {len(replies)} sessions kept their source port, with {repeated} lost datagrams")
+    print(f"node {memory(pids[0]) / 1024:.0f} MiB, agent {memory(pids[1]) / 1024:.0f} MiB "
+          f"and {len(os.listdir(f'/proc/{pids[1]}/fd'))} descriptors")
+    if failed or kept < len(replies):
+        sys.exit(1)
+
+
 def main(args: argparse.Namespace, stack: contextlib.ExitStack) -> None:
     service = stack.enter_context(socket.socket(type=UDP))
     service.bind((HOST, 0))
     target = service.getsockname()[1]
-    multiprocessing.get_context("fork").Process(target=echo, args=(service,), daemon=True).start()
+    serve = tell_port if args.visits else echo
+    multiprocessing.get_context("fork").Process(target=serve, args=(service,), daemon=True).start()
+    if args.visits:
+        visit_beside_sessions(stack, args, target)
+        return
     if args.idle:
         limit = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
         resource.setrlimit(resource.RLIMIT_NOFILE, (limit, limit))
