@@ -99,6 +99,10 @@ impl<K: Ord + Copy, G: Ord + Clone> EvictionQueue<K, G> {
         choose(now, &core::iter::once(&*group))
     }
 
+    pub(crate) fn flows(&self) -> impl Iterator<Item = K> {
+        self.flows.keys().copied()
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.flows.is_empty()
     }

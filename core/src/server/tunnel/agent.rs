@@ -207,6 +207,7 @@ impl AgentConnection {
             let due = now + registration.ping_timeout();
             registration.suspicion_deadline = Some(due);
             self.streams.cap_deadlines(due);
+            self.udp_streams.on_suspected(due);
             self.stage.handle_rpc_input(now, rpc::Input::Ping);
         }
     }
@@ -420,6 +421,7 @@ impl Connection for AgentConnection {
         while let Some(call) = self.streams.pop_expired(now) {
             self.reset_unstarted(call, reason);
         }
+        self.end_stranded_flows(now);
         self.tick_lease(now);
         self.report_state(now);
         self.poll_handshake(now);
@@ -448,6 +450,7 @@ impl Connection for AgentConnection {
             .chain(lease)
             .chain(report)
             .chain(self.streams.deadline())
+            .chain(self.udp_streams.deadline())
             .min()
     }
 

@@ -203,6 +203,23 @@ fn replica_whose_service_refuses_flows_is_avoided() {
     assert!((1..=10).contains(&lost), "{lost} of 60 flows went to the dead replica");
 }
 
+#[test]
+fn flow_leaves_a_tunnel_that_stays_silent_after_its_agent_has_reconnected() {
+    for responds in [false, true] {
+        let mut rig = Rig::new(1);
+        let mut old = agent(&mut rig, "udp");
+        let client = visit(&mut rig, &mut old);
+        agent(&mut rig, "udp");
+        rig.pass(Duration::from_secs(2));
+        assert!(rig.closed.is_empty());
+        if responds {
+            old.pump(&mut rig);
+        }
+        rig.pass(Duration::from_secs(2));
+        assert_eq!(rig.closed.contains(&client), !responds);
+    }
+}
+
 fn is_search(head: &RequestHead) -> bool {
     head.fields.get("x-pico-session").is_some()
 }

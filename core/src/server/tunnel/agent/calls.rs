@@ -98,13 +98,29 @@ impl AgentConnection {
             }
         };
         let Some(old) = old else { return false };
+        self.reset_both_sides(now, old, reason);
+        true
+    }
+
+    /// Ends the UDP flows of a suspected tunnel that has stayed silent, so that their next datagrams
+    /// reach the agent's new tunnel long before the heartbeat times out.
+    pub(super) fn end_stranded_flows(&mut self, now: Instant) {
+        for stream in self.udp_streams.take_overdue(now) {
+            if let Some(call) = self.streams.call_on(stream).filter(|_| self.is_suspected()) {
+                self.reset_both_sides(now, call, Reason::Draining);
+            }
+        }
+    }
+
+    /// Resets a call in flight at the agent and at the caller.
+    fn reset_both_sides(&mut self, now: Instant, call: CallId, reason: Reason) {
+        let Stage::Open(tunnel) = &self.stage else { return };
         let reset = Reset { reason, started: true };
-        if let Some(input) = self.streams.on_caller_event(old, StreamEvent::Reset(reset), tunnel) {
+        if let Some(input) = self.streams.on_caller_event(call, StreamEvent::Reset(reset), tunnel) {
             self.udp_streams.observe_caller(now, &input);
             self.stage.handle_rpc_input(now, input);
         }
-        self.actions.push_back(Action::ToCaller(old, StreamEvent::Reset(reset)));
-        true
+        self.actions.push_back(Action::ToCaller(call, StreamEvent::Reset(reset)));
     }
 
     /// Resets a call as not started, so that the caller can safely retry it.
