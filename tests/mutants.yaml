@@ -1264,6 +1264,21 @@
   find: self.avoided.push_back((now + AVOID_DURATION, target));
   replace: let _ = now;
   killed-by: { tests: [server::health] }
+- name: silent-upstream-keeps-its-rank
+  file: core/src/server/worker/health.rs
+  find: Rank::Normal | Rank::Limited | Rank::Silent => Rank::Silent,
+  replace: Rank::Normal | Rank::Limited | Rank::Silent => Rank::Normal,
+  killed-by: { simulator: run --scenario silent-agent }
+- name: silence-is-not-gossiped
+  file: core/src/server/control_plane/health.rs
+  find: has_silent.then_some(responsive)
+  replace: has_silent.then_some(responsive).and(None)
+  killed-by: { tests: [simulator::silence] }
+- name: unused-tunnels-are-not-tested-after-a-silence
+  file: core/src/server/control_plane/silence.rs
+  find: tunnels.take(PROBED_MAX)
+  replace: tunnels.take(PROBED_MAX).filter(|_| false)
+  killed-by: { tests: [server::silent_tunnels] }
 
 # Shortcuts
 - name: shortcut-calls-do-not-count-as-load-of-the-holder

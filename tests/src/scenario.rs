@@ -76,6 +76,7 @@ scenarios! {
     "deployed-services": "two services are down in turn, and large request bodies fail over",
     "sick-service": "one of two services responds with 503, and later its machine loses power",
     "resetting-replica": "one of two TCP services accepts connections and resets them at once",
+    "silent-agent": "one of two agents freezes, and new requests go to the other",
     "webhook": "agents go offline while nodes die in turn, and the webhook reports each outage",
     "health-checks": "agents check their services, which become sick or crash",
     "dead-nodes": "two of six nodes die while a partitioned node still gossips about them",

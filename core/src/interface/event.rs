@@ -181,6 +181,17 @@ pub enum Event {
         /// The new state.
         state: AgentState,
     },
+    /// A tunnel, or a worker's link to another node, has gone silent or responds again. New calls
+    /// avoid a silent upstream.
+    #[non_exhaustive]
+    SilenceChanged {
+        /// The endpoint that the tunnel serves, or `None` for a link.
+        endpoint: Option<EndpointId>,
+        /// The upstream, as `tunnel ID` or `node NAME`.
+        upstream: String,
+        /// Whether the upstream is silent now.
+        is_silent: bool,
+    },
     /// Outlier detection has ejected an upstream from load balancing.
     #[non_exhaustive]
     UpstreamEjected {

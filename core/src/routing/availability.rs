@@ -1,12 +1,10 @@
-//! Which targets lead to agents that are paused or fail their health check.
+//! Which targets lead to agents that are paused, fail their health check or have gone silent.
 //!
 //! A node learns this from its own tunnels, and from entries in the other nodes' gossip directories
 //! (`spec/routing.md`).
 
 use super::key::{RouteKey, ShortKey};
 use super::routes::{Routes, Target, Upstream};
-use crate::basics::map_ext::MapExt as _;
-use crate::basics::shared_map::SharedMap;
 use alloc::collections::BTreeMap;
 
 /// The state that an agent reports for a tunnel.
@@ -33,41 +31,62 @@ impl AgentState {
     }
 }
 
-/// The number of available tunnels behind each target that has unavailable ones.
-pub(super) type Availability = SharedMap<Targets>;
-type Targets = BTreeMap<Target, u32>;
-
 impl Routes {
     /// Records how many of the tunnels behind `target` are available. `None` means all of them.
     pub(crate) fn set_available(&mut self, key: &ShortKey, target: Target, count: Option<u32>) {
-        let mut targets = self.availability.get(key.0.as_str()).cloned().unwrap_or_default();
-        targets.insert_or_remove(target, count);
-        self.availability.set(key.0.as_str(), Some(targets).filter(|all| !all.is_empty()));
+        self.available.set(key, target, count);
+    }
+
+    /// Records how many of the tunnels behind `target` are available and respond. `None` means that
+    /// no tunnel is silent. Returns the previous value.
+    pub(crate) fn set_responsive(
+        &mut self,
+        key: &ShortKey,
+        target: Target,
+        count: Option<u32>,
+    ) -> Option<u32> {
+        self.responsive.set(key, target, count)
     }
 
     /// Returns the availability of the targets of `endpoint`.
+    #[inline]
     pub(crate) fn availability(&self, endpoint: &RouteKey) -> EndpointAvailability<'_> {
-        if self.availability.is_empty() {
-            return EndpointAvailability(None);
+        EndpointAvailability {
+            available: self.available.get(endpoint),
+            responsive: self.responsive.get(endpoint),
         }
-        EndpointAvailability(self.availability.get(ShortKey::from_route_key(endpoint).0.as_str()))
     }
 }
 
 /// The availability of one endpoint's targets.
 #[derive(Clone, Copy)]
-pub(crate) struct EndpointAvailability<'a>(Option<&'a Targets>);
+pub(crate) struct EndpointAvailability<'a> {
+    available: Option<&'a BTreeMap<Target, u32>>,
+    responsive: Option<&'a BTreeMap<Target, u32>>,
+}
 
 impl EndpointAvailability<'_> {
-    /// Returns `true` if no target has an unavailable tunnel.
-    pub(crate) const fn is_fully_available(self) -> bool {
-        self.0.is_none()
+    /// Returns `true` if no target has an unavailable or silent tunnel.
+    pub(crate) const fn is_fully_responsive(self) -> bool {
+        self.available.is_none() && self.responsive.is_none()
     }
 
     /// Returns the number of available tunnels behind `upstream`.
     pub(crate) fn available_tunnels(self, upstream: Upstream) -> u32 {
-        let count = self.0.and_then(|targets| targets.get(&upstream.place));
+        let count = self.available.and_then(|targets| targets.get(&upstream.place));
         count.map_or(upstream.weight, |count| upstream.weight.min(*count))
+    }
+
+    /// Returns the number of tunnels behind `upstream` that are available and not silent.
+    pub(crate) fn responsive_tunnels(self, upstream: Upstream) -> u32 {
+        let available = self.available_tunnels(upstream);
+        let count = self.responsive.and_then(|targets| targets.get(&upstream.place));
+        count.map_or(available, |count| available.min(*count))
+    }
+
+    /// Returns `true` if `target` has silent tunnels, and no other available ones.
+    pub(crate) fn is_silent(self, target: Target) -> bool {
+        self.responsive.and_then(|targets| targets.get(&target)) == Some(&0)
     }
 
     /// Returns `true` if at least one tunnel behind `target` is available.

@@ -79,6 +79,7 @@ mod peers;
 mod public_url;
 pub(crate) mod routes;
 mod shortcuts;
+mod target_table;
 mod tenant_filter;
 
 pub(crate) use availability::AgentState;

@@ -57,6 +57,9 @@ pub(crate) enum Rank {
     Normal,
     /// The target keeps ending calls early, and has had its share of them.
     Limited,
+    /// The link to the target, or all its tunnels, have stopped responding. Congestion can cause
+    /// that too, so the target is preferred to those that are known to fail.
+    Silent,
     Ejected,
     /// All agents behind the target are paused or unhealthy.
     Unavailable,

@@ -1,10 +1,10 @@
 //! The routing table. Workers share one immutable snapshot, which the control plane replaces on
 //! each change.
 
-use super::availability::Availability;
 use super::endpoint::EndpointId;
 use super::key::RouteKey;
 use super::shortcuts::Shortcuts;
+use super::target_table::TargetTable;
 use crate::basics::id::{ConnId, InstanceId, WorkerId};
 use crate::basics::prelude::*;
 use crate::basics::seed::fnv1a;
@@ -133,8 +133,10 @@ pub struct Routes {
     /// Direct tunnels from agents to this node that calls can use instead of the link to another
     /// node.
     pub(super) shortcuts: Arc<Shortcuts>,
-    /// The targets that lead to paused or unhealthy agents.
-    pub(super) availability: Availability,
+    /// The number of available tunnels behind each target that leads to paused or unhealthy agents.
+    pub(super) available: TargetTable,
+    /// The number of available and responsive tunnels behind each target that has silent ones.
+    pub(super) responsive: TargetTable,
 }
 
 impl Routes {
@@ -145,7 +147,8 @@ impl Routes {
             groups: alloc::vec![group; FAN_OUT],
             endpoint_count: 0,
             shortcuts: Arc::default(),
-            availability: Availability::default(),
+            available: TargetTable::default(),
+            responsive: TargetTable::default(),
         }
     }
 

@@ -248,10 +248,14 @@ pub(super) enum Action {
     TunnelUnresponsive,
     /// The agent has responded after its tunnel was suspected to be dead.
     TunnelResponsive,
+    /// The agent of this tunnel, which serves `endpoint`, has gone silent or responds again.
+    TunnelSilence { endpoint: RouteKey, is_silent: bool },
     /// The tunnel has timed out, and stays open only for its TCP connections and upgraded calls.
     TunnelRetired,
     /// The outbound link to this node is open, and the peer has the expected instance ID.
     LinkUp(InstanceId),
+    /// The outbound link to this node has gone silent or responds again.
+    LinkSilenceChanged(InstanceId),
     /// The linked node is draining and accepts no new calls.
     LinkDraining(InstanceId),
     /// The outbound link can carry no more calls. Holds the error, unless either side closed the

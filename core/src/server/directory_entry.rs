@@ -18,6 +18,8 @@ pub enum DirectoryEntry {
     Route(RouteKey, u32),
     /// How many of those tunnels are available, unless all are (`spec/routing.md`).
     Available(ShortKey, Option<u32>),
+    /// How many of those tunnels are available and respond, if any is silent (`spec/routing.md`).
+    Responsive(ShortKey, Option<u32>),
     /// The strongest protection among the agents of those tunnels (`spec/precedence.md`).
     Protection(ShortKey, Option<Protection>),
     /// This tenant has a tunnel for this plain name on the node (`spec/credentials.md`).
@@ -72,6 +74,10 @@ impl DirectoryEntry {
                 name(&[AVAILABLE_PREFIX, key.0.as_str()]),
                 count.map_or(0, |count| count.saturating_add(1)),
             ),
+            Self::Responsive(key, count) => (
+                name(&[RESPONSIVE_PREFIX, key.0.as_str()]),
+                count.map_or(0, |count| count.saturating_add(1)),
+            ),
             Self::Protection(key, level) => (
                 name(&[PROTECTION_PREFIX, key.0.as_str()]),
                 encode_as_weight(&PROTECTION_LEVELS, level),
@@ -104,6 +110,8 @@ impl DirectoryEntry {
             Self::Route(key, weight.into())
         } else if let Some(key) = after(AVAILABLE_PREFIX) {
             Self::Available(key, u32::from(weight).checked_sub(1))
+        } else if let Some(key) = after(RESPONSIVE_PREFIX) {
+            Self::Responsive(key, u32::from(weight).checked_sub(1))
         } else if let Some(key) = after(PROTECTION_PREFIX) {
             Self::Protection(key, index.and_then(|at| PROTECTION_LEVELS.get(at).copied()))
         } else if let Some(rest) = name.strip_prefix(PLAIN_NAME_PREFIX) {
@@ -137,6 +145,7 @@ fn encode_as_weight<T: Copy + PartialEq>(all: &[T], value: Option<T>) -> u32 {
 }
 
 const AVAILABLE_PREFIX: &str = "~up.";
+const RESPONSIVE_PREFIX: &str = "~ok.";
 const PROTECTION_PREFIX: &str = "~pw.";
 const PLAIN_NAME_PREFIX: &str = "~pn.";
 const CLAIM_PREFIX: &str = "~machine.";
@@ -178,6 +187,7 @@ mod tests {
             (Entry::Route(tcp.clone(), 0), "~tcp~a", 0),
             (Entry::Available(ShortKey::from_route_key(&http), None), "~up.a", 0),
             (Entry::Available(ShortKey::from_route_key(&tcp), Some(0)), "~up.~tcp~a", 1),
+            (Entry::Responsive(ShortKey::from_route_key(&http), Some(1)), "~ok.a", 2),
             (protection(None), "~pw.a", 0),
             (protection(Some(Protection::Unspecified)), "~pw.a", 1),
             (protection(Some(Protection::Password)), "~pw.a", 2),

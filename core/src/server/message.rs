@@ -138,7 +138,23 @@ pub enum ToControlPlane {
     Ejection(EjectionChange),
     /// A worker failed to connect to this node, or lost its link to it.
     LinkLost(InstanceId),
-    /// A worker's tunnel has stopped responding.
+    /// A worker's links to a node have gone silent, or respond again.
+    LinkSilence {
+        /// The other node.
+        node: InstanceId,
+        /// Whether one of the links is silent.
+        is_silent: bool,
+    },
+    /// A local tunnel has gone silent, or responds again.
+    TunnelSilence {
+        /// The endpoint that the tunnel serves.
+        endpoint: RouteKey,
+        /// The tunnel.
+        target: Target,
+        /// Whether the tunnel is silent.
+        is_silent: bool,
+    },
+    /// A worker's shortcut has stopped responding.
     SuspectTunnel(Target),
     /// This tunnel was suspected of being dead, and has now responded or closed.
     ClearSuspicion(Target),
@@ -279,8 +295,10 @@ pub enum ToWorker {
     Routes(Arc<Routes>),
     /// The new list of the other nodes.
     Peers(Arc<Peers>),
-    /// A worker failed to connect to this node, or lost its link to it.
+    /// A worker failed to connect to this node, or its link to the node is lost or silent.
     LinkLost(InstanceId),
+    /// Another tunnel of this tunnel's endpoint has gone silent, so test this one too.
+    ProbeTunnel(ConnId),
     /// This tunnel may be dead: ping it, and avoid it until it responds.
     SuspectTunnel(Target),
     /// This tunnel was suspected of being dead, and has now responded or closed.

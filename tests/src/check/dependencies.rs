@@ -37,20 +37,6 @@ impl Dependencies {
         let Some(first) = causes.first() else {
             return Excuse::NoSeed.when(!run.can_be_joined() && !gossipers::is_one_cluster(run));
         };
-        let is_old_silence = |cause: &Disruption| {
-            matches!(cause.excuse, Excuse::Crash | Excuse::Frozen | Excuse::Network)
-                && cause.is_among(|host| matches!(host.role, Role::Agent | Role::Node))
-                && cause.from + AVOIDANCE < self.began
-        };
-        let is_healthy = |replica: &usize| {
-            Self { replicas: vec![*replica], ..self.clone() }.excuse(run).is_none()
-        };
-        if self.replicas.len() > 1
-            && causes.iter().all(is_old_silence)
-            && self.replicas.iter().any(is_healthy)
-        {
-            return Some(Excuse::Known(KnownFailure::SilentReplica));
-        }
         Some(first.excuse)
     }
 
@@ -314,7 +300,7 @@ pub(super) fn replicas_of(run: &Run, endpoint: usize) -> Vec<usize> {
 }
 
 /// Returns whether the load can cause shortcuts, which any node can splice.
-fn has_splices(run: &Run) -> bool {
+pub(super) fn has_splices(run: &Run) -> bool {
     (1..=run.case.load.requests).contains(&run.case.shape.shortcut_requests.into())
 }
 
@@ -364,7 +350,5 @@ fn gaps(mut periods: Vec<Range<Instant>>) -> Vec<Range<Instant>> {
 }
 
 const NEVER: Instant = Instant::from_nanos(u64::MAX);
-/// The time within which a node could stop using a silent agent.
-const AVOIDANCE: Duration = Duration::from_secs(2);
 /// The number of refusals after which a node still retries a call (`spec/errors.md`).
 const REFUSALS_MAX: usize = 3;

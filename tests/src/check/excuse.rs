@@ -57,8 +57,6 @@ pub enum Excuse {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum KnownFailure {
-    /// A silent agent gets new requests although another replica is healthy.
-    SilentReplica,
     /// The last node refuses new agents and requests while it waits for open connections.
     LastNodeDraining,
 }

@@ -3,6 +3,7 @@
 
 mod answered;
 mod authorized;
+mod avoided;
 mod bounded;
 mod bytes;
 mod certified;
@@ -174,6 +175,7 @@ pub fn checkers() -> Vec<Box<dyn InvariantChecker>> {
         Box::<bytes::Checker>::default(),
         Box::<streams::Checker>::default(),
         Box::<survived::Checker>::default(),
+        Box::<avoided::Checker>::default(),
         Box::<resumed::Checker>::default(),
         Box::<unharmed::Checker>::default(),
         Box::<moved::Checker>::default(),

@@ -42,6 +42,11 @@ impl TunnelHistory {
         })
     }
 
+    /// Iterates over the agents, by index, and the nodes that have a tunnel between them now.
+    pub(crate) fn open_tunnels(&self) -> impl Iterator<Item = (usize, Member)> {
+        self.periods.iter().filter(|(_, period)| period.open > 0).map(|(ends, _)| *ends)
+    }
+
     /// Iterates over the endpoints whose running agents are all online.
     pub(super) fn online_endpoints(&self, world: &World) -> impl Iterator<Item = &str> {
         let mut endpoints = BTreeMap::new();

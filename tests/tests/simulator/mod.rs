@@ -20,6 +20,7 @@ mod regressions;
 mod scenarios;
 mod shrinking;
 mod sick_service;
+mod silence;
 mod tcp;
 mod tls;
 mod tokens;

@@ -122,8 +122,20 @@ pub fn node_event(event: &Event) {
         );
     } else if let Event::UpstreamRestored { endpoint, upstream, .. } = event {
         info!(target: UPSTREAM, endpoint = %endpoint_name(endpoint), upstream, "upstream restored");
+    } else if let Event::SilenceChanged { endpoint, upstream, is_silent, .. } = event {
+        log_silence(endpoint.as_ref(), upstream, *is_silent);
     } else {
         log_event!(Part::Upstream, event);
+    }
+}
+
+/// Logs a silence as information, because congestion also causes one and fails no call.
+fn log_silence(endpoint: Option<&EndpointId>, upstream: &str, is_silent: bool) {
+    let endpoint = endpoint.map(|endpoint| tracing::field::display(endpoint_name(endpoint)));
+    if is_silent {
+        info!(target: UPSTREAM, endpoint, upstream, "upstream silent");
+    } else {
+        info!(target: UPSTREAM, endpoint, upstream, "upstream responsive");
     }
 }
 

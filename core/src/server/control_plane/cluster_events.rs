@@ -92,6 +92,7 @@ impl ControlPlane {
                 self.routes.set_available(&key, target, count);
                 self.has_route_changes = true;
             }
+            DirectoryEntry::Responsive(key, count) => self.set_responsive(key, target, count),
             DirectoryEntry::Protection(key, level) => {
                 self.on_peer_protection_changed(key, node, level);
             }

@@ -47,7 +47,7 @@ impl ControlPlane {
             let count = (!is_available).then_some(0);
             self.routes.set_available(&ShortKey::from_route_key(endpoint), target, count);
             self.has_route_changes = true;
-            self.advertise_availability(endpoint);
+            self.advertise_tunnel_states(endpoint);
         }
     }
 
@@ -55,16 +55,26 @@ impl ControlPlane {
     pub(super) fn forget_health(&mut self, endpoint: &RouteKey, target: Target) {
         self.set_agent_state(endpoint, target, AgentState::Available);
         self.health.ejected_until.remove(&(endpoint.clone(), target));
+        // Another node removes its own directory entries.
+        if !target.is_remote() {
+            let key = ShortKey::from_route_key(endpoint);
+            if self.routes.set_responsive(&key, target, None).is_some() {
+                self.advertise_tunnel_states(endpoint);
+            }
+        }
     }
 
-    /// Updates this node's directory entry about the availability of its tunnels for `endpoint`.
-    pub(super) fn advertise_availability(&mut self, endpoint: &RouteKey) {
+    /// Updates this node's directory entries about the state of its tunnels for `endpoint`.
+    pub(super) fn advertise_tunnel_states(&mut self, endpoint: &RouteKey) {
         let available = self.routes.availability(endpoint);
         let local = self.routes.upstreams(endpoint).iter().filter(|one| !one.place.is_remote());
         let is_complete = local.clone().all(|one| available.is_available(one.place));
-        let count: u32 = local.map(|one| available.available_tunnels(*one)).sum();
-        let count = (!is_complete).then_some(count);
-        self.advertise(DirectoryEntry::Available(ShortKey::from_route_key(endpoint), count));
+        let count: u32 = local.clone().map(|one| available.available_tunnels(*one)).sum();
+        let has_silent = local.clone().any(|one| available.is_silent(one.place));
+        let responsive: u32 = local.map(|one| available.responsive_tunnels(*one)).sum();
+        let key = ShortKey::from_route_key(endpoint);
+        self.advertise(DirectoryEntry::Available(key.clone(), (!is_complete).then_some(count)));
+        self.advertise(DirectoryEntry::Responsive(key, has_silent.then_some(responsive)));
     }
 
     /// Handles a worker's report that an ejection has started, continues or has ended.
@@ -142,7 +152,7 @@ impl ControlPlane {
     }
 
     /// Names a target as the status API does.
-    fn target_name(&self, target: Target) -> String {
+    pub(super) fn target_name(&self, target: Target) -> String {
         match target {
             Target::Tunnel { worker, conn } => format!("tunnel {}-{}", worker.0, conn.number()),
             Target::Node(instance) => match self.peer(instance) {

@@ -42,6 +42,7 @@ mod report;
 pub(crate) mod revocations;
 mod seeds;
 mod shutdown;
+mod silence;
 mod silent_tunnels;
 mod tenant_quotas;
 mod tenants;
@@ -309,6 +310,12 @@ impl ControlPlane {
             ToControlPlane::LinkLost(instance) => {
                 self.send_to_gossip(gossip::Input::LinkLost(instance));
                 self.broadcast(&ToWorker::LinkLost(instance));
+            }
+            ToControlPlane::LinkSilence { node, is_silent } => {
+                self.on_link_silence(node, is_silent);
+            }
+            ToControlPlane::TunnelSilence { endpoint, target, is_silent } => {
+                self.on_tunnel_silence(&endpoint, target, is_silent);
             }
             ToControlPlane::SyncRequest { worker, conn, bytes } => {
                 self.on_sync_request(worker, conn, bytes);

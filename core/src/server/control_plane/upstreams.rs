@@ -29,8 +29,8 @@ impl ControlPlane {
         self.apply_route_change(change);
         let upstreams = balance::count_local(self.routes.upstreams(key));
         self.advertise(DirectoryEntry::Route(key.clone(), upstreams));
-        if !self.routes.availability(key).is_fully_available() {
-            self.advertise_availability(key);
+        if !self.routes.availability(key).is_fully_responsive() {
+            self.advertise_tunnel_states(key);
         }
     }
 

@@ -5,10 +5,12 @@ mod calls;
 mod history;
 mod lease;
 mod opening;
+mod silence;
 mod udp_streams;
 
 use super::handshake::ServerHandshake;
 use super::registration::{Registration, ReportedState};
+use super::silence::SilenceDetector;
 use super::streams::{Streams, refusal_reset};
 use crate::access::auth::principal::TokenError;
 use crate::access::auth::{Revocation, Token};
@@ -315,6 +317,7 @@ impl AgentConnection {
             rpc::Action::RoundTrip(rtt) => {
                 registration.rtt = Some(rtt);
                 self.outage_grace.on_round_trip(now, rtt);
+                self.detect_silence(now, |silence| silence.on_round_trip(now, rtt));
             }
             rpc::Action::Ready(agent) => {
                 registration.is_serving = true;
@@ -359,6 +362,7 @@ impl AgentConnection {
         if let Some(registration) = &mut self.registration
             && core::mem::take(&mut registration.is_serving)
         {
+            registration.silence = SilenceDetector::default();
             let endpoint = registration.key.clone();
             self.actions.push_back(Action::RemoveUpstream(endpoint, reason));
             self.report_closed(reason);
@@ -397,6 +401,7 @@ impl Connection for AgentConnection {
         }
         if let (Some(registration), Event::Received(_)) = (&mut self.registration, &event) {
             registration.response_deadline = None;
+            registration.silence.on_received(now);
             self.actions
                 .extend(registration.suspicion_deadline.take().map(|_| Action::TunnelResponsive));
         }
@@ -422,6 +427,7 @@ impl Connection for AgentConnection {
             self.reset_unstarted(call, reason);
         }
         self.end_stranded_flows(now);
+        self.detect_silence(now, |silence| silence.tick(now));
         self.tick_lease(now);
         self.report_state(now);
         self.poll_handshake(now);
@@ -441,7 +447,10 @@ impl Connection for AgentConnection {
     fn deadline(&self) -> Option<Instant> {
         let lease = self.registration.as_ref().and_then(|one| one.lease.as_deref());
         let lease = lease.and_then(|(_, lease)| lease.deadline());
-        let report = self.registration.as_ref().and_then(|one| one.reported_state.deadline());
+        let report = self
+            .registration
+            .as_ref()
+            .and_then(|one| one.silence.earliest_deadline(one.reported_state.deadline()));
         // With an array instead of a chain, Rust 1.95 copies `report` bit by bit, which adds 6% to
         // the instructions of a request.
         self.stage

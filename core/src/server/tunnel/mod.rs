@@ -31,6 +31,7 @@ mod handshake;
 pub(super) mod inbound;
 pub(super) mod outbound;
 mod registration;
+mod silence;
 mod streams;
 
 /// The path on which nodes open links to each other.

@@ -2,6 +2,7 @@
 //! handshake.
 
 use super::LINK_PATH;
+use super::silence::{SilenceDetector, Step};
 use super::streams::{Streams, refusal_reset};
 use crate::basics::id::InstanceId;
 use crate::basics::machine::{Machine as _, next_action};
@@ -33,6 +34,7 @@ pub(in crate::server) struct OutboundLink {
     /// is up.
     open_deadline: Option<Instant>,
     streams: Streams,
+    silence: SilenceDetector,
     /// The number of concurrent calls that the link can carry. It is an estimate until the peer's
     /// hello arrives.
     call_capacity: usize,
@@ -67,6 +69,7 @@ impl OutboundLink {
             stage: Stage::Opening(DialProgress::Connecting(now)),
             open_deadline: Some(now + config.limits.link_timeout),
             streams: Streams::default(),
+            silence: SilenceDetector::default(),
             call_capacity: config.limits.streams,
             is_overflow: false,
             actions: VecDeque::new(),
@@ -111,6 +114,36 @@ impl OutboundLink {
         }
     }
 
+    /// Returns whether the other node has stopped responding on this link.
+    pub(in crate::server) const fn is_silent(&self) -> bool {
+        self.silence.is_silent()
+    }
+
+    /// Tests whether the other node responds, because another link to it has failed or gone silent.
+    pub(in crate::server) fn probe_urgently(&mut self, now: Instant) {
+        let now = self.clock.advance(now);
+        self.detect_silence(now, |silence| silence.probe_urgently(now));
+    }
+
+    /// Passes an input to the detector of a link that is up, and performs the resulting step.
+    #[inline]
+    fn detect_silence(
+        &mut self,
+        now: Instant,
+        input: impl FnOnce(&mut SilenceDetector) -> Option<Step>,
+    ) {
+        if !self.is_up() {
+            return;
+        }
+        match input(&mut self.silence) {
+            Some(Step::Ping) => self.stage.handle_rpc_input(now, rpc::Input::Ping),
+            Some(Step::ReportSilent | Step::ReportResponsive) => {
+                self.actions.push_back(Action::LinkSilenceChanged(self.instance));
+            }
+            None => {}
+        }
+    }
+
     /// Returns whether a call is in flight on this link, or is waiting for it to open.
     pub(in crate::server) fn has_call(&mut self, call: CallId) -> bool {
         self.streams.contains(call)
@@ -150,6 +183,10 @@ impl OutboundLink {
         } else {
             None
         };
+        if matches!(input, rpc::Input::Open { .. }) {
+            // Endpoints share the link, so any of them may have another route.
+            self.detect_silence(now, |silence| silence.on_call(now, || true));
+        }
         self.stage.handle_rpc_input(now, input);
         if let (Some((stream, endpoint)), Stage::Open(tunnel)) = (opened, &mut self.stage) {
             tunnel.set_stream_group(stream, endpoint);
@@ -304,8 +341,10 @@ impl OutboundLink {
                 self.streams.on_callee_event(stream, &event);
                 self.actions.push_back(Action::ToCaller(call, event));
             }
+            rpc::Action::RoundTrip(rtt) => {
+                self.detect_silence(now, |silence| silence.on_round_trip(now, rtt));
+            }
             rpc::Action::Said { tag: None, .. }
-            | rpc::Action::RoundTrip(_)
             | rpc::Action::Drained
             | rpc::Action::Nodes(_)
             | rpc::Action::Urls(_)
@@ -337,6 +376,7 @@ impl OutboundLink {
             return false;
         }
         self.has_reported_down = true;
+        self.silence = SilenceDetector::default();
         let why = self.error.or(reason.map(DisconnectReason::Reason));
         let why = why.unwrap_or(DisconnectReason::Reason(Reason::ConnectionLost));
         self.actions.push_back(Action::LinkDown(
@@ -373,6 +413,8 @@ impl Connection for OutboundLink {
             if matches!(self.stage, Stage::Opening(_)) {
                 return self.fail(Reason::UpstreamLost);
             }
+        } else if let Event::Received(_) = event {
+            self.silence.on_received(now);
         }
         self.stage.on_socket_event(now, event);
     }
@@ -393,6 +435,7 @@ impl Connection for OutboundLink {
             return self.close_with_error(why, Reason::UpstreamLost);
         }
         self.stage.tick(now);
+        self.detect_silence(now, |silence| silence.tick(now));
     }
 
     fn poll(&mut self) -> Option<Action> {
@@ -406,7 +449,8 @@ impl Connection for OutboundLink {
 
     fn deadline(&self) -> Option<Instant> {
         // Queued calls need no deadline of their own, because they wait only for the link to open.
-        self.open_deadline.into_iter().chain(self.stage.deadline()).min()
+        let own = self.silence.earliest_deadline(self.open_deadline);
+        own.into_iter().chain(self.stage.deadline()).min()
     }
 
     fn role(&self) -> Role {

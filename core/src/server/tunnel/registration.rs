@@ -1,5 +1,6 @@
 //! The registration state of an agent's tunnel.
 
+use super::silence::SilenceDetector;
 use crate::access::auth::Token;
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
@@ -35,6 +36,7 @@ pub(super) struct Registration {
     /// The identity that the agent sent in its hello, until the tunnel is unregistered.
     pub(super) agent_identity: Option<rpc::Identity>,
     pub(super) rtt: Option<Duration>,
+    pub(super) silence: SilenceDetector,
     /// While the tunnel is suspected of being dead, the deadline for the agent to respond.
     pub(super) suspicion_deadline: Option<Instant>,
     /// The deadline for any data to arrive after a call was sent on a substitute.

@@ -71,7 +71,9 @@ impl Worker {
             return self.send_to_control_plane(ToControlPlane::FindUpstream(pending));
         }
         let is_healthy = |target| self.links.is_healthy(now, target, &self.loads);
-        let ranking = self.health.rank(now, (&pending, forwarded), &self.routes, is_healthy);
+        let silent_nodes = self.links.silent_nodes();
+        let ranking =
+            self.health.rank(now, (&pending, forwarded), &self.routes, silent_nodes, is_healthy);
         self.report_ejections();
         for target in &ranking.targets_to_ping {
             self.send_ping(&pending, *target);
@@ -147,10 +149,17 @@ impl Worker {
     fn route_resumption(&mut self, pending: PendingCall, tried: &[FailedAttempt], forwarded: bool) {
         let (PendingCall { call, head, end, endpoint, .. }, now) = (pending, self.clock.now());
         let tried: BTreeSet<_> = tried.iter().map(|tried| tried.place).collect();
+        let available = self.routes.availability(&endpoint);
+        let is_silent = |target| match target {
+            Target::Node(node) if self.links.silent_nodes().contains(&node) => true,
+            Target::Node(_) | Target::Tunnel { .. } => available.is_silent(target),
+        };
         let targets = self.routes.upstreams(&endpoint).iter().map(|upstream| upstream.place);
         let (healthy, others): (Vec<_>, Vec<_>) = targets
             .filter(|target| !(tried.contains(target) || forwarded && target.is_remote()))
-            .partition(|target| self.links.is_healthy(now, *target, &self.loads));
+            .partition(|target| {
+                self.links.is_healthy(now, *target, &self.loads) && !is_silent(*target)
+            });
         let targets = if healthy.is_empty() { others } else { healthy };
         let target = targets.get(to_usize(self.rng.below(to_u64(targets.len())))).copied();
         let found = target.map(|target| RoutingResult {

@@ -254,7 +254,9 @@ impl Worker {
                 | connection::Action::AgentReturned(_)
                 | connection::Action::TunnelUnresponsive
                 | connection::Action::TunnelResponsive
+                | connection::Action::TunnelSilence { .. }
                 | connection::Action::TunnelRetired
+                | connection::Action::LinkSilenceChanged(_)
                 | connection::Action::LinkUp(_)
                 | connection::Action::LinkDraining(_)
                 | connection::Action::LinkDown(..)

@@ -12,6 +12,7 @@ use crate::routing::{RouteKey, Target};
 use crate::server::check::Check;
 use crate::server::connection::Action;
 use crate::server::message::{DriverRequest, ToControlPlane, ToWorker};
+use crate::server::tunnel::agent::AgentConnection;
 
 impl Worker {
     pub(super) fn perform_action(&mut self, conn: ConnId, action: Action) {
@@ -72,8 +73,14 @@ impl Worker {
                 let target = Target::Tunnel { worker: self.id, conn };
                 self.send_to_control_plane(ToControlPlane::ClearSuspicion(target));
             }
+            Action::TunnelSilence { endpoint, is_silent } => {
+                let target = Target::Tunnel { worker: self.id, conn };
+                let message = ToControlPlane::TunnelSilence { endpoint, target, is_silent };
+                self.send_to_control_plane(message);
+            }
             Action::TunnelRetired => self.retire_tunnel(conn),
             Action::LinkUp(instance) => self.on_link_up(instance),
+            Action::LinkSilenceChanged(instance) => self.on_link_silence_changed(instance),
             Action::LinkDraining(instance) => self.links.mark_draining(instance),
             Action::LinkDown(instance, why) => self.on_link_down(instance, conn, why),
             Action::LogMalformed(event) => self.log_malformed(*event),
@@ -155,6 +162,7 @@ impl Worker {
                 });
             }
             ToWorker::SuspectTunnel(target) => self.suspect_tunnel(target),
+            ToWorker::ProbeTunnel(conn) => self.with_agent(conn, AgentConnection::probe_urgently),
             ToWorker::ClearSuspicion(target) => self.loads.trust(target),
             ToWorker::TargetBusy(target) => _ = self.loads.mark_busy(self.clock.now(), target),
             ToWorker::ShedAgents(count) => self.shed_agents(count),

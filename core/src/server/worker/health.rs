@@ -54,7 +54,7 @@ struct Attempt {
 pub(super) struct Ranking {
     /// The targets whose rank is not [`Rank::Normal`].
     ranks: BTreeMap<Target, Rank>,
-    /// The number of available tunnels of the nodes that also have unavailable ones.
+    /// The number of usable tunnels of the nodes that also have unavailable or silent ones.
     weights: BTreeMap<Target, u32>,
     /// The ejected targets that the worker must ping now.
     pub(super) targets_to_ping: Vec<Target>,
@@ -70,7 +70,7 @@ impl Ranking {
         let tiers: &[Rank] = if is_uniform {
             &[]
         } else {
-            &[Rank::Probe, Rank::Normal, Rank::Limited, Rank::Ejected]
+            &[Rank::Probe, Rank::Normal, Rank::Limited, Rank::Silent, Rank::Ejected]
         };
         tiers.iter().map(move |tier| {
             let members = upstreams.iter().filter(|one| self.rank(one.place) == *tier);
@@ -82,6 +82,20 @@ impl Ranking {
     pub(super) fn rank(&self, target: Target) -> Rank {
         self.ranks.get(&target).copied().unwrap_or(Rank::Normal)
     }
+
+    /// Lowers the rank of a silent upstream, or the weight of a node with some silent tunnels.
+    fn account_for_silence(&mut self, upstream: Upstream, responsive_tunnels: u32) {
+        if responsive_tunnels == 0 {
+            let rank = match self.rank(upstream.place) {
+                Rank::Normal | Rank::Limited | Rank::Silent => Rank::Silent,
+                Rank::Probe | Rank::Ejected => Rank::Ejected,
+                Rank::Unavailable => Rank::Unavailable,
+            };
+            self.ranks.insert(upstream.place, rank);
+        } else if responsive_tunnels < upstream.weight {
+            self.weights.insert(upstream.place, responsive_tunnels);
+        }
+    }
 }
 
 impl Health {
@@ -91,11 +105,13 @@ impl Health {
         now: Instant,
         (call, forwarded): (&PendingCall, bool),
         routes: &Routes,
+        silent_nodes: &BTreeSet<InstanceId>,
         is_healthy: impl Fn(Target) -> bool,
     ) -> Ranking {
         let (endpoint, mut ranking) = (&call.endpoint, Ranking::default());
         let available = routes.availability(endpoint);
-        if available.is_fully_available()
+        if available.is_fully_responsive()
+            && silent_nodes.is_empty()
             && !self.outliers.has_suspects(endpoint)
             && !self.fast_failures.has_suspects(now, endpoint)
         {
@@ -134,6 +150,12 @@ impl Health {
                 &is_healthy,
                 &mut ranking.ranks,
             );
+        }
+        for upstream in upstreams {
+            let has_silent_link =
+                matches!(upstream.place, Target::Node(node) if silent_nodes.contains(&node));
+            let tunnels = if has_silent_link { 0 } else { available.responsive_tunnels(upstream) };
+            ranking.account_for_silence(upstream, tunnels);
         }
         for (target, rank) in &mut ranking.ranks {
             if *rank == Rank::Probe && self.outliers.begin_ping(now, endpoint, *target) {

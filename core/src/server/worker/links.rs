@@ -29,6 +29,8 @@ pub(super) struct Links {
     logged_outages: BTreeSet<InstanceId>,
     /// Nodes that have announced on this worker's link that they are draining.
     draining_nodes: BTreeSet<InstanceId>,
+    /// Nodes to which one of this worker's links is silent.
+    silent_nodes: BTreeSet<InstanceId>,
 }
 
 /// The backoff state of a node whose link has failed.
@@ -66,6 +68,11 @@ impl Links {
             Target::Node(instance) => self.peer_health(instance, now) == Some(PeerHealth::Alive),
             Target::Tunnel { .. } => !loads.is_degraded(target),
         }
+    }
+
+    /// Returns the nodes to which one of this worker's links is silent.
+    pub(super) const fn silent_nodes(&self) -> &BTreeSet<InstanceId> {
+        &self.silent_nodes
     }
 
     /// Avoids the node with the ID `instance` after a link failure, with exponential backoff. The
@@ -139,6 +146,7 @@ impl Worker {
         self.links.backoffs.retain(|instance, _| peers.contains_key(instance));
         self.links.logged_outages.retain(|instance| peers.contains_key(instance));
         self.links.draining_nodes.retain(|instance| peers.contains_key(instance));
+        self.links.silent_nodes.retain(|instance| peers.contains_key(instance));
         let open = self.links.open.iter();
         let gone = open.filter(|(instance, _)| !peers.contains_key(*instance));
         let gone: Vec<ConnId> = gone.flat_map(|(_, conns)| conns).copied().collect();
@@ -166,14 +174,33 @@ impl Worker {
         self.with_agent(conn, |agent, now| agent.send_control_frame(now, rpc::Input::Nodes(nodes)));
     }
 
-    /// Avoids a node whose link failed on another worker, unless this worker has a link to it that
-    /// is up.
+    /// Avoids a node whose link has failed or gone silent on some worker. If this worker has links
+    /// to the node that are up, it tests those instead.
     pub(super) fn avoid_node(&mut self, instance: InstanceId) {
         let linked = self.links.links_to(instance).iter().any(|conn| self.is_link_up(*conn));
+        let now = self.clock.now();
         if !linked {
-            let now = self.clock.now();
             self.links.start_backoff(instance, now, &self.config.limits);
         }
+        for conn in self.links.links_to(instance).to_vec() {
+            self.with_link(conn, |link| link.probe_urgently(now));
+        }
+    }
+
+    /// Reports that the first link to a node has gone silent, or that the last one has recovered.
+    pub(super) fn on_link_silence_changed(&mut self, node: InstanceId) {
+        if let Some(is_silent) = self.update_silence(node) {
+            self.send_to_control_plane(ToControlPlane::LinkSilence { node, is_silent });
+        }
+    }
+
+    /// Records whether a link to `node` is silent, and returns that fact if it is new.
+    fn update_silence(&mut self, node: InstanceId) -> Option<bool> {
+        let mut links = self.links.links_to(node).iter().filter_map(|conn| self.link(*conn));
+        let is_silent = links.any(OutboundLink::is_silent);
+        let nodes = &mut self.links.silent_nodes;
+        let has_changed = if is_silent { nodes.insert(node) } else { nodes.remove(&node) };
+        has_changed.then_some(is_silent)
     }
 
     /// Sends a caller's stream event to another node, dialing a link if a new call needs one.
@@ -205,10 +232,16 @@ impl Worker {
     }
 
     /// Returns the oldest link to a node that is not full, or dials a new link. Preferring old
-    /// links lets the extra ones become idle and close.
+    /// links lets the extra ones become idle and close. A silent link is the last choice.
     fn link_with_capacity(&mut self, instance: InstanceId) -> Option<ConnId> {
         let has_capacity = |conn: &ConnId| self.link(*conn).is_some_and(|link| !link.is_full());
-        let found = self.links.links_to(instance).iter().copied().find(has_capacity);
+        let is_responsive = |conn: &ConnId| self.link(*conn).is_some_and(|link| !link.is_silent());
+        let mut links = self.links.links_to(instance).iter().copied().filter(has_capacity);
+        let found = if self.links.silent_nodes.contains(&instance) {
+            links.clone().find(is_responsive).or_else(|| links.next())
+        } else {
+            links.next()
+        };
         found.or_else(|| self.dial_link(instance))
     }
 
@@ -267,6 +300,7 @@ impl Worker {
         why: Option<DisconnectReason>,
     ) {
         self.links.mark_down(instance, conn);
+        self.update_silence(instance);
         let broken = why.is_some();
         self.counters.links.lost += u64::from(broken);
         let now = self.clock.now();

@@ -4,7 +4,7 @@
 //! restart loses no request", or else another fault excuses the result.
 
 use super::{Swarm, When};
-use crate::case::{Case, Chance, Fault, Link, Span, TcpWay, Traffic};
+use crate::case::{Case, Chance, Fault, Link, Shape, Span, TcpWay, Traffic};
 use crate::draw::Draw as _;
 use core::time::Duration;
 use pico_core::{Rng, Seed};
@@ -26,6 +26,8 @@ pub(super) enum Focus {
     Outage,
     /// Forwarded connections at round trips of up to 10 s (33).
     Latency,
+    /// One silent agent, node or link beside a healthy replica (43).
+    Silence,
 }
 
 impl Focus {
@@ -41,6 +43,7 @@ impl Focus {
             (30..33, _) | (36..48, false) => Self::Outage,
             (33..36, _) | (48..56, false) => Self::Latency,
             (22..30 | 36..56, true) => Self::Changes,
+            (91..100, false) => Self::Silence,
             _ => Self::Mixed,
         }
     }
@@ -48,7 +51,7 @@ impl Focus {
     /// Returns whether the load must be TCP or must be HTTP, if either.
     pub(super) const fn needs_tcp(self) -> Option<bool> {
         match self {
-            Self::Mixed | Self::Changes | Self::Shutdowns => None,
+            Self::Mixed | Self::Changes | Self::Shutdowns | Self::Silence => None,
             Self::ServiceCrashes | Self::GreedyEndpoint => Some(false),
             Self::Outage | Self::Latency => Some(true),
         }
@@ -69,6 +72,7 @@ impl Focus {
             Self::GreedyEndpoint => greedy_endpoint(case, rng),
             Self::Outage => outage(case, rng),
             Self::Latency => latency(case, rng),
+            Self::Silence => silence(case, rng),
         }
     }
 }
@@ -153,6 +157,41 @@ fn latency(case: &mut Case, rng: &mut Rng) {
         at,
         lasts: Span(case.heal.0.saturating_sub(at.0)),
         link: Link { latency: Span::millis(rng.between(1_000, 5_000)), ..case.link.clone() },
+    }];
+}
+
+fn silence(case: &mut Case, rng: &mut Rng) {
+    keep_connections_open(case);
+    let shape = &mut case.shape;
+    shape.endpoints = 1;
+    shape.agents = 2;
+    shape.lanes = 16;
+    shape.private = false;
+    shape.quotas.clear();
+    shape.shortcut_requests = Shape::default().shortcut_requests;
+    case.link.loss = Chance::NEVER;
+    case.link.rate = 0;
+    // The load lasts for 12 s.
+    case.load.requests = 96;
+    case.load.every = Span::millis(125 * shape.clients as u64);
+    case.load.body_bytes = case.load.body_bytes.min(200);
+    case.load.kinds.clear();
+    let at = Span(case.warm_up.0 + Span::millis(rng.between(1_000, 4_000)).0);
+    let lasts = Span::millis(rng.between(8_000, 30_000));
+    let first = rng.index(shape.nodes);
+    let node = format!("node-{first}");
+    let next_node = format!("node-{}", (first + 1) % shape.nodes);
+    let agent = format!("agent-{}", rng.index(shape.agents));
+    let both = rng.chance(1, 2);
+    let only = *rng.pick(&[Traffic::All, Traffic::Streams]);
+    let cut = |from, to| Fault::Cut { from, to, both, only, at, lasts, flaps: None };
+    case.faults = vec![match rng.below(if shape.nodes > 1 { 6 } else { 3 }) {
+        0 => Fault::Pause { who: agent, at, lasts },
+        1 => Fault::PowerLoss { who: agent, at, back: Some(lasts) },
+        2 => cut(agent, "nodes".into()),
+        3 => cut(agent, node),
+        4 => cut(node, next_node),
+        _ => Fault::Pause { who: node, at, lasts },
     }];
 }
 

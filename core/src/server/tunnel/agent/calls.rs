@@ -27,6 +27,9 @@ impl AgentConnection {
         routes: &Routes,
     ) {
         let now = self.clock.advance(now);
+        if matches!(event, StreamEvent::Request { .. }) {
+            self.watch_for_silence(now, routes);
+        }
         let replaces = matches!(&event, StreamEvent::Request { head, .. }
             if self.free_stream(now, head));
         if let (Stage::Open(tunnel), Some(registration)) = (&self.stage, &mut self.registration) {
@@ -78,6 +81,19 @@ impl AgentConnection {
         } else if matches!(event, StreamEvent::Request { .. }) {
             // The tunnel closed before the request arrived.
             self.reset_unstarted(call, Reason::UpstreamLost);
+        }
+    }
+
+    /// Reports a new call to the silence detector.
+    fn watch_for_silence(&mut self, now: Instant, routes: &Routes) {
+        let Some(registration) = self.registration.as_mut().filter(|one| one.is_serving) else {
+            return;
+        };
+        let has_alternative = || {
+            registration.bypassed_node.is_some() || routes.upstreams(&registration.key).len() > 1
+        };
+        if let Some(step) = registration.silence.on_call(now, has_alternative) {
+            self.perform_silence_step(now, step);
         }
     }
 

@@ -24,6 +24,7 @@ use crate::server::check::Check;
 use crate::server::connection::Action;
 use crate::server::shortcuts;
 use crate::server::tunnel::handshake;
+use crate::server::tunnel::silence::SilenceDetector;
 
 impl AgentConnection {
     /// Processes the events of the handshake.
@@ -158,6 +159,7 @@ impl AgentConnection {
             serving_since: now,
             agent_identity: None,
             rtt: None,
+            silence: SilenceDetector::default(),
             suspicion_deadline: None,
             response_deadline: None,
             lease: token.map(|(token, access)| Box::new((token, Lease::new(now, access)))),

@@ -1,0 +1,47 @@
+//! Pings the agent of a serving tunnel for its [`SilenceDetector`], and reports the verdicts.
+
+use super::AgentConnection;
+use crate::basics::time::Instant;
+use crate::protocols::rpc;
+use crate::server::connection::Action;
+use crate::server::tunnel::silence::{SilenceDetector, Step};
+
+impl AgentConnection {
+    /// Tests whether the agent responds, because another tunnel of its endpoint has gone silent.
+    pub(in crate::server) fn probe_urgently(&mut self, now: Instant) {
+        let now = self.clock.advance(now);
+        self.detect_silence(now, |silence| silence.probe_urgently(now));
+    }
+
+    /// Passes an input to the detector of a serving tunnel, and performs the resulting step.
+    pub(super) fn detect_silence(
+        &mut self,
+        now: Instant,
+        input: impl FnOnce(&mut SilenceDetector) -> Option<Step>,
+    ) {
+        if let Some(registration) = &mut self.registration
+            && registration.is_serving
+            && let Some(step) = input(&mut registration.silence)
+        {
+            self.perform_silence_step(now, step);
+        }
+    }
+
+    #[cold]
+    pub(super) fn perform_silence_step(&mut self, now: Instant, step: Step) {
+        let Some(registration) = &self.registration else { return };
+        match step {
+            Step::Ping => self.stage.handle_rpc_input(now, rpc::Input::Ping),
+            // A shortcut is not an upstream. It is unconfirmed until any data arrives.
+            Step::ReportSilent if registration.bypassed_node.is_some() => {
+                self.actions.push_back(Action::TunnelUnresponsive);
+            }
+            Step::ReportResponsive if registration.bypassed_node.is_some() => {}
+            Step::ReportSilent | Step::ReportResponsive => {
+                let endpoint = registration.key.clone();
+                let is_silent = step == Step::ReportSilent;
+                self.actions.push_back(Action::TunnelSilence { endpoint, is_silent });
+            }
+        }
+    }
+}

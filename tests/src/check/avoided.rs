@@ -1,0 +1,214 @@
+//! Invariant 43: a silent agent or link stops getting calls while a healthy route exists.
+
+use super::dependencies::{has_splices, replicas_of};
+use super::{Cursor, Excuse, Invariant, InvariantChecker, Violation, connections};
+use crate::case::{Case, Chance, Fault, Member, Role, Traffic};
+use crate::run::{Phase, Run};
+use core::ops::Range;
+use core::time::Duration;
+use pico_core::Instant;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Checks the requests and connections in runs whose only fault is one silence.
+///
+/// The checker sees only what clients and services see. A call that a silent peer has swallowed
+/// either fails, or reaches a service after a timeout.
+#[derive(Debug, Default)]
+pub(super) struct Checker {
+    /// The agents and nodes that had a tunnel between them when the silence began.
+    tunnels: BTreeSet<(usize, Member)>,
+}
+
+/// Hosts that do not receive each other's packets for a while, without any error.
+#[derive(Debug)]
+struct Silence {
+    period: Range<Instant>,
+    /// The host that is frozen or cut off.
+    host: Member,
+    /// The hosts that it cannot reach.
+    others: Vec<Member>,
+}
+
+/// An HTTP request, a TCP connection or a UDP flow.
+#[derive(Debug)]
+struct Call {
+    id: u64,
+    endpoint: usize,
+    entry: Option<Member>,
+    began: Instant,
+    is_lost: bool,
+}
+
+impl InvariantChecker for Checker {
+    fn invariant(&self) -> Invariant {
+        Invariant {
+            number: 43,
+            name: "avoided",
+            description: "a silent agent or link swallows calls for at most 2 s while a healthy \
+                       route exists",
+        }
+    }
+
+    fn check(&mut self, run: &Run) -> Result<(), Violation> {
+        let Some(silence) = Silence::of(&run.case).filter(|_| !has_splices(run)) else {
+            return Ok(());
+        };
+        if run.world.now() < silence.period.start {
+            self.tunnels = run.tunnel_history.open_tunnels().collect();
+        }
+        if run.phase != Phase::Idle {
+            return Ok(());
+        }
+        let mut calls = requests(run);
+        calls.extend(streams(run));
+        calls.retain(|call| {
+            silence.period.start <= call.began && call.began + DELAY_MAX < silence.period.end
+        });
+        calls.sort_by_key(|call| call.began);
+        let mut first_losses = BTreeMap::new();
+        for call in calls {
+            if !run.verdicts.judge_unless(self.excuse(run, &silence, &call)) || !call.is_lost {
+                continue;
+            }
+            // Nodes share what they know about agents, but each node has its own links.
+            let observer = call.entry.filter(|_| silence.host.role == Role::Node);
+            let first = *first_losses.entry((call.endpoint, observer)).or_insert(call.began);
+            if call.began > first + AVOIDANCE {
+                let detail = format!(
+                    "call {} failed or hung, although it began {:.1?} after the first call that \
+                     the silence of {} had swallowed",
+                    call.id,
+                    call.began.since(first),
+                    silence.host.name(),
+                );
+                let violation = self.violation(run, detail).at(call.began);
+                return Err(violation.seen(format_args!("{call:?}, {silence:?}, {self:?}")));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Checker {
+    /// Returns why a call may be lost, or `None` if it has a route that the silence does not affect.
+    fn excuse(&self, run: &Run, silence: &Silence, call: &Call) -> Option<Excuse> {
+        let before = Instant::ZERO + silence.period.start.since(Instant::ZERO + SETTLED);
+        if !run.recoveries.was_connected(&run.work.endpoints[call.endpoint], before, before) {
+            return Some(Excuse::Starting);
+        }
+        let reaches = |node| match call.entry {
+            Some(entry) => !silence.separates(entry, node) && !silence.is_frozen(entry),
+            None => silence.host.role != Role::Node,
+        };
+        let replicas = replicas_of(run, call.endpoint);
+        let is_healthy = |&(agent, node): &(usize, Member)| {
+            replicas.contains(&agent)
+                && reaches(node)
+                && !silence.separates(Member { role: Role::Agent, at: agent }, node)
+        };
+        Excuse::Network.when(!self.tunnels.iter().any(is_healthy))
+    }
+}
+
+impl Silence {
+    /// Returns the silence of one agent, one node or one pair of nodes, if nothing else in the case
+    /// can delay or refuse a call.
+    fn of(case: &Case) -> Option<Self> {
+        let [fault] = &case.faults[..] else { return None };
+        let shape = &case.shape;
+        let is_calm = case.link.loss == Chance::NEVER
+            && case.link.rate == 0
+            && shape.quotas.is_empty()
+            && !shape.init
+            && !shape.balancer
+            && !shape.gossip_only;
+        let select = |who: &str| -> Vec<Member> {
+            shape.hosts().into_iter().filter(|host| shape.selects(who, *host)).collect()
+        };
+        let (hosts, others) = if let Fault::Cut { from, to, only, flaps: None, .. } = fault
+            && *only != Traffic::Datagrams
+        {
+            (select(from), select(to))
+        } else if let Fault::Pause { who, .. } | Fault::PowerLoss { who, .. } = fault {
+            (select(who), shape.hosts())
+        } else {
+            return None;
+        };
+        let [host] = hosts[..] else { return None };
+        let is_cut = matches!(fault, Fault::Cut { .. });
+        let are_nodes = others.iter().all(|other| other.role == Role::Node);
+        let applies = if host.role == Role::Node && is_cut {
+            are_nodes && others.len() == 1
+        } else if host.role == Role::Node {
+            // Clients would wait for their own connections to a node without power.
+            matches!(fault, Fault::Pause { .. })
+        } else {
+            host.role == Role::Agent && (are_nodes || !is_cut)
+        };
+        let start = Instant::ZERO + fault.at()?.0;
+        let lasts = fault.lasts().or(fault.back()).unwrap_or(case.heal).0;
+        let period = start..(start + lasts).min(Instant::ZERO + case.heal.0);
+        (is_calm && applies).then_some(Self { period, host, others })
+    }
+
+    fn separates(&self, one: Member, other: Member) -> bool {
+        let cuts = |from, to| from == self.host && self.others.contains(&to);
+        one != other && (cuts(one, other) || cuts(other, one))
+    }
+
+    fn is_frozen(&self, host: Member) -> bool {
+        host == self.host && self.others.iter().any(|other| other.role == Role::Client)
+    }
+}
+
+/// Returns the plain HTTP requests that the first node of their client has received.
+fn requests(run: &Run) -> Vec<Call> {
+    let mut calls = Vec::new();
+    for request in Cursor::default().requests(run) {
+        let record = request.record;
+        let is_plain = request.plan.kinds.is_empty() && record.behind.is_none();
+        if is_plain
+            && record.tried.is_empty()
+            && !run.has_access_changed(&run.visit(record), record.ended)
+        {
+            let waited = record.head.unwrap_or(record.ended).since(record.began);
+            calls.push(Call {
+                id: record.id,
+                endpoint: request.plan.endpoint,
+                entry: request.dependencies.entry,
+                began: record.began,
+                is_lost: request.has_failed(run) || waited > request.plan.think + DELAY_MAX,
+            });
+        }
+    }
+    calls
+}
+
+/// Returns the TCP connections and UDP flows that neither of their ends resets.
+fn streams(run: &Run) -> Vec<Call> {
+    let mut calls = Vec::new();
+    for connection in connections::all(run) {
+        let client = connection.client;
+        if connection.own_excuse(run).is_none() {
+            calls.push(Call {
+                id: client.id,
+                endpoint: run.tcp_plans().of(client.id).endpoint,
+                entry: connection.dependencies.entry,
+                began: client.began,
+                is_lost: match connection.service {
+                    Some((_, service)) => service.began.since(client.began) > DELAY_MAX,
+                    None => connection.has_failed(run),
+                },
+            });
+        }
+    }
+    calls
+}
+
+/// The time in which new calls must stop going to a silent peer.
+const AVOIDANCE: Duration = Duration::from_secs(2);
+/// The longest delay of a call that no silent peer has swallowed. It includes an attempt to open a
+/// new link, which times out after 1 s.
+const DELAY_MAX: Duration = Duration::from_millis(2_500);
+/// How long before the silence the endpoint must have been fully connected.
+const SETTLED: Duration = Duration::from_millis(500);
