@@ -482,8 +482,8 @@
 # Routing
 - name: load-balancing-ignores-the-load
   file: core/src/routing/choose.rs
-  find: Some(if is_less_loaded(other, first, loads) { *other } else { *first })
-  replace: Some(if is_less_loaded(other, first, &Loads::new()) { *other } else { *first })
+  find: is_less_loaded(other, first, load)
+  replace: is_less_loaded(other, first, |target| load(target).min(1))
   killed-by: { tests: [laws::data_structures] }
 - name: a-node-that-was-not-reached-is-not-tried-again
   file: core/src/routing/choose.rs
@@ -899,7 +899,7 @@
 
 # Links between nodes
 - name: forwarded-request-is-forwarded-again
-  file: core/src/server/worker/calls.rs
+  file: core/src/server/worker/selection.rs
   find: if forwarded { None }
   replace: if false { None }
   killed-by: { tests: [server::links::forwarded_request_is_not_forwarded] }
@@ -1279,12 +1279,22 @@
   find: tunnels.take(PROBED_MAX)
   replace: tunnels.take(PROBED_MAX).filter(|_| false)
   killed-by: { tests: [server::silent_tunnels] }
+- name: idle-session-counts-as-load
+  file: core/src/proxy/call/response.rs
+  find: self.begin_session(out);
+  replace: ""
+  killed-by: { tests: [server::balancing] }
+- name: distance-is-ignored
+  file: core/src/routing/distance.rs
+  find: if extra <= window {
+  replace: if extra <= window.max(extra) {
+  killed-by: { tests: [server::balancing, simulator::regions] }
 
 # Shortcuts
 - name: shortcut-calls-do-not-count-as-load-of-the-holder
   file: core/src/server/worker/calls.rs
-  find: self.loads.begin_for(target, holder);
-  replace: self.loads.begin(target);
+  find: self.loads.begin_for(target, holder, load_tag);
+  replace: self.loads.begin_for(target, None, load_tag);
   killed-by: { tests: [server::shortcuts] }
 - name: agent-without-a-shortcut-gets-no-calls
   file: core/src/routing/shortcuts.rs

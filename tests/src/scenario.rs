@@ -85,6 +85,7 @@ scenarios! {
     "datagrams-blocked": "UDP between nodes is blocked for two minutes, but TCP works",
     "sleeping-node": "a node gets no CPU time for 20 seconds",
     "cold-start": "16 nodes and 40 agents start at once, twice",
+    "two-regions": "two distant regions each have an agent, and one of the agents stops",
     "names-of-oneself": "for a minute, DNS returns only the querying node's own address",
     "clock-back": "a node's wall clock is set back by a year, and the node restarts",
     "renewed-certificates": "nodes get new TLS certificates and restart gracefully, under load",

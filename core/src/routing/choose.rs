@@ -1,11 +1,14 @@
 //! Load balancing: chooses one of an endpoint's upstreams for each call.
 
+use super::key::RouteKey;
 use super::peers::PeerHealth;
 use super::routes::{Target, Upstream};
+use super::sessions::{CallProfile, LoadTag, Sessions};
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::seed::{Rng, fnv1a};
 use crate::basics::time::Instant;
+use crate::protocols::head::RequestHead;
 
 /// One worker's load-balancing state: the calls in flight to each target, and the targets to avoid.
 ///
@@ -17,6 +20,8 @@ pub struct Loads {
     calls: BTreeMap<Target, (u32, Option<InstanceId>)>,
     /// For each other node, the calls in flight on its substitutes, which count toward its load.
     substitute_calls: BTreeMap<Target, u32>,
+    /// The sessions, which `calls` omits.
+    sessions: Sessions,
     /// Targets that are congested by large bodies, each with the time at which that mark expires.
     busy: VecDeque<(Instant, Target)>,
     /// Tunnels that are suspected of being dead.
@@ -32,6 +37,7 @@ impl Loads {
         Self {
             calls: BTreeMap::new(),
             substitute_calls: BTreeMap::new(),
+            sessions: Sessions::new(),
             busy: VecDeque::new(),
             suspected: BTreeSet::new(),
             avoided: VecDeque::new(),
@@ -75,12 +81,13 @@ impl Loads {
 
     /// Increments the number of calls in flight to `target`.
     pub fn begin(&mut self, target: Target) {
-        self.begin_for(target, None);
+        self.begin_for(target, None, LoadTag::default());
     }
 
     /// Increments the number of calls in flight to `target`. If the target substitutes
     /// for the node `holder`, the call also counts toward that node's load.
-    pub(crate) fn begin_for(&mut self, target: Target, holder: Option<InstanceId>) {
+    pub(crate) fn begin_for(&mut self, target: Target, holder: Option<InstanceId>, tag: LoadTag) {
+        self.sessions.begin_request(tag);
         let (calls, holder) = self.calls.entry(target).or_insert((0, holder));
         *calls = calls.saturating_add(1);
         if let Some(holder) = *holder {
@@ -102,6 +109,41 @@ impl Loads {
             if *calls == 0 {
                 self.calls.remove(&target);
             }
+        }
+    }
+
+    /// Counts a call as a session instead of a request.
+    pub(crate) fn begin_session(&mut self, target: Target, tag: LoadTag) {
+        self.release(target, tag);
+        self.sessions.begin_session(target, tag);
+    }
+
+    /// Stops counting a request or a session.
+    #[inline]
+    pub(crate) fn release(&mut self, target: Target, tag: LoadTag) {
+        if tag.is_session() {
+            self.sessions.end_session(target, tag);
+        } else {
+            self.sessions.end_request(tag);
+            self.end(target);
+        }
+    }
+
+    /// Returns what load balancing needs to know about a new call.
+    pub(crate) fn profile(&self, endpoint: &RouteKey, head: &RequestHead) -> CallProfile {
+        self.sessions.profile(endpoint, head)
+    }
+
+    /// Returns the sessions at `upstream` that count as load for a new call.
+    pub(super) fn competing_sessions(&self, call: CallProfile, upstream: Target) -> u32 {
+        if call.opens_session { self.sessions.count(call, upstream) } else { 0 }
+    }
+
+    /// Returns the number of requests that the endpoint of a new call has in flight at `upstream`.
+    pub(super) fn requests(&self, call: CallProfile, upstream: Target) -> u32 {
+        match upstream {
+            Target::Tunnel { .. } => self.get(upstream),
+            Target::Node(node) => self.sessions.requests_at(call, node),
         }
     }
 
@@ -130,7 +172,7 @@ impl Loads {
 
     /// Returns `true` if `target` has recently carried large bodies, which delay other
     /// calls.
-    pub(super) fn is_busy(&self, target: Target) -> bool {
+    pub(crate) fn is_busy(&self, target: Target) -> bool {
         self.busy.iter().any(|(_, other)| *other == target)
     }
 
@@ -148,8 +190,9 @@ impl Loads {
     /// Returns the number of calls in flight to local tunnels and to other nodes, in that order.
     pub fn totals(&self) -> (u64, u64) {
         let (mut tunnels, mut nodes) = (0, 0);
-        for (target, (calls, _)) in &self.calls {
-            *if target.is_remote() { &mut nodes } else { &mut tunnels } += u64::from(*calls);
+        let requests = self.calls.iter().map(|(target, (calls, _))| (*target, *calls));
+        for (target, calls) in requests.chain(self.sessions.by_target()) {
+            *if target.is_remote() { &mut nodes } else { &mut tunnels } += u64::from(calls);
         }
         (tunnels, nodes)
     }
@@ -215,6 +258,18 @@ pub fn choose(
     tried: Option<FailedAttempt>,
     rng: &mut Rng,
 ) -> Option<Upstream> {
+    choose_with_sessions(upstreams, loads, standing, tried, &|_| 0, rng)
+}
+
+/// Like [`choose`], but adds the result of `sessions` to the load of each target.
+pub(super) fn choose_with_sessions(
+    upstreams: &[Upstream],
+    loads: &Loads,
+    standing: impl Fn(InstanceId) -> Option<PeerHealth>,
+    tried: Option<FailedAttempt>,
+    sessions: &dyn Fn(Target) -> u32,
+    rng: &mut Rng,
+) -> Option<Upstream> {
     let health = |u: &Upstream| match u.place {
         Target::Tunnel { .. } if loads.is_degraded(u.place) => Some(PeerHealth::Suspect),
         Target::Tunnel { .. } => Some(PeerHealth::Alive),
@@ -254,7 +309,8 @@ pub fn choose(
     let other = (first + 1 + rng.below(bound - 1)) % bound;
     let nth = |at: u64| fits.clone().nth(usize::try_from(at).unwrap_or(0));
     let (first, other) = (nth(first)?, nth(other)?);
-    Some(if is_less_loaded(other, first, loads) { *other } else { *first })
+    let load = |target| loads.projected_load(target) + u64::from(sessions(target));
+    Some(if is_less_loaded(other, first, load) { *other } else { *first })
 }
 
 /// Chooses an upstream with session affinity, by rendezvous hashing.
@@ -262,7 +318,7 @@ pub fn choose(
 /// Returns the healthy upstream for which the hash of the upstream and `client` is highest. A
 /// client therefore keeps its upstream when other upstreams are removed, and rarely moves when one
 /// is added.
-pub(crate) fn choose_sticky(
+pub(super) fn choose_sticky(
     client: &[u8],
     upstreams: &[Upstream],
     loads: &Loads,
@@ -286,8 +342,8 @@ pub(crate) fn choose_sticky(
 
 /// Returns `true` if `a` has a strictly lower weighted load than `b`. Cross-multiplies to avoid
 /// division.
-fn is_less_loaded(a: &Upstream, b: &Upstream, loads: &Loads) -> bool {
-    let work = |u: &Upstream| loads.projected_load(u.place) << u32::from(u.place.is_remote());
+fn is_less_loaded(a: &Upstream, b: &Upstream, load: impl Fn(Target) -> u64) -> bool {
+    let work = |u: &Upstream| load(u.place) << u32::from(u.place.is_remote());
     let weight = |u: &Upstream| u64::from(u.weight.max(1));
     work(a) * weight(b) < work(b) * weight(a)
 }

@@ -64,11 +64,12 @@
 //! # Ok::<(), pico_core::Reason>(())
 //! ```
 //!
-//! Before Pico's workers call `choose`, they also narrow the candidates by health checks and
-//! outlier detection. `spec/routing.md` in the repository specifies the complete behavior.
+//! Before Pico's workers call `choose`, they also narrow the candidates by health checks, outlier
+//! detection and distance. `spec/routing.md` in the repository specifies the complete behavior.
 
 pub(crate) mod availability;
 mod choose;
+mod distance;
 mod endpoint;
 mod fast_failures;
 mod hosts;
@@ -78,13 +79,16 @@ pub(crate) mod own_hosts;
 mod peers;
 mod public_url;
 pub(crate) mod routes;
+mod selector;
+mod sessions;
 mod shortcuts;
 mod target_table;
 mod tenant_filter;
 
 pub(crate) use availability::AgentState;
-pub(crate) use choose::{BUSY_DURATION, choose_sticky};
+pub(crate) use choose::BUSY_DURATION;
 pub use choose::{FailedAttempt, Failure, Loads, choose};
+pub(crate) use distance::{AgentDistance, Distances, NodeDistances};
 pub use endpoint::{EndpointId, HEADER};
 #[doc(hidden)]
 pub use endpoint::{endpoint_among, endpoint_of};
@@ -104,6 +108,8 @@ pub use peers::{Peer, Peers};
 pub use public_url::PublicUrl;
 pub(crate) use public_url::port_url;
 pub use routes::{RouteChange, Routes, Target, Upstream};
+pub(crate) use selector::Selector;
+pub(crate) use sessions::LoadTag;
 pub(crate) use shortcuts::EXACT_WEIGHT_MAX;
 pub(crate) use tenant_filter::{PLAIN_SUFFIX, PlainNames, TenantFilter};
 

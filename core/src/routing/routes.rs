@@ -137,6 +137,8 @@ pub struct Routes {
     pub(super) available: TargetTable,
     /// The number of available and responsive tunnels behind each target that has silent ones.
     pub(super) responsive: TargetTable,
+    /// The distance of the nearest agent behind each target, unless that agent is near its node.
+    pub(super) agent_distances: TargetTable,
 }
 
 impl Routes {
@@ -149,6 +151,7 @@ impl Routes {
             shortcuts: Arc::default(),
             available: TargetTable::default(),
             responsive: TargetTable::default(),
+            agent_distances: TargetTable::default(),
         }
     }
 

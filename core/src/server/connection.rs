@@ -19,7 +19,7 @@ use crate::protocols::rpc::StreamEvent;
 use crate::proxy::call::{Call, Outcome, RoutingResult, UnsentBody};
 use crate::proxy::local_response::Reply;
 use crate::proxy::traffic::Sample;
-use crate::routing::{AgentState, EndpointId, RouteKey, Target};
+use crate::routing::{AgentDistance, AgentState, EndpointId, LoadTag, RouteKey, Target};
 
 /// One connection of a worker. To add a kind of connection, implement this trait and add a variant
 /// to the worker's `Kind`.
@@ -202,11 +202,15 @@ pub(super) enum Action {
     DetachBody(CallId, Box<UnsentBody>),
     /// A proxied call has ended, so the load balancer counts one call fewer in flight at this
     /// target.
-    ReleaseTarget(Target),
-    /// The agent at this target cannot reach its service. Prefer other targets for a while.
+    ReleaseTarget(Target, LoadTag),
+    /// A proxied call has become a session, which the load balancer counts apart from requests.
+    BeginSession(Target, LoadTag),
+    /// This target is full, or its agent cannot reach its service. Prefer other targets for a while.
     AvoidTarget(Target),
     /// The agent of this tunnel, which serves the endpoint, has reported another state.
     AgentStateChanged(RouteKey, AgentState),
+    /// The distance to the agent of this tunnel, which serves the endpoint, has been measured.
+    AgentDistanceChanged(RouteKey, AgentDistance),
     /// The agent has reported its own restrictions, as the bits of an ACCESS frame.
     AgentRestricted(u16),
     /// Something has happened to an agent that belongs in the history.

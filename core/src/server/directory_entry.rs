@@ -9,7 +9,7 @@ use crate::basics::varint;
 use crate::cluster::gossip::{self, directory::Op};
 use crate::cluster::records::Summary;
 use crate::protocols::protection::Protection;
-use crate::routing::{Protocol, RouteKey, ShortKey};
+use crate::routing::{AgentDistance, Protocol, RouteKey, ShortKey};
 
 /// A change to one entry of a node's directory. `None` and `false` remove the entry.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -20,6 +20,8 @@ pub enum DirectoryEntry {
     Available(ShortKey, Option<u32>),
     /// How many of those tunnels are available and respond, if any is silent (`spec/routing.md`).
     Responsive(ShortKey, Option<u32>),
+    /// The distance of the nearest agent of those tunnels (`spec/routing.md`).
+    AgentDistance(ShortKey, AgentDistance),
     /// The strongest protection among the agents of those tunnels (`spec/precedence.md`).
     Protection(ShortKey, Option<Protection>),
     /// This tenant has a tunnel for this plain name on the node (`spec/credentials.md`).
@@ -78,6 +80,9 @@ impl DirectoryEntry {
                 name(&[RESPONSIVE_PREFIX, key.0.as_str()]),
                 count.map_or(0, |count| count.saturating_add(1)),
             ),
+            Self::AgentDistance(key, distance) => {
+                (name(&[DISTANCE_PREFIX, key.0.as_str()]), distance.0)
+            }
             Self::Protection(key, level) => (
                 name(&[PROTECTION_PREFIX, key.0.as_str()]),
                 encode_as_weight(&PROTECTION_LEVELS, level),
@@ -112,6 +117,8 @@ impl DirectoryEntry {
             Self::Available(key, u32::from(weight).checked_sub(1))
         } else if let Some(key) = after(RESPONSIVE_PREFIX) {
             Self::Responsive(key, u32::from(weight).checked_sub(1))
+        } else if let Some(key) = after(DISTANCE_PREFIX) {
+            Self::AgentDistance(key, AgentDistance(weight.into()))
         } else if let Some(key) = after(PROTECTION_PREFIX) {
             Self::Protection(key, index.and_then(|at| PROTECTION_LEVELS.get(at).copied()))
         } else if let Some(rest) = name.strip_prefix(PLAIN_NAME_PREFIX) {
@@ -146,6 +153,7 @@ fn encode_as_weight<T: Copy + PartialEq>(all: &[T], value: Option<T>) -> u32 {
 
 const AVAILABLE_PREFIX: &str = "~up.";
 const RESPONSIVE_PREFIX: &str = "~ok.";
+const DISTANCE_PREFIX: &str = "~ms.";
 const PROTECTION_PREFIX: &str = "~pw.";
 const PLAIN_NAME_PREFIX: &str = "~pn.";
 const CLAIM_PREFIX: &str = "~machine.";
@@ -188,6 +196,7 @@ mod tests {
             (Entry::Available(ShortKey::from_route_key(&http), None), "~up.a", 0),
             (Entry::Available(ShortKey::from_route_key(&tcp), Some(0)), "~up.~tcp~a", 1),
             (Entry::Responsive(ShortKey::from_route_key(&http), Some(1)), "~ok.a", 2),
+            (Entry::AgentDistance(ShortKey::from_route_key(&http), AgentDistance(8)), "~ms.a", 8),
             (protection(None), "~pw.a", 0),
             (protection(Some(Protection::Unspecified)), "~pw.a", 1),
             (protection(Some(Protection::Password)), "~pw.a", 2),

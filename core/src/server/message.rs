@@ -33,8 +33,8 @@ use crate::protocols::protection::{AccessReport, Protection, SharingTerms};
 use crate::protocols::rpc::StreamEvent;
 use crate::proxy::error_page::ErrorPage;
 use crate::routing::{
-    AgentState, EjectionChange, EndpointId, FailedAttempt, Peers, RouteChange, RouteKey, Routes,
-    Target,
+    AgentDistance, AgentState, EjectionChange, EndpointId, FailedAttempt, NodeDistances, Peers,
+    RouteChange, RouteKey, Routes, Target,
 };
 use crate::server::login;
 
@@ -133,6 +133,15 @@ pub enum ToControlPlane {
         target: Target,
         /// The new state.
         state: AgentState,
+    },
+    /// A worker has measured the distance to the agent of a local tunnel.
+    AgentDistance {
+        /// The endpoint that the tunnel serves.
+        endpoint: RouteKey,
+        /// The tunnel.
+        target: Target,
+        /// The new distance.
+        distance: AgentDistance,
     },
     /// For logs and status queries: a worker has ejected or restored a target.
     Ejection(EjectionChange),
@@ -295,6 +304,8 @@ pub enum ToWorker {
     Routes(Arc<Routes>),
     /// The new list of the other nodes.
     Peers(Arc<Peers>),
+    /// The new round-trip times to the other nodes.
+    NodeDistances(Arc<NodeDistances>),
     /// A worker failed to connect to this node, or its link to the node is lost or silent.
     LinkLost(InstanceId),
     /// Another tunnel of this tunnel's endpoint has gone silent, so test this one too.

@@ -6,6 +6,7 @@ mod admission;
 mod allow_list;
 mod audit_budget;
 mod backups;
+mod balancing;
 mod bandwidth;
 mod caching;
 mod call_queue;

@@ -16,6 +16,7 @@ mod kernel;
 mod kit;
 mod login;
 mod production_order;
+mod regions;
 mod regressions;
 mod scenarios;
 mod shrinking;

@@ -242,6 +242,8 @@ pub struct Machine {
     pub(super) clock: Monotonic,
     /// The wall-clock time, which is only compared with that of other members.
     pub(super) unix_time: Option<crate::basics::unix_time::UnixTime>,
+    /// Whether the distance to a member has changed since the distances were last taken.
+    pub(super) has_distance_changes: bool,
     pub(super) timers: TimerQueue<TimerKey>,
     pub(super) actions: VecDeque<Action>,
     pub(super) counters: Counts,
@@ -303,6 +305,7 @@ impl Machine {
             rng: seed.fork("gossip").into_rng(),
             clock: Monotonic::starting_at(now),
             unix_time: None,
+            has_distance_changes: false,
             timers: TimerQueue::new(),
             actions: VecDeque::new(),
             counters: Counts::default(),

@@ -42,6 +42,8 @@ pub(super) struct MemberEntry {
     pub(super) suspicion: Option<Box<Suspicion>>,
     /// The smoothed round-trip time.
     pub(super) rtt: Option<Duration>,
+    /// The round-trip time that routing uses.
+    pub(super) distance: Option<super::distance::Distance>,
     /// The latest reading of the member's wall clock.
     pub(super) clock: Option<super::clocks::ClockSample>,
     /// The number of consecutive probes that succeeded over TCP but not over UDP.
@@ -96,6 +98,7 @@ impl Members {
                 member: member.clone(),
                 suspicion: None,
                 rtt: None,
+                distance: None,
                 clock: None,
                 udp_misses: 0,
                 state_changed_at: now,

@@ -98,6 +98,7 @@ mod collection_sizes;
 pub mod directory;
 mod dispatch;
 mod dissemination;
+mod distance;
 mod fields;
 mod join;
 mod keys;

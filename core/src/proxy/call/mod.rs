@@ -30,7 +30,7 @@ use crate::protocols::head::RequestHead;
 use crate::protocols::http1::framing;
 use crate::protocols::rpc::{Reset, StreamEvent};
 use crate::protocols::tcp;
-use crate::routing::{FailedAttempt, RouteKey, Target};
+use crate::routing::{FailedAttempt, LoadTag, RouteKey, Target};
 use credit::RelayCredit;
 use http::StatusCode;
 use retry::{AttemptFailure, reason_for_client};
@@ -44,6 +44,8 @@ pub(crate) struct Call {
     stage: Stage,
     /// The node that this call bypasses, if its target is a substitute for that node.
     bypassed_node: Option<InstanceId>,
+    /// How load balancing counts the call while it is in flight.
+    load_tag: LoadTag,
     /// The endpoint and request head, kept while a retry is possible.
     retry_request: Option<(RouteKey, RequestHead)>,
     /// What a later rule must admit for the call to continue. Only the entry node has it.
@@ -118,9 +120,11 @@ pub(crate) enum Action {
     /// another node).
     ToCallee(Target, StreamEvent),
     /// Remove the call from this target's count of calls in flight, which load balancing uses.
-    ReleaseTarget(Target),
-    /// Prefer other targets for a while, because this target's agent is paused or cannot reach its
-    /// service.
+    ReleaseTarget(Target, LoadTag),
+    /// Count the call as a session at this target, and no longer as a request.
+    BeginSession(Target, LoadTag),
+    /// Prefer other targets for a while, because this target is full, or its agent is paused or
+    /// cannot reach its service.
     AvoidTarget(Target),
     /// Mark this target as busy: a large body is causing head-of-line blocking on its connection.
     MarkBusy(Target),
@@ -142,6 +146,7 @@ pub(crate) struct RoutingResult {
     pub(crate) target: Target,
     /// The node that was chosen as the upstream, if `target` is a local substitute for that node.
     pub(crate) bypassed_node: Option<InstanceId>,
+    pub(crate) load_tag: LoadTag,
     pub(crate) endpoint: RouteKey,
     pub(crate) head: RequestHead,
 }
@@ -188,6 +193,7 @@ impl Call {
             caller,
             stage: Stage::Finished,
             bypassed_node: None,
+            load_tag: LoadTag::default(),
             retry_request: None,
             admitted: None,
             refusals: 0,
@@ -240,7 +246,8 @@ impl Call {
         let Stage::Routing(failed) = self.stage else { return false };
         let goes = found.is_ok();
         match found {
-            Ok(RoutingResult { target, bypassed_node, endpoint, head }) => {
+            Ok(RoutingResult { target, bypassed_node, load_tag, endpoint, head }) => {
+                self.load_tag = load_tag;
                 self.bypassed_node = bypassed_node;
                 self.retry_request = Some((endpoint, head));
                 self.stage = Stage::InFlight(target);
@@ -386,6 +393,7 @@ impl Call {
             self.stage = Stage::Finished;
             UnsentBody::new(
                 target,
+                self.load_tag,
                 core::mem::replace(&mut self.request_body, Body::new(true, None)),
             )
         })
@@ -408,6 +416,11 @@ impl Call {
     /// Returns the response deadline. Calls from other nodes have none.
     pub(crate) const fn deadline(&self) -> Option<Instant> {
         self.response_deadline
+    }
+
+    /// Returns the number of times that a target has refused to start the call.
+    pub(crate) const fn refusals(&self) -> u8 {
+        self.refusals
     }
 
     /// Returns the targets that refused the call and would refuse it again.
@@ -529,7 +542,7 @@ impl Call {
     /// Marks the call as finished and releases its target, if it has one.
     fn release_target(&mut self, out: &mut VecDeque<Action>) {
         if let Stage::InFlight(target) = core::mem::replace(&mut self.stage, Stage::Finished) {
-            out.push_back(Action::ReleaseTarget(target));
+            out.push_back(Action::ReleaseTarget(target, self.load_tag));
         }
     }
 

@@ -7,7 +7,7 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::basics::varint::to_u64;
-use crate::protocols::head::ResponseHead;
+use crate::protocols::head::{ResponseHead, is_grpc};
 use crate::protocols::http1::rules;
 use crate::protocols::resume::handshake::Grant;
 use crate::protocols::rpc::StreamEvent;
@@ -133,6 +133,11 @@ impl Call {
         self.record.record_response(now, head.status);
         self.record.is_open_ended = !self.record.is_tcp() && super::is_open_ended(&head);
         self.stats.responded_at = Some(now);
+        let may_be_grpc = self.record.http2 || !for_client;
+        if !end && (switching || self.record.is_open_ended || may_be_grpc && is_grpc(&head.fields))
+        {
+            self.begin_session(out);
+        }
         out.push_back(Action::ToCaller(StreamEvent::Response { head, end }));
         if self.is_upgrade_declined() {
             // The upgrade was declined, so end the request and discard data meant for the new
@@ -145,6 +150,14 @@ impl Call {
         if end {
             self.response_body = Body::new(true, None);
             self.on_response_end(out);
+        }
+    }
+
+    /// Stops counting the call as a request, because it may now stay open and idle for hours.
+    fn begin_session(&mut self, out: &mut VecDeque<Action>) {
+        if let Stage::InFlight(target) = self.stage {
+            out.push_back(Action::BeginSession(target, self.load_tag));
+            self.load_tag = self.load_tag.to_session();
         }
     }
 

@@ -83,7 +83,10 @@ impl Call {
             None => failed.to_failed_attempt(self.caller, self.may_have_reached_service),
         };
         let avoided = matches!(reset.reason, Reason::ServiceUnreachable | Reason::Paused);
-        out.extend(avoided.then_some(Action::AvoidTarget(target)));
+        // Sessions can fill a tunnel without raising its load.
+        if avoided || reset.reason == Reason::StreamLimit && self.bypassed_node.is_none() {
+            out.push_back(Action::AvoidTarget(target));
+        }
         let refused =
             avoided || reset.reason == Reason::RouteUnreachable || tried.failure == Failure::Stale;
         self.refusing_targets.extend(refused.then_some(FailedAttempt { place: target, ..tried }));

@@ -2,7 +2,7 @@
 
 use super::Body;
 use crate::protocols::rpc::StreamEvent;
-use crate::routing::Target;
+use crate::routing::{LoadTag, Target};
 
 /// Request data that still waits for the callee's credit after the client has sent all of its
 /// request and received all of the response.
@@ -13,13 +13,14 @@ use crate::routing::Target;
 #[derive(Debug)]
 pub(crate) struct UnsentBody {
     target: Target,
+    load_tag: LoadTag,
     body: Body,
     is_reset: bool,
 }
 
 impl UnsentBody {
-    pub(super) const fn new(target: Target, body: Body) -> Self {
-        Self { target, body, is_reset: false }
+    pub(super) const fn new(target: Target, load_tag: LoadTag, body: Body) -> Self {
+        Self { target, load_tag, body, is_reset: false }
     }
 
     /// Handles a stream event from the callee, which has nothing left to send but credit or a reset.
@@ -38,6 +39,11 @@ impl UnsentBody {
     /// Returns the target of the call.
     pub(crate) const fn target(&self) -> Target {
         self.target
+    }
+
+    /// Returns how load balancing counts the call.
+    pub(crate) const fn load_tag(&self) -> LoadTag {
+        self.load_tag
     }
 
     /// Returns `true` if the whole body has been forwarded or the callee does not want the rest.

@@ -193,7 +193,8 @@ impl Client {
         let call = self.call_id(serial);
         self.actions.push_back(match action {
             call::Action::ToCallee(target, event) => Action::ToCallee(target, call, event),
-            call::Action::ReleaseTarget(target) => Action::ReleaseTarget(target),
+            call::Action::ReleaseTarget(target, tag) => Action::ReleaseTarget(target, tag),
+            call::Action::BeginSession(target, tag) => Action::BeginSession(target, tag),
             call::Action::AvoidTarget(target) => Action::AvoidTarget(target),
             call::Action::MarkBusy(target) => Action::MarkBusy(target),
             // The worker is not involved: `Exchange` handles routing and output to the client.

@@ -30,6 +30,7 @@ impl ControlPlane {
         let Some(cluster) = &mut self.cluster else { return };
         let events = cluster.pump(self.clock.now());
         self.actions.append(&mut cluster.actions);
+        let distances = cluster.gossip.take_distances();
         if events.iter().any(|event| matches!(event, Event::MemberChanged(_))) {
             let peers = Arc::new(cluster.peers.clone());
             self.rebalancer.set_peers(self.clock.now(), peers.keys().copied().collect());
@@ -39,6 +40,9 @@ impl ControlPlane {
             self.broadcast(&ToWorker::Peers(peers));
             let me = &self.config.node_id;
             self.acme.report_members(me, self.cluster.as_ref(), &mut self.actions);
+        }
+        if let Some(distances) = distances {
+            self.broadcast(&ToWorker::NodeDistances(Arc::new(distances)));
         }
         for event in events {
             self.handle_cluster_event(event);
@@ -93,6 +97,9 @@ impl ControlPlane {
                 self.has_route_changes = true;
             }
             DirectoryEntry::Responsive(key, count) => self.set_responsive(key, target, count),
+            DirectoryEntry::AgentDistance(key, distance) => {
+                self.has_route_changes |= self.routes.set_agent_distance(&key, target, distance);
+            }
             DirectoryEntry::Protection(key, level) => {
                 self.on_peer_protection_changed(key, node, level);
             }

@@ -8,7 +8,9 @@ use crate::basics::id::WorkerId;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::interface::event::Event;
-use crate::routing::{AgentState, EjectionChange, RouteKey, ShortKey, Target, Upstream};
+use crate::routing::{
+    AgentDistance, AgentState, EjectionChange, RouteKey, ShortKey, Target, Upstream,
+};
 use crate::server::directory_entry::DirectoryEntry;
 use crate::server::status::entries::{AvoidedUpstreams, TunnelHealth};
 use crate::server::status::report::HealthMetrics;
@@ -61,6 +63,7 @@ impl ControlPlane {
             if self.routes.set_responsive(&key, target, None).is_some() {
                 self.advertise_tunnel_states(endpoint);
             }
+            self.on_agent_distance(endpoint, target, AgentDistance::NEAR);
         }
     }
 
@@ -71,9 +74,14 @@ impl ControlPlane {
         let is_complete = local.clone().all(|one| available.is_available(one.place));
         let count: u32 = local.clone().map(|one| available.available_tunnels(*one)).sum();
         let has_silent = local.clone().any(|one| available.is_silent(one.place));
-        let responsive: u32 = local.map(|one| available.responsive_tunnels(*one)).sum();
+        let responsive: u32 = local.clone().map(|one| available.responsive_tunnels(*one)).sum();
+        let distance = self.routes.agent_distances(endpoint).and_then(|distance| {
+            let usable = local.filter(|one| available.responsive_tunnels(**one) > 0);
+            usable.map(|one| distance(one.place)).min()
+        });
         let key = ShortKey::from_route_key(endpoint);
         self.advertise(DirectoryEntry::Available(key.clone(), (!is_complete).then_some(count)));
+        self.advertise(DirectoryEntry::AgentDistance(key.clone(), distance.unwrap_or_default()));
         self.advertise(DirectoryEntry::Responsive(key, has_silent.then_some(responsive)));
     }
 

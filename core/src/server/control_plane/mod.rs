@@ -306,6 +306,9 @@ impl ControlPlane {
             ToControlPlane::AgentState { endpoint, target, state } => {
                 self.on_agent_state(&endpoint, target, state);
             }
+            ToControlPlane::AgentDistance { endpoint, target, distance } => {
+                self.on_agent_distance(&endpoint, target, distance);
+            }
             ToControlPlane::Ejection(ejection) => self.record_ejection(ejection),
             ToControlPlane::LinkLost(instance) => {
                 self.send_to_gossip(gossip::Input::LinkLost(instance));

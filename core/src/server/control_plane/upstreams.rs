@@ -4,7 +4,7 @@ use super::{ControlPlane, Lifecycle, balance};
 use crate::basics::id::WorkerId;
 use crate::interface::host::Action;
 use crate::interface::log_event::LogEvent;
-use crate::routing::{RouteChange, Target};
+use crate::routing::{AgentDistance, RouteChange, RouteKey, ShortKey, Target};
 use crate::server::directory_entry::DirectoryEntry;
 use crate::server::message::ToWorker;
 
@@ -29,8 +29,23 @@ impl ControlPlane {
         self.apply_route_change(change);
         let upstreams = balance::count_local(self.routes.upstreams(key));
         self.advertise(DirectoryEntry::Route(key.clone(), upstreams));
-        if !self.routes.availability(key).is_fully_responsive() {
+        if !self.routes.availability(key).is_fully_responsive()
+            || self.routes.agent_distances(key).is_some()
+        {
             self.advertise_tunnel_states(key);
+        }
+    }
+
+    /// Records the distance to the agent of a local tunnel.
+    pub(super) fn on_agent_distance(
+        &mut self,
+        endpoint: &RouteKey,
+        target: Target,
+        distance: AgentDistance,
+    ) {
+        if self.routes.set_agent_distance(&ShortKey::from_route_key(endpoint), target, distance) {
+            self.has_route_changes = true;
+            self.advertise_tunnel_states(endpoint);
         }
     }
 

@@ -8,6 +8,7 @@ mod opening;
 mod silence;
 mod udp_streams;
 
+use super::agent_distance::Measurement;
 use super::handshake::ServerHandshake;
 use super::registration::{Registration, ReportedState};
 use super::silence::SilenceDetector;
@@ -318,6 +319,7 @@ impl AgentConnection {
                 registration.rtt = Some(rtt);
                 self.outage_grace.on_round_trip(now, rtt);
                 self.detect_silence(now, |silence| silence.on_round_trip(now, rtt));
+                self.measure_distance(now);
             }
             rpc::Action::Ready(agent) => {
                 registration.is_serving = true;
@@ -352,6 +354,21 @@ impl AgentConnection {
             | rpc::Action::Urls(_)
             | rpc::Action::Shortcut(..)
             | rpc::Action::Closed(_) => {}
+        }
+    }
+
+    /// Updates the distance of an upstream's agent after a round trip.
+    fn measure_distance(&mut self, now: Instant) {
+        let Some(registration) = &mut self.registration else { return };
+        let is_upstream = registration.is_serving && registration.bypassed_node.is_none();
+        let min_rtt = self.stage.min_rtt().filter(|_| is_upstream);
+        match min_rtt.and_then(|rtt| registration.distance.on_round_trip(rtt)) {
+            Some(Measurement::Repeat) => self.stage.handle_rpc_input(now, rpc::Input::Ping),
+            Some(Measurement::Report(distance)) => {
+                let endpoint = registration.key.clone();
+                self.actions.push_back(Action::AgentDistanceChanged(endpoint, distance));
+            }
+            None => {}
         }
     }
 

@@ -331,8 +331,11 @@ impl InboundLink {
                 call::Action::ToCallee(target, event) => {
                     self.actions.push_back(Action::ToCallee(target, call, event));
                 }
-                call::Action::ReleaseTarget(target) => {
-                    self.actions.push_back(Action::ReleaseTarget(target));
+                call::Action::ReleaseTarget(target, tag) => {
+                    self.actions.push_back(Action::ReleaseTarget(target, tag));
+                }
+                call::Action::BeginSession(target, tag) => {
+                    self.actions.push_back(Action::BeginSession(target, tag));
                 }
                 call::Action::AvoidTarget(target) => {
                     self.actions.push_back(Action::AvoidTarget(target));

@@ -26,6 +26,7 @@ macro_rules! delegate_to_stage {
 }
 
 pub(super) mod agent;
+mod agent_distance;
 mod deferred_resets;
 mod handshake;
 pub(super) mod inbound;

@@ -1,5 +1,6 @@
 //! The registration state of an agent's tunnel.
 
+use super::agent_distance::DistanceMeter;
 use super::silence::SilenceDetector;
 use crate::access::auth::Token;
 use crate::basics::id::InstanceId;
@@ -37,6 +38,7 @@ pub(super) struct Registration {
     pub(super) agent_identity: Option<rpc::Identity>,
     pub(super) rtt: Option<Duration>,
     pub(super) silence: SilenceDetector,
+    pub(super) distance: DistanceMeter,
     /// While the tunnel is suspected of being dead, the deadline for the agent to respond.
     pub(super) suspicion_deadline: Option<Instant>,
     /// The deadline for any data to arrive after a call was sent on a substitute.

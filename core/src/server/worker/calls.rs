@@ -3,18 +3,16 @@
 use super::Worker;
 use super::connections::{Entry, Kind};
 use super::pings::Pings;
+use super::selection::{Attempt, Choice};
 use crate::access::auth::TokenName;
 use crate::basics::id::ConnId;
 use crate::basics::outbox::release_read_buffer;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::varint::{to_u64, to_usize};
-use crate::protocols::http1::rules;
 use crate::protocols::rpc::{Reset, StreamEvent};
 use crate::proxy::call::{Call, RoutingResult, UnsentBody};
-use crate::routing::{
-    FailedAttempt, Failure, HEADER, Protocol, RouteKey, Target, Upstream, choose, choose_sticky,
-};
+use crate::routing::{FailedAttempt, HEADER, LoadTag, Protocol, RouteKey, Target};
 use crate::server::connection::{Connection, Role};
 use crate::server::message::{CallId, PendingCall, ToControlPlane, ToWorker};
 
@@ -48,7 +46,8 @@ impl Worker {
         let Some(caller) = caller.filter(asks) else { return };
         let forwarded = caller.role() != Role::Client;
         let known = caller.call(pending.call.serial);
-        let mut refused_at = known.map_or(&[][..], Call::refusing_targets).to_vec();
+        let refused_at = known.map_or(&[][..], Call::refusing_targets).to_vec();
+        let refusals = known.map_or(0, Call::refusals);
         let resumes = known.is_some_and(|call| call.record.is_resumption);
         let holder = known.and_then(Call::node_bypassed_by_lost_substitute);
         if !forwarded {
@@ -78,48 +77,15 @@ impl Worker {
         for target in &ranking.targets_to_ping {
             self.send_ping(&pending, *target);
         }
-        let tried = pending.tried;
-        let upstreams = self.routes.upstreams(&pending.endpoint);
-        let standing =
-            |instance| if forwarded { None } else { self.links.peer_health(instance, now) };
-        // With connection-bound authentication, keep the client on the same agent while that agent
-        // is available.
-        let client = pending.head.fields.get(rules::CONNECTION_ID_HEADER);
-        // Only the first attempt of a call that any agent may serve can take a substitute.
-        let may_substitute = client.is_none() && tried.is_none() && !node_asked;
-        let last_resorts = self.last_resort_upstreams(&pending, may_substitute);
-        let mut pick = |upstreams: &[Upstream]| {
-            client
-                .and_then(|client| choose_sticky(client, upstreams, &self.loads, standing, tried))
-                .or_else(|| {
-                    last_resorts.first()?;
-                    let mut preferred = upstreams.to_vec();
-                    preferred.retain(|upstream| !last_resorts.contains(&upstream.place));
-                    choose(&preferred, &self.loads, standing, tried, &mut self.rng)
-                })
-                .or_else(|| choose(upstreams, &self.loads, standing, tried, &mut self.rng))
-        };
-        let mut find = |refused_at: &[FailedAttempt]| {
-            let others =
-                (!refused_at.is_empty()).then(|| eligible_upstreams(upstreams, refused_at));
-            let upstreams = others.as_deref().unwrap_or(upstreams);
-            ranking
-                .preference_tiers(upstreams)
-                .find_map(|tier| pick(&tier))
-                .or_else(|| pick(upstreams))
-        };
-        let mut found = find(&refused_at);
-        if found.is_none() && node_asked {
-            // The call has already waited for a route update. Try again the targets that earlier
-            // reported not serving the endpoint, because they may serve it now.
-            refused_at.retain(|refused| refused.failure != Failure::Stale);
-            found = find(&refused_at);
-        }
-        if found.is_none() && !node_asked {
+        let attempt = Attempt { forwarded, node_asked, refusals, refused_at };
+        let Some(choice) = self.choose_upstream(&pending, attempt, &ranking) else {
+            if node_asked {
+                return self.refuse_unrouted(&pending, forwarded);
+            }
             return self.send_to_control_plane(ToControlPlane::FindUpstream(pending));
-        }
-        let Some(chosen) = found else { return self.refuse_unrouted(&pending, forwarded) };
-        let (has_choice, sticky) = (upstreams.len() > 1, client.is_some());
+        };
+        let Choice { upstream: chosen, load_tag, has_alternative, is_sticky, may_substitute } =
+            choice;
         let (target, holder) = if may_substitute && pending.endpoint.protocol == Protocol::Http {
             self.resolve_shortcut(&pending, chosen, &ranking, forwarded)
         } else {
@@ -129,14 +95,20 @@ impl Worker {
         if target.is_remote() {
             head.fields.push(HEADER.as_bytes(), endpoint.encode().as_str().as_bytes());
         }
-        let watched = (has_choice || holder.is_some()).then(|| (call, endpoint.clone()));
+        let watched = (has_alternative || holder.is_some()).then(|| (call, endpoint.clone()));
         if self.notify_routed(
             call,
-            Some(RoutingResult { target, bypassed_node: holder, endpoint, head: head.clone() }),
+            Some(RoutingResult {
+                target,
+                bypassed_node: holder,
+                load_tag,
+                endpoint,
+                head: head.clone(),
+            }),
         ) {
-            self.loads.begin_for(target, holder);
+            self.loads.begin_for(target, holder, load_tag);
             if let Some(watched) = watched {
-                self.health.watch_attempt(now, watched, chosen, (target, holder), sticky);
+                self.health.watch_attempt(now, watched, chosen, (target, holder), is_sticky);
             }
             self.counters.count_call_to(target);
             self.send_to_callee(target, call, StreamEvent::Request { head, end });
@@ -149,22 +121,19 @@ impl Worker {
     fn route_resumption(&mut self, pending: PendingCall, tried: &[FailedAttempt], forwarded: bool) {
         let (PendingCall { call, head, end, endpoint, .. }, now) = (pending, self.clock.now());
         let tried: BTreeSet<_> = tried.iter().map(|tried| tried.place).collect();
-        let available = self.routes.availability(&endpoint);
-        let is_silent = |target| match target {
-            Target::Node(node) if self.links.silent_nodes().contains(&node) => true,
-            Target::Node(_) | Target::Tunnel { .. } => available.is_silent(target),
-        };
         let targets = self.routes.upstreams(&endpoint).iter().map(|upstream| upstream.place);
         let (healthy, others): (Vec<_>, Vec<_>) = targets
             .filter(|target| !(tried.contains(target) || forwarded && target.is_remote()))
             .partition(|target| {
-                self.links.is_healthy(now, *target, &self.loads) && !is_silent(*target)
+                self.links.is_healthy(now, *target, &self.loads)
+                    && !self.is_silent(&endpoint, *target)
             });
         let targets = if healthy.is_empty() { others } else { healthy };
         let target = targets.get(to_usize(self.rng.below(to_u64(targets.len())))).copied();
         let found = target.map(|target| RoutingResult {
             target,
             bypassed_node: None,
+            load_tag: LoadTag::new(&endpoint, target, None),
             endpoint,
             head: head.clone(),
         });
@@ -307,23 +276,9 @@ impl Worker {
             self.send_to_callee(remainder.target(), call, event);
         }
         if remainder.is_finished() {
-            self.loads.end(remainder.target());
+            self.loads.release(remainder.target(), remainder.load_tag());
         } else {
             self.unsent_bodies.insert(call, remainder);
         }
     }
-}
-
-/// Returns the upstreams that are still eligible for a retry, given the refusals in
-/// `refusing_targets`.
-///
-/// A remote node with several upstreams gets one attempt for each of them. The reason is that the
-/// remote node does not try all its upstreams itself if the request has a body.
-fn eligible_upstreams(upstreams: &[Upstream], refused_at: &[FailedAttempt]) -> Vec<Upstream> {
-    let left = |u: &&Upstream| {
-        let mut refusals = refused_at.iter().filter(|refused| refused.place == u.place);
-        refusals.clone().count() < usize::try_from(u.weight).unwrap_or(usize::MAX)
-            && refusals.all(|refused| refused.failure != Failure::Stale)
-    };
-    upstreams.iter().filter(left).copied().collect()
 }

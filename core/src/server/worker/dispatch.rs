@@ -27,7 +27,8 @@ impl Worker {
             }
             Action::ToCaller(call, stream_event) => self.send_to_caller(call, stream_event),
             Action::DetachBody(call, rest) => self.forward_unsent_body(call, rest),
-            Action::ReleaseTarget(target) => self.loads.end(target),
+            Action::ReleaseTarget(target, tag) => self.loads.release(target, tag),
+            Action::BeginSession(target, tag) => self.loads.begin_session(target, tag),
             Action::AvoidTarget(target) => self.loads.avoid(self.clock.now(), target),
             Action::MarkBusy(target) => {
                 if self.loads.mark_busy(self.clock.now(), target) {
@@ -58,6 +59,11 @@ impl Worker {
             Action::AgentStateChanged(endpoint, state) => {
                 let target = Target::Tunnel { worker: self.id, conn };
                 self.send_to_control_plane(ToControlPlane::AgentState { endpoint, target, state });
+            }
+            Action::AgentDistanceChanged(endpoint, distance) => {
+                let target = Target::Tunnel { worker: self.id, conn };
+                let message = ToControlPlane::AgentDistance { endpoint, target, distance };
+                self.send_to_control_plane(message);
             }
             Action::ReportHistory(report) => self.report_to_history(conn, *report),
             Action::AgentReturned(key) => {
@@ -148,6 +154,7 @@ impl Worker {
                 self.with_agent(conn, |agent, _| agent.send_access_report(&report));
             }
             ToWorker::Peers(peers) => self.update_peers(peers),
+            ToWorker::NodeDistances(distances) => self.links.distances = distances,
             ToWorker::SyncResponse { to, bytes } => {
                 self.reply(to, local_response::ok(b"application/octet-stream", &bytes));
             }

@@ -12,7 +12,8 @@ use crate::basics::time::Instant;
 use crate::interface::host::{Action, Transport};
 use crate::interface::log_event::{DisconnectReason, LogEvent};
 use crate::protocols::rpc::{self, Reset, StreamEvent};
-use crate::routing::{Loads, Peer, PeerHealth, Peers, Target};
+use crate::routing::{Loads, NodeDistances, Peer, PeerHealth, Peers, Target};
+use crate::server::connection::Connection as _;
 use crate::server::counters::LinkState;
 use crate::server::message::{CallId, ToControlPlane};
 use crate::server::tunnel::outbound::OutboundLink;
@@ -21,6 +22,7 @@ use crate::server::tunnel::outbound::OutboundLink;
 #[derive(Default, Debug)]
 pub(super) struct Links {
     peers: Arc<Peers>,
+    pub(super) distances: Arc<NodeDistances>,
     /// The links to each node that are up or still opening, oldest first. No list is empty.
     open: BTreeMap<InstanceId, Vec<ConnId>>,
     /// The backoff state of nodes to which a link failed. Contains only current peers.
@@ -327,6 +329,13 @@ impl Worker {
         let avoided = self.links.backoffs.iter().filter(|(_, avoided)| now < avoided.until);
         let avoided = avoided.filter(|(instance, _)| !self.links.open.contains_key(*instance));
         open.chain(avoided.map(|(instance, _)| (*instance, LinkState::Avoided))).collect()
+    }
+
+    /// Returns the round-trip time to another node. Gossip measures none where UDP is blocked, so a
+    /// link's measurement is the fallback. Without either, the node counts as near.
+    pub(super) fn node_distance(&self, instance: InstanceId) -> Duration {
+        let by_link = || self.link(*self.links.links_to(instance).first()?)?.min_rtt();
+        self.links.distances.get(&instance).copied().or_else(by_link).unwrap_or_default()
     }
 
     /// Returns whether the link `conn` can carry calls now.

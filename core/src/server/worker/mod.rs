@@ -21,6 +21,7 @@ mod quotas;
 mod rates;
 mod rechecks;
 mod refusals;
+mod selection;
 mod shortcuts;
 mod snapshots;
 mod traffic;

@@ -12,7 +12,7 @@ use crate::basics::varint::to_usize;
 use crate::protocols::rpc::StreamEvent;
 use crate::protocols::udp::{IDLE_TIMEOUT, SessionSearch};
 use crate::proxy::call::{Call, RoutingResult};
-use crate::routing::{FailedAttempt, HEADER, Target, Upstream};
+use crate::routing::{FailedAttempt, HEADER, LoadTag, Target, Upstream};
 use crate::server::message::PendingCall;
 
 /// The clients whose sessions may outlive their flows.
@@ -128,6 +128,7 @@ impl Worker {
     fn can_ask(&self, pending: &PendingCall, upstream: Upstream) -> bool {
         self.links.is_healthy(self.clock.now(), upstream.place, &self.loads)
             && self.routes.availability(&pending.endpoint).available_tunnels(upstream) > 0
+            && !self.is_silent(&pending.endpoint, upstream.place)
     }
 
     /// Sends a call to `target`, or refuses the call if there is none.
@@ -140,6 +141,7 @@ impl Worker {
         let found = target.map(|target| RoutingResult {
             target,
             bypassed_node: None,
+            load_tag: LoadTag::new(endpoint, target, None),
             endpoint: endpoint.clone(),
             head: head.clone(),
         });

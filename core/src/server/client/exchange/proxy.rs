@@ -113,7 +113,8 @@ impl Exchange {
                     client.actions.push_back(Action::RouteCall(Box::new(pending), token));
                 }
                 call::Action::ToCallee(..)
-                | call::Action::ReleaseTarget(_)
+                | call::Action::ReleaseTarget(..)
+                | call::Action::BeginSession(..)
                 | call::Action::AvoidTarget(_)
                 | call::Action::MarkBusy(_)
                 | call::Action::Finished(_) => client.perform_call_action(self.serial, action),

@@ -23,6 +23,7 @@ use crate::server::admit::AdmittedRegistration;
 use crate::server::check::Check;
 use crate::server::connection::Action;
 use crate::server::shortcuts;
+use crate::server::tunnel::agent_distance::DistanceMeter;
 use crate::server::tunnel::handshake;
 use crate::server::tunnel::silence::SilenceDetector;
 
@@ -160,6 +161,7 @@ impl AgentConnection {
             agent_identity: None,
             rtt: None,
             silence: SilenceDetector::default(),
+            distance: DistanceMeter::default(),
             suspicion_deadline: None,
             response_deadline: None,
             lease: token.map(|(token, access)| Box::new((token, Lease::new(now, access)))),
