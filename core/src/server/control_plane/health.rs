@@ -73,7 +73,10 @@ impl ControlPlane {
         let local = self.routes.upstreams(endpoint).iter().filter(|one| !one.place.is_remote());
         let is_complete = local.clone().all(|one| available.is_available(one.place));
         let count: u32 = local.clone().map(|one| available.available_tunnels(*one)).sum();
-        let has_silent = local.clone().any(|one| available.is_silent(one.place));
+        // A silent shortcut counts too, because the node that it bypasses does not see its calls.
+        let shortcuts = self.routes.substitutes(endpoint).iter().map(|(target, _)| *target);
+        let mut tunnels = local.clone().map(|one| one.place).chain(shortcuts);
+        let has_silent = tunnels.any(|target| available.is_silent(target));
         let responsive: u32 = local.clone().map(|one| available.responsive_tunnels(*one)).sum();
         let distance = self.routes.agent_distances(endpoint).and_then(|distance| {
             let usable = local.filter(|one| available.responsive_tunnels(**one) > 0);

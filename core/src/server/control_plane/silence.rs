@@ -42,8 +42,10 @@ impl ControlPlane {
         if count.is_none_or(|count| previous.is_some_and(|previous| previous <= count)) {
             return;
         }
-        let upstreams = self.routes.upstreams(&RouteKey::decode(key.0));
-        let tunnels = upstreams.iter().filter_map(|upstream| match upstream.place {
+        let endpoint = RouteKey::decode(key.0);
+        let upstreams = self.routes.upstreams(&endpoint).iter().map(|upstream| upstream.place);
+        let shortcuts = self.routes.substitutes(&endpoint).iter().map(|(target, _)| *target);
+        let tunnels = upstreams.chain(shortcuts).filter_map(|target| match target {
             Target::Tunnel { worker, conn } => Some((worker, conn)),
             Target::Node(_) => None,
         });

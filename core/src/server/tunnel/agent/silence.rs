@@ -32,14 +32,13 @@ impl AgentConnection {
         let Some(registration) = &self.registration else { return };
         match step {
             Step::Ping => self.stage.handle_rpc_input(now, rpc::Input::Ping),
-            // A shortcut is not an upstream. It is unconfirmed until any data arrives.
-            Step::ReportSilent if registration.bypassed_node.is_some() => {
-                self.actions.push_back(Action::TunnelUnresponsive);
-            }
-            Step::ReportResponsive if registration.bypassed_node.is_some() => {}
             Step::ReportSilent | Step::ReportResponsive => {
                 let endpoint = registration.key.clone();
                 let is_silent = step == Step::ReportSilent;
+                // A shortcut is not ranked like an upstream, but avoided while it is unconfirmed.
+                if is_silent && registration.bypassed_node.is_some() {
+                    self.actions.push_back(Action::TunnelUnresponsive);
+                }
                 self.actions.push_back(Action::TunnelSilence { endpoint, is_silent });
             }
         }
