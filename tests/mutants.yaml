@@ -2438,12 +2438,12 @@
   file: core/src/protocols/udp/client_key.rs
   find: "destination: addresses.destination"
   replace: "destination: source"
-  killed-by: { simulator: run --scenario udp }
+  killed-by: { tests: [agent::udp] }
 - name: returning-udp-client-gets-any-replica
   file: core/src/server/worker/udp_sessions.rs
   find: "core::mem::take(&mut flow.must_search)"
   replace: "core::mem::take(&mut flow.must_search) && false"
-  killed-by: { simulator: run --scenario udp }
+  killed-by: { tests: [server::tcp] }
 - name: refused-udp-flow-counts-as-a-success
   file: core/src/server/worker/health.rs
   find: "endpoint.protocol != Protocol::Http"

@@ -37,7 +37,7 @@ enum Crowd {
     Visits,
     /// One round trip, like a DNS query.
     Queries,
-    /// One datagram that the service ignores, like a forged one for WireGuard.
+    /// One datagram that the service ignores, like a forged one for a VPN.
     Junk,
 }
 
@@ -81,7 +81,7 @@ impl Run {
     fn play_sessions(&mut self, step: u32) {
         for id in 0..PLAYERS {
             let client = self.player(id);
-            let interval = if id % 2 == 0 { PLAYER_INTERVAL } else { KEEP_ALIVE_INTERVAL };
+            let interval = if id.is_multiple_of(2) { PLAYER_INTERVAL } else { KEEP_ALIVE_INTERVAL };
             if (step + id).is_multiple_of(interval) {
                 self.send_from(client, &id.to_string());
                 self.udp_clients.returning.extend((id % 2 == 1).then_some(client));
