@@ -46,7 +46,7 @@ impl Worker {
         let Some(caller) = caller.filter(asks) else { return };
         let forwarded = caller.role() != Role::Client;
         let known = caller.call(pending.call.serial);
-        let refused_at = known.map_or(&[][..], Call::refusing_targets).to_vec();
+        let mut refused_at = known.map_or(&[][..], Call::refusing_targets).to_vec();
         let refusals = known.map_or(0, Call::refusals);
         let resumes = known.is_some_and(|call| call.record.is_resumption);
         let holder = known.and_then(Call::node_bypassed_by_lost_substitute);
