@@ -3,6 +3,7 @@
 pub use crate::access::auth::claims::{ClaimsError, expiry_warning_period};
 pub use crate::access::auth::principal::{Principal, Role, TokenError};
 pub use crate::basics::backoff::Backoff;
+pub use crate::interface::resource_limit::ResourceLimit;
 
 /// The ACME client.
 pub mod acme {

@@ -18,7 +18,10 @@ use crate::basics::timers::TimerQueue;
 use crate::basics::unix_time::UnixTime;
 use crate::interface::event::Events;
 use crate::interface::host::{self, Action, Event, Fault, Interest, Transport};
+use crate::interface::limit_hits::LimitHits;
 use crate::interface::log_event::LogEvent;
+use crate::interface::resource_limit::ResourceLimit;
+use crate::routing::EndpointId;
 
 /// The agent's side of its interface to the driver. It has no protocol state.
 #[derive(Debug)]
@@ -29,6 +32,7 @@ pub(super) struct Io {
     pub(super) dns_cache: DnsCache,
     pub(super) timers: TimerQueue<Timer>,
     pub(super) events: Events,
+    limit_hits: LimitHits,
     /// The inspector's loopback port, if there is an inspector.
     pub(super) inspector_port: Option<u16>,
     /// The latest wall-clock time from the driver, and when it arrived.
@@ -147,6 +151,7 @@ impl Io {
             rng,
             timers: TimerQueue::new(),
             events: Events::default(),
+            limit_hits: LimitHits::default(),
             inspector_port: None,
             unix_time: None,
             ids: ConnIds::new(Side::Dialed),
@@ -174,6 +179,11 @@ impl Io {
 
     pub(super) fn log(&mut self, event: LogEvent) {
         self.actions.push_back(Action::Note(event));
+    }
+
+    /// Names a limit that has refused or dropped something in the log.
+    pub(super) fn report_limit(&mut self, limit: ResourceLimit, endpoint: Option<&EndpointId>) {
+        self.limit_hits.report(self.clock.now(), limit, endpoint, &mut self.events);
     }
 
     pub(super) fn push_action(&mut self, action: Action<Message>) {

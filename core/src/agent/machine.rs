@@ -41,6 +41,7 @@ use crate::basics::seed::Seed;
 use crate::basics::time::Instant;
 use crate::interface::host::{Action, Address, Event, Host, Input, Notice, SocketOptions};
 use crate::interface::log_event::LogEvent;
+use crate::interface::resource_limit::ResourceLimit;
 use crate::protocols::rpc;
 
 /// The state machine of an agent, or of one worker's share of an agent's listeners.
@@ -131,6 +132,7 @@ impl AgentMachine {
             Message::Drain => self.drain(),
             Message::Pause(paused) => self.tunnels.uplinks.set_paused(io, paused),
             Message::NetworkChanged => self.tunnels.on_network_changed(io),
+            Message::LimitReached(limit, endpoint) => io.report_limit(limit, endpoint.as_ref()),
             Message::Token(token) => self.tunnels.replace_token(io, token),
             Message::Users(old, new) => self.replace_users(&old, &new),
             Message::AddListener(id, options) => self.add_listener(id, *options),
@@ -294,6 +296,9 @@ impl AgentMachine {
                             services.connect(cx, call);
                         }
                     });
+                    if self.calls.len() >= self.io.limits.streams {
+                        self.report_full_tunnel(conn, at.listener);
+                    }
                 }
                 UplinkEvent::Rpc(rpc::Action::Said { stream, tag, word: stream_event }) => {
                     if let Some(call) = tag.or_else(|| self.calls.find_untagged(stream)) {
@@ -306,6 +311,16 @@ impl AgentMachine {
             }
         }
         self.calls.clear_untagged();
+    }
+
+    /// Reports a tunnel that is at the agent's stream limit. The node queues or refuses further
+    /// calls without sending them.
+    #[cold]
+    fn report_full_tunnel(&mut self, conn: ConnId, listener: ListenerKey) {
+        if self.tunnels.uplinks.tunnel(conn).is_some_and(|it| it.rpc().is_peer_at_stream_limit()) {
+            let endpoint = &self.listeners.get(listener).backend.endpoint;
+            self.io.report_limit(ResourceLimit::AgentStreams, Some(endpoint));
+        }
     }
 
     /// Passes a change of a connection to the server to the part that dialed the connection.
@@ -588,6 +603,9 @@ impl Host for AgentMachine {
     }
 
     fn notice(&self, notice: Notice) -> Option<Message> {
+        if let Notice::LimitReached(limit, endpoint) = notice {
+            return Some(Message::LimitReached(limit, endpoint));
+        }
         (notice == Notice::NetworkChanged).then_some(Message::NetworkChanged)
     }
 

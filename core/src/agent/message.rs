@@ -9,7 +9,9 @@ use crate::access::endpoints::Users;
 use crate::access::endpoints::passwords::{PasswordCheck, PasswordResult};
 use crate::basics::id::WorkerId;
 use crate::basics::prelude::*;
+use crate::interface::resource_limit::ResourceLimit;
 use crate::protocols::head::valid_target;
+use crate::routing::EndpointId;
 
 /// A message from the driver to an agent, or from an agent to its driver.
 ///
@@ -28,6 +30,9 @@ pub enum Message {
     /// Sent by the driver after sleep or a route change: test the tunnels, and skip any backoff.
     #[doc(hidden)]
     NetworkChanged,
+    /// Sent by the driver if one of its limits has refused or dropped something.
+    #[doc(hidden)]
+    LimitReached(ResourceLimit, Option<EndpointId>),
     /// Replace the agent's token. Registrations whose previous token was rejected retry
     /// immediately.
     Token(BearerToken),

@@ -295,6 +295,17 @@ pub enum Event {
         /// The fields that an update has changed.
         fields: Vec<String>,
     },
+    /// A limit has refused or dropped something.
+    #[doc(hidden)]
+    #[non_exhaustive]
+    LimitReached {
+        /// The limit.
+        limit: super::resource_limit::ResourceLimit,
+        /// The affected endpoint, if it is known.
+        endpoint: Option<EndpointId>,
+        /// The number of such events that were suppressed since the previous one.
+        suppressed: u64,
+    },
     /// The node cannot store the usage of tenants, because the limit for usage has been reached.
     UsageFull,
     /// The node cannot listen on a public port, and keeps retrying.

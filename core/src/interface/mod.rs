@@ -2,4 +2,6 @@
 
 pub mod event;
 pub mod host;
+pub(crate) mod limit_hits;
 pub mod log_event;
+pub(crate) mod resource_limit;

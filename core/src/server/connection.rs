@@ -14,6 +14,7 @@ use crate::basics::time::Instant;
 use crate::basics::unix_time::UnixTime;
 use crate::interface::host::{Event, Port};
 use crate::interface::log_event::{DisconnectReason, LogEvent};
+use crate::interface::resource_limit::ResourceLimit;
 use crate::protocols::http1::server::Request;
 use crate::protocols::rpc::StreamEvent;
 use crate::proxy::call::{Call, Outcome, RoutingResult, UnsentBody};
@@ -265,6 +266,8 @@ pub(super) enum Action {
     /// The outbound link can carry no more calls. Holds the error, unless either side closed the
     /// link on purpose.
     LinkDown(InstanceId, Option<DisconnectReason>),
+    /// This limit has refused or dropped something, for this endpoint if it is known.
+    LimitReached(ResourceLimit, Option<EndpointId>),
     /// Log this event about a malformed request, unless there are too many.
     LogMalformed(Box<crate::interface::event::Event>),
     /// Log this event.

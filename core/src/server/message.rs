@@ -28,6 +28,7 @@ use crate::cluster::management::port::BindFailures;
 use crate::cluster::records::Record;
 use crate::interface::host::port_change::PortChange;
 use crate::interface::host::{Action, Address, Port};
+use crate::interface::resource_limit::ResourceLimit;
 use crate::protocols::head::RequestHead;
 use crate::protocols::protection::{AccessReport, Protection, SharingTerms};
 use crate::protocols::rpc::StreamEvent;
@@ -262,6 +263,8 @@ pub enum EnforcedVersion {
 pub enum ToWorker {
     /// The driver has these facts about the connection that it reports next.
     ConnectionInfo(ConnId, Box<crate::interface::host::ConnectionInfo>),
+    /// A limit of the driver has refused or dropped something.
+    LimitReached(ResourceLimit, Option<crate::routing::EndpointId>),
     /// A caller's stream event, for a tunnel of this worker.
     CallerEvent {
         /// The tunnel's connection.

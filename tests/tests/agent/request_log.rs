@@ -1,6 +1,8 @@
 //! The agent's request log.
 
 use crate::agent::kit::{Node, Rig, SERVICE, answered, data, settings};
+use pico_core::event::Event;
+use pico_core::host::Host as _;
 use pico_core::id::{ConnId, StreamId};
 use pico_core::log_event::LogEvent;
 use pico_core::rpc::{Reset, StreamEvent};
@@ -71,4 +73,18 @@ fn finished_call_is_logged_when_request_logging_is_enabled() {
     assert_eq!((&request.method[..], &request.path[..], request.status), ("POST", "/path", 200));
     assert_eq!((request.bytes_in, request.bytes_out, request.reason), (3, 2, None));
     assert_eq!(request.took, Duration::from_millis(8));
+}
+
+#[test]
+fn full_tunnel_is_logged_with_the_agents_limit() {
+    let mut rig = Rig::limited(settings(&["a"]), 7, Limits { streams: 2, ..Limits::default() });
+    let mut node = rig.online();
+    for expected in [None, Some("connect.limit.streams")] {
+        node.call(&mut rig, "GET", &[], true);
+        let mut events = std::iter::from_fn(|| rig.agent.poll_event());
+        let key = events.find_map(|event| {
+            if let Event::LimitReached { limit, .. } = event { Some(limit.key()) } else { None }
+        });
+        assert_eq!(key, expected);
+    }
 }

@@ -5,8 +5,8 @@
 use pico_core::Instant;
 use pico_shell::clock::Clock;
 use pico_sim::e2e::{
-    Agent, Client, Load, PATIENCE, Pace, Pair, Process, Relay, Server, Service, behind_time,
-    dead_address, until,
+    Agent, Client, Load, PATIENCE, Pace, Pair, Process, Relay, Runtime, Server, Service,
+    behind_time, dead_address, until,
 };
 use std::io;
 use std::net::TcpListener;
@@ -26,6 +26,7 @@ pico_sim::on_each_pair!(
     node_shutdown_under_load_loses_and_duplicates_no_request,
     agent_out_of_file_descriptors_returns_502_and_recovers,
 );
+pico_sim::once!(exhausted_descriptors_are_named_by_the_agent);
 
 fn heartbeat_detects_a_dead_tunnel_on_both_sides(on: Pair) {
     let service = Service::start("far");
@@ -217,16 +218,7 @@ fn node_shutdown_under_load_loses_and_duplicates_no_request(on: Pair) {
 fn agent_out_of_file_descriptors_returns_502_and_recovers(on: Pair) {
     let service = Service::start("one");
     let server = Server::start(on.server, &[]);
-    let script = format!(
-        "ulimit -n 48; exec {} agent http a {} --connect.url http://{}",
-        on.agent.path().display(),
-        service.target(),
-        server.upstream
-    );
-    let mut command = Command::new("sh");
-    command.args(["-c", &script]).env("NO_COLOR", "1");
-    let mut agent = Process::start("agent", &mut command);
-    wait_until(&mut agent, " online ");
+    let _agent = start_agent_with_few_descriptors(on.agent, &server, &service);
     let (sender, failures) = channel();
     let writers: Vec<_> = (0..CROWD)
         .map(|_| {
@@ -255,6 +247,30 @@ fn agent_out_of_file_descriptors_returns_502_and_recovers(on: Pair) {
         let _ = writer.shutdown(std::net::Shutdown::Both);
     }
     answered(&mut server.client(), "one");
+}
+
+fn exhausted_descriptors_are_named_by_the_agent(on: &Runtime) {
+    let service = Service::start("one");
+    let server = Server::start(on, &[]);
+    let mut agent = start_agent_with_few_descriptors(on, &server, &service);
+    let mut clients: Vec<_> = (0..CROWD).map(|_| server.client()).collect();
+    clients.iter_mut().for_each(|client| client.head("GET", "/hang/on", "a", ""));
+    let is_named = |line: &str| line.contains("limit reached") && line.contains("ulimit -n");
+    agent.wait_for("the limit", |line| is_named(line).then_some(()));
+}
+
+fn start_agent_with_few_descriptors(on: &Runtime, server: &Server, service: &Service) -> Process {
+    let script = format!(
+        "ulimit -n 48; exec {} agent http a {} --connect.url http://{}",
+        on.path().display(),
+        service.target(),
+        server.upstream
+    );
+    let mut command = Command::new("sh");
+    command.args(["-c", &script]).env("NO_COLOR", "1");
+    let mut agent = Process::start("agent", &mut command);
+    wait_until(&mut agent, " online ");
+    agent
 }
 
 /// Repeats a request until the service called `name` responds.

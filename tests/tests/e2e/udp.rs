@@ -13,6 +13,7 @@ pico_sim::on_each_runtime!(
     a_flow_passes_two_nodes_and_moves_when_its_agent_stops,
     a_name_switches_to_the_address_of_the_service,
     one_endpoint_serves_tcp_and_udp_with_the_listeners_rules,
+    dropped_replies_name_their_limit_and_endpoint,
 );
 
 /// Starts a service that returns each datagram, after `tag` if that is not empty.
@@ -129,4 +130,19 @@ fn one_endpoint_serves_tcp_and_udp_with_the_listeners_rules(on: &Runtime) {
     });
     stranger.set_nonblocking(true).unwrap();
     assert!(stranger.recv(&mut [0; 8]).is_err());
+}
+
+fn dropped_replies_name_their_limit_and_endpoint(on: &Runtime) {
+    let service = echo("127.0.0.1:0", &[0; 30_000]).unwrap().to_string();
+    let (mut server, port) = node(on, "127.0.0.1", &["--proxy.udp-reply-rate=1Mbit"]);
+    let _agent = agent(on, &server, &["udp", "game", &service]);
+    let socket = client(port);
+    let problems = until_some("the problem", || {
+        socket.send(b"hi").unwrap();
+        let text = Client::connect(server.admin).call("GET", "/status/problems", "", "").text();
+        text.contains("proxy.udp-reply-rate").then_some(text)
+    });
+    assert!(problems.contains(r#""game""#), "{problems}");
+    let is_named = |line: &str| line.contains("proxy.udp-reply-rate") && line.contains("game");
+    server.process.wait_for("the log line", |line| is_named(line).then_some(()));
 }

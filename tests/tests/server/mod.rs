@@ -51,6 +51,7 @@ mod ports;
 mod precedence;
 mod problems;
 mod quotas;
+mod reached_limits;
 mod read_buffers;
 mod rebalance;
 mod records;

@@ -26,7 +26,7 @@ fn rig() -> Rig {
 }
 
 /// Returns each problem as its kind, reason and names.
-fn lines(body: &Value) -> Vec<String> {
+pub(crate) fn lines(body: &Value) -> Vec<String> {
     let line = |problem: &Value| {
         let names = problem["affected"].as_array().unwrap().iter().map(|it| &it["name"]);
         let words = [&problem["kind"], &problem["reason"]].into_iter().chain(names);
@@ -35,7 +35,7 @@ fn lines(body: &Value) -> Vec<String> {
     body["problems"].as_array().unwrap().iter().map(line).collect()
 }
 
-fn problems(rig: &mut Rig) -> Vec<String> {
+pub(crate) fn problems(rig: &mut Rig) -> Vec<String> {
     lines(&get(rig, PATH).1)
 }
 

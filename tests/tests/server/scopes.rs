@@ -7,11 +7,12 @@ use crate::server::history_kit::id;
 use crate::server::http2::{frame, headers};
 use crate::server::kit::{Agent, At, Rig, data};
 use crate::server::management_kit::{backup, managed, ok};
+use crate::server::reached_limits::notify;
 use pico_core::host::{Address, Port};
 use pico_core::http2::PREFACE;
-use pico_core::internal::Role;
 use pico_core::internal::history::{Cause, Input, Observation, UnattributedFailure};
 use pico_core::internal::server::ToControlPlane;
+use pico_core::internal::{ResourceLimit, Role};
 use pico_core::node::{Message, PortRange};
 use pico_core::routing::PublicUrl;
 use pico_core::server::Settings;
@@ -114,6 +115,7 @@ fn populate(rig: &mut Rig, name: &str) -> [Agent; 2] {
     let (stream, _) = agent.called(rig);
     agent.interim(rig, stream, 500, &[("content-length", "1")]);
     agent.say(rig, stream, data(b"x", true));
+    notify(rig, 0, ResourceLimit::UdpReplies, Some(&format!("{name}-api")));
     let lost = Agent::online(rig, 0, name);
     rig.lose(lost.at);
     let stranger = UnattributedFailure::new([192, 0, 2, 7].into(), Cause::Forbidden, false);
@@ -126,6 +128,7 @@ fn populate(rig: &mut Rig, name: &str) -> [Agent; 2] {
 
 fn add_rival(rig: &mut Rig) -> [Agent; 2] {
     credential(rig, RIVAL, "manage");
+    notify(rig, 0, ResourceLimit::Descriptors, None);
     ok(rig, "PUT /rules/acme2-web", "{}");
     ok(rig, "PUT /domains/acme2.example.org", r#"{"endpoint": "acme2-api"}"#);
     ok(rig, "PUT /ports/101", r#"{"endpoint": "acme2-db"}"#);

@@ -20,6 +20,7 @@ pub mod in_process;
 pub mod mail;
 mod network_watch;
 pub mod process;
+mod reached_limits;
 mod read_buffer;
 pub mod ready;
 pub mod resolver;
@@ -177,6 +178,7 @@ impl<P: Platform, H: Host> Driver<P, H> {
             self.sockets.change_public_port(&self.host, change);
         }
         self.sockets.udp.publish_drops();
+        self.sockets.report_limits(&self.host);
         log::flush();
         if self.sockets.done {
             return Poll::Ready(());

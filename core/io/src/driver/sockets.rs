@@ -20,6 +20,7 @@ use super::disconnects::DisconnectMonitor;
 use super::in_process::DriverEnd;
 use super::mail::Mailboxes;
 use super::network_watch::NetworkMonitor;
+use super::reached_limits::ReachedLimits;
 use super::read_buffer::ReadBuffer;
 use super::ready::{ReadyQueue, Token};
 use super::resolver::Resolver;
@@ -35,6 +36,7 @@ use listeners::{Listeners, Occupancy};
 use messages::{Aborted, Messages};
 use pico_core::host::{Action, Address, Fault, Host, Input, Notice, Port, PortChange, Transport};
 use pico_core::id::{ConnId, ConnIds, ConnMap, Side};
+use pico_core::internal::ResourceLimit;
 use pico_core::internal::agent::InProcess;
 use pico_core::internal::server::Protocol;
 use pico_core::log_event::{HandshakeError, LogEvent};
@@ -69,6 +71,7 @@ pub(crate) struct Sockets<P: Platform, L> {
     delayed_resets: DelayedResets<P::Stream>,
     transports: TransportFactory,
     handshakes: PendingHandshakes,
+    reached_limits: ReachedLimits,
     resolver: Resolver<P>,
     buffer: ReadBuffer,
     log_sink: LogSink,
@@ -114,6 +117,7 @@ impl<P: Platform, L> Sockets<P, L> {
             delayed_resets: DelayedResets::new(),
             transports,
             handshakes: PendingHandshakes::default(),
+            reached_limits: ReachedLimits::default(),
             resolver: Resolver::new(),
             buffer: ReadBuffer::default(),
             log_sink,
@@ -165,6 +169,17 @@ impl<P: Platform, L> Sockets<P, L> {
         }
         if self.receive_retry_at.take_if(|until| *until <= now).is_some() {
             self.scheduler.wake(Token::Datagram);
+        }
+    }
+
+    /// Passes the limits that this turn has reached to the state machine, in the next turn.
+    pub(super) fn report_limits(&mut self, host: &impl Host<Letter = L>) {
+        while let Some(notice) = self.reached_limits.pop().or_else(|| self.udp.reached_limits.pop())
+        {
+            if let Some(message) = host.notice(notice) {
+                self.scheduler.push_input(Input::Letter(message));
+                self.scheduler.wake(Token::Mailbox);
+            }
         }
     }
 
@@ -222,8 +237,11 @@ impl<P: Platform, L> Sockets<P, L> {
             let (connections, handshakes) = (self.connections.len(), self.handshakes.count(port));
             let full = self.transports.is_full(handshakes, connections);
             let occupancy = Occupancy { connections, handshakes, is_at_handshake_limit: full };
-            let (stream, peer) =
-                self.listeners.accept(self.now, index, occupancy, &mut self.scheduler)?;
+            if full {
+                self.reached_limits.add(ResourceLimit::Handshakes, None);
+            }
+            let accepted = self.listeners.accept(self.now, index, occupancy, &mut self.scheduler);
+            let (stream, peer) = accepted.map_err(|stop| self.on_accept_stopped(stop))?;
             let (conn, channel) = (self.ids.issue(), self.transports.accept_at(index, port, peer));
             let known = channel.is_known();
             self.handshakes.track(self.now, conn, &channel);
@@ -239,9 +257,16 @@ impl<P: Platform, L> Sockets<P, L> {
         loop {
             match self.public_ports.accept(self.now, number, self.scheduler.turn()) {
                 Ok(accepted) => self.add_public_connection(accepted),
-                Err(stop) => return stop,
+                Err(stop) => return self.on_accept_stopped(stop),
             }
         }
+    }
+
+    /// Records a failure of `accept`, which the listener retries by itself.
+    fn on_accept_stopped(&mut self, stop: Stop) -> Stop {
+        let Stop::Broken(fault) = stop else { return stop };
+        self.reached_limits.add_fault(fault);
+        Stop::Pending
     }
 
     fn add_public_connection(&mut self, (stream, channel): (P::Stream, Channel)) {
@@ -481,6 +506,7 @@ impl<P: Platform, H: Host> Io<H> for Sockets<P, H::Letter> {
     }
 
     fn fail(&mut self, conn: ConnId, fault: Fault) {
+        self.reached_limits.add_fault(fault);
         self.report_handshake_failure(conn, None);
         if let Some(lost) = self.connections.get(conn).and_then(|one| one.channel.lost(conn, fault))
         {

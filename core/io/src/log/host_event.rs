@@ -35,7 +35,9 @@ macro_rules! log_event {
 
 /// Writes a node's event to the log.
 pub fn node_event(event: &Event) {
-    if let Event::RevocationRemoved { what, name, .. } = event {
+    if matches!(event, Event::LimitReached { .. }) {
+        log_limit(event);
+    } else if let Event::RevocationRemoved { what, name, .. } = event {
         info!(target: PROCESS, what, name, "revocation removed");
     } else if let Event::Changed { role, actor, token_id, action, object, fields, .. } = event {
         let changed = (!fields.is_empty()).then(|| fields.join(","));
@@ -144,7 +146,9 @@ fn log_silence(endpoint: Option<&EndpointId>, upstream: &str, is_silent: bool) {
 /// Warnings belong to the component `process`, because `tunnel` and `service` are silent by default
 /// while the agent prints its status, which does not include these events.
 pub fn agent_event(event: &Event) {
-    if let Event::LookupFailed { host, fault, .. } = event {
+    if matches!(event, Event::LimitReached { .. }) {
+        log_limit(event);
+    } else if let Event::LookupFailed { host, fault, .. } = event {
         let hint = "the agent keeps using the last known addresses, and retries the lookup";
         warn!(target: PROCESS, host, %fault, hint, "DNS lookup failed");
     } else if let Event::TunnelStalled { endpoint, node, .. } = event {
@@ -195,6 +199,18 @@ pub fn agent_event(event: &Event) {
     } else {
         log_event!(Part::Tunnel, event);
     }
+}
+
+/// Logs that a limit of a node or an agent has refused or dropped something.
+fn log_limit(event: &Event) {
+    let Event::LimitReached { limit, endpoint, suppressed, .. } = event else { return };
+    let suppressed = Some(*suppressed).filter(|count| *count > 0);
+    let endpoint = endpoint.as_ref().map(EndpointId::as_str);
+    warn!(
+        target: PROCESS,
+        limit = limit.key(), endpoint, why = limit.effect(), suppressed, hint = limit.remedy(),
+        "limit reached"
+    );
 }
 
 /// Logs the endpoints that a draining node has stopped waiting for.

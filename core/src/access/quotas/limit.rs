@@ -1,6 +1,6 @@
 //! The limits that can refuse a connection, tunnel or request.
 
-use super::{Claim, Quota, client_network};
+use super::{Claim, Owner, Quota, client_network};
 use crate::access::auth::TokenName;
 use crate::basics::prelude::*;
 use crate::routing::EndpointId;
@@ -77,6 +77,17 @@ impl LimitExceeded {
         match self {
             Self::Node { claim, .. } => Limit::Node(claim.quota),
             Self::Tenant { limit, .. } => Limit::Tenant(*limit),
+        }
+    }
+
+    /// Returns the endpoint of the refused tunnel, if the limit concerns one.
+    pub(crate) const fn endpoint(&self) -> Option<&EndpointId> {
+        match self {
+            Self::Node { claim, .. } => match &claim.owner {
+                Owner::Endpoint(endpoint) | Owner::TokenAt(_, endpoint) => Some(endpoint),
+                Owner::Address(_) | Owner::Token(_) => None,
+            },
+            Self::Tenant { endpoint, .. } => Some(endpoint),
         }
     }
 

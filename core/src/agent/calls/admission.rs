@@ -23,6 +23,7 @@ use crate::basics::varint::{to_u64, to_usize};
 use crate::interface::host::Action;
 use crate::interface::host::recipient::Recipient;
 use crate::interface::log_event::describe_refusal;
+use crate::interface::resource_limit::ResourceLimit;
 use crate::protocols::head::{RequestHead, to_string_lossy};
 use crate::protocols::http1::{framing, rules};
 use crate::protocols::rpc::{self, StreamEvent};
@@ -186,6 +187,9 @@ impl CallContext<'_> {
         id: CallId,
         decision: Result<(), Reason>,
     ) -> Option<CallId> {
+        if decision == Err(Reason::Overloaded) {
+            self.io.report_limit(ResourceLimit::PasswordQueue, None);
+        }
         let listener = self.listeners.get(self.calls.get_mut(id)?.route.listener);
         let Err(reason) = decision else { return Some(id) };
         let is_wrong = reason == Reason::Unauthenticated;

@@ -34,6 +34,9 @@ pub enum Notice {
     NetworkChanged,
     /// The driver has opened or closed a public port, or has failed to listen for this reason.
     PortChanged(Box<super::port_change::PortChange>, Result<(), String>),
+    /// A limit of the driver has refused or dropped something, for this endpoint if it is known.
+    #[doc(hidden)]
+    LimitReached(crate::interface::resource_limit::ResourceLimit, Option<EndpointId>),
 }
 
 /// A TLS handshake that failed on a listening port.

@@ -30,6 +30,7 @@ use crate::protocols::http1::{Activity, rules};
 
 /// One end of an HTTP/2 connection. `A` is the action type of its state machine.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(super) struct Connection<A> {
     pub(super) limits: Arc<Limits>,
     pub(super) clock: Monotonic,
@@ -61,6 +62,8 @@ pub(super) struct Connection<A> {
     pub(super) open_head_bytes: usize,
     /// The requests in the latest received bytes that were reset as malformed.
     pub(super) malformed_requests: Vec<Violation>,
+    /// Whether a stream was refused at the stream limit, and the owner has yet to report that.
+    pub(super) has_refused_stream: bool,
     /// Streams that were reported as canceled but not yet released with an `Abort` input. They
     /// still count toward the stream limit.
     pub(super) canceled_streams: BTreeSet<StreamId>,
@@ -117,6 +120,7 @@ impl<A: CommonAction> Connection<A> {
             streams: BTreeMap::new(),
             open_head_bytes: 0,
             malformed_requests: Vec::new(),
+            has_refused_stream: false,
             canceled_streams: BTreeSet::new(),
             recently_reset: VecDeque::new(),
             last_stream_id: 0,

@@ -210,6 +210,11 @@ impl Machine {
         core::mem::take(&mut self.conn.malformed_requests)
     }
 
+    /// Returns whether a stream was refused at the stream limit since the previous call.
+    pub(crate) fn take_stream_refusal(&mut self) -> bool {
+        core::mem::take(&mut self.conn.has_refused_stream)
+    }
+
     /// Returns whether a request is a gRPC call. Such a request needs a gRPC response even if its
     /// headers were rejected.
     pub fn is_grpc(&self, stream: StreamId) -> bool {
@@ -279,6 +284,7 @@ impl Machine {
         if conn.streams.len() + conn.canceled_streams.len() >= streams_max(&limits)
             || conn.open_head_bytes >= limits.head_bytes.saturating_mul(LARGE_HEADS_MAX)
         {
+            conn.has_refused_stream = true;
             return Err(ParseError::Refused(Reason::StreamLimit));
         }
         let line = section.check_request(end).inspect_err(|error| {

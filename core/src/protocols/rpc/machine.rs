@@ -168,6 +168,16 @@ impl<T: Copy> Machine<T> {
         self.peer_settings.max_streams.min(self.limits.streams)
     }
 
+    /// Returns this side's and the peer's limit on concurrent calls.
+    pub(crate) fn stream_limits(&self) -> (usize, usize) {
+        (self.limits.streams, self.peer_settings.max_streams)
+    }
+
+    /// Returns `true` if the peer has as many calls open as this side accepts.
+    pub(crate) fn is_peer_at_stream_limit(&self) -> bool {
+        self.remote_calls.open >= self.limits.streams
+    }
+
     /// Returns `true` if the peer accepts upgrade requests that have a body.
     pub const fn takes_upgrade_body(&self) -> bool {
         self.peer_settings.accepts_upgrade_body

@@ -173,6 +173,11 @@ impl Flows {
         }
     }
 
+    /// Returns the driver's number for the socket of a flow.
+    pub fn port_of(&self, conn: ConnId) -> Option<usize> {
+        Some(self.open.get(conn)?.key.socket_index)
+    }
+
     fn open(
         &mut self,
         now: Instant,

@@ -55,6 +55,18 @@ impl DropReason {
 }
 
 impl DropCounts {
+    /// Returns the number of datagrams that were dropped for one reason.
+    pub const fn get(&self, reason: DropReason) -> u64 {
+        let [congestion, flow_limit, refused, reply_limit, socket] = self.0;
+        match reason {
+            DropReason::Congestion => congestion,
+            DropReason::FlowLimit => flow_limit,
+            DropReason::Refused => refused,
+            DropReason::ReplyLimit => reply_limit,
+            DropReason::Socket => socket,
+        }
+    }
+
     /// Counts dropped datagrams.
     pub const fn add(&mut self, loss: DropReason, count: u64) {
         let [congestion, flow_limit, refused, reply_limit, socket] = &mut self.0;

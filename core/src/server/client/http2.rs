@@ -13,6 +13,7 @@ use crate::basics::time::Instant;
 use crate::basics::unix_time::UnixTime;
 use crate::interface::event;
 use crate::interface::host::{Event, Port};
+use crate::interface::resource_limit::ResourceLimit;
 use crate::protocols::http1::server::Request;
 use crate::protocols::http2::{BufferedBody, StreamId, Violation, server as http2};
 use crate::protocols::rpc::StreamEvent;
@@ -264,6 +265,9 @@ impl Connection for Http2Connection {
         self.handle_http_input(event.into());
         for violation in self.http.take_violations() {
             self.report_malformed(violation);
+        }
+        if self.http.take_stream_refusal() {
+            self.client.actions.push_back(Action::LimitReached(ResourceLimit::ClientStreams, None));
         }
         self.begin_ready_requests(self.client.last_active);
     }

@@ -4,6 +4,7 @@ mod access;
 mod agents;
 mod drift;
 mod endpoints;
+mod limits;
 mod list;
 mod nodes;
 mod ports;
@@ -49,6 +50,7 @@ pub(super) struct Part {
     renewals: BTreeMap<String, FailedRenewal>,
     /// The digests of each node's settings.
     digests: BTreeMap<String, Digests>,
+    limits: limits::RecentHits,
 }
 
 impl ClusterQuery for Problems {
@@ -62,10 +64,11 @@ impl ClusterQuery for Problems {
     }
 
     fn gather_worker(&self, worker: &Worker, cx: &Context<'_>) -> Part {
+        let limits = limits::RecentHits::gather(worker.limit_hits(), cx);
         if !cx.tenant_filter().is_all() {
-            return Part::default();
+            return Part { limits, ..Part::default() };
         }
-        Part { health: Overview::ALL.gather_worker(worker, cx), ..Part::default() }
+        Part { health: Overview::ALL.gather_worker(worker, cx), limits, ..Part::default() }
     }
 
     fn gather_node(&self, node: &ControlPlane, cx: &Context<'_>, part: &mut Part) {
@@ -98,6 +101,7 @@ impl ClusterQuery for Problems {
         Overview::ALL.merge(&mut part.health, other.health);
         part.traffic.add(other.traffic);
         part.replicas.add(other.replicas);
+        part.limits.add(other.limits);
         part.usage_full.extend(other.usage_full);
         let capacity = RENEWALS_MAX.saturating_sub(part.renewals.len());
         part.renewals.extend(other.renewals.into_iter().take(capacity));
@@ -144,6 +148,7 @@ impl Problems {
         part: &Part,
     ) -> api::Problems {
         let lost_endpoints = endpoints::check_endpoints(&mut list, node, cx, &part.traffic);
+        part.limits.check(&mut list, cx.request.received_at);
         access::check_replicas(&mut list, node, &part.replicas);
         access::check_blocked_endpoints(&mut list, node, cx);
         access::check_rules(&mut list, node, cx);

@@ -269,6 +269,11 @@ impl AgentConnection {
                         );
                         self.streams.on_callee_event(stream, &event);
                         self.udp_streams.observe_agent(now, stream, &event);
+                        if matches!(&event, rpc::StreamEvent::Reset(reset)
+                            if reset.reason == Reason::StreamLimit)
+                        {
+                            self.report_stream_limit();
+                        }
                         return Some(Action::ToCaller(call, event));
                     }
                     tunnel::Action::Rpc(action) => self.handle_rpc(now, action),
@@ -442,6 +447,7 @@ impl Connection for AgentConnection {
         let reason = if unreachable { Reason::ServiceUnreachable } else { Reason::StreamLimit };
         while let Some(call) = self.streams.pop_expired(now) {
             self.reset_unstarted(call, reason);
+            self.report_stream_limit();
         }
         self.end_stranded_flows(now);
         self.detect_silence(now, |silence| silence.tick(now));

@@ -12,6 +12,7 @@ use crate::basics::stream_map::StreamMap;
 use crate::basics::time::{Instant, Monotonic};
 use crate::interface::host::{Event, Port};
 use crate::interface::log_event::LogEvent;
+use crate::interface::resource_limit::ResourceLimit;
 use crate::protocols::head::{Fields, RequestHead, ResponseHead};
 use crate::protocols::http1::rules;
 use crate::protocols::http1::server::Request;
@@ -129,7 +130,12 @@ impl InboundLink {
                     self.handle_peer_query(query, Bytes::new());
                 }
             }
-            Some(Err(reason)) => self.refuse(now, reason),
+            Some(Err(reason)) => {
+                if reason == Reason::Overloaded && self.admission.is_query_limit_reached {
+                    self.actions.push_back(Action::LimitReached(ResourceLimit::PeerQueries, None));
+                }
+                self.refuse(now, reason);
+            }
             None if shortcuts::is_splice(&self.admission.config, &request.head.fields) => {
                 self.actions.push_back(shortcuts::Action::AcceptSplice(Box::new(request)).into());
             }

@@ -6,6 +6,7 @@ use crate::basics::id::{ConnId, QueryId, WorkerId};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
+use crate::interface::resource_limit::ResourceLimit;
 use crate::proxy::local_response::{self, Reply};
 use crate::routing::{Protocol, RouteKey, TenantFilter};
 use crate::server::admin::{Request, RequestOrigin, Response};
@@ -26,7 +27,10 @@ impl Worker {
         let (now, limits) = (self.clock.now(), &self.config.limits);
         match self.admin_requests.open(now, (self.id, asker), &mut request, limits) {
             Ok(()) => self.send_to_control_plane(ToControlPlane::AdminRequest(Arc::new(request))),
-            Err(reason) => self.deliver_reply(asker, local_response::error_response(reason, "")),
+            Err(reason) => {
+                self.report_limit(ResourceLimit::ApiQueue, None);
+                self.deliver_reply(asker, local_response::error_response(reason, ""));
+            }
         }
     }
 

@@ -228,6 +228,9 @@ impl Worker {
                 connection::Action::RelayedCallEnded { is_complete, stalls } => {
                     self.counters.count_relayed_end(is_complete, stalls);
                 }
+                connection::Action::LimitReached(limit, endpoint) => {
+                    self.report_limit(limit, endpoint.as_ref());
+                }
                 connection::Action::LogMalformed(event) => self.log_malformed(*event),
                 connection::Action::Log(log_event) => self.log(*log_event),
                 // Ignore the remaining actions. In particular, the callees of the aborted calls

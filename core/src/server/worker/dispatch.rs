@@ -89,6 +89,7 @@ impl Worker {
             Action::LinkSilenceChanged(instance) => self.on_link_silence_changed(instance),
             Action::LinkDraining(instance) => self.links.mark_draining(instance),
             Action::LinkDown(instance, why) => self.on_link_down(instance, conn, why),
+            Action::LimitReached(limit, endpoint) => self.report_limit(limit, endpoint.as_ref()),
             Action::LogMalformed(event) => self.log_malformed(*event),
             Action::Log(log_event) => self.log(*log_event),
             Action::SendFin => self.actions.push_back(host::Action::Finish(conn)),
@@ -146,6 +147,7 @@ impl Worker {
             }
             ToWorker::CalleeEvent { call, event } => self.on_callee_event(call, event),
             ToWorker::ConnectionInfo(conn, info) => self.next_connection_info = Some((conn, info)),
+            ToWorker::LimitReached(limit, endpoint) => self.report_limit(limit, endpoint.as_ref()),
             ToWorker::Routes(routes) => self.routes = routes,
             ToWorker::OfferShortcut { tunnel, entry_node, should_open } => {
                 self.offer_shortcut(tunnel, entry_node, should_open);
@@ -217,6 +219,7 @@ impl Worker {
             }
             ToWorker::Snapshot(snapshot) => {
                 self.report_traffic_on_tenant_deletion(&snapshot.registry);
+                self.forget_limits_of_deleted_tenants(&snapshot.registry);
                 self.apply_snapshot(snapshot);
             }
             ToWorker::PortChanged(change, result) => {

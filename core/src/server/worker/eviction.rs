@@ -7,6 +7,7 @@ use crate::basics::id::{ConnId, ConnMap};
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::basics::varint::to_u64;
+use crate::interface::resource_limit::ResourceLimit;
 use crate::server::connection::Inactivity;
 
 /// A cached ranking of the best connections to evict.
@@ -52,6 +53,7 @@ impl Worker {
             } else {
                 return;
             }
+            self.report_limit(ResourceLimit::Evictions, None);
         }
     }
 }

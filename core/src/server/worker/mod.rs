@@ -12,6 +12,7 @@ mod drain;
 mod eviction;
 mod health;
 pub(super) mod history;
+mod limits;
 mod links;
 mod outcome;
 mod overload;
@@ -53,7 +54,9 @@ use crate::basics::unix_time::UnixTime;
 use crate::interface::event::{self, Events};
 use crate::interface::host::port_change::PortChange;
 use crate::interface::host::{self, Action, ConnectionInfo, Event, Host, Input, Notice, Port};
+use crate::interface::limit_hits::LimitHits;
 use crate::interface::log_event::LogEvent;
+use crate::interface::resource_limit::ResourceLimit;
 use crate::protocols::http1::server::Request;
 use crate::proxy::call::UnsentBody;
 use crate::proxy::traffic::Meter;
@@ -126,6 +129,7 @@ pub struct Worker {
     counters: Counters,
     traffic_meter: Meter,
     refusal_throttles: RefusalLogThrottles,
+    limit_hits: LimitHits,
     authorizer: Authorizer,
     rechecks: Rechecks,
     snapshot: Arc<Snapshot>,
@@ -210,6 +214,7 @@ impl Worker {
             counters: Counters::default(),
             traffic_meter: Meter::default(),
             refusal_throttles: RefusalLogThrottles::default(),
+            limit_hits: LimitHits::default(),
             snapshot: Snapshot::initial(config),
             next_registry_sweep: None,
             shares_objects: config.shares_objects(),
@@ -234,12 +239,12 @@ impl Worker {
         let beyond = if port == Port::Admin { admit::OVERFLOW_CONNECTIONS / 2 } else { 0 };
         self.evict_connections(self.config.limits.connections.saturating_add(beyond));
         let limits = &self.config.limits;
-        let full = match admit::check_connection_limit(
-            self.conns.len(),
-            self.caller_count,
-            port,
-            limits,
-        ) {
+        let verdict =
+            admit::check_connection_limit(self.conns.len(), self.caller_count, port, limits);
+        if verdict != Ok(false) && port != Port::Admin {
+            self.report_limit(ResourceLimit::Connections, None);
+        }
+        let full = match verdict {
             Ok(full) => full,
             Err(reason) => {
                 self.counters.ports.for_port(port).dropped += 1;
@@ -359,7 +364,18 @@ impl Worker {
     fn with_authorizer(&mut self, act: impl FnOnce(&mut Authorizer, &mut Context<'_>)) {
         let Self { id, conns, actions, snapshot, config, unix_time, ready, .. } = self;
         let (worker, now, unix_time, is_ready) = (*id, self.clock.now(), *unix_time, *ready);
-        let mut cx = Context { worker, now, unix_time, is_ready, snapshot, config, conns, actions };
+        let mut cx = Context {
+            worker,
+            now,
+            unix_time,
+            is_ready,
+            snapshot,
+            config,
+            conns,
+            actions,
+            limit_hits: &mut self.limit_hits,
+            events: &mut self.events,
+        };
         act(&mut self.authorizer, &mut cx);
     }
 
@@ -565,6 +581,7 @@ impl Host for Worker {
             Notice::HandshakeFailed(failure) => ToWorker::HandshakeFailed(failure),
             Notice::Accepting { conn, info } => ToWorker::ConnectionInfo(conn, info),
             Notice::PortChanged(change, result) => ToWorker::PortChanged(change, result),
+            Notice::LimitReached(limit, endpoint) => ToWorker::LimitReached(limit, endpoint),
             Notice::NetworkChanged => return None,
         }))
     }

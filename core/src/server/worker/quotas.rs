@@ -2,12 +2,11 @@
 
 use super::Worker;
 use super::connections::QuotaState;
-use crate::access::quotas::{Claim, Limit, LimitExceeded, QuotaDecision, QuotaRequest};
+use crate::access::quotas::{Claim, LimitExceeded, QuotaDecision, QuotaRequest};
 use crate::basics::id::ConnId;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::interface::host::{Action, Port};
-use crate::interface::log_event::LogEvent;
+use crate::interface::host::Port;
 use crate::routing::RouteKey;
 use crate::server::admit::OVERFLOW_CONNECTIONS;
 use crate::server::check::Decision;
@@ -90,7 +89,7 @@ impl Worker {
         }
         self.conns.mark_dirty(conn);
         if let Err(exceeded) = result {
-            self.log_exceeded(exceeded.limit(), || exceeded.format_owner());
+            self.report_quota(exceeded.limit(), exceeded.endpoint(), || exceeded.format_owner());
             if is_new
                 && let LimitExceeded::Node { excess, .. } = exceeded
                 && usize::try_from(excess).is_ok_and(|excess| excess > OVERFLOW_CONNECTIONS)
@@ -110,13 +109,5 @@ impl Worker {
         self.counters.port(role).dropped += 1;
         self.counters.refused.add(Reason::QuotaExceeded, 1);
         self.remove_connection(conn);
-    }
-
-    /// Logs an exceeded limit, subject to log throttling.
-    pub(super) fn log_exceeded(&mut self, limit: Limit, owner: impl FnOnce() -> String) {
-        if let Some(suppressed) = self.refusal_throttles.throttle_limit(limit, self.clock.now()) {
-            let event = LogEvent::Exceeded { quota: limit.key(), owner: owner(), suppressed };
-            self.actions.push_back(Action::Note(event));
-        }
     }
 }

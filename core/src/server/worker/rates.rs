@@ -6,7 +6,7 @@ use crate::access::quotas::{Quota, RateKey, RateLimit, RateReceipt, Verdict};
 use crate::basics::id::ConnId;
 use crate::basics::prelude::*;
 use crate::proxy::call::Call;
-use crate::routing::EndpointId;
+use crate::routing::{EndpointId, RouteKey};
 use crate::server::check::Decision;
 use crate::server::message::{CallId, PendingCall, ToControlPlane};
 
@@ -112,7 +112,8 @@ impl Worker {
                     return self.deferred_requests.push(limit.key.clone(), charge);
                 }
                 Verdict::Deferred | Verdict::Refused => {
-                    return self.refuse_over_rate(conn, serial, &limit.key);
+                    let route = charge.call.as_ref().map(|call| &call.endpoint);
+                    return self.refuse_over_rate(conn, serial, &limit.key, route);
                 }
             }
         }
@@ -122,8 +123,16 @@ impl Worker {
         }
     }
 
-    fn refuse_over_rate(&mut self, conn: ConnId, serial: u64, key: &RateKey) {
-        self.log_exceeded(key.limit(), || key.format_owner());
+    fn refuse_over_rate(
+        &mut self,
+        conn: ConnId,
+        serial: u64,
+        key: &RateKey,
+        route: Option<&RouteKey>,
+    ) {
+        // A client can make up any number of names, which must not displace the real endpoints.
+        let online = route.filter(|route| !self.routes.upstreams(route).is_empty());
+        self.report_quota(key.limit(), online.map(|route| &route.id), || key.format_owner());
         self.deliver_decision(conn, &Decision::Quota(serial, Err(key.limit())));
     }
 

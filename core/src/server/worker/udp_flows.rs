@@ -68,7 +68,8 @@ impl Worker {
                 if let Some(admission) = entry.and_then(|it| it.connection_mut().admission()) {
                     admission.mark_over_quota();
                 }
-                return self.log_exceeded(Limit::Node(claim.quota), || claim.owner.text());
+                return self
+                    .report_quota(Limit::Node(claim.quota), Some(endpoint), || claim.owner.text());
             };
             self.evict_udp_flow(idle);
         }

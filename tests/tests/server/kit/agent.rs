@@ -57,8 +57,24 @@ impl Agent {
         target: &str,
         headers: impl IntoIterator<Item = (&'a str, &'a str)>,
     ) -> Self {
-        let limits = Arc::new(Limits::default());
         let at = rig.accept(worker, port);
+        Self::upgrade(rig, at, target, headers, Limits::default())
+    }
+
+    /// Like `online`, for an agent with its own limits.
+    pub fn limited(rig: &mut Rig, endpoint: &str, limits: Limits) -> Self {
+        let at = rig.accept(0, Port::Upstream);
+        Self::upgrade(rig, at, &format!("/pico/v1/listener/{endpoint}"), None, limits)
+    }
+
+    fn upgrade<'a>(
+        rig: &mut Rig,
+        at: At,
+        target: &str,
+        headers: impl IntoIterator<Item = (&'a str, &'a str)>,
+        limits: Limits,
+    ) -> Self {
+        let limits = Arc::new(limits);
         let mut rng = Seed::from_u64(2).into_rng();
         let (mut head, key) = ws::handshake::request(&mut rng, "pico", target);
         for (name, value) in headers {

@@ -111,9 +111,11 @@ impl<P: Platform> Listeners<P> {
                 Poll::Ready(Err(error)) if is_transient_accept_error(&error) => {}
                 Poll::Ready(Err(error)) => {
                     self.retry_at = Some(now + RETRY_DELAY);
+                    let fault = classify_error(&error);
                     if self.error_throttle.admit(now, LOG_INTERVAL).is_some() {
-                        log::accept_failed(classify_error(&error));
+                        log::accept_failed(fault);
                     }
+                    return Err(Stop::Broken(fault));
                 }
             }
         }

@@ -89,12 +89,13 @@ impl<P: Platform> PublicPorts<P> {
                 Ok(accepted) => return accepted.ok_or(Stop::Pending),
                 Err(error) if is_transient_accept_error(&error) => {}
                 Err(error) => {
+                    let fault = classify_error(&error);
                     if self.error_throttle.admit(now, LOG_INTERVAL).is_some() {
-                        log::accept_failed(classify_error(&error));
+                        log::accept_failed(fault);
                     }
                     self.stalled.insert(number);
                     self.retry_at.get_or_insert(now + RETRY_DELAY);
-                    return Err(Stop::Pending);
+                    return Err(Stop::Broken(fault));
                 }
             }
         }

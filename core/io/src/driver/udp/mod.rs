@@ -9,9 +9,11 @@ pub(super) use ports::{FlowChange, Ports};
 pub(super) use service::ServiceSocket;
 pub(crate) use support::check_support;
 
+use super::reached_limits::ReachedLimits;
 use super::ready::ReadyQueue;
 use crate::sys::platform::Platform;
 use pico_core::Instant;
+use pico_core::internal::ResourceLimit;
 use pico_core::internal::udp::{DropCounts, DropReason};
 use std::collections::VecDeque;
 use std::mem;
@@ -23,6 +25,7 @@ use std::task::Waker;
 pub(crate) struct Udp<P: Platform> {
     pub(super) now: Instant,
     pub(super) ports: Ports<P>,
+    pub(super) reached_limits: ReachedLimits,
     /// The datagrams that the sockets to services have dropped in this turn.
     drops: DropCounts,
     /// The space for one batch of datagrams. It is allocated on first use.
@@ -34,7 +37,14 @@ pub(crate) struct Udp<P: Platform> {
 impl<P: Platform> Udp<P> {
     pub(super) fn new(ready: &Arc<ReadyQueue>) -> Self {
         let (ports, drops) = (Ports::new(ready), DropCounts::default());
-        Self { now: Instant::ZERO, ports, drops, buffer: Vec::new(), error_checks: VecDeque::new() }
+        Self {
+            now: Instant::ZERO,
+            ports,
+            reached_limits: ReachedLimits::default(),
+            drops,
+            buffer: Vec::new(),
+            error_checks: VecDeque::new(),
+        }
     }
 
     pub(super) fn wake_due_error_checks(&mut self) {
@@ -52,6 +62,9 @@ impl<P: Platform> Udp<P> {
     pub(super) fn publish_drops(&mut self) {
         for own in [&mut self.drops].into_iter().chain(self.ports.drops()) {
             if *own != DropCounts::default() {
+                if own.get(DropReason::Congestion) > 0 {
+                    self.reached_limits.add(ResourceLimit::UdpQueue, None);
+                }
                 for (total, count) in DROPPED.iter().zip(mem::take(own).0) {
                     total.fetch_add(count, Ordering::Relaxed);
                 }

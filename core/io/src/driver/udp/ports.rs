@@ -9,7 +9,8 @@ use bytes::BytesMut;
 use pico_core::Outbox;
 use pico_core::host::ConnectionInfo;
 use pico_core::id::{ConnId, ConnIds};
-use pico_core::internal::udp::{DropCounts, FlowKey, Flows, ReceiveOutcome};
+use pico_core::internal::ResourceLimit;
+use pico_core::internal::udp::{DropCounts, DropReason, FlowKey, Flows, ReceiveOutcome};
 use pico_core::routing::EndpointId;
 use quinn_udp::{RecvMeta, Transmit, UdpSocketState};
 use std::collections::BTreeMap;
@@ -117,6 +118,7 @@ impl<P: Platform> Udp<P> {
                 Poll::Ready(Err(error)) if error.kind() != io::ErrorKind::Unsupported => continue,
                 Poll::Ready(Err(_)) | Poll::Pending => return (changes, Stop::Pending),
             };
+            let refused_before = flows.drops.get(DropReason::FlowLimit);
             for (meta, slot) in metas.iter().zip(&slots).take(count) {
                 let key = FlowKey { socket_index: index, local_ip: meta.dst_ip, peer: meta.addr };
                 // Receive offload can combine several datagrams of one sender.
@@ -135,6 +137,9 @@ impl<P: Platform> Udp<P> {
                         }
                     }
                 }
+            }
+            if flows.drops.get(DropReason::FlowLimit) > refused_before {
+                self.reached_limits.add(ResourceLimit::UdpFlows, Some(&port.endpoint));
             }
         }
         (changes, Stop::Later)
@@ -185,9 +190,15 @@ impl<P: Platform> stream::Socket for Flow<'_, P> {
             open.get(&key.socket_index).is_some_and(|port| port.send(key, it))
         };
         if let Some(flows) = flows {
+            let dropped_before = flows.drops.get(DropReason::ReplyLimit);
             outbox
                 .pieces()
                 .for_each(|piece| flows.write_replies(self.udp.now, self.conn, piece, send));
+            if flows.drops.get(DropReason::ReplyLimit) > dropped_before {
+                let port = flows.port_of(self.conn).and_then(|index| open.get(&index));
+                let endpoint = port.map(|port| &port.endpoint);
+                self.udp.reached_limits.add(ResourceLimit::UdpReplies, endpoint);
+            }
         }
         Ok(outbox.len())
     }

@@ -63,7 +63,7 @@ fn headline(problem: &Problem, now: u64) -> String {
     let time = match problem.time_ms.map(|ms| ms / 1_000) {
         Some(at) if at <= now => format!(" ({} ago)", format_seconds(now - at)),
         // A past event has a future time only because of clock skew.
-        Some(at) if !matches!(&**kind, "offline" | "refused") => {
+        Some(at) if !matches!(&**kind, "offline" | "refused" | "limit_reached") => {
             format!(" (in {})", format_seconds(at - now))
         }
         Some(_) | None => String::new(),

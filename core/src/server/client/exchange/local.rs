@@ -6,6 +6,7 @@ use crate::access::endpoints::{EndpointPattern, Violation};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::interface::log_event::{LogEvent, describe_refusal};
+use crate::interface::resource_limit::ResourceLimit;
 use crate::protocols::head::{Fields, ResponseHead};
 use crate::protocols::http1::rules;
 use crate::protocols::rpc::{Reset, StreamEvent};
@@ -157,6 +158,9 @@ impl Exchange {
         hint: Option<(&'static str, String)>,
     ) {
         let Some(call) = &mut self.request.call else { return };
+        if matches!(reason, Reason::HeadTooLarge | Reason::TargetTooLong) {
+            client.actions.push_back(Action::LimitReached(ResourceLimit::RequestHead, None));
+        }
         call.cancel(Reason::Canceled, &mut client.call_actions);
         if call.response_progress() > ResponseProgress::Interim {
             let cut = StreamEvent::Reset(Reset { reason, started: true });

@@ -3,6 +3,7 @@
 use super::AgentConnection;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
+use crate::interface::resource_limit::ResourceLimit;
 use crate::protocols::head::RequestHead;
 use crate::protocols::resume::{ResumeReason, handshake::Request};
 use crate::protocols::rpc::{Reset, StreamEvent};
@@ -137,6 +138,28 @@ impl AgentConnection {
             self.stage.handle_rpc_input(now, input);
         }
         self.actions.push_back(Action::ToCaller(call, StreamEvent::Reset(reset)));
+    }
+
+    /// Reports whose limit keeps the tunnel from taking another call: the agent's, the node's or
+    /// both.
+    #[cold]
+    pub(super) fn report_stream_limit(&mut self) {
+        let (Stage::Open(tunnel), Some(registration)) = (&self.stage, &self.registration) else {
+            return;
+        };
+        if !tunnel.is_busy() || !registration.is_serving {
+            return;
+        }
+        let (own, agent) = tunnel.rpc().stream_limits();
+        for (limit, applies) in [
+            (ResourceLimit::NodeStreams, own <= agent),
+            (ResourceLimit::AgentStreams, agent <= own),
+        ] {
+            if applies {
+                let endpoint = registration.key.id.clone();
+                self.actions.push_back(Action::LimitReached(limit, Some(endpoint)));
+            }
+        }
     }
 
     /// Resets a call as not started, so that the caller can safely retry it.

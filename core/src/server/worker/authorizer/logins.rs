@@ -8,6 +8,7 @@ use crate::access::quotas::Owner;
 use crate::basics::prelude::*;
 use crate::basics::seed::{Rng, Seed};
 use crate::basics::time::Instant;
+use crate::interface::resource_limit::ResourceLimit;
 use crate::server::check::{Decision, LoginStep};
 use crate::server::fair_shares::FairShares;
 use crate::server::login::flow::{Attempt, Flow, Outcome};
@@ -110,6 +111,7 @@ impl Authorizer {
             };
         let share = address.map(Owner::from_address);
         if !self.logins.shares.acquire(&share) {
+            cx.report_limit(ResourceLimit::LoginQueue);
             return Some(attempt.fail(Error::ProviderUnavailable));
         }
         let deadline = cx.now + REDEEM_TIMEOUT;

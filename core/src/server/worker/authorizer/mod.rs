@@ -22,7 +22,10 @@ use crate::basics::seed::Seed;
 use crate::basics::time::Instant;
 use crate::basics::unix_time::UnixTime;
 use crate::cluster::management::grants;
+use crate::interface::event::Events;
 use crate::interface::host::{Action, Port};
+use crate::interface::limit_hits::LimitHits;
+use crate::interface::resource_limit::ResourceLimit;
 use crate::server::access::Access;
 use crate::server::check::Decision;
 use crate::server::config::NodeConfig;
@@ -65,6 +68,8 @@ pub(super) struct Context<'a> {
     pub(super) config: &'a NodeConfig,
     pub(super) conns: &'a mut Connections,
     pub(super) actions: &'a mut VecDeque<Action<Message>>,
+    pub(super) limit_hits: &'a mut LimitHits,
+    pub(super) events: &'a mut Events,
 }
 
 impl Context<'_> {
@@ -74,6 +79,10 @@ impl Context<'_> {
 
     fn send_to_control_plane(&mut self, message: ToControlPlane) {
         self.actions.push_back(message.send());
+    }
+
+    fn report_limit(&mut self, limit: ResourceLimit) {
+        self.limit_hits.report(self.now, limit, None, self.events);
     }
 
     fn with_connection(&mut self, conn: ConnId, act: impl FnOnce(&mut dyn Connection, Instant)) {
@@ -118,6 +127,7 @@ impl Authorizer {
     /// Refuses the requests whose password check or login has timed out.
     pub(super) fn tick(&mut self, cx: &mut Context<'_>) {
         for (conn, serial) in self.passwords.expire(cx.now) {
+            cx.report_limit(ResourceLimit::PasswordQueue);
             cx.deliver_decision(conn, &Decision::Password(serial, Err(Reason::Overloaded)));
         }
         self.expire_logins(cx);
@@ -133,6 +143,9 @@ impl Authorizer {
         check.tenant = cx.snapshot.registry.tenant_of(&check.rule);
         match self.passwords.check(cx.now, check, request) {
             CheckStatus::Decided(result) => {
+                if result == Err(Reason::Overloaded) {
+                    cx.report_limit(ResourceLimit::PasswordQueue);
+                }
                 cx.deliver_decision(request.0, &Decision::Password(request.1, result));
             }
             CheckStatus::Waiting(check) => {
@@ -159,7 +172,11 @@ impl Authorizer {
     ) {
         let is_recheck = share.is_none();
         match self.tokens.look_up(cx.now, conn, &presented, share) {
-            Lookup::Decided(access) => self.deliver_access(cx, conn, presented, access),
+            Lookup::Valid(access) => self.deliver_access(cx, conn, presented, Ok(access)),
+            Lookup::Full => {
+                cx.report_limit(ResourceLimit::TokenQueue);
+                self.deliver_access(cx, conn, presented, Err(Reason::Overloaded.into()));
+            }
             Lookup::Waiting => {}
             Lookup::Miss => {
                 // An empty node learns only while it joins whether the cluster has any objects.

@@ -1,11 +1,9 @@
 //! A worker's cache of verified tokens.
 
-use crate::access::auth::principal::TokenError;
 use crate::access::auth::{Grant, Token};
 use crate::access::quotas::Owner;
 use crate::basics::id::ConnId;
 use crate::basics::prelude::*;
-use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::cluster::management::Registry;
 use crate::interface::host::Port;
@@ -55,7 +53,10 @@ struct PendingVerification {
 
 /// The outcome of looking up a token.
 pub(super) enum Lookup {
-    Decided(Result<Access, TokenError>),
+    /// The token is in the cache.
+    Valid(Access),
+    /// The share has no slot for another verification.
+    Full,
     /// The connection waits for a verification that is already in progress.
     Waiting,
     /// The connection waits, and the token must be sent to the verifier.
@@ -74,7 +75,7 @@ impl TokenCache {
     ) -> Lookup {
         if let Some(access) = self.valid.get(presented) {
             if !access.is_past_leeway(now) {
-                return Lookup::Decided(Ok(access.clone()));
+                return Lookup::Valid(access.clone());
             }
             self.valid.remove(presented);
         }
@@ -86,7 +87,7 @@ impl TokenCache {
             .as_ref()
             .is_some_and(|it| !self.shares.acquire_for_tenant(&it.key, it.tenant.as_deref()))
         {
-            return Lookup::Decided(Err(Reason::Overloaded.into()));
+            return Lookup::Full;
         }
         self.pending
             .insert(presented.clone(), PendingVerification { waiting: Vec::from([conn]), share });
