@@ -2596,3 +2596,8 @@
   find: "!adopt"
   replace: "(!adopt && false)"
   killed-by: { simulator: swarm --scenario sites --seeds 0..20 }
+- name: wait-for-the-control-plane-never-ends
+  file: core/src/server/worker/waits.rs
+  find: "Some(now + timeout)"
+  replace: "Some(now + timeout * 1_000)"
+  killed-by: { tests: [server::stalled_threads] }

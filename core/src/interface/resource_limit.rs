@@ -117,8 +117,8 @@ impl ResourceLimit {
                  gets 1% of that rate"
             }
             Self::UdpFlows => {
-                "raise proxy.limit.connections, unless one address starts more than 1,000 flows \
-                 per second"
+                "raise proxy.limit.connections; a tenant has at most 8,192 flows per worker, and an \
+                 address starts at most 1,000 per second"
             }
             Self::UdpQueue => "send less, or give the agent a faster link",
             Self::TokenQueue | Self::PasswordQueue => {

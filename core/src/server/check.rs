@@ -60,6 +60,8 @@ pub(super) enum LoginStep {
 pub(super) enum Decision {
     /// Whether the request with this serial number, or a new tunnel, is within all limits.
     Quota(u64, Result<(), Limit>),
+    /// The rate limits of the request with this serial number could not be checked in time.
+    TimedOut(u64),
     /// What this token allows on this port. It applies to all requests that present the token.
     Token((Port, Token), Result<Access, TokenError>),
     /// Whether the password of the request with this serial number is correct.
@@ -77,6 +79,7 @@ impl Decision {
     pub(super) const fn serial(&self) -> Option<u64> {
         match self {
             Self::Quota(serial, _)
+            | Self::TimedOut(serial)
             | Self::Password(serial, _)
             | Self::Reply(serial, _)
             | Self::Session(serial, _)

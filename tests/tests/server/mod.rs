@@ -68,6 +68,7 @@ mod shortcuts;
 mod silent_tunnels;
 mod snapshot;
 mod stale_routes;
+mod stalled_threads;
 mod status;
 mod tcp;
 mod tcp_tokens;

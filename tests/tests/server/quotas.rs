@@ -264,10 +264,13 @@ fn request_that_is_aborted_while_it_waits_for_a_rate_limit_is_not_forwarded() {
 
 #[test]
 fn call_that_times_out_while_it_waits_for_a_rate_limit_is_not_counted() {
-    let mut rig = Rig::with(2, bounded(&[(Quota::EndpointRequests, 4)]));
+    // The response timeout is shorter than the timeout of the wait itself.
+    let response_timeout = Duration::from_secs(2);
+    let limits = Limits { response_timeout, ..Limits::default() }.into();
+    let mut rig = Rig::with(2, Settings { limits, ..bounded(&[(Quota::EndpointRequests, 4)]) });
     rig.deaf.insert(2);
     let clients = [(); 5].map(|()| rig.ask(0, GET));
-    rig.pass(Limits::default().response_timeout);
+    rig.pass(response_timeout);
     assert_eq!(clients.map(|at| status(&mut rig, at)), [504; 5]);
     resume_control_plane(&mut rig);
     let next = rig.ask(0, GET);

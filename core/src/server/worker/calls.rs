@@ -4,6 +4,7 @@ use super::Worker;
 use super::connections::{Entry, Kind};
 use super::pings::Pings;
 use super::selection::{Attempt, Choice};
+use super::waits::Wait;
 use crate::access::auth::TokenName;
 use crate::basics::id::ConnId;
 use crate::basics::outbox::release_read_buffer;
@@ -67,7 +68,7 @@ impl Worker {
             return;
         }
         if holder.is_some_and(|holder| !self.reroute_lost_call(holder, &mut pending, node_asked)) {
-            return self.send_to_control_plane(ToControlPlane::FindUpstream(pending));
+            return self.await_upstream(pending);
         }
         let is_healthy = |target| self.links.is_healthy(now, target, &self.loads);
         let silent_nodes = self.links.silent_nodes();
@@ -82,7 +83,7 @@ impl Worker {
             if node_asked {
                 return self.refuse_unrouted(&pending, forwarded);
             }
-            return self.send_to_control_plane(ToControlPlane::FindUpstream(pending));
+            return self.await_upstream(pending);
         };
         let Choice { upstream: chosen, load_tag, has_alternative, is_sticky, may_substitute } =
             choice;
@@ -113,6 +114,20 @@ impl Worker {
             self.counters.count_call_to(target);
             self.send_to_callee(target, call, StreamEvent::Request { head, end });
         }
+    }
+
+    /// Passes a call to the control plane, which returns it once it has an upstream or cannot
+    /// expect one.
+    #[cold]
+    fn await_upstream(&mut self, pending: Box<PendingCall>) {
+        self.waits.begin(self.clock.now(), Wait::Upstream(pending.call));
+        self.send_to_control_plane(ToControlPlane::FindUpstream(pending));
+    }
+
+    /// Routes a call that the control plane has returned.
+    pub(super) fn retry_routing(&mut self, pending: Box<PendingCall>) {
+        self.waits.finish(Wait::Upstream(pending.call));
+        self.route_call(pending, true);
     }
 
     /// Sends a call that resumes a TCP connection to an upstream that it has not `tried` yet. The

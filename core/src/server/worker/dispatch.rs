@@ -184,7 +184,7 @@ impl Worker {
             ToWorker::Drain => self.start_drain_delay(),
             ToWorker::CloseAll => self.close_all(),
             ToWorker::Stop => self.start_final_shutdown(),
-            ToWorker::RetryRouting(sought) => self.route_call(sought, true),
+            ToWorker::RetryRouting(sought) => self.retry_routing(sought),
             ToWorker::LinkLost(instance) => self.avoid_node(instance),
             ToWorker::CertificateExpiry(port, at) => {
                 self.counters.ports.for_port(port).certificate_ends = at;

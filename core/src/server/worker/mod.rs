@@ -28,6 +28,7 @@ mod snapshots;
 mod traffic;
 mod udp_flows;
 mod udp_sessions;
+mod waits;
 
 use super::admin::{AdminConnection, OpenRequests, Renderer};
 use super::admit::{self, Admission};
@@ -141,6 +142,7 @@ pub struct Worker {
     rate_limits: Rates,
     /// The requests that wait for the control plane because of a rate limit.
     deferred_requests: rates::DeferredRequests,
+    waits: waits::Waits,
     shaper: Shaper,
     /// The number of workers, which share the limits of tenants.
     workers: u16,
@@ -220,6 +222,7 @@ impl Worker {
             shares_objects: config.shares_objects(),
             rate_limits: Rates::default(),
             deferred_requests: rates::DeferredRequests::default(),
+            waits: waits::Waits::default(),
             shaper: Shaper::new(config.workers),
             workers: config.workers,
             admin_requests: OpenRequests::default(),
@@ -502,6 +505,7 @@ impl Machine for Worker {
             }
         }
         self.with_authorizer(Authorizer::tick);
+        self.expire_waits(now);
         if self.rechecks.deadline().is_some() {
             self.recheck_calls();
         }
@@ -530,7 +534,7 @@ impl Machine for Worker {
         let next = earlier(earlier(next, self.shutdown_deadline()), self.admin_requests.deadline());
         let next = earlier(earlier(next, self.traffic_meter.deadline()), self.pings.deadline());
         let next = earlier(earlier(next, self.shaper.deadline()), self.authorizer.deadline());
-        let next = earlier(next, self.rechecks.deadline());
+        let next = earlier(earlier(next, self.rechecks.deadline()), self.waits.deadline());
         earlier(next, self.public_ports.deadline()).filter(|_| self.lifecycle != Lifecycle::Stopped)
     }
 }

@@ -2,6 +2,7 @@
 
 use super::Worker;
 use super::connections::QuotaState;
+use super::waits::Wait;
 use crate::access::quotas::{Claim, LimitExceeded, QuotaDecision, QuotaRequest};
 use crate::basics::id::ConnId;
 use crate::basics::prelude::*;
@@ -20,6 +21,7 @@ impl Worker {
         if let Some(entry) = self.conns.get_mut(conn) {
             entry.quota_state = QuotaState::Pending;
         }
+        self.waits.begin(self.clock.now(), Wait::Quota(conn));
         let claims = Vec::from([claim]);
         let request = QuotaRequest::Reserve {
             worker: self.id,
@@ -41,6 +43,7 @@ impl Worker {
     ) {
         if let Some(entry) = self.conns.get_mut(conn) {
             entry.quota_state = QuotaState::Counted;
+            self.waits.begin(self.clock.now(), Wait::Quota(conn));
             let request = QuotaRequest::Reserve {
                 worker: self.id,
                 conn,
@@ -55,6 +58,7 @@ impl Worker {
     /// Releases the quota that a closed connection had reserved, if any.
     pub(super) fn release_quota(&mut self, conn: ConnId, quota_state: QuotaState) {
         if quota_state != QuotaState::Uncounted {
+            self.waits.finish(Wait::Quota(conn));
             self.send_to_control_plane(ToControlPlane::Quota(QuotaRequest::Release {
                 worker: self.id,
                 conn,
@@ -76,6 +80,7 @@ impl Worker {
 
     /// Continues or refuses a new connection or tunnel.
     fn handle_reservation(&mut self, conn: ConnId, result: Result<(), LimitExceeded>) {
+        self.waits.finish(Wait::Quota(conn));
         let Some(entry) = self.conns.get_mut(conn) else { return };
         let is_new = entry.quota_state == QuotaState::Pending;
         entry.quota_state = QuotaState::Counted;

@@ -1,6 +1,7 @@
 //! Rate limit enforcement in a worker.
 
 use super::Worker;
+use super::waits::Wait;
 use crate::access::auth::TokenName;
 use crate::access::quotas::{Quota, RateKey, RateLimit, RateReceipt, Verdict};
 use crate::basics::id::ConnId;
@@ -109,6 +110,7 @@ impl Worker {
             match self.rate_limits.try_acquire(self.clock.now(), limit) {
                 Verdict::Allowed => *slot = None,
                 Verdict::Deferred if self.deferred_requests.has_capacity(limit) => {
+                    self.waits.begin(self.clock.now(), Wait::RateLimit(conn, serial));
                     return self.deferred_requests.push(limit.key.clone(), charge);
                 }
                 Verdict::Deferred | Verdict::Refused => {
@@ -144,7 +146,8 @@ impl Worker {
                 && !self.rate_limits.would_defer(self.clock.now(), limit)
                 && let Some(charge) = self.deferred_requests.pop(&receipt.key)
             {
-                if !self.is_abandoned(&charge) {
+                let is_in_time = self.waits.finish(Wait::RateLimit(charge.conn, charge.serial));
+                if is_in_time && !self.is_abandoned(&charge) {
                     self.apply_rate_limits(charge);
                 }
             }

@@ -77,7 +77,7 @@ pub struct Rig {
     /// The password checks that the workers have sent.
     pub checks: Vec<PasswordCheck>,
     /// The indexes of the workers whose messages are withheld. The index after the last worker
-    /// stands for the control plane.
+    /// stands for the control plane, and the next one for the verifier.
     pub deaf: BTreeSet<usize>,
     /// The messages withheld from the recipients in `deaf`.
     pub unheard: Vec<Message>,
@@ -362,10 +362,7 @@ impl Rig {
             let place = match to {
                 Address::Node => self.workers.len(),
                 Address::Worker(WorkerId(id)) => usize::from(id),
-                Address::Verifier => {
-                    self.verify(message);
-                    continue;
-                }
+                Address::Verifier => self.workers.len() + 1,
             };
             if self.deaf.contains(&place) {
                 self.unheard.push(message);
@@ -373,6 +370,7 @@ impl Rig {
             }
             match self.workers.get_mut(place) {
                 Some(worker) => worker.handle(self.now, Input::Letter(message)),
+                None if to == Address::Verifier => self.verify(message),
                 None => self.node.handle(self.now, Input::Letter(message)),
             }
         }

@@ -137,7 +137,9 @@ impl Exchange {
             }
             // The token of a request in flight was verified again. Let the request continue while
             // the verifier is waiting for keys.
-            Err(Reason::VerifierUnavailable | Reason::Overloaded) => {}
+            Err(Reason::VerifierUnavailable) => {}
+            // Another request with this token has timed out, and the result is still to come.
+            Err(Reason::Overloaded) => presented.freshness = Freshness::Rechecking,
             Err(reason) => self.refuse(client, reason),
         }
     }

@@ -121,14 +121,19 @@ impl Authorizer {
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
-        super::earlier(self.passwords.deadline(), self.logins.deadline())
+        let next = super::earlier(self.passwords.deadline(), self.logins.deadline());
+        super::earlier(next, self.tokens.deadline())
     }
 
-    /// Refuses the requests whose password check or login has timed out.
+    /// Refuses the requests whose token check, password check or login has timed out.
     pub(super) fn tick(&mut self, cx: &mut Context<'_>) {
         for (conn, serial) in self.passwords.expire(cx.now) {
             cx.report_limit(ResourceLimit::PasswordQueue);
             cx.deliver_decision(conn, &Decision::Password(serial, Err(Reason::Overloaded)));
+        }
+        for (conn, presented) in self.tokens.expire(cx.now) {
+            cx.report_limit(ResourceLimit::TokenQueue);
+            self.deliver_access(cx, conn, presented, Err(Reason::Overloaded.into()));
         }
         self.expire_logins(cx);
     }

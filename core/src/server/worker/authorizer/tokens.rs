@@ -9,6 +9,7 @@ use crate::cluster::management::Registry;
 use crate::interface::host::Port;
 use crate::server::access::Access;
 use crate::server::fair_shares::FairShares;
+use crate::server::worker::waits::DECISION_TIMEOUT;
 
 /// A worker's token cache and pending verifications.
 #[derive(Debug, Default)]
@@ -18,6 +19,8 @@ pub(super) struct TokenCache {
     /// The tokens being verified.
     pending: BTreeMap<(Port, Token), PendingVerification>,
     shares: FairShares<(Port, Option<Owner>), PENDING_PER_OWNER>,
+    /// When to look for connections that have waited too long.
+    next_expiry: Option<Instant>,
 }
 
 /// Whose share of the pending verifications a token uses.
@@ -45,8 +48,9 @@ impl VerificationShare {
 
 #[derive(Debug)]
 struct PendingVerification {
-    /// The connections that wait for the result.
-    waiting: Vec<ConnId>,
+    /// The connections that wait for the result, each with its deadline. A connection whose token
+    /// was valid before keeps working meanwhile, so it has none.
+    waiting: Vec<(ConnId, Option<Instant>)>,
     /// The share that the verification uses, or `None` if the token was valid before.
     share: Option<VerificationShare>,
 }
@@ -79,8 +83,10 @@ impl TokenCache {
             }
             self.valid.remove(presented);
         }
+        let deadline = share.is_some().then(|| now + DECISION_TIMEOUT);
+        self.next_expiry = self.next_expiry.or(deadline);
         if let Some(pending) = self.pending.get_mut(presented) {
-            pending.waiting.push(conn);
+            pending.waiting.push((conn, deadline));
             return Lookup::Waiting;
         }
         if share
@@ -89,8 +95,10 @@ impl TokenCache {
         {
             return Lookup::Full;
         }
-        self.pending
-            .insert(presented.clone(), PendingVerification { waiting: Vec::from([conn]), share });
+        self.pending.insert(
+            presented.clone(),
+            PendingVerification { waiting: Vec::from([(conn, deadline)]), share },
+        );
         Lookup::Miss
     }
 
@@ -102,6 +110,9 @@ impl TokenCache {
         access: Option<&Access>,
     ) -> Option<Vec<ConnId>> {
         let PendingVerification { waiting, share } = self.pending.remove(presented)?;
+        if self.pending.is_empty() {
+            self.next_expiry = None;
+        }
         if let Some(share) = share {
             self.shares.release_for_tenant(&share.key, share.tenant.as_deref());
         }
@@ -116,7 +127,31 @@ impl TokenCache {
             }
             self.valid.insert(presented.clone(), access.clone());
         }
-        Some(waiting)
+        Some(waiting.into_iter().map(|(conn, _)| conn).collect())
+    }
+
+    /// Removes and returns the connections that have waited too long, each with its token.
+    ///
+    /// The verification keeps its share until the verifier responds, which bounds the messages
+    /// that a stalled verifier accumulates.
+    pub(super) fn expire(&mut self, now: Instant) -> Vec<(ConnId, (Port, Token))> {
+        let mut expired = Vec::new();
+        if self.next_expiry.is_none_or(|at| at > now) {
+            return expired;
+        }
+        for (presented, pending) in &mut self.pending {
+            let late = pending.waiting.extract_if(.., |(_, due)| due.is_some_and(|at| at <= now));
+            expired.extend(late.map(|(conn, _)| (conn, presented.clone())));
+        }
+        let waiting = self.pending.values().flat_map(|pending| &pending.waiting);
+        let earliest = waiting.filter_map(|(_, deadline)| *deadline).min();
+        self.next_expiry = earliest.map(|at| at.max(now + EXPIRY_INTERVAL_MIN));
+        expired
+    }
+
+    /// Returns when [`expire`](Self::expire) must next be called.
+    pub(super) const fn deadline(&self) -> Option<Instant> {
+        self.next_expiry
     }
 
     /// Forgets all results, so that each token is verified again on its next use.
@@ -140,3 +175,5 @@ impl TokenCache {
 const CACHED_TOKENS_MAX: usize = 4_096;
 /// The maximum number of pending verifications for one endpoint or address.
 const PENDING_PER_OWNER: usize = 1_024;
+/// The minimum interval between two scans of all waiting connections.
+const EXPIRY_INTERVAL_MIN: Duration = Duration::from_millis(100);
