@@ -19,6 +19,7 @@ pico_sim::once!(
     invalid_commands_install_nothing,
     foreign_units_are_never_changed,
     a_changed_service_requires_replace,
+    an_invalid_configuration_is_not_restarted,
     failures_of_the_manager_are_reported,
     sudo_uses_the_account_and_the_login_of_its_user,
     dry_run_prints_the_steps_of_every_manager_and_changes_nothing,
@@ -92,7 +93,7 @@ impl Host {
         self.write("bin/calls", "");
         let verbs =
             calls.lines().filter_map(|it| it.split(' ').skip(1).find(|it| !it.starts_with('-')));
-        verbs.filter(|it| !["show", "print"].contains(it)).map(String::from).collect()
+        verbs.filter(|it| !["show", "print", "passwd"].contains(it)).map(String::from).collect()
     }
 
     #[track_caller]
@@ -345,6 +346,32 @@ fn a_changed_service_requires_replace(on: &'static Runtime) {
     host.run("install --user http 4000 --name shop --replace --remove-protection").ok();
     assert!(host.read(&format!("{USER_UNITS}/pico-shop.service")).contains(" 4000 "));
     assert!(!host.read(file).contains("PICO_BASIC_AUTH"));
+}
+
+fn an_invalid_configuration_is_not_restarted(on: &'static Runtime) {
+    let listener = "listeners:\n- {endpoint: a, addr: '${PORT}'}\n";
+    let server = "proxy.endpoints-file: rules.yaml\n";
+    for (name, manager, valid, broken_file, broken, error) in [
+        ("agent", "systemd", listener, "it.yaml", "listeners: [{endpoint: a, adr: 1}]", "adr"),
+        ("mac", "launchd", listener, "it.yaml", "listeners: []\nworkers: x", "workers"),
+        ("server", "systemd", server, "banned", "<html>", "line 1"),
+    ] {
+        let host = Host::new(on, &format!("typo-{name}"));
+        host.write("it.yaml", valid);
+        host.write("rules.yaml", "- {endpoint: a, deny-networks-file: banned}");
+        host.write("banned", "192.0.2.7");
+        let install = format!("install --manager={manager} --user --config it.yaml");
+        Run::of(host.command(&install).env("PORT", "3000"), "").ok();
+        // The check gets `PORT` from the stored environment.
+        if manager == "systemd" {
+            host.run("restart").ok();
+        }
+        host.changes();
+        host.write(broken_file, broken);
+        let why = host.run(&format!("restart --manager={manager}")).refused(error);
+        assert!(!why.contains("PORT"), "{why}");
+        assert_eq!(host.changes(), [""; 0]);
+    }
 }
 
 fn failures_of_the_manager_are_reported(on: &'static Runtime) {

@@ -86,7 +86,7 @@ impl Account {
 
     /// Looks up a name or an ID. The system's programs also know the accounts of a directory
     /// service, which a static binary cannot query.
-    fn find(user: &str) -> Option<Self> {
+    pub(super) fn find(user: &str) -> Option<Self> {
         let [program, query] =
             if cfg!(target_os = "macos") { ["id", "-P"] } else { ["getent", "passwd"] };
         let line = program_output(&[program, query, "--", user]).ok()?;

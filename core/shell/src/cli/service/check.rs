@@ -1,11 +1,12 @@
-//! Validates a service's command before the installation. A child process loads the configuration
-//! with the service's account, directory and environment.
+//! Validates a service's command before an installation or a restart. A child process loads the
+//! configuration with the service's account, directory and environment.
 
 use super::account::Account;
 use super::invocation::{Invocation, innermost_subcommand};
-use super::manager::Service;
+use super::manager::{Scope, Service};
 use super::protection::Protection;
 use super::record::Record;
+use super::status::InstalledService;
 use super::{CHECK_COMMAND, CONFIG_ARG, RUN_AS_ARG};
 use crate::cli::expose::{self, CommandForm};
 use crate::cli::watch::ConfigWatch;
@@ -74,16 +75,41 @@ pub(super) fn run(
     let needed = needed.filter(|it| *it != command.directory);
     let Invocation { arguments, environment, .. } = &*command;
     let check = |directory: &Path| run_in(directory, program, arguments, environment, account);
+    let add_account_hint = |failure| match failure {
+        Failure::Usage(Refusal(why)) if account.candidate_groups() != [None] => {
+            let user = &account.name;
+            Failure::Usage(Refusal(format!(
+                "{why}\nthe service would run as {user}; to use another account, pass \
+                 --{RUN_AS_ARG}"
+            )))
+        }
+        Failure::Usage(_) | Failure::Runtime(_) => failure,
+    };
     let moved = needed.and_then(|it| Some((check(&it).ok()?, it)));
     let (needs, warnings) = match moved {
         Some((result, directory)) if !result.0.uses_working_directory() => {
             command.directory = directory;
             result
         }
-        Some(_) | None => check(&command.directory)?,
+        Some(_) | None => check(&command.directory).map_err(add_account_hint)?,
     };
     log::write_stderr(&warnings);
     Ok(needs)
+}
+
+/// Runs the check for an installed service, and prints its warnings.
+pub(super) fn run_installed(service: &InstalledService<'_>) -> Result<(), Failure> {
+    let InstalledService { manager, name } = service;
+    let record = manager.directory(name).record()?;
+    let environment = manager.environment(name)?;
+    // On Windows, a restart also replaces the service's program with this one.
+    let program = record.program.filter(|_| cfg!(unix)).map_or_else(std::env::current_exe, Ok)?;
+    let user = environment.get("USER").filter(|_| manager.scope() == Scope::System);
+    let account = user.and_then(|user| Account::find(user)).unwrap_or_else(Account::current);
+    let (_, warnings) =
+        run_in(&record.directory, &program, &record.arguments, &environment, &account)?;
+    log::write_stderr(&warnings);
+    Ok(())
 }
 
 /// Loads the command of `old` with the account and environment of `new`, if the record may lack a
@@ -129,16 +155,11 @@ fn run_in(
         ))
     })?;
     let messages = String::from_utf8_lossy(&output.stderr);
-    let mut lines: Vec<_> =
+    let lines: Vec<_> =
         messages.lines().map(|line| line.strip_prefix("pico: ").unwrap_or(line)).collect();
     if output.status.success() {
         let needs = serde_json::from_slice(&output.stdout).map_err(io::Error::other)?;
         return Ok((needs, lines.join("\n")));
-    }
-    let hint =
-        format!("the service would run as {user}; to use another account, pass --{RUN_AS_ARG}");
-    if groups != [None] {
-        lines.push(&hint);
     }
     let ended = format!("the check of the command failed: {}", output.status);
     Err(Refusal(if lines.is_empty() { ended } else { lines.join("\n") }).into())

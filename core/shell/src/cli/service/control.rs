@@ -4,7 +4,7 @@ use super::manager::{Flags, Manager, State};
 use super::record::Record;
 use super::status::{self, InstalledService};
 use super::step::{Step, pause, wait_until};
-use super::{DRY_RUN_ARG, NAME_ARG, protection};
+use super::{DRY_RUN_ARG, NAME_ARG, check, protection};
 use crate::cli::screen::report::{Endpoint, Status};
 use clap::ArgMatches;
 use pico_io::config::Refusal;
@@ -15,7 +15,20 @@ use std::io;
 use std::time::Duration;
 
 pub(super) fn restart(matches: &ArgMatches) -> Result<(), Failure> {
-    with_service(matches, |service, flags| restart_and_wait(service, flags, "Restarted"))
+    with_service(matches, |service, flags| {
+        // A service that is not running has nothing to lose, and can start with a broken list.
+        if !flags.is_set(DRY_RUN_ARG) && service.state() == State::Running {
+            flags.check_privileges(service.manager)?;
+            check::run_installed(service).map_err(|why| {
+                Refusal(format!(
+                    "{why}\n{} was not restarted, and keeps running; correct the error or, to skip \
+                     this check, stop and start the service",
+                    service.name
+                ))
+            })?;
+        }
+        restart_and_wait(service, flags, "Restarted")
+    })
 }
 
 pub(super) fn start(matches: &ArgMatches) -> Result<(), Failure> {

@@ -177,6 +177,7 @@ fn prepare_service(
     let variables =
         variables.filter(|it| it.starts_with("PICO_") && *it != daemon::STATUS_FILE_VARIABLE);
     let record = Record {
+        program: Some(program.clone()),
         arguments: command.arguments,
         directory: command.directory,
         variables: variables.cloned().collect(),

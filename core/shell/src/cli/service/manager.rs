@@ -39,6 +39,11 @@ pub(super) trait Manager {
 
     fn state(&self, name: &str) -> State;
 
+    /// Reads the variables of an installed service.
+    fn environment(&self, name: &str) -> io::Result<BTreeMap<String, String>> {
+        self.directory(name).environment()
+    }
+
     /// Returns the file to which an agent writes its status.
     fn status_file(&self, name: &str) -> PathBuf {
         self.directory(name).status_file()

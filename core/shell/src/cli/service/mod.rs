@@ -59,7 +59,7 @@ pub(super) fn command() -> Command {
         Command::new(command).about(about).arg(name).args(manager_flags())
     };
     let controls = [
-        ("restart", "Restart a service with its stored command and secrets"),
+        ("restart", "Check a service's configuration, and restart it with its stored command"),
         ("stop", "Stop a service until it is started again or the machine boots"),
         ("start", "Start a stopped service"),
         ("uninstall", "Stop and remove a service"),

@@ -13,6 +13,8 @@ use std::{fs, io};
 /// The description of an installed service, which all users can read.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Record {
+    /// The program that the service runs. Older versions omit it.
+    pub(super) program: Option<PathBuf>,
     pub(super) arguments: Vec<String>,
     pub(super) directory: PathBuf,
     /// The names of Pico's variables in the private environment.

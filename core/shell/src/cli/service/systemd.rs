@@ -31,6 +31,10 @@ impl Systemd {
         self.base_directory.join(units).join(format!("{name}.service"))
     }
 
+    fn environment_file(&self, name: &str) -> PathBuf {
+        self.directory(name).private_directory().join("environment")
+    }
+
     fn systemctl_command<'a>(&self, words: &[&'a str]) -> Vec<&'a str> {
         let user = self.select_by_scope(None, Some("--user"));
         ["systemctl"].into_iter().chain(user).chain(words.iter().copied()).collect()
@@ -158,7 +162,7 @@ impl Manager for Systemd {
         self.check(service)?;
         let Service { name, environment, .. } = service;
         let (directory, file) = (self.directory(name), self.unit_file(name));
-        let variables = directory.private_directory().join("environment");
+        let variables = self.environment_file(name);
         let unit = self.render_unit(service, &variables);
         let hint = self.select_by_scope(
             NO_SYSTEMD.into(),
@@ -208,6 +212,13 @@ impl Manager for Systemd {
 
     fn restart(&self, name: &str) -> io::Result<Vec<Step>> {
         Ok(vec![Step::run(&self.systemctl_command(&["restart", name]))])
+    }
+
+    fn environment(&self, name: &str) -> io::Result<BTreeMap<String, String>> {
+        let file = self.environment_file(name);
+        let text = fs::read_to_string(&file)
+            .map_err(|why| io::Error::other(format!("cannot read {}: {why}", file.display())))?;
+        Ok(parse_environment_file(&text))
     }
 
     fn status_file(&self, name: &str) -> PathBuf {
@@ -325,6 +336,38 @@ fn render_environment_file(variables: &BTreeMap<String, String>) -> String {
     text
 }
 
+/// Parses the result of [`render_environment_file`], and the comments and unquoted values that an
+/// operator may have added.
+fn parse_environment_file(mut text: &str) -> BTreeMap<String, String> {
+    let mut variables = BTreeMap::new();
+    while !text.is_empty() {
+        let (line, next_lines) = text.split_once('\n').unwrap_or((text, ""));
+        let is_comment = line.trim_start().starts_with(['#', ';']);
+        let Some((name, value)) = line.split_once('=').filter(|_| !is_comment) else {
+            text = next_lines;
+            continue;
+        };
+        // A quoted value can span several lines.
+        let quoted = text[name.len() + 1..].trim_start_matches(' ').strip_prefix('"');
+        let unquoted = || (value.trim().trim_matches('\'').to_owned(), next_lines);
+        let (value, rest) = quoted.map_or_else(unquoted, parse_quoted);
+        variables.insert(name.trim().to_owned(), value);
+        text = rest;
+    }
+    variables
+}
+
+/// Returns the value before the closing double quote, and the text after that quote.
+fn parse_quoted(text: &str) -> (String, &str) {
+    let mut value = String::new();
+    let mut chars = text.chars();
+    while let Some(c) = chars.next().filter(|c| *c != '"') {
+        let is_escape = c == '\\' && chars.as_str().starts_with(['\\', '"', '$', '`']);
+        value.extend(if is_escape { chars.next() } else { Some(c) });
+    }
+    (value, chars.as_str())
+}
+
 pub(super) const NAME: &str = "systemd";
 /// The state directory that systemd creates, as for the packaged unit.
 pub(super) const STATE_DIRECTORY: &str = "/var/lib/pico";
@@ -361,3 +404,18 @@ SystemCallFilter=@system-service
 SystemCallFilter=~@privileged
 SystemCallErrorNumber=EPERM
 ";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn environment_file_is_read_back_with_an_operators_additions() {
+        let values = ["", "a=b", "two\nB=lines\n", " \\ \"$HOME\" `x` 'y' \\"];
+        let mut variables: BTreeMap<_, _> =
+            (0..).zip(values).map(|(number, it)| (format!("A{number}"), it.to_owned())).collect();
+        let text = render_environment_file(&variables) + "# C=no\n\nD=plain \nE='quoted'";
+        variables.extend([("D".into(), "plain".into()), ("E".into(), "quoted".into())]);
+        assert_eq!(parse_environment_file(&text), variables);
+    }
+}
