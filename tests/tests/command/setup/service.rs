@@ -19,6 +19,7 @@ pico_sim::once!(
     invalid_commands_install_nothing,
     foreign_units_are_never_changed,
     a_changed_service_requires_replace,
+    a_replacement_names_what_it_drops,
     an_invalid_configuration_is_not_restarted,
     failures_of_the_manager_are_reported,
     sudo_uses_the_account_and_the_login_of_its_user,
@@ -346,6 +347,22 @@ fn a_changed_service_requires_replace(on: &'static Runtime) {
     host.run("install --user http 4000 --name shop --replace --remove-protection").ok();
     assert!(host.read(&format!("{USER_UNITS}/pico-shop.service")).contains(" 4000 "));
     assert!(!host.read(file).contains("PICO_BASIC_AUTH"));
+}
+
+fn a_replacement_names_what_it_drops(on: &'static Runtime) {
+    let host = Host::new(on, "dropped");
+    let base = "install --user http 3000 --name shop";
+    let headers = "--request-header X-Key:s3cret --request-header X-Kept:1";
+    let more = "--response-header X-Robots-Tag:none --service.retry-for 5s --env EXTRA";
+    let first =
+        Run::of(host.command(&format!("{base} {headers} {more}")).env("EXTRA", "s3cret"), "");
+    assert!(first.code == Some(0) && !first.err.contains("drops"), "{first:?}");
+    let run = host.run(&format!("{base} --request-header X-Kept:2 --replace"));
+    for dropped in ["x-key", "x-robots-tag", "--service.retry-for=5s", "EXTRA"] {
+        assert!(run.err.contains(dropped), "{dropped}: {run:?}");
+    }
+    assert!(!run.err.contains("s3cret") && !run.err.contains("x-kept"), "{run:?}");
+    run.ok();
 }
 
 fn an_invalid_configuration_is_not_restarted(on: &'static Runtime) {

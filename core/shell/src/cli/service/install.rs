@@ -8,7 +8,7 @@ use super::record::{Record, full_name};
 use super::status::{self, InstalledService};
 use super::{
     CONFIG_ARG, ENV_ARG, REMOVE_PROTECTION_ARG, REPLACE_ARG, RUN_AS_ARG, SERVICE_NAME_ARG, check,
-    protection, windows,
+    dropped, protection, windows,
 };
 use crate::cli::daemon;
 use crate::cli::screen::report::Endpoint;
@@ -45,6 +45,7 @@ pub(super) fn install(matches: &ArgMatches, pico: &Command) -> Result<(), Failur
     if !flags.is_set(REPLACE_ARG) {
         check_settings_kept(&service, &installed)?;
     }
+    warn_about_dropped_settings(&service, &installed);
     let now = Clock::milliseconds_since_1970();
     if apply_steps(manager.install(&service)?, &flags, &*manager)? {
         let (name, scope) = (&service.name, manager.scope().name());
@@ -124,6 +125,18 @@ fn check_settings_kept(service: &Service, target: &InstalledService<'_>) -> Resu
         describe_missing_variables(&old, new),
         target.command("restart"),
     )))
+}
+
+/// Names everything that the installed service has and its replacement lacks. A secret flag is
+/// stored as a variable, so it is easily forgotten when the displayed command is repeated.
+fn warn_about_dropped_settings(service: &Service, target: &InstalledService<'_>) {
+    let Some(old) = target.record() else { return };
+    let environment = target.manager.environment(&target.name).unwrap_or_default();
+    let dropped = dropped::describe(&old, &environment, service);
+    if !dropped.is_empty() {
+        let warning = format!("warning: replacing {} drops {}", target.name, dropped.join(", "));
+        log::write_stderr(&log::escape(&warning));
+    }
 }
 
 fn describe_missing_variables(old: &Record, new: &Record) -> String {

@@ -3,6 +3,7 @@
 mod account;
 mod check;
 mod control;
+mod dropped;
 mod install;
 mod invocation;
 mod launchd;
