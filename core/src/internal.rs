@@ -4,6 +4,7 @@ pub use crate::access::auth::claims::{ClaimsError, expiry_warning_period};
 pub use crate::access::auth::principal::{Principal, Role, TokenError};
 pub use crate::basics::backoff::Backoff;
 pub use crate::interface::resource_limit::ResourceLimit;
+pub use crate::server::problems::FileStatus;
 
 /// The ACME client.
 pub mod acme {

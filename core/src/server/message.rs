@@ -213,6 +213,8 @@ pub enum ToControlPlane {
     Rules(Arc<Rules>),
     /// The digest of what a configuration key has loaded, or `None` if it has loaded nothing.
     ConfigDigest(String, Option<String>),
+    /// How the node differs from what its files specify.
+    FileStatus(super::problems::FileStatus),
     /// The new template of the error pages.
     ErrorPage(ErrorPage),
     /// The new settings for browser login.

@@ -25,7 +25,7 @@ mod fair_shares;
 pub(crate) mod login;
 pub(crate) mod management;
 pub(crate) mod message;
-mod problems;
+pub(crate) mod problems;
 mod shortcuts;
 pub(crate) mod snapshot;
 #[doc(hidden)]

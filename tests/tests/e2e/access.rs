@@ -2,7 +2,7 @@
 
 use super::tokens::{Folder, KEY, own};
 use data_encoding::BASE64;
-use pico_sim::e2e::{Agent, Client, Response, Runtime, Server, Service, until};
+use pico_sim::e2e::{Agent, Client, Process, Response, Runtime, Server, Service, until};
 use pico_sim::laws::passwords::{ANN, basic};
 use std::net::Ipv4Addr;
 
@@ -17,6 +17,8 @@ pico_sim::once!(
     denylist_file_is_reloaded_and_an_invalid_one_keeps_the_old_networks,
     client_token_passes_a_login_while_other_endpoints_stay_open,
     a_node_and_an_agent_accept_htpasswd_files,
+    list_that_is_broken_at_startup_closes_only_its_endpoints,
+    agent_service_starts_with_a_broken_users_file,
     removed_password_is_rejected_even_if_another_file_fails_to_reload,
 );
 
@@ -288,6 +290,62 @@ fn removed_password_is_rejected_even_if_another_file_fails_to_reload(on: &Runtim
     folder.write("d", "ann:one\n");
     reload([401, 401, 401, 502]);
     until_counted(&server, 3);
+}
+
+fn list_that_is_broken_at_startup_closes_only_its_endpoints(on: &Runtime) {
+    let folder = Folder::new();
+    let rules = "- {endpoint: a, deny-networks-file: page}\n\
+        - {endpoint: b, deny-networks-file: missing}\n\
+        - {endpoint: c, access: basic, users-file: typo}\n\
+        - {endpoint: d, access: basic, users-file: absent}\n";
+    folder.write("page", "<html>");
+    folder.write("typo", "ann:one\nbob\n");
+    let flags = ["--proxy.endpoints-file", &folder.write("rules", rules)];
+    let check = on.run(&[&["config", "show", "server"], &flags[..]].concat());
+    assert_eq!(check.wait().status.code(), Some(2));
+    let mut server = Server::start(on, &flags);
+    server.process.wait_for("the error", |line| line.contains("page: line 1").then_some(()));
+    let mut client = server.client();
+    let mut statuses = || ["a", "b", "c", "d", "e"].map(|it| log_in(&mut client, it, "ann:one"));
+    let is_listed = || {
+        let problems = Client::connect(server.admin).call("GET", "/status/problems", "", "");
+        problems.text().contains("file_not_loaded")
+    };
+    assert_eq!(statuses(), [403, 403, 401, 401, 502]);
+    until("the problem", is_listed);
+
+    folder.write("missing", "192.0.2.7\n");
+    folder.write("typo", "ann:one\nbobby\n");
+    folder.write("absent", "ann:one\n");
+    server.process.hang_up();
+    until("two endpoints", || statuses() == [403, 502, 401, 502, 502]);
+    folder.write("page", "192.0.2.7\n");
+    folder.write("typo", "ann:one\n");
+    server.process.hang_up();
+    until("all endpoints", || statuses() == [502; 5]);
+    until("the end of the problem", || !is_listed());
+}
+
+fn agent_service_starts_with_a_broken_users_file(on: &Runtime) {
+    let (folder, service) = (Folder::new(), Service::start("one"));
+    let server = Server::start(on, &[]);
+    let users = folder.write("users", "ann:one\nbob\n");
+    let config = format!(
+        "connect.url: http://{}\nlisteners:\n- {{endpoint: a, addr: '{1}'}}\n\
+         - {{endpoint: b, addr: '{1}', access.users-file: '{users}'}}\n",
+        server.upstream,
+        service.target()
+    );
+    let arguments = ["agent", "start", "--config", &folder.write("agent.yaml", &config)];
+    assert_eq!(on.run(&arguments).wait().status.code(), Some(2));
+    let mut command = on.command();
+    command.args(arguments).env("PICO_DAEMON_STATUS_FILE", folder.write("status", ""));
+    let _agent = Process::start("agent", &mut command);
+    let mut client = server.client();
+    let mut statuses = || ["a", "b"].map(|endpoint| log_in(&mut client, endpoint, "ann:one"));
+    until("the open endpoint", || statuses() == [200, 401]);
+    folder.write("users", "ann:one\n");
+    until("both endpoints", || statuses() == [200, 200]);
 }
 
 fn log_in(client: &mut Client, endpoint: &str, credentials: &str) -> u16 {

@@ -32,7 +32,7 @@ use tcp::TcpListeners;
 pub use tcp::{parse_tcp_endpoint, parse_tcp_listener, parse_udp_listener};
 
 use super::empty::CONFIG_SETTING;
-use super::layers::Sources;
+use super::layers::{BrokenLists, Sources};
 use super::server::{FIELDS_MAX, HEAD_MAX};
 use super::{ConfigErrors, ProfileInUse, Refusal, Setting, Warning};
 use crate::driver::process;
@@ -148,6 +148,9 @@ pub struct Agent {
     health_checks: BTreeMap<usize, HealthCheck>,
     /// HTTP Basic authentication users, keyed by file so that each file is read only once.
     pub(crate) users: BTreeMap<PathBuf, Users>,
+    broken_lists: BrokenLists,
+    /// The errors of the users files that have failed to load, and that therefore have no users.
+    pub(crate) broken_users: BTreeMap<PathBuf, String>,
     /// Warnings about values in the configuration file that were accepted but are probably
     /// mistakes.
     warnings: Vec<String>,
@@ -187,6 +190,7 @@ impl Agent {
     #[doc(hidden)]
     pub fn load(sources: Sources, runnable: bool) -> Result<(Self, Vec<Setting>), Refusal> {
         let (mut agent, mut errors) = (Self::default(), ConfigErrors::default());
+        agent.broken_lists = sources.broken_lists;
         let layers = KEYS.load(&mut agent, sources, &mut errors);
         if let (true, None, Some(file)) = (runnable, &layers.listeners_location, &layers.file) {
             errors.add(format!("{file}: {LISTENERS_KEY}: expected at least one listener"));
@@ -447,6 +451,8 @@ impl Default for Agent {
             health: ServiceHealth::default(),
             health_checks: BTreeMap::new(),
             users: BTreeMap::new(),
+            broken_lists: BrokenLists::Fail,
+            broken_users: BTreeMap::new(),
         }
     }
 }

@@ -2,20 +2,24 @@
 
 use crate::parse::text::decode;
 use crate::sys::reload::{Reloadable, read};
-use ipnet::IpNet;
+use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use pico_core::internal::rules::{NetworkSet, parse_network};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Loads a file with one network per line.
-pub(super) fn open(file: PathBuf) -> Result<Reloadable<NetworkSet>, String> {
+/// Loads a file with one network per line. If the file is broken, also returns the error, and the
+/// list denies every address until the file loads.
+pub(super) fn open(file: PathBuf) -> (Reloadable<NetworkSet>, Option<String>) {
     let was_blank = AtomicBool::new(true);
-    Reloadable::from_file(file, move |file: &Path| {
-        let text = decode(&read(file)?)?;
+    let load = move |file: &Path| {
+        let text = read(file).and_then(|bytes| decode(&bytes));
         // A file is briefly empty while a program rewrites it, so a second poll must confirm that.
-        let is_new = !was_blank.swap(text.is_empty(), Ordering::Relaxed);
-        if text.is_empty() && is_new { Err("is empty".into()) } else { parse(&text) }
-    })
+        let is_blank = text.as_ref().is_ok_and(String::is_empty);
+        let is_new = !was_blank.swap(is_blank, Ordering::Relaxed);
+        if is_blank && is_new { Err("is empty".into()) } else { parse(&text?) }
+    };
+    let everything = vec![Ipv4Net::default().into(), Ipv6Net::default().into()];
+    Reloadable::from_file_or(file, load, NetworkSet::new(everything))
 }
 
 fn parse(text: &str) -> Result<NetworkSet, String> {

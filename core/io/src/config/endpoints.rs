@@ -2,6 +2,7 @@
 //! (`spec/access.md`).
 
 use super::denylist;
+use super::layers::BrokenLists;
 use super::users::{UsersFile, read_users_file};
 use crate::log;
 use crate::parse::file_name;
@@ -22,6 +23,7 @@ use serde_saphyr::Spanned;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 /// The reloadable file of endpoint rules, and the users files that it names. Each file is reloaded
@@ -38,9 +40,16 @@ struct Parsed {
     hosts: Hosts,
     /// The users file of each rule that has one, by the rule's index.
     users_files: BTreeMap<usize, UsersPath>,
-    /// The files of denied networks, each with the indexes of its rules.
-    denylists: BTreeMap<PathBuf, (Reloadable<NetworkSet>, Vec<usize>)>,
+    denylists: BTreeMap<PathBuf, Denylist>,
     warnings: Vec<String>,
+}
+
+/// A file of denied networks.
+#[derive(Debug)]
+struct Denylist {
+    networks: Reloadable<NetworkSet>,
+    rule_indexes: Vec<usize>,
+    startup_error: Option<String>,
 }
 
 /// A rule's reference to a users file.
@@ -55,20 +64,37 @@ struct UsersPath {
 impl EndpointsFile {
     /// Loads the file, or returns all errors in it. `requires_tokens` is whether the proxy port
     /// verifies tokens.
-    pub(crate) fn open(file: PathBuf, requires_tokens: bool) -> Result<Arc<Self>, Vec<String>> {
+    pub(crate) fn open(
+        file: PathBuf,
+        requires_tokens: bool,
+        broken_lists: BrokenLists,
+    ) -> Result<Arc<Self>, Vec<String>> {
         let path = file.clone();
+        let is_startup = AtomicBool::new(true);
         let make = move || {
+            // A reload has previous rules to keep.
+            let is_startup = is_startup.swap(false, Ordering::Relaxed);
+            let broken_lists = if is_startup { broken_lists } else { BrokenLists::Fail };
             let text = read_reloadable(&file).map_err(|why| vec![why])?;
-            parse(&file, &text, requires_tokens).map(Arc::new)
+            parse(&file, &text, requires_tokens, broken_lists).map(Arc::new)
         };
         let parsed = Reloadable::open(vec![path.clone()], make)?;
         let (mut users, mut flaws) = (BTreeMap::new(), FileErrors::default());
         for UsersPath { path: file, line, redacted_error } in parsed.get().users_files.values() {
             if !users.contains_key(file) && !flaws.is_full() {
                 let found = redacted_error.clone().map_or_else(|| read_users_file(file), Err);
-                let found = found.map_err(|why| format!("users-file: {why}"));
-                let found = flaws.ok_or_record(*line, found).unwrap_or_default();
-                users.insert(file.clone(), UsersFile::from_loaded(file.clone(), found));
+                let mut tracked =
+                    UsersFile::from_loaded(file.clone(), found.clone().unwrap_or_default());
+                match (found, broken_lists) {
+                    (Ok(_), _) => {}
+                    (Err(why), BrokenLists::Fail) => {
+                        flaws.add(*line, format!("{USERS_FILE}: {why}"))
+                    }
+                    (Err(why), BrokenLists::CloseEndpoints) => {
+                        tracked.mark_broken(why, redacted_error.clone());
+                    }
+                }
+                users.insert(file.clone(), tracked);
             }
         }
         flaws.into_result(&path)?;
@@ -90,9 +116,21 @@ impl EndpointsFile {
         let may_have_gaps =
             |rule: &&Rule| !is_exception(rule) && rule.inheritance != Inheritance::Implied;
         let gaps = rules.file().filter(may_have_gaps).filter_map(|rule| rules.gaps(rule));
-        let empty = parsed.denylists.iter().filter(|(_, (list, _))| list.get().is_empty());
+        let empty = parsed.denylists.iter().filter(|(_, list)| list.networks.get().is_empty());
         let empty = empty.map(|(path, _)| empty_denylist_warning(path));
-        parsed.warnings.iter().cloned().chain(gaps).chain(empty).collect()
+        let closed = self.unloaded_files().into_iter().map(|why| closed_warning(&why));
+        parsed.warnings.iter().cloned().chain(gaps).chain(empty).chain(closed).collect()
+    }
+
+    /// Returns the errors of the denylists and users files that have not loaded since the start.
+    pub(crate) fn unloaded_files(&self) -> Vec<String> {
+        let parsed = self.parsed.get();
+        let denylists = parsed.denylists.values().filter(|list| !list.networks.has_loaded());
+        let denylists = denylists.filter_map(|list| list.startup_error.as_ref());
+        let users = lock(&self.users);
+        let users = users.values().filter_map(UsersFile::startup_error);
+        let denylists = denylists.map(|why| format!("{DENY_FILE}: {why}"));
+        denylists.chain(users.map(|why| format!("{USERS_FILE}: {why}"))).collect()
     }
 
     /// Reloads the files that changed and passes the new rules to `apply`. Returns the number of
@@ -100,10 +138,10 @@ impl EndpointsFile {
     pub(crate) fn reload_if_changed(&self, apply: impl FnOnce(Rules)) -> u64 {
         let change = self.parsed.reload_if_changed();
         let (mut has_new_list, mut unusable) = (false, u64::from(self.parsed.is_unusable()));
-        for (path, (list, _)) in &self.parsed.get().denylists {
-            let report = |why: &str| {
-                log::file_unusable(DENY_FILE, "the previous networks remain denied", why);
-            };
+        for (path, Denylist { networks: list, .. }) in &self.parsed.get().denylists {
+            let kept =
+                if list.has_loaded() { "the previous networks remain denied" } else { CLOSED };
+            let report = |why: &str| log::file_unusable(DENY_FILE, kept, why);
             let apply = |networks: NetworkSet| {
                 log::file_reloaded(DENY_FILE, None);
                 if networks.is_empty() {
@@ -155,13 +193,23 @@ impl UsersPath {
 
 impl Parsed {
     /// Loads the denied networks of the next rule, from a path relative to the directory of `file`.
-    fn add_denylist(&mut self, file: &Path, named: &str) -> Result<(), String> {
-        let path = file_name::resolve(file.parent().unwrap_or(Path::new("")), named.as_ref())?;
-        if !self.denylists.contains_key(&path) {
-            self.denylists.insert(path.clone(), (denylist::open(path.clone())?, Vec::new()));
-        }
-        self.denylists.entry(path).and_modify(|(_, indexes)| indexes.push(self.rules.len()));
-        Ok(())
+    fn add_denylist(
+        &mut self,
+        file: &Path,
+        named: &str,
+        broken_lists: BrokenLists,
+    ) -> Result<(), String> {
+        let folder = file.parent().unwrap_or(Path::new(""));
+        let (path, redacted_error) = match file_name::resolve(folder, named.as_ref()) {
+            Ok(path) => (path, None),
+            Err(why) => (folder.join(named), Some(why)),
+        };
+        let list = self.denylists.entry(path.clone()).or_insert_with(|| {
+            let (networks, error) = denylist::open(path);
+            Denylist { networks, rule_indexes: Vec::new(), startup_error: redacted_error.or(error) }
+        });
+        list.rule_indexes.push(self.rules.len());
+        list.startup_error.clone().filter(|_| broken_lists == BrokenLists::Fail).map_or(Ok(()), Err)
     }
 
     /// Builds the rules. A rule whose file is not among `files` admits nobody.
@@ -172,9 +220,9 @@ impl Parsed {
                 rules[*index].authentication = Authentication::Basic(file.users().clone());
             }
         }
-        for (list, indexes) in self.denylists.values() {
-            for index in indexes {
-                rules[*index].deny_networks.push(list.get());
+        for list in self.denylists.values() {
+            for index in &list.rule_indexes {
+                rules[*index].deny_networks.push(list.networks.get());
             }
         }
         Rules::new(rules, self.hosts.clone())
@@ -224,6 +272,11 @@ impl<'de> Visitor<'de> for RawRule {
     }
 }
 
+/// Returns the warning for a file that has failed to load at startup with `error`.
+pub(super) fn closed_warning(error: &str) -> String {
+    format!("{error}; {CLOSED}")
+}
+
 fn empty_denylist_warning(path: &Path) -> String {
     format!("{DENY_FILE}: {} is empty, so it bans nobody", path.display())
 }
@@ -236,7 +289,12 @@ pub fn rule_keys() -> impl Iterator<Item = &'static str> + Clone {
 }
 
 /// Parses `text`, the contents of `file`, or returns all errors with their line numbers.
-fn parse(file: &Path, text: &str, requires_tokens: bool) -> Result<Parsed, Vec<String>> {
+fn parse(
+    file: &Path,
+    text: &str,
+    requires_tokens: bool,
+    broken_lists: BrokenLists,
+) -> Result<Parsed, Vec<String>> {
     let (mut parsed, mut index) = (Parsed::default(), PatternIndex::default());
     let (mut flaws, mut patterns) = (FileErrors::default(), Vec::<EndpointPattern>::new());
     for Spanned { mut value, referenced, .. } in
@@ -275,7 +333,9 @@ fn parse(file: &Path, text: &str, requires_tokens: bool) -> Result<Parsed, Vec<S
             if given.value.is_empty() {
                 flaws.add(line, format!("{DENY_FILE}: expected at least one file"));
             }
-            parse_each(DENY_FILE, given, &mut flaws, |named| parsed.add_denylist(file, named));
+            parse_each(DENY_FILE, given, &mut flaws, |named| {
+                parsed.add_denylist(file, named, broken_lists)
+            });
         }
         parsed.rules.push(rule);
     }
@@ -370,6 +430,8 @@ impl RawRule {
     }
 }
 
+/// The effect of a denylist or users file that has not loaded since the start.
+pub(super) const CLOSED: &str = "the endpoints that use this file admit nobody until it loads";
 const DENY_FILE: &str = "deny-networks-file";
 const USERS_FILE: &str = "users-file";
 /// Two fragments for error messages about the endpoints file: an example of a rule's first line,
@@ -382,7 +444,8 @@ mod tests {
     use pico_core::routing::PublicUrl;
 
     fn parsed(text: &str) -> Result<Rules, String> {
-        let parsed = parse(Path::new("/e.yaml"), text, true).map_err(|wrong| wrong.join("\n"))?;
+        let parsed = parse(Path::new("/e.yaml"), text, true, BrokenLists::Fail)
+            .map_err(|wrong| wrong.join("\n"))?;
         Ok(parsed.build_rules(&BTreeMap::new()))
     }
 
@@ -445,7 +508,8 @@ mod tests {
             assert!(why.starts_with(&format!("/e.yaml:{told}")), "{rule}: {why}");
             assert_eq!(why.lines().count(), 1, "{why}");
         }
-        let why = parse(Path::new("e"), "- endpoint: a\n  access: token", false).unwrap_err();
+        let why = parse(Path::new("e"), "- endpoint: a\n  access: token", false, BrokenLists::Fail)
+            .unwrap_err();
         assert!(why[0].contains("e:2: access: the proxy port does not require tokens"), "{why:?}");
     }
 
@@ -456,7 +520,8 @@ mod tests {
             ("endpoint: a, paths: [/a, '/users/:id'], methods: ALL", 2),
             ("endpoint: a, allow: ['group:a,b', 'group:cn=a,ou=b', a@a..com]", 2),
         ] {
-            let parsed = parse(Path::new("e"), &format!("- {{{rule}}}"), true).unwrap();
+            let parsed =
+                parse(Path::new("e"), &format!("- {{{rule}}}"), true, BrokenLists::Fail).unwrap();
             assert_eq!(parsed.warnings.len(), warnings, "{:?}", parsed.warnings);
         }
     }

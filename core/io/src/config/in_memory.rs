@@ -41,5 +41,7 @@ pub fn server(path: &str, files: Vec<(PathBuf, String)>) -> Result<LoadedServer,
 
 /// Loads the endpoints file at `path`, for a proxy port that requires no tokens.
 pub fn rules(path: &str, files: Vec<(PathBuf, String)>) -> Result<Rules, Vec<String>> {
-    draft::with_files(files, || Ok(EndpointsFile::open(path.into(), false)?.rules()))
+    draft::with_files(files, || {
+        Ok(EndpointsFile::open(path.into(), false, super::layers::BrokenLists::Fail)?.rules())
+    })
 }

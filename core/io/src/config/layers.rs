@@ -43,9 +43,27 @@ pub struct Sources {
     pub(super) profile: Option<ProfileSelection>,
     pub(super) supplied_tls: SuppliedTls,
     pub(super) files: InputFiles,
+    pub(super) broken_lists: BrokenLists,
+}
+
+/// What a denylist file or a users file that cannot be loaded does to a configuration.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
+pub(crate) enum BrokenLists {
+    /// The configuration is invalid.
+    #[default]
+    Fail,
+    /// The endpoints that use the file admit nobody until it loads.
+    CloseEndpoints,
 }
 
 impl Sources {
+    /// Makes a broken denylist or users file close only its own endpoints. Other programs write
+    /// these files, and a process that starts at boot has no previous contents to fall back on.
+    #[must_use]
+    pub fn tolerate_broken_lists(self) -> Self {
+        Self { broken_lists: BrokenLists::CloseEndpoints, ..self }
+    }
+
     /// Adds the TLS settings of an embedding program.
     pub(crate) fn with_tls(self, supplied_tls: SuppliedTls) -> Self {
         Self { supplied_tls, ..self }

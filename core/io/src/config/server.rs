@@ -21,7 +21,7 @@ pub(crate) use fixed_ports::FixedPort;
 pub use keys::KEYS;
 
 use super::auth::Auth;
-use super::layers::Sources;
+use super::layers::{BrokenLists, Sources};
 use super::private_ca::CA_FILE_NAME;
 use super::tls::Tls;
 use super::{ConfigErrors, Refusal, Setting};
@@ -151,8 +151,9 @@ impl Server {
     pub fn load(sources: Sources, reject_expired: bool) -> Result<(Self, Vec<Setting>), Refusal> {
         let (mut server, mut errors) = (Self::default(), ConfigErrors::default());
         server.ca_file = sources.path().map(|file| Path::new(file).with_file_name(CA_FILE_NAME));
+        let broken_lists = sources.broken_lists;
         let layers = KEYS.load(&mut server, sources, &mut errors);
-        server.validate(&mut errors);
+        server.validate(broken_lists, &mut errors);
         if reject_expired {
             server.tls.refuse_expired(&mut errors);
         }
@@ -224,7 +225,7 @@ impl Server {
 
     /// Loads the files that the configuration refers to, and validates constraints that involve
     /// several keys.
-    fn validate(&mut self, errors: &mut ConfigErrors) {
+    fn validate(&mut self, broken_lists: BrokenLists, errors: &mut ConfigErrors) {
         let limits = &self.limits;
         let first = limits.streams.saturating_mul(limits.window_bytes).saturating_mul(2);
         if first > limits.tunnel_bytes {
@@ -273,7 +274,7 @@ impl Server {
         }
         if let Some(file) = self.endpoints_file.take() {
             let requires_tokens = self.node.tokens.contains(&Port::Proxy);
-            let opened = EndpointsFile::open(file, requires_tokens);
+            let opened = EndpointsFile::open(file, requires_tokens, broken_lists);
             self.endpoints = errors.ok_or_record_all("proxy.endpoints-file: ", opened);
             self.node.endpoints = self
                 .endpoints

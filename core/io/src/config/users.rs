@@ -1,5 +1,6 @@
 //! Parses and reloads the users files for HTTP Basic authentication (`spec/access.md`).
 
+use super::endpoints::CLOSED;
 use crate::log;
 use crate::parse::list::FileErrors;
 use crate::parse::text::decode;
@@ -29,6 +30,8 @@ pub(crate) struct UsersFile {
     is_pipe: bool,
     /// The error to log if the file cannot be read, in place of a path that may be a secret.
     redacted_error: Option<String>,
+    /// The error at startup, until the file has loaded without errors. It admits nobody meanwhile.
+    startup_error: Option<String>,
 }
 
 /// The contents of a users file.
@@ -42,7 +45,7 @@ struct Contents {
     has_unknown_format: bool,
 }
 
-/// Reads a users file at startup, when any error is fatal.
+/// Reads a users file at startup, when an error in any line makes the whole file unusable.
 pub(crate) fn read_users_file(file: &Path) -> Result<Users, String> {
     let Contents { users, errors, .. } = Contents::parse(file, read(file));
     errors.map_or(Ok(users), Err)
@@ -52,6 +55,18 @@ impl UsersFile {
     /// Tracks a file from which `users` were read at startup.
     pub(crate) fn from_loaded(path: PathBuf, users: Users) -> Self {
         Self { is_pipe: is_pipe_or_device(&path), path, users, ..Self::default() }
+    }
+
+    /// Records that the file has failed to load at startup, and so has no users.
+    pub(crate) fn mark_broken(&mut self, error: String, redacted_error: Option<String>) {
+        self.invalid = true;
+        self.redacted_error = redacted_error;
+        self.startup_error = Some(error);
+    }
+
+    /// Returns the error at startup, unless the file has loaded since.
+    pub(crate) fn startup_error(&self) -> Option<&str> {
+        self.startup_error.as_deref()
     }
 
     /// Reads a file that a reloaded rule has introduced. Errors are logged.
@@ -105,7 +120,12 @@ impl UsersFile {
         }
         let is_first = mem::replace(&mut self.applied_hash, hash).is_none();
         let was_invalid = mem::replace(&mut self.invalid, errors.is_some());
+        self.startup_error.take_if(|_| errors.is_none());
         match errors {
+            Some(why) if self.startup_error.is_some() => {
+                log::file_unusable("users-file", CLOSED, &why);
+                return None;
+            }
             // The file was overwritten by mistake, which is not an attempt to remove a user.
             Some(why) if is_foreign && !was_invalid => {
                 log::users_unusable(&why);

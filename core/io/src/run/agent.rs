@@ -167,7 +167,7 @@ impl Plan {
     /// Starts an agent with one worker, and returns the future that runs it. Call this inside
     /// [`Platform::block_on`]. The caller is responsible for new tokens.
     pub(crate) fn start<P: Platform>(self) -> Result<impl Future<Output = ()>, Failure> {
-        let users = users_file::watch(&self.agent.users, self.mailboxes.clone())?;
+        let users = users_file::watch(&self.agent, self.mailboxes.clone())?;
         let mailboxes = self.mailboxes.clone().with_services(&self.agent.in_process.dialers);
         let (machine, driver_config) = self.build_workers(mailboxes)?.swap_remove(0);
         let driver = Driver::<P, _>::new(machine, driver_config)?;
@@ -210,10 +210,7 @@ impl Plan {
         let agent = &self.agent;
         let Some(reload) = self.reload.take() else {
             let token = token_file::watch(agent, mailboxes.clone())?;
-            return Ok(token
-                .into_iter()
-                .chain(users_file::watch(&agent.users, mailboxes)?)
-                .collect());
+            return Ok(token.into_iter().chain(users_file::watch(agent, mailboxes)?).collect());
         };
         let workers = (mailboxes, self.transports.clone(), workers);
         let folders = std::mem::take(&mut self.folders);

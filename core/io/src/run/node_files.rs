@@ -16,6 +16,7 @@ use pico_core::endpoints::Rules;
 use pico_core::gossip::{Key, Keyring};
 use pico_core::host::Address;
 use pico_core::id::WorkerId;
+use pico_core::internal::FileStatus;
 use pico_core::internal::certificates::{CertificateUpdate, Row};
 use pico_core::internal::digests::{digest, rules_digest};
 use pico_core::internal::server::{ToControlPlane, ToWorker};
@@ -56,6 +57,7 @@ pub(super) fn watch(
     }
     let mut monitors: Vec<_> = ports.iter().map(|_| ExpiryMonitor::default()).collect();
     let mut unusable = 0;
+    let mut reported_status = FileStatus::default();
     // If passthrough is already in use, the node has logged this warning at startup.
     let mut bypass = server
         .passthrough_bypass_warning()
@@ -111,6 +113,12 @@ pub(super) fn watch(
         unusable += auth::reload_if_changed(&auth_ports, &mailboxes);
         if unusable != before {
             mailboxes.send_to_worker(WorkerId(0), ToWorker::UnusableFiles(unusable));
+        }
+        let status = FileStatus {
+            unloaded_files: endpoints.as_ref().map_or(0, |file| file.unloaded_files().len()),
+        };
+        if replace(&mut reported_status, status.clone()) != status {
+            mailboxes.send_to_control_plane(ToControlPlane::FileStatus(status));
         }
         // An invalid file is logged only after two polls have seen the same contents, so poll again
         // soon after finding a new one.

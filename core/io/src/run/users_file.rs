@@ -1,6 +1,7 @@
 //! Reloads the agent's HTTP Basic authentication users files when they change.
 
 use super::watch::Watcher;
+use crate::config::Agent;
 use crate::config::users::UsersFile;
 use crate::driver::mail::Mailboxes;
 use pico_core::agent::Message;
@@ -11,14 +12,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// Sends changes of the users files to the workers.
-pub(super) fn watch(
-    known: &BTreeMap<PathBuf, Users>,
-    mailboxes: Mailboxes<Message>,
-) -> io::Result<Option<Watcher>> {
-    if known.is_empty() {
+pub(super) fn watch(agent: &Agent, mailboxes: Mailboxes<Message>) -> io::Result<Option<Watcher>> {
+    if agent.users.is_empty() {
         return Ok(None);
     }
-    let mut files = UsersFiles::new(known);
+    let mut files = UsersFiles::new(agent);
     let poll = move || {
         files.poll(&mailboxes);
         POLL_INTERVAL
@@ -30,10 +28,13 @@ pub(super) fn watch(
 pub(super) struct UsersFiles(BTreeMap<PathBuf, UsersFile>);
 
 impl UsersFiles {
-    /// Tracks the files from which `known` was read.
-    pub(super) fn new(known: &BTreeMap<PathBuf, Users>) -> Self {
+    /// Tracks the files of an agent at startup.
+    pub(super) fn new(agent: &Agent) -> Self {
         let mut files = Self(BTreeMap::new());
-        files.track_only(known);
+        files.track_only(&agent.users);
+        for (path, error) in &agent.broken_users {
+            files.0.entry(path.clone()).and_modify(|file| file.mark_broken(error.clone(), None));
+        }
         files
     }
 

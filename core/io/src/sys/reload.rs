@@ -26,8 +26,9 @@ type Loader<T> = Box<dyn Fn() -> Result<T, Vec<String>> + Send + Sync>;
 
 /// Content hashes of the files, used to detect changes.
 struct State {
-    /// The hash of the contents from which the current value was loaded.
-    loaded_hash: u64,
+    /// The hash of the contents from which the current value was loaded, or `None` if the files
+    /// have never loaded.
+    loaded_hash: Option<u64>,
     /// The hash of contents that failed to load, and whether that failure has been reported.
     failed_hash: Option<(u64, bool)>,
 }
@@ -47,7 +48,7 @@ impl<T: Clone + 'static> Reloadable<T> {
         files: Vec<PathBuf>,
         make: impl Fn() -> Result<T, Vec<String>> + Send + Sync + 'static,
     ) -> Result<Self, Vec<String>> {
-        let state = State { loaded_hash: hash_contents(&files), failed_hash: None };
+        let state = State { loaded_hash: Some(hash_contents(&files)), failed_hash: None };
         let value = RwLock::new(make()?);
         Ok(Self { files, loader: Box::new(make), value, state: Mutex::new(state) })
     }
@@ -62,9 +63,36 @@ impl<T: Clone + 'static> Reloadable<T> {
         Self::open(files, make).map_err(|errors| errors.concat())
     }
 
+    /// Like [`Self::from_file`], but has the value `fallback` until the file loads. Also returns the
+    /// error, which counts as reported.
+    pub(crate) fn from_file_or(
+        file: PathBuf,
+        load: impl Fn(&Path) -> Result<T, String> + Send + Sync + 'static,
+        fallback: T,
+    ) -> (Self, Option<String>) {
+        let files = vec![file.clone()];
+        let hash = hash_contents(&files);
+        let make = move || load(&file).map_err(|why| vec![format!("{}: {why}", file.display())]);
+        let (value, error) = match make() {
+            Ok(value) => (value, None),
+            Err(errors) => (fallback, Some(errors.concat())),
+        };
+        let state = State {
+            loaded_hash: error.is_none().then_some(hash),
+            failed_hash: error.is_some().then_some((hash, true)),
+        };
+        let loader = Box::new(make);
+        (Self { files, loader, value: RwLock::new(value), state: Mutex::new(state) }, error)
+    }
+
+    /// Returns whether the files have ever loaded.
+    pub(crate) fn has_loaded(&self) -> bool {
+        lock(&self.state).loaded_hash.is_some()
+    }
+
     /// Wraps a value that is not backed by any file.
     pub(crate) fn fixed(value: T) -> Self {
-        let state = State { loaded_hash: hash_contents(&[]), failed_hash: None };
+        let state = State { loaded_hash: Some(hash_contents(&[])), failed_hash: None };
         let loader = Box::new(|| Err(Vec::new()));
         Self { files: Vec::new(), loader, value: RwLock::new(value), state: Mutex::new(state) }
     }
@@ -83,7 +111,7 @@ impl<T: Clone + 'static> Reloadable<T> {
     pub(crate) fn reload_if_changed(&self) -> Option<Change> {
         let mut state = lock(&self.state);
         let hash = hash_contents(&self.files);
-        if hash == state.loaded_hash {
+        if Some(hash) == state.loaded_hash {
             // The files again have the contents that the current value was loaded from. If a load
             // failure was reported in between, report that it is resolved.
             return state
@@ -95,7 +123,7 @@ impl<T: Clone + 'static> Reloadable<T> {
         match (self.loader)() {
             Ok(value) => {
                 self.set(value);
-                *state = State { loaded_hash: hash, failed_hash: None };
+                *state = State { loaded_hash: Some(hash), failed_hash: None };
                 Some(Change::Applied)
             }
             // Related files are usually updated one after another, so report a failure only when a

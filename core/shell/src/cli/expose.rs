@@ -259,7 +259,12 @@ pub(super) fn run<P: Platform>(
                    service.access.networks, or --private for TCP";
         return Err(Refusal(why.into()).into());
     }
-    let (mut agent, show) = load_settings(name, form, matches)?;
+    let mut sources = AGENT_KEYS.sources(matches);
+    // On a terminal, somebody is there to read the error and correct the file.
+    if super::daemon::status_file().is_some() {
+        sources = sources.tolerate_broken_lists();
+    }
+    let (mut agent, show) = load_settings(name, form, matches, sources)?;
     if let CommandForm::Short = form {
         agent.password_wins = true;
         agent.machine = (!matches.contains_id(ENDPOINT_ARG)).then(endpoint_name::machine_id);
@@ -276,8 +281,9 @@ pub(super) fn load_settings(
     name: &str,
     form: CommandForm,
     matches: &ArgMatches,
+    sources: config::Sources,
 ) -> Result<(Agent, OutputMode), Refusal> {
-    let loaded = Agent::load(AGENT_KEYS.sources(matches), name == START_COMMAND);
+    let loaded = Agent::load(sources, name == START_COMMAND);
     let token = loaded.as_ref().ok().and_then(|(agent, _)| agent.settings.token.as_deref());
     let named = matches.try_get_one::<String>(ADDR_ARG).ok().flatten().map(|addr| {
         let endpoint = choose_endpoint_name(name, form, matches, addr, token)?;

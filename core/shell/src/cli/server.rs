@@ -15,7 +15,7 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     let sources = server_sources(matches)?;
     let is_named = matches.get_one::<String>("config").is_some_and(|path| !path.is_empty());
     let found = sources.path().filter(|_| !is_named).map(str::to_owned);
-    let (mut server, settings) = Server::load(sources, false)?;
+    let (mut server, settings) = Server::load(sources.tolerate_broken_lists(), false)?;
     if let Some(grace_period) = super::daemon::grace_period(&settings) {
         server.node.grace_period = grace_period;
     }

@@ -46,7 +46,8 @@ impl ConfigWatch {
         set_token: impl Fn(PresentedToken) + Send + Sync + 'static,
     ) -> Result<ReloadOptions, Refusal> {
         let Self { matches, file, reloads_on_change: is_automatic } = self;
-        let (agent, settings) = Agent::load(AGENT_KEYS.sources(&matches), true)?;
+        let sources = AGENT_KEYS.sources(&matches).tolerate_broken_lists();
+        let (agent, settings) = Agent::load(sources, true)?;
         let profile = agent.login.map(|login| login.name);
         let load = move || {
             let mut sources = AGENT_KEYS.sources(&matches);

@@ -102,6 +102,7 @@ pub struct ControlPlane {
     renewal_deadlines: BTreeMap<&'static str, u64>,
     /// The digests of the settings that all nodes should share.
     pub(super) config_digests: super::problems::Digests,
+    pub(super) file_status: super::problems::FileStatus,
     acme: acme::Acme,
     routes: Routes,
     rebalancer: Rebalancer,
@@ -185,6 +186,7 @@ impl ControlPlane {
             snapshot: Snapshot::initial(config),
             renewal_deadlines: BTreeMap::new(),
             config_digests: BTreeMap::new(),
+            file_status: super::problems::FileStatus::default(),
             acme: acme::Acme::new(config.acme),
             routes: Routes::new(),
             rebalancer: Rebalancer::new(config.rebalance, workers, seed.fork("balance").into_rng()),
@@ -345,6 +347,7 @@ impl ControlPlane {
             ToControlPlane::Login(login) => {
                 self.publish_snapshot(|snapshot| snapshot.login = Some(login));
             }
+            ToControlPlane::FileStatus(status) => self.file_status = status,
             ToControlPlane::ConfigDigest(key, digest) => {
                 _ = self.config_digests.insert(key, digest);
             }

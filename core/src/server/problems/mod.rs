@@ -4,6 +4,7 @@ mod access;
 mod agents;
 mod drift;
 mod endpoints;
+mod files;
 mod limits;
 mod list;
 mod nodes;
@@ -11,6 +12,7 @@ mod ports;
 mod tenants;
 
 pub(super) use drift::Digests;
+pub use files::FileStatus;
 
 use super::cluster_query::overview::{Health, Overview};
 use super::cluster_query::response::NodePart;
@@ -50,6 +52,8 @@ pub(super) struct Part {
     renewals: BTreeMap<String, FailedRenewal>,
     /// The digests of each node's settings.
     digests: BTreeMap<String, Digests>,
+    /// The status of each node's files.
+    files: BTreeMap<String, FileStatus>,
     limits: limits::RecentHits,
 }
 
@@ -87,6 +91,7 @@ impl ClusterQuery for Problems {
         part.renewals =
             node.certificates().filter_map(FailedRenewal::from_row).take(RENEWALS_MAX).collect();
         part.digests.insert(cx.node_name.into(), node.config_digests.clone());
+        part.files.insert(cx.node_name.into(), node.file_status.clone());
     }
 
     fn read_fallback(query: &str, json: &[u8]) -> Option<NodePart<Part>> {
@@ -108,6 +113,7 @@ impl ClusterQuery for Problems {
         // A part comes from one node.
         part.rules_missing.extend(other.rules_missing.into_iter().take(1));
         part.empty_denylists.extend(other.empty_denylists.into_iter().take(1));
+        part.files.extend(other.files.into_iter().take(1));
         part.digests.extend(other.digests.into_iter().take(1));
     }
 
@@ -127,6 +133,7 @@ impl ClusterQuery for Problems {
         }
         nodes::check_missing_rules(&mut list, &part.rules_missing);
         nodes::check_denylists(&mut list, &part.empty_denylists);
+        files::check_files(&mut list, &part.files);
         nodes::check_usage_storage(&mut list, &part.usage_full);
         nodes::check_renewals(&mut list, &part.renewals, unix);
         drift::check_settings(&mut list, &part.digests);

@@ -77,7 +77,8 @@ pub(super) fn check_health(list: &mut List, name: &str, health: &Health, unix: u
         add(problem, STORAGE_HINT);
     }
     if health.unusable_files > 0 {
-        let message = "a changed file is invalid, so the previous config remain in effect";
+        let message =
+            "a changed file is invalid, so its previous contents, if any, remain in effect";
         add(Problem::warning("reload_failed", message), "the node's log names the file");
     }
     for Certificate { port, expires, renew_by } in health.certificates.iter().take(PORTS_MAX) {

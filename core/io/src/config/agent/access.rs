@@ -1,6 +1,8 @@
 //! Access rules that the agent enforces in front of its services (`spec/access.md`).
 
 use super::Agent;
+use crate::config::endpoints::closed_warning;
+use crate::config::layers::BrokenLists;
 use crate::config::listener_item::ListenerItem;
 use crate::config::tls::set_file;
 use crate::config::users::read_users_file;
@@ -71,7 +73,14 @@ impl Agent {
         link: Option<Duration>,
     ) -> Result<(), String> {
         if let Some(file) = access.users_file.as_ref().filter(|it| !self.users.contains_key(*it)) {
-            let users = read_users_file(file).map_err(|why| format!("users-file: {why}"))?;
+            let users = match read_users_file(file).map_err(|why| format!("users-file: {why}")) {
+                Err(why) if self.broken_lists == BrokenLists::CloseEndpoints => {
+                    self.warnings.push(closed_warning(&why));
+                    self.broken_users.insert(file.clone(), why);
+                    Users::default()
+                }
+                loaded => loaded?,
+            };
             self.users.insert(file.clone(), users);
         }
         let users = access.users_file.as_ref().and_then(|file| self.users.get(file));

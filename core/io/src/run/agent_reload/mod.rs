@@ -87,7 +87,7 @@ pub(super) fn watch(
     let mut profiles = Profiles::new(transports, &agent.profiles);
     let mut reloader = Reloader {
         table: ListenerTable::new(listener_entries(agent, &mut profiles), workers),
-        users: UsersFiles::new(&agent.users),
+        users: UsersFiles::new(agent),
         token: TokenSource::watch(agent, &mailboxes)?,
         reload,
         mailboxes,

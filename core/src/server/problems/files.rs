@@ -1,0 +1,28 @@
+//! The problems of a node's configuration files, which only its driver can observe.
+
+use super::list::List;
+use crate::basics::prelude::*;
+use crate::cluster::api::problems::{AffectedResource, Problem};
+use serde::{Deserialize, Serialize};
+
+/// How a node differs from what its files specify.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct FileStatus {
+    /// The number of denylists and users files that have not loaded since the start.
+    pub unloaded_files: usize,
+}
+
+/// Adds the problems of each node's files.
+pub(super) fn check_files(list: &mut List, nodes: &BTreeMap<String, FileStatus>) {
+    for (name, status) in nodes {
+        let node = AffectedResource::new("node", name);
+        if status.unloaded_files > 0 {
+            let message = "a deny-networks-file or users-file has not loaded since the start, so \
+                its endpoints admit nobody";
+            let problem = Problem::error("file_not_loaded", message)
+                .with_hint("correct the file, which the node's log names; no restart is needed");
+            list.add(problem, node.clone());
+        }
+    }
+}
