@@ -14,6 +14,7 @@ mod cluster;
 mod cluster_link;
 mod cluster_local;
 mod cluster_tls;
+mod config_changes;
 mod conformance;
 mod credentials;
 mod dashboard;

@@ -11,6 +11,7 @@ use crate::parse::suggest::{has_segment_prefix, unknown_key_error};
 use crate::parse::yaml::{self, BlankKey, Entry};
 use crate::transport::tls::SuppliedTls;
 use std::collections::BTreeMap;
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::path::Path;
 
 /// The effective value of one key, as printed by `pico config show`.
@@ -423,6 +424,16 @@ impl<S> Keys<S> {
         let listeners =
             [yaml::LISTENERS_KEY].into_iter().filter(|_| !self.allowed_in_listener.is_empty());
         unknown_key_error(name, self.iter().map(|key| key.name).chain(listeners))
+    }
+
+    /// Returns a hash of each key's effective value, by which changes of secrets are also detected.
+    pub(super) fn hash_values(&self, layers: &Layers) -> BTreeMap<&'static str, u64> {
+        let hash = |key: &Key<S>| {
+            let given = layers.assignments.get(key.name);
+            let value = given.map_or_else(|| key.default.into(), |it| it.values.join("\n"));
+            BuildHasherDefault::<DefaultHasher>::default().hash_one(value)
+        };
+        self.iter().map(|key| (key.name, hash(key))).collect()
     }
 
     /// Returns the effective value and source of each key in definition order, followed by the

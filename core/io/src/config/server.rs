@@ -42,6 +42,7 @@ use pico_core::internal::server::ErrorPage;
 use pico_core::node::{NodeConfig, SecurityLevel};
 use pico_core::quotas::Quota;
 use pico_core::server::Settings;
+use std::collections::BTreeMap;
 use std::mem;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -100,6 +101,8 @@ pub struct Server {
     /// Those of the warnings that are errors at security level 2.
     #[doc(hidden)]
     pub ignored_guards: Vec<String>,
+    /// A hash of each key's value, to detect changes of the configuration file.
+    pub(crate) value_hashes: BTreeMap<&'static str, u64>,
     auth: Auth,
     raw_login: login::RawSettings,
     pub(crate) login_digests: login_digests::LoginDigests,
@@ -168,6 +171,7 @@ impl Server {
         }
         errors.finish()?;
         server.value_warnings = layers.warnings();
+        server.value_hashes = KEYS.hash_values(&layers);
         server.login_digests = login_digests::LoginDigests::new(&server, &layers);
         Ok((server, KEYS.effective_settings(&layers)))
     }
@@ -346,6 +350,7 @@ impl Default for Server {
             udp_ports: Vec::new(),
             value_warnings: Vec::new(),
             ignored_guards: Vec::new(),
+            value_hashes: BTreeMap::new(),
             auth: Auth::default(),
             raw_login: login::RawSettings::default(),
             login_digests: login_digests::LoginDigests::default(),

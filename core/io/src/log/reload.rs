@@ -19,9 +19,15 @@ pub(crate) fn config_reloaded([added, changed, removed]: [usize; 3]) {
     tracing::info!(target: PROCESS, added, changed, removed, "reloaded the configuration file");
 }
 
-/// Logs the keys whose new values the running agent cannot apply.
-pub(crate) fn restart_required(keys: &str) {
-    let hint = "these keys keep their previous values until you restart the agent";
+/// Logs that a node's configuration file has changed, but specifies the values in effect.
+pub(crate) fn config_unchanged() {
+    let hint = "no restart is needed; flags and environment variables override the file";
+    tracing::info!(target: PROCESS, hint, "the changed configuration file matches the settings");
+}
+
+/// Logs the keys whose new values the running `process`, an agent or a server, cannot apply.
+pub(crate) fn restart_required(process: &str, keys: &str) {
+    let hint = format!("these keys keep their previous values until you restart the {process}");
     tracing::warn!(target: PROCESS, keys, hint, "some configuration changes require a restart");
 }
 

@@ -10,12 +10,14 @@ pub mod exposed_ports;
 mod folders;
 mod invites;
 mod merged_sinks;
+pub mod node_config;
 mod node_files;
 pub mod prefaces;
 pub mod server;
 mod token_file;
 mod users_file;
 pub mod watch;
+mod watched_file;
 
 use crate::config::Refusal;
 use std::io;

@@ -1,7 +1,8 @@
 //! Reloads a node's certificates, cluster keys, token keys and rules, endpoint rules, error page
-//! and login secrets when their files change.
+//! and login secrets when their files change, and reports changes of its configuration file.
 
 use super::invites::Invites;
+use super::node_config::ConfigMonitor;
 use super::watch::Watcher;
 use crate::auth;
 use crate::config::Server;
@@ -9,6 +10,7 @@ use crate::driver::mail::Mailboxes;
 use crate::log;
 use crate::login::Service;
 use crate::sys::clock::Clock;
+use crate::sys::platform::ignores_hangup;
 use crate::sys::reload::POLL_INTERVAL;
 use crate::transport::stream::TransportFactory;
 use crate::transport::tls::{CertificateSummary, Expiry, RenewalUrgency, TlsPort};
@@ -38,6 +40,7 @@ pub(super) fn watch(
     mut listed: Arc<Vec<Row>>,
     invites: Arc<Invites>,
     login: Option<Arc<Service>>,
+    mut config: Option<ConfigMonitor>,
 ) -> io::Result<Option<Watcher>> {
     let (ports, auth_ports) = (server.tls_ports.clone(), server.auth_ports.clone());
     let endpoints = server.endpoints.clone();
@@ -53,11 +56,11 @@ pub(super) fn watch(
     report_login(&mailboxes);
     let has_files = endpoints.is_some() || cluster_keys.is_some() || error_page.is_some();
     if ports.is_empty() && auth_ports.is_empty() && login.is_none() && !has_files {
-        return Ok(None);
+        return config.map(|config| watch_only_config(config, mailboxes)).transpose();
     }
     let mut monitors: Vec<_> = ports.iter().map(|_| ExpiryMonitor::default()).collect();
     let mut unusable = 0;
-    let mut reported_status = FileStatus::default();
+    let mut report_status = status_reporter();
     // If passthrough is already in use, the node has logged this warning at startup.
     let mut bypass = server
         .passthrough_bypass_warning()
@@ -111,20 +114,55 @@ pub(super) fn watch(
         unusable += u64::from(login.as_ref().is_some_and(|login| login.reload_if_changed()));
         report_login(&mailboxes);
         unusable += auth::reload_if_changed(&auth_ports, &mailboxes);
-        if unusable != before {
+        config.iter_mut().for_each(ConfigMonitor::poll);
+        let unloaded = endpoints.as_ref().map_or(0, |file| file.unloaded_files().len());
+        report_status(&mailboxes, (unusable, unloaded), config.as_ref());
+        // An invalid file is logged only after two polls have seen the same contents, so poll again
+        // soon after finding a new one.
+        let is_settling = config.as_ref().is_some_and(|config| config.file().is_settling());
+        if unusable > before || is_settling { RECHECK_DELAY } else { POLL_INTERVAL }
+    };
+    Watcher::spawn(Duration::ZERO, poll).map(Some)
+}
+
+/// Watches the configuration file of a node that has nothing to reload. SIGHUP shuts such a node
+/// down, so that its supervisor restarts it, unless the node could not start again.
+fn watch_only_config(
+    mut config: ConfigMonitor,
+    mailboxes: Mailboxes<Message>,
+) -> io::Result<Watcher> {
+    let exits_on_request = !ignores_hangup();
+    let mut report_status = status_reporter();
+    Watcher::spawn_with_reload_flag(Duration::ZERO, move |is_requested| {
+        config.poll();
+        report_status(&mailboxes, (0, 0), Some(&config));
+        if config.file().is_settling() {
+            return RECHECK_DELAY;
+        }
+        if is_requested && exits_on_request && !config.file().is_invalid() {
+            mailboxes.send(Address::Node, Message::drain());
+        }
+        POLL_INTERVAL
+    })
+}
+
+/// Returns a function that reports the state of the files if it has changed. The function takes
+/// the numbers of invalid and of never loaded files, apart from the configuration file.
+fn status_reporter() -> impl FnMut(&Mailboxes<Message>, (u64, usize), Option<&ConfigMonitor>) {
+    let mut reported_unusable = 0;
+    let mut reported_status = FileStatus::default();
+    move |mailboxes, (unusable, unloaded_files), config| {
+        let unusable = unusable + u64::from(config.is_some_and(|it| it.file().is_invalid()));
+        if replace(&mut reported_unusable, unusable) != unusable {
             mailboxes.send_to_worker(WorkerId(0), ToWorker::UnusableFiles(unusable));
         }
-        let status = FileStatus {
-            unloaded_files: endpoints.as_ref().map_or(0, |file| file.unloaded_files().len()),
-        };
+        let keys = config.map_or(&[][..], ConfigMonitor::changed_keys);
+        let changed_keys = keys.iter().map(|key| (*key).to_owned()).collect();
+        let status = FileStatus { unloaded_files, changed_keys };
         if replace(&mut reported_status, status.clone()) != status {
             mailboxes.send_to_control_plane(ToControlPlane::FileStatus(status));
         }
-        // An invalid file is logged only after two polls have seen the same contents, so poll again
-        // soon after finding a new one.
-        if unusable > before { RECHECK_DELAY } else { POLL_INTERVAL }
-    };
-    Watcher::spawn(Duration::ZERO, poll).map(Some)
+    }
 }
 
 /// Returns a function that sends the digests of the login settings if they have changed.

@@ -1,6 +1,7 @@
 //! Binds a node's ports and runs its state machines.
 
 use super::invites::Invites;
+use super::node_config::ConfigMonitor;
 use super::{Failure, acme, dispatch, node_files, prefaces};
 use crate::auth::fetcher;
 use crate::auth::verifier::Verifier;
@@ -59,6 +60,7 @@ pub struct Plan {
     /// The state directory and the records that were found in it.
     state: Option<(StateDir, Vec<Record>)>,
     acme: Option<acme::BoundClient>,
+    config_monitor: Option<ConfigMonitor>,
 }
 
 /// Binds a port. The error is a single line that starts with the configuration key of the address.
@@ -167,6 +169,7 @@ impl Plan {
             gossip_settings,
             state,
             acme,
+            config_monitor: None,
         })
     }
 
@@ -211,6 +214,13 @@ impl Plan {
     #[must_use]
     pub fn with_events(self, sink: impl Fn(Event) + Send + Sync + 'static) -> Self {
         Self { mailboxes: self.mailboxes.with_events(sink), ..self }
+    }
+
+    /// Makes the node report the changes of its configuration file.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_config_monitor(self, config_monitor: Option<ConfigMonitor>) -> Self {
+        Self { config_monitor, ..self }
     }
 
     /// Returns a function that starts a graceful shutdown of the running node.
@@ -283,8 +293,9 @@ impl Plan {
         let files = Arc::clone(&config.certificate_files);
         drop(config);
         let (transports, mailboxes) = (self.transports.clone(), self.mailboxes.clone());
+        let monitor = self.config_monitor.take();
         let watcher =
-            node_files::watch(&self.server, transports, mailboxes, files, invites, login)?;
+            node_files::watch(&self.server, transports, mailboxes, files, invites, login, monitor)?;
         let acme = self.acme.take().map(|acme| {
             let outputs = (self.mailboxes.clone(), watcher.clone());
             acme.start::<P>(&self.server, (self.clock, &self.seed), outputs, &node.0)

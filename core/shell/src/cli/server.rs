@@ -7,15 +7,25 @@ use pico_io::driver::connection::classify_error;
 use pico_io::driver::process;
 use pico_io::log;
 use pico_io::run::Failure;
+use pico_io::run::node_config::ConfigMonitor;
 use pico_io::run::server::{Plan, watch_fatal_events};
 use pico_io::sys::platform::Platform;
 use std::io;
+use std::path::PathBuf;
 
 pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     let sources = server_sources(matches)?;
     let is_named = matches.get_one::<String>("config").is_some_and(|path| !path.is_empty());
     let found = sources.path().filter(|_| !is_named).map(str::to_owned);
+    // A pipe cannot change.
+    let file = sources.path().map(PathBuf::from).filter(|file| file.is_file());
     let (mut server, settings) = Server::load(sources.tolerate_broken_lists(), false)?;
+    let monitor = file.map(|file| {
+        let matches = matches.clone();
+        ConfigMonitor::new(file, &server, move || {
+            Ok(Server::load(server_sources(&matches)?.tolerate_broken_lists(), false)?.0)
+        })
+    });
     if let Some(grace_period) = super::daemon::grace_period(&settings) {
         server.node.grace_period = grace_period;
     }
@@ -30,6 +40,7 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     let (log_sink, end) = watch_fatal_events(log::events(), server.join_timeout);
     let workers = server.workers;
     let plan = Plan::bind(server, log_sink)?.with_events(|event| log::node_event(&event));
+    let plan = plan.with_config_monitor(monitor);
     plan.log_ports()?;
     plan.run::<P>(true).map_err(|error| {
         if classify_error(&error) != Fault::Exhausted {

@@ -11,6 +11,8 @@ use serde::{Deserialize, Serialize};
 pub struct FileStatus {
     /// The number of denylists and users files that have not loaded since the start.
     pub unloaded_files: usize,
+    /// The keys whose values in the configuration file are not in effect.
+    pub changed_keys: Vec<String>,
 }
 
 /// Adds the problems of each node's files.
@@ -23,6 +25,13 @@ pub(super) fn check_files(list: &mut List, nodes: &BTreeMap<String, FileStatus>)
             let problem = Problem::error("file_not_loaded", message)
                 .with_hint("correct the file, which the node's log names; no restart is needed");
             list.add(problem, node.clone());
+        }
+        if !status.changed_keys.is_empty() {
+            let keys = status.changed_keys.join(", ");
+            let message = format!("the configuration file has changes that need a restart: {keys}");
+            let problem = Problem::warning("restart_needed", message)
+                .with_hint("restart the node, for example with pico service restart server");
+            list.add(problem, node);
         }
     }
 }

@@ -1,6 +1,5 @@
 //! Applies changes of an agent's configuration file while the agent runs (`spec/agent.md`).
 
-mod file;
 mod profiles;
 mod table;
 
@@ -9,11 +8,11 @@ use super::folders::Folders;
 use super::token_file;
 use super::users_file::UsersFiles;
 use super::watch::Watcher;
+use super::watched_file::{self, WatchedFile};
 use crate::config::{AGENT_KEYS, Agent, ListenerAccessRules, Refusal, Setting, Warning};
 use crate::driver::mail::Mailboxes;
 use crate::log;
 use crate::transport::stream::TransportFactory;
-use file::WatchedFile;
 use pico_core::agent::{BearerToken, ListenerOptions, Message};
 use pico_core::endpoints::{Authentication, Users};
 use pico_core::host::Address;
@@ -100,7 +99,7 @@ pub(super) fn watch(
         reloader.users.poll(&reloader.mailboxes);
         reloader.exposed_ports.remove_expired();
         let is_due = is_requested || reloader.reload.is_automatic;
-        if is_due { file.poll(|| reloader.reload()) } else { file::POLL_INTERVAL }
+        if is_due { file.poll(|| reloader.reload()) } else { watched_file::POLL_INTERVAL }
     })
 }
 
@@ -138,7 +137,7 @@ impl Reloader {
         log::config_reloaded([Change::Added, Change::Changed, Change::Removed].map(count));
         agent.warnings().iter().for_each(Warning::log);
         if !fixed.is_empty() {
-            log::restart_required(&fixed.join(", "));
+            log::restart_required("agent", &fixed.join(", "));
         }
         for ((worker, id), difference) in differences {
             let message = match difference {

@@ -61,6 +61,16 @@ impl WatchedFile {
         }
         DEBOUNCE_TIME
     }
+
+    /// Returns whether the contents are new, and the next poll will load them if they stay.
+    pub(super) const fn is_settling(&self) -> bool {
+        matches!(self.state, State::Changed)
+    }
+
+    /// Returns whether the contents have failed to load.
+    pub(super) const fn is_invalid(&self) -> bool {
+        matches!(self.state, State::Invalid(_))
+    }
 }
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);

@@ -1,0 +1,71 @@
+//! A server whose configuration file changes while it runs (`spec/problems.md`).
+#![cfg(unix)]
+
+use super::tokens::{Folder, KEY};
+use pico_sim::e2e::{Client, Runtime, Server, until};
+
+pico_sim::once!(
+    changed_keys_are_named_until_the_change_is_undone,
+    sighup_stops_a_server_without_other_files_only_if_it_can_start_again,
+);
+
+fn problems(server: &Server) -> String {
+    Client::connect(server.admin).call("GET", "/status/problems", "", "").text()
+}
+
+fn changed_keys_are_named_until_the_change_is_undone(on: &Runtime) {
+    let folder = Folder::new();
+    let keys = folder.write("keys", KEY);
+    let original = format!("upstream.auth.keys-file: {keys}\ncluster.keys: {KEY}\n");
+    let file = folder.write("pico.yaml", &original);
+    let mut server = Server::start(on, &["--config", &file, "--proxy.timeout.head=9s"]);
+    // The node handles SIGHUP by the time it serves requests.
+    assert!(!problems(&server).contains("restart_needed"));
+
+    // A key that has its default value, or that a flag overrides, needs no restart.
+    let secret = "c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0c2U=";
+    let changed = format!(
+        "proxy.auth.keys-file: {keys}\ncluster.keys: {secret}\nproxy.timeout.head: 1s\n\
+         proxy.limit.headers: 1000\n"
+    );
+    folder.write("pico.yaml", &changed);
+    server.process.hang_up();
+    let line = server
+        .process
+        .wait_for("the keys", |line| line.contains("require a restart").then(|| line.to_owned()));
+    until("the problem", || problems(&server).contains("restart_needed"));
+    for text in [line, problems(&server)] {
+        assert!(text.contains("cluster.keys, proxy.auth.keys-file, upstream.auth.keys-file"));
+        assert!(!text.contains("proxy.timeout") && !text.contains("proxy.limit"), "{text}");
+        assert!(!text.contains(secret));
+    }
+
+    folder.write("pico.yaml", "proxi.via: true\n");
+    server.process.hang_up();
+    server.process.wait_for("the error", |line| line.contains("proxi.via").then_some(()));
+    until("the invalid file", || problems(&server).contains("reload_failed"));
+
+    folder.write("pico.yaml", &format!("# A comment\n{original}"));
+    server.process.hang_up();
+    until("the end of the problems", || {
+        let text = problems(&server);
+        !text.contains("restart_needed") && !text.contains("reload_failed")
+    });
+}
+
+fn sighup_stops_a_server_without_other_files_only_if_it_can_start_again(on: &Runtime) {
+    let folder = Folder::new();
+    let file = folder.write("pico.yaml", "proxy.via: true\n");
+    let server = Server::start(on, &["--config", &file]);
+    assert!(!problems(&server).contains("reload_failed"));
+    folder.write("pico.yaml", "proxi.via: false\n");
+    server.process.hang_up();
+    until("the invalid file", || problems(&server).contains("reload_failed"));
+    assert_eq!(Client::connect(server.admin).call("GET", "/ready", "", "").status, 200);
+    folder.write("pico.yaml", "proxy.via: false\n");
+    server.process.hang_up();
+    // The server inherits an ignored SIGHUP from the test runner, as under `nohup`.
+    if !pico_io::sys::platform::ignores_hangup() {
+        assert_eq!(server.process.wait().status.code(), Some(0));
+    }
+}
