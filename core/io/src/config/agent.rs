@@ -15,6 +15,7 @@ mod keys;
 mod profiles;
 mod routes;
 mod tcp;
+mod token_origin;
 
 use access::ServiceAccess;
 pub use access_rules::ListenerAccessRules;
@@ -30,6 +31,8 @@ use profiles::show_effective_proxy;
 use routes::Routes;
 use tcp::TcpListeners;
 pub use tcp::{parse_tcp_endpoint, parse_tcp_listener, parse_udp_listener};
+pub use token_origin::TokenOrigin;
+pub(crate) use token_origin::{Renewal, SavedLogin};
 
 use super::empty::CONFIG_SETTING;
 use super::layers::{BrokenLists, Sources};
@@ -157,6 +160,8 @@ pub struct Agent {
     /// The user's profile, if it supplies the server.
     #[doc(hidden)]
     pub login: Option<ProfileInUse>,
+    /// That profile, if it also supplies the token.
+    pub(crate) saved_login: Option<SavedLogin>,
     tenant_api: Option<String>,
 }
 
@@ -221,6 +226,10 @@ impl Agent {
         errors.finish()?;
         agent.warnings.extend(layers.warnings());
         agent.login.clone_from(&layers.profile);
+        let login = layers.profile.as_ref().filter(|_| layers.has_token_from_profile);
+        agent.saved_login = login
+            .zip(agent.settings.token.as_ref())
+            .map(|(profile, token)| SavedLogin::new(&profile.name, &profile.url, token));
         agent.tenant_api.clone_from(&layers.tenant_api);
         let mut settings = KEYS.effective_settings(&layers);
         show_effective_proxy(&agent.proxy, &agent.proxy_url, &mut settings);
@@ -433,6 +442,7 @@ impl Default for Agent {
             inspector: InspectorSettings::default(),
             warnings: Vec::new(),
             login: None,
+            saved_login: None,
             tenant_api: None,
             report_access: false,
             password_wins: false,

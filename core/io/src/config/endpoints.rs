@@ -88,7 +88,7 @@ impl EndpointsFile {
                 match (found, broken_lists) {
                     (Ok(_), _) => {}
                     (Err(why), BrokenLists::Fail) => {
-                        flaws.add(*line, format!("{USERS_FILE}: {why}"))
+                        flaws.add(*line, format!("{USERS_FILE}: {why}"));
                     }
                     (Err(why), BrokenLists::CloseEndpoints) => {
                         tracked.mark_broken(why, redacted_error.clone());

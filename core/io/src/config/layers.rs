@@ -108,6 +108,8 @@ pub(super) struct Layers {
     pub(super) listeners: Vec<ListenerItem>,
     /// The profile that has supplied the server, if any.
     pub(super) profile: Option<ProfileInUse>,
+    /// Whether that profile has also supplied the token.
+    pub(super) has_token_from_profile: bool,
     /// The URL of the tenants' API, if a profile or an invite has supplied the server.
     pub(super) tenant_api: Option<String>,
     /// The TLS settings for the server from an invite or an embedding program.

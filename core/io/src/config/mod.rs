@@ -35,11 +35,12 @@ mod value;
 pub use crate::log::warning::Warning;
 pub use crate::log::{Format, Level, Levels, Logs, Part};
 pub use crate::sys::private::create as create_private;
-pub use agent::Agent;
 pub use agent::{
     AdminAddress, Folder, ListenerAccessRules, parse_listener, parse_tcp_listener,
     parse_udp_listener, read_token,
 };
+pub use agent::{Agent, TokenOrigin};
+pub(crate) use agent::{Renewal, SavedLogin};
 #[cfg(all(unix, feature = "cli"))]
 pub use cluster::Cluster;
 pub use key::OUTPUT_FILE_KEYS;

@@ -256,6 +256,8 @@ impl<S> Keys<S> {
         let proxy_url = profile.proxy_url().to_owned();
         let url = if prefix == AGENT_PREFIX { profile.url } else { proxy_url.clone() };
         let token = profile.token.filter(|_| !layers.is_given(&format!("{prefix}token-file")));
+        layers.has_token_from_profile =
+            token.is_some() && !layers.is_given(&format!("{prefix}token"));
         let root_cas = profile.root_cas.filter(|_| url.starts_with("https://"));
         let root_cas = root_cas.map(|file| file.display().to_string());
         for (key, text) in

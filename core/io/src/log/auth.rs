@@ -18,15 +18,15 @@ pub(crate) fn token_expiring(file: Option<&Path>, ends: &str, ended: bool) {
     let file = file.as_deref().unwrap_or("connect.token");
     if ended {
         let hint = "the agent's token has expired, unless it is a credential that was extended; \
-            replace it (connect.token-file is reloaded automatically, connect.token requires a \
-            restart)";
+            replace it (pico login and connect.token-file apply automatically, connect.token \
+            requires a restart)";
         tracing::error!(
             target: PROCESS, file, ends, hint,
             "the token has ended, and there is no other"
         );
     } else {
-        let hint = "the agent's token expires soon; replace it (connect.token-file is reloaded \
-            automatically, connect.token requires a restart)";
+        let hint = "the agent's token expires soon; replace it (pico login and \
+            connect.token-file apply automatically, connect.token requires a restart)";
         tracing::warn!(
             target: PROCESS, file, ends, hint,
             "the token ends soon, and there is no other"

@@ -31,6 +31,17 @@ pub(crate) fn restart_required(process: &str, keys: &str) {
     tracing::warn!(target: PROCESS, keys, hint, "some configuration changes require a restart");
 }
 
+/// Logs that an agent's profile has a new token, and whether the agent uses it.
+pub(crate) fn login_changed(profile: &str, is_used: bool) {
+    if is_used {
+        tracing::info!(target: PROCESS, profile, "using the renewed login");
+    } else {
+        let hint = "the agent follows only a login of the same user at the same server; restart \
+            the agent to use this one";
+        tracing::warn!(target: PROCESS, profile, hint, "keeping the previous login");
+    }
+}
+
 /// Logs that a port reloaded its certificates.
 pub(crate) fn certificates_reloaded(port: &str) {
     let hint = "reloaded the TLS certificates; new connections use them";

@@ -1,7 +1,7 @@
-//! Reloads the agent's token file and warns before the token expires.
+//! Reloads the agent's token file or saved login, and warns before the token expires.
 
 use super::watch::Watcher;
-use crate::config::{Agent, read_token};
+use crate::config::{Agent, Renewal, SavedLogin, read_token};
 use crate::driver::mail::Mailboxes;
 use crate::sys::clock::Clock;
 use crate::{auth, log};
@@ -10,19 +10,22 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-/// Sends each new token in the agent's token file to the workers, and logs a warning if the current
-/// token is about to expire.
+/// Sends each new token in the agent's token file or profile to the workers, and logs a warning if
+/// the current token is about to expire.
 pub(super) fn watch(agent: &Agent, mailboxes: Mailboxes<Message>) -> io::Result<Option<Watcher>> {
     let Some(mut current) = agent.settings.token.clone() else { return Ok(None) };
     let file = agent.token_file.clone();
     let mut end = Expiry::from_token(&current);
     end.warn_if_due(file.as_deref());
-    if file.is_none() && end.0.is_none() {
+    let mut login =
+        agent.saved_login.clone().map(|login| LoginWatch { login, seen: current.clone() });
+    if file.is_none() && login.is_none() && end.0.is_none() {
         return Ok(None);
     }
     let poll = move || {
         // Ignore read errors: the file may be in the middle of an update.
         let found = file.as_ref().and_then(|file| read_token(file).ok());
+        let found = found.or_else(|| login.as_mut()?.poll());
         if let Some(token) = found.filter(|found| *found != current) {
             mailboxes.send_to_workers(Message::Token(BearerToken(token.clone())));
             end = Expiry::from_token(&token);
@@ -32,6 +35,29 @@ pub(super) fn watch(agent: &Agent, mailboxes: Mailboxes<Message>) -> io::Result<
         POLL_INTERVAL
     };
     Watcher::spawn(POLL_INTERVAL, poll).map(Some)
+}
+
+/// Follows the profile that has supplied the agent's token.
+struct LoginWatch {
+    login: SavedLogin,
+    /// The token that the profile had at the last poll.
+    seen: String,
+}
+
+impl LoginWatch {
+    /// Returns the profile's token if it is new, and the agent may use it.
+    fn poll(&mut self) -> Option<String> {
+        let (token, is_usable) = match self.login.read()? {
+            Renewal::SameUser(token) => (token, true),
+            Renewal::Foreign(token) => (token, false),
+        };
+        if token == self.seen {
+            return None;
+        }
+        log::login_changed(&self.login.profile, is_usable);
+        self.seen.clone_from(&token);
+        is_usable.then_some(token)
+    }
 }
 
 /// A token's expiration time and the time of the next warning, or `None` if no warning is pending.

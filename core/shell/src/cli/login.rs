@@ -85,10 +85,16 @@ pub(super) fn login(matches: &ArgMatches) -> Result<(), Failure> {
         describe_token(profile),
         file.display(),
     ))?;
-    for (name, restart) in service::services_using_profile(&name, "restart") {
-        log::write_stdout(&format!(
-            "The service {name} keeps the previous login until you run: {restart}"
-        ))?;
+    let is_renewal = previous.as_ref().is_some_and(|old| {
+        let user = token_subject(profile);
+        old.url == profile.url && user.is_some() && user == token_subject(old)
+    });
+    for (name, restart, is_agent) in service::services_using_profile(&name, "restart") {
+        log::write_stdout(&if is_renewal && is_agent {
+            format!("The service {name} switches to this login without a restart.")
+        } else {
+            format!("The service {name} keeps the previous login until you run: {restart}")
+        })?;
     }
     if let Some(previous) = &previous {
         warn_if_names_change(&name, previous, profile);
@@ -133,7 +139,7 @@ pub(super) fn logout(matches: &ArgMatches) -> Result<(), Failure> {
         text += "\nNo profile is current; select one with pico profile use.";
     }
     log::write_stdout(&text)?;
-    for (name, uninstall) in service::services_using_profile(&name, "uninstall") {
+    for (name, uninstall, _) in service::services_using_profile(&name, "uninstall") {
         log::write_stdout(&format!(
             "The service {name} uses this profile. If it is running, it stays online, but it \
              cannot start again. Log in again, or run: {uninstall}"

@@ -2,7 +2,7 @@
 
 use pico_core::internal::management::is_credential;
 use pico_io::auth::token;
-use pico_io::config::{Agent, read_token};
+use pico_io::config::{Agent, TokenOrigin};
 use pico_io::log;
 use pico_io::sys::clock::Clock;
 use pico_io::sys::thread::lock;
@@ -11,8 +11,7 @@ use std::sync::{Arc, Mutex};
 
 /// The token that the agent presents, kept to diagnose authentication failures.
 pub(crate) struct PresentedToken {
-    /// The token at startup, if any.
-    pub(crate) initial_token: Option<String>,
+    origin: TokenOrigin,
     /// The file from which the agent reloads its token.
     pub(crate) file: Option<PathBuf>,
     /// Whether the agent uses a profile.
@@ -23,7 +22,7 @@ impl PresentedToken {
     /// Returns the token of an agent's configuration.
     pub(crate) fn from_config(agent: &Agent) -> Self {
         Self {
-            initial_token: agent.settings.token.clone(),
+            origin: agent.token_origin(),
             file: agent.token_file.clone(),
             uses_profile: agent.login.is_some(),
         }
@@ -40,15 +39,10 @@ impl PresentedToken {
         move |new| *lock(&current) = new
     }
 
-    fn now(&self) -> Option<String> {
-        let file = self.file.as_ref().filter(|file| file.is_file());
-        file.and_then(|file| read_token(file).ok()).or_else(|| self.initial_token.clone())
-    }
-
     /// Inspects the agent's token to explain a 401 or 403 response. Returns a suffix for the message,
     /// which may be empty.
     fn diagnose(&self, status: u16, endpoint: &str) -> String {
-        let Some(token) = self.now() else {
+        let Some(token) = self.origin.latest() else {
             // A server that requires a token returns 401 to an agent that has none.
             let hint = if status == 401 {
                 ": this port requires a token; set connect.token-file"
@@ -75,7 +69,9 @@ impl PresentedToken {
                 format!(": {why}; write a valid token to {} (no restart needed)", file.display())
             }
             None if self.uses_profile && status == 401 => {
-                format!(": {why}; ask for a new invite, run pico login, and restart the agent")
+                let fix =
+                    "ask for a new invite, run pico login, and restart the agent if it exited";
+                format!(": {why}; {fix}")
             }
             None => format!(": {why}"),
         }

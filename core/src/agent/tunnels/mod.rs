@@ -497,7 +497,9 @@ impl Tunnels {
             code = tcp::UNSUPPORTED_ERROR_CODE.into();
         }
         // If the token can be replaced, a later token may be accepted or grant more endpoints.
-        let by_token = self.can_refresh_token && matches!(status, 401 | 403);
+        // A listener that has been online keeps retrying anyway, so a new token should wake it.
+        let awaits_token = self.can_refresh_token || self.group(at).was_online;
+        let by_token = awaits_token && matches!(status, 401 | 403);
         if by_token {
             self.registration_mut(at).rejected_token_generation = Some(token);
         }

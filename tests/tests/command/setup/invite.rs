@@ -6,6 +6,7 @@ use pico_sim::e2e::{Client, Process, Runtime, Server, Service, until, until_some
 pico_sim::once!(
     an_invited_user_exposes_a_service_under_a_stable_name,
     invite_token_allows_only_the_users_endpoints_until_revoked,
+    running_agent_follows_only_a_login_of_the_same_user,
     pasted_invite_works_as_a_token_until_it_is_revoked,
     tcp_and_forward_commands_use_the_login_profile,
     plain_names_keep_self_service_and_status_shows_who_may_connect,
@@ -88,6 +89,29 @@ fn invite_token_allows_only_the_users_endpoints_until_revoked(on: &'static Runti
     refused("alice", "restart the agent");
     laptop.log_in(&host, "alice");
     online(&mut laptop.start("http 1"));
+}
+
+fn running_agent_follows_only_a_login_of_the_same_user(on: &'static Runtime) {
+    let [host, laptop] = ["renewal-host", "renewal-laptop"].map(|name| Machine::new(on, name));
+    let mut server = host.serve("localhost", "");
+    let log_in = |arguments: &str| {
+        let invite = host.run(&format!("invite {arguments}")).ok();
+        Run::of(&mut laptop.command("login --profile home"), &invite).ok();
+    };
+    log_in("alice");
+    let mut agent = laptop.start("agent http alice 1");
+    online(&mut agent);
+    // This token covers the endpoint too, but is another user's.
+    log_in("bob --endpoint alice");
+    agent.wait_for("the warning", |line| line.contains("previous login").then_some(()));
+    host.run("revoke subject alice").ok();
+    server.process.wait_for("the refusal", |line| line.contains("unauthenticated").then_some(()));
+    log_in("alice");
+    let is_registration = |line: &str| line.contains("upstream registered");
+    let line = server
+        .process
+        .wait_for_next("the new token", |line| is_registration(line).then(|| line.to_owned()));
+    assert!(!line.contains("bob"), "{line}");
 }
 
 fn pasted_invite_works_as_a_token_until_it_is_revoked(on: &'static Runtime) {

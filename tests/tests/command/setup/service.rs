@@ -621,9 +621,9 @@ fn login_and_logout_name_the_affected_services(on: &'static Runtime) {
         Run::of(&mut command, &sample_invite("full")).ok()
     };
     assert!(!run("login --profile other").contains("service restart"));
-    for (command, verb) in [("login", "restart"), ("logout", "uninstall")] {
+    for (command, advice) in [("login", "pico-shop"), ("logout", "service uninstall pico-shop")] {
         let out = run(command);
-        assert!(out.contains(&format!("pico service {verb} pico-shop")), "{out}");
+        assert!(out.contains(advice), "{out}");
         assert!(!out.contains("pico-tcp-22"), "{out}");
     }
 }

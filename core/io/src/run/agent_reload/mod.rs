@@ -9,7 +9,9 @@ use super::token_file;
 use super::users_file::UsersFiles;
 use super::watch::Watcher;
 use super::watched_file::{self, WatchedFile};
-use crate::config::{AGENT_KEYS, Agent, ListenerAccessRules, Refusal, Setting, Warning};
+use crate::config::{
+    AGENT_KEYS, Agent, ListenerAccessRules, Refusal, SavedLogin, Setting, Warning,
+};
 use crate::driver::mail::Mailboxes;
 use crate::log;
 use crate::transport::stream::TransportFactory;
@@ -70,6 +72,7 @@ struct Reloader {
 struct TokenSource {
     token: Option<String>,
     file: Option<PathBuf>,
+    login: Option<SavedLogin>,
     _watcher: Option<Watcher>,
 }
 
@@ -119,6 +122,7 @@ impl Reloader {
             }
             agent.settings.token.clone_from(&self.token.token);
             agent.token_file.clone_from(&self.token.file);
+            agent.saved_login.clone_from(&self.token.login);
         } else if self.token.differs(&agent) {
             self.token =
                 TokenSource::watch(&agent, &self.mailboxes).map_err(|why| why.to_string())?;
@@ -163,7 +167,8 @@ impl Reloader {
 impl TokenSource {
     fn watch(agent: &Agent, mailboxes: &Mailboxes<Message>) -> io::Result<Self> {
         let (token, file) = (agent.settings.token.clone(), agent.token_file.clone());
-        Ok(Self { token, file, _watcher: token_file::watch(agent, mailboxes.clone())? })
+        let login = agent.saved_login.clone();
+        Ok(Self { token, file, login, _watcher: token_file::watch(agent, mailboxes.clone())? })
     }
 
     /// Returns whether `agent` has another source. A token file's watcher follows its contents.

@@ -101,11 +101,15 @@ pub(super) fn find_installed<'a>(
     }
 }
 
-/// Returns the services that use a profile, each with the command that applies `verb` to it.
-pub(in crate::cli) fn services_using_profile(profile: &str, verb: &str) -> Vec<(String, String)> {
+/// Returns the services that use a profile, each with the command that applies `verb` to it, and
+/// with whether it is an agent.
+pub(in crate::cli) fn services_using_profile(
+    profile: &str,
+    verb: &str,
+) -> Vec<(String, String, bool)> {
     filter_map_installed(|service, record| {
         (record.flag_value(ProfileSelection::FLAG)? == profile)
-            .then(|| (service.name.clone(), service.command(verb)))
+            .then(|| (service.name.clone(), service.command(verb), record.is_agent()))
     })
 }
 

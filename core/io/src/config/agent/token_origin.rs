@@ -1,0 +1,75 @@
+//! Finds an agent's latest token, which can change while the agent runs.
+
+use super::{Agent, read_token};
+use crate::auth::token::unverified_claims;
+use crate::config::Profiles;
+use std::path::PathBuf;
+
+/// Where an agent's token comes from. It has no `Debug`, because the token is secret.
+#[derive(Clone)]
+pub struct TokenOrigin {
+    initial: Option<String>,
+    file: Option<PathBuf>,
+    login: Option<SavedLogin>,
+}
+
+/// The profile that has supplied an agent's token.
+#[derive(Clone, Debug)]
+pub(crate) struct SavedLogin {
+    pub(crate) profile: String,
+    url: String,
+    user: Option<String>,
+}
+
+/// What a profile now has for an agent that started with it.
+pub(crate) enum Renewal {
+    /// A token of the same user for the same server.
+    SameUser(String),
+    /// A token that the agent must not use: it could reach another server, or move the endpoint to
+    /// another user.
+    Foreign(String),
+}
+
+impl Agent {
+    /// Returns the origin of the agent's token.
+    #[doc(hidden)]
+    pub fn token_origin(&self) -> TokenOrigin {
+        TokenOrigin {
+            initial: self.settings.token.clone(),
+            file: self.token_file.clone(),
+            login: self.saved_login.clone(),
+        }
+    }
+}
+
+impl TokenOrigin {
+    /// Returns the token in the token file or in the renewed login, or else the initial one.
+    pub fn latest(&self) -> Option<String> {
+        // A pipe can be read only once.
+        let file = self.file.as_ref().filter(|file| file.is_file());
+        let renewed = || match self.login.as_ref()?.read()? {
+            Renewal::SameUser(token) => Some(token),
+            Renewal::Foreign(_) => None,
+        };
+        file.and_then(|file| read_token(file).ok()).or_else(renewed).or(self.initial.clone())
+    }
+}
+
+impl SavedLogin {
+    pub(super) fn new(profile: &str, url: &str, token: &str) -> Self {
+        Self { profile: profile.into(), url: url.into(), user: subject(token) }
+    }
+
+    /// Reads the profile again. Returns `None` if it is missing, is damaged or has no token.
+    pub(crate) fn read(&self) -> Option<Renewal> {
+        let profile = Profiles::for_current_user().ok()?.load(&self.profile).ok()?;
+        let token = profile.token?;
+        let is_same =
+            profile.url == self.url && self.user.is_some() && subject(&token) == self.user;
+        Some(if is_same { Renewal::SameUser(token) } else { Renewal::Foreign(token) })
+    }
+}
+
+fn subject(token: &str) -> Option<String> {
+    Some(unverified_claims(token)?.get("sub")?.as_str()?.to_owned())
+}
