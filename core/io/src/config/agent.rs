@@ -13,6 +13,7 @@ mod inspector;
 mod items;
 mod keys;
 mod profiles;
+mod public_ports;
 mod routes;
 mod tcp;
 mod token_origin;
@@ -28,6 +29,7 @@ use in_process::InProcessServices;
 use inspector::InspectorSettings;
 pub use keys::KEYS;
 use profiles::show_effective_proxy;
+pub use public_ports::PublicPort;
 use routes::Routes;
 use tcp::TcpListeners;
 pub use tcp::{parse_tcp_endpoint, parse_tcp_listener, parse_udp_listener};
@@ -140,6 +142,7 @@ pub struct Agent {
     pub(crate) instance: Option<u64>,
     /// Which listeners serve TCP, and their options.
     tcp: TcpListeners,
+    public_ports: Vec<PublicPort>,
     pub(crate) in_process: InProcessServices,
     /// The folders of the listeners that serve one, by index.
     pub(crate) folders: BTreeMap<usize, Folder>,
@@ -222,6 +225,10 @@ impl Agent {
         }
         agent.supplied_tls.clone_from(&layers.supplied_tls);
         agent.validate(&mut errors);
+        agent.tenant_api.clone_from(&layers.tenant_api);
+        if runnable && let Err(why) = agent.check_port_credential() {
+            errors.add(format!("{}: {why}", public_ports::KEY));
+        }
         layers.add_locations(&mut errors);
         errors.finish()?;
         agent.warnings.extend(layers.warnings());
@@ -230,7 +237,6 @@ impl Agent {
         agent.saved_login = login
             .zip(agent.settings.token.as_ref())
             .map(|(profile, token)| SavedLogin::new(&profile.name, &profile.url, token));
-        agent.tenant_api.clone_from(&layers.tenant_api);
         let mut settings = KEYS.effective_settings(&layers);
         show_effective_proxy(&agent.proxy, &agent.proxy_url, &mut settings);
         Ok((agent, settings))
@@ -292,6 +298,7 @@ impl Agent {
         self.listener_forwarding.clear();
         self.listener_headers.clear();
         self.tcp.clear();
+        self.public_ports.clear();
         self.in_process = InProcessServices::default();
         self.folders.clear();
         self.routes.clear();
@@ -455,6 +462,7 @@ impl Default for Agent {
             access: ServiceAccess::default(),
             gates: ListenerAccessRules::default(),
             tcp: TcpListeners::default(),
+            public_ports: Vec::new(),
             in_process: InProcessServices::default(),
             folders: BTreeMap::new(),
             routes: Routes::default(),

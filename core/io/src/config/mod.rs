@@ -39,7 +39,7 @@ pub use agent::{
     AdminAddress, Folder, ListenerAccessRules, parse_listener, parse_tcp_listener,
     parse_udp_listener, read_token,
 };
-pub use agent::{Agent, TokenOrigin};
+pub use agent::{Agent, PublicPort, TokenOrigin};
 pub(crate) use agent::{Renewal, SavedLogin};
 #[cfg(all(unix, feature = "cli"))]
 pub use cluster::Cluster;

@@ -212,10 +212,12 @@ service |
 [Header rules](agent.md#header-rules) |
 | `protocol` | `auto\\|http1\\|h2c\\|h2\\|tcp\\|udp` | `service.protocol` | Protocol to use with this \
 service. A `tcp://` or `udp://` address implies it. A UDP listener has only \
-`access.networks`, `access.deny-networks` and `retry-for`, and a TCP listener also \
+`access.networks`, `access.deny-networks`, `public-port` and `retry-for`, and a TCP listener also \
 `proxy-protocol`, `access.private` and the health check |
 | `proxy-protocol` | `off\\|v1\\|v2` | `service.proxy-protocol` | PROXY protocol header to send to \
 this TCP service |
+| `public-port` | `true\\|false\\|NUMBER` | `false` | Request a public port for this TCP or UDP \
+listener, as `--public-port` does |
 | `health-check`, `health-check-interval`, `health-check-timeout`, `health-check-failures`, \
 `health-check-successes` | same as in `service` | `service.health-check` and so on | Health check \
 for this service only |

@@ -2,7 +2,7 @@
 
 use super::cert::shell_quote_path;
 use super::pause::PauseControl;
-use super::public_port::PortRequest;
+use super::public_port::PortRequester;
 use super::screen::{OutputMode, Screen, access_log_line, report};
 use super::token_hint::PresentedToken;
 use super::watch::ConfigWatch;
@@ -26,12 +26,15 @@ pub(super) fn run<P: Platform>(
     mut agent: Agent,
     show: OutputMode,
     watch: Option<ConfigWatch>,
-    port: Option<PortRequest>,
+    has_port_flag: bool,
 ) -> Result<(), Failure> {
     log::start(agent.logs);
     limit_tunnels_to_descriptors(&mut agent.settings)?;
     agent.warnings().iter().for_each(Warning::log);
-    let has_port = port.map(PortRequest::send::<P>).transpose()?.is_some();
+    let has_port = !agent.public_ports().is_empty();
+    let needs_requester = has_port || watch.is_some();
+    let ports = needs_requester.then(|| PortRequester::start::<P>(&agent, has_port_flag));
+    let ports = Arc::new(ports.transpose()?.flatten());
     let access_log = agent.access_log.clone();
     if let Some(file) = access_log.file.clone() {
         let wrong = |why| format!("access-log.file: {}: {why}", file.display());
@@ -91,7 +94,12 @@ pub(super) fn run<P: Platform>(
         log::agent_event(&event);
     });
     if let Some(watch) = watch {
-        plan = plan.with_reload(watch.into_reload(Arc::clone(&screen), set_token)?);
+        let ports = Arc::clone(&ports);
+        let on_reload = move |agent: &Agent| {
+            set_token(PresentedToken::from_config(agent));
+            ports.iter().for_each(|requester| requester.update(agent));
+        };
+        plan = plan.with_reload(watch.into_reload(Arc::clone(&screen), on_reload)?);
     }
     let _inspector = inspector.map(|inspector| inspector.run::<P>(&plan)).transpose()?;
     log::on_stdout_closed(plan.drain());

@@ -1,10 +1,9 @@
 //! The command lines that start an agent: `pico agent`, and its short forms `pico http`,
 //! `pico tcp` and `pico udp`.
 
-use super::public_port::{self, PortRequest};
 use super::screen::OutputMode;
 use super::watch::ConfigWatch;
-use super::{agent, endpoint_name, flag, option};
+use super::{agent, endpoint_name, flag, option, public_port};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use pico_core::agent::Listener;
 use pico_io::config::{self, AGENT_KEYS, Agent, Folder, Refusal};
@@ -205,7 +204,7 @@ pub(super) fn wrong_protocol_hint(command: &Command, flag: &str) -> Option<&'sta
             Some("--public-port applies only to TCP and UDP; an HTTP endpoint has a public URL")
         }
         public_port::FLAG if command.get_name() == START_COMMAND => {
-            Some("give each listener its port once, with pico port add ENDPOINT")
+            Some("set public-port: true for each listener in the file that needs a port")
         }
         UDP | TCP if has(public_port::FLAG) => {
             Some("the command selects the protocol: pico tcp or pico udp")
@@ -272,8 +271,8 @@ pub(super) fn run<P: Platform>(
     if let (HTTP, CommandForm::Short) = (name, form) {
         agent.inspector.enabled.get_or_insert_with(|| io::stdout().is_terminal());
     }
-    let port = PortRequest::from_matches(&agent, matches)?;
-    agent::run::<P>(agent, show, ConfigWatch::from_matches(matches)?, port)
+    let has_port_flag = public_port::is_requested(matches);
+    agent::run::<P>(agent, show, ConfigWatch::from_matches(matches)?, has_port_flag)
 }
 
 /// Loads the configuration for the command `name`, which is `http`, `tcp` or `start`.
@@ -315,6 +314,7 @@ pub(super) fn load_settings(
     if matches!(matches.try_get_one::<bool>(SPA_ARG), Ok(Some(true))) {
         agent.set_spa()?;
     }
+    public_port::apply_flag(&mut agent, matches)?;
     let show = match (matches.get_flag(QUIET_ARG), matches.get_flag(JSON_ARG)) {
         (true, _) => OutputMode::Quiet,
         (_, true) => OutputMode::Json,

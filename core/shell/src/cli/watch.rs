@@ -1,7 +1,6 @@
 //! Reloads the file of `pico agent start`: with `--watch`, or in a service on SIGHUP.
 
 use super::screen::Screen;
-use super::token_hint::PresentedToken;
 use clap::{Arg, ArgMatches};
 use pico_io::config::{AGENT_KEYS, Agent, Refusal};
 use pico_io::run::agent_reload::ReloadOptions;
@@ -39,11 +38,11 @@ impl ConfigWatch {
         }))
     }
 
-    /// Describes how to reload the configuration, and keeps the screen and the token hints current.
+    /// Describes how to reload the configuration, and keeps the screen current.
     pub(super) fn into_reload(
         self,
         screen: Arc<Screen>,
-        set_token: impl Fn(PresentedToken) + Send + Sync + 'static,
+        on_reload: impl Fn(&Agent) + Send + Sync + 'static,
     ) -> Result<ReloadOptions, Refusal> {
         let Self { matches, file, reloads_on_change: is_automatic } = self;
         let sources = AGENT_KEYS.sources(&matches).tolerate_broken_lists();
@@ -63,7 +62,7 @@ impl ConfigWatch {
             settings,
             load: Box::new(load),
             notify: Box::new(move |agent, changes| {
-                set_token(PresentedToken::from_config(agent));
+                on_reload(agent);
                 screen.show_reloaded(&agent.options().listeners, changes);
             }),
         })

@@ -19,6 +19,8 @@ pico_sim::once!(
     port_opens_on_each_node_that_can_bind_it,
     flag_is_refused_where_it_cannot_work,
     agent_that_starts_before_its_server_gets_its_port,
+    agent_that_starts_during_a_suspension_gets_its_port,
+    listeners_in_a_file_request_their_ports,
 );
 
 const STATE: &str = "state-dir: state\nproxy.tenant-api: true\n";
@@ -140,4 +142,44 @@ fn agent_that_starts_before_its_server_gets_its_port(on: &'static Runtime) {
     agent.wait_for("the warning", |line| line.contains("retrying").then_some(()));
     let _server = host.start("server --config pico.yaml");
     assert_eq!(urls(&mut agent), [format!("tcp://alice-box.localhost:{}", port.port())]);
+}
+
+fn agent_that_starts_during_a_suspension_gets_its_port(on: &'static Runtime) {
+    let (host, _server, laptop, port) = set_up(on, "ports-suspended", "");
+    let run = laptop.run("tcp 22 --public-port=1");
+    assert!(run.code == Some(1) && run.err.contains("not reserved"), "{run:?}");
+    host.run("tenant suspend alice").ok();
+    let mut agent = laptop.start("tcp 22 --name box --public-port --json");
+    agent.wait_for("the warning", |line| line.contains("retrying in").then_some(()));
+    host.run("tenant resume alice").ok();
+    let url = format!("tcp://alice-box.localhost:{}", port.port());
+    agent.wait_for("the port", |line| line.contains(&url).then_some(()));
+}
+
+fn listeners_in_a_file_request_their_ports(on: &'static Runtime) {
+    let (host, _server, laptop, port) = set_up(on, "ports-file", "");
+    let write = |machine: &Machine, listeners: &str| {
+        fs::write(machine.path("agent.yaml"), format!("listeners:\n{listeners}")).unwrap();
+    };
+    for (keys, word) in [
+        ("addr: 1, public-port: true", "TCP and UDP"),
+        ("addr: 'tcp://1', public-port: 0", "65535"),
+        ("addr: 'tcp://1', public-port: true, access.private: true", "private"),
+    ] {
+        write(&laptop, &format!("- {{endpoint: alice-a, {keys}}}\n"));
+        laptop.run("config check agent.yaml").refused(word);
+    }
+    // The server refuses the first listener's port, which must not affect the second.
+    let listeners = "- {endpoint: alice-a, addr: 'tcp://1', public-port: 1}\n\
+        - {endpoint: alice-b, addr: 'tcp://1', public-port: true}\n";
+    write(&host, listeners);
+    host.run("config check agent.yaml").refused("pico port add alice-a");
+    write(&laptop, listeners);
+    let mut agent = laptop.start("agent start --config agent.yaml --watch --json");
+    agent.wait_for("the warning", |line| line.contains("not reserved").then_some(()));
+    let address = format!("://alice-b.localhost:{}", port.port());
+    agent.wait_for("the TCP port", |line| line.contains(&format!("tcp{address}")).then_some(()));
+    let added = format!("- {{endpoint: alice-b, addr: 'udp://1', public-port: {}}}\n", port.port());
+    write(&laptop, &format!("{listeners}{added}"));
+    agent.wait_for("the UDP port", |line| line.contains(&format!("udp{address}")).then_some(()));
 }

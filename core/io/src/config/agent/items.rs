@@ -111,6 +111,10 @@ fn parse_listener_item(
             "endpoint" | "addr" => {}
             name if name.starts_with("access.") && KEYS.is_listener_key(name) => {}
             "proxy-protocol" => errors.add(item.value_error(entry, tcp::ONLY_TCP)),
+            super::public_ports::KEY => {
+                let why = "applies only to TCP and UDP listeners; an HTTP endpoint has a URL";
+                errors.add(item.value_error(entry, why));
+            }
             "protocol" => {
                 http_version =
                     item.parse_value(entry, errors, HttpVersion::parse).unwrap_or(http_version);

@@ -63,6 +63,7 @@ pub static KEYS: Keys<Agent> = Keys {
         "response-headers",
         "protocol",
         "proxy-protocol",
+        "public-port",
         "retry-for",
         "health-check",
         "health-check-interval",

@@ -2,11 +2,13 @@
 
 use super::access::ServiceAccess;
 use super::health_check::{NOT_FOR_TCP, ServiceHealth};
+use super::public_ports::{self, PublicPort};
 use super::{Agent, HttpVersion, KEYS, parse_endpoint_id};
 use crate::config::listener_item::ListenerItem;
 use crate::config::{ConfigErrors, Refusal};
 use crate::parse::address::{parse_authority, parse_service, parse_unix_service};
 use crate::parse::suggest::parse_keyword;
+use crate::parse::yaml::Entry;
 use crate::transport::tls::ClientTls;
 use pico_core::agent::{HostHeader, Listener, ListenerOptions, Service, TcpOptions};
 use pico_core::internal::agent::ProxyProtocol;
@@ -146,6 +148,7 @@ impl Agent {
                 "endpoint"
                 | "addr"
                 | "protocol"
+                | public_ports::KEY
                 | "access.private"
                 | "access.networks"
                 | "access.deny-networks" => {}
@@ -167,6 +170,16 @@ impl Agent {
         let listener = Listener { endpoint: id?, service: service?, host_header: HostHeader::Keep };
         let mut access = self.access.clone();
         errors.ok_or_record(access.apply_listener_overrides(item));
+        let is_request =
+            |entry: &&Entry| entry.name == public_ports::KEY && !entry.expands_to_empty;
+        if let Some(entry) = item.entries.iter().find(is_request) {
+            let parse = |text: &str| PublicPort::parse(&listener.endpoint, is_udp, text);
+            let port = item.parse_value(entry, errors, parse).flatten();
+            if port.is_some() && access.private {
+                errors.add(item.value_error(entry, public_ports::PRIVATE_CONFLICT));
+            }
+            self.public_ports.extend(port);
+        }
         self.listener_forwarding.insert(self.settings.listeners.len(), forwarding);
         if is_udp {
             let added = self.add_udp_listener(listener.clone(), &access);

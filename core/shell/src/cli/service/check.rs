@@ -220,7 +220,6 @@ fn agent_requirements(
     let (_, settings) = Agent::load(AGENT_KEYS.sources(matches), false)?;
     require_explicit_server(&settings, "connect.url")?;
     let (agent, _) = expose::load_settings(name, form, matches, AGENT_KEYS.sources(matches))?;
-    crate::cli::public_port::PortRequest::from_matches(&agent, matches)?;
     if agent.gates.has_links() {
         let why = "a service cannot have a private link, which would appear in the system's log and \
             change at each restart; use --allow or --basic-auth instead";

@@ -1,0 +1,79 @@
+//! The public ports that listeners request (`spec/ports.md`).
+
+use super::Agent;
+use crate::auth::token::{credential_scope, unverified_claims};
+use crate::config::value::flag;
+use pico_core::internal::management::is_credential;
+use pico_core::routing::EndpointId;
+
+/// A listener's request for a public port.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct PublicPort {
+    /// The listener's endpoint.
+    pub endpoint: EndpointId,
+    /// Whether the listener serves UDP instead of TCP.
+    pub is_udp: bool,
+    /// The port number, or `None` if the server chooses it.
+    pub number: Option<u16>,
+}
+
+impl PublicPort {
+    /// Parses the value of a listener's `public-port`. Returns `None` if it requests no port.
+    pub(super) fn parse(
+        endpoint: &EndpointId,
+        is_udp: bool,
+        text: &str,
+    ) -> Result<Option<Self>, String> {
+        let request = |number| Self { endpoint: endpoint.clone(), is_udp, number };
+        if let Ok(number @ 1..) = text.parse::<u16>() {
+            return Ok(Some(request(Some(number))));
+        }
+        let is_wanted = flag(text).ok().filter(|_| text != "0");
+        let is_wanted = is_wanted.ok_or("expected true, false or a port from 1 to 65535")?;
+        Ok(is_wanted.then(|| request(None)))
+    }
+}
+
+impl Agent {
+    /// Returns the ports that the listeners request.
+    #[doc(hidden)]
+    pub fn public_ports(&self) -> &[PublicPort] {
+        &self.public_ports
+    }
+
+    /// Requests a port for the only listener, if it serves TCP or UDP. The error follows the name
+    /// of the flag.
+    #[doc(hidden)]
+    pub fn request_public_port(&mut self, number: Option<u16>) -> Result<(), String> {
+        let listener = self.options().listeners.pop();
+        let Some((endpoint, tcp)) = listener.and_then(|it| Some((it.endpoint, it.tcp?))) else {
+            return Ok(());
+        };
+        if tcp.private {
+            return Err(format!("{PRIVATE_CONFLICT}; remove this flag or --private"));
+        }
+        self.public_ports = vec![PublicPort { endpoint, is_udp: tcp.udp, number }];
+        self.check_port_credential()
+    }
+
+    /// Fails if a listener requests a port, but the agent cannot call the tenants' API.
+    pub(super) fn check_port_credential(&self) -> Result<(), String> {
+        let can_manage = |token: &String| {
+            is_credential(token.as_bytes())
+                && unverified_claims(token).as_ref().map(credential_scope) == Some("manage")
+        };
+        let has_access =
+            self.tenant_api.is_some() && self.settings.token.as_ref().is_some_and(can_manage);
+        let Some(port) = self.public_ports.first().filter(|_| !has_access) else { return Ok(()) };
+        let protocol = if port.is_udp { " --udp" } else { "" };
+        Err(format!(
+            "needs a login from pico invite, with a credential of the scope manage; otherwise omit \
+             it, and ask the server's operator to run: pico port add {}{protocol}",
+            port.endpoint
+        ))
+    }
+}
+
+pub(super) const KEY: &str = "public-port";
+pub(super) const PRIVATE_CONFLICT: &str =
+    "the clients of a port have no token, so a private endpoint would refuse them";
