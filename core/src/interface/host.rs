@@ -149,6 +149,13 @@ pub trait Host: Machine<Input = Input<Self::Letter>, Action = Action<Self::Lette
         false
     }
 
+    /// Returns whether only the next process can serve the clients of the ports that this host
+    /// closes. The driver then passes the listening sockets on, if it can.
+    #[doc(hidden)]
+    fn has_successor(&self) -> bool {
+        false
+    }
+
     /// Removes and returns the next public port to open or close. If the node has public ports, call
     /// this method after each turn of the event loop until it returns `None`.
     fn poll_port_change(&mut self) -> Option<PortChange> {

@@ -115,7 +115,8 @@ pub struct NodeConfig {
 
     /// How long the node keeps accepting requests after a graceful shutdown starts, so that load
     /// balancers have time to deregister it. Each new request restarts the delay, up to half of the
-    /// grace period. The default is 5 seconds.
+    /// grace period. The default is 5 seconds. A node without peers or seeds also keeps accepting
+    /// requests while a long one is in flight.
     pub drain_delay: Duration,
     /// The maximum duration of a graceful shutdown. The default is one minute.
     pub grace_period: Duration,
@@ -195,6 +196,17 @@ pub struct NodeConfig {
     /// The limit on UDP replies to one address, in bytes per second.
     #[doc(hidden)]
     pub udp_reply_rate: usize,
+    /// Whether a node without peers or seeds restarts as a single server, for which the driver must
+    /// deliver all messages.
+    #[doc(hidden)]
+    pub may_be_single: bool,
+    /// Whether the user has chosen `drain_delay`. Otherwise, a single server uses a shorter delay.
+    #[doc(hidden)]
+    pub is_drain_delay_set: bool,
+    /// How long after its start a single server holds the calls that have no upstream, if it has no
+    /// stored history of its endpoints.
+    #[doc(hidden)]
+    pub startup_hold: Duration,
 }
 
 impl NodeConfig {
@@ -214,6 +226,8 @@ impl NodeConfig {
             history: Some(history::Options::default()),
             gossip_port_is_secured: false,
             gossip: Some(gossip),
+            may_be_single: true,
+            is_drain_delay_set: true,
             ..Self::minimal()
         }
     }
@@ -275,6 +289,9 @@ impl NodeConfig {
             fixed_ports: Vec::new(),
             udp_endpoints: Vec::new(),
             udp_reply_rate: udp::Flows::DEFAULT_REPLY_RATE,
+            may_be_single: false,
+            is_drain_delay_set: false,
+            startup_hold: Duration::ZERO,
         }
     }
 
@@ -298,6 +315,16 @@ impl NodeConfig {
     pub(super) fn starts_empty(&self) -> bool {
         let joins = self.management && self.gossip.is_some() && !self.seeds.is_empty();
         joins && !self.storage.as_ref().is_some_and(StoredState::is_established)
+    }
+
+    /// Returns whether the node is a single server, or was one until this start. No other node can
+    /// then have newer records, so it waits for none.
+    pub(super) fn starts_single(&self) -> bool {
+        let was_single = || {
+            self.storage.as_ref().is_some_and(|it| it.was_single() && it.is_established())
+                && !self.abort_if_join_fails
+        };
+        self.may_be_single && (self.seeds.is_empty() || was_single())
     }
 
     /// Returns whether workers must admit nobody until the control plane has sent them the rules.

@@ -242,6 +242,8 @@ pub enum ToControlPlane {
     Drain,
     /// The number of calls in flight when a worker started draining.
     Draining(u64),
+    /// A worker's response to [`ToWorker::ReportActivity`].
+    Activity(Activity),
     /// A draining worker has refused a registration for this routing key.
     AgentReturned(RouteKey),
     /// No clients or forwarding nodes remain on this draining worker.
@@ -397,6 +399,12 @@ pub enum ToWorker {
     Ready(bool),
     /// Whether a draining worker must keep serving, because agents are still moving to other nodes.
     AwaitAgents(bool),
+    /// Start the graceful shutdown of a single server, which serves until [`Self::ClosePorts`].
+    DrainSingle,
+    /// Report what keeps the ports of a draining single server open.
+    ReportActivity,
+    /// Stop accepting connections on a single server, and finish the requests in flight.
+    ClosePorts,
     /// Start a graceful shutdown.
     Drain,
     /// Close all connections, because all clients and forwarding nodes have finished or the
@@ -479,3 +487,14 @@ impl fmt::Debug for Message {
         }
     }
 }
+
+/// What keeps the ports of a draining single server open.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub struct Activity {
+    pub(super) is_in_drain_delay: bool,
+    /// The age of the oldest request in flight.
+    pub(super) oldest_request: Option<Duration>,
+}
+
+/// The duration of the requests for which a single server restarts without a noticeable pause.
+pub(super) const SHORT_REQUEST: Duration = Duration::from_secs(1);

@@ -36,16 +36,23 @@ impl StoredState {
 
     /// Returns whether an earlier run has had the cluster's records.
     pub(super) fn is_established(&self) -> bool {
-        let is_mark =
-            |record: &&Record| record.kind == Kind::LOCAL && *record.key == *INCOMPLETE_KEY;
-        match self.records.iter().rfind(is_mark) {
+        match self.local_record(INCOMPLETE_KEY) {
             Some(mark) => mark.value.is_none(),
             None => !self.records.is_empty(),
         }
     }
 
+    /// Returns whether the node has met no other node since it last ran without seeds.
+    pub(super) fn was_single(&self) -> bool {
+        self.local_record(SINGLE_KEY).is_some_and(|mark| mark.value.is_some())
+    }
+
     pub(super) fn has_objects(&self) -> bool {
         self.records.iter().any(|record| record.kind.is_managed_object())
+    }
+
+    fn local_record(&self, key: &[u8]) -> Option<&Record> {
+        self.records.iter().rfind(|record| record.kind == Kind::LOCAL && *record.key == *key)
     }
 }
 
@@ -57,3 +64,5 @@ pub struct DamagedState;
 
 /// The key of the local record that exists until the node has had the cluster's records.
 pub(super) const INCOMPLETE_KEY: &[u8] = b"incomplete";
+/// The key of the local record that a node without seeds keeps until it meets another node.
+pub(super) const SINGLE_KEY: &[u8] = b"single";

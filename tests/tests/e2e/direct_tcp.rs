@@ -41,7 +41,9 @@ fn fixed_port_forwards_to_its_endpoint_and_stops_listening_on_drain(on: &Runtime
         "workers: 2\ndrain-delay: 0s\nproxy:\n  tcp:\n  - {{bind-addr: '{other}', endpoint: other}}\n  \
          - bind-addr: {db}\n    endpoint: db\n"
     );
-    let mut server = Server::start(on, &["--config", &folder.write("pico.yaml", &config)]);
+    // A single server would not wait for an idle TCP connection.
+    let seed = format!("--cluster.join={}", reserved_address());
+    let mut server = Server::start(on, &["--config", &folder.write("pico.yaml", &config), &seed]);
     server.process.wait_for("the port", |line| listening(line, "db").filter(|at| *at == db));
     let _agent = agent(on, &server, &service, &["--service.proxy-protocol", "v1"]);
 

@@ -316,7 +316,9 @@ fn token_is_checked_per_stream_and_rejected_after_key_removal(on: Pair) {
 
 fn a_drain_loses_no_stream(on: Pair) {
     let service = Service::start("service");
-    let mut server = Server::start(on.server, &["--drain-delay", "5s"]);
+    // A single server would not wait for event streams.
+    let seed = format!("--cluster.join={}", pico_sim::e2e::dead_address());
+    let mut server = Server::start(on.server, &["--drain-delay", "5s", &seed]);
     let _agent = Agent::start(on.agent, &server, "web", &service.target());
     run(async {
         let client = Client::connect(server.proxy).await;

@@ -54,6 +54,7 @@ mod public_url;
 mod quotas;
 mod reconnect_storm;
 mod redirect;
+mod restart;
 mod retry;
 mod revoke;
 mod routes;

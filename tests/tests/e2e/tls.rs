@@ -301,7 +301,9 @@ fn stalled_handshakes_do_not_lock_out_other_clients(on: &'static Runtime) {
 }
 
 fn drain_waits_for_a_pending_handshake(on: &'static Runtime) {
-    let mut rig = Rig::start(on, "drains", &["--drain-delay", "0s"]);
+    // A single server would wait only briefly.
+    let seed = format!("--cluster.join={}", pico_sim::e2e::dead_address());
+    let mut rig = Rig::start(on, "drains", &["--drain-delay", "0s", &seed]);
     let stream = TcpStream::connect(rig.server.proxy).unwrap();
     // Once a later connection has been served, the first one must have been accepted too.
     assert_eq!(call(&mut rig.connect()).unwrap(), "service");

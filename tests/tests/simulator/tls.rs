@@ -30,9 +30,11 @@ fn run_with_tls_is_deterministic() {
 }
 
 #[test]
-fn client_in_a_handshake_is_served_during_shutdown() {
-    let stop = Fault::Stop { who: "node-0".into(), at: Span::secs(3), back: None, apart: None };
+fn client_in_a_handshake_is_served_during_the_shutdown_of_a_cluster() {
+    let stop = Fault::Stop { who: "nodes".into(), at: Span::secs(8), back: None, apart: None };
     let mut case = case(vec![stall(Some(Span::secs(4))), stop]);
+    case.shape.nodes = 2;
+    case.warm_up = Span::secs(6);
     case.shape.drain_delay = Span::default();
     case.load = Load { requests: 1, late: 0, ..case.load };
     let run = play(case);

@@ -210,6 +210,9 @@ impl Server {
         config.seeds.clone_from(&self.join);
         config.abort_if_join_fails = self.abort;
         config.management = true;
+        config.may_be_single = true;
+        // A program can also assign the field.
+        config.is_drain_delay_set |= config.drain_delay != Settings::default().drain_delay;
         config.history = self.history.options();
         config
     }

@@ -223,6 +223,15 @@ impl Plan {
         Self { config_monitor, ..self }
     }
 
+    /// Makes a single server without a stored history hold requests briefly after its start, because
+    /// it cannot know whether a previous process had agents.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn expecting_agents(mut self) -> Self {
+        self.server.options.startup_hold = STARTUP_HOLD;
+        self
+    }
+
     /// Returns a function that starts a graceful shutdown of the running node.
     pub fn drain(&self) -> impl Fn() + Send + 'static {
         let mailboxes = self.mailboxes.clone();
@@ -263,6 +272,8 @@ impl Plan {
         if let Some(update) = node.take_revocation_update() {
             self.mailboxes.send_to_verifier(update);
         }
+        // Sockets from the previous process already have clients.
+        self.passthrough.set_rules(&node.snapshot().rules);
         let start = |provider| login::Service::start::<P>(provider, self.mailboxes.clone());
         let login = self.server.login.clone().map(start).transpose()?;
         let recipients = dispatch::Recipients {
@@ -470,3 +481,6 @@ pub fn watch_fatal_events(
     });
     (watching, end)
 }
+
+/// The time in which agents of all versions reconnect after a prompt restart.
+const STARTUP_HOLD: Duration = Duration::from_secs(2);

@@ -46,6 +46,13 @@ impl Tunnels {
         self.uplinks.set_deadline(conn, None);
         let (endpoint, service) = self.group(at).endpoint_and_service_names();
         io.log(LogEvent::Moving { endpoint, service, node: self.uplinks.node_name(conn) });
+        // The listener may be about to go offline, as when a single server restarts. A tunnel that
+        // has worked ends the earlier series of failures, even if it has not become stable.
+        let has_worked = matches!(self.registration(at).stage, Stage::Online { since, .. }
+            if io.now().since(since) >= WORKING_TUNNEL_AGE);
+        if has_worked && !self.group(at).others(at).any(Registration::is_online) {
+            self.registration_mut(at).consecutive_failures = 0;
+        }
         self.start_replacement(io, at, conn);
         let old = &self.registration(at).draining_tunnels;
         if let Some(&oldest) = old.first().filter(|_| old.len() > self.draining_tunnels_max(at)) {
@@ -207,3 +214,6 @@ const STALL_IGNORE_PERIOD: Duration = Duration::from_mins(5);
 /// The number of refused attempts after which a move is abandoned. A load balancer has by then
 /// most likely tried another node, if there is one.
 const REFUSED_REPLACEMENTS_MAX: u8 = 10;
+/// The age from which a sole tunnel is replaced without backoff. It limits the rate of reconnections
+/// if a node drains each new tunnel.
+const WORKING_TUNNEL_AGE: Duration = Duration::from_secs(1);

@@ -17,7 +17,7 @@ use crate::basics::timers::Timers;
 use crate::basics::unix_time::UnixTime;
 use crate::cluster::records::{Kind, Record};
 use crate::interface::event::Event;
-use crate::routing::{AgentState, EndpointId, Target};
+use crate::routing::{AgentState, EndpointId, Target, TenantFilter};
 
 /// The settings of the history.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -150,6 +150,17 @@ impl History {
             clock: Monotonic::starting_at(now),
             actions: VecDeque::new(),
         }
+    }
+
+    /// Iterates over the endpoints that went offline because the previous process of a single server
+    /// stopped or died.
+    pub(crate) fn online_at_last_stop(&self) -> impl Iterator<Item = &EndpointId> {
+        let last_stop = self.nodes.stopped().map(|(node, _)| node.last_seen).max().unwrap_or(0);
+        self.store.iter(TenantFilter::ALL).filter_map(move |(endpoint, summary)| {
+            let (at, cause) = summary.last_close_or_refusal(&self.nodes)?;
+            let is_recent = at + millis(RESTART_SERIES) >= last_stop;
+            (is_recent && matches!(cause, Cause::NodeDrained | Cause::NodeDied)).then_some(endpoint)
+        })
     }
 
     pub(super) fn now(&self) -> Now {
@@ -533,3 +544,6 @@ const SWEEP_INTERVAL_MIN: Duration = Duration::from_secs(30);
 const SWEEP_PAUSE: Duration = Duration::from_secs(1);
 /// The longest outage that an agent can claim.
 const OUTAGE_MAX: Duration = Duration::from_hours(365 * 24);
+/// The period in which consecutive restarts count as one, because an agent may not have returned in
+/// between.
+const RESTART_SERIES: Duration = Duration::from_secs(30);

@@ -89,6 +89,16 @@ impl Record {
         self.method == Some(Method::CONNECT)
     }
 
+    /// Returns `true` if the service has sent an [open-ended](is_open_ended) HTTP response.
+    pub(crate) const fn is_open_ended(&self) -> bool {
+        self.is_open_ended
+    }
+
+    /// Returns the time since the request headers were complete.
+    pub(crate) fn age(&self, now: Instant) -> Duration {
+        now.since(self.started_at)
+    }
+
     /// Returns the reason unless it is an ordinary end. Many TCP sessions, such as those of SSH and
     /// PostgreSQL, end with a reset by the client or the service.
     #[inline]

@@ -101,7 +101,8 @@ impl Cluster {
         let sync_timeout = gossip.pace.consult;
         let join_deadline = now + gossip.pace.catch_up;
         let mut gossip = Gossip::new(now, gossip, seed);
-        if config.seeds.is_empty() {
+        // Without seeds, gossip is ready at once. A former single server adds its seeds afterward.
+        if config.seeds.is_empty() || config.starts_single() {
             gossip.handle(now, gossip::Input::Seeds(Vec::new()));
         }
         let seeds = Seeds::new(now, config.seeds.clone());

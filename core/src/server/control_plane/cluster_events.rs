@@ -68,6 +68,7 @@ impl ControlPlane {
             }
             Event::ForwardedResponse(id, response) => self.respond(id, response),
             Event::MemberChanged(member) => {
+                self.unmark_single_server();
                 self.report_member(&member);
                 self.infer_peer_stage(&member);
             }

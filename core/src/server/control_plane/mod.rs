@@ -39,11 +39,13 @@ mod publication;
 mod quotas;
 mod replication;
 mod report;
+mod restart;
 pub(crate) mod revocations;
 mod seeds;
 mod shutdown;
 mod silence;
 mod silent_tunnels;
+mod single_drain;
 mod tenant_quotas;
 mod tenants;
 mod upstreams;
@@ -85,6 +87,7 @@ use pending_calls::PendingCalls;
 use precedence::Precedence;
 use quotas::Quotas;
 use revocations::{Input as RevocationsInput, Revocations};
+use single_drain::SingleDrain;
 
 /// The control plane of a node.
 ///
@@ -141,6 +144,8 @@ pub struct ControlPlane {
     lifecycle: Lifecycle,
     /// The agents' moves to other nodes, while a member of a cluster drains.
     evacuation: Option<Evacuation>,
+    /// Present while a single server drains with open ports.
+    single_drain: Option<SingleDrain>,
     /// The cluster state, or `None` if the node is in no cluster.
     cluster: Option<Cluster>,
     clock: Monotonic,
@@ -218,6 +223,7 @@ impl ControlPlane {
             quotas: Quotas::new(Arc::clone(&shared)),
             lifecycle: Lifecycle::Joining,
             evacuation: None,
+            single_drain: None,
             cluster: config.gossip.clone().map(join),
             clock: Monotonic::starting_at(now),
             skew_log: SkewLog::default(),
@@ -240,6 +246,7 @@ impl ControlPlane {
                 node.receive(now, ToControlPlane::Revoked(revocation.clone()));
             }
         }
+        node.resume_single_server(now, config);
         if node.cluster.is_none() {
             node.mark_ready();
         }
@@ -355,6 +362,9 @@ impl ControlPlane {
             ToControlPlane::Draining(calls) => {
                 let total = self.lifecycle.add_worker_calls(calls).map(to_usize);
                 self.actions.extend(total.map(|calls| Action::Note(LogEvent::Draining { calls })));
+            }
+            ToControlPlane::Activity(activity) => {
+                self.advance_single_drain(|drain| drain.on_activity(now, activity));
             }
             ToControlPlane::AgentReturned(endpoint) => {
                 if let Some(evacuation) = &mut self.evacuation {
@@ -515,6 +525,7 @@ impl Machine for ControlPlane {
         }
         self.rebalance();
         self.advance_evacuation();
+        self.advance_single_drain(|drain| drain.tick(now));
         self.release_pending_calls();
     }
 
@@ -543,6 +554,7 @@ impl Machine for ControlPlane {
         let parts = [
             self.lifecycle.deadline(),
             self.evacuation.as_ref().and_then(Evacuation::deadline),
+            self.single_drain.as_ref().map(SingleDrain::deadline),
             self.pending_calls.deadline(),
             self.quotas.deadline(),
             self.credential_last_use.deadline(),

@@ -3,9 +3,10 @@
 //! Gossip about a new endpoint reaches a node shortly after the agent is reported online. When an
 //! agent moves, a node may learn of the removal before the addition. Waiting avoids failing calls
 //! that would succeed a moment later. A node without peers expects no gossip, so it fails such
-//! calls immediately.
+//! calls immediately, unless it has just restarted and expects the endpoint's agent back.
 
 use super::ControlPlane;
+use super::restart::ExpectedEndpoints;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::routing::{Failure, RouteChange, RouteKey, Routes};
@@ -26,6 +27,7 @@ pub(super) struct PendingCalls {
     /// The time until which the routes may be out of date because the process was suspended and
     /// missed gossip.
     routes_stale_until: Option<Instant>,
+    expected: ExpectedEndpoints,
 }
 
 #[derive(Debug)]
@@ -41,6 +43,11 @@ struct HeldCall {
 }
 
 impl PendingCalls {
+    /// Makes calls wait for the agents that a restart has disconnected.
+    pub(super) fn expect(&mut self, endpoints: ExpectedEndpoints) {
+        self.expected = endpoints;
+    }
+
     /// Holds a call that has no upstream, if one may appear soon. Returns the call in `Err` if
     /// waiting would not help.
     pub(super) fn hold(
@@ -58,7 +65,9 @@ impl PendingCalls {
         if served && !again && !all_stale {
             return Err(call);
         }
-        let exists = known || self.recently_offline.contains_key(&call.endpoint);
+        let exists = known
+            || self.recently_offline.contains_key(&call.endpoint)
+            || self.expected.was_online(&call.endpoint.id);
         let share = exists.then(|| call.endpoint.clone());
         if !self.shares.acquire_for_tenant(&share, share.as_ref().map(|key| key.id.tenant_name())) {
             return Err(call);
@@ -71,7 +80,9 @@ impl PendingCalls {
             .copied()
             .or((all_stale && !served).then_some(now));
         let gone = gone.map(|since| since + RECONNECT_WINDOW);
-        let others = [gone, self.routes_stale_until].into_iter().flatten().filter(|_| !again);
+        let expected = self.expected_until(now, &call, routes);
+        let others =
+            [gone, expected, self.routes_stale_until].into_iter().flatten().filter(|_| !again);
         let deadline = others.fold(now + GOSSIP_DELAY, Instant::max);
         let target = self.calls.iter().position(|other| other.deadline > deadline);
         let held = HeldCall { deadline, call, share_key: share, all_upstreams_stale: all_stale };
@@ -83,6 +94,7 @@ impl PendingCalls {
     pub(super) fn on_route_changed(&mut self, now: Instant, change: &RouteChange, routes: &Routes) {
         let endpoint = &change.key;
         if change.weight.is_some() {
+            self.expected.on_returned(&endpoint.id, now + RECONNECT_WINDOW);
             let calls = self.calls.iter_mut().filter(|held| held.call.endpoint == *endpoint);
             calls.for_each(|held| held.all_upstreams_stale = false);
         }
@@ -131,12 +143,21 @@ impl PendingCalls {
         if self.last_pruned_at.is_none_or(|last| now.since(last) > RECONNECT_WINDOW) {
             self.last_pruned_at = Some(now);
             self.recently_offline.retain(|_, since| *since + RECONNECT_WINDOW > now);
+            self.expected.prune(now);
         }
     }
 
     /// Returns the earliest time at which a call stops waiting for an upstream.
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.calls.front().map(|held| held.deadline)
+    }
+
+    /// Returns until when a call waits for an agent that has not returned since the restart.
+    fn expected_until(&self, now: Instant, call: &PendingCall, routes: &Routes) -> Option<Instant> {
+        let deadline = self.expected.deadline(now, &call.endpoint.id)?;
+        let has_returned = !routes.upstreams(&call.endpoint).is_empty()
+            || self.recently_offline.contains_key(&call.endpoint);
+        (!has_returned).then_some(deadline)
     }
 }
 
@@ -145,10 +166,12 @@ impl ControlPlane {
     /// the node's current routes, either immediately or after waiting for a route update.
     pub(super) fn find_upstream(&mut self, call: Box<PendingCall>) {
         let alone = self.cluster.as_ref().is_none_or(|cluster| cluster.peers.is_empty());
-        let held = if alone {
+        let now = self.clock.now();
+        let held = if alone && self.pending_calls.expected_until(now, &call, &self.routes).is_none()
+        {
             Err(call)
         } else {
-            self.pending_calls.hold(self.clock.now(), call, &self.routes)
+            self.pending_calls.hold(now, call, &self.routes)
         };
         if let Err(call) = held {
             self.return_to_worker(call);

@@ -1,6 +1,7 @@
 //! The steps of a node's graceful shutdown: draining, closing all connections, and leaving.
 
 use super::evacuation::{AgentsToMove, Evacuation};
+use super::single_drain::{SingleDrain, Step};
 use super::{ControlPlane, Lifecycle};
 use crate::basics::varint::to_usize;
 use crate::cluster::gossip;
@@ -8,14 +9,24 @@ use crate::cluster::history::Input as HistoryInput;
 use crate::interface::host::Action;
 use crate::interface::log_event::LogEvent;
 use crate::routing::Target;
-use crate::server::message::{DriverRequest, ToWorker};
+use crate::server::message::{DriverRequest, SHORT_REQUEST, ToWorker};
 
 impl ControlPlane {
     pub(super) fn drain(&mut self) {
-        if self.lifecycle.drain(self.workers, self.clock.now() + self.config.grace_period) {
-            self.send_to_history(HistoryInput::Drain);
-            self.send_to_gossip(gossip::Input::Drain);
-            self.broadcast(&ToWorker::Ready(false));
+        let grace_end = self.clock.now() + self.config.grace_period;
+        let is_single = self.is_single_server();
+        // A single server can accept requests until its grace period ends.
+        let deadline = if is_single { grace_end + SHORT_REQUEST } else { grace_end };
+        if !self.lifecycle.drain(self.workers, deadline) {
+            return;
+        }
+        self.send_to_history(HistoryInput::Drain);
+        self.send_to_gossip(gossip::Input::Drain);
+        self.broadcast(&ToWorker::Ready(false));
+        if is_single {
+            self.single_drain = Some(SingleDrain::new(self.clock.now(), self.workers, grace_end));
+            self.broadcast(&ToWorker::DrainSingle);
+        } else {
             self.evacuation = self.cluster.as_ref().map(|cluster| {
                 Evacuation::new(self.clock.now(), &self.config, &self.routes, &cluster.peers)
             });
@@ -24,6 +35,21 @@ impl ControlPlane {
             }
             self.advance_evacuation();
             self.broadcast(&ToWorker::Drain);
+        }
+    }
+
+    /// Passes an input to the drain of a single server, if there is one, and performs its next step.
+    pub(super) fn advance_single_drain(
+        &mut self,
+        input: impl FnOnce(&mut SingleDrain) -> Option<Step>,
+    ) {
+        match self.single_drain.as_mut().and_then(input) {
+            Some(Step::ReportActivity) => self.broadcast(&ToWorker::ReportActivity),
+            Some(Step::ClosePorts) => {
+                self.single_drain = None;
+                self.broadcast(&ToWorker::ClosePorts);
+            }
+            None => {}
         }
     }
 
@@ -53,6 +79,7 @@ impl ControlPlane {
     pub(super) fn close_all(&mut self) {
         let until = self.clock.now() + self.config.limits.linger_timeout * 2;
         if self.lifecycle.close(self.workers, until) {
+            self.single_drain = None;
             if let Some(outcome) = self.evacuation.take().and_then(Evacuation::finish) {
                 self.events.push(outcome);
             }

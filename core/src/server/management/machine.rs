@@ -95,7 +95,8 @@ impl Management {
             peers: Peers::default(),
             advertised_support: None,
             has_objects,
-            has_complete_copy: has_objects,
+            // A former single server is ready at once, but may be joining an existing cluster.
+            has_complete_copy: has_objects && (config.seeds.is_empty() || !config.starts_single()),
             deferred_requests: VecDeque::new(),
             rng: seed.fork_at("credentials", instance).into_rng(),
             writer_id: seed.fork_at("writer", instance).into_rng().next_u32(),

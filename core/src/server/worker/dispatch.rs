@@ -3,7 +3,6 @@
 use super::Worker;
 use super::authorizer::Authorizer;
 use super::authorizer::VerificationShare;
-use super::connections::Kind;
 use crate::access::quotas::Owner;
 use crate::basics::id::ConnId;
 use crate::interface::host::{self, Port};
@@ -162,14 +161,7 @@ impl Worker {
             }
             ToWorker::AdminResponse(ask, response) => self.finish_admin_request(ask, response),
             ToWorker::Query(query, request) => self.answer_query(query, &request),
-            ToWorker::Ready(ready) => {
-                self.ready = ready;
-                self.for_each_connection(|entry, _| {
-                    if let Kind::Admin(admin) = &mut entry.kind {
-                        admin.set_ready(ready);
-                    }
-                });
-            }
+            ToWorker::Ready(ready) => self.set_ready(ready),
             ToWorker::SuspectTunnel(target) => self.suspect_tunnel(target),
             ToWorker::ProbeTunnel(conn) => self.with_agent(conn, AgentConnection::probe_urgently),
             ToWorker::ClearSuspicion(target) => self.loads.trust(target),
@@ -182,6 +174,9 @@ impl Worker {
             ToWorker::MoveAgents(since) => self.move_agents(since),
             ToWorker::AwaitAgents(waits) => self.set_awaiting_agents(waits),
             ToWorker::Drain => self.start_drain_delay(),
+            ToWorker::DrainSingle => self.start_single_drain(),
+            ToWorker::ReportActivity => self.report_activity(),
+            ToWorker::ClosePorts => self.close_single_ports(),
             ToWorker::CloseAll => self.close_all(),
             ToWorker::Stop => self.start_final_shutdown(),
             ToWorker::RetryRouting(sought) => self.retry_routing(sought),

@@ -2,6 +2,7 @@
 
 use super::Worker;
 use super::connections::Entry;
+use super::single_drain;
 use crate::basics::id::ConnId;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
@@ -50,7 +51,22 @@ impl Worker {
 
     /// Notifies every connection that a shutdown step has started.
     fn broadcast_shutdown_step(&mut self, step: ShutdownStep) {
-        self.for_each_connection(|entry, now| entry.connection_mut().drain(now, step));
+        let notify = self.shutdown_notifier();
+        self.for_each_connection(|entry, now| notify(entry, now, step));
+    }
+
+    fn shutdown_notifier(&self) -> fn(&mut Entry, Instant, ShutdownStep) {
+        if self.single_drain.is_some() {
+            single_drain::notify
+        } else {
+            |entry, now, step| entry.connection_mut().drain(now, step)
+        }
+    }
+
+    /// Returns when the connections that start to close now are dropped.
+    fn close_deadline(&self) -> Instant {
+        let linger = self.config.limits.linger_timeout;
+        self.clock.now() + self.single_drain.map_or(linger, |_| single_drain::CLOSE_TIMEOUT)
     }
 
     /// Notifies a new connection of the current shutdown step, if any.
@@ -65,8 +81,10 @@ impl Worker {
             | Lifecycle::Leaving(_)
             | Lifecycle::Stopped => ShutdownStep::FinishCalls,
         };
+        let notify = self.shutdown_notifier();
         if let Some(entry) = self.conns.get_mut(conn) {
-            entry.connection_mut().drain(self.clock.now(), step);
+            entry.last_io = self.clock.now();
+            notify(entry, self.clock.now(), step);
         }
     }
 
@@ -143,7 +161,7 @@ impl Worker {
     }
 
     /// Starts the second shutdown step: clients and other nodes finish their calls in flight.
-    fn drain(&mut self) {
+    pub(super) fn drain(&mut self) {
         self.lifecycle = Lifecycle::Draining;
         self.stop_listening(&[Port::Proxy, Port::Upstream]);
         self.broadcast_shutdown_step(ShutdownStep::FinishCalls);
@@ -172,7 +190,7 @@ impl Worker {
         ) {
             return;
         }
-        self.lifecycle = Lifecycle::Closing(self.clock.now() + self.config.limits.linger_timeout);
+        self.lifecycle = Lifecycle::Closing(self.close_deadline());
         self.stop_listening(&[Port::Proxy, Port::Upstream, Port::Admin]);
         self.report_final_traffic();
         // This node relays spliced tunnels without parsing them, so it cannot count their calls.
@@ -190,7 +208,7 @@ impl Worker {
             return;
         }
         self.close_all();
-        self.lifecycle = Lifecycle::Leaving(self.clock.now() + self.config.limits.linger_timeout);
+        self.lifecycle = Lifecycle::Leaving(self.close_deadline());
         self.actions.push_back(Action::Unlisten(Port::Gossip));
         self.broadcast_shutdown_step(ShutdownStep::Leave);
     }
@@ -199,22 +217,26 @@ impl Worker {
     pub(super) fn advance_shutdown(&mut self) {
         let is_idle = self.caller_count == 0 && self.unsent_bodies.is_empty() && !self.listening;
         if self.lifecycle == Lifecycle::Draining && is_idle {
-            self.lifecycle = Lifecycle::Drained;
-            self.send_to_control_plane(ToControlPlane::WorkerIdle(self.id));
+            self.finish_drain();
         } else if matches!(self.lifecycle, Lifecycle::Leaving(_)) && self.conns.is_empty() {
             self.lifecycle = Lifecycle::Stopped;
             self.actions.push_back(Action::Done);
         }
     }
 
+    fn finish_drain(&mut self) {
+        self.lifecycle = Lifecycle::Drained;
+        self.send_to_control_plane(ToControlPlane::WorkerIdle(self.id));
+    }
+
     pub(super) fn shutdown_deadline(&self) -> Option<Instant> {
         match self.lifecycle {
-            Lifecycle::DrainDelay(..) if self.awaits_agents => None,
+            Lifecycle::DrainDelay(..) if self.awaits_agents || self.single_drain.is_some() => None,
             Lifecycle::DrainDelay(until, _)
             | Lifecycle::Closing(until)
             | Lifecycle::Leaving(until) => Some(until),
+            Lifecycle::Draining => self.single_drain.map(|drain| drain.next_check),
             Lifecycle::Serving
-            | Lifecycle::Draining
             | Lifecycle::Drained
             | Lifecycle::TunnelsClosed
             | Lifecycle::Stopped => None,
@@ -228,6 +250,10 @@ impl Worker {
         }
         if let Lifecycle::DrainDelay(..) = self.lifecycle {
             self.drain();
+        } else if self.lifecycle == Lifecycle::Draining {
+            if self.has_finished_requests(now) {
+                self.finish_drain();
+            }
         } else if let Lifecycle::Closing(_) = self.lifecycle {
             self.lifecycle = Lifecycle::TunnelsClosed;
             self.drop_connections_if(|role| !matches!(role, Role::Peer | Role::PeerQuery));

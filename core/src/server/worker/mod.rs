@@ -20,10 +20,12 @@ mod pings;
 mod public_ports;
 mod quotas;
 mod rates;
+mod readiness;
 mod rechecks;
 mod refusals;
 mod selection;
 mod shortcuts;
+mod single_drain;
 mod snapshots;
 mod traffic;
 mod udp_flows;
@@ -70,6 +72,7 @@ use health::Health;
 use links::Links;
 use pings::Pings;
 use public_ports::PublicPorts;
+use readiness::AcceptedConnection;
 use rechecks::Rechecks;
 use refusals::RefusalLogThrottles;
 use udp_flows::UdpFlows;
@@ -149,11 +152,15 @@ pub struct Worker {
     admin_requests: OpenRequests,
     renderer: Renderer,
     ready: bool,
+    /// The connections that wait until a single server with stored rules first reports its readiness.
+    early_connections: Option<Vec<AcceptedConnection>>,
     /// Whether the proxy port may still deliver new connections.
     listening: bool,
     lifecycle: Lifecycle,
     /// Whether the first shutdown step must continue, because agents are still moving.
     awaits_agents: bool,
+    /// Present once the node shuts down as a single server.
+    single_drain: Option<single_drain::SingleDrain>,
     config: Arc<NodeConfig>,
 }
 
@@ -228,9 +235,11 @@ impl Worker {
             admin_requests: OpenRequests::default(),
             renderer: config.renderer,
             ready: false,
+            early_connections: (config.starts_single() && config.starts_pending()).then(Vec::new),
             listening: true,
             lifecycle: Lifecycle::Serving,
             awaits_agents: false,
+            single_drain: None,
             config: shared,
         }
     }
@@ -291,11 +300,16 @@ impl Worker {
         self.conns.insert(conn, Entry::new(kind));
         self.update_role_counts(conn);
         self.sync_drain_step(conn);
-        match info.endpoint.filter(|_| info.is_udp) {
-            Some(endpoint) => self.admit_udp_flow(conn, peer, info.local, &endpoint),
-            None => self.claim_connection_quota(conn, port, peer.ip()),
+        let udp_endpoint = info.endpoint.filter(|_| info.is_udp);
+        if let Some(endpoint) = &udp_endpoint {
+            self.admit_udp_flow(conn, peer, info.local, endpoint);
         }
-        self.start_connection(conn);
+        self.admit_connection(AcceptedConnection {
+            conn,
+            port,
+            peer: peer.ip(),
+            is_udp_flow: udp_endpoint.is_some(),
+        });
     }
 
     /// Converts an HTTP/1 connection whose client has requested a TCP endpoint.
@@ -569,6 +583,10 @@ impl Host for Worker {
     fn retired_tunnels(&self) -> Vec<(ConnId, Option<Instant>)> {
         let since = |conn| self.conns.agent(conn)?.outage_grace.undelivered_since();
         self.retired_tunnels.iter().map(|conn| (*conn, since(*conn))).collect()
+    }
+
+    fn has_successor(&self) -> bool {
+        self.single_drain.is_some()
     }
 
     fn poll_port_change(&mut self) -> Option<PortChange> {

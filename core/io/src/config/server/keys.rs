@@ -488,9 +488,13 @@ const PROCESS: &[Key<Server>] = &[
     key("drain-delay", "DURATION", "5s")
         .help(
             "After a shutdown signal, keep serving until no new request has arrived for this \
-               long, but for at most half of grace-period",
+               long, but for at most half of grace-period. Unless this is set, a single server \
+               waits 1s",
         )
-        .set(|s, text| parse_duration(text).map(|found| s.node.drain_delay = found)),
+        .set(|s, text| {
+            s.options.is_drain_delay_set = true;
+            parse_duration(text).map(|found| s.node.drain_delay = found)
+        }),
     key("grace-period", "DURATION", "1m")
         .help(
             "Maximum time for a graceful shutdown, including drain-delay. Requests still in \

@@ -1,0 +1,117 @@
+//! Tests of a single server's restart (`spec/restart.md`).
+
+use pico_sim::e2e::{
+    Agent, Client, Pair, Process, Runtime, Scripted, Server, Service, dead_address, until,
+};
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+pico_sim::once!(
+    server_exits_although_a_websocket_and_an_idle_connection_are_open,
+    server_accepts_requests_and_agents_while_a_long_request_is_in_flight,
+    restarted_server_holds_requests_only_for_the_endpoints_that_were_online,
+    first_node_of_a_new_cluster_serves_without_waiting_for_its_seeds,
+);
+
+/// The addresses and the state directory of a server that restarts.
+struct Site {
+    runtime: &'static Runtime,
+    proxy: SocketAddr,
+    upstream: SocketAddr,
+    state: PathBuf,
+}
+
+impl Site {
+    fn new(runtime: &'static Runtime, name: &str) -> Self {
+        let state =
+            std::env::temp_dir().join(format!("pico-restart-{}-{name}", std::process::id()));
+        Self { runtime, proxy: dead_address(), upstream: dead_address(), state }
+    }
+
+    /// Starts the server, and waits until it is ready.
+    fn start(&self, more: &[&str]) -> Process {
+        let mut command = self.runtime.command();
+        command.args(["server", "--admin.bind-addr=127.0.0.1:0", "--gossip.bind-addr=127.0.0.1:0"]);
+        command.arg(format!("--proxy.bind-addr={}", self.proxy));
+        command.arg(format!("--upstream.bind-addr={}", self.upstream));
+        command.arg("--drain-delay=0s").arg("--state-dir").arg(&self.state).args(more);
+        let mut server = Process::start("server", &mut command);
+        server.wait_for("readiness", |line| line.contains("ready").then_some(()));
+        server
+    }
+}
+
+impl Drop for Site {
+    fn drop(&mut self) {
+        _ = std::fs::remove_dir_all(&self.state);
+    }
+}
+
+fn stop(server: Process) {
+    server.terminate();
+    assert_eq!(server.wait().status.code(), Some(0));
+}
+
+fn server_exits_although_a_websocket_and_an_idle_connection_are_open(on: Pair) {
+    let service = Scripted::start();
+    let server = Server::start(on.server, &["--grace-period=1h"]);
+    let _agent = Agent::start(on.agent, &server, "chat", &service.address.to_string());
+    let mut tab = server.client();
+    let upgrade = "connection: upgrade\r\nupgrade: websocket\r\n";
+    tab.head("GET", "/", "chat", upgrade);
+    let mut peer = service.accept();
+    peer.next_head();
+    peer.send(format!("HTTP/1.1 101 Switching Protocols\r\n{upgrade}\r\n")).expect("a write");
+    assert_eq!(tab.next_head().word(1), "101");
+    let _silent = server.client();
+    stop(server.process);
+}
+
+fn server_accepts_requests_and_agents_while_a_long_request_is_in_flight(on: Pair) {
+    let service = Service::start("slow");
+    let server = Server::start(on.server, &["--drain-delay=0s", "--proxy.agents=true"]);
+    let _agent = Agent::start(on.agent, &server, "slow", &service.target());
+    let mut long = server.client();
+    long.head("POST", "/gather/2", "slow", "content-length: 0\r\n");
+    until("the long request", || service.requests() == 1);
+    server.process.terminate();
+    let is_ready = || Client::connect(server.admin).call("GET", "/ready", "none", "").status == 200;
+    until("the drain", || !is_ready());
+    for (endpoint, port) in [("late", server.upstream), ("later", server.proxy)] {
+        let _late = Agent::towards(on.agent, port, endpoint, &service.target());
+        assert_eq!(server.client().call("POST", "/", endpoint, "x").text(), "slow");
+    }
+    assert_eq!(server.client().call("GET", "/gather/2", "slow", "").status, 200);
+    assert_eq!(long.response("POST").status, 200);
+    drop(long);
+    assert_eq!(server.process.wait().status.code(), Some(0));
+}
+
+fn restarted_server_holds_requests_only_for_the_endpoints_that_were_online(on: Pair) {
+    let service = Service::start("shop");
+    let site = Site::new(on.server, "hold");
+    let server = site.start(&[]);
+    let mut agent = Agent::towards(on.agent, site.upstream, "shop", &service.target());
+    assert_eq!(Client::connect(site.proxy).call("GET", "/", "shop", "").text(), "shop");
+    stop(server);
+    agent.process.pause();
+    let _server = site.start(&[]);
+    let mut held = Client::connect(site.proxy);
+    held.head("POST", "/", "shop", "content-length: 0\r\n");
+    assert_eq!(Client::connect(site.proxy).call("GET", "/", "other", "").code(), "no_upstream");
+    agent.process.resume();
+    assert_eq!(held.response("POST").text(), "shop");
+    agent.wait_until_online();
+}
+
+fn first_node_of_a_new_cluster_serves_without_waiting_for_its_seeds(on: Pair) {
+    let service = Service::start("shop");
+    let site = Site::new(on.server, "grow");
+    let server = site.start(&[]);
+    let _agent = Agent::towards(on.agent, site.upstream, "shop", &service.target());
+    assert_eq!(Client::connect(site.proxy).call("GET", "/", "shop", "").text(), "shop");
+    stop(server);
+    let seed = format!("--cluster.join={}", dead_address());
+    let _server = site.start(&[&seed, "--cluster.join-timeout=1h"]);
+    assert_eq!(Client::connect(site.proxy).call("POST", "/", "shop", "x").text(), "shop");
+}
