@@ -1,8 +1,8 @@
 //! Accepts connections on one listening socket of a driver.
 
 use super::ready::{ReadyQueue, Token};
-use crate::sys::listen;
 use crate::sys::platform::{Listener as _, Platform, Stream as _};
+use crate::sys::{listen, socket_store};
 use pico_core::host::Port;
 use std::io;
 use std::net::{SocketAddr, TcpListener};
@@ -70,6 +70,11 @@ impl<P: Platform> Acceptor<P> {
             self.listener = None;
             self.duplicate_socket = self.std_listener.try_clone().ok();
         }
+    }
+
+    /// Keeps the socket open for the next process, if a service manager allows that.
+    pub(crate) fn keep_for_successor(&self) {
+        socket_store::keep(&(&self.std_listener).into());
     }
 
     /// Counts an accept attempt and returns whether it is within the limit for one event loop turn.

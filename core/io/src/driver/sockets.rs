@@ -296,6 +296,24 @@ impl<P: Platform, L> Sockets<P, L> {
         self.scheduler.wake(Token::Mailbox);
     }
 
+    /// Stops listening on a port. The UDP ports and the public ports close with the proxy port.
+    #[cold]
+    fn close_port(&mut self, port: Port, has_successor: bool) {
+        if has_successor {
+            self.listeners.keep_for_successor(port);
+        }
+        if port == Port::Proxy {
+            if has_successor {
+                self.udp.ports.keep_for_successor();
+                self.public_ports.keep_for_successor();
+            }
+            let flows = self.udp.ports.close(|_| true);
+            self.drop_connections(flows);
+            self.public_ports.drain().into_iter().for_each(|it| self.add_public_connection(it));
+        }
+        self.listeners.close_port(self.now, port, &mut self.scheduler);
+    }
+
     pub(super) fn accept_in_process(&mut self, end: DriverEnd, peer: SocketAddr) {
         let (conn, port) = (self.ids.issue(), Port::Proxy);
         let channel = TransportFactory::plain().accept(port, peer);
@@ -567,17 +585,7 @@ impl<P: Platform, H: Host> Driver<H> for Sockets<P, H::Letter> {
                 self.connections.get(conn).inspect(|connection| connection.reset_on_close());
                 self.remove_connection(conn);
             }
-            Action::Unlisten(port) => {
-                if port == Port::Proxy {
-                    let flows = self.udp.ports.close(|_| true);
-                    self.drop_connections(flows);
-                    self.public_ports
-                        .drain()
-                        .into_iter()
-                        .for_each(|it| self.add_public_connection(it));
-                }
-                self.listeners.close_port(self.now, port, &mut self.scheduler);
-            }
+            Action::Unlisten(port) => self.close_port(port, host.has_successor()),
             Action::Datagram { to, bytes } => {
                 if let Some(datagrams) = &self.datagrams {
                     datagrams.send(to, &bytes);

@@ -1,6 +1,6 @@
 //! Binding ports and setting socket options.
 
-use super::notsent_lowat;
+use super::{notsent_lowat, socket_store};
 use socket2::{Domain, Socket, TcpKeepalive, Type};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
@@ -58,12 +58,19 @@ pub fn reserve(address: SocketAddr) -> io::Result<Socket> {
 }
 
 pub(crate) fn bind_datagrams(address: SocketAddr) -> io::Result<UdpSocket> {
-    let socket = open(address, Type::DGRAM)?;
-    socket.bind(&address.into())?;
-    Ok(socket.into())
+    let bind = || {
+        let socket = open(address, Type::DGRAM)?;
+        socket.bind(&address.into())?;
+        Ok(socket)
+    };
+    socket_store::adopt_or_bind(address, Type::DGRAM, bind).map(Into::into)
 }
 
 fn bind_one(address: SocketAddr) -> io::Result<TcpListener> {
+    socket_store::adopt_or_bind(address, Type::STREAM, || listen(address)).map(Into::into)
+}
+
+fn listen(address: SocketAddr) -> io::Result<Socket> {
     let socket = open(address, Type::STREAM)?;
     // `SO_REUSEADDR` allows a restart while old connections are in `TIME_WAIT`. The option has a
     // different meaning on Windows.
@@ -74,7 +81,7 @@ fn bind_one(address: SocketAddr) -> io::Result<TcpListener> {
     set_low_latency(&socket);
     socket.bind(&address.into())?;
     socket.listen(BACKLOG)?;
-    Ok(socket.into())
+    Ok(socket)
 }
 
 /// Sets the low-latency options that every connection uses. Errors are ignored: a socket that

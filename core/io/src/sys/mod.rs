@@ -17,6 +17,7 @@ pub mod send_tuning;
 pub mod shell;
 #[cfg(unix)]
 pub mod signal_probe;
+pub mod socket_store;
 pub mod thread;
 pub mod udp;
 pub(crate) mod udp_server;

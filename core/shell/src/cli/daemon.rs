@@ -10,16 +10,29 @@ pub(super) fn status_file() -> Option<PathBuf> {
     env::var_os(STATUS_FILE_VARIABLE).filter(|file| !file.is_empty()).map(PathBuf::from)
 }
 
-/// Returns the `grace-period` that replaces the default of an agent or a server.
+/// Returns the `grace-period` that replaces the default of an agent.
 ///
 /// A manager starts the new process only after the old one has exited. A WebSocket, an event stream
-/// or an SSH session would keep the endpoint offline for the whole default period. The nodes of a
-/// cluster keep the default, because the other nodes serve in the meantime.
+/// or an SSH session would keep the endpoint offline for the whole default period. A server keeps
+/// the default, because its endpoints stay online while it waits.
 pub(super) fn grace_period(settings: &[Setting]) -> Option<Duration> {
-    let keys = ["grace-period", "drain-delay", "cluster.join", "gossip.bind-addr"];
-    let is_set = settings.iter().any(|it| keys.contains(&it.key.as_str()) && it.from != "default");
+    let is_set = settings.iter().any(|it| it.key == "grace-period" && it.from != "default");
     let is_server = settings.iter().any(|it| it.key == "drain-delay");
-    status_file().filter(|_| !is_set).map(|_| if is_server { SERVER_GRACE } else { AGENT_GRACE })
+    status_file().filter(|_| !is_set && !is_server).map(|_| AGENT_GRACE)
+}
+
+/// Takes the listening sockets that systemd has kept from the previous server process.
+///
+/// This changes the environment, so call it before any other thread starts.
+#[cfg(target_os = "linux")]
+pub(super) fn inherit_sockets() -> std::io::Result<()> {
+    let mut inherited = listenfd::ListenFd::from_env();
+    let sockets =
+        (0..inherited.len()).filter_map(|index| match inherited.take_tcp_listener(index) {
+            Ok(listener) => listener.map(Into::into),
+            Err(_) => inherited.take_udp_socket(index).ok()?.map(Into::into),
+        });
+    pico_io::sys::socket_store::open(sockets.collect())
 }
 
 /// The variable that `pico service` and the packaged units set.
@@ -27,5 +40,3 @@ pub(super) const STATUS_FILE_VARIABLE: &str = "PICO_DAEMON_STATUS_FILE";
 /// The variable with the endpoint name that a service had when it was installed.
 pub(super) const ENDPOINT_VARIABLE: &str = "PICO_DAEMON_ENDPOINT";
 const AGENT_GRACE: Duration = Duration::from_secs(3);
-/// The first half is the default `drain-delay`.
-const SERVER_GRACE: Duration = Duration::from_secs(10);

@@ -14,21 +14,20 @@ use std::io;
 use std::path::PathBuf;
 
 pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
+    #[cfg(target_os = "linux")]
+    super::daemon::inherit_sockets()?;
     let sources = server_sources(matches)?;
     let is_named = matches.get_one::<String>("config").is_some_and(|path| !path.is_empty());
     let found = sources.path().filter(|_| !is_named).map(str::to_owned);
     // A pipe cannot change.
     let file = sources.path().map(PathBuf::from).filter(|file| file.is_file());
-    let (mut server, settings) = Server::load(sources.tolerate_broken_lists(), false)?;
+    let (mut server, _) = Server::load(sources.tolerate_broken_lists(), false)?;
     let monitor = file.map(|file| {
         let matches = matches.clone();
         ConfigMonitor::new(file, &server, move || {
             Ok(Server::load(server_sources(&matches)?.tolerate_broken_lists(), false)?.0)
         })
     });
-    if let Some(grace_period) = super::daemon::grace_period(&settings) {
-        server.node.grace_period = grace_period;
-    }
     log::start(server.logs);
     server.log_refused_keys();
     if let Some(file) = found {
@@ -39,7 +38,8 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     }
     let (log_sink, end) = watch_fatal_events(log::events(), server.join_timeout);
     let workers = server.workers;
-    let plan = Plan::bind(server, log_sink)?.with_events(|event| log::node_event(&event));
+    let plan = Plan::bind(server, log_sink)?.expecting_agents();
+    let plan = plan.with_events(|event| log::node_event(&event));
     let plan = plan.with_config_monitor(monitor);
     plan.log_ports()?;
     plan.run::<P>(true).map_err(|error| {

@@ -179,6 +179,10 @@ impl<P: Platform> Listeners<P> {
         (0..self.acceptors.len()).for_each(|index| queues.wake(Token::Accept(index)));
     }
 
+    pub(super) fn keep_for_successor(&mut self, port: Port) {
+        self.acceptors_on(port).for_each(|(_, acceptor)| acceptor.keep_for_successor());
+    }
+
     /// Closes a port's listeners after accepting the connections in their backlogs.
     pub(super) fn close_port<L>(&mut self, now: Instant, port: Port, queues: &mut Scheduler<L>) {
         self.balancer.iter().for_each(|handle| handle.drain(now));

@@ -65,6 +65,10 @@ impl<P: Platform> PublicPorts<P> {
         self.open.remove(&number);
     }
 
+    pub(super) fn keep_for_successor(&self) {
+        self.open.values().for_each(|listener| listener.acceptor.keep_for_successor());
+    }
+
     /// Closes all ports, and returns the connections from their backlogs.
     pub(super) fn drain(&mut self) -> Vec<(P::Stream, Channel)> {
         let mut accepted = Vec::new();

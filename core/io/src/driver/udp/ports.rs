@@ -3,6 +3,7 @@
 use super::{DATAGRAM_BYTES, DATAGRAMS_PER_TURN, Udp, batch_buffer, support};
 use crate::driver::ready::{ReadyQueue, Token};
 use crate::sys::platform::{Datagrams as _, Platform};
+use crate::sys::socket_store;
 use crate::sys::udp::PublicSocket;
 use crate::transport::stream::{self, Stop};
 use bytes::BytesMut;
@@ -72,6 +73,13 @@ impl<P: Platform> Ports<P> {
         self.open.insert(self.next_index, Port { socket, state, address, endpoint, waker });
         self.next_index += 1;
         Ok(())
+    }
+
+    /// Keeps the sockets open for the next process, if a service manager allows that.
+    pub(crate) fn keep_for_successor(&self) {
+        for socket in self.open.values().filter_map(|port| port.socket.socket()) {
+            socket_store::keep(&socket);
+        }
     }
 
     /// Closes the ports whose addresses match. Returns their flows, which the driver must close.

@@ -48,7 +48,8 @@ pub(super) struct Requirements {
     pub(super) paths: Vec<PathBuf>,
     /// Whether an agent's service may be on another machine.
     pub(super) uses_network: bool,
-    /// Whether `grace-period` is the short default of a service.
+    /// Whether `grace-period` is the short default of an agent, or that of a single server, which
+    /// rarely needs all of it.
     pub(super) drains_briefly: bool,
     pub(super) protection: Vec<Protection>,
 }
@@ -188,9 +189,14 @@ pub(super) fn report(matches: &ArgMatches) -> Result<(), Failure> {
     let state_directory = file("state-dir");
     let exported = export_directory(file("acme.export-dir"), state_directory.as_deref())?;
     let paths: Vec<_> = needs.paths.iter().cloned().chain(configured_paths(&settings)).collect();
+    let cluster_keys = ["grace-period", "drain-delay", "cluster.join", "gossip.bind-addr"];
+    let is_default_single_server = value("drain-delay").is_some()
+        && settings
+            .iter()
+            .all(|it| !cluster_keys.contains(&it.key.as_str()) || it.from == "default");
     let needs = Requirements {
         paths,
-        drains_briefly: daemon::grace_period(&settings).is_some(),
+        drains_briefly: daemon::grace_period(&settings).is_some() || is_default_single_server,
         grace_period: value("grace-period")
             .and_then(|it| parse_positive_duration(it).ok())
             .unwrap_or_default(),

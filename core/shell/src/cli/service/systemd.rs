@@ -83,8 +83,8 @@ impl Systemd {
         if directory.ends_with([' ', '\\']) {
             directory.push('/');
         }
-        let reload = match &record.arguments[..] {
-            [server, ..] if server == "server" => EXEC_RELOAD.into(),
+        let command_settings = match &record.arguments[..] {
+            [server, ..] if server == "server" => [EXEC_RELOAD, SOCKET_STORE].concat(),
             // The check makes `systemctl reload` fail if the agent would reject the file.
             [agent, start, ..] if agent == "agent" && start == "start" => {
                 format!("ExecReload={program} service check {arguments}\n{EXEC_RELOAD}")
@@ -106,7 +106,7 @@ Type=exec
 WorkingDirectory={directory}
 EnvironmentFile={environment}
 ExecStart={program} {arguments}
-{reload}Restart=always
+{command_settings}Restart=always
 RestartSec=2s
 TimeoutStopSec={stop}s
 KillMode=mixed
@@ -373,6 +373,8 @@ pub(super) const NAME: &str = "systemd";
 pub(super) const STATE_DIRECTORY: &str = "/var/lib/pico";
 
 const EXEC_RELOAD: &str = "ExecReload=/bin/kill -HUP $MAINPID\n";
+/// Lets a single server keep its listening sockets open during a restart.
+const SOCKET_STORE: &str = "NotifyAccess=main\nFileDescriptorStoreMax=8192\n";
 const NO_SYSTEMD: &str = "pico service requires systemd on this system; in a container, run the \
     command directly, with a restart policy";
 const NO_USER_INSTANCE: &str = "a user service requires systemd and a login session; to install a \
