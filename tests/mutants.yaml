@@ -649,6 +649,21 @@
   find: self.send_to_control_plane(ToControlPlane::WorkerIdle(self.id));
   replace: ""
   killed-by: { tests: [server::drain] }
+- name: single-server-drains-like-a-cluster-node
+  file: core/src/server/control_plane/shutdown.rs
+  find: let is_single = self.is_single_server();
+  replace: let is_single = self.is_single_server() && self.workers == 0;
+  killed-by: { simulator: run --scenario single-restart }
+- name: restarted-server-holds-no-requests
+  file: core/src/server/control_plane/restart.rs
+  find: self.pending_calls.expect(expected);
+  replace: drop(expected);
+  killed-by: { simulator: run --scenario single-restart }
+- name: former-single-server-waits-for-its-seeds
+  file: core/src/server/control_plane/cluster.rs
+  find: if config.seeds.is_empty() || config.starts_single() {
+  replace: if config.seeds.is_empty() {
+  killed-by: { tests: [e2e::restart] }
 - name: drain-ignores-the-grace-period
   file: core/src/server/control_plane/shutdown.rs
   find: self.clock.now() + self.config.grace_period

@@ -70,6 +70,7 @@ scenarios! {
     "node-loss": "one of five nodes crashes, and its share of 100 agents fails over",
     "rolling-nodes": "all nodes restart gracefully, one after another",
     "slow-fleet": "two nodes restart in turn, and their agents need long to reconnect",
+    "single-restart": "the only server restarts under load, and holds requests for its agents",
     "rolling-addresses": "three nodes behind one DNS name restart, and tunnels are rebalanced",
     "cluster-zone-loss": "one of three zones, with three of nine nodes, loses power for a minute",
     "one-of-two-agents": "one of an endpoint's two agents stops, on a node that clients do not use",

@@ -75,6 +75,7 @@ impl FinishedConnection<'_> {
         self.own_excuse(run)
             .or_else(|| self.dependencies.closed_entry(run))
             .or_else(|| self.dependencies.excuse(run))
+            .or_else(|| self.dependencies.single_server_exit(run))
             .or(Excuse::Quota
                 .when(is_refused && run.may_be_over_quota(&run.tcp_visit(self.client))))
     }

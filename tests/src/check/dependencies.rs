@@ -5,7 +5,7 @@
 //! while one of those hosts has to reconnect or to join.
 
 use super::disruptions::{self, Disruption, Effect, Scope, TRANSIT};
-use super::{Excuse, KnownFailure, gossipers};
+use super::{Excuse, gossipers};
 use crate::case::{Member, Role};
 use crate::run::{Instance, Run};
 use core::ops::Range;
@@ -49,9 +49,37 @@ impl Dependencies {
     /// response.
     pub(super) fn is_locked_out_since(&self, run: &Run, when: Instant) -> bool {
         let accepts = |node: &Instance| {
-            node.started <= self.began && when + TRANSIT < serving_period(node, Duration::ZERO).end
+            node.started <= self.began
+                && when + TRANSIT < accepting_period(run, node, Duration::ZERO).end
         };
         when <= self.answered && !nodes_for_agents(run).any(accepts)
+    }
+
+    /// Returns the excuse of an upgraded or TCP connection that was open when a single server closed
+    /// its ports.
+    pub(super) fn single_server_exit(&self, run: &Run) -> Option<Excuse> {
+        let shape = &run.case.shape;
+        // The first of two nodes has no seeds until it restarts after the second one was added.
+        let is_seedless = |node: &Instance| {
+            shape.nodes == 1
+                || shape.nodes == 2
+                    && shape.added_node().is_some()
+                    && node.started <= Instant::ZERO + shape.node_added_at.0
+        };
+        let has_closed = |node: &Instance| {
+            run.world.proxy_port_closed_at(node.workers()).is_some_and(|at| at <= self.ended)
+        };
+        let mut nodes = self.draining(run).filter(|node| node.member.role == Role::Node);
+        Excuse::SingleServer.when(nodes.any(|node| is_seedless(node) && has_closed(node)))
+    }
+
+    /// Returns whether all agents and services of the endpoint ran from `since` until the response.
+    pub(super) fn had_all_replicas_since(&self, run: &Run, since: Instant) -> bool {
+        self.replicas.iter().all(|replica| {
+            let one = Self { replicas: vec![*replica], ..self.clone() };
+            let periods = one.replica_periods(run, run.startup_time(Role::Agent));
+            periods.iter().any(|period| period.start <= since && self.answered < period.end)
+        })
     }
 
     /// Returns whether the entry node was ready and reachable. A refusal needs nothing else.
@@ -134,7 +162,7 @@ impl Dependencies {
         if lacks(node_periods(run, |node| node.started))
             || run.instances.of(Role::Agent).any(is_refused_agent)
         {
-            return Some(Excuse::Known(KnownFailure::LastNodeDraining));
+            return Some(closed_ports_excuse(run));
         }
         // Without a load balancer, a client can reach a node that is not ready.
         let is_joining = |node: &Instance| {
@@ -325,7 +353,23 @@ fn node_periods(run: &Run, start: impl Fn(&Instance) -> Instant) -> Vec<Range<In
     let shape = &run.case.shape;
     // A load balancer avoids a node from the start of its shutdown.
     let delay = if shape.balancer { Duration::ZERO } else { shape.drain_delay.0 };
-    nodes_for_agents(run).map(|node| start(node)..serving_period(node, delay).end).collect()
+    nodes_for_agents(run).map(|node| start(node)..accepting_period(run, node, delay).end).collect()
+}
+
+/// Returns the period in which a node had to accept requests or agents.
+///
+/// A single server accepts both until it closes its ports, and invariant 44 judges when it does so.
+fn accepting_period(run: &Run, node: &Instance, drain_delay: Duration) -> Range<Instant> {
+    let shape = &run.case.shape;
+    if shape.nodes > 1 || shape.balancer {
+        return serving_period(node, drain_delay);
+    }
+    node.started..run.world.proxy_port_closed_at(node.workers()).or(node.ended).unwrap_or(NEVER)
+}
+
+/// Returns the excuse of a request or agent that no running node has accepted.
+pub(super) fn closed_ports_excuse(run: &Run) -> Excuse {
+    if run.case.shape.nodes > 1 { Excuse::ClusterShutdown } else { Excuse::Unserved }
 }
 
 /// Returns the period from the start of a process until `drain_delay` into its shutdown.

@@ -10,6 +10,10 @@ pub enum Excuse {
     PlannedFailure,
     /// No node is running, or no agent of the endpoint with its service.
     Unserved,
+    /// All nodes of a cluster are down or draining.
+    ClusterShutdown,
+    /// A single server has exited, and its upgraded and TCP connections with it.
+    SingleServer,
     /// A client that tries only one node has chosen a node that is down.
     ClosedEntry,
     /// A process that the request needs has only just started.
@@ -48,17 +52,6 @@ pub enum Excuse {
     LostState,
     /// Two changes were concurrent, so either may win.
     ConcurrentChange,
-    /// Pico could avoid the failure, but does not yet.
-    #[serde(untagged)]
-    Known(KnownFailure),
-}
-
-/// A defect that the swarm counts instead of reporting it as a violation.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum KnownFailure {
-    /// The last node refuses new agents and requests while it waits for open connections.
-    LastNodeDraining,
 }
 
 impl Excuse {

@@ -35,6 +35,7 @@ mod quiet;
 mod replicated;
 mod requests;
 mod rest;
+mod restarted;
 mod resumed;
 mod retried;
 mod returned;
@@ -52,7 +53,7 @@ mod visits;
 mod withdrawn;
 
 pub(crate) use disruptions::Disruption;
-pub use excuse::{Excuse, KnownFailure};
+pub use excuse::Excuse;
 pub use verdicts::{VerdictCounter, VerdictReport, Verdicts};
 
 use crate::actors::Service;
@@ -167,6 +168,7 @@ pub fn checkers() -> Vec<Box<dyn InvariantChecker>> {
         Box::<fair::Checker>::default(),
         Box::<bounded::Checker>::default(),
         // These come before invariant 6, because they name the cause of a failed request.
+        Box::<restarted::Checker>::default(),
         Box::<drained::Checker>::default(),
         Box::<retried::Checker>::default(),
         Box::<answered::Checker>::default(),

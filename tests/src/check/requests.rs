@@ -69,15 +69,21 @@ impl FinishedRequest<'_> {
 
     /// Returns why the request may fail, or `None` if it must succeed.
     pub(super) fn excuse(&self, run: &Run) -> Option<Excuse> {
+        self.planned_failure(run)
+            .or_else(|| self.dependencies.excuse(run))
+            .or_else(|| self.own_excuse(run))
+    }
+
+    pub(super) fn planned_failure(&self, run: &Run) -> Option<Excuse> {
         let Self { record, plan, .. } = self;
         let is_planned =
             plan.is_failed() || plan.is(Kind::Unauthorized) || record.outcome == Outcome::Aborted;
-        if is_planned || self.follows_failure(run) {
-            return Some(Excuse::PlannedFailure);
-        }
-        if let Some(excuse) = self.dependencies.excuse(run) {
-            return Some(excuse);
-        }
+        Excuse::PlannedFailure.when(is_planned || self.follows_failure(run))
+    }
+
+    /// Returns why the request may fail although all hosts that it depends on are available.
+    pub(super) fn own_excuse(&self, run: &Run) -> Option<Excuse> {
+        let Self { record, plan, dependencies, .. } = self;
         let visit = run.visit(record);
         let is_slow = record.ended.since(record.began) >= Limits::default().half_close_timeout;
         Excuse::HalfClosed
@@ -85,6 +91,7 @@ impl FinishedRequest<'_> {
             .or(Excuse::CloseRace.when(self.has_lost_close_race(run)))
             .or(Excuse::Quota.when(run.may_be_over_quota(&visit)))
             .or(Excuse::AccessChanged.when(run.has_access_changed(&visit, record.ended)))
+            .or_else(|| dependencies.single_server_exit(run).filter(|_| record.status == Some(101)))
     }
 
     /// Returns whether a draining node has closed a connection that was idle or not yet accepted.

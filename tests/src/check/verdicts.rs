@@ -2,7 +2,7 @@
 //!
 //! An invariant that is never judged passes every run, so these counts show what a swarm has tested.
 
-use super::{Excuse, KnownFailure};
+use super::Excuse;
 use core::cell::RefCell;
 use std::collections::BTreeMap;
 
@@ -47,8 +47,6 @@ pub struct VerdictReport {
     pub requests_before_heal: Verdicts,
     /// The part of `requests` that were visits of sites, and not the load.
     pub visits: Verdicts,
-    /// How often each known failure has occurred.
-    pub known_failures: BTreeMap<KnownFailure, u64>,
 }
 
 impl VerdictReport {
@@ -56,9 +54,6 @@ impl VerdictReport {
     pub fn add(&mut self, other: &Self) {
         for (number, verdicts) in &other.invariants {
             self.invariants.entry(*number).or_default().add(verdicts);
-        }
-        for (failure, count) in &other.known_failures {
-            *self.known_failures.entry(*failure).or_default() += count;
         }
         self.requests.add(&other.requests);
         self.visits.add(&other.visits);
@@ -101,12 +96,8 @@ impl VerdictCounter {
         excuse.is_none()
     }
 
-    /// Counts a check, and its failure if that is a known one. Returns whether the invariant is
-    /// violated.
+    /// Counts a check. Returns whether the invariant is violated.
     pub(super) fn is_violation(&self, has_failed: bool, excuse: Option<Excuse>) -> bool {
-        if has_failed && let Some(Excuse::Known(failure)) = excuse {
-            *self.report.borrow_mut().known_failures.entry(failure).or_default() += 1;
-        }
         self.judge_unless(excuse) && has_failed
     }
 

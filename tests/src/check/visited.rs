@@ -1,8 +1,9 @@
 //! Invariant 35: a site serves everybody whom its rules admit, while other things change.
 
+use super::dependencies::closed_ports_excuse;
 use super::protection::may_lack_rules;
 use super::visits::{self, FinishedVisit};
-use super::{Excuse, Invariant, InvariantChecker, KnownFailure, Violation};
+use super::{Excuse, Invariant, InvariantChecker, Violation};
 use crate::actors::{Query, VisitRecord};
 use crate::run::Run;
 use crate::sites::{Change, Decision, HostName, PolicyVersion, Site, VisitKind};
@@ -119,7 +120,8 @@ fn excuse(run: &Run, visit: &FinishedVisit<'_>, site: Site, is_admitted: bool) -
         .or_else(|| dependencies.excuse(run))
         .or(Excuse::AccessChanged.when(has_changed))
         .or(Excuse::Starting.when(is_registering))
-        .or(Excuse::Known(KnownFailure::LastNodeDraining).when(is_locked_out))
+        .or(closed_ports_excuse(run).when(is_locked_out))
+        .or_else(|| dependencies.single_server_exit(run).filter(|_| record.visit.kind.is_session()))
 }
 
 fn note_coverage(run: &Run, visit: &FinishedVisit<'_>, site: Site) {

@@ -39,10 +39,6 @@ impl VerdictTotals {
             share(&self.sum.requests_before_heal),
             share(&self.sum.visits),
         ));
-        for (failure, count) in &self.sum.known_failures {
-            let name = json!(failure);
-            lines.push(format!("known failure {}: {count}", name.as_str().unwrap_or_default()));
-        }
         lines
     }
 
@@ -55,7 +51,6 @@ impl VerdictTotals {
             row["seeds"] = seeds.into();
             report["invariants"][invariant.name] = row;
         }
-        report["known_failures"] = json!(self.sum.known_failures);
         report["visits"] = verdicts_json(&self.sum.visits);
         report["requests"] = verdicts_json(&self.sum.requests);
         report["requests_before_heal"] = verdicts_json(&self.sum.requests_before_heal);

@@ -122,6 +122,7 @@ where
                 self.out.net.unlisten(self.sockets.id, Some(port));
                 if port == Port::Proxy {
                     self.close_udp_ports(None);
+                    self.out.proxy_port_closures.entry(self.sockets.id).or_insert(self.now);
                 }
                 self.sockets.closing.push(port);
                 self.sockets.wake(Token::Accept(0));

@@ -97,6 +97,9 @@ impl Run {
         config.shortcut_requests = shape.shortcut_requests;
         config.drain_delay = shape.drain_delay.0;
         config.grace_period = shape.grace_period.0;
+        config.may_be_single = true;
+        config.is_drain_delay_set = shape.is_drain_delay_set();
+        config.startup_hold = STARTUP_HOLD;
         if shape.init {
             config.proxy_address = Some(SocketAddr::new(member.ip(), PORTS[0].1));
         }
@@ -257,5 +260,7 @@ const fn cluster(foreign: bool) -> &'static str {
 
 /// The name of the simulated cluster.
 pub(super) const CLUSTER: &str = "sim";
+/// How long a single server without a stored history holds requests, as in `pico server`.
+const STARTUP_HOLD: core::time::Duration = core::time::Duration::from_secs(2);
 /// The gossip port of every node.
 const GOSSIP: u16 = 8004;

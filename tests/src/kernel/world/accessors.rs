@@ -84,6 +84,15 @@ impl World {
         &self.out.flow_decisions
     }
 
+    /// Returns when the first of these state machines stopped listening on the proxy port.
+    pub fn proxy_port_closed_at(&self, machines: &[MachineId]) -> Option<Instant> {
+        machines
+            .iter()
+            .filter_map(|machine| self.out.proxy_port_closures.get(machine))
+            .min()
+            .copied()
+    }
+
     /// Returns the events that hosts have reported through `Host::poll_event`.
     pub fn host_events(&self) -> &[(Instant, MachineId, pico_core::event::Event)] {
         &self.out.host_events

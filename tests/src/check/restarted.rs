@@ -1,0 +1,178 @@
+//! Invariant 44: a single server restarts with a short pause (`spec/restart.md`).
+//!
+//! Invariant 11 requires that the requests from before the pause complete.
+
+use super::requests::FinishedRequest;
+use super::{Cursor, Excuse, Invariant, InvariantChecker, Violation, connections, disruptions};
+use crate::case::Role;
+use crate::run::{Instance, Phase, Run};
+use core::ops::Range;
+use core::time::Duration;
+use pico_core::Instant;
+
+/// Checks when a single server closes its ports and exits, and the first requests of its successor.
+#[derive(Debug, Default)]
+pub(super) struct Checker {
+    new: Cursor,
+    transfers: Vec<Transfer>,
+}
+
+/// A request or TCP connection for which a server may wait, as its client and service have seen it.
+#[derive(Debug)]
+struct Transfer {
+    period: Range<Instant>,
+    /// The latest time at which the server can have received it.
+    received: Instant,
+}
+
+impl InvariantChecker for Checker {
+    fn invariant(&self) -> Invariant {
+        Invariant {
+            number: 44,
+            name: "restarted",
+            description: "a single server serves until just before it exits, waits for no \
+                          WebSocket, and its successor holds requests until the agents are back",
+        }
+    }
+
+    fn check(&mut self, run: &Run) -> Result<(), Violation> {
+        if run.case.shape.nodes > 1 || run.case.shape.gossip_only {
+            return Ok(());
+        }
+        for request in self.new.requests(run) {
+            self.transfers.push(Transfer::of_request(run, &request));
+            if let Some(stop) = preceding_stop(run, &request)
+                && run.verdicts.judge_unless(hold_excuse(run, &request, stop))
+                && request.has_failed(run)
+            {
+                return Err(request.violation(self, run));
+            }
+        }
+        if run.phase != Phase::Over {
+            return Ok(());
+        }
+        self.transfers.extend(other_transfers(run));
+        run.instances.of(Role::Node).try_for_each(|node| self.check_shutdown(run, node))
+    }
+}
+
+impl Checker {
+    fn check_shutdown(&self, run: &Run, node: &Instance) -> Result<(), Violation> {
+        let closed = run.world.proxy_port_closed_at(node.workers());
+        let (Some(stop), Some(closed), Some(exit)) = (node.stop_requested, closed, node.ended)
+        else {
+            return Ok(());
+        };
+        if !run.verdicts.judge_unless(fault_excuse(run, stop..exit)) {
+            return Ok(());
+        }
+        let delay = drain_delay(run);
+        let is_long =
+            |it: &&Transfer| it.period.end.since(it.period.start) + MARGIN > SHORT_REQUEST;
+        let long = self.transfers.iter().filter(is_long).filter(|it| it.period.start < closed);
+        let calm = long.fold(stop + delay.end, |calm, it| calm.max(it.period.end + SHORT_REQUEST));
+        // The server cannot know that a request which has only just arrived will be long.
+        let is_recent = |it: &&Transfer| closed < it.received + SHORT_REQUEST + MARGIN;
+        let recent = self.transfers.iter().filter(is_recent).filter(|it| it.period.start < exit);
+        let idle = recent.fold(closed, |idle, it| idle.max(it.period.end));
+        let what = if closed + MARGIN < stop + delay.start {
+            "closed its ports before the end of its drain delay"
+        } else if closed > calm + SHORT_REQUEST * 2 + MARGIN {
+            "kept running although no long request was in flight"
+        } else if exit > idle + SHORT_REQUEST && !self.has_lingering_client(closed, exit) {
+            "kept running with closed ports"
+        } else {
+            return Ok(());
+        };
+        let times = format_args!("stop: {stop:?}, ports closed: {closed:?}, exit: {exit:?}");
+        Err(self.violation(run, format!("{} {what}", node.name)).seen(times).at(closed))
+    }
+
+    /// Returns whether the server can have waited for a client to read the end of a response.
+    fn has_lingering_client(&self, closed: Instant, exit: Instant) -> bool {
+        let linger = pico_core::Limits::default().linger_timeout;
+        exit <= closed + linger + MARGIN
+            && self.transfers.iter().any(|it| it.period.start < closed && closed < it.period.end)
+    }
+}
+
+impl Transfer {
+    fn of_request(run: &Run, request: &FinishedRequest<'_>) -> Self {
+        let record = request.record;
+        let end = record.head.filter(|_| record.status == Some(101)).unwrap_or(record.ended);
+        let arrivals = super::services(run).flat_map(|(_, service)| service.arrivals());
+        let arrival = arrivals.filter(|it| it.id == record.id).map(|it| it.began).max();
+        Self { period: record.began..end, received: arrival.unwrap_or(end) }
+    }
+}
+
+/// Returns the TCP connections of the load, and the visits of sites.
+fn other_transfers(run: &Run) -> Vec<Transfer> {
+    let mut all = Vec::new();
+    for connection in connections::all(run) {
+        let period = connection.dependencies.began..connection.dependencies.ended;
+        // A TCP connection can turn into a bulk transfer at any time.
+        all.push(Transfer { received: period.end, period });
+    }
+    for visit in run.site_visits() {
+        let end = visit.answered.filter(|_| visit.visit.kind.is_session()).or(visit.ended);
+        let end = end.unwrap_or(run.world.now());
+        all.push(Transfer { period: visit.began..end, received: visit.answered.unwrap_or(end) });
+    }
+    all
+}
+
+/// Returns the shortest and the longest drain delay.
+fn drain_delay(run: &Run) -> Range<Duration> {
+    let shape = &run.case.shape;
+    let delay = shape.drain_delay.0;
+    if !shape.is_drain_delay_set() {
+        SHORT_REQUEST..SHORT_REQUEST
+    } else if delay.is_zero() {
+        delay..delay
+    } else {
+        delay..delay.max(shape.grace_period.0 / 2)
+    }
+}
+
+/// Returns when the previous process was stopped, if the request is among the first of a server that
+/// has restarted with its history, and its endpoint was online.
+fn preceding_stop(run: &Run, request: &FinishedRequest<'_>) -> Option<Instant> {
+    let (shape, record) = (&run.case.shape, request.record);
+    let nodes = run.instances.of(Role::Node);
+    let node = nodes.filter(|node| node.started < record.began).last()?;
+    let previous = run.instances.of(Role::Node).find(|it| it.number + 1 == node.number)?;
+    let stop = previous.stop_requested?;
+    let before = Instant::ZERO + stop.since(Instant::ZERO + MARGIN);
+    let is_prompt = previous.has_drained && node.started <= previous.ended? + DOWNTIME_MAX;
+    let is_early = record.began < node.started + DOWNTIME_MAX
+        && node.stop_requested.is_none_or(|next| record.ended < next);
+    let can_hold = shape.disk && shape.history && !shape.balancer && !node.foreign;
+    let was_online = run.recoveries.was_connected(&request.dependencies.endpoint, before, before);
+    (is_prompt && is_early && can_hold && was_online).then_some(stop)
+}
+
+/// Returns why a request may fail although the server had restarted promptly after `stop`.
+fn hold_excuse(run: &Run, request: &FinishedRequest<'_>, stop: Instant) -> Option<Excuse> {
+    let shape = &run.case.shape;
+    request
+        .planned_failure(run)
+        .or_else(|| request.own_excuse(run))
+        .or(Excuse::Unserved.when(!request.dependencies.had_all_replicas_since(run, stop)))
+        .or(Excuse::Quota.when(shape.limits_tunnels()))
+        .or(Excuse::Starting.when(!shape.accept_every.0.is_zero()))
+        .or_else(|| fault_excuse(run, stop..request.record.ended))
+}
+
+fn fault_excuse(run: &Run, period: Range<Instant>) -> Option<Excuse> {
+    let is_slow = !run.case.link.is_fast() || run.has_loss(period.start);
+    let tolerated = [Excuse::Starting, Excuse::Converging];
+    disruptions::among_except(run, |_| true, period, &tolerated).or(Excuse::SlowLink.when(is_slow))
+}
+
+/// The duration of the requests that may delay the exit after the ports have closed.
+const SHORT_REQUEST: Duration = Duration::from_secs(1);
+/// The longest downtime after which an agent's backoff certainly ends while requests are held.
+const DOWNTIME_MAX: Duration = Duration::from_secs(5);
+/// The allowance for round trips, clock drift and the intervals of the server's checks.
+const MARGIN: Duration = Duration::from_millis(300);
