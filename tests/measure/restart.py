@@ -171,8 +171,10 @@ class Load:
 class UdpEcho(asyncio.DatagramProtocol):
     def connection_made(self, transport: Any) -> None:
         self.transport = transport
+        self.senders: set[Any] = set()
 
     def datagram_received(self, data: bytes, sender: Any) -> None:
+        self.senders.add(sender)
         self.transport.sendto(data, sender)
 
 
@@ -354,7 +356,7 @@ async def listen(handle: Callable[..., Coroutine[Any, Any, None]]) -> int:
 
 
 async def measure(options: argparse.Namespace, deployment: Deployment) -> bool:
-    udp, _ = await asyncio.get_running_loop().create_datagram_endpoint(UdpEcho, ("127.0.0.1", 0))
+    udp, udp_echo = await asyncio.get_running_loop().create_datagram_endpoint(UdpEcho, ("127.0.0.1", 0))
     shell = await (deployment.start_sshd() if options.ssh else listen(echo))
     await deployment.start_server()
     public_tcp, public_udp = await deployment.start_agents(
@@ -385,6 +387,7 @@ async def measure(options: argparse.Namespace, deployment: Deployment) -> bool:
     print(f"  the {'SSH' if options.ssh else 'TCP'} session through pico forward survived {survived} restarts")
     print(f"  {results.websockets} WebSockets were opened")
     print(f"  {results.replies} of {results.datagrams} datagrams were answered, {results.refused_datagrams} refused")
+    print(f"  the UDP service saw {len(udp_echo.senders)} source ports")
     for cause in sorted({cause for _, cause in results.failures}):
         print(f"  failure: {cause}")
     return (results.longest_gap() <= gap_max and results.longest_delay <= DELAY_MAX and survived == restarts
