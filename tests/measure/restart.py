@@ -38,11 +38,10 @@ def free_port() -> int:
     """Returns a port outside the ephemeral range, which no client takes during a restart."""
     while True:
         port = 20_000 + int.from_bytes(os.urandom(2), "big") % 10_000
-        with socket.socket() as tcp, socket.socket(type=socket.SOCK_DGRAM) as udp:
-            with contextlib.suppress(OSError):
-                tcp.bind(("", port))
-                udp.bind(("", port))
-                return port
+        with contextlib.suppress(OSError), socket.socket() as tcp, socket.socket(type=socket.SOCK_DGRAM) as udp:
+            tcp.bind(("", port))
+            udp.bind(("", port))
+            return port
 
 
 async def read_message(reader: asyncio.StreamReader) -> bytes:
@@ -293,7 +292,7 @@ cluster: {{ keys-file: {keys}/cluster.keys, join: {seeds} }}
         await self.start("udp", agent, "agent", "udp", "alice-udp", f"127.0.0.1:{udp}", "--public-port")
         for name in ("web", "shell", "tcp", "udp"):
             await self.wait_for_log(name, r"Status .*online")
-        tcp_url, udp_url = [await self.wait_for_log(name, name + r"://\S+:(\d+)") for name in ("tcp", "udp")]
+        tcp_url, udp_url = [await self.wait_for_log(name, r"Public +\S+:(\d+)") for name in ("tcp", "udp")]
         return int(tcp_url[1]), int(udp_url[1])
 
     async def start_sshd(self) -> int:
