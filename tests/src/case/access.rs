@@ -42,8 +42,8 @@ impl Shape {
         !self.rules_every.0.is_zero()
     }
 
-    /// Returns whether the nodes' configuration sets `drain-delay`. Only a load balancer is a reason
-    /// to set the default value.
+    /// Returns whether the nodes' configuration sets `drain-delay`. Only a load balancer is a
+    /// reason to set the default value.
     pub fn is_drain_delay_set(&self) -> bool {
         self.balancer || self.drain_delay != Self::default().drain_delay
     }

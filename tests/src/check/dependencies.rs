@@ -55,8 +55,8 @@ impl Dependencies {
         when <= self.answered && !nodes_for_agents(run).any(accepts)
     }
 
-    /// Returns the excuse of an upgraded or TCP connection that was open when a single server closed
-    /// its ports.
+    /// Returns the excuse of an upgraded or TCP connection that was open when a single server
+    /// closed its ports.
     pub(super) fn single_server_exit(&self, run: &Run) -> Option<Excuse> {
         let shape = &run.case.shape;
         // The first of two nodes has no seeds until it restarts after the second one was added.

@@ -135,8 +135,8 @@ fn drain_delay(run: &Run) -> Range<Duration> {
     }
 }
 
-/// Returns when the previous process was stopped, if the request is among the first of a server that
-/// has restarted with its history, and its endpoint was online.
+/// Returns when the previous process was stopped, if the request is among the first of a server
+/// that has restarted with its history, and its endpoint was online.
 fn preceding_stop(run: &Run, request: &FinishedRequest<'_>) -> Option<Instant> {
     let (shape, record) = (&run.case.shape, request.record);
     let nodes = run.instances.of(Role::Node);

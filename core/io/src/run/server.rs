@@ -223,8 +223,8 @@ impl Plan {
         Self { config_monitor, ..self }
     }
 
-    /// Makes a single server without a stored history hold requests briefly after its start, because
-    /// it cannot know whether a previous process had agents.
+    /// Makes a single server without a stored history hold requests briefly after its start,
+    /// because it cannot know whether a previous process had agents.
     #[doc(hidden)]
     #[must_use]
     pub fn expecting_agents(mut self) -> Self {

@@ -22,8 +22,8 @@ struct Inherited {
     socket: Socket,
 }
 
-/// Offers the previous process's `sockets` to the ports of this process, and connects to the service
-/// manager, if there is one.
+/// Offers the previous process's `sockets` to the ports of this process, and connects to the
+/// service manager, if there is one.
 pub fn open(sockets: Vec<Socket>) -> io::Result<()> {
     if let Some(connection) = manager::Connection::open() {
         // The manager's copies would keep a port open after this process has closed it or failed.
@@ -37,7 +37,7 @@ pub fn open(sockets: Vec<Socket>) -> io::Result<()> {
         Some(Inherited { address, kind: socket.r#type().ok()?, socket })
     }));
     let close_unused = || {
-        thread::sleep(ADOPTION_PERIOD);
+        thread::park_timeout(ADOPTION_PERIOD);
         lock(&INHERITED).clear();
     };
     spawn("pico-sockets", close_unused).map(drop)
@@ -75,7 +75,7 @@ pub(super) fn adopt_or_bind(
             if !is_in_use(&result) {
                 break;
             }
-            thread::sleep(REBIND_INTERVAL);
+            thread::park_timeout(REBIND_INTERVAL);
         }
     }
     result
@@ -157,8 +157,8 @@ mod manager {
     }
 }
 
-/// The time after which the inherited sockets that no port has adopted are closed. Public ports open
-/// only once the node has restored its records.
+/// The time after which the inherited sockets that no port has adopted are closed. Public ports
+/// open only once the node has restored its records.
 const ADOPTION_PERIOD: Duration = Duration::from_secs(10);
 const REBIND_ATTEMPTS: u32 = 200;
 const REBIND_INTERVAL: Duration = Duration::from_millis(10);

@@ -214,6 +214,6 @@ const STALL_IGNORE_PERIOD: Duration = Duration::from_mins(5);
 /// The number of refused attempts after which a move is abandoned. A load balancer has by then
 /// most likely tried another node, if there is one.
 const REFUSED_REPLACEMENTS_MAX: u8 = 10;
-/// The age from which a sole tunnel is replaced without backoff. It limits the rate of reconnections
-/// if a node drains each new tunnel.
+/// The age from which a sole tunnel is replaced without backoff. It limits the rate of
+/// reconnections if a node drains each new tunnel.
 const WORKING_TUNNEL_AGE: Duration = Duration::from_secs(1);

@@ -152,8 +152,8 @@ impl History {
         }
     }
 
-    /// Iterates over the endpoints that went offline because the previous process of a single server
-    /// stopped or died.
+    /// Iterates over the endpoints that went offline because the previous process of a single
+    /// server stopped or died.
     pub(crate) fn online_at_last_stop(&self) -> impl Iterator<Item = &EndpointId> {
         let last_stop = self.nodes.stopped().map(|(node, _)| node.last_seen).max().unwrap_or(0);
         self.store.iter(TenantFilter::ALL).filter_map(move |(endpoint, summary)| {

@@ -38,7 +38,8 @@ impl ControlPlane {
         }
     }
 
-    /// Passes an input to the drain of a single server, if there is one, and performs its next step.
+    /// Passes an input to the drain of a single server, if there is one, and performs its next
+    /// step.
     pub(super) fn advance_single_drain(
         &mut self,
         input: impl FnOnce(&mut SingleDrain) -> Option<Step>,

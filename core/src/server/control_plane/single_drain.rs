@@ -80,8 +80,9 @@ impl SingleDrain {
             return false;
         }
         let earliest = *self.earliest_close.get_or_insert(now);
-        // A busy server is never idle, so the tolerated age grows. It grows more slowly than the age
-        // of a request, so every request from before `earliest` finishes while the ports are open.
+        // A busy server is never idle, so the tolerated age grows. It grows more slowly than the
+        // age of a request, so every request from before `earliest` finishes while the ports are
+        // open.
         let tolerated = now.since(earliest) / 2;
         earliest <= now && activity.oldest_request.is_none_or(|age| age < tolerated)
     }
@@ -94,7 +95,8 @@ const SURVEY_INTERVAL: Duration = Duration::from_millis(100);
 mod tests {
     use super::*;
 
-    /// Returns when the ports close, in milliseconds, given the age of the oldest request over time.
+    /// Returns when the ports close, in milliseconds, given the age of the oldest request over
+    /// time.
     fn closing_time(oldest: impl Fn(u64) -> Option<u64>) -> u64 {
         let at = |millis| Instant::ZERO + Duration::from_millis(millis);
         let mut drain = SingleDrain::new(Instant::ZERO, 2, at(60_000));

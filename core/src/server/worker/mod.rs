@@ -152,7 +152,8 @@ pub struct Worker {
     admin_requests: OpenRequests,
     renderer: Renderer,
     ready: bool,
-    /// The connections that wait until a single server with stored rules first reports its readiness.
+    /// The connections that wait until a single server with stored rules first reports its
+    /// readiness.
     early_connections: Option<Vec<AcceptedConnection>>,
     /// Whether the proxy port may still deliver new connections.
     listening: bool,

@@ -48,10 +48,10 @@ impl Worker {
 
     pub(super) fn report_activity(&mut self) {
         let now = self.clock.now();
-        let activity = Activity {
-            is_in_drain_delay: matches!(self.lifecycle, Lifecycle::DrainDelay(until, _) if until > now),
-            oldest_request: self.survey(now).oldest_request,
-        };
+        let is_in_drain_delay =
+            matches!(self.lifecycle, Lifecycle::DrainDelay(until, _) if until > now);
+        let oldest_request = self.survey(now).oldest_request;
+        let activity = Activity { is_in_drain_delay, oldest_request };
         self.send_to_control_plane(ToControlPlane::Activity(activity));
     }
 
