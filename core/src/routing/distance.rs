@@ -71,7 +71,7 @@ impl Distances {
     /// Divides the `usable` upstreams into the near and the distant ones. Returns `None` if all are
     /// near.
     ///
-    /// This is the latency window of MongoDB's server selection. The window grows with the distance,
+    /// This is the latency window of `MongoDB`'s server selection. The window grows with the distance,
     /// because large distances are rounded more coarsely.
     #[inline]
     pub(super) fn split(
@@ -101,5 +101,5 @@ impl Distances {
 }
 
 /// Upstreams within this distance of the nearest one share the load equally. The zones of a cloud
-/// region are up to 2 ms apart. MongoDB's `localThresholdMS` has the same default.
+/// region are up to 2 ms apart. `MongoDB`'s `localThresholdMS` has the same default.
 const NEAR_WINDOW: Duration = Duration::from_millis(15);

@@ -254,7 +254,9 @@ fn exhausted_descriptors_are_named_by_the_agent(on: &Runtime) {
     let server = Server::start(on, &[]);
     let mut agent = start_agent_with_few_descriptors(on, &server, &service);
     let mut clients: Vec<_> = (0..CROWD).map(|_| server.client()).collect();
-    clients.iter_mut().for_each(|client| client.head("GET", "/hang/on", "a", ""));
+    for client in &mut clients {
+        client.head("GET", "/hang/on", "a", "");
+    }
     let is_named = |line: &str| line.contains("limit reached") && line.contains("ulimit -n");
     agent.wait_for("the limit", |line| is_named(line).then_some(()));
 }

@@ -133,7 +133,7 @@ fn one_endpoint_serves_tcp_and_udp_with_the_listeners_rules(on: &Runtime) {
 }
 
 fn dropped_replies_name_their_limit_and_endpoint(on: &Runtime) {
-    let service = echo("127.0.0.1:0", &[0; 30_000]).unwrap().to_string();
+    let service = echo("127.0.0.1:0", vec![0; 30_000].leak()).unwrap().to_string();
     let (mut server, port) = node(on, "127.0.0.1", &["--proxy.udp-reply-rate=1Mbit"]);
     let _agent = agent(on, &server, &["udp", "game", &service]);
     let socket = client(port);

@@ -105,14 +105,12 @@ impl AgentConnection {
         if !is_tcp_or_udp_request(head) || !tunnel.is_busy() {
             return false;
         }
-        let (old, reason) = match Request::from_headers(&head.fields) {
-            Some(Request::Resume(ticket, _)) => {
-                (self.streams.call_for_ticket(ticket), ResumeReason::MovedToNewCall.to_wire())
-            }
-            Some(_) | None => {
-                let idle = self.udp_streams.eviction_candidate(now);
-                (idle.and_then(|stream| self.streams.call_on(stream)), Reason::IdleTimeout)
-            }
+        let request = Request::from_headers(&head.fields);
+        let (old, reason) = if let Some(Request::Resume(ticket, _)) = request {
+            (self.streams.call_for_ticket(ticket), ResumeReason::MovedToNewCall.to_wire())
+        } else {
+            let idle = self.udp_streams.eviction_candidate(now);
+            (idle.and_then(|stream| self.streams.call_on(stream)), Reason::IdleTimeout)
         };
         let Some(old) = old else { return false };
         self.reset_both_sides(now, old, reason);
