@@ -63,6 +63,8 @@ fn closed_loop_run_counts_responses_and_body_bytes(on: Pair) {
 
 fn error_responses_are_counted_by_error_code(on: &'static Runtime) {
     let server = Server::start(on, &[]);
+    // A server that has just started holds requests, in case their agents are about to return.
+    assert_eq!(server.client().call("GET", "/", "nobody", "").code(), "no_upstream");
     let proxy = server.proxy.to_string();
     let arguments = ["--endpoint", "nobody", "--rate", "20", "--duration", "500ms", "--json"];
     let output = run(on, &proxy, &arguments);

@@ -290,7 +290,9 @@ fn request_is_proxied_and_server_and_agent_exit_cleanly(on: Pair) {
 }
 
 fn draining_node_stops_listening_while_requests_are_in_flight(on: Pair) {
-    let mut server = Process::server(on.server);
+    // A single server would keep its ports open while it waits.
+    let seed = format!("--cluster.join={}", pico_sim::e2e::dead_address());
+    let mut server = Process::server_with(on.server, &[&seed]);
     let proxy = server.port("proxy");
     let upstream = server.port("upstream");
     // This service never responds.
@@ -449,12 +451,17 @@ impl Process {
     }
 
     fn server(on: &Runtime) -> Self {
+        Self::server_with(on, &[])
+    }
+
+    fn server_with(on: &Runtime, more: &[&str]) -> Self {
         let ports = ["proxy", "upstream", "admin"]
             .map(|port| format!("--{port}.bind-addr={}", reserved_address()));
         let mut arguments = vec!["server", "--workers", "2", "--drain-delay", "0s"];
         arguments.extend(["--cluster.node-id", "n1", "--log.format", "json"]);
         arguments.extend(["--gossip.bind-addr", "127.0.0.1:0"]);
         arguments.extend(ports.iter().map(String::as_str));
+        arguments.extend(more);
         Self::start(on, &arguments)
     }
 

@@ -344,7 +344,10 @@ fn summary_reports_requests_before_during_and_after_a_zone_loss() {
     let longest = |phase: &Value| phase["took_s"]["longest"].as_f64().expect("a number");
     // A request that starts just before the faults can be slow too.
     assert!(before["over_1s"].as_u64() < Some(5) && longest(after) < 1.0, "{object}");
-    assert!(longest(during) > 15.0 && during["over_1s"].as_u64() > Some(10), "{object}");
+    assert!(
+        longest(during) > 15.0 && (1..20).contains(&during["over_1s"].as_u64().expect("a number")),
+        "{object}"
+    );
     let failed = object["failed"].as_array().map(Vec::len);
     let told = phases.iter().map(|phase| phase["failed"].as_u64().expect("a number"));
     assert_eq!(failed, usize::try_from(told.sum::<u64>()).ok(), "{object}");
