@@ -24,8 +24,8 @@ import (
 const (
 	// defaultTimeout applies to Listen and Dial if the context has no deadline.
 	defaultTimeout = 10 * time.Second
-	// tcpStreams exceeds the limit for HTTP, because TCP connections are long-lived.
-	tcpStreams = 16384
+	// defaultStreams is high because WebSockets and TCP connections are long-lived.
+	defaultStreams = 16384
 	// maxStreams is the highest value of a node's upstream.limit.streams.
 	maxStreams = 1 << 20
 )
@@ -131,10 +131,9 @@ func (c *Client) listen(ctx context.Context, endpoint, suffix string) (*Listener
 		return nil, errClientClosed
 	}
 	config := tunnel.Config{Hello: c.hello, Offer: l.offer}
+	config.Hello.Streams = defaultStreams
 	if c.streams > 0 {
 		config.Hello.Streams = c.streams
-	} else if l.tcp {
-		config.Hello.Streams = tcpStreams
 	}
 	l.pool = newPool(c, endpoint, "/pico/v1/listener/"+endpoint+suffix, config)
 	ctx, cancel := c.limit(ctx)

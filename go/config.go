@@ -46,8 +46,7 @@ type Config struct {
 	DialContext func(ctx context.Context, network, address string) (net.Conn, error)
 
 	// MaxStreams limits the concurrent requests or connections on each tunnel, up to 1,048,576. The
-	// default is 1,024 for HTTP and 16,384 for TCP. For more HTTP requests than that, also raise the
-	// nodes' upstream.limit.streams.
+	// default is 16,384. For more HTTP requests than that, also raise the nodes' upstream.limit.streams.
 	MaxStreams int
 
 	// Product and ProductVersion identify the program in "pico status agents". Each consists of
