@@ -189,10 +189,15 @@ pub mod status {
     };
 }
 
+/// The memory budget of a process.
+pub mod memory {
+    pub use crate::basics::memory::{Account, MemoryBudget};
+}
+
 /// The two ends of a resumable TCP connection.
 pub mod resume {
     pub use crate::protocols::resume::{
-        Action, CloseReason, DEFAULT_SUSPENSION_TIMEOUT, Machine, MemoryBudget, ResumeReason, Role,
+        Action, CloseReason, DEFAULT_SUSPENSION_TIMEOUT, Machine, ResumeReason, Role,
         WINDOW_MIN_BYTES,
     };
 }

@@ -10,6 +10,7 @@ use super::tunnels::RegistrationId;
 use crate::basics::id::{ConnId, ConnIds, ConnMap, Side};
 use crate::basics::limits::Limits;
 use crate::basics::machine::next_action;
+use crate::basics::memory::{Ledger, MemoryBudget};
 use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
 use crate::basics::seed::Rng;
@@ -28,6 +29,9 @@ use crate::routing::EndpointId;
 pub(super) struct Io {
     pub(super) clock: Monotonic,
     pub(super) limits: Arc<Limits>,
+    pub(super) memory: MemoryBudget,
+    /// The data that connections and requests hold, for the memory budget.
+    pub(super) ledger: Ledger<BufferHolder>,
     pub(super) rng: Rng,
     pub(super) dns_cache: DnsCache,
     pub(super) timers: TimerQueue<Timer>,
@@ -42,6 +46,14 @@ pub(super) struct Io {
     /// Connections whose state machines may have pending actions.
     dirty_conns: VecDeque<ConnId>,
     actions: VecDeque<Action<Message>>,
+}
+
+/// Something that buffers the data of calls.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum BufferHolder {
+    Conn(ConnId),
+    /// A request whose body waits for a connection, or is kept for a retry.
+    Request(CallId),
 }
 
 /// The key of a timer in the agent's timer queue. Timers with equal deadlines fire in this order.
@@ -89,11 +101,14 @@ pub(super) enum ConnectionEvent {
 
 /// The scheduling and I/O state of a connection.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 struct Socket {
     /// Tracks whether the driver was last asked to read from and write to the socket.
     interest: Interest,
     /// Whether the connection is in the agent's queue of connections to poll.
     is_dirty: bool,
+    /// Whether the ledger's next measurement includes the connection.
+    awaits_measurement: bool,
     /// The earliest deadline scheduled for the connection in the agent's timer queue.
     scheduled_deadline: Option<Instant>,
     /// The I/O error, if the connection failed. The driver has then already closed the socket.
@@ -143,11 +158,18 @@ pub(super) fn next_deadline(due: Option<Instant>, machine: Option<Instant>) -> O
 }
 
 impl Io {
-    pub(super) fn new(now: Instant, mut rng: Rng, limits: Arc<Limits>) -> Self {
+    pub(super) fn new(
+        now: Instant,
+        mut rng: Rng,
+        limits: Arc<Limits>,
+        memory: &MemoryBudget,
+    ) -> Self {
         Self {
             clock: Monotonic::starting_at(now),
             dns_cache: DnsCache::new(rng.next_u64(), limits.dial_timeout),
             limits,
+            memory: memory.clone(),
+            ledger: Ledger::new(now, memory),
             rng,
             timers: TimerQueue::new(),
             events: Events::default(),
@@ -275,6 +297,7 @@ impl Io {
         let socket = Socket {
             interest,
             is_dirty: false,
+            awaits_measurement: false,
             scheduled_deadline: None,
             error: None,
             is_plain_tcp: plain,
@@ -380,8 +403,18 @@ impl Io {
             let conn = self.dirty_conns.pop_front()?;
             if let Some(socket) = self.sockets.get_mut(conn) {
                 socket.is_dirty = false;
+                if !core::mem::replace(&mut socket.awaits_measurement, true) {
+                    self.ledger.on_changed(self.clock.now(), BufferHolder::Conn(conn));
+                }
                 return Some(conn);
             }
+        }
+    }
+
+    /// Records that the ledger has measured a connection.
+    pub(super) fn on_measured(&mut self, conn: ConnId) {
+        if let Some(socket) = self.sockets.get_mut(conn) {
+            socket.awaits_measurement = false;
         }
     }
 

@@ -14,6 +14,7 @@
 //! | `Listeners` | each listener's configuration and backends | |
 //! | `Io` | time, sockets, DNS and actions, for all parts | |
 
+mod memory;
 mod reload;
 
 use super::calls::{CallContext, CallId, Calls, replay};
@@ -91,7 +92,7 @@ impl AgentMachine {
         limits: Arc<Limits>,
     ) -> Result<Self, SettingsError> {
         options.validate()?;
-        let mut io = Io::new(now, seed.fork("agent").into_rng(), limits);
+        let mut io = Io::new(now, seed.fork("agent").into_rng(), limits, &options.memory);
         io.inspector_port = options.capture.map(|capture| capture.inspector_port);
         let mut agent = Self {
             listeners: Listeners::new(),
@@ -167,6 +168,7 @@ impl AgentMachine {
             draining: matches!(self.phase, Phase::Draining(_)),
             paused: self.tunnels.uplinks.is_paused(),
             unhealthy_services: self.tunnels.uplinks.unhealthy_count(),
+            memory: Some(self.io.memory.clone()),
             ..Status::default()
         });
         let redundant = self.handovers.duplicate_listeners(&self.listeners, &self.tunnels);
@@ -510,7 +512,10 @@ impl Machine for AgentMachine {
             Input::Unreachable { conn, fault } | Input::Lost { conn, fault } => {
                 self.on_connection_event(conn, ConnectionEvent::Lost(fault));
             }
-            Input::Received { conn, bytes } => self.on_socket_event(conn, Event::Received(bytes)),
+            Input::Received { conn, bytes } => {
+                self.io.ledger.on_received(now, bytes.len());
+                self.on_socket_event(conn, Event::Received(bytes));
+            }
             Input::Eof { conn } => self.on_socket_event(conn, Event::Eof),
             Input::Truncated { conn } => self.on_socket_event(conn, Event::Truncated),
             Input::Sent { conn, count } => self.on_socket_event(conn, Event::Sent(count)),
@@ -536,6 +541,7 @@ impl Machine for AgentMachine {
         while let Some(timer) = self.io.timers.pop(now) {
             self.on_timer(timer);
         }
+        self.tick_ledger(now);
     }
 
     fn poll(&mut self) -> Option<Self::Action> {
@@ -550,7 +556,9 @@ impl Machine for AgentMachine {
     fn deadline(&self) -> Option<Instant> {
         match self.phase {
             Phase::NotStarted | Phase::Done => None,
-            Phase::Running | Phase::Draining(_) => self.io.timers.deadline(),
+            Phase::Running | Phase::Draining(_) => {
+                self.io.timers.deadline().into_iter().chain(self.io.ledger.deadline()).min()
+            }
         }
     }
 }

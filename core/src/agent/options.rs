@@ -12,6 +12,7 @@ use super::settings::{
 use crate::access::endpoints::Rule;
 use crate::access::endpoints::prefix::PathPrefix;
 use crate::basics::id::WorkerId;
+use crate::basics::memory::MemoryBudget;
 use crate::basics::prelude::*;
 use crate::interface::host::Transport;
 use crate::protocols::head::{valid_target, valid_value};
@@ -95,6 +96,9 @@ pub struct Options {
     /// The number of open sockets from which idle UDP sessions make room for new sockets.
     #[doc(hidden)]
     pub socket_limit: usize,
+    /// The memory for data in transit, which all clones of these options share.
+    #[doc(hidden)]
+    pub memory: MemoryBudget,
 }
 
 impl Options {
@@ -127,6 +131,7 @@ impl Options {
             worker: None,
             capture: None,
             socket_limit: usize::MAX,
+            memory: MemoryBudget::default(),
         }
     }
 

@@ -1,6 +1,7 @@
 //! The state and counters that an agent reports to its admin port.
 
 use crate::basics::counters::{ByReason, Statuses};
+use crate::basics::memory::MemoryBudget;
 
 /// A snapshot of one agent, or the sum for all agents of a process.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
@@ -32,6 +33,9 @@ pub struct Status {
     pub calls_held_for_retry: usize,
     /// The outcomes of calls since the agent started.
     pub outcomes: Outcomes,
+    /// The memory budget that the workers share, unless none has reported.
+    #[doc(hidden)]
+    pub memory: Option<MemoryBudget>,
 }
 
 /// Counters for the outcomes of calls.
@@ -72,6 +76,7 @@ impl Status {
         self.calls_in_flight += other.calls_in_flight;
         self.calls_held_for_retry += other.calls_held_for_retry;
         self.outcomes.add(&other.outcomes);
+        self.memory = self.memory.take().or_else(|| other.memory.clone());
     }
 }
 

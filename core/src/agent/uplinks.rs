@@ -10,8 +10,10 @@ use super::options::{Options, TcpOptions};
 use super::settings::authority;
 use super::tunnels::RegistrationId;
 use crate::access::auth;
+use crate::basics::id::StreamId;
 use crate::basics::id::{ConnId, ConnMap, InstanceId};
 use crate::basics::machine::Machine as _;
+use crate::basics::memory::Account;
 use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -72,6 +74,8 @@ pub(super) struct Uplink {
     token_generation: usize,
     /// Whether the connection registers a TCP endpoint.
     tcp: bool,
+    /// The memory account of the endpoint that the connection registers.
+    account: Account,
     /// The name of the connected node.
     node_name: String,
     /// Whether the tunnel has finished draining at the agent's request. It is then closed once its
@@ -214,6 +218,7 @@ impl Uplinks {
             busy_until: None,
             token_generation: 0,
             tcp: false,
+            account: Account::default(),
             node_name: String::new(),
             drained: false,
             liveness: Liveness::default(),
@@ -244,6 +249,7 @@ impl Uplinks {
         }
         let Some(uplink) = self.conns.get_mut(conn) else { return };
         uplink.tcp = tcp.is_some();
+        uplink.account = Account::for_party(endpoint.as_bytes());
         let suffix = match tcp {
             None => "",
             Some(TcpOptions { udp: true, .. }) => crate::protocols::udp::REGISTRATION_SUFFIX,
@@ -274,11 +280,20 @@ impl Uplinks {
         let limits =
             if uplink.tcp { Arc::new(tunnel_limits(&io.limits)) } else { Arc::clone(&io.limits) };
         let mut tunnel = handshake.into_tunnel(io.now(), &self.identity, &seed, limits);
+        tunnel.set_accounting(rpc::Accounting::Tunnel(io.memory.clone(), uplink.account));
         // Send the state together with HELLO, after which the node starts using the tunnel.
         if self.unhealthy_listeners.contains(&uplink.registration.listener) {
             tunnel.send_health(false);
         }
         uplink.stage = Stage::Open(Box::new(tunnel));
+    }
+
+    /// Resets a stream of a tunnel because memory is short.
+    pub(super) fn shed_stream(&mut self, io: &mut Io, conn: ConnId, stream: StreamId) {
+        if let Some(uplink) = self.conns.get_mut(conn) {
+            uplink.stage.shed_stream(io.now(), stream);
+            io.mark_dirty(conn);
+        }
     }
 
     /// Closes a connection immediately. Returns the I/O error if its socket had already failed.

@@ -23,7 +23,8 @@ pub struct Limits {
     /// Maximum size in bytes of an outgoing WebSocket message. Incoming messages may be larger,
     /// because they are processed incrementally.
     pub message_bytes: usize,
-    /// Maximum number of concurrent calls on a tunnel, in each direction.
+    /// Maximum number of concurrent calls on a tunnel, in each direction. A link between nodes
+    /// carries at most 1,024.
     pub streams: usize,
     /// Maximum number of concurrent requests on a client's HTTP/2 connection. `streams` applies
     /// instead if it is lower.
@@ -32,7 +33,8 @@ pub struct Limits {
     pub window_bytes: usize,
     /// Maximum flow-control window of a stream, in bytes.
     pub window_bytes_max: usize,
-    /// Maximum sum of the flow-control windows of all streams on a tunnel, in bytes.
+    /// Maximum total by which the flow-control windows of a tunnel's streams exceed their initial
+    /// size, in bytes.
     pub tunnel_bytes: usize,
     /// Maximum number of request body bytes that are buffered for a retry.
     pub replay_bytes: usize,
@@ -131,7 +133,7 @@ impl Default for Limits {
             outbox_bytes: 256 * 1024,
             frame_bytes: 64 * 1024,
             message_bytes: 128 * 1024,
-            streams: 1024,
+            streams: 16_384,
             client_streams: 1024,
             window_bytes: 64 * 1024,
             window_bytes_max: 16 * 1024 * 1024,

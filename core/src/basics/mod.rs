@@ -9,6 +9,7 @@ pub mod id;
 pub mod limits;
 pub mod machine;
 pub(crate) mod map_ext;
+pub(crate) mod memory;
 pub(crate) mod occupancy;
 pub mod outbox;
 pub(crate) mod port;

@@ -1,5 +1,6 @@
 //! The write buffer of a state machine, and helpers that avoid retaining large read buffers.
 
+use crate::basics::limits::Limits;
 use crate::basics::prelude::*;
 use bytes::{Buf, BytesMut};
 use core::sync::atomic::{AtomicUsize, Ordering};
@@ -38,6 +39,12 @@ pub(crate) fn release_read_buffer(input: &mut BytesMut) {
     } else if input.len() <= COPY_MAX {
         *input = BytesMut::from(&input[..]);
     }
+}
+
+/// Returns the memory that unprocessed input takes. Input that is too large to be copied keeps its
+/// whole read buffer alive, which is about as large as an initial window.
+pub(crate) fn input_memory_bytes(input: &BytesMut, limits: &Limits) -> usize {
+    if input.len() > COPY_MAX { input.len().max(limits.window_bytes) } else { input.len() }
 }
 
 /// Splits off up to `most` bytes from the front. If that is everything, moves the buffer instead of
@@ -155,6 +162,11 @@ impl Outbox {
     /// Returns the number of leading bytes that are committed and may already have been sent.
     pub fn committed(&self) -> usize {
         self.committed.load(Ordering::Relaxed)
+    }
+
+    /// Returns the memory that the queued bytes take, including the driver's encrypted copy.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.len.saturating_add(self.committed())
     }
 
     /// Lets the closure `change` rewrite the last `count` queued bytes. The closure receives the

@@ -122,6 +122,19 @@ pub trait Host: Machine<Input = Input<Self::Letter>, Action = Action<Self::Lette
         false
     }
 
+    /// Returns `true` if memory is short and `conn` may stall, so that the driver should keep little
+    /// encrypted output for it.
+    #[doc(hidden)]
+    fn should_save_memory(&self, _conn: ConnId) -> bool {
+        false
+    }
+
+    /// Returns the memory in which the driver may queue the datagrams of UDP flows, in bytes.
+    #[doc(hidden)]
+    fn datagram_memory_max(&self) -> usize {
+        usize::MAX
+    }
+
     /// Returns `true` if `conn` carries raw bytes, whose receiver takes any FIN for a clean end.
     ///
     /// The driver should make such a socket send a TCP reset unless both directions have ended,

@@ -16,6 +16,8 @@ pub enum ResourceLimit {
     Handshakes,
     /// The process cannot open another socket.
     Descriptors,
+    /// The memory for buffered data.
+    Memory,
     /// The size or number of a request's headers.
     RequestHead,
     /// The streams of a client's HTTP/2 connection.
@@ -56,6 +58,7 @@ impl ResourceLimit {
                 "proxy.limit.connections"
             }
             Self::Descriptors => "ulimit -n",
+            Self::Memory => "memory-limit",
             Self::RequestHead => "proxy.limit.head",
             Self::ClientStreams => "proxy.limit.streams",
             Self::NodeStreams => "upstream.limit.streams",
@@ -80,6 +83,7 @@ impl ResourceLimit {
             Self::Evictions => "idle or stalled connections were closed to make room",
             Self::Handshakes => "new connections had to wait for TLS handshakes in progress",
             Self::Descriptors => "connections failed for lack of file descriptors or memory",
+            Self::Memory => "transfers were reset or refused because they buffer too much data",
             Self::RequestHead => "requests were refused because their headers are too large",
             Self::ClientStreams => "requests on an HTTP/2 connection were refused",
             Self::NodeStreams | Self::AgentStreams => "a tunnel had no room for more requests",
@@ -103,6 +107,7 @@ impl ResourceLimit {
                 "raise proxy.limit.connections and ulimit -n, which caps it, or add nodes"
             }
             Self::Descriptors => "raise ulimit -n, or LimitNOFILE under systemd",
+            Self::Memory => "give the process more memory, and raise memory-limit if it is set",
             Self::RequestHead => {
                 "if the client is legitimate, raise proxy.limit.head or proxy.limit.headers"
             }

@@ -87,6 +87,14 @@ impl Admission {
         self.draining
     }
 
+    /// Returns whether a new call for `endpoint` must be refused because memory is short.
+    pub(in crate::server) fn lacks_memory_for(
+        &self,
+        endpoint: &crate::routing::EndpointId,
+    ) -> bool {
+        self.config.memory.refuses(|| self.snapshot.registry.memory_account(endpoint))
+    }
+
     /// Returns the refusal reason for a client request whose endpoint has no upstream.
     pub(super) const fn no_upstream_reason(&self) -> Reason {
         if self.draining { Reason::Draining } else { Reason::NoUpstream }

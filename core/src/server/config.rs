@@ -13,6 +13,7 @@ use crate::access::endpoints::{EffectiveRule, Rules};
 use crate::access::quotas::Quotas;
 use crate::basics::id::InstanceId;
 use crate::basics::limits::Limits;
+use crate::basics::memory::MemoryBudget;
 use crate::basics::prelude::*;
 use crate::cluster::management::token::InviteWriter;
 use crate::cluster::{gossip, history};
@@ -196,6 +197,9 @@ pub struct NodeConfig {
     /// The limit on UDP replies to one address, in bytes per second.
     #[doc(hidden)]
     pub udp_reply_rate: usize,
+    /// The memory for data in transit, which all clones of this configuration share.
+    #[doc(hidden)]
+    pub memory: MemoryBudget,
     /// Whether a node without peers or seeds restarts as a single server, for which the driver must
     /// deliver all messages.
     #[doc(hidden)]
@@ -289,6 +293,7 @@ impl NodeConfig {
             fixed_ports: Vec::new(),
             udp_endpoints: Vec::new(),
             udp_reply_rate: udp::Flows::DEFAULT_REPLY_RATE,
+            memory: MemoryBudget::default(),
             may_be_single: false,
             is_drain_delay_set: false,
             startup_hold: Duration::ZERO,

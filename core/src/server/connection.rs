@@ -7,6 +7,7 @@ use super::message::{CallId, PendingCall};
 use super::shortcuts;
 use crate::access::auth::{Revocation, Token, TokenName};
 use crate::basics::id::InstanceId;
+use crate::basics::memory::{Buffer, BufferOwner};
 use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -165,6 +166,14 @@ pub(super) trait Connection {
 
     /// Closes an [inactive](Self::eviction_eligibility) connection to free a slot for a new one.
     fn evict(&mut self, _now: Instant) {}
+
+    /// Adds the data that the connection holds to `buffers`, for the memory budget.
+    fn list_buffers(&self, buffers: &mut Vec<Buffer>) {
+        buffers.push(Buffer::shared(self.outbox().map_or(0, Outbox::memory_bytes)));
+    }
+
+    /// Frees a [listed](Self::list_buffers) buffer at once, by resetting its call.
+    fn shed_buffer(&mut self, _now: Instant, _owner: BufferOwner) {}
 
     /// Returns the number of calls in flight that arrived on this connection.
     fn calls_in_flight(&self) -> usize {

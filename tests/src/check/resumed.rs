@@ -34,7 +34,7 @@ impl InvariantChecker for Checker {
             let Some(forwarding) = run.forwarders.get(&record.id) else { continue };
             let is_clean = record.outcome == TcpOutcome::Complete
                 && forwarding.outcome().is_some_and(|outcome| outcome.failure.is_none());
-            let what = if forwarding.outcome().is_some() && forwarding.budget.used() > 0 {
+            let what = if forwarding.outcome().is_some() && forwarding.budget.growth_bytes() > 0 {
                 "still holds buffers"
             } else if run.verdicts.is_violation(!is_clean, excuse(run, &connection, service)) {
                 "was not resumed"

@@ -4,9 +4,8 @@
 use crate::choices::{Choices, keyed};
 use bytes::BytesMut;
 use core::time::Duration;
-use pico_core::internal::resume::{
-    Action, CloseReason, Machine, MemoryBudget, Role, WINDOW_MIN_BYTES,
-};
+use pico_core::internal::memory::{Account, MemoryBudget};
+use pico_core::internal::resume::{Action, CloseReason, Machine, Role, WINDOW_MIN_BYTES};
 use pico_core::{Instant, Limits, Reason};
 
 /// One end, with its local socket and its direction of the current call.
@@ -44,7 +43,7 @@ pub(super) fn run(data: &[u8]) {
 
 fn deliver_exactly_once(choices: &mut Choices) {
     let (total, window) = (*choices.pick(&[0, 1 << 20]), *choices.pick(&[1 << 16, 3, 300]));
-    let budget = MemoryBudget::new(total);
+    let budget = MemoryBudget::new(4 * total);
     let peers = [Role::Forwarder, Role::Agent].map(|role| Peer::new(role, &budget, window));
     let mut pair = Pair { now: Instant::ZERO, peers, budget, total, window };
     for _ in 0..STEPS_MAX {
@@ -70,7 +69,7 @@ fn deliver_exactly_once(choices: &mut Choices) {
         }
     }
     drop(peers);
-    assert_eq!(budget.used(), 0);
+    assert_eq!(budget.growth_bytes(), 0);
 }
 
 /// Returns the effect of arbitrary records that arrive in chunks of `size` bytes.
@@ -157,8 +156,8 @@ impl Pair {
 
     fn poll(&mut self) {
         self.peers.iter_mut().for_each(|peer| peer.poll(self.now));
-        let most = WINDOW_MIN_BYTES + self.budget.used();
-        assert!(self.budget.used() <= self.total, "the budget is exceeded");
+        let most = WINDOW_MIN_BYTES + self.budget.growth_bytes();
+        assert!(self.budget.growth_bytes() <= self.total, "the budget is exceeded");
         for (own, other) in [(&self.peers[0], &self.peers[1]), (&self.peers[1], &self.peers[0])] {
             assert!(own.unwritten <= most && own.sent <= other.received.len() + most);
         }
@@ -167,7 +166,7 @@ impl Pair {
 
 impl Peer {
     fn new(role: Role, budget: &MemoryBudget, credit: usize) -> Self {
-        let mut machine = Machine::new(Instant::ZERO, role, TIMEOUT, budget);
+        let mut machine = Machine::new(Instant::ZERO, role, TIMEOUT, budget, Account::default());
         machine.add_credit(credit);
         // An agent waits only briefly for a forwarder from which it has received nothing.
         machine.receive(Instant::ZERO, BytesMut::zeroed(5), false);

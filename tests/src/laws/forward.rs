@@ -14,7 +14,7 @@ use pico_core::agent::Server;
 use pico_core::host::{Action, Fault, Host as _, Input, Port, Transport};
 use pico_core::id::{ConnId, ConnIds, QueryId, Side};
 use pico_core::internal::forward::{Forwarder as Machine, Message, Options};
-use pico_core::internal::resume::MemoryBudget;
+use pico_core::internal::memory::MemoryBudget;
 use pico_core::{Instant, Limits, Outbox, Seed};
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -12,7 +12,7 @@ use pico_core::agent::{BearerToken, Server};
 use pico_core::host::{Address, Port, Transport};
 use pico_core::id::WorkerId;
 use pico_core::internal::forward::{Failure, Forwarder, Options, Outcome, Report};
-use pico_core::internal::resume::MemoryBudget;
+use pico_core::internal::memory::MemoryBudget;
 use std::sync::Arc;
 
 /// The forwarder of one connection. Connections differ in their tokens, so each has its own.
@@ -49,7 +49,7 @@ impl Run {
     pub(super) fn add_forwarder(&mut self, process: ProcessId, id: u64) -> Opening {
         let number = u16::try_from(self.forwarders.len() + 1).expect("there are few connections");
         let endpoint = &self.work.endpoints[self.tcp_plans().of(id).endpoint];
-        let budget = MemoryBudget::new(if id.is_multiple_of(4) { 0 } else { 8 << 20 });
+        let budget = MemoryBudget::new(if id.is_multiple_of(4) { 0 } else { 32 << 20 });
         let options = Options {
             endpoint: endpoint.parse().expect("the generated name is valid"),
             server: Server { host: NAME.into(), port: PORTS[0].1, prefix: String::new() },

@@ -229,6 +229,8 @@ fn adding_and_removing_listeners_leaves_no_state_behind() {
         (rig.trace, rig.closed, rig.finished) = Default::default();
         // The `Debug` output contains all of the agent's state. Only its counters may grow.
         if id % 1000 == 999 {
+            // The memory ledger remembers connections until its next measurement.
+            rig.wait(Duration::from_secs(1));
             let now = format!("{:?}", rig.agent).replace(|c: char| c.is_ascii_digit(), "").len();
             assert!(size == 0 || now == size, "{:?}", rig.agent);
             size = now;

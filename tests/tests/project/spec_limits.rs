@@ -116,10 +116,6 @@ fn default_limits_match_the_spec_table() {
 #[test]
 fn default_limits_are_consistent_with_each_other() {
     let limits = Limits::default();
-    assert!(
-        limits.streams * limits.window_bytes <= limits.tunnel_bytes,
-        "every stream can be granted its first window at once"
-    );
     assert!(limits.window_bytes <= limits.window_bytes_max);
     assert!(limits.frame_bytes <= limits.message_bytes);
     assert!(limits.message_bytes <= limits.outbox_bytes);

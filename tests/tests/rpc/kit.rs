@@ -159,7 +159,7 @@ pub(crate) fn small() -> Limits {
         streams: 4,
         window_bytes: 128,
         window_bytes_max: 1024,
-        tunnel_bytes: 4096,
+        tunnel_bytes: 3072,
         ..Limits::default()
     }
 }

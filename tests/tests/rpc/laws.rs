@@ -242,7 +242,12 @@ impl World {
         let for_hearer = self.granted(at, |_, hearer| hearer.headed || !hearer.heard.is_empty());
         let for_speaker = self.granted(at, |speaker, _| !over(&speaker.said));
         let granted = for_hearer.max(for_speaker);
-        assert!(granted <= self.limits.tunnel_bytes, "{granted} bytes are granted");
+        assert!(granted <= self.credit_max(), "{granted} bytes are granted");
+    }
+
+    /// Returns the initial windows of both sides' calls, plus all the growth that is allowed.
+    fn credit_max(&self) -> usize {
+        2 * self.limits.streams * self.limits.window_bytes + self.limits.tunnel_bytes
     }
 
     /// Returns the credit that the end `at` has granted for bytes that it has not consumed yet.
@@ -454,10 +459,7 @@ fn new_call_may_overlap_an_ending_call_when_the_window_budget_is_exhausted() {
     world.finish();
     world.speak(1, 1, 13);
     world.step(open(true));
-    assert_eq!(
-        world.granted(0, |_, _| true),
-        world.limits.tunnel_bytes + world.limits.window_bytes
-    );
+    assert_eq!(world.granted(0, |_, _| true), world.credit_max() + world.limits.window_bytes);
     world.finish();
 }
 

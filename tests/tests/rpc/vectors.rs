@@ -65,7 +65,7 @@ struct Run {
 
 impl Run {
     fn new(cut: usize) -> Self {
-        let machine = new(Role::Acceptor, &Limits::default());
+        let machine = new(Role::Acceptor, &usual());
         let actions = VecDeque::new();
         Self { machine, role: Role::Acceptor, cut, now: 0, actions, place: String::new() }
     }
@@ -77,7 +77,7 @@ impl Run {
             "side" => {
                 let (role, limits) = rest.split_once(' ').unwrap();
                 self.role = if role == "dialer" { Role::Dialer } else { Role::Acceptor };
-                let limits = if limits == "small" { small() } else { Limits::default() };
+                let limits = if limits == "small" { small() } else { usual() };
                 self.machine = new(self.role, &limits);
             }
             "hello" => self.hello(),
@@ -333,4 +333,9 @@ fn show_access(report: &AccessReport) -> String {
     let names = report.restrictions.iter().map(|it| it.name()).chain(flags.into_iter().flatten());
     let words = names.map(String::from).chain(report.nodes.iter().map(|it| it.0.to_string()));
     format!("access {}", words.collect::<Vec<_>>().join(" "))
+}
+
+/// Returns the limits that the vectors call `default`.
+fn usual() -> Limits {
+    Limits { streams: 1024, ..Limits::default() }
 }

@@ -192,7 +192,7 @@ fn stalled_upload(c: &mut Cluster, agent: usize, endpoint: &str) -> usize {
 fn stalled_uploads_of_one_endpoint_leave_window_growth_for_another() {
     let (streams, window) = (8, Limits::default().window_bytes);
     // The growth budget suffices for four windows of the maximum size.
-    let (window_bytes_max, tunnel_bytes) = (5 * window, (2 * streams + 16) * window);
+    let (window_bytes_max, tunnel_bytes) = (5 * window, 16 * window);
     let limits = Limits { streams, window_bytes_max, tunnel_bytes, ..Limits::default() };
     let mut c = Cluster::with(&[1, 1], &settings(limits));
     let (greedy, modest) = (c.agent(1, 0, "a"), c.agent(1, 0, "modest"));

@@ -41,6 +41,7 @@ mod login;
 mod managed_rules;
 mod management;
 mod management_kit;
+mod memory;
 mod mesh;
 mod node_lifecycle;
 mod outages;

@@ -4,8 +4,9 @@
 
 use bytes::BytesMut;
 use data_encoding::HEXLOWER;
+use pico_core::internal::memory::{Account, MemoryBudget};
 use pico_core::internal::resume::{
-    Action, CloseReason, DEFAULT_SUSPENSION_TIMEOUT, Machine, MemoryBudget, Role, WINDOW_MIN_BYTES,
+    Action, CloseReason, DEFAULT_SUSPENSION_TIMEOUT, Machine, Role, WINDOW_MIN_BYTES,
 };
 use pico_core::{Instant, Limits, Reason};
 use std::collections::VecDeque;
@@ -31,8 +32,13 @@ fn next_output(machine: &mut Machine, now: Instant) -> Option<String> {
 fn the_agent_behaves_as_in_the_vectors() {
     for vector in VECTORS.split("\n\n") {
         let mut now = Instant::ZERO;
-        let mut machine =
-            Machine::new(now, Role::Agent, DEFAULT_SUSPENSION_TIMEOUT, &MemoryBudget::default());
+        let mut machine = Machine::new(
+            now,
+            Role::Agent,
+            DEFAULT_SUSPENSION_TIMEOUT,
+            &MemoryBudget::default(),
+            Account::default(),
+        );
         for line in vector.lines().filter(|line| !line.starts_with('#')) {
             machine.add_credit(1000);
             if let Some(output) = next_output(&mut machine, now) {
@@ -69,8 +75,9 @@ struct Link {
 impl Link {
     fn new(budget: &MemoryBudget) -> Self {
         let now = Instant::ZERO;
-        let ends = [Role::Forwarder, Role::Agent]
-            .map(|it| Machine::new(now, it, DEFAULT_SUSPENSION_TIMEOUT, budget));
+        let ends = [Role::Forwarder, Role::Agent].map(|it| {
+            Machine::new(now, it, DEFAULT_SUSPENSION_TIMEOUT, budget, Account::default())
+        });
         Self { now, ends, in_transit: VecDeque::new(), readable: [0; 2] }
     }
 
@@ -123,7 +130,7 @@ fn one_direction_fills_a_long_link_while_the_other_is_stalled() {
     assert_eq!(link.second(true)[1], WINDOW_MIN_BYTES);
     assert_eq!(link.second(true), [12_500_000, 0]);
     (0..30).for_each(|_| _ = link.second(false));
-    assert_eq!(budget.used(), 0, "an idle connection returns its share");
+    assert_eq!(budget.growth_bytes(), 0, "an idle connection returns its share");
 }
 
 #[test]

@@ -7,6 +7,7 @@ mod endpoints;
 
 use pico_core::Reason;
 use pico_core::event::AgentState;
+use pico_core::internal::memory::MemoryBudget;
 use pico_core::internal::revocations::REVOCATIONS_MAX;
 use pico_core::internal::status::{ControlPlaneMetrics, HealthMetrics};
 use pico_core::server::status::{BuildInfo, Format, GossipStatus, Metrics, RenderedPage};
@@ -57,6 +58,7 @@ impl Collector for MetricsCollector {
         self.encode_connections(&mut page)?;
         self.encode_calls(&mut page)?;
         if let Some(control_plane) = &self.1 {
+            page.memory("pico_memory", &control_plane.memory)?;
             encode_health(&mut page, &control_plane.health)?;
             encode_revocations(&mut page, control_plane)?;
             encode_membership(&mut page, control_plane)?;
@@ -285,6 +287,28 @@ impl MetricWriter<'_> {
     fn dropped_datagrams(&mut self, name: &str) -> Result {
         let help = "Datagrams of UDP endpoints that were dropped, by cause.";
         self.counters(name, help, None, "cause", crate::driver::udp::drop_counts())
+    }
+
+    /// Encodes the use of the memory budget, in metrics whose names start with `prefix`.
+    fn memory(&mut self, prefix: &str, budget: &MemoryBudget) -> Result {
+        let gauges = [
+            ("limit", "The value of memory-limit.", budget.limit()),
+            ("buffered", "Data that connections hold.", budget.buffered_bytes()),
+            (
+                "buffered_max",
+                "Buffered data above which stalled transfers are reset.",
+                budget.buffered_bytes_max(),
+            ),
+            ("windows", "Flow-control credit beyond the initial windows.", budget.growth_bytes()),
+            ("windows_max", "The limit on that credit.", budget.growth_bytes_max()),
+        ];
+        for (name, help, bytes) in gauges {
+            let name = format!("{prefix}_{name}");
+            let mut metric =
+                self.0.encode_descriptor(&name, help, Some(&Unit::Bytes), MetricType::Gauge)?;
+            metric.encode_gauge(&to_u64(bytes))?;
+        }
+        Ok(())
     }
 
     fn gauge(&mut self, name: &str, help: &str, value: u64) -> Result {

@@ -81,6 +81,8 @@ pub struct Agent {
     pub(crate) unresponsive_timeout: Duration,
     /// How long a TCP connection may be suspended.
     resume_timeout: Duration,
+    /// The budget that all workers share.
+    pub(crate) memory: pico_core::internal::memory::MemoryBudget,
     /// The file from which the token is read, if any.
     #[doc(hidden)]
     pub token_file: Option<PathBuf>,
@@ -311,6 +313,7 @@ impl Agent {
         let mut options = Options::from(self.settings.clone());
         options.unresponsive_timeout = self.unresponsive_timeout;
         options.resume_timeout = self.resume_timeout;
+        options.memory = self.memory.clone();
         options.diagnose_services = self.diagnose_services;
         options.machine = self.machine;
         options.report_gateways = self.report_gateways;
@@ -428,6 +431,7 @@ impl Default for Agent {
             limits,
             settings,
             workers: 1,
+            memory: crate::sys::memory::default_budget(),
             access_log: AccessLog::default(),
             unresponsive_timeout: Duration::from_secs(20),
             resume_timeout: pico_core::internal::resume::DEFAULT_SUSPENSION_TIMEOUT,

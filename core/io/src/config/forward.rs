@@ -19,7 +19,7 @@ use pico_core::agent::{BearerToken, Proxy, Server};
 use pico_core::head::valid_target;
 use pico_core::host::Transport;
 use pico_core::internal::forward::Options;
-use pico_core::internal::resume::MemoryBudget;
+use pico_core::internal::memory::MemoryBudget;
 use pico_core::routing::EndpointId;
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _};
@@ -188,7 +188,7 @@ impl Default for Forward {
             tls: ClientTls::default(),
             proxy_url: ProxyUrl::default(),
             grace_period: Duration::from_secs(10),
-            budget: MemoryBudget::default(),
+            budget: crate::sys::memory::default_budget(),
         }
     }
 }

@@ -117,8 +117,8 @@ impl Kind {
     }
 }
 
-/// Updates a node's settings with the values that depend on this machine: the worker count, and the
-/// connection limit if the file descriptor limit lowers it.
+/// Updates a node's settings with the values that depend on this machine: the worker count, the
+/// memory limit, and the connection limit if the file descriptor limit lowers it.
 fn effective_settings(mut server: Server, mut settings: Vec<Setting>) -> Vec<Setting> {
     let configured = server.node.limits.connections;
     if let Some(descriptors) = process::raise_descriptor_limit() {
@@ -128,6 +128,8 @@ fn effective_settings(mut server: Server, mut settings: Vec<Setting>) -> Vec<Set
     for Setting { key, value, from } in &mut settings {
         if key == "workers" {
             *value = server.workers.to_string();
+        } else if key == "memory-limit" && value.starts_with('(') {
+            *value = format!("{}MiB", server.options.memory.limit() >> 20);
         } else if key == "proxy.limit.connections" && limit < configured {
             (*value, *from) = (limit.to_string(), "ulimit -n".into());
         }

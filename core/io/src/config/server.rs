@@ -233,14 +233,6 @@ impl Server {
     /// Loads the files that the configuration refers to, and validates constraints that involve
     /// several keys.
     fn validate(&mut self, broken_lists: BrokenLists, errors: &mut ConfigErrors) {
-        let limits = &self.limits;
-        let first = limits.streams.saturating_mul(limits.window_bytes).saturating_mul(2);
-        if first > limits.tunnel_bytes {
-            errors.add(format!(
-                "upstream.limit.tunnel-window must be at least {first} bytes (128KiB times \
-                 upstream.limit.streams); raise it, or lower upstream.limit.streams"
-            ));
-        }
         let keys = mem::take(&mut self.keys);
         if let Some(file) = &self.keys_file {
             self.cluster_keys = errors.ok_or_record(cluster_keys::open(keys, file)).map(Arc::new);
@@ -326,6 +318,8 @@ impl Default for Server {
         let all = |port| SocketAddr::from(([0_u16; 8], port));
         let loopback = |port| SocketAddr::from(([127, 0, 0, 1], port));
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        let mut options = NodeConfig::minimal();
+        options.memory = crate::sys::memory::default_budget();
         Self {
             proxy: all(8001),
             redirect: None,
@@ -371,7 +365,7 @@ impl Default for Server {
             error_page: None,
             logs: Logs::default(),
             node: Settings { via: false, ..Settings::default() },
-            options: NodeConfig::minimal(),
+            options,
             limits: Limits::default(),
         }
     }

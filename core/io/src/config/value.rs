@@ -2,6 +2,7 @@
 
 use crate::driver::srv;
 use ipnet::IpNet;
+use pico_core::internal::memory::MemoryBudget;
 pub(super) use pico_core::internal::rules::parse_bool as flag;
 use pico_core::internal::rules::parse_network;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, ToSocketAddrs as _};
@@ -111,6 +112,15 @@ pub fn parse_size(text: &str) -> Result<usize, String> {
         multiply_decimal(number, unit).filter(|bytes| *bytes <= GIB_64).ok_or_else(wrong)?;
     usize::try_from(bytes)
         .map_err(|_| format!("expected less than 4GiB on a 32-bit system, not {text:?}"))
+}
+
+/// Parses the memory limit of a process.
+pub(crate) fn parse_memory_limit(text: &str) -> Result<MemoryBudget, String> {
+    let bytes = parse_size(text)?;
+    if bytes < 32 << 20 {
+        return Err(format!("expected a size of 32MiB or more, not {text:?}"));
+    }
+    Ok(MemoryBudget::new(bytes))
 }
 
 /// Parses a number from 1 to `max`.

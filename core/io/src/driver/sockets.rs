@@ -324,6 +324,7 @@ impl<P: Platform, L> Sockets<P, L> {
     /// Receives on a public UDP port, and reports the new flows as connections.
     fn receive_flows(&mut self, host: &impl Host<Letter = L>, index: usize) -> Stop {
         let wake = |conn| self.scheduler.wake(Token::Read(conn));
+        self.udp.ports.limit_queue_memory(host.datagram_memory_max());
         let (changes, stop) = self.udp.receive(index, &mut self.ids, wake);
         for change in changes {
             let (conn, peer, info) = match change {
@@ -475,6 +476,7 @@ impl<P: Platform, H: Host> Io<H> for Sockets<P, H::Letter> {
                 self.disconnect_monitor.watch(self.now, conn);
             }
         }
+        connection.channel.set_saves_memory(host.should_save_memory(conn));
         let (turn, begins_request) = (self.scheduler.turn(), || host.begins_request(conn));
         let count =
             match connection.write(turn, outbox, (&mut self.buffer, &mut self.udp), begins_request)

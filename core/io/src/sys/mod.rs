@@ -9,6 +9,7 @@ pub(crate) mod half_open;
 pub(crate) mod hangup;
 pub mod interfaces;
 pub mod listen;
+pub(crate) mod memory;
 pub(crate) mod notsent_lowat;
 pub mod platform;
 pub mod private;

@@ -137,6 +137,7 @@ impl CallContext<'_> {
             // A refusal must also end the suspended connection, so its holder checks the rule.
             _ if resumes => return Some(id),
             _ if self.uplinks.is_paused() => self.reset(id, Reason::Paused, false),
+            _ if self.io.memory.refuses(|| self.account(key)) => self.refuse_for_memory(id, key),
             _ if is_withdrawn => self.deny_tcp(id),
             Err(_) | Ok(Some(_)) if is_tcp => self.deny_tcp(id),
             Err(Denial::Rule(refused)) => self.deny(id, refused),
@@ -145,6 +146,12 @@ impl CallContext<'_> {
             Ok(None) => return Some(id),
         }
         None
+    }
+
+    fn refuse_for_memory(&mut self, id: CallId, listener: ListenerKey) {
+        let endpoint = &self.listeners.get(listener).endpoint;
+        self.io.report_limit(ResourceLimit::Memory, Some(endpoint));
+        self.reset(id, Reason::Overloaded, false);
     }
 
     /// Returns whether the listener of a TCP call admits its client, and otherwise resets the call.

@@ -5,6 +5,7 @@ use crate::agent::io::{Io, Timer};
 use crate::agent::listeners::{ListenerKey, Listeners};
 use crate::agent::services::Route;
 use crate::agent::uplinks::Uplinks;
+use crate::basics::memory::{Account, Buffer, BufferOwner};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::interface::log_event::LogEvent;
@@ -38,6 +39,25 @@ impl<'a> CallContext<'a> {
     pub(crate) fn issue_resume_ticket(&mut self, listener: ListenerKey) -> Ticket {
         let listener = self.uplinks.resumption_key(listener).digest();
         Ticket { listener_digest: listener, secret: Secret::generate(&mut self.io.rng) }
+    }
+
+    /// Returns the memory account of a listener's calls.
+    pub(crate) fn account(&self, listener: ListenerKey) -> Account {
+        Account::for_party(self.listeners.get(listener).endpoint.as_str().as_bytes())
+    }
+
+    /// Describes `bytes` that are buffered for a call, which may have finished. `stream` identifies
+    /// the call on its connection.
+    pub(crate) fn describe_buffer(&self, id: Option<CallId>, stream: u64, bytes: usize) -> Buffer {
+        let Some(call) = id.and_then(|id| self.calls.all.get(id.0)) else {
+            return Buffer::unattributed(stream, bytes);
+        };
+        Buffer {
+            owner: BufferOwner::Call(stream),
+            account: Some(self.account(call.route.listener)),
+            bytes,
+            progress: call.bytes_transferred,
+        }
     }
 
     /// Returns whether the listener of a call is being removed, or the agent is shutting down.

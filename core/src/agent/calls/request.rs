@@ -152,6 +152,11 @@ impl Request {
             && self.replay_buffer.as_ref().is_some_and(|replay| replay.body.len() <= limit)
     }
 
+    /// Returns the number of body bytes that wait for a connection, or are kept for a retry.
+    pub(crate) fn buffered_bytes(&self) -> usize {
+        self.replay_buffer.as_ref().map_or(0, |replay| replay.body.len())
+    }
+
     pub(super) const fn is_complete(&self) -> bool {
         self.complete
     }

@@ -12,10 +12,11 @@ pub use machine::Forwarder;
 
 use crate::agent::message::BearerToken;
 use crate::agent::{Proxy, Server};
+use crate::basics::memory::MemoryBudget;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::interface::host::{Fault, Transport};
-use crate::protocols::resume::{FINAL_REFUSALS, MemoryBudget};
+use crate::protocols::resume::FINAL_REFUSALS;
 use crate::protocols::tunnel::Refusal;
 use crate::routing::EndpointId;
 

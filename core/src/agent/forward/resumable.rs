@@ -6,6 +6,7 @@ use super::io::{Io, SessionId};
 use super::{Failure, Report};
 use crate::basics::backoff::Backoff;
 use crate::basics::id::ConnId;
+use crate::basics::memory::Account;
 use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -59,7 +60,8 @@ impl ResumableConnection {
         Grant { ticket, suspension_timeout: timeout }: Grant,
         opened: OpenWebSocket,
     ) -> Self {
-        let machine = Machine::new(io.now(), Role::Forwarder, timeout, &io.options.memory_budget);
+        let budget = &io.options.memory_budget;
+        let machine = Machine::new(io.now(), Role::Forwarder, timeout, budget, Account::default());
         let (dialer, socket, stage) = (Dialer::new(session, Some(ticket)), None, Stage::Running);
         let mut this = Self { machine, peer, dialer, socket, stage, suspension: None };
         this.machine.on_round_trip(io.now(), opened.round_trip);

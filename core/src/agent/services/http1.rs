@@ -10,6 +10,7 @@ use crate::agent::io::{Connection, Io, next_deadline};
 use crate::basics::id::{ConnId, ConnMap};
 use crate::basics::limits::Limits;
 use crate::basics::machine::Machine as _;
+use crate::basics::memory::Buffer;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
@@ -94,6 +95,16 @@ impl Http1Connections {
 
     pub(super) fn connection_mut(&mut self, conn: ConnId) -> Option<&mut dyn Connection> {
         Some(&mut **self.conns.get_mut(conn)?)
+    }
+
+    /// Returns the call that is using a connection.
+    pub(super) fn call(&self, conn: ConnId) -> Option<CallId> {
+        self.conns.get(conn)?.call
+    }
+
+    pub(super) fn describe_buffer(&self, cx: &CallContext<'_>, conn: ConnId) -> Option<Buffer> {
+        let local = self.conns.get(conn)?;
+        Some(cx.describe_buffer(local.call, 0, local.http.as_ref()?.buffered_bytes()))
     }
 
     pub(super) fn awaits_response(&self, conn: ConnId) -> bool {

@@ -16,6 +16,7 @@ use crate::agent::io::{Connection, Io, next_deadline};
 use crate::basics::id::{ConnId, ConnMap};
 use crate::basics::limits::Limits;
 use crate::basics::machine::Machine as _;
+use crate::basics::memory::Buffer;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
@@ -99,6 +100,31 @@ impl Http2Connections {
 
     pub(super) fn connection_mut(&mut self, conn: ConnId) -> Option<&mut dyn Connection> {
         Some(&mut **self.conns.get_mut(conn)?)
+    }
+
+    /// Returns the call that is using a stream of a connection.
+    pub(super) fn call(&self, conn: ConnId, stream: u64) -> Option<CallId> {
+        self.conns.get(conn)?.calls.get(&StreamId::try_from(stream).ok()?).copied()
+    }
+
+    pub(super) fn list_buffers(
+        &self,
+        cx: &CallContext<'_>,
+        conn: ConnId,
+        buffers: &mut Vec<Buffer>,
+    ) {
+        let Some(Conn { http: Some(http), calls, .. }) = self.conns.get(conn).map(|conn| &**conn)
+        else {
+            return;
+        };
+        let mut shared_bytes = http.shared_buffered_bytes();
+        for (stream, bytes) in http.stream_buffers() {
+            match calls.get(&stream) {
+                Some(id) => buffers.push(cx.describe_buffer(Some(*id), stream.into(), bytes)),
+                None => shared_bytes += bytes,
+            }
+        }
+        buffers.push(Buffer::shared(shared_bytes));
     }
 
     /// Drains a connection: it accepts no new calls and closes after its last one.

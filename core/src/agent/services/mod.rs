@@ -55,12 +55,13 @@ use super::backends::BackendKey;
 use super::calls::{CallContext, CallId};
 use super::capture::Direction;
 use super::dns_cache::{NameId, ResolveResult, Waiter};
-use super::io::{Connection, ConnectionEvent, Io};
+use super::io::{BufferHolder, Connection, ConnectionEvent, Io};
 use super::listeners::ListenerKey;
 use super::options::Options;
 use crate::access::endpoints::admitted::AdmittedRequest;
 use crate::basics::id::ConnId;
 use crate::basics::limits::Limits;
+use crate::basics::memory::Buffer;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::interface::host::Fault;
@@ -332,6 +333,30 @@ impl Services {
         self.on_stream_event(cx, id, StreamEvent::Reset(reset));
     }
 
+    /// Adds the data that a connection holds to `buffers`, for the memory budget.
+    pub(super) fn list_buffers(
+        &self,
+        cx: &CallContext<'_>,
+        conn: ConnId,
+        buffers: &mut Vec<Buffer>,
+    ) {
+        buffers.extend(self.http1.describe_buffer(cx, conn));
+        buffers.extend(self.tcp.describe_buffer(cx, conn));
+        buffers.extend(self.udp.describe_buffer(cx, conn));
+        self.http2.list_buffers(cx, conn, buffers);
+    }
+
+    /// Frees a [listed](Self::list_buffers) buffer at once, by resetting its call.
+    pub(super) fn shed_buffer(&mut self, cx: &mut CallContext<'_>, conn: ConnId, stream: u64) {
+        let call = self.http1.call(conn).or_else(|| self.tcp.call(conn));
+        if let Some(id) = call.or_else(|| self.http2.call(conn, stream)) {
+            self.abort(cx, id, Reason::Overloaded);
+        }
+        self.http1.close(cx.io, conn);
+        self.tcp.discard(cx, conn);
+        self.udp.shed(cx, conn);
+    }
+
     /// Handles a request body chunk. Returns `true` if `bytes` must be passed to the service now.
     fn on_request_data(
         &mut self,
@@ -346,7 +371,12 @@ impl Services {
             self.send_to_service(cx.io, call.route, body);
         }
         let sent = conn.map(|conn| self.http1.has_sent_request_bytes(conn));
-        call.request.on_data(bytes, end, sent, cx.io.limits.replay_bytes)
+        let before = call.request.buffered_bytes();
+        let passes = call.request.on_data(bytes, end, sent, cx.io.limits.replay_bytes);
+        if call.request.buffered_bytes() > before.max(UNMEASURED_REQUEST_BYTES) {
+            cx.io.ledger.on_changed(cx.io.now(), BufferHolder::Request(id));
+        }
+        passes
     }
 
     /// Passes a stream event to the service, if the call has an open connection.
@@ -395,3 +425,6 @@ impl Services {
         }
     }
 }
+
+/// A buffered request body of up to this size is not measured, like the request's headers.
+const UNMEASURED_REQUEST_BYTES: usize = 4096;

@@ -5,11 +5,10 @@ use crate::agent::calls::{CallContext, CallId};
 use crate::agent::listeners::ListenerKey;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
+use crate::basics::varint::to_u64;
 use crate::interface::event::{ConnectionChange, Event};
 use crate::protocols::resume::handshake::Grant;
-use crate::protocols::resume::{
-    self, Action, CloseReason, Machine, MemoryBudget, ResumeReason, Role,
-};
+use crate::protocols::resume::{self, Action, CloseReason, Machine, ResumeReason, Role};
 use crate::protocols::rpc::StreamEvent;
 use crate::protocols::tcp::{self, Stream};
 use bytes::BytesMut;
@@ -25,6 +24,8 @@ pub(super) struct Session {
     pub(super) client: SocketAddr,
     /// The request of the latest call, which stands for the client while there is no call.
     pub(super) admitted: Option<AdmittedRequest>,
+    /// The number of bytes that the service's socket has supplied or accepted.
+    pub(super) payload_bytes: u64,
     /// The number of the latest accepted attempt to resume.
     last_resume_attempt: u64,
     /// The number of bytes from the current call for which no credit has been returned yet.
@@ -37,18 +38,21 @@ pub(super) struct Session {
 
 impl Session {
     pub(super) fn new(
-        now: Instant,
+        cx: &CallContext<'_>,
         grant: Grant,
-        (listener, client): (ListenerKey, SocketAddr),
-        budget: &MemoryBudget,
+        listener: ListenerKey,
+        client: SocketAddr,
     ) -> Self {
-        let machine = Machine::new(now, Role::Agent, grant.suspension_timeout, budget);
+        let timeout = grant.suspension_timeout;
+        let account = cx.account(listener);
+        let machine = Machine::new(cx.io.now(), Role::Agent, timeout, &cx.io.memory, account);
         Self {
             machine,
             grant,
             listener,
             client,
             admitted: None,
+            payload_bytes: 0,
             last_resume_attempt: 0,
             uncredited_bytes: 0,
             has_call_ended: false,
@@ -108,9 +112,13 @@ impl Session {
         match action {
             tcp::Action::Data { bytes, end } => {
                 cx.calls.count_resumable_payload(call, 0, bytes.len());
+                self.payload_bytes += to_u64(bytes.len());
                 self.machine.send(io.now(), bytes, end);
             }
-            tcp::Action::Written(count) => self.machine.on_written(io.now(), count),
+            tcp::Action::Written(count) => {
+                self.payload_bytes += to_u64(count);
+                self.machine.on_written(io.now(), count);
+            }
             tcp::Action::Reset(_) => self.machine.on_local_reset(io.now(), &io.limits),
             tcp::Action::Finish | tcp::Action::Closed => {
                 debug_assert!(false, "the caller handles these");

@@ -8,14 +8,15 @@ use crate::agent::io::{Connection, ConnectionEvent, Io, next_deadline};
 use crate::agent::listeners::ListenerKey;
 use crate::agent::options::ProxyProtocol;
 use crate::basics::id::{ConnId, ConnMap};
+use crate::basics::memory::Buffer;
 use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::interface::host::{Action, Event, Fault};
 use crate::protocols::proxy_protocol::{Addresses, encode_v1, encode_v2};
+use crate::protocols::resume::ResumeReason;
 use crate::protocols::resume::handshake::{Digest, Grant, Request, Ticket};
-use crate::protocols::resume::{MemoryBudget, ResumeReason};
 use crate::protocols::rpc::{Reset, StreamEvent};
 use crate::protocols::tcp::call::TransportProtocol;
 use crate::protocols::tcp::{self, Stream};
@@ -28,7 +29,6 @@ pub(super) struct TcpConnections {
     conns_by_ticket: BTreeMap<Digest, ConnId>,
     /// The connections whose forwarders have closed a working socket, with their addresses.
     disconnected_forwarders: BTreeMap<ConnId, IpAddr>,
-    memory_budget: MemoryBudget,
     resume_timeout: Duration,
 }
 
@@ -60,6 +60,33 @@ impl TcpConnections {
 
     pub(super) fn connection_mut(&mut self, conn: ConnId) -> Option<&mut dyn Connection> {
         Some(&mut **self.conns.get_mut(conn)?)
+    }
+
+    /// Returns the call that is using a connection.
+    pub(super) fn call(&self, conn: ConnId) -> Option<CallId> {
+        self.conns.get(conn)?.call
+    }
+
+    pub(super) fn describe_buffer(&self, cx: &CallContext<'_>, conn: ConnId) -> Option<Buffer> {
+        let local = self.conns.get(conn)?;
+        let mut buffer = cx.describe_buffer(local.call, 0, local.stream.as_ref()?.buffered_bytes());
+        if let Some(session) = &local.resumable_session {
+            // A suspended connection has no call, and the call of a stalled one carries pings.
+            buffer.account = Some(cx.account(session.listener));
+            buffer.bytes += session.machine.unacknowledged_bytes();
+            buffer.progress = session.payload_bytes;
+        }
+        Some(buffer)
+    }
+
+    /// Resets a connection whose call has ended, without writing or keeping its data.
+    pub(super) fn discard(&mut self, cx: &mut CallContext<'_>, conn: ConnId) {
+        let Some(local) = self.conns.get_mut(conn) else { return };
+        if let Some(session) = &mut local.resumable_session {
+            session.machine.detach_call(cx.io.now(), ResumeReason::ConnectionGone.to_wire());
+            self.poll(cx, conn);
+        }
+        self.close(cx.io, conn);
     }
 
     /// Starts connecting for a new call.
@@ -224,7 +251,7 @@ impl TcpConnections {
                 if !self.resume_timeout.is_zero()
                     && self.conns_by_ticket.len() < cx.io.limits.connections
                 {
-                    let digest = local.make_resumable(cx, self.resume_timeout, &self.memory_budget);
+                    let digest = local.make_resumable(cx, self.resume_timeout);
                     self.conns_by_ticket.extend(digest.map(|digest| (digest, conn)));
                 }
                 local.start_forwarding(cx, conn);
@@ -350,19 +377,13 @@ impl TcpConnections {
 
 impl Conn {
     /// Creates a session if the caller has offered resumption. Returns the digest of its secret.
-    fn make_resumable(
-        &mut self,
-        cx: &mut CallContext<'_>,
-        timeout: Duration,
-        budget: &MemoryBudget,
-    ) -> Option<Digest> {
+    fn make_resumable(&mut self, cx: &mut CallContext<'_>, timeout: Duration) -> Option<Digest> {
         let call = cx.calls.get_mut(self.call?)?;
         let head =
             call.request.head().filter(|head| Request::from_headers(&head.fields).is_some())?;
         let (listener, client) = (call.route.listener, tcp::call::parse_addresses(head).source);
         let grant = Grant { ticket: cx.issue_resume_ticket(listener), suspension_timeout: timeout };
-        self.resumable_session =
-            Some(Box::new(Session::new(cx.io.now(), grant, (listener, client), budget)));
+        self.resumable_session = Some(Box::new(Session::new(cx, grant, listener, client)));
         Some(grant.ticket.secret.digest())
     }
 

@@ -9,6 +9,7 @@ use crate::agent::calls::{CallContext, CallId};
 use crate::agent::io::{Connection, ConnectionEvent, Io};
 use crate::agent::listeners::ListenerKey;
 use crate::basics::id::{ConnId, ConnMap};
+use crate::basics::memory::Buffer;
 use crate::basics::outbox::{Outbox, split_front};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -116,6 +117,22 @@ impl UdpSessions {
             has_outdated_address: false,
         };
         self.sessions.insert(conn, Box::new(session));
+    }
+
+    pub(super) fn describe_buffer(&self, cx: &CallContext<'_>, conn: ConnId) -> Option<Buffer> {
+        let session = self.sessions.get(conn)?;
+        let (call, unsent) = match &session.state {
+            State::Attached(attachment) => (Some(attachment.call), attachment.unsent.len()),
+            State::Dialing { .. } | State::Suspended(_) => (None, 0),
+        };
+        Some(cx.describe_buffer(call, 0, session.outbox.len() + unsent))
+    }
+
+    /// Ends a session, if `conn` is one, because memory is short.
+    pub(super) fn shed(&mut self, cx: &mut CallContext<'_>, conn: ConnId) {
+        if self.sessions.get(conn).is_some() {
+            self.end(cx, conn, Reason::Overloaded);
+        }
     }
 
     /// Evicts sessions if the agent is short of descriptors or ports for another socket. Active

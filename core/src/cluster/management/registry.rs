@@ -5,6 +5,7 @@ use crate::access::auth::EndpointPattern;
 use crate::access::auth::principal::Principal;
 use crate::access::endpoints::Rule;
 use crate::access::endpoints::rules::managed_rules_for;
+use crate::basics::memory::Account;
 use crate::basics::prelude::*;
 use crate::basics::seed::fnv1a;
 use crate::basics::shared_map::SharedMap;
@@ -122,6 +123,18 @@ impl Registry {
             return name;
         }
         self.plain_name_users.get(&bounded_name(endpoint)).map_or(name, |tenant| tenant)
+    }
+
+    /// Returns the name under which an endpoint shares memory and links with others: its tenant's
+    /// name, or its own ID if it has no tenant.
+    pub(crate) fn sharing_party<'a>(&'a self, endpoint: &'a EndpointId) -> &'a str {
+        let tenant = self.charged_tenant(endpoint);
+        if self.tenant(tenant).is_some() { tenant } else { endpoint.as_str() }
+    }
+
+    /// Returns the memory account of an endpoint's calls.
+    pub(crate) fn memory_account(&self, endpoint: &EndpointId) -> Account {
+        Account::for_party(self.sharing_party(endpoint).as_bytes())
     }
 
     /// Returns whether a credential with plain names, whose grant matches every name, must not use

@@ -207,6 +207,11 @@ impl IncomingBody {
         }
     }
 
+    /// Returns the number of bytes that wait for the consumer's credit.
+    pub(super) fn buffered_bytes(&self) -> usize {
+        self.buffer.len()
+    }
+
     /// Returns whether the message head has yet to arrive.
     pub(super) fn is_awaiting_head(&self) -> bool {
         matches!(self.state, BodyState::AwaitingHead)
@@ -358,6 +363,11 @@ impl OutgoingBody {
         self.queue = VecDeque::new();
         self.queued_bytes = 0;
         self.state = BodyState::Forwarded;
+    }
+
+    /// Returns the number of bytes that wait to be framed.
+    pub(super) const fn queued_bytes(&self) -> usize {
+        self.queued_bytes
     }
 
     /// Returns whether more body data may still be submitted for sending.

@@ -160,6 +160,16 @@ impl Machine {
         &self.conn.sender.outbox
     }
 
+    /// Returns the memory that the connection's own input and output buffers take.
+    pub(crate) fn shared_buffered_bytes(&self) -> usize {
+        self.outbox().memory_bytes() + self.conn.input.len()
+    }
+
+    /// Iterates over the streams, with the number of body bytes that each has buffered.
+    pub(crate) fn stream_buffers(&self) -> impl Iterator<Item = (StreamId, usize)> {
+        self.conn.streams.iter().map(|(id, stream)| (*id, stream.buffered_bytes()))
+    }
+
     /// Returns the read capacity: the number of bytes that the state machine can accept now.
     pub fn read_capacity(&self) -> usize {
         self.conn.read_capacity()

@@ -92,6 +92,11 @@ impl Stream {
             && self.linger_timeout.is_none()
     }
 
+    /// Returns the number of body bytes that wait in either direction.
+    pub(super) fn buffered_bytes(&self) -> usize {
+        self.incoming.buffered_bytes() + self.outgoing.queued_bytes()
+    }
+
     /// Returns the stream's earliest timeout and its kind, if the stream is waiting for the peer.
     pub(super) fn deadline(&self, limits: &Limits) -> Option<(Instant, Timeout)> {
         // The response timeout starts once the whole request has been written to the socket.

@@ -1,11 +1,13 @@
 //! The state machine of one end of a resumable connection.
 
+use super::buffer_limit::MemoryReservation;
 use super::liveness::Liveness;
 use super::receiver::Receiver;
 use super::record::{self, HEADER_BYTES, Item, Reader};
 use super::sender::Sender;
-use super::{MemoryBudget, ResumeReason, is_final_reset};
+use super::{ResumeReason, is_final_reset};
 use crate::basics::limits::Limits;
+use crate::basics::memory::{Account, MemoryBudget};
 use crate::basics::outbox::split_front;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -88,14 +90,20 @@ struct Call {
 
 impl Machine {
     /// Creates an end on the connection's first call. It may be suspended for `timeout`.
-    pub fn new(now: Instant, role: Role, timeout: Duration, budget: &MemoryBudget) -> Self {
-        let mut receiver = Receiver::new(now, budget.new_reservation());
+    pub fn new(
+        now: Instant,
+        role: Role,
+        timeout: Duration,
+        budget: &MemoryBudget,
+        account: Account,
+    ) -> Self {
+        let mut receiver = Receiver::new(now, MemoryReservation::new(budget, account));
         if role == Role::Forwarder {
             receiver.schedule_ack(now, true);
         }
         Self {
             role,
-            sender: Sender::new(budget.new_reservation()),
+            sender: Sender::new(MemoryReservation::new(budget, account)),
             receiver,
             liveness: Liveness::new(now, role, timeout),
             call: Some(Call::default()),

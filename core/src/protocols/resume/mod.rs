@@ -3,7 +3,7 @@
 //! The forwarder and the agent each run a [`Machine`]. Nodes only route calls by their ticket, and
 //! observe the records in transit.
 
-mod budget;
+mod buffer_limit;
 pub(crate) mod handshake;
 mod liveness;
 mod machine;
@@ -12,7 +12,6 @@ mod receiver;
 pub(crate) mod record;
 mod sender;
 
-pub use budget::MemoryBudget;
 pub use machine::{Action, CloseReason, Machine, Role};
 pub use reason::ResumeReason;
 
@@ -25,7 +24,7 @@ use handshake::Request;
 /// The default for how long a connection may be suspended.
 pub const DEFAULT_SUSPENSION_TIMEOUT: Duration = Duration::from_mins(5);
 
-/// The credit with which each direction starts. A buffer of this size needs no [`MemoryBudget`].
+/// The credit with which each direction starts. A buffer of this size needs no reservation.
 pub const WINDOW_MIN_BYTES: usize = 64 * 1024;
 /// The largest size of a buffer, which sustains 100 Mbit/s at a round-trip time of 500 ms.
 const WINDOW_MAX_BYTES: usize = 8 * 1024 * 1024;

@@ -1,7 +1,7 @@
 //! The inbound direction of a resumable connection: acknowledgments and the receive window.
 
 use super::WINDOW_MIN_BYTES;
-use super::budget::MemoryReservation;
+use super::buffer_limit::MemoryReservation;
 use super::record::{self, ACK, CREDIT};
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;

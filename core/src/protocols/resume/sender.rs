@@ -1,7 +1,7 @@
 //! The outbound direction of a resumable connection, with its replay buffer.
 
 use super::WINDOW_MIN_BYTES;
-use super::budget::MemoryReservation;
+use super::buffer_limit::MemoryReservation;
 use super::record::{self, DATA, FIN, HEADER_BYTES, RELEASE, RESET};
 use crate::basics::outbox::Outbox;
 use crate::basics::reason::Reason;

@@ -4,18 +4,17 @@ use super::frame::Kind;
 use super::machine::Machine;
 use super::stream::{FairnessGroup, Stage};
 use crate::basics::id::StreamId;
-use crate::basics::limits::Limits;
 use crate::basics::varint;
 use core::time::Duration;
 
 impl<T: Copy> Machine<T> {
     /// Enlarges a stream's receive window as soon as a request without a body is sent on a
     /// high-latency link, so that the response does not stall waiting for credit. Applies only
-    /// while the tunnel has used less than a quarter of its budget for window growth, so that
-    /// silent streams cannot starve active ones.
+    /// while less than a quarter of the budgets for window growth is in use, so that silent streams
+    /// cannot starve active ones.
     pub(super) fn grow_window_early(&mut self, id: StreamId) {
-        if self.is_high_latency() && self.is_growth_below_fraction(4) {
-            self.grow_window(id, self.local_settings.initial_window);
+        if self.is_high_latency() && self.is_growth_below_fraction(id, 4) {
+            self.grow_window(id, self.limits.window_bytes);
             self.grant_credit(id);
         }
     }
@@ -26,7 +25,7 @@ impl<T: Copy> Machine<T> {
         // of a whole one, so that the window grows in time. In TCP slow start, the first window
         // takes many round trips and the next only a few, and packet loss delays credit by several
         // more.
-        let early = self.is_high_latency() && self.is_growth_below_fraction(2);
+        let early = self.is_high_latency() && self.is_growth_below_fraction(id, 2);
         let Some(stream) = self.streams.get_mut(id) else { return };
         let size = stream.receive_window.size();
         let enough = if early { size / 4 } else { size };
@@ -36,6 +35,14 @@ impl<T: Copy> Machine<T> {
         }
         if stream.inbound == Stage::Ended {
             return;
+        }
+        if let Some(growth) = &mut stream.receive_growth {
+            // Withhold at most half of the credit, so that the sender keeps making progress.
+            let grown = size - self.limits.window_bytes;
+            let excess = grown.saturating_sub(growth.allowance());
+            let shrunk = stream.receive_window.shrink(excess.min(count / 2));
+            growth.set(grown - shrunk);
+            self.window_growth -= shrunk;
         }
         let most = self.heartbeat.rtt.unwrap_or_default().saturating_mul(WINDOW_GROWTH_RTTS);
         if let Some((taken, _)) = sample.filter(|(_, span)| *span <= most) {
@@ -51,22 +58,29 @@ impl<T: Copy> Machine<T> {
     /// grow faster than TCP's congestion window, or TCP would mistake the flow-control limit for
     /// the path's capacity and be slow to recover.
     fn grow_window(&mut self, id: StreamId, taken: usize) {
-        let (spare_budget, plenty) =
-            (self.remaining_window_budget(), self.is_growth_below_fraction(2));
+        let spare_budget = self.remaining_window_budget();
+        let plenty = self.is_growth_below_fraction(id, 2);
         let Some(stream) = self.streams.get(id) else { return };
         let size = stream.receive_window.size();
         let wanted = taken.min(size).saturating_mul(if plenty { 3 } else { 1 });
         let more = wanted.min(self.limits.window_bytes_max.saturating_sub(size)).min(spare_budget);
-        let more = self.cap_growth_to_group_share(&stream.group, more);
-        if let Some(stream) = self.streams.get_mut(id) {
-            stream.receive_window.grow(more);
-            self.window_growth += more;
+        let mut more = self.cap_growth_to_group_share(&stream.group, more);
+        let Some(stream) = self.streams.get_mut(id).filter(|_| more > 0) else { return };
+        if stream.receive_growth.is_none() {
+            stream.receive_growth = self.accounting.new_growth(stream);
         }
+        if let Some(growth) = &mut stream.receive_growth {
+            let grown = size - self.limits.window_bytes;
+            more = more.min(growth.allowance().saturating_sub(grown));
+            growth.set(grown + more);
+        }
+        stream.receive_window.grow(more);
+        self.window_growth += more;
     }
 
-    /// Limits the growth `more` so that a group never holds more of the growth budget than remains
-    /// spare (dynamic thresholds; Choudhury and Hahne, 1998). Windows never shrink, so the stalled
-    /// streams of one group could otherwise keep the whole budget.
+    /// Limits the growth `more` so that a group never holds more of a link's `tunnel_bytes` than
+    /// remains spare (dynamic thresholds; Choudhury and Hahne, 1998). The window of a stalled
+    /// stream cannot shrink, so one group could otherwise keep all of it.
     fn cap_growth_to_group_share(&self, group: &FairnessGroup, more: usize) -> usize {
         let spare = self.remaining_window_budget();
         // Skip the scan if the limit would hold even if all growth so far were this group's.
@@ -75,7 +89,7 @@ impl<T: Copy> Machine<T> {
         }
         let members = self.streams.iter().filter(|(_, stream)| stream.group == *group);
         let held = members
-            .map(|(_, stream)| stream.receive_window.size() - self.local_settings.initial_window)
+            .map(|(_, stream)| stream.receive_window.size() - self.limits.window_bytes)
             .sum();
         more.min(spare.saturating_sub(held) / 2)
     }
@@ -111,19 +125,16 @@ impl<T: Copy> Machine<T> {
     /// Returns the total bytes by which the tunnel's receive windows may still grow beyond their
     /// initial sizes.
     fn remaining_window_budget(&self) -> usize {
-        self.limits.tunnel_bytes - total_initial_window_bytes(&self.limits) - self.window_growth
+        self.limits.tunnel_bytes - self.window_growth
     }
 
-    /// Returns `true` if the tunnel's receive windows have grown by less than the fraction `1 /
-    /// parts` of the total growth allowed.
-    fn is_growth_below_fraction(&self, parts: usize) -> bool {
-        self.window_growth < (self.window_growth + self.remaining_window_budget()) / parts
+    /// Returns `true` if the tunnel, the process and the account of a stream each use less than the
+    /// fraction `1 / parts` of the growth that they are allowed.
+    fn is_growth_below_fraction(&self, id: StreamId, parts: usize) -> bool {
+        let charged = self.streams.get(id).and_then(|stream| self.accounting.of(stream));
+        self.window_growth < self.limits.tunnel_bytes / parts
+            && charged.is_none_or(|(budget, account)| budget.is_used_below(account, parts))
     }
-}
-
-/// Returns the sum of all initial receive windows if both sides open the maximum number of streams.
-pub(super) fn total_initial_window_bytes(limits: &Limits) -> usize {
-    limits.window_bytes.saturating_mul(limits.streams).saturating_mul(2)
 }
 
 /// The RTT from which a connection counts as a high-latency link.

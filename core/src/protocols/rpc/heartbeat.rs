@@ -1,6 +1,7 @@
 //! Heartbeats, RTT measurement, and reducing the memory and wakeups of idle tunnels.
 
 use super::frame::Kind;
+use super::hello::Settings;
 use super::machine::{ConnectionState, Machine};
 use crate::basics::id::StreamId;
 use crate::basics::prelude::*;
@@ -63,8 +64,9 @@ impl<T: Copy> Machine<T> {
     }
 
     /// Returns `true` if both sides use the default heartbeat interval.
-    pub(crate) const fn has_default_heartbeat(&self) -> bool {
-        self.local_settings.uses_default_heartbeat && self.peer_settings.uses_default_heartbeat
+    pub(crate) fn has_default_heartbeat(&self) -> bool {
+        self.peer_settings.uses_default_heartbeat
+            && Settings::local(&self.limits).uses_default_heartbeat
     }
 
     /// Returns `true` if the tunnel carries an established TCP connection or an upgraded call,

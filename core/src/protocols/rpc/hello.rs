@@ -66,11 +66,16 @@ impl Settings {
             max_streams: limits.streams,
             initial_window: limits.window_bytes,
             max_header_block_bytes: limits.head_bytes.saturating_add(HEADER_BLOCK_SLACK_BYTES),
-            max_headers: limits.head_fields.saturating_add(FIELDS_SLACK),
+            max_headers: Self::local_max_headers(limits),
             accepts_upgrade_body: true,
             uses_default_heartbeat: limits.heartbeat.as_millis()
                 == u128::from(DEFAULT_HEARTBEAT_MS),
         }
+    }
+
+    /// Returns the maximum number of headers that the local side accepts in a header block.
+    pub(super) const fn local_max_headers(limits: &Limits) -> usize {
+        limits.head_fields.saturating_add(FIELDS_SLACK)
     }
 }
 

@@ -1,10 +1,11 @@
 //! The RPC state machine: input dispatch, opening calls, timers and shutdown.
 
-use super::flow::total_initial_window_bytes;
 use super::frame::{Kind, Reader, URLS_MAX};
 use super::heartbeat::Heartbeat;
 use super::hello::{self, Settings};
+use super::memory::Accounting;
 use super::send::Sender;
+use super::send_credit::credit_action;
 use super::stream::{PendingEnd, ReceiveWindow, Stage, Stream};
 use super::{Action, Identity, Input, Reset, Role, StreamEvent, header_block};
 use crate::basics::id::StreamId;
@@ -19,7 +20,6 @@ use crate::basics::varint;
 use crate::protocols::head::RequestHead;
 use crate::protocols::protection::AccessReport;
 use crate::protocols::tcp::call::TransportProtocol;
-use crate::protocols::udp;
 
 /// The RPC state machine for one side of a tunnel.
 ///
@@ -35,8 +35,6 @@ pub struct Machine<T> {
     pub(super) sender: Sender,
     pub(super) streams: StreamMap<Box<Stream<T>>>,
     pub(super) actions: VecDeque<Action<T>>,
-    /// The settings that the local side announced in its HELLO frame.
-    pub(super) local_settings: Settings,
     /// The settings that the peer announced in its HELLO frame.
     pub(super) peer_settings: Settings,
     pub(super) local_calls: CallCounters,
@@ -50,6 +48,7 @@ pub struct Machine<T> {
     pub(super) access_report: Option<Box<AccessReport>>,
     /// The total bytes by which the open streams' receive windows exceed their initial size.
     pub(super) window_growth: usize,
+    pub(crate) accounting: Accounting,
     /// When window auto-tuning last triggered an RTT measurement.
     pub(super) rtt_measured_at: Instant,
 }
@@ -90,14 +89,9 @@ impl<T: Copy> Machine<T> {
     ///
     /// # Panics
     ///
-    /// Panics if [`Limits::heartbeat`] is zero, if [`Limits::window_bytes_max`] exceeds 2 GiB, or
-    /// if [`Limits::tunnel_bytes`] is less than `2 * streams * window_bytes`.
+    /// Panics if [`Limits::heartbeat`] is zero, or if [`Limits::window_bytes_max`] exceeds 2 GiB.
     pub fn new(now: Instant, role: Role, me: &Identity, limits: Arc<Limits>) -> Self {
         let local_settings = Settings::local(&limits);
-        assert!(
-            total_initial_window_bytes(&limits) <= limits.tunnel_bytes,
-            "the initial windows of both sides' calls must fit in tunnel_bytes"
-        );
         assert!(
             varint::to_u64(limits.window_bytes_max) <= hello::CREDIT_MAX,
             "window_bytes_max must not exceed 2^31"
@@ -116,7 +110,6 @@ impl<T: Copy> Machine<T> {
             sender,
             streams: StreamMap::default(),
             actions: VecDeque::new(),
-            local_settings,
             peer_settings: Settings::default(),
             local_calls: CallCounters { next_stream_id: local, open: 0 },
             remote_calls: CallCounters { next_stream_id: remote, open: 0 },
@@ -131,6 +124,7 @@ impl<T: Copy> Machine<T> {
             peer_healthy: true,
             access_report: None,
             window_growth: 0,
+            accounting: Accounting::Off,
             rtt_measured_at: now,
             limits,
         }
@@ -232,6 +226,9 @@ impl<T: Copy> Machine<T> {
         if let Some(stream) = self.streams.get_mut(id) {
             debug_assert!(!stream.has_queued_data(), "the stream is queued in its previous group");
             stream.group = Some(group);
+            if stream.outbound == Stage::Ended {
+                self.grow_window_early(id);
+            }
         }
     }
 
@@ -278,7 +275,8 @@ impl<T: Copy> Machine<T> {
             outbound,
             TransportProtocol::from_request(head),
         );
-        if end {
+        // On a link, the stream has no account until it gets its group.
+        if end && !matches!(self.accounting, Accounting::Link(_)) {
             self.grow_window_early(id);
         }
     }
@@ -295,9 +293,13 @@ impl<T: Copy> Machine<T> {
         let mut stream = Box::new(Stream {
             tag,
             group: None,
+            is_inbound_call: outbound == Stage::Head,
             inbound,
             outbound,
-            receive_window: ReceiveWindow::new(self.local_settings.initial_window),
+            receive_window: ReceiveWindow::new(self.limits.window_bytes),
+            receive_growth: None,
+            send_growth: None,
+            bytes_submitted: 0,
             send_credit: 0,
             withheld_credit: varint::to_u64(self.peer_settings.initial_window),
             send_queue: Outbox::new(),
@@ -308,7 +310,7 @@ impl<T: Copy> Machine<T> {
             transport,
             is_response_declined: false,
         });
-        if let Some(credit) = credit_action(id, &mut stream, &self.limits) {
+        if let Some(credit) = credit_action(id, &mut stream, &self.limits, &self.accounting) {
             self.actions.push_back(credit);
         }
         self.streams.insert(id, stream);
@@ -319,7 +321,7 @@ impl<T: Copy> Machine<T> {
     /// finished sending.
     pub(super) fn emit_send_credit(&mut self, id: StreamId) {
         if let Some(stream) = self.streams.get_mut(id) {
-            self.actions.extend(credit_action(id, stream, &self.limits));
+            self.actions.extend(credit_action(id, stream, &self.limits, &self.accounting));
         }
     }
 
@@ -387,7 +389,7 @@ impl<T: Copy> Machine<T> {
             self.heartbeat.pongs_until_delivered = 1 + u8::from(self.awaits_pong());
         }
         self.sender.remove_stream(id, &stream);
-        self.window_growth -= stream.receive_window.size() - self.local_settings.initial_window;
+        self.window_growth -= stream.receive_window.size() - self.limits.window_bytes;
         if self.is_local_stream(id) {
             self.local_calls.open -= 1;
         } else {
@@ -534,28 +536,3 @@ impl<T: Copy> crate::Machine for Machine<T> {
         }
     }
 }
-
-/// Returns the `Credit` event for a stream's new send credit, or `None` if there is no new credit
-/// or the local side has finished sending.
-fn credit_action<T: Copy>(
-    id: StreamId,
-    stream: &mut Stream<T>,
-    limits: &Limits,
-) -> Option<Action<T>> {
-    if stream.outbound == Stage::Ended || stream.pending_reset.is_some() {
-        return None;
-    }
-    let is_udp = stream.transport == Some(TransportProtocol::Udp);
-    let most = if is_udp {
-        udp::BACKLOG_BYTES
-    } else {
-        limits.window_bytes_max.max(RELEASED_CREDIT_CAP_MIN)
-    };
-    let credit = stream.release_credit(most)?;
-    Some(Action::Said { stream: id, tag: stream.tag, word: StreamEvent::Credit(credit) })
-}
-
-/// The cap on a stream's usable send credit plus its queued data, in bytes. `window_bytes_max`
-/// applies instead if it is higher. The cap is needed because everything sent against credit may
-/// have to be buffered locally, and a peer can grant more than is safe to buffer.
-const RELEASED_CREDIT_CAP_MIN: usize = 16 * 1024 * 1024;

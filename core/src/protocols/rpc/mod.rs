@@ -71,15 +71,18 @@ mod header_block;
 mod heartbeat;
 mod hello;
 mod machine;
+mod memory;
 mod outgoing;
 mod receive;
 mod round_robin;
 mod send;
+mod send_credit;
 mod stream;
 mod stream_event;
 
 pub use crate::protocols::bearer::Token;
 pub use machine::Machine;
+pub(crate) use memory::Accounting;
 pub use stream_event::{Reset, StreamEvent};
 
 use crate::basics::id::{InstanceId, StreamId};

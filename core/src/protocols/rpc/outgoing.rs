@@ -25,10 +25,11 @@ impl<T: Copy> Machine<T> {
                 assert!(open, "data must be sent after the head and before the end of the stream");
                 let left = stream.send_credit.checked_sub(bytes.len());
                 stream.send_credit = left.expect("data must not exceed the flow-control credit");
+                stream.bytes_submitted += varint::to_u64(bytes.len());
                 self.sender.send_data(id, stream, bytes, end);
                 if end {
                     self.end_outbound(id);
-                } else if stream.withheld_credit > 0 {
+                } else if stream.withheld_credit > 0 || stream.send_growth.is_some() {
                     self.emit_send_credit(id);
                 }
             }

@@ -1,6 +1,7 @@
 //! Handling of frames received from the peer, following the state tables in `spec/rpc.md`.
 
 use super::frame::{Header, Kind, State};
+use super::hello::Settings;
 use super::machine::{ConnectionState, Drain, Machine};
 use super::outgoing::{STOP_SENDING, stage_after_response};
 use super::stream::{Stage, Stream};
@@ -140,7 +141,8 @@ impl<T: Copy> Machine<T> {
         if self.is_local_stream(id) || id.0 < self.remote_calls.next_stream_id || drain_acked {
             return Err(Reason::ProtocolError);
         }
-        let head = header_block::decode_request(payload, self.local_settings.max_headers)?;
+        let head =
+            header_block::decode_request(payload, Settings::local_max_headers(&self.limits))?;
         self.remote_calls.next_stream_id = id.0 + 2;
         if self.heartbeat.retired {
             // The request may be minutes old, and its client may already have received an error.
@@ -172,7 +174,7 @@ impl<T: Copy> Machine<T> {
     }
 
     fn on_response(&mut self, id: StreamId, payload: &[u8], end: bool) -> Result<(), Reason> {
-        let fields_max = self.local_settings.max_headers;
+        let fields_max = Settings::local_max_headers(&self.limits);
         let Some(stream) = self.find_stream(id)? else { return Ok(()) };
         if stream.inbound != Stage::Head {
             return Err(Reason::ProtocolError);
@@ -204,7 +206,8 @@ impl<T: Copy> Machine<T> {
         }
     }
 
-    fn on_data(&mut self, id: StreamId, bytes: BytesMut, end: bool) {
+    fn on_data(&mut self, id: StreamId, mut bytes: BytesMut, end: bool) {
+        self.accounting.unshare_if_tight(&mut bytes);
         if let Some(stream) = self.streams.get_mut(id) {
             stream.receive_window.on_received(bytes.len(), self.clock.now());
             if end {
@@ -215,7 +218,7 @@ impl<T: Copy> Machine<T> {
     }
 
     fn on_trailers(&mut self, id: StreamId, payload: &[u8]) -> Result<(), Reason> {
-        let fields_max = self.local_settings.max_headers;
+        let fields_max = Settings::local_max_headers(&self.limits);
         let Some(stream) = self.find_stream(id)? else { return Ok(()) };
         if stream.inbound != Stage::Body {
             return Err(Reason::ProtocolError);

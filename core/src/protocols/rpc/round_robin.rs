@@ -43,8 +43,12 @@ impl RoundRobin {
         });
     }
 
+    pub(super) fn streams(&self) -> impl Iterator<Item = StreamId> {
+        self.groups.iter().flat_map(|(_, streams)| streams).copied()
+    }
+
     pub(super) fn has_multiple_streams(&self) -> bool {
-        self.groups.iter().flat_map(|(_, streams)| streams).nth(1).is_some()
+        self.streams().nth(1).is_some()
     }
 
     pub(super) fn is_empty(&self) -> bool {

@@ -173,6 +173,11 @@ impl Sender {
         self.queues.as_ref().is_some_and(|queues| queues.round_robin.has_multiple_streams())
     }
 
+    /// Iterates over the streams that have queued data.
+    pub(super) fn queued_streams(&self) -> impl Iterator<Item = StreamId> {
+        self.queues.iter().flat_map(|queues| queues.round_robin.streams())
+    }
+
     /// Returns the next stream in round-robin order, or `None` if there is no write capacity.
     pub(super) fn next_ready_stream(&mut self) -> Option<StreamId> {
         if self.write_capacity == 0 { None } else { self.queues.as_mut()?.round_robin.pop() }

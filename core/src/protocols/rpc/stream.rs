@@ -2,6 +2,7 @@
 
 use super::Reset;
 use super::hello::CREDIT_MAX;
+use crate::basics::memory::Growth;
 use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -35,7 +36,7 @@ pub(super) enum PendingEnd {
 }
 
 /// The name under which streams share a tunnel's window growth and write capacity. On a link, it is
-/// the endpoint ID. The streams of an agent's tunnel all belong to the group `None`.
+/// the tenant's name, or the ID of an endpoint without a tenant. The streams of an agent's tunnel all belong to the group `None`.
 pub(super) type FairnessGroup = Option<Arc<[u8]>>;
 
 /// The state of one call, on either the caller's or the callee's side.
@@ -43,12 +44,20 @@ pub(super) type FairnessGroup = Option<Arc<[u8]>>;
 pub(super) struct Stream<T> {
     pub(super) tag: Option<T>,
     pub(super) group: FairnessGroup,
+    /// Whether the peer has opened the call, so that the local side sends the response.
+    pub(super) is_inbound_call: bool,
     /// The stage of the data that is received from the peer.
     pub(super) inbound: Stage,
     /// The stage of the data that is sent to the peer. It advances when data is submitted, even if
     /// that data is still queued.
     pub(super) outbound: Stage,
     pub(super) receive_window: ReceiveWindow,
+    /// The reservation for the growth of the receive window, once the window has grown.
+    pub(super) receive_growth: Option<Box<Growth>>,
+    /// The reservation for send credit and queued data beyond one initial window.
+    pub(super) send_growth: Option<Box<Growth>>,
+    /// The number of body bytes that the local side has submitted for sending.
+    pub(super) bytes_submitted: u64,
     /// The remaining send credit: the number of body bytes that the local side may still send.
     pub(super) send_credit: usize,
     /// Credit that the peer has granted but that has not been emitted in a `Credit` event yet.
@@ -112,9 +121,14 @@ impl<T> Stream<T> {
         self.has_ended_both_ways() && !self.has_queued_data()
     }
 
+    /// Returns the send credit plus the queued data, all of which may have to be buffered locally.
+    pub(super) fn send_commitment(&self) -> usize {
+        self.send_credit.saturating_add(self.send_queue.len())
+    }
+
     /// Adds credit granted by the peer. Fails if the total would exceed the protocol's maximum.
     pub(super) fn add_credit(&mut self, count: u64) -> Result<(), Reason> {
-        let open = varint::to_u64(self.send_credit.saturating_add(self.send_queue.len()));
+        let open = varint::to_u64(self.send_commitment());
         if open.saturating_add(self.withheld_credit).saturating_add(count) > CREDIT_MAX {
             return Err(Reason::FlowControl);
         }
@@ -122,12 +136,11 @@ impl<T> Stream<T> {
         Ok(())
     }
 
-    /// Makes credit that the peer granted available for sending, and returns the amount. Available
-    /// credit plus queued data never exceeds `most` bytes, whatever the peer grants, because all of
-    /// it may have to be buffered locally.
+    /// Makes credit that the peer granted available for sending, and returns the amount. The
+    /// [`send_commitment`](Self::send_commitment) does not rise above `most` bytes, whatever the
+    /// peer grants.
     pub(super) fn release_credit(&mut self, most: usize) -> Option<usize> {
-        let open = self.send_credit.saturating_add(self.send_queue.len());
-        let capacity = varint::to_u64(most.saturating_sub(open));
+        let capacity = varint::to_u64(most.saturating_sub(self.send_commitment()));
         let count = self.withheld_credit.min(capacity);
         if count == 0 || count < self.withheld_credit && count < varint::to_u64(most / 4) {
             return None;
@@ -223,11 +236,23 @@ impl ReceiveWindow {
         self.size += count;
     }
 
+    /// Shrinks the window by up to `count` bytes, out of the credit that is owed to the peer.
+    /// Returns the amount.
+    pub(super) fn shrink(&mut self, count: usize) -> usize {
+        let count = count.min(self.owed_credit());
+        self.size -= count;
+        count
+    }
+
+    const fn owed_credit(&self) -> usize {
+        self.size.saturating_sub(self.remaining_credit).saturating_sub(self.unread)
+    }
+
     /// Returns the credit to grant now, once it reaches half the window or [`CREDIT_THRESHOLD`],
     /// whichever is less. Batching keeps CREDIT frames rare without stalling a peer on a
     /// high-latency link.
     pub(super) fn take_credit(&mut self) -> Option<usize> {
-        let owed = self.size.saturating_sub(self.remaining_credit).saturating_sub(self.unread);
+        let owed = self.owed_credit();
         if owed == 0 || owed < CREDIT_THRESHOLD.min(self.size / 2) {
             return None;
         }

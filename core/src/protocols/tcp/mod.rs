@@ -33,11 +33,10 @@ pub const UNSUPPORTED_ERROR_CODE: &str = "tcp_unsupported";
 /// Returns the limits of a TCP endpoint's tunnel.
 ///
 /// TCP connections last long and are mostly idle, so one tunnel carries as many as a worker can
-/// accept. The budget for window growth stays the same.
+/// accept.
 pub(crate) fn tunnel_limits(limits: &Limits) -> Limits {
     let streams = limits.connections.min(STREAMS_MAX).max(limits.streams);
-    let windows = limits.window_bytes.saturating_mul(streams - limits.streams).saturating_mul(2);
-    Limits { streams, tunnel_bytes: limits.tunnel_bytes.saturating_add(windows), ..limits.clone() }
+    Limits { streams, ..limits.clone() }
 }
 
 /// Returns how long the data that precedes a peer's reset may wait for a receiver that makes no

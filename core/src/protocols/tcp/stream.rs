@@ -3,7 +3,7 @@
 use super::websocket::{Message, WebSocket};
 use crate::basics::limits::Limits;
 use crate::basics::machine::{Machine as _, next_action};
-use crate::basics::outbox::{Outbox, release_read_buffer, split_front};
+use crate::basics::outbox::{Outbox, input_memory_bytes, release_read_buffer, split_front};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::seed::Seed;
@@ -249,6 +249,13 @@ impl Stream {
         }
     }
 
+    /// Resets the connection without an attempt to write the data that was already sent.
+    pub(crate) fn discard(&mut self) {
+        if self.state != State::Closed {
+            self.close();
+        }
+    }
+
     /// Fires expired timers.
     pub fn tick(&mut self, now: Instant) {
         match (self.state, &mut self.framing) {
@@ -291,6 +298,11 @@ impl Stream {
             Framing::Raw(outbox) => outbox,
             Framing::WebSocket(ws) => ws.machine.outbox(),
         }
+    }
+
+    /// Returns the memory that unsent output and unprocessed input take.
+    pub(crate) fn buffered_bytes(&self) -> usize {
+        self.outbox().memory_bytes() + input_memory_bytes(&self.input, &self.limits)
     }
 
     /// Returns the read capacity: how many bytes the stream can accept from its socket now.

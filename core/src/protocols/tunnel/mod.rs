@@ -21,6 +21,7 @@ use self::send_budget::{BUDGET_DEFAULT, SendBudget};
 use crate::basics::id::StreamId;
 use crate::basics::limits::Limits;
 use crate::basics::machine::{Machine as _, next_action};
+use crate::basics::memory::Buffer;
 use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -203,6 +204,17 @@ impl<T: Copy> Machine<T> {
     /// window growth and write capacity, however many streams each has.
     pub(crate) fn set_stream_group(&mut self, stream: StreamId, group: Arc<[u8]>) {
         self.rpc.set_stream_group(stream, group);
+    }
+
+    /// Charges the tunnel's streams to a memory budget. Call this before the first call.
+    pub(crate) fn set_accounting(&mut self, accounting: rpc::Accounting) {
+        self.rpc.accounting = accounting;
+    }
+
+    /// Adds the tunnel's outbox and the send queues of its streams to `buffers`.
+    pub(crate) fn list_buffers(&self, buffers: &mut Vec<Buffer>) {
+        buffers.push(Buffer::shared(self.outbox().memory_bytes()));
+        self.rpc.list_send_queues(buffers);
     }
 
     /// Returns `true` if unsent bytes exceed `outbox_bytes`. The caller should then skip optional

@@ -1,7 +1,9 @@
 //! The lifecycle of a tunnel on either side: opening handshake, open, and closed.
 
 use super::{ClientHandshake, Input, Machine};
+use crate::basics::id::StreamId;
 use crate::basics::machine::Machine as _;
+use crate::basics::memory::Buffer;
 use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -79,6 +81,21 @@ impl<H: Handshake, T: Copy> Stage<H, T> {
     pub(crate) fn close(&mut self, now: Instant, reason: Reason) {
         if let Self::Open(tunnel) = self {
             tunnel.handle(now, Input::Close(reason));
+        }
+    }
+
+    /// Adds the buffers of an open tunnel to `buffers`.
+    pub(crate) fn list_buffers(&self, buffers: &mut Vec<Buffer>) {
+        if let Self::Open(tunnel) = self {
+            tunnel.list_buffers(buffers);
+        }
+    }
+
+    /// Resets a stream of an open tunnel because memory is short.
+    pub(crate) fn shed_stream(&mut self, now: Instant, stream: StreamId) {
+        if let Self::Open(tunnel) = self {
+            tunnel.clock.advance(now);
+            tunnel.rpc.shed_stream(stream);
         }
     }
 

@@ -26,6 +26,8 @@ pub struct Flows {
     capacity: usize,
     /// The memory of all queues, and when expired datagrams were last removed from all of them.
     queue_memory: (usize, Instant),
+    /// The memory of all queues from which only small queues grow.
+    queue_memory_max: usize,
 }
 
 /// What identifies a flow.
@@ -78,7 +80,13 @@ impl Flows {
             source_limits: SourceLimits::new(reply_rate),
             capacity: per_tenant + per_tenant.div_ceil(FLOWS_PER_FREE_SLOT),
             queue_memory: (0, Instant::ZERO),
+            queue_memory_max: QUEUED_BYTES_MAX,
         }
+    }
+
+    /// Lowers the memory of the queues to the worker's part of the process's memory budget.
+    pub fn limit_queue_memory(&mut self, bytes: usize) {
+        self.queue_memory_max = bytes.min(QUEUED_BYTES_MAX);
     }
 
     /// Sets the tenant to whom the flows of a new port count.
@@ -226,7 +234,7 @@ impl Flows {
 
     /// Queues a datagram, and returns whether the flow had nothing to read before.
     fn enqueue(&mut self, now: Instant, conn: ConnId, datagram: &[u8]) -> bool {
-        if self.queue_memory.0 >= QUEUED_BYTES_MAX
+        if self.queue_memory.0 >= self.queue_memory_max
             && now.since(self.queue_memory.1) > QUEUE_DELAY_MAX
         {
             self.open.values_mut().for_each(|flow| flow.queue.expire(now, &mut self.drops));
@@ -239,7 +247,9 @@ impl Flows {
         flow.reply_allowance = (flow.reply_allowance + earned).min(REPLY_ALLOWANCE_MAX);
         let before = flow.queue.memory_usage();
         // A flow that keeps up is not affected by the backlog of others.
-        if self.queue_memory.0 >= QUEUED_BYTES_MAX && before + datagram.len() > SMALL_QUEUE_BYTES {
+        if self.queue_memory.0 >= self.queue_memory_max
+            && before + datagram.len() > SMALL_QUEUE_BYTES
+        {
             self.drops.add(DropReason::Congestion, 1);
             return false;
         }
@@ -264,7 +274,7 @@ impl Flows {
 const FLOWS_MAX: usize = 8_192;
 /// The number of flows that a tenant may have for each free slot of the table.
 const FLOWS_PER_FREE_SLOT: usize = 8;
-/// The memory of all queues from which only small queues grow.
+/// The memory that all queues may use, however large the memory budget is.
 const QUEUED_BYTES_MAX: usize = 32 << 20;
 const SMALL_QUEUE_BYTES: usize = 4 * 1024;
 /// The lifetime below which a flow counts as failed, and the time for which it then rests.

@@ -128,6 +128,11 @@ impl Body {
         self.queue.iter().map(BytesMut::len).sum()
     }
 
+    /// Returns the number of bytes that wait for credit or are kept for a retry.
+    pub(super) fn buffered_bytes(&self) -> usize {
+        self.queued_bytes() + self.replay_buffer.as_ref().map_or(0, BytesMut::len)
+    }
+
     /// Returns the number of times that credit ran out before the end of the body.
     pub(crate) fn stalls(&self) -> u64 {
         self.stalls

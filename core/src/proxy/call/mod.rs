@@ -22,6 +22,7 @@ pub(crate) use unsent_body::UnsentBody;
 
 use crate::access::endpoints::admitted::AdmittedRequest;
 use crate::basics::id::InstanceId;
+use crate::basics::memory::{Account, Buffer, BufferOwner};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
@@ -30,7 +31,7 @@ use crate::protocols::head::RequestHead;
 use crate::protocols::http1::framing;
 use crate::protocols::rpc::{Reset, StreamEvent};
 use crate::protocols::tcp;
-use crate::routing::{FailedAttempt, LoadTag, RouteKey, Target};
+use crate::routing::{EndpointId, FailedAttempt, LoadTag, RouteKey, Target};
 use credit::RelayCredit;
 use http::StatusCode;
 use retry::{AttemptFailure, reason_for_client};
@@ -446,6 +447,24 @@ impl Call {
     /// Returns the request body and the response body of a call that another node has forwarded.
     pub(crate) const fn bodies(&self) -> (&Body, &Body) {
         (&self.request_body, &self.response_body)
+    }
+
+    /// Describes the data that the call holds, plus the `more` bytes that its connection holds for
+    /// it.
+    pub(crate) fn describe_buffer(
+        &self,
+        serial: u64,
+        more: usize,
+        account_of: impl FnOnce(&EndpointId) -> Account,
+    ) -> Buffer {
+        let bytes = self.request_body.buffered_bytes() + self.response_body.buffered_bytes() + more;
+        let endpoint = self.stats.endpoint.as_ref().filter(|_| bytes > 0);
+        Buffer {
+            owner: BufferOwner::Call(serial),
+            account: Some(endpoint.map(|key| account_of(&key.id)).unwrap_or_default()),
+            bytes,
+            progress: self.record.bytes_in.wrapping_add(self.record.bytes_out),
+        }
     }
 
     /// Returns whether the call is waiting for a target.

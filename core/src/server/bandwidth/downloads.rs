@@ -102,6 +102,10 @@ impl Downloads {
         }
     }
 
+    pub(super) fn buffered_bytes(&self, call: CallId) -> usize {
+        self.calls.get(&call).map_or(0, |download| download.buffered_bytes)
+    }
+
     /// Runs the turns that are due.
     pub(super) fn release_due(&mut self, cx: Context<'_>, out: &mut ReleasedEvents) {
         while let Some(mut turn) = self.scheduler.next_round(cx) {

@@ -112,6 +112,11 @@ impl Shaper {
         })
     }
 
+    /// Returns the number of response bytes that the shaper holds back for a call.
+    pub(super) fn delayed_bytes(&self, call: CallId) -> usize {
+        self.downloads.buffered_bytes(call)
+    }
+
     /// Returns whether there is an event or a report to take.
     pub(super) fn has_output(&self) -> bool {
         !self.released.is_empty() || self.has_report()

@@ -14,6 +14,7 @@ mod tokens;
 
 use super::Client;
 use super::vary::Vary;
+use crate::basics::memory::Buffer;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
@@ -115,6 +116,16 @@ impl Exchange {
     /// Returns the current call if it has this serial number.
     pub(super) fn call(&self, serial: u64) -> Option<&Call> {
         self.request.call.as_deref().filter(|_| serial == self.serial)
+    }
+
+    /// Describes the data that the request holds, plus the `more` bytes that its connection holds
+    /// for it.
+    pub(super) fn describe_buffer(&self, client: &Client, more: usize) -> Buffer {
+        let registry = &client.admission.snapshot.registry;
+        match &self.request.call {
+            Some(call) => call.describe_buffer(self.serial, more, |id| registry.memory_account(id)),
+            None => Buffer::unattributed(self.serial, more),
+        }
     }
 
     /// Returns the call in flight, if any.

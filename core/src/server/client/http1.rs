@@ -7,6 +7,7 @@ use super::http2::Http2Connection;
 use super::tcp::TcpConnection;
 use crate::access::auth::{Revocation, Token};
 use crate::basics::machine::{Machine as _, next_action};
+use crate::basics::memory::{Buffer, BufferOwner};
 use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -243,6 +244,17 @@ impl Connection for Http1Connection {
         self.exchange.abort(&mut self.client, Reason::Overloaded);
         self.handle_http_input(http1::Input::Lost);
         self.pump();
+    }
+
+    fn list_buffers(&self, buffers: &mut Vec<Buffer>) {
+        let upgrade_body = self.chunked_upgrade.as_ref().map_or(0, |offer| offer.body.len());
+        buffers.push(
+            self.exchange.describe_buffer(&self.client, self.http.buffered_bytes() + upgrade_body),
+        );
+    }
+
+    fn shed_buffer(&mut self, now: Instant, _owner: BufferOwner) {
+        self.evict(now);
     }
 
     fn on_socket_event(&mut self, now: Instant, event: Event) {

@@ -5,6 +5,7 @@ use super::exchange::{ConnectionReuse, Exchange, PresentedToken};
 use super::http1_form::{self, AwaitedBodies};
 use crate::access::auth::{Revocation, Token};
 use crate::basics::machine::{Machine as _, next_action};
+use crate::basics::memory::{Buffer, BufferOwner};
 use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -108,14 +109,7 @@ impl Http2Connection {
                         self.cached_token = exchange.cached_token.or(self.cached_token.take());
                     }
                 }
-                http2::Action::Canceled(stream, reason) => {
-                    // Start the request only so that it is counted and logged.
-                    self.begin_awaited_request(stream, BufferedBody::Streamed);
-                    if let Some(mut exchange) = self.streams.remove(&stream) {
-                        exchange.abort(&mut self.client, reason);
-                    }
-                    self.handle_http_input(http2::Input::Abort(stream));
-                }
+                http2::Action::Canceled(stream, reason) => self.cancel_request(stream, reason),
                 http2::Action::Finish => self.client.actions.push_back(Action::SendFin),
                 http2::Action::Closed(_) => self.close(),
             }
@@ -132,6 +126,16 @@ impl Http2Connection {
             self.handle_http_input(http2::Input::Drain);
         }
         self.schedule_goaway();
+    }
+
+    /// Ends a request and resets its stream.
+    fn cancel_request(&mut self, stream: StreamId, reason: Reason) {
+        // Start the request only so that it is counted and logged.
+        self.begin_awaited_request(stream, BufferedBody::Streamed);
+        if let Some(mut exchange) = self.streams.remove(&stream) {
+            exchange.abort(&mut self.client, reason);
+        }
+        self.handle_http_input(http2::Input::Abort(stream));
     }
 
     /// Starts a request if it has been waiting for its body.
@@ -251,6 +255,32 @@ impl Connection for Http2Connection {
             exchange.abort(&mut self.client, Reason::Overloaded);
         }
         self.handle_http_input(http2::Input::Lost);
+        self.pump();
+    }
+
+    fn list_buffers(&self, buffers: &mut Vec<Buffer>) {
+        // Resetting a stream does not free the frames that wait for the socket. They count toward
+        // the endpoint of the oldest request, and only closing the connection frees them.
+        let bytes = self.http.shared_buffered_bytes();
+        let oldest = self.streams.values().next();
+        let account = oldest.and_then(|one| one.describe_buffer(&self.client, bytes).account);
+        let mut shared = Buffer::shared(bytes);
+        shared.account = Some(account.unwrap_or_default());
+        for (stream, bytes) in self.http.stream_buffers() {
+            let buffer = match self.streams.get(&stream) {
+                Some(exchange) => exchange.describe_buffer(&self.client, bytes),
+                None => new_exchange(stream).describe_buffer(&self.client, bytes),
+            };
+            shared.progress = shared.progress.wrapping_add(buffer.progress);
+            buffers.push(buffer);
+        }
+        buffers.push(shared);
+    }
+
+    fn shed_buffer(&mut self, now: Instant, owner: BufferOwner) {
+        let BufferOwner::Call(serial) = owner else { return self.evict(now) };
+        self.client.clock.advance(now);
+        self.cancel_request(stream_of(serial), Reason::Overloaded);
         self.pump();
     }
 

@@ -9,6 +9,7 @@ use super::Client;
 use super::exchange::Exchange;
 use crate::access::auth::{Revocation, Token};
 use crate::basics::machine::next_action;
+use crate::basics::memory::{Buffer, BufferOwner};
 use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -370,6 +371,20 @@ impl Connection for TcpConnection {
         self.client.clock.advance(now);
         if matches!(self.stage, Stage::New(_)) {
             self.begin_admission(now);
+        }
+    }
+
+    fn list_buffers(&self, buffers: &mut Vec<Buffer>) {
+        buffers.push(self.exchange.describe_buffer(&self.client, self.stream.buffered_bytes()));
+    }
+
+    fn shed_buffer(&mut self, now: Instant, _owner: BufferOwner) {
+        self.client.clock.advance(now);
+        if !self.is_closed() {
+            self.reset_resumable(ResumeReason::PeerDisconnected.to_wire());
+            self.exchange.abort(&mut self.client, Reason::Overloaded);
+            self.stream.discard();
+            self.pump();
         }
     }
 

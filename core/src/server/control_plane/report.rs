@@ -65,6 +65,7 @@ impl ControlPlane {
             renew_by: self.renewal_deadlines.clone(),
             acme: self.acme.report.clone(),
             health: self.health_metrics(),
+            memory: self.config.memory.clone(),
             fixed_ports: Vec::new(),
             traffic: self.endpoint_metrics(),
         }

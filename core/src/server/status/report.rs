@@ -4,6 +4,7 @@ use super::entries::{EndpointDetail, EndpointEntry, NodeEntry, TunnelEntry, Tunn
 use super::{Format, Listing, Metrics, NodeStatus, RenderedPage};
 use crate::access::auth::Revocation;
 use crate::basics::id::{InstanceId, WorkerId};
+use crate::basics::memory::MemoryBudget;
 use crate::basics::prelude::*;
 use crate::cluster::api::management::Warnings;
 use crate::interface::host::Port;
@@ -110,6 +111,8 @@ pub struct ControlPlaneMetrics {
     pub acme: Arc<AcmeReport>,
     /// The upstreams that load balancing avoids.
     pub health: HealthMetrics,
+    /// The node's memory budget.
+    pub memory: MemoryBudget,
     /// The address and the TCP endpoint of each fixed port. The worker adds them.
     pub fixed_ports: Vec<(SocketAddr, EndpointId)>,
     /// The counters by routing key. `None` stands for all endpoints beyond the limit.

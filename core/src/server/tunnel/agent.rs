@@ -18,6 +18,7 @@ use crate::access::auth::{Revocation, Token};
 use crate::access::quotas::Owner;
 use crate::basics::id::{InstanceId, WorkerId};
 use crate::basics::machine::{Machine as _, next_action};
+use crate::basics::memory::{Buffer, BufferOwner};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::seed::Seed;
@@ -484,6 +485,16 @@ impl Connection for AgentConnection {
             .chain(self.streams.deadline())
             .chain(self.udp_streams.deadline())
             .min()
+    }
+
+    fn list_buffers(&self, buffers: &mut Vec<Buffer>) {
+        self.stage.list_buffers(buffers);
+    }
+
+    fn shed_buffer(&mut self, now: Instant, owner: BufferOwner) {
+        if let BufferOwner::Stream(stream) = owner {
+            self.stage.shed_stream(self.clock.advance(now), stream);
+        }
     }
 
     fn role(&self) -> Role {

@@ -5,6 +5,7 @@ use super::deferred_resets::{DeferredResets, Sender};
 use super::handshake::{self, ServerHandshake};
 use crate::basics::id::{ConnId, InstanceId, StreamId, WorkerId};
 use crate::basics::machine::{Machine as _, next_action};
+use crate::basics::memory::{Buffer, BufferOwner};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::seed::Seed;
@@ -175,10 +176,12 @@ impl InboundLink {
     fn accept_link(&mut self, now: Instant, headers: &Fields, mut answer: ResponseHead) {
         self.entry_node = shortcuts::entry_node(&self.admission.config, headers);
         self.peer_checks = EntryChecks::from_headers(headers);
-        let Some(handshake) = self.stage.take_handshake() else { return };
-        node::push_instance_id(&mut answer.fields, self.admission.config.instance_id);
-        let tunnel =
-            handshake.into_tunnel(now, answer, &self.admission.config.identity(), &self.seed);
+        let Some(mut handshake) = self.stage.take_handshake() else { return };
+        let config = &self.admission.config;
+        node::push_instance_id(&mut answer.fields, config.instance_id);
+        handshake.limits = super::link_limits(&config.limits);
+        let mut tunnel = handshake.into_tunnel(now, answer, &config.identity(), &self.seed);
+        tunnel.set_accounting(rpc::Accounting::Link(config.memory.clone()));
         self.stage = Stage::Open(Box::new(tunnel));
     }
 
@@ -242,10 +245,18 @@ impl InboundLink {
         {
             admitted = Err(Reason::Forbidden);
         }
+        if let Ok(key) = &admitted
+            && self.admission.lacks_memory_for(&key.id)
+        {
+            let endpoint = Some(key.id.clone());
+            self.actions.push_back(Action::LimitReached(ResourceLimit::Memory, endpoint));
+            admitted = Err(Reason::Overloaded);
+        }
         match admitted {
             Ok(endpoint) => {
                 if let Stage::Open(tunnel) = &mut self.stage {
-                    tunnel.set_stream_group(stream, endpoint.encode().as_str().as_bytes().into());
+                    let party = self.admission.snapshot.registry.sharing_party(&endpoint.id);
+                    tunnel.set_stream_group(stream, party.as_bytes().into());
                 }
                 head.fields.retain_by_name(|name| {
                     !rules::is_pico_header(name) || rules::is_header_for_agent(name)
@@ -256,7 +267,8 @@ impl InboundLink {
                 record.is_resumption = crate::protocols::resume::is_resume_attempt(&head);
                 record.is_udp = endpoint.protocol == crate::routing::Protocol::Udp;
                 let window = self.admission.config.limits.window_bytes;
-                let call = Call::new(Caller::Node, end, false, window, record);
+                let mut call = Call::new(Caller::Node, end, false, window, record);
+                call.stats.endpoint = Some(endpoint.clone());
                 self.calls.insert(stream, Box::new(call));
                 self.with_call(stream, |call, call_actions| {
                     call.begin(now, endpoint, head, end, call_actions);
@@ -412,6 +424,26 @@ impl Connection for InboundLink {
 
     fn admission(&mut self) -> Option<&mut Admission> {
         Some(&mut self.admission)
+    }
+
+    fn list_buffers(&self, buffers: &mut Vec<Buffer>) {
+        self.stage.list_buffers(buffers);
+        let registry = &self.admission.snapshot.registry;
+        for (stream, call) in self.calls.iter() {
+            buffers.push(call.describe_buffer(stream.0, 0, |id| registry.memory_account(id)));
+        }
+    }
+
+    fn shed_buffer(&mut self, now: Instant, owner: BufferOwner) {
+        let stream = match owner {
+            BufferOwner::Call(serial) => StreamId(serial),
+            BufferOwner::Stream(stream) => stream,
+            BufferOwner::Connection => return,
+        };
+        self.stage.shed_stream(self.clock.advance(now), stream);
+        // The call can outlive its stream.
+        let reset = Reset { reason: Reason::Overloaded, started: true };
+        self.apply_reset(stream, (Sender::Caller, reset));
     }
 
     fn role(&self) -> Role {

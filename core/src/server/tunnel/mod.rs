@@ -35,6 +35,18 @@ mod registration;
 mod silence;
 mod streams;
 
+use crate::basics::limits::Limits;
+use crate::basics::prelude::*;
+
+/// Returns the limits of a link between nodes.
+fn link_limits(limits: &Limits) -> Arc<Limits> {
+    Arc::new(Limits { streams: limits.streams.min(LINK_STREAMS_MAX), ..limits.clone() })
+}
+
+/// The maximum number of calls on a link. A worker opens more links when it needs them, and some
+/// work on a link, such as measuring its buffers, takes time for each of its calls.
+const LINK_STREAMS_MAX: usize = 1024;
+
 /// The path on which nodes open links to each other.
 pub(super) const LINK_PATH: &str = "/pico/v1/node";
 

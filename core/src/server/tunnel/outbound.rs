@@ -6,6 +6,7 @@ use super::silence::{SilenceDetector, Step};
 use super::streams::{Streams, refusal_reset};
 use crate::basics::id::InstanceId;
 use crate::basics::machine::{Machine as _, next_action};
+use crate::basics::memory::{Buffer, BufferOwner};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::seed::Seed;
@@ -16,12 +17,14 @@ use crate::protocols::head::{Fields, ResponseHead};
 use crate::protocols::rpc::{self, Reset, StreamEvent};
 use crate::protocols::tunnel::stage::{DialProgress, Stage};
 use crate::protocols::tunnel::{self, ClientHandshake, HandshakeEvent, node};
+use crate::routing::RouteKey;
 use crate::routing::{HEADER, Target};
 use crate::server::admit::EntryChecks;
 use crate::server::config::NodeConfig;
 use crate::server::connection::{Action, Connection, Role, ShutdownStep};
 use crate::server::message::CallId;
 use crate::server::shortcuts;
+use crate::server::snapshot::Snapshot;
 
 /// A link from this worker to another node.
 #[derive(Debug)]
@@ -51,6 +54,8 @@ pub(in crate::server) struct OutboundLink {
     has_reported_down: bool,
     /// Whether this node applies the cluster's managed rules to the calls that it forwards.
     pub(in crate::server) enforces_objects: bool,
+    /// The tenants, which determine the groups of calls.
+    pub(in crate::server) snapshot: Arc<Snapshot>,
     config: Arc<NodeConfig>,
 }
 
@@ -62,6 +67,7 @@ impl OutboundLink {
         addr: SocketAddr,
         seed: Seed,
         config: Arc<NodeConfig>,
+        snapshot: Arc<Snapshot>,
     ) -> Self {
         Self {
             instance,
@@ -70,7 +76,7 @@ impl OutboundLink {
             open_deadline: Some(now + config.limits.link_timeout),
             streams: Streams::default(),
             silence: SilenceDetector::default(),
-            call_capacity: config.limits.streams,
+            call_capacity: config.limits.streams.min(super::LINK_STREAMS_MAX),
             is_overflow: false,
             actions: VecDeque::new(),
             clock: Monotonic::starting_at(now),
@@ -79,6 +85,7 @@ impl OutboundLink {
             error: None,
             has_reported_down: false,
             enforces_objects: false,
+            snapshot,
             config,
         }
     }
@@ -176,10 +183,10 @@ impl OutboundLink {
         }
     }
 
-    /// Passes an input to the tunnel, and assigns a new stream to the group of its endpoint.
+    /// Passes an input to the tunnel, and assigns a new stream to the group of its tenant.
     fn send(&mut self, now: Instant, input: rpc::Input<CallId>) {
         let opened = if let rpc::Input::Open { stream, head, .. } = &input {
-            head.fields.get(HEADER).map(|endpoint| (*stream, endpoint.into()))
+            head.fields.get(HEADER).map(|key| (*stream, self.fairness_group(key)))
         } else {
             None
         };
@@ -190,6 +197,18 @@ impl OutboundLink {
         self.stage.handle_rpc_input(now, input);
         if let (Some((stream, endpoint)), Stage::Open(tunnel)) = (opened, &mut self.stage) {
             tunnel.set_stream_group(stream, endpoint);
+        }
+    }
+
+    /// Returns the group of the calls with this encoded routing key.
+    fn fairness_group(&self, key: &[u8]) -> Arc<[u8]> {
+        let registry = &self.snapshot.registry;
+        if registry.tenants.is_empty() && !key.starts_with(b"~") {
+            return key.into();
+        }
+        match str::from_utf8(key).ok().and_then(|text| text.parse::<RouteKey>().ok()) {
+            Some(key) => registry.sharing_party(&key.id).as_bytes().into(),
+            None => key.into(),
         }
     }
 
@@ -315,8 +334,10 @@ impl OutboundLink {
         }
         let Some(DialProgress::Upgrading(handshake)) = self.stage.take_handshake() else { return };
         let me = self.config.identity();
-        let limits = Arc::clone(&self.config.limits);
-        self.stage = Stage::Open(Box::new(handshake.into_tunnel(now, &me, &self.seed, limits)));
+        let limits = super::link_limits(&self.config.limits);
+        let mut tunnel = handshake.into_tunnel(now, &me, &self.seed, limits);
+        tunnel.set_accounting(rpc::Accounting::Link(self.config.memory.clone()));
+        self.stage = Stage::Open(Box::new(tunnel));
     }
 
     fn handle_rpc(&mut self, now: Instant, action: rpc::Action<CallId>) {
@@ -451,6 +472,16 @@ impl Connection for OutboundLink {
         // Queued calls need no deadline of their own, because they wait only for the link to open.
         let own = self.silence.earliest_deadline(self.open_deadline);
         own.into_iter().chain(self.stage.deadline()).min()
+    }
+
+    fn list_buffers(&self, buffers: &mut Vec<Buffer>) {
+        self.stage.list_buffers(buffers);
+    }
+
+    fn shed_buffer(&mut self, now: Instant, owner: BufferOwner) {
+        if let BufferOwner::Stream(stream) = owner {
+            self.stage.shed_stream(self.clock.advance(now), stream);
+        }
     }
 
     fn role(&self) -> Role {

@@ -71,7 +71,7 @@ impl Streams {
     /// call that is already queued updates that call.
     ///
     /// Returns the event if it was not queued, because its call is already in flight or the queue
-    /// is full. The queue holds up to `4 * most` calls.
+    /// is full. The queue holds up to `4 * most` calls, and at most [`QUEUED_CALLS_MAX`].
     pub(super) fn enqueue(
         &mut self,
         call: CallId,
@@ -82,8 +82,9 @@ impl Streams {
         if self.find(call).is_some() {
             return Some(event);
         }
+        let capacity = most.saturating_mul(4).min(QUEUED_CALLS_MAX);
         match event {
-            StreamEvent::Request { .. } if self.waiting.len() / 4 >= most => return Some(event),
+            StreamEvent::Request { .. } if self.waiting.len() >= capacity => return Some(event),
             StreamEvent::Request { .. } => {
                 self.waiting.push_back(QueuedCall {
                     call,
@@ -354,3 +355,6 @@ fn is_final(event: &StreamEvent) -> bool {
         StreamEvent::Credit(_) => false,
     }
 }
+
+/// The maximum number of calls that wait for a stream of one tunnel.
+const QUEUED_CALLS_MAX: usize = 4096;

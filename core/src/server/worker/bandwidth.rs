@@ -19,9 +19,12 @@ impl Worker {
             Some(self.snapshot.registry.charged_tenant(&key.id))
         };
         let cx = Context { now: self.clock.now(), registry: &self.snapshot.registry };
-        match self.shaper.on_callee_event(cx, (id, event), tenant) {
-            Some(event) => self.deliver_to_caller(id, event),
-            None => self.deliver_released(),
+        if let Some(event) = self.shaper.on_callee_event(cx, (id, event), tenant) {
+            self.deliver_to_caller(id, event);
+        } else {
+            // The delayed data counts as the connection's when it is next measured.
+            self.conns.mark_dirty(id.conn);
+            self.deliver_released();
         }
     }
 

@@ -123,6 +123,8 @@ pub(super) struct Entry {
     interest: Interest,
     /// Whether the connection is in one of the worker's queues of connections to poll.
     is_dirty: bool,
+    /// Whether the ledger's next measurement includes the connection.
+    pub(super) awaits_measurement: bool,
     /// The role under which the worker currently counts the connection.
     pub(super) counted_role: Option<Role>,
     /// The wall-clock time last passed to the connection.
@@ -160,6 +162,7 @@ impl Entry {
             kind,
             interest,
             is_dirty: false,
+            awaits_measurement: false,
             counted_role,
             unix_time,
             registry_serial: 0,
@@ -213,7 +216,9 @@ impl Entry {
     #[cold]
     pub(super) fn set_snapshot(&mut self, snapshot: &Arc<Snapshot>) {
         self.registry_serial = snapshot.registry.serial;
-        if let Some(admission) = self.connection_mut().admission() {
+        if let Kind::Outbound(link) = &mut self.kind {
+            link.snapshot = Arc::clone(snapshot);
+        } else if let Some(admission) = self.connection_mut().admission() {
             admission.snapshot = Arc::clone(snapshot);
         }
     }

@@ -139,12 +139,16 @@ impl Worker {
     pub(super) fn receive(&mut self, message: ToWorker) {
         match message {
             ToWorker::CallerEvent { to, call, event } => {
+                self.count_forwarded_data(&event);
                 self.on_caller_event(to, call, event, true);
             }
             ToWorker::RelayedRequest { to, call, event } => {
                 self.on_caller_event(to, call, event, false);
             }
-            ToWorker::CalleeEvent { call, event } => self.on_callee_event(call, event),
+            ToWorker::CalleeEvent { call, event } => {
+                self.count_forwarded_data(&event);
+                self.on_callee_event(call, event);
+            }
             ToWorker::ConnectionInfo(conn, info) => self.next_connection_info = Some((conn, info)),
             ToWorker::LimitReached(limit, endpoint) => self.report_limit(limit, endpoint.as_ref()),
             ToWorker::Routes(routes) => self.routes = routes,

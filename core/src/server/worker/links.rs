@@ -260,7 +260,9 @@ impl Worker {
 
     fn dial_link(&mut self, instance: InstanceId) -> Option<ConnId> {
         let (now, (conn, to, seed)) = (self.clock.now(), self.dial_peer(instance)?);
-        let mut link = OutboundLink::new(now, instance, to, seed, Arc::clone(&self.config));
+        let config = Arc::clone(&self.config);
+        let mut link =
+            OutboundLink::new(now, instance, to, seed, config, Arc::clone(&self.snapshot));
         link.enforces_objects = self.shares_objects;
         if self.links.has_new_failure(now, &self.config.limits) {
             link.mark_retry();

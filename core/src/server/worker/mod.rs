@@ -14,6 +14,7 @@ mod health;
 pub(super) mod history;
 mod limits;
 mod links;
+mod memory;
 mod outcome;
 mod overload;
 mod pings;
@@ -48,6 +49,7 @@ use super::tunnel::inbound::InboundLink;
 use crate::access::quotas::Rates;
 use crate::basics::id::{ConnId, ConnIds, Side, WorkerId};
 use crate::basics::machine::{Machine, next_action};
+use crate::basics::memory::Ledger;
 use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
 use crate::basics::seed::{Rng, Seed};
@@ -130,6 +132,8 @@ pub struct Worker {
     eviction_candidates: EvictionCandidates,
     udp_flows: UdpFlows,
     returning_clients: ReturningClients,
+    /// The data that the connections hold, for the memory budget.
+    ledger: Ledger<ConnId>,
     counters: Counters,
     traffic_meter: Meter,
     refusal_throttles: RefusalLogThrottles,
@@ -221,6 +225,7 @@ impl Worker {
             eviction_candidates: EvictionCandidates::default(),
             udp_flows: UdpFlows::default(),
             returning_clients: ReturningClients::new(now),
+            ledger: Ledger::new(now, &config.memory),
             counters: Counters::default(),
             traffic_meter: Meter::default(),
             refusal_throttles: RefusalLogThrottles::default(),
@@ -428,6 +433,9 @@ impl Worker {
     fn sync_interest(&mut self, conn: ConnId) {
         let Some(entry) = self.conns.get_mut(conn) else { return };
         entry.report_interest(conn, &mut self.actions);
+        if !core::mem::replace(&mut entry.awaits_measurement, true) {
+            self.ledger.on_changed(self.clock.now(), conn);
+        }
         let deadline = entry.connection().deadline();
         if deadline.is_some_and(|at| entry.scheduled_deadline.is_none_or(|due| at < due)) {
             entry.scheduled_deadline = deadline;
@@ -472,7 +480,10 @@ impl Machine for Worker {
         }
         match input {
             Input::Accepted { conn, port, peer } => self.accept(conn, port, peer),
-            Input::Received { conn, bytes } => self.on_socket_event(conn, Event::Received(bytes)),
+            Input::Received { conn, bytes } => {
+                self.ledger.on_received(now, bytes.len());
+                self.on_socket_event(conn, Event::Received(bytes));
+            }
             Input::Negotiated { conn, certificate } => {
                 if let Some(entry) = self.conns.get_mut(conn) {
                     entry.connection_mut().on_tls_established(certificate);
@@ -525,6 +536,7 @@ impl Machine for Worker {
             self.recheck_calls();
         }
         self.public_ports.tick(now, &self.snapshot.registry);
+        self.tick_ledger(now);
         self.tick_pings(now);
         self.tick_admin_requests(now);
         self.tick_traffic(now);
@@ -550,6 +562,7 @@ impl Machine for Worker {
         let next = earlier(earlier(next, self.traffic_meter.deadline()), self.pings.deadline());
         let next = earlier(earlier(next, self.shaper.deadline()), self.authorizer.deadline());
         let next = earlier(earlier(next, self.rechecks.deadline()), self.waits.deadline());
+        let next = earlier(next, self.ledger.deadline());
         earlier(next, self.public_ports.deadline()).filter(|_| self.lifecycle != Lifecycle::Stopped)
     }
 }
@@ -571,6 +584,14 @@ impl Host for Worker {
 
     fn is_contended(&self, conn: ConnId) -> bool {
         self.conns.get(conn).is_some_and(|entry| entry.connection().is_contended())
+    }
+
+    fn should_save_memory(&self, conn: ConnId) -> bool {
+        self.config.memory.is_tight() && self.connection_role(conn) == Some(Role::Client)
+    }
+
+    fn datagram_memory_max(&self) -> usize {
+        self.config.memory.limit() / 16 / usize::from(self.workers.max(1))
     }
 
     fn is_forwarded(&self, conn: ConnId) -> bool {

@@ -114,10 +114,11 @@ impl Model {
         line.allowed += count;
         let open = line.allowed - line.taken;
         assert!(open <= limits.window_bytes_max, "call {id} has too much credit: {open} bytes");
-        // Check the tunnel's total credit, excluding calls that the caller has abandoned. Such a
+        // Check the tunnel's total growth, excluding calls that the caller has abandoned. Such a
         // call ends with its response headers, so its response credit can never be spent.
         let open_calls = self.calls.values().filter(|c| !c.over[side] && !c.is_undelivered());
-        let all: usize = open_calls.map(|c| c.lines[side].allowed - c.lines[side].taken).sum();
+        let credit = open_calls.map(|c| c.lines[side].allowed - c.lines[side].taken);
+        let all: usize = credit.map(|bytes| bytes.saturating_sub(limits.window_bytes)).sum();
         assert!(
             all <= limits.tunnel_bytes,
             "side {} granted too much credit: {all} bytes",

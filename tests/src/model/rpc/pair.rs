@@ -486,7 +486,6 @@ fn limits(choices: &mut Choices) -> Limits {
     let streams = *choices.pick(&[4, 2, 1]);
     let window_bytes = *choices.pick(&[128, 1, 1000]);
     let window_bytes_max = window_bytes * *choices.pick(&[1, 3, 100]);
-    let first = window_bytes * streams * 2;
     Limits {
         head_fields: FIELDS_MAX - FIELDS_SPARE,
         frame_bytes: 64,
@@ -495,7 +494,7 @@ fn limits(choices: &mut Choices) -> Limits {
         streams,
         window_bytes,
         window_bytes_max,
-        tunnel_bytes: first + *choices.pick(&[0, 100, 10_000]),
+        tunnel_bytes: *choices.pick(&[0, 100, 10_000]),
         // Effectively disable the socket write timeout, which the model does not cover.
         tunnel_write_timeout: Duration::from_hours(24),
         ..Limits::default()

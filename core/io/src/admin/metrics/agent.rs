@@ -41,6 +41,9 @@ impl Collector for MetricsCollector {
         let help = "Listeners whose service has a health check and is not healthy, or does not \
                     answer connection attempts.";
         page.gauge("pico_agent_services_unhealthy", help, to_u64(status.unhealthy_services))?;
+        if let Some(budget) = &status.memory {
+            page.memory("pico_agent_memory", budget)?;
+        }
 
         let outcomes = &status.outcomes;
         let help = "Requests that received a complete response from a service.";

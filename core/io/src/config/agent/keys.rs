@@ -256,9 +256,9 @@ const TUNNEL: &[Key<Agent>] = &[
                failover, or let requests bypass large bodies on a high-latency link",
         )
         .set(|a, text| parse_count(text, TUNNELS_MAX).map(|found| a.settings.tunnels = found)),
-    key("connect.limit.streams", "NUMBER", "1024")
-        .help("Maximum number of concurrent requests per tunnel")
-        .set(|a, text| parse_count(text, 2048).map(|found| a.limits.streams = found)),
+    key("connect.limit.streams", "NUMBER", "16384")
+        .help("Maximum number of concurrent requests and WebSockets per tunnel")
+        .set(|a, text| parse_count(text, 1 << 20).map(|found| a.limits.streams = found)),
     key("connect.limit.dials", "NUMBER", "256")
         .help("Maximum number of concurrent registration attempts per worker")
         .set(|a, text| parse_count(text, 65_536).map(|found| a.limits.dials = found)),
@@ -313,13 +313,23 @@ const LOGGING: &[Key<Agent>] = &[
         .set(|a, text| flag(text).map(|found| a.settings.log_queries = found)),
 ];
 
-/// The number of worker threads.
-const WORKERS: &[Key<Agent>] = &[key("workers", "NUMBER", "1")
-    .help(
-        "Number of worker threads. Listeners are divided among the workers, so the agent \
+/// The resources of the process.
+const WORKERS: &[Key<Agent>] = &[
+    key("workers", "NUMBER", "1")
+        .help(
+            "Number of worker threads. Listeners are divided among the workers, so the agent \
            starts at most one worker per listener",
-    )
-    .set(|a, text| parse_worker_count(text).map(|found| a.workers = found))];
+        )
+        .set(|a, text| parse_worker_count(text).map(|found| a.workers = found)),
+    key("memory-limit", "SIZE", "(the container's or machine's memory)")
+        .help(
+            "Memory that the process may use. Flow-control windows and buffered data are \
+               limited to fit, and stalled transfers are reset if necessary",
+        )
+        .set(|a, text| {
+            crate::config::value::parse_memory_limit(text).map(|found| a.memory = found)
+        }),
+];
 
 /// The log components that an agent has.
 const LOG_COMPONENTS: [Part; 4] = [Part::Request, Part::Tunnel, Part::Service, Part::Process];

@@ -298,8 +298,8 @@ const UPSTREAM: &[Key<Server>] = &[
                value of 30s or more can be extended for an agent's TCP connections and WebSockets",
         )
         .set(|s, text| parse_timeout(text).map(|found| s.limits.tunnel_write_timeout = found)),
-    key("upstream.limit.streams", "NUMBER", "1024")
-        .help("Maximum number of concurrent requests per tunnel")
+    key("upstream.limit.streams", "NUMBER", "16384")
+        .help("Maximum number of concurrent requests and WebSockets per tunnel")
         .set(|s, text| parse_count(text, 1 << 20).map(|found| s.limits.streams = found)),
     key("upstream.limit.stream-window", "SIZE", "16MiB")
         .help("Maximum flow-control window (bytes in flight) per request")
@@ -308,8 +308,8 @@ const UPSTREAM: &[Key<Server>] = &[
         }),
     key("upstream.limit.tunnel-window", "SIZE", "256MiB")
         .help(
-            "Maximum bytes in flight for all requests on a tunnel. Must be at least 128KiB \
-               times upstream.limit.streams",
+            "Maximum bytes in flight for all requests on a tunnel, beyond the first 64KiB of \
+               each request. memory-limit can impose a lower limit",
         )
         .set(|s, text| {
             parse_size_within(text, 1 << 17, 2_usize.saturating_pow(36))
@@ -504,6 +504,14 @@ const PROCESS: &[Key<Server>] = &[
     key("workers", "NUMBER", "(one per core, up to 16)")
         .help("Number of worker threads that handle requests")
         .set(|s, text| parse_worker_count(text).map(|found| s.workers = found)),
+    key("memory-limit", "SIZE", "(the container's or machine's memory)")
+        .help(
+            "Memory that the process may use. Flow-control windows and buffered data are \
+               limited to fit, and stalled transfers are reset if necessary",
+        )
+        .set(|s, text| {
+            crate::config::value::parse_memory_limit(text).map(|found| s.options.memory = found)
+        }),
 ];
 
 /// Logging keys.

@@ -75,6 +75,13 @@ impl<P: Platform> Ports<P> {
         Ok(())
     }
 
+    /// Limits the memory of the datagrams that wait for their tunnels.
+    pub(crate) fn limit_queue_memory(&mut self, bytes: usize) {
+        if let Some(flows) = &mut self.flows {
+            flows.limit_queue_memory(bytes);
+        }
+    }
+
     /// Keeps the sockets open for the next process, if a service manager allows that.
     pub(crate) fn keep_for_successor(&self) {
         for socket in self.open.values().filter_map(|port| port.socket.socket()) {

@@ -363,6 +363,13 @@ impl Channel {
         Ok(mem::take(&mut self.encrypted_bytes))
     }
 
+    /// Sets whether TLS keeps less encrypted output, at the cost of more system calls.
+    pub(crate) fn set_saves_memory(&mut self, saves_memory: bool) {
+        if let Transport::Tls(tls) = &mut self.transport {
+            tls.saves_memory = saves_memory;
+        }
+    }
+
     /// Requests a shutdown of the write side: [`write`](Self::write) sends the FIN after the last
     /// byte.
     pub fn finish(&mut self) {

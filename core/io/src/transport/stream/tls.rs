@@ -23,11 +23,15 @@ use std::fmt;
 use std::sync::Arc;
 
 /// The client or server side of a TLS session.
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub struct Tls {
     side: Side,
     stage: Stage,
     /// Set by [`Self::accepts_plain`], for a session that is used without a channel.
     pub(crate) accepts_plain: bool,
+    /// Whether to encrypt one record at a time, because the records wait in memory if the socket
+    /// blocks.
+    pub(super) saves_memory: bool,
     /// Whether the peer has sent `close_notify`.
     has_received_close_notify: bool,
     /// Whether we have queued `close_notify`.
@@ -65,7 +69,8 @@ enum Stage {
 #[derive(Clone, Copy)]
 enum Output<'a> {
     Nothing,
-    Bytes(&'a Outbox),
+    /// At most this many bytes of the outbox.
+    Bytes(&'a Outbox, usize),
     CloseNotify,
 }
 
@@ -113,6 +118,7 @@ impl Tls {
             accepts_plain: false,
             has_received_close_notify: false,
             has_sent_close_notify: false,
+            saves_memory: false,
             records_left: u64::MAX,
             input: InputBuffer::default(),
             outbox: Outbox::new(),
@@ -169,7 +175,8 @@ impl Session for Tls {
         if !self.outbox.is_empty() || !self.is_open() || self.has_sent_close_notify {
             return 0;
         }
-        self.process_records(Output::Bytes(outbox))
+        let most = if self.saves_memory { RECORD_MAX } else { ENCRYPT_AHEAD };
+        self.process_records(Output::Bytes(outbox, most))
     }
 
     fn finish(&mut self) {
@@ -367,7 +374,9 @@ fn handle_state<D>(
         }
         ConnectionState::WriteTraffic(mut traffic) => match output {
             Output::Nothing => Ok(Step::Idle(EncryptedAmount::default())),
-            Output::Bytes(bytes) => encrypt_records(&mut traffic, bytes, outbox).map(Step::Idle),
+            Output::Bytes(bytes, most) => {
+                encrypt_records(&mut traffic, bytes, most, outbox).map(Step::Idle)
+            }
             Output::CloseNotify => {
                 append_record(outbox, ALERT_LEN, |capacity| traffic.queue_close_notify(capacity))?;
                 Ok(Step::Idle(EncryptedAmount::default()))
@@ -406,11 +415,12 @@ fn encode_handshake<D>(
     Ok(())
 }
 
-/// Encrypts up to [`ENCRYPT_AHEAD`] bytes of `from` into `to`. Long segments are encrypted directly
+/// Encrypts up to `most` bytes of `from` into `to`. Long segments are encrypted directly
 /// from the outbox, and short ones are copied together to share a record.
 fn encrypt_records<D>(
     traffic: &mut WriteTraffic<'_, D>,
     from: &Outbox,
+    most: usize,
     to: &mut Outbox,
 ) -> Result<EncryptedAmount, Error> {
     let mut sealed = EncryptedAmount::default();
@@ -420,7 +430,7 @@ fn encrypt_records<D>(
         append_record(to, plain.len(), |capacity| traffic.encrypt(plain, capacity))
     };
     let mut short = Vec::new();
-    let mut left = ENCRYPT_AHEAD;
+    let mut left = most;
     for piece in from.pieces() {
         for part in piece[..piece.len().min(left)].chunks(RECORD_MAX) {
             left -= part.len();

@@ -15,7 +15,7 @@ mod writing;
 use super::connection::{Activity, Connection, ReadState};
 use super::defect::Defect;
 use crate::basics::limits::Limits;
-use crate::basics::outbox::{Outbox, release_read_buffer};
+use crate::basics::outbox::{Outbox, input_memory_bytes, release_read_buffer};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
@@ -166,6 +166,11 @@ impl Machine {
     /// Returns the data that is waiting to be written to the socket.
     pub fn outbox(&self) -> &Outbox {
         &self.conn.outbox
+    }
+
+    /// Returns the memory that unsent output and unprocessed input take.
+    pub(crate) fn buffered_bytes(&self) -> usize {
+        self.conn.outbox.memory_bytes() + input_memory_bytes(&self.conn.input, &self.conn.limits)
     }
 
     /// Returns the read capacity: the number of bytes that the state machine can accept now.

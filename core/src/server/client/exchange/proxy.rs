@@ -7,6 +7,7 @@ use crate::access::endpoints::preflight::strip_preflight_response;
 use crate::basics::machine::next_action;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
+use crate::interface::resource_limit::ResourceLimit;
 use crate::protocols::head::ResponseHead;
 use crate::protocols::http1::rules;
 use crate::protocols::http2;
@@ -36,6 +37,10 @@ impl Exchange {
         }
         if let Some(reply) = local_response {
             return self.send_local_response(client, *reply, None);
+        }
+        if client.admission.lacks_memory_for(&endpoint) {
+            client.actions.push_back(Action::LimitReached(ResourceLimit::Memory, Some(endpoint)));
+            return self.refuse_with_message(client, Reason::Overloaded, &MEMORY_MESSAGE);
         }
         let (version, end, upgrade) = match kind {
             CallKind::Http { version, end, upgrade } => (version, end, upgrade),
@@ -230,3 +235,6 @@ impl Exchange {
         true
     }
 }
+
+const MEMORY_MESSAGE: &str = "this endpoint's transfers have used up the node's memory \
+                              (memory-limit): retry later";

@@ -15,7 +15,7 @@ use crate::interface::host::Port;
 use crate::interface::log_event::LogEvent;
 use crate::protocols::head::ResponseHead;
 use crate::protocols::http1::server as http1;
-use crate::protocols::tcp;
+use crate::protocols::{rpc, tcp};
 use crate::proxy::local_response;
 use crate::routing::Protocol;
 use crate::server::access::Lease;
@@ -147,8 +147,10 @@ impl AgentConnection {
         if key.protocol != Protocol::Http {
             handshake.limits = Arc::new(tcp::tunnel_limits(&self.admission.config.limits));
         }
-        let tunnel =
-            handshake.into_tunnel(now, response, &self.admission.config.identity(), &self.seed);
+        let config = &self.admission.config;
+        let mut tunnel = handshake.into_tunnel(now, response, &config.identity(), &self.seed);
+        let account = self.admission.snapshot.registry.memory_account(&key.id);
+        tunnel.set_accounting(rpc::Accounting::Tunnel(config.memory.clone(), account));
         self.stage = Stage::Open(Box::new(tunnel));
         self.registration = Some(Box::new(Registration {
             key,

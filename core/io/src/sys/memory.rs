@@ -1,0 +1,93 @@
+//! Detects how much memory the system allows this process to use.
+
+use pico_core::internal::memory::MemoryBudget;
+use std::sync::OnceLock;
+
+/// Returns a new budget for the lowest of the machine's memory, the limits of the process's control
+/// groups (as in a container or with systemd's `MemoryMax`) and its data size limit (`ulimit -d`).
+pub(crate) fn default_budget() -> MemoryBudget {
+    static LIMIT: OnceLock<Option<u64>> = OnceLock::new();
+    LIMIT.get_or_init(system_limit).map_or_else(MemoryBudget::default, |limit| {
+        MemoryBudget::new(
+            usize::try_from(limit).unwrap_or(usize::MAX).min(isize::MAX.unsigned_abs()),
+        )
+    })
+}
+
+#[cfg(not(target_os = "linux"))]
+const fn system_limit() -> Option<u64> {
+    None
+}
+
+#[cfg(target_os = "linux")]
+fn system_limit() -> Option<u64> {
+    use rustix::process::{Resource, getrlimit};
+    let read = |path: &std::path::Path| std::fs::read_to_string(path).ok();
+    let system = rustix::system::sysinfo();
+    #[allow(clippy::useless_conversion, reason = "the field has 32 bits on some platforms")]
+    let machine = u64::from(system.totalram).saturating_mul(system.mem_unit.into());
+    let limits = [Some(machine), cgroup_limit(read), getrlimit(Resource::Data).current];
+    limits.into_iter().flatten().filter(|limit| *limit > 0).min()
+}
+
+/// Returns the lowest memory limit of the process's control group and its ancestors, in cgroup v1
+/// or v2. A container may see only its own group, at the root of the hierarchy.
+#[cfg(target_os = "linux")]
+fn cgroup_limit(read: impl Fn(&std::path::Path) -> Option<String>) -> Option<u64> {
+    use std::path::Path;
+    let mut limits = Vec::new();
+    for line in read(Path::new("/proc/self/cgroup"))?.lines() {
+        let mut fields = line.splitn(3, ':').skip(1);
+        let Some((controllers, group)) = fields.next().zip(fields.next()) else { continue };
+        let (root, files): (_, &[_]) = if controllers.is_empty() {
+            ("/sys/fs/cgroup", &["memory.max", "memory.high"])
+        } else if controllers.split(',').any(|name| name == "memory") {
+            ("/sys/fs/cgroup/memory", &["memory.limit_in_bytes"])
+        } else {
+            continue;
+        };
+        for ancestor in Path::new(group.trim_start_matches('/')).ancestors() {
+            let directory = Path::new(root).join(ancestor);
+            let values = files.iter().filter_map(|file| read(&directory.join(file)));
+            limits.extend(values.filter_map(|value| value.trim().parse::<u64>().ok()));
+        }
+    }
+    limits.into_iter().min()
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::cgroup_limit;
+    use std::path::Path;
+
+    fn limit_with(files: &[(&str, &str)]) -> Option<u64> {
+        cgroup_limit(|path| {
+            let file = files.iter().find(|(name, _)| Path::new(name) == path);
+            file.map(|(_, text)| (*text).to_owned())
+        })
+    }
+
+    #[test]
+    fn lowest_limit_of_a_service_and_its_slice_applies() {
+        let files = [
+            ("/proc/self/cgroup", "0::/system.slice/pico.service\n"),
+            ("/sys/fs/cgroup/system.slice/pico.service/memory.max", "max\n"),
+            ("/sys/fs/cgroup/system.slice/pico.service/memory.high", "3000\n"),
+            ("/sys/fs/cgroup/system.slice/memory.max", "2000\n"),
+        ];
+        assert_eq!(limit_with(&files), Some(2000));
+        assert_eq!(limit_with(&files[..3]), Some(3000));
+        assert_eq!(limit_with(&files[..2]), None);
+    }
+
+    #[test]
+    fn limit_of_a_container_is_found_at_the_root_of_its_hierarchy() {
+        let v2 = [("/proc/self/cgroup", "0::/\n"), ("/sys/fs/cgroup/memory.max", "1000\n")];
+        assert_eq!(limit_with(&v2), Some(1000));
+        let v1 = [
+            ("/proc/self/cgroup", "5:cpu,cpuacct:/docker/1f\n4:memory:/docker/1f\n"),
+            ("/sys/fs/cgroup/memory/memory.limit_in_bytes", "1000\n"),
+        ];
+        assert_eq!(limit_with(&v1), Some(1000));
+    }
+}
