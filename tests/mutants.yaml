@@ -26,6 +26,16 @@
   find: if early { size / 4 } else { size }
   replace: if early && size == 0 { 0 } else { size }
   killed-by: { tests: [rpc::window_growth] }
+- name: windows-grow-beyond-the-memory-budget
+  file: core/src/protocols/rpc/flow.rs
+  find: more = more.min(growth.allowance().saturating_sub(grown));
+  replace: more = more.min(usize::MAX);
+  killed-by: { simulator: run --scenario paused-downloads }
+- name: stalled-calls-keep-their-memory
+  file: core/src/basics/memory/ledger.rs
+  find: if measurement.is_complete && pressure > Pressure::Normal {
+  replace: if measurement.is_complete && pressure > Pressure::Critical {
+  killed-by: { tests: [server::memory] }
 - name: a-window-grows-for-a-slow-consumer
   file: core/src/protocols/rpc/stream.rs
   find: self.unread > self.size / 8

@@ -95,6 +95,7 @@ scenarios! {
     "stored-revocations": "revocations are stored while disks fail and all nodes lose power",
     "shortcuts": "agents use direct and spliced shortcuts during a rolling restart of the nodes",
     "greedy-endpoints": "two endpoints hold all the calls they can, on the same links as a third",
+    "paused-downloads": "paused downloads would need several times the memory limit of a node",
     "outage": "TCP connections survive while all agents lose their network for 90 s",
     "tcp": "TCP connections cross a cluster while a node, an agent and a service fail",
     "changing-rules": "endpoint rules change every second, under rate limits, while a node restarts",

@@ -139,6 +139,10 @@ impl Plan {
             plan.kinds.insert(Kind::ServiceHangs);
             return plan;
         }
+        if load.has_paused_downloads(plan.endpoint) {
+            plan.pause_download(&mut seed.fork("paused").into_rng());
+            return plan;
+        }
         // If the load enables no special behavior, every request is plain and none has to be drawn.
         if load.kinds.is_empty() {
             return plan;
@@ -250,6 +254,16 @@ impl Plan {
                 self.cut = Some(rng.index(self.response.len));
             }
         }
+    }
+
+    fn pause_download(&mut self, rng: &mut Rng) {
+        self.kinds.insert(Kind::SlowReader);
+        self.method = "GET";
+        self.status = 200;
+        self.request = Body { len: 0, chunked: false, ..self.request };
+        // Some responses arrive completely while their client pauses.
+        self.response.len = 300_000 + rng.index(300_000);
+        self.reads = Pace::new(self.response.len / 2 + 1, Duration::from_secs(20));
     }
 
     fn upgrade(&mut self, rng: &mut Rng, most: usize) {

@@ -26,6 +26,9 @@ pub struct Load {
     /// The number of greedy endpoints, starting with endpoint 0. Their services never respond, so
     /// their requests accumulate and hold whatever they share with other endpoints.
     pub greedy_endpoints: usize,
+    /// The number of endpoints after the greedy ones whose clients start a large download and then
+    /// pause it for 20 s, like a video.
+    pub paused_endpoints: usize,
 }
 
 /// A special behavior of the client or the service during a request.
@@ -93,6 +96,11 @@ impl Kind {
 }
 
 impl Load {
+    /// Returns whether the requests for the endpoint with this index are paused downloads.
+    pub fn has_paused_downloads(&self, endpoint: usize) -> bool {
+        (self.greedy_endpoints..self.greedy_endpoints + self.paused_endpoints).contains(&endpoint)
+    }
+
     /// Returns the IDs of the requests to send: those sent after the faults have healed if `late`
     /// is set, and those of the fault phase otherwise.
     pub fn ids(&self, late: bool) -> impl Iterator<Item = u64> + '_ {
@@ -117,6 +125,7 @@ impl Default for Load {
             body_bytes: 200_000,
             kinds: Kind::ALL.into_iter().collect(),
             greedy_endpoints: 0,
+            paused_endpoints: 0,
         }
     }
 }

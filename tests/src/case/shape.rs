@@ -118,6 +118,8 @@ pub struct Shape {
     pub window_bytes: usize,
     /// The size of a connection's send buffer, in bytes.
     pub outbox_bytes: usize,
+    /// The `memory-limit` of each node and agent, in bytes. With 0, memory is ample.
+    pub memory_limit: usize,
     /// How nodes discover each other.
     pub join: Join,
     /// Runs only the gossip protocol, so that a thousand nodes can be simulated. There are no
@@ -197,6 +199,7 @@ impl Default for Shape {
             streams: 1_024,
             window_bytes: 64 * 1024,
             outbox_bytes: 256 * 1024,
+            memory_limit: 0,
             join: Join::First,
             gossip_only: false,
             name_bytes: 0,

@@ -30,7 +30,7 @@ impl InvariantChecker for Checker {
                 continue;
             }
             for machine in &instance.machines {
-                let waiting = run.world.waiting_max(*machine);
+                let waiting = run.world.outbox_sizes(*machine).into_iter().max().unwrap_or(0);
                 if waiting > most {
                     let detail = format!(
                         "{waiting} bytes are buffered on one connection; the limit is {most}"

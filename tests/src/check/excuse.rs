@@ -40,6 +40,8 @@ pub enum Excuse {
     RetryLimit,
     /// A quota has refused the client or an agent.
     Quota,
+    /// The initial windows of an endpoint's paused downloads exceed the memory budget.
+    MemoryLimit,
     /// The client's access has changed during the request.
     AccessChanged,
     /// The link is so slow or lossy that streams wait for each other.

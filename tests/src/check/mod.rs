@@ -5,6 +5,7 @@ mod answered;
 mod authorized;
 mod avoided;
 mod bounded;
+mod budgeted;
 mod bytes;
 mod certified;
 mod cluster_queries;
@@ -166,6 +167,7 @@ impl fmt::Display for Violation {
 pub fn checkers() -> Vec<Box<dyn InvariantChecker>> {
     vec![
         Box::<fair::Checker>::default(),
+        Box::<budgeted::Checker>::default(),
         Box::<bounded::Checker>::default(),
         // These come before invariant 6, because they name the cause of a failed request.
         Box::<restarted::Checker>::default(),

@@ -90,6 +90,7 @@ impl FinishedRequest<'_> {
             .when(plan.is_half_closed() && is_slow)
             .or(Excuse::CloseRace.when(self.has_lost_close_race(run)))
             .or(Excuse::Quota.when(run.may_be_over_quota(&visit)))
+            .or_else(|| super::budgeted::excuse(run, self))
             .or(Excuse::AccessChanged.when(run.has_access_changed(&visit, record.ended)))
             .or_else(|| dependencies.single_server_exit(run).filter(|_| record.status == Some(101)))
     }

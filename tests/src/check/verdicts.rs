@@ -96,7 +96,7 @@ impl VerdictCounter {
         excuse.is_none()
     }
 
-    /// Counts a check. Returns whether the invariant is violated.
+    /// Counts a check, and returns whether the invariant is violated.
     pub(super) fn is_violation(&self, has_failed: bool, excuse: Option<Excuse>) -> bool {
         self.judge_unless(excuse) && has_failed
     }

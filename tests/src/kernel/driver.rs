@@ -135,8 +135,8 @@ pub(super) trait AnyDriver {
     fn connections(&self) -> usize;
     fn handshakes(&self) -> &PendingHandshakes;
     fn conns(&self) -> Vec<ConnId>;
-    /// Returns the size in bytes of the largest outbox of any connection.
-    fn waiting_max(&self) -> usize;
+    /// Returns the size in bytes of each connection's outbox.
+    fn outbox_sizes(&self) -> Vec<usize>;
     fn is_done(&self) -> bool;
     fn any(&self) -> &dyn Any;
     fn any_mut(&mut self) -> &mut dyn Any;
@@ -325,9 +325,9 @@ where
         self.sockets.conns.ids().collect()
     }
 
-    fn waiting_max(&self) -> usize {
+    fn outbox_sizes(&self) -> Vec<usize> {
         let waits = |conn| self.host.outbox(conn).map_or(0, Outbox::len);
-        self.sockets.conns.ids().map(waits).max().unwrap_or_default()
+        self.sockets.conns.ids().map(waits).collect()
     }
 
     fn is_done(&self) -> bool {

@@ -18,6 +18,7 @@ use pico_core::agent::{
 };
 use pico_core::host::{Address, Port};
 use pico_core::id::WorkerId;
+use pico_core::internal::memory::MemoryBudget;
 use pico_core::routing::EndpointId;
 use pico_core::rpc::Identity;
 use pico_core::{Instant, Limits, Seed};
@@ -171,6 +172,7 @@ impl Run {
         let instance = (host.at as u64) << 32 | (self.instances.start_count(host) as u64) << 1;
         let mut options = Options::new(server, identity, listeners);
         options.tunnels = shape.tunnels;
+        options.memory = self.new_memory_budget();
         options.transport = self.transport();
         options.can_refresh_token = shape.init || self.requires_tokens();
         options.instance = shape.history.then_some(instance);
@@ -331,6 +333,14 @@ impl Run {
                 has_lost_power: false,
             };
             self.instances.begin(instance);
+        }
+    }
+
+    /// Returns the memory budget of a process that starts now.
+    pub(super) fn new_memory_budget(&self) -> MemoryBudget {
+        match self.case.shape.memory_limit {
+            0 => MemoryBudget::default(),
+            limit => MemoryBudget::new(limit),
         }
     }
 

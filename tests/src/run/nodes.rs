@@ -94,6 +94,7 @@ impl Run {
         }
         config.workers = shape.workers;
         config.limits = self.limits();
+        config.memory = self.new_memory_budget();
         config.shortcut_requests = shape.shortcut_requests;
         config.drain_delay = shape.drain_delay.0;
         config.grace_period = shape.grace_period.0;

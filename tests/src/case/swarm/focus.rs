@@ -20,7 +20,8 @@ pub(super) enum Focus {
     Shutdowns,
     /// Crashes of services beside a replica (19), and revocations (23).
     ServiceCrashes,
-    /// An endpoint that holds all the calls that it can (18).
+    /// An endpoint that holds all the calls that it can (18), and another that holds all the memory
+    /// that it can (45).
     GreedyEndpoint,
     /// One outage between all agents and nodes (29).
     Outage,
@@ -69,7 +70,7 @@ impl Focus {
                     case.faults.extend(super::tokens::faults(case, root).pop());
                 }
             }
-            Self::GreedyEndpoint => greedy_endpoint(case, rng),
+            Self::GreedyEndpoint => greedy_endpoint(case),
             Self::Outage => outage(case, rng),
             Self::Latency => latency(case, rng),
             Self::Silence => silence(case, rng),
@@ -108,13 +109,18 @@ fn service_crashes(case: &mut Case, rng: &mut Rng) {
     }
 }
 
-fn greedy_endpoint(case: &mut Case, rng: &mut Rng) {
-    case.shape.endpoints = 2 + rng.index(2);
+fn greedy_endpoint(case: &mut Case) {
+    case.shape.endpoints = 3;
     case.shape.agents = case.shape.endpoints;
     case.shape.streams = 8;
     // With so few streams, an HTTP/2 client would queue most requests itself.
     case.shape.http2 = false;
     case.load.greedy_endpoints = 1;
+    case.load.paused_endpoints = 1;
+    case.shape.lanes = 24;
+    case.link.window = 16 * 1024;
+    // Small initial windows all fit, and large ones do not.
+    case.shape.memory_limit = if case.shape.window_bytes < 16 * 1024 { 1 << 20 } else { 1 << 19 };
     case.load.requests *= 4;
     case.load.every = Span::millis(250);
     case.load.body_bytes = case.load.body_bytes.min(20_000);
@@ -176,7 +182,8 @@ fn silence(case: &mut Case, rng: &mut Rng) {
     case.load.every = Span::millis(125 * shape.clients as u64);
     case.load.body_bytes = case.load.body_bytes.min(200);
     case.load.kinds.clear();
-    let at = Span(case.warm_up.0 + Span::millis(rng.between(1_000, 4_000)).0);
+    let delay = Span::millis(rng.between(1_000, 4_000)).0.min(fault_phase(case) / 2);
+    let at = Span(case.warm_up.0 + delay);
     let lasts = Span::millis(rng.between(8_000, 30_000));
     let first = rng.index(shape.nodes);
     let node = format!("node-{first}");

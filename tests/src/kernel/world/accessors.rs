@@ -44,9 +44,9 @@ impl World {
         self.machines[machine.0].driver.conns()
     }
 
-    /// Returns the size in bytes of the largest send buffer among a state machine's connections.
-    pub fn waiting_max(&self, machine: MachineId) -> usize {
-        self.machines[machine.0].driver.waiting_max()
+    /// Returns the size in bytes of the send buffer of each of a state machine's connections.
+    pub fn outbox_sizes(&self, machine: MachineId) -> Vec<usize> {
+        self.machines[machine.0].driver.outbox_sizes()
     }
 
     /// Returns whether a state machine has finished or its process has exited.

@@ -1,0 +1,68 @@
+//! Invariant 45: a process stays within its memory limit, and prefers small windows to resets.
+
+use super::requests::FinishedRequest;
+use super::{Cursor, Excuse, Invariant, InvariantChecker, Violation};
+use crate::actors::Outcome;
+use crate::case::Role;
+use crate::run::Run;
+
+/// Checks the data that each process offers to its sockets, and the outcome of paused downloads.
+#[derive(Debug, Default)]
+pub(super) struct Checker {
+    new: Cursor,
+}
+
+impl InvariantChecker for Checker {
+    fn invariant(&self) -> Invariant {
+        Invariant {
+            number: 45,
+            name: "budgeted",
+            description: "a process buffers at most three quarters of its memory limit, and a \
+                          paused download continues unless the initial windows do not fit",
+        }
+    }
+
+    fn check(&mut self, run: &Run) -> Result<(), Violation> {
+        let limit = run.case.shape.memory_limit;
+        if limit == 0 {
+            return Ok(());
+        }
+        for instance in run.instances.alive() {
+            if !matches!(instance.member.role, Role::Node | Role::Agent) {
+                continue;
+            }
+            let machines = instance.machines.iter();
+            let buffered: usize = machines.flat_map(|id| run.world.outbox_sizes(*id)).sum();
+            if buffered > limit / 4 * 3 {
+                let detail = format!("{buffered} bytes are buffered under a limit of {limit}");
+                return Err(self.violation(run, detail).by(instance.machines[0]));
+            }
+        }
+        for request in self.new.requests(run) {
+            if run.case.load.has_paused_downloads(request.plan.endpoint)
+                && run.verdicts.is_violation(request.has_failed(run), request.excuse(run))
+            {
+                return Err(request.violation(self, run));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns why a paused download may fail because of the other downloads of its endpoint.
+pub(super) fn excuse(run: &Run, request: &FinishedRequest<'_>) -> Option<Excuse> {
+    let shape = &run.case.shape;
+    if !run.case.load.has_paused_downloads(request.plan.endpoint) {
+        return None;
+    }
+    // The downloads can occupy all streams of their tunnels.
+    if matches!(&request.record.outcome, Outcome::Error { status: 503, code } if code == "overloaded")
+    {
+        return Some(Excuse::PlannedFailure);
+    }
+    // A download whose response has arrived completely needs no stream, so only the clients limit
+    // their number. Growth can take a quarter of the limit, and resets start at half of it.
+    let downloads = (shape.clients * shape.lanes).min(2 * shape.tunnels * shape.streams);
+    let initial_windows = downloads * shape.window_bytes;
+    Excuse::MemoryLimit.when(shape.memory_limit > 0 && initial_windows > shape.memory_limit / 4)
+}
