@@ -95,6 +95,10 @@ pub(super) fn add_off_to_error(expected: String) -> String {
 /// Parses a size in bytes, such as `65536`, `64KiB`, `1MiB` or `64kB`. `64k` and `64Ki` are binary
 /// units, which matches or approximates their meaning in nginx, systemd and Kubernetes.
 pub fn parse_size(text: &str) -> Result<usize, String> {
+    parse_size_up_to(text, GIB_64)
+}
+
+fn parse_size_up_to(text: &str, max: u64) -> Result<usize, String> {
     let wrong = || format!("expected a size like 64KiB or 1MiB, not {text:?}");
     let digits = text.find(|c: char| !is_number_char(c)).unwrap_or(text.len());
     let (number, unit) = text.split_at(digits);
@@ -108,15 +112,14 @@ pub fn parse_size(text: &str) -> Result<usize, String> {
         "g" | "gi" | "gib" => 1 << 30,
         _ => return Err(wrong()),
     };
-    let bytes =
-        multiply_decimal(number, unit).filter(|bytes| *bytes <= GIB_64).ok_or_else(wrong)?;
+    let bytes = multiply_decimal(number, unit).filter(|bytes| *bytes <= max).ok_or_else(wrong)?;
     usize::try_from(bytes)
         .map_err(|_| format!("expected less than 4GiB on a 32-bit system, not {text:?}"))
 }
 
 /// Parses the memory limit of a process.
 pub(crate) fn parse_memory_limit(text: &str) -> Result<MemoryBudget, String> {
-    let bytes = parse_size(text)?;
+    let bytes = parse_size_up_to(text, u64::MAX)?;
     if bytes < 32 << 20 {
         return Err(format!("expected a size of 32MiB or more, not {text:?}"));
     }
