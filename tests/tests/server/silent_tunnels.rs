@@ -79,7 +79,9 @@ fn min_rtt_is_reported_for_tunnels_and_links_but_not_clients() {
 /// Advances the time in small steps, during which only the `running` agents respond.
 fn run_for(rig: &mut Rig, span: Duration, running: &mut [&mut Agent]) {
     for _ in 0..span.as_millis() / 50 {
-        running.iter_mut().for_each(|agent| agent.pump(rig));
+        for agent in &mut *running {
+            agent.pump(rig);
+        }
         rig.pass(Duration::from_millis(50));
     }
 }
@@ -144,7 +146,9 @@ fn silent_tunnel_is_preferred_to_an_unhealthy_service() {
 fn unused_tunnel_is_tested_when_another_goes_silent() {
     let mut rig = Rig::new(1);
     let mut agents = [0; 3].map(|_| Agent::online(&mut rig, 0, "a"));
-    agents.iter_mut().for_each(|agent| agent.pump(&mut rig));
+    for agent in &mut agents {
+        agent.pump(&mut rig);
+    }
     let client = rig.ask(0, POST);
     // Find the tunnel that got the call, without letting its agent answer the ping.
     agents.sort_by_key(|agent| rig.bytes(agent.at).is_empty());
@@ -159,9 +163,13 @@ fn calls_cause_few_pings_and_none_on_an_only_tunnel() {
     for (tunnels, expected) in [(1, 0), (2, 3)] {
         let mut rig = Rig::new(1);
         let mut agents: Vec<_> = (0..tunnels).map(|_| Agent::online(&mut rig, 0, "a")).collect();
-        agents.iter_mut().for_each(|agent| agent.pump(&mut rig));
+        for agent in &mut agents {
+            agent.pump(&mut rig);
+        }
         rig.ask(0, POST);
-        agents.iter_mut().for_each(|agent| agent.pump(&mut rig));
+        for agent in &mut agents {
+            agent.pump(&mut rig);
+        }
         let mut later_pings = 0;
         for _ in 0..90 {
             rig.pass(Duration::from_millis(100));

@@ -168,6 +168,7 @@ fn latency(case: &mut Case, rng: &mut Rng) {
 
 fn silence(case: &mut Case, rng: &mut Rng) {
     keep_connections_open(case);
+    let latest = fault_phase(case) / 2;
     let shape = &mut case.shape;
     shape.endpoints = 1;
     shape.agents = 2;
@@ -182,7 +183,7 @@ fn silence(case: &mut Case, rng: &mut Rng) {
     case.load.every = Span::millis(125 * shape.clients as u64);
     case.load.body_bytes = case.load.body_bytes.min(200);
     case.load.kinds.clear();
-    let delay = Span::millis(rng.between(1_000, 4_000)).0.min(fault_phase(case) / 2);
+    let delay = Span::millis(rng.between(1_000, 4_000)).0.min(latest);
     let at = Span(case.warm_up.0 + delay);
     let lasts = Span::millis(rng.between(8_000, 30_000));
     let first = rng.index(shape.nodes);

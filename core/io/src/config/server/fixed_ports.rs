@@ -149,7 +149,7 @@ mod tests {
     fn load(text: &str) -> Result<Vec<FixedPort>, String> {
         let (mut server, mut errors) = (Server::default(), ConfigErrors::default());
         append_ports(&mut server.fixed_ports, text)?;
-        server.validate(&mut errors);
+        server.validate(crate::config::layers::BrokenLists::Fail, &mut errors);
         errors.finish().map(|()| server.fixed_ports).map_err(|refusal| refusal.0)
     }
 
