@@ -8,7 +8,7 @@ shape:
   agents: 2
   endpoints: 1
   clients: 3
-load: { requests: 5, every: 18s, body-bytes: 200, kinds: [] }
+load: { requests: 18, every: 18s, body-bytes: 200, kinds: [] }
 warm-up: 12s
 heal: 130s
 faults:

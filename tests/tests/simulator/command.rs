@@ -393,7 +393,7 @@ fn explanation_shows_the_hops_faults_and_causes_of_a_request() {
     let explain = ["explain", "--scenario", "zone-loss", "--request"];
     // Find a request that was sent just after the zone failed and was retried. Each attempt
     // simulates the scenario, so start with a number that is known to match.
-    let again = (344..400).chain(330..344).map(|number: u32| number.to_string()).find(|number| {
+    let again = (292..310).chain(285..292).map(|number: u32| number.to_string()).find(|number| {
         let stdout = sim(&[&explain[..], &[number]].concat()).stdout;
         let stdout = String::from_utf8_lossy(&stdout);
         stdout.matches(" forwarded it to ").count() == 2
