@@ -485,11 +485,10 @@ const STATE: &[Key<Server>] = &[key("state-dir", "DIR!", "")
 
 /// Keys for graceful shutdown and worker threads.
 const PROCESS: &[Key<Server>] = &[
-    key("drain-delay", "DURATION", "5s")
+    key("drain-delay", "DURATION", "(5s, or 1s for a single server)")
         .help(
             "After a shutdown signal, keep serving until no new request has arrived for this \
-               long, but for at most half of grace-period. Unless this is set, a single server \
-               waits 1s",
+               long, but for at most half of grace-period",
         )
         .set(|s, text| {
             s.options.is_drain_delay_set = true;
