@@ -59,12 +59,18 @@ impl Case {
     /// Fails if `text` is malformed, or if its values are out of range or inconsistent.
     pub fn parse(text: &str) -> Result<Self, CaseError> {
         let options = serde_saphyr::options! { with_snippet: false };
-        let case: Self = serde_saphyr::from_str_with_options(text, options).map_err(|error| {
+        let parsed = serde_saphyr::from_str_with_options(text, options);
+        let mut case: Self = parsed.map_err(|error| {
             CaseError::Text(match first_invalid_key(text) {
                 Some(key) => format!("{key}: {}", plain(&error.to_string())),
                 None => plain(&error.to_string()),
             })
         })?;
+        // In case files of version 0.1.4, `udp` without `init` marks the connections to fixed
+        // ports as UDP flows. These files run with the same load and faults over TCP.
+        if !case.shape.init && case.shape.tcp {
+            case.shape.udp = false;
+        }
         case.check().map_err(CaseError::Sense)?;
         Ok(case)
     }
