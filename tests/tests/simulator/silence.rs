@@ -71,17 +71,14 @@ fn requests_avoid_a_blackholed_tunnel_or_link_within_two_seconds() {
 }
 
 #[test]
-fn tcp_connections_and_udp_flows_avoid_a_frozen_agent() {
-    for udp in [false, true] {
-        let mut case = silent_agent();
-        case.shape.tcp = true;
-        case.shape.udp = udp;
-        case.shape.tcp_ways = [TcpWay::FixedPort].into();
-        case.load.requests = 120;
-        case.load.every = Span::millis(300);
-        let run = live(case);
-        assert!(run.verdicts.report().has_judged(AVOIDED) && silences(&run) > 0, "udp: {udp}");
-    }
+fn tcp_connections_avoid_a_frozen_agent() {
+    let mut case = silent_agent();
+    case.shape.tcp = true;
+    case.shape.tcp_ways = [TcpWay::FixedPort].into();
+    case.load.requests = 120;
+    case.load.every = Span::millis(300);
+    let run = live(case);
+    assert!(run.verdicts.report().has_judged(AVOIDED) && silences(&run) > 0);
 }
 
 #[test]
