@@ -259,7 +259,7 @@ pub(super) fn run<P: Platform>(
         return Err(Refusal(why.into()).into());
     }
     let mut sources = AGENT_KEYS.sources(matches);
-    // On a terminal, somebody is there to read the error and correct the file.
+    // On a terminal, the user can read the error and correct the file.
     if super::daemon::status_file().is_some() {
         sources = sources.tolerate_broken_lists();
     }
