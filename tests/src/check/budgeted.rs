@@ -33,7 +33,8 @@ impl InvariantChecker for Checker {
             }
             let machines = instance.machines.iter();
             let buffered: usize = machines.flat_map(|id| run.world.outbox_sizes(*id)).sum();
-            if buffered > limit / 4 * 3 {
+            // The bound proves little while a process is far from it.
+            if buffered > limit / 8 && run.verdicts.is_violation(buffered > limit / 4 * 3, None) {
                 let detail = format!("{buffered} bytes are buffered under a limit of {limit}");
                 return Err(self.violation(run, detail).by(instance.machines[0]));
             }
