@@ -8,6 +8,7 @@ use pico_core::routing::EndpointId;
 
 /// A listener's request for a public port.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
 pub struct PublicPort {
     /// The listener's endpoint.
     pub endpoint: EndpointId,
