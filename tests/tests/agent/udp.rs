@@ -99,6 +99,9 @@ fn no_other_client_gets_a_socket() {
         "192.0.2.7:5 192.0.2.1:27016",
         "192.0.2.7:0 192.0.2.1:27015",
         "192.0.2.7:0 192.0.2.1:27015",
+        // Older nodes send no entry, so these can be the clients of two nodes.
+        "172.17.0.1:5 172.17.0.2:27015",
+        "172.17.0.1:5 172.17.0.2:27015",
     ] {
         open(&mut rig, &mut node, addresses);
     }

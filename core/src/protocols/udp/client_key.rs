@@ -19,30 +19,38 @@ impl ClientKey {
     /// Reads the key from the request of a flow. Returns `None` if the client is unknown.
     pub(crate) fn from_request(head: &RequestHead) -> Option<Self> {
         let addresses = parse_addresses(head);
+        let source = addresses.source;
+        if source.ip().is_unspecified() || source.port() == 0 {
+            return None;
+        }
         let entry = match head.fields.get(ENTRY_HEADER) {
             Some(text) => Some(str::from_utf8(text).ok()?.parse().ok()?),
+            // An older node on the path neither sends nor forwards the header.
+            None if is_local(source.ip()) => return None,
             None => None,
         };
-        let source = addresses.source;
-        let is_known = !source.ip().is_unspecified() && source.port() != 0;
-        is_known.then_some(Self { source, destination: addresses.destination, entry })
+        Some(Self { source, destination: addresses.destination, entry })
     }
 
     /// Names the entry node in a request, if a client of another node can have the same addresses.
-    /// That happens behind a relay on each host, such as Docker's proxy.
-    pub(crate) fn write_entry(fields: &mut Fields, source: IpAddr, node: IpAddr) {
-        let is_local = match source.to_canonical() {
-            IpAddr::V4(ip) => {
-                // The shared address space of RFC 6598.
-                let is_shared = matches!(ip.octets(), [100, 64..128, ..]);
-                ip.is_private() || ip.is_loopback() || ip.is_link_local() || is_shared
-            }
-            IpAddr::V6(ip) => {
-                ip.is_unique_local() || ip.is_loopback() || ip.is_unicast_link_local()
-            }
-        };
-        if is_local {
+    /// `node` is the gossip address, or `None` for a standalone node.
+    pub(crate) fn write_entry(fields: &mut Fields, source: IpAddr, node: Option<IpAddr>) {
+        if is_local(source) {
+            let node = node.unwrap_or(IpAddr::from([0; 4]));
             fields.push(ENTRY_HEADER.as_bytes(), node.to_string().as_bytes());
         }
+    }
+}
+
+/// Returns whether an address can stand for different clients at different nodes. That happens
+/// behind a relay on each host, such as Docker's proxy.
+fn is_local(source: IpAddr) -> bool {
+    match source.to_canonical() {
+        IpAddr::V4(ip) => {
+            // The shared address space of RFC 6598.
+            let is_shared = matches!(ip.octets(), [100, 64..128, ..]);
+            ip.is_private() || ip.is_loopback() || ip.is_link_local() || is_shared
+        }
+        IpAddr::V6(ip) => ip.is_unique_local() || ip.is_loopback() || ip.is_unicast_link_local(),
     }
 }

@@ -42,11 +42,10 @@ impl Exchange {
         self.request.connect_method = Some(method);
         let name = endpoint.as_ref().map_or("", EndpointId::as_str);
         let mut request = call::build_request(transport, name, origin, &id);
-        if transport == TransportProtocol::Udp
-            && let Some(gossip) = &client.config.gossip
-        {
+        if transport == TransportProtocol::Udp {
             // Unlike the node's ID, its address stays the same across a restart.
-            ClientKey::write_entry(&mut request.fields, peer.ip(), gossip.addr.ip());
+            let node = client.config.gossip.as_ref().map(|gossip| gossip.addr.ip());
+            ClientKey::write_entry(&mut request.fields, peer.ip(), node);
         }
         let protocol = Protocol::from_request(&request);
         self.record_route(endpoint.clone().ok().map(|id| RouteKey { protocol, id }), b"");
