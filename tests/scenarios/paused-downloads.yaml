@@ -12,7 +12,7 @@ shape:
   window-bytes: 4096
   memory-limit: 1048576
 link:
-  window: 16384
+  window: 65536
 load:
   requests: 60
   every: 250ms
