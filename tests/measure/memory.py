@@ -80,6 +80,7 @@ def service(peer: socket.socket) -> None:
     """Sends N bytes for `GET /N`, and stops reading after N bytes of `PUT /N`."""
     # Small kernel buffers keep a thousand stalled connections from exhausting those of the machine.
     peer.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 1 << 17)
+    peer.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1 << 17)
     peer.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     HELD.append(peer)
     while head := peer.recv(4096):
