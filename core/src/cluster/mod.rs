@@ -5,6 +5,7 @@
 pub(crate) mod acme;
 pub(crate) mod api;
 pub(crate) mod challenges;
+pub(crate) mod departures;
 pub mod gossip;
 pub(crate) mod history;
 pub(crate) mod management;

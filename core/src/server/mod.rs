@@ -26,6 +26,7 @@ pub(crate) mod login;
 pub(crate) mod management;
 pub(crate) mod message;
 pub(crate) mod problems;
+mod roster;
 mod shortcuts;
 pub(crate) mod snapshot;
 #[doc(hidden)]

@@ -66,3 +66,6 @@ pub struct DamagedState;
 pub(super) const INCOMPLETE_KEY: &[u8] = b"incomplete";
 /// The key of the local record that a node without seeds keeps until it meets another node.
 pub(super) const SINGLE_KEY: &[u8] = b"single";
+/// The key of the local record with the gossip address and the ID of the node's latest run in a
+/// cluster.
+pub(super) const IDENTITY_KEY: &[u8] = b"identity";

@@ -153,6 +153,11 @@ impl Machine {
         self.storage.as_ref().is_some_and(Storage::is_failing)
     }
 
+    /// Returns whether a write to storage has been in flight for much too long.
+    pub(crate) fn is_storage_stalled(&self, now: Instant) -> bool {
+        self.storage.as_ref().is_some_and(|storage| storage.is_stalled(now))
+    }
+
     /// Retries a failed write now instead of after its backoff.
     pub fn retry_storage(&mut self) {
         self.storage.iter_mut().for_each(Storage::retry_now);
@@ -208,6 +213,11 @@ impl Machine {
     /// Returns whether records of secret kinds are replicated.
     pub(crate) const fn shares_secrets(&self) -> bool {
         self.options.share_secrets
+    }
+
+    /// Returns whether records of this kind are exchanged with other nodes.
+    pub(crate) const fn is_replicated(&self, kind: Kind) -> bool {
+        self.set.is_replicated(kind)
     }
 
     /// Returns the latest wall-clock time that the machine has received.
@@ -390,7 +400,7 @@ impl Machine {
     /// Returns the changes that storage still lacks, even if a write is in flight. Call this only
     /// as the last step before exiting.
     pub fn final_batch(&mut self) -> Option<RecordBatch> {
-        self.storage.as_mut()?.flush(&self.set)
+        self.storage.as_mut()?.flush(self.clock.now(), &self.set)
     }
 
     fn receive_page(&mut self, now: Instant, peer: InstanceId, body: Option<&[u8]>) {
@@ -480,7 +490,8 @@ impl crate::Machine for Machine {
     fn poll(&mut self) -> Option<Action> {
         let action = crate::basics::machine::next_action(&mut self.actions, true);
         let action = action.or_else(|| self.advertise());
-        action.or_else(|| self.storage.as_mut()?.next_batch(&self.set).map(Action::Store))
+        let now = self.clock.now();
+        action.or_else(|| self.storage.as_mut()?.next_batch(now, &self.set).map(Action::Store))
     }
 
     fn deadline(&self) -> Option<Instant> {

@@ -17,6 +17,8 @@ impl Kind {
     pub const ENDPOINT_HISTORY: [Self; 2] = [Self(1), Self(2)];
     /// The history of nodes, and of the failed connections that belong to no endpoint.
     pub const NODE_HISTORY: Self = Self(3);
+    /// The nodes that are gone for good, although they have not left.
+    pub const DEPARTURE: Self = Self(4);
     /// Facts about this node's own storage, which are never replicated.
     pub const LOCAL: Self = Self(7);
     /// The ACME account, certificates and orders.

@@ -59,7 +59,8 @@ pub(super) struct Storage {
     submitted_sequence: u64,
     /// The sequence number up to which all changes are durable.
     durable_sequence: u64,
-    writing: bool,
+    /// When the write in flight started.
+    writing_since: Option<Instant>,
     /// The total cost of the stored records, including superseded versions.
     cost: usize,
     /// The number of consecutive failed writes.
@@ -74,12 +75,13 @@ impl Storage {
     }
 
     /// Returns the next batch, unless a write is in flight or waits for its retry.
-    pub(super) fn next_batch(&mut self, set: &Set) -> Option<RecordBatch> {
-        if self.writing || self.retry_at.is_some() { None } else { self.flush(set) }
+    pub(super) fn next_batch(&mut self, now: Instant, set: &Set) -> Option<RecordBatch> {
+        let is_busy = self.writing_since.is_some() || self.retry_at.is_some();
+        if is_busy { None } else { self.flush(now, set) }
     }
 
     /// Returns a batch with all changes that have not been handed out, or whose write failed.
-    pub(super) fn flush(&mut self, set: &Set) -> Option<RecordBatch> {
+    pub(super) fn flush(&mut self, now: Instant, set: &Set) -> Option<RecordBatch> {
         let sequence = set.summary().sequence;
         if self.submitted_sequence == sequence && self.failures == 0 {
             return None;
@@ -93,14 +95,15 @@ impl Storage {
         let records: Vec<Record> =
             set.changed_after(self.submitted_sequence).map(|(_, record)| record.clone()).collect();
         self.cost += records.iter().map(Record::cost).sum::<usize>();
-        (self.submitted_sequence, self.writing) = (sequence, true);
+        self.submitted_sequence = sequence;
+        self.writing_since = Some(now);
         Some(if replace { RecordBatch::replace(records) } else { RecordBatch::append(records) })
     }
 
     /// Records the result of the write in flight. Returns the last sequence number that it covered.
     pub(super) fn complete(&mut self, now: Instant, success: bool) -> u64 {
-        debug_assert!(self.writing, "no write is in flight");
-        self.writing = false;
+        debug_assert!(self.writing_since.is_some(), "no write is in flight");
+        self.writing_since = None;
         if success {
             (self.durable_sequence, self.failures) = (self.submitted_sequence, 0);
         } else {
@@ -118,6 +121,10 @@ impl Storage {
 
     pub(super) const fn is_failing(&self) -> bool {
         self.failures > 0
+    }
+
+    pub(super) fn is_stalled(&self, now: Instant) -> bool {
+        self.writing_since.is_some_and(|since| since + STALL_TIME <= now)
     }
 
     /// Ends the wait after a failed write.
@@ -139,3 +146,5 @@ impl Storage {
 const COMPACTION_SLACK: usize = 1 << 20;
 /// The delay after a failed write.
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(30));
+/// The duration of a write from which the disk counts as hanging.
+const STALL_TIME: Duration = Duration::from_secs(10);

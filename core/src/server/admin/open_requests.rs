@@ -6,6 +6,7 @@ use crate::basics::limits::Limits;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
+use crate::cluster::api::management::Warnings;
 use crate::proxy::local_response::{self, Reply};
 use crate::server::cluster_query::Job;
 use crate::server::fair_shares::FairShares;
@@ -104,8 +105,21 @@ impl Renderer {
             Response::Http(reply) => (**reply).clone(),
             Response::Report(report) => self.render_page(AdminPage::Report(node, report)),
             Response::Error(reason) => local_response::error_response(*reason, ""),
+            Response::Uncertain(response, warnings) => {
+                with_warnings(self.render_response(node, response), warnings)
+            }
         }
     }
+}
+
+/// Adds the fields of `warnings` to the end of a JSON object that has other fields. Parsing the
+/// object instead would reorder those fields, and undo the renderer's escapes.
+fn with_warnings(reply: Reply, warnings: &Warnings) -> Reply {
+    let fields = serde_json::to_vec_pretty(warnings).expect("strings can be serialized");
+    let Some(start) = reply.1.trim_ascii_end().strip_suffix(b"}") else { return reply };
+    let end = fields.strip_prefix(b"{").unwrap_or_default();
+    let json = [start.trim_ascii_end(), b",", end, b"\n"].concat();
+    local_response::json(reply.0.status.as_u16(), &json)
 }
 
 /// The maximum number of open requests per worker. Operators need few.

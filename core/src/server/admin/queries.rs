@@ -34,8 +34,8 @@ pub(in crate::server) type Member = (String, InstanceId, SocketAddr, State);
 /// An input to [`Queries`]. A number identifies the query.
 #[derive(Debug)]
 pub(in crate::server) enum Input {
-    /// Starts a query in a cluster with these other members.
-    Start(Arc<Request>, Vec<Member>),
+    /// Starts a query in a cluster with these other responsive members and these missing nodes.
+    Start(Arc<Request>, Vec<Member>, MissingNodes),
     /// The result of an [`Action::QueryWorker`].
     WorkerPart(u64, Job),
     /// The result of an [`Action::QueryControlPlane`].
@@ -61,6 +61,8 @@ pub(in crate::server) enum Action {
     },
     /// Build and send the response to a cluster-wide query.
     Finish(Arc<Request>, ClusterJob, MissingNodes),
+    /// Send the response to a query to this node alone.
+    Report(Arc<Request>, Response),
     /// Apply a revocation whose effect the workers have reported.
     Revoke(Arc<Request>, Edit),
     Respond(RequestId, Response),
@@ -105,17 +107,24 @@ impl Queries {
         }
     }
 
-    fn start(&mut self, now: Instant, request: Arc<Request>, mut members: Vec<Member>) {
+    fn start(
+        &mut self,
+        now: Instant,
+        request: Arc<Request>,
+        mut members: Vec<Member>,
+        mut missing_nodes: MissingNodes,
+    ) {
         let Operation::Query(job, only) = &request.operation else {
             return debug_assert!(false, "only queries have parts");
         };
         let is_wanted = |name: &String| only.as_ref().is_none_or(|only| only == name);
         let asks_peers = job.is_cluster_wide() && !request.is_from_peer();
-        members.retain(|(name, .., state)| asks_peers && is_wanted(name) && *state != State::Left);
+        members.retain(|(name, ..)| asks_peers && is_wanted(name));
+        missing_nodes.retain(|name, _| asks_peers && is_wanted(name));
         let is_local = is_wanted(&self.config.node_id);
         if job.is_cluster_wide() && !self.has_slot(&request) {
             return self.refuse(request.id, Reason::Overloaded);
-        } else if !is_local && members.is_empty() {
+        } else if !is_local && members.is_empty() && missing_nodes.is_empty() {
             return self.refuse(request.id, Reason::UnknownNode);
         }
         self.last_id += 1;
@@ -124,11 +133,10 @@ impl Queries {
         let ask = |worker| Action::QueryWorker(WorkerId(worker), id, Arc::clone(&request));
         self.actions.extend((0..workers).map(ask));
         let local = LocalProgress::Workers(job.clone(), workers, now + limits.status_timeout);
-        let dead = members.extract_if(.., |(.., state)| !state.is_live());
         let query = Query {
             job: job.clone(),
             local_progress: if is_local { local } else { LocalProgress::Done },
-            missing_nodes: dead.map(|(name, ..)| (name, MissingReason::Dead)).collect(),
+            missing_nodes,
             queued_nodes: members.into(),
             awaited_nodes: BTreeMap::new(),
             fallback_indexes: BTreeMap::new(),
@@ -214,10 +222,10 @@ impl Queries {
             Job::Status(status) if let Some(edit) = status.revocation_edit() => {
                 Action::Revoke(request, edit)
             }
-            Job::Status(status) => Action::Respond(
-                request.id,
-                status.finish(&mut self.worker_counters, self.config.build_info),
-            ),
+            Job::Status(status) => {
+                let response = status.finish(&mut self.worker_counters, self.config.build_info);
+                Action::Report(request, response)
+            }
         });
     }
 }
@@ -268,7 +276,7 @@ impl Machine for Queries {
     /// Ignores a part that arrives after its timeout.
     fn handle(&mut self, now: Instant, input: Input) {
         match input {
-            Input::Start(request, members) => self.start(now, request, members),
+            Input::Start(request, members, missing) => self.start(now, request, members, missing),
             Input::WorkerPart(id, part) => {
                 let local = self.open.get_mut(&id).map(|query| &mut query.local_progress);
                 if let Some(LocalProgress::Workers(job, silent, _)) = local {

@@ -5,6 +5,7 @@ use crate::basics::id::{QueryId, WorkerId};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
+use crate::cluster::api::management::Warnings;
 use crate::proxy::local_response::Reply;
 use crate::server::cluster_query::Job;
 use crate::server::control_plane::revocations::Edit;
@@ -66,6 +67,8 @@ pub enum Response {
     Report(Box<StatusReport>),
     /// The standard error response for this reason.
     Error(Reason),
+    /// Another response, whose JSON object gets these warnings.
+    Uncertain(Box<Self>, Warnings),
 }
 
 impl Caller {
@@ -99,6 +102,17 @@ impl Request {
 
     pub(in crate::server) fn is_from_peer(&self) -> bool {
         self.caller == Caller::Peer
+    }
+}
+
+impl Response {
+    /// Returns the result that the worker renders, if there is one.
+    pub(in crate::server) fn report_mut(&mut self) -> Option<&mut StatusReport> {
+        match self {
+            Self::Report(report) => Some(report),
+            Self::Uncertain(response, _) => response.report_mut(),
+            Self::Json(..) | Self::Http(_) | Self::Error(_) => None,
+        }
     }
 }
 

@@ -20,7 +20,7 @@ use crate::server::cluster_query::{
 };
 use crate::server::control_plane::revocations::Edit;
 use crate::server::management::{
-    Command, Handler, audit, backup, credentials, domains, ports, recovery, restore, rules,
+    Command, Handler, audit, backup, credentials, domains, nodes, ports, recovery, restore, rules,
     tenants, usage,
 };
 use crate::server::problems::Problems;
@@ -97,6 +97,7 @@ const ROUTES: &[(&str, &str, Parser)] = &[
     ("PUT", "/ports/{}", |to| parse_management(to, ports::put)),
     ("PATCH", "/ports/{}", |to| parse_management(to, ports::put)),
     ("DELETE", "/ports/{}", |to| parse_management(to, ports::delete)),
+    ("DELETE", "/nodes/{}", |to| parse_management(to, nodes::forget)),
     ("POST", "/backup", |to| parse_management(to, backup::export)),
     ("POST", "/restore", |to| parse_management(to, restore::merge)),
     ("POST", "/tenants/{}/restore", |to| parse_management(to, recovery::recover)),

@@ -6,11 +6,15 @@ use super::peer_request::Purpose;
 use crate::basics::machine::Machine as _;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
+use crate::cluster::api::MissingReason;
 use crate::cluster::gossip;
-use crate::server::admin::queries::{Action, Input};
+use crate::server::admin::queries::{Action, Input, Member};
 use crate::server::admin::{Operation, Request, RequestId, Response};
+use crate::server::cluster_query::response::MissingNodes;
 use crate::server::cluster_query::{Context, Job};
 use crate::server::message::ToWorker;
+use crate::server::roster::Absence;
+use crate::server::status::Query;
 
 impl ControlPlane {
     pub(super) fn handle_admin_request(&mut self, request: Arc<Request>) {
@@ -28,12 +32,12 @@ impl ControlPlane {
                     self.respond(request.id, Response::Error(reason));
                 }
             }
+            Operation::Query(job, _) if job.is_cluster_wide() && !request.is_from_peer() => {
+                let (members, missing) = self.query_recipients();
+                self.send_to_queries(Input::Start(request, members, missing));
+            }
             Operation::Query(..) => {
-                let views = self.gossip().into_iter().flat_map(gossip::Machine::views);
-                let members = views.map(|view| view.member);
-                let members =
-                    members.map(|it| (it.id.as_str().into(), it.boot, it.addr, it.state)).collect();
-                self.send_to_queries(Input::Start(request, members));
+                self.send_to_queries(Input::Start(request, Vec::new(), MissingNodes::new()));
             }
             Operation::Manage(command) if command.is_read() => {
                 self.run_management_request(&request, true);
@@ -45,6 +49,44 @@ impl ControlPlane {
             }
             Operation::EditRevocations(edit) => self.edit_revocations(&request, edit.clone()),
         }
+    }
+
+    /// Returns the other nodes that a cluster-wide query asks, and the known nodes that it lacks.
+    fn query_recipients(&self) -> (Vec<Member>, MissingNodes) {
+        let roster = self.roster();
+        let missing: MissingNodes = roster
+            .silent(self.clock.now())
+            .filter_map(|node| {
+                let reason = match node.absence {
+                    Absence::Dead => MissingReason::Dead,
+                    Absence::Unreachable | Absence::SilentSeed => MissingReason::Unreachable,
+                    Absence::Suspect => return None,
+                };
+                Some((node.name.clone(), reason))
+            })
+            .collect();
+        let members = self.gossip().into_iter().flat_map(gossip::Machine::members);
+        let members = members
+            .filter(|it| roster.state_of(it).is_live() && !missing.contains_key(it.id.as_str()))
+            .map(|it| (it.id.as_str().into(), it.boot, it.addr, it.state));
+        (members.collect(), missing)
+    }
+
+    /// Responds to a query to this node alone. A list of the cluster's state warns if it may be
+    /// outdated.
+    fn send_report(&mut self, request: &Request, mut response: Response) {
+        if let Some(Job::Status(status)) = request.job()
+            && matches!(
+                status.query,
+                Query::Endpoints(_) | Query::Endpoint(_) | Query::Revocations(_)
+            )
+        {
+            let warnings = self.read_warnings(&self.roster(), &request.caller);
+            if !warnings.codes.is_empty() {
+                response = Response::Uncertain(Box::new(response), warnings);
+            }
+        }
+        self.respond(request.id, response);
     }
 
     pub(super) fn respond(&mut self, (worker, ask): RequestId, response: Response) {
@@ -69,6 +111,7 @@ impl ControlPlane {
                 Action::QueryPeer { query, node, addr, target, deadline } => {
                     if let Some(cluster) = &mut self.cluster {
                         cluster.start_peer_request(
+                            self.clock.now(),
                             Purpose::QueryPart(query, node, target),
                             addr,
                             deadline,
@@ -80,6 +123,7 @@ impl ControlPlane {
                     let json = job.query.finish(self, &self.query_context(&request), &missing);
                     self.respond(request.id, json.into());
                 }
+                Action::Report(request, response) => self.send_report(&request, response),
                 Action::Revoke(request, edit) => {
                     self.edit_revocations(&request, edit);
                 }

@@ -2,6 +2,7 @@
 //! control plane, and sends requests to other nodes.
 
 use super::peer_request::{PeerRequest, Progress, Purpose};
+use super::reachability::{PROBE_TIMEOUT, Reachability};
 use super::seeds::{Seeds, WARN_INTERVAL_MIN};
 use crate::basics::id::{ConnId, ConnIds, ConnMap, InstanceId, QueryId, Side, WorkerId};
 use crate::basics::limits::Limits;
@@ -12,7 +13,7 @@ use crate::basics::reason::Reason;
 use crate::basics::seed::Seed;
 use crate::basics::time::Instant;
 use crate::cluster::gossip::{self, Machine as Gossip, State};
-use crate::cluster::records;
+use crate::cluster::{departures, records};
 use crate::interface::host::{Action, Fault, Input, Transport};
 use crate::interface::log_event::{Departure, HandshakeError, JoinError, LogEvent};
 use crate::protocols::http1::client;
@@ -21,6 +22,7 @@ use crate::server::admin::{RequestId, Response};
 use crate::server::config::NodeConfig;
 use crate::server::directory_entry::DirectoryEntry;
 use crate::server::message::{Message, ToWorker};
+use crate::server::roster::{Roster, SILENCE};
 
 /// The cluster state of a node.
 #[derive(Debug)]
@@ -28,6 +30,11 @@ pub(super) struct Cluster {
     pub(super) gossip: Gossip,
     pub(super) peers: Peers,
     peer_requests: ConnMap<PeerRequest>,
+    pub(super) reachability: Reachability,
+    /// When this node last regained contact with a node whose changes it may have missed.
+    pub(super) reunited_at: Option<Instant>,
+    /// When this node last ran. Gossip's timers wake it several times per second.
+    active_at: Instant,
     conn_ids: ConnIds,
     /// The worker and connection on which each pending gossip sync request arrived.
     sync_requests: BTreeMap<QueryId, (WorkerId, ConnId)>,
@@ -70,8 +77,8 @@ pub(super) enum Event {
     Records(records::Input),
     /// The response body for a request for the write lock, unless the request failed.
     WriteLockResponse(records::WriteLockRequest, Option<Bytes>),
-    /// Another node's response body for the records that this request has written, if any.
-    PushResponse(RequestId, Option<Bytes>),
+    /// This node's response body for the push with this number, unless the request failed.
+    PushResponse(u64, InstanceId, Option<Bytes>),
     /// Whether the node at this address has received a part of the usage.
     UsageHandedOver(SocketAddr, bool),
     /// The result of asking the named node for its part of a cluster-wide query.
@@ -80,6 +87,8 @@ pub(super) enum Event {
     ForwardedResponse(RequestId, Response),
     /// The state of another node has changed.
     MemberChanged(gossip::Member),
+    /// A node that was not live has been found at this address.
+    MemberFound(SocketAddr),
     /// The initial sync is over, so the node may become ready.
     Ready,
     /// Another process uses this node's ID.
@@ -110,6 +119,9 @@ impl Cluster {
             gossip,
             peers: Peers::new(),
             peer_requests: ConnMap::new(),
+            reachability: Reachability::default(),
+            reunited_at: None,
+            active_at: now,
             conn_ids: ConnIds::new(Side::Dialed),
             sync_requests: BTreeMap::new(),
             last_request_id: 0,
@@ -164,7 +176,7 @@ impl Cluster {
             return Err(Reason::Overloaded);
         }
         let due = now + self.limits.status_remote_timeout;
-        self.start_peer_request(Purpose::Status(id, target), peer.addr, due);
+        self.start_peer_request(now, Purpose::Status(id, target), peer.addr, due);
         Ok(())
     }
 
@@ -172,14 +184,20 @@ impl Cluster {
     pub(super) fn pull_records(&mut self, now: Instant, request: records::Request) -> bool {
         let Some(peer) = self.peers.get(&request.to) else { return false };
         let purpose = Purpose::PullRecords(request.to, request.encode());
-        self.start_peer_request(purpose, peer.addr, now + self.sync_timeout);
+        self.start_peer_request(now, purpose, peer.addr, now + self.sync_timeout);
         true
     }
 
     /// Starts a request to another node. Its result always follows, at the latest at `due`.
-    pub(super) fn start_peer_request(&mut self, purpose: Purpose, to: SocketAddr, due: Instant) {
+    pub(super) fn start_peer_request(
+        &mut self,
+        now: Instant,
+        purpose: Purpose,
+        to: SocketAddr,
+        due: Instant,
+    ) {
         let conn = self.conn_ids.issue();
-        self.peer_requests.insert(conn, PeerRequest::new(purpose, to, due));
+        self.peer_requests.insert(conn, PeerRequest::new(now, purpose, to, due));
         self.actions.push_back(Action::Dial { conn, to, wire: Transport::Cluster });
     }
 
@@ -249,6 +267,7 @@ impl Cluster {
     ) {
         let Some(request) = self.peer_requests.remove(conn) else { return };
         self.conn_ids.release(conn);
+        self.update_reachability(now, &request, answer.is_ok());
         let body = answer.clone().ok().filter(|(status, _)| *status == 200).map(|(_, body)| body);
         match request.purpose {
             Purpose::Gossip(ask, _) => {
@@ -267,7 +286,10 @@ impl Cluster {
             Purpose::WriteLock(request, _) => {
                 self.pending_events.push(Event::WriteLockResponse(request, body));
             }
-            Purpose::PushRecords(id, _) => self.pending_events.push(Event::PushResponse(id, body)),
+            Purpose::PushRecords(push, peer, _) => {
+                self.pending_events.push(Event::PushResponse(push, peer, body));
+            }
+            Purpose::Probe(..) => {}
             Purpose::UsageHandover(to, _) => {
                 self.pending_events.push(Event::UsageHandedOver(to, body.is_some()));
             }
@@ -279,6 +301,65 @@ impl Cluster {
                 self.pending_events.push(Event::ForwardedResponse(id, response));
             }
         }
+    }
+
+    fn update_reachability(&mut self, now: Instant, request: &PeerRequest, has_response: bool) {
+        let at_address = self.peers.iter().filter(|(_, peer)| peer.addr == request.addr);
+        for node in at_address.map(|(node, _)| *node) {
+            if has_response {
+                if self.reachability.clear(node).is_some_and(|since| since + SILENCE <= now) {
+                    self.reunited_at = Some(now);
+                }
+            } else if matches!(request.purpose, Purpose::Probe(probed, _) if probed == node) {
+                self.reachability.on_probe_failed(now, node);
+            } else if !(request.is_connected() && matches!(request.purpose, Purpose::WriteLock(..)))
+            {
+                // A node holds a request for the write lock for as long as it needs the lock.
+                self.reachability.on_failure(now, node);
+            }
+        }
+    }
+
+    /// Tests whether a node is reachable, because a worker's link to it has failed.
+    pub(super) fn on_link_failure(&mut self, now: Instant, node: InstanceId) {
+        if self.peers.contains_key(&node) {
+            self.reachability.on_failure(now, node);
+        }
+    }
+
+    fn start_probes(&mut self, now: Instant) {
+        while let Some(node) = self.reachability.poll_probe(now) {
+            let Some(peer) = self.peers.get(&node) else { continue };
+            let purpose = Purpose::Probe(node, records::Push::default().encode());
+            self.start_peer_request(now, purpose, peer.addr, now + PROBE_TIMEOUT);
+        }
+    }
+
+    /// Returns whether a node is live, and nothing suggests that a request to it would time out.
+    pub(super) fn is_responsive(&self, node: InstanceId) -> bool {
+        self.peers.get(&node).is_some_and(|peer| peer.standing != PeerHealth::Suspect)
+            && self.reachability.unreachable_since(node).is_none()
+    }
+
+    /// Returns which of the known nodes are missing.
+    pub(super) fn roster(&self, now: Instant, records: &records::Machine) -> Roster {
+        let unreachable_since = |node| self.reachability.unreachable_since(node);
+        let mut roster = Roster::new(&self.gossip, records, unreachable_since);
+        let is_member = |addr| {
+            self.gossip.members().chain([self.gossip.me()]).any(|member| member.addr == addr)
+        };
+        for seed in self.seeds.silent(is_member) {
+            roster.add_silent_seed(seed, records);
+        }
+        roster.is_isolated = !self.join_failures(now, records).is_empty();
+        roster
+    }
+
+    /// Returns when this node last regained contact with other nodes. A process that was suspended
+    /// has had no contact with any of them.
+    pub(super) fn last_reunion(&self, now: Instant) -> Option<Instant> {
+        let was_suspended = self.active_at + SILENCE <= now && !self.peers.is_empty();
+        if was_suspended { Some(now) } else { self.reunited_at }
     }
 
     pub(super) fn tick(&mut self, now: Instant) {
@@ -308,8 +389,11 @@ impl Cluster {
     /// Performs the actions of the gossip state machine, and returns the events for the control
     /// plane.
     pub(super) fn pump(&mut self, now: Instant) -> Vec<Event> {
+        self.reunited_at = self.last_reunion(now);
+        self.active_at = now;
         self.poll_seeds(now);
         self.pump_requests(now);
+        self.start_probes(now);
         let mut events = core::mem::take(&mut self.pending_events);
         while let Some(action) = self.gossip.poll() {
             match action {
@@ -318,7 +402,7 @@ impl Cluster {
                 }
                 gossip::Action::Consult { ask, addr, bytes, .. } => {
                     let due = now + self.sync_timeout;
-                    self.start_peer_request(Purpose::Gossip(ask, bytes), addr, due);
+                    self.start_peer_request(now, Purpose::Gossip(ask, bytes), addr, due);
                 }
                 gossip::Action::Answer { ask, bytes } => {
                     if let Some((worker, conn)) = self.sync_requests.remove(&ask) {
@@ -327,7 +411,13 @@ impl Cluster {
                     }
                 }
                 gossip::Action::Member { member, before } => {
-                    self.on_member_changed(&member, before.is_some_and(State::is_live));
+                    let was_live = before.is_some_and(State::is_live);
+                    self.on_member_changed(&member, was_live);
+                    if member.state.is_live() && before == Some(State::Dead) {
+                        self.reunited_at = Some(now);
+                    } else if member.state.is_live() && !was_live {
+                        events.push(Event::MemberFound(member.addr));
+                    }
                     self.expects_peers_from = (member.state != State::Left).then_some(now);
                     if !member.state.is_live() {
                         events.push(Event::Records(records::Input::PeerGone(member.boot)));
@@ -389,10 +479,15 @@ impl Cluster {
     }
 
     /// Describes the failure of each seed if this node is isolated (`spec/gossip.md`).
-    pub(super) fn join_failures(&self, now: Instant) -> Vec<String> {
-        let is_alone = self.peers.is_empty() && self.expects_peers_from.is_some_and(|at| at <= now);
-        let all = self.seeds.failures(self.gossip.me().addr);
-        let failed = all.filter(|(_, why)| is_alone && *why != JoinError::Oneself);
+    pub(super) fn join_failures(&self, now: Instant, records: &records::Machine) -> Vec<String> {
+        if !self.peers.is_empty() || self.expects_peers_from.is_none_or(|at| now < at) {
+            return Vec::new();
+        }
+        let me = self.gossip.me().addr;
+        let is_vacated = |address: &str| departures::is_vacated(records, address);
+        let failed = self.seeds.failures(me).filter(|(seed, why)| {
+            *why != JoinError::Oneself && !self.seeds.is_forgotten(seed, me, is_vacated)
+        });
         failed.map(|(seed, why)| format!("{seed}: {why}")).collect()
     }
 
@@ -432,12 +527,14 @@ impl Cluster {
 
     fn on_member_changed(&mut self, member: &gossip::Member, known: bool) {
         let id = || String::from(member.id.as_str());
+        self.seeds.record_member(member.addr);
         let standing = match member.state {
             State::Alive => PeerHealth::Alive,
             State::Leaving => PeerHealth::Leaving,
             State::Suspect => PeerHealth::Suspect,
             State::Dead | State::Left => {
                 self.peers.remove(&member.boot);
+                self.reachability.clear(member.boot);
                 let last = self.gossip.last_of(&member.id).map(|last| last.boot);
                 let why = if member.state == State::Dead {
                     Departure::Dead
@@ -493,7 +590,8 @@ impl Cluster {
     pub(super) fn deadline(&self) -> Option<Instant> {
         let requests = self.peer_requests.iter().map(|(_, request)| request.deadline());
         let join = self.awaiting_records.map(|_| self.join_deadline);
-        requests.chain(self.seeds.deadline()).chain(self.gossip.deadline()).chain(join).min()
+        let timers = [self.seeds.deadline(), self.gossip.deadline(), self.reachability.deadline()];
+        requests.chain(timers.into_iter().flatten()).chain(join).min()
     }
 }
 

@@ -61,7 +61,8 @@ impl ControlPlane {
             Event::DirectoryChanged(node, entry) => self.handle_directory_entry(node, entry),
             Event::Records(input) => self.send_to_records(input),
             Event::WriteLockResponse(request, body) => self.on_write_lock_response(request, body),
-            Event::PushResponse(request, body) => self.on_push_response(request, body),
+            Event::PushResponse(push, node, body) => self.on_push_response(push, node, body),
+            Event::MemberFound(addr) => self.on_member_found(addr),
             Event::UsageHandedOver(to, success) => self.continue_handover(to, success),
             Event::QueryPart(id, node, result) => {
                 self.send_to_queries(queries::Input::PeerPart(id, node, result));

@@ -1,8 +1,10 @@
 //! Holds back the response to a change of access until the change is in effect: every worker
-//! enforces it, storage has written it, and the other nodes have received it.
+//! enforces it, storage has written it, and every known node has acknowledged it. This is the only
+//! place that decides whether such a response may lack the warning `nodes_unreachable`.
 
 use super::ControlPlane;
-use super::peer_request::Purpose;
+use super::known_nodes::describe_missing;
+use super::pushes::{Doubts, PUSH_TIMEOUT};
 use super::revocations::AppliedEdit;
 use crate::access::auth::Revocation;
 use crate::basics::id::{ConnId, WorkerId};
@@ -10,9 +12,8 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::cluster::records::{self, Push, Record};
-use crate::routing::{Peer, PeerHealth};
-use crate::server::admin::{Request, RequestId};
-use crate::server::management::{Error, Output, Reachability, WRITE_LOCK_SINCE, ports};
+use crate::server::admin::{Caller, Request, RequestId};
+use crate::server::management::{Error, Output, ports};
 use crate::server::message::{EnforcedVersion, ToWorker};
 
 /// The changes that have been made, and whose responses wait.
@@ -21,9 +22,7 @@ pub(super) struct Confirmations {
     pending: BTreeMap<RequestId, PendingChange>,
     /// What each worker enforces.
     enforced_versions: BTreeMap<WorkerId, EnforcedSerials>,
-    /// The connections of other nodes that have pushed ports, each with the registry that the
-    /// workers must enforce before the response.
-    deferred_receipts: VecDeque<(u64, (WorkerId, ConnId))>,
+    deferred_receipts: VecDeque<DeferredReceipt>,
 }
 
 /// The result of a request that has changed access.
@@ -36,12 +35,24 @@ pub(super) enum Outcome {
 #[derive(Debug)]
 struct PendingChange {
     outcome: Outcome,
+    caller: Caller,
     /// What the workers must enforce, and the sequence number that storage must reach. Both are
     /// known once the records have reported the change.
     required_versions: Option<(EnforcedSerials, u64)>,
-    pushes_in_flight: usize,
-    /// Whether another node has not acknowledged the change.
-    is_partial: bool,
+    /// The result of the change's push, once the push has ended.
+    doubts: Option<Arc<Doubts>>,
+    deadline: Instant,
+}
+
+/// The response to another node's push, which waits for the workers.
+#[derive(Debug)]
+struct DeferredReceipt {
+    required: EnforcedSerials,
+    conn: (WorkerId, ConnId),
+    /// This node's versions of the pushed objects, where they differ.
+    conflicts: Vec<Record>,
+    has_ports: bool,
+    /// When the other node stops waiting.
     deadline: Instant,
 }
 
@@ -69,20 +80,18 @@ impl Confirmations {
         }
     }
 
-    pub(super) fn defer_receipt(&mut self, serial: u64, to: (WorkerId, ConnId)) {
-        self.deferred_receipts.push_back((serial, to));
+    fn pop_receipt(&mut self) -> Option<DeferredReceipt> {
+        self.deferred_receipts.pop_front_if(|receipt| {
+            self.enforced_versions.values().all(|enforced| enforced.covers(receipt.required))
+        })
     }
 
-    fn pop_receipt(&mut self) -> Option<(WorkerId, ConnId)> {
-        let is_due = |serial: u64| self.enforced_versions.values().all(|it| it.objects >= serial);
-        self.deferred_receipts.pop_front_if(|(serial, _)| is_due(*serial)).map(|(_, to)| to)
-    }
-
-    /// Handles the end of a push to another node.
-    pub(super) fn on_pushed(&mut self, request: RequestId, success: bool) {
-        if let Some(change) = self.pending.get_mut(&request) {
-            change.pushes_in_flight -= 1;
-            change.is_partial |= !success;
+    /// Handles the end of the push for some requests.
+    pub(super) fn on_pushed(&mut self, requests: &[RequestId], doubts: &Arc<Doubts>) {
+        for request in requests {
+            if let Some(change) = self.pending.get_mut(request) {
+                change.doubts = Some(Arc::clone(doubts));
+            }
         }
     }
 
@@ -108,101 +117,113 @@ impl Confirmations {
             let goal = change
                 .required_versions
                 .get_or_insert_with(|| (latest, records.summary().sequence));
-            let EnforcedSerials { objects, revocations } = goal.0;
-            let covers =
-                |it: &EnforcedSerials| it.objects >= objects && it.revocations >= revocations;
-            let is_in_effect =
-                change.pushes_in_flight == 0 && self.enforced_versions.values().all(covers);
+            let is_in_effect = change.doubts.is_some()
+                && self.enforced_versions.values().all(|enforced| enforced.covers(goal.0));
             Some((*id, records.is_stored(goal.1).filter(|_| is_in_effect)?))
         })?;
         Some((id, self.pending.remove(&id)?, is_stored))
     }
 }
 
-impl ControlPlane {
-    /// Returns whether a node may be running beyond a partition: it neither responds nor has left.
-    pub(super) fn has_unreachable_nodes(&self) -> bool {
-        !self.join_failures().is_empty()
-            || Reachability::new(self.gossip()).has_unreachable_node(&self.records)
+impl EnforcedSerials {
+    const fn covers(self, required: Self) -> bool {
+        self.objects >= required.objects && self.revocations >= required.revocations
     }
+}
 
-    /// Pushes the `written` records to the other nodes, and waits for the change to take effect.
-    pub(super) fn replicate_and_wait(
+impl PendingChange {
+    /// Returns the warning for a change that some known node may lack.
+    fn warning(&self) -> Option<String> {
+        let doubts = self.doubts.as_deref().filter(|doubts| !doubts.is_empty())?;
+        let unanswered = doubts.unanswered.iter().map(|node| format!("{node} did not answer"));
+        let conflicting =
+            doubts.conflicting.iter().map(|node| format!("{node} has a concurrent change"));
+        let findings = unanswered.chain(conflicting).collect();
+        let details = describe_missing(&doubts.roster.missing, findings, &self.caller);
+        Some(format!(
+            "some nodes were unreachable{details}, and apply this change once they reconnect; if \
+             they have changed the same object, the merge can lose a part of either change"
+        ))
+    }
+}
+
+impl ControlPlane {
+    /// Responds to a request once its change is in effect. All nodes must have `records`, whether or
+    /// not this request has written them. The caller must then call [`Self::push_changes`].
+    pub(super) fn await_confirmation(
         &mut self,
         request: &Request,
         outcome: Outcome,
-        written: Vec<Record>,
-        is_partial: bool,
+        records: Vec<Record>,
     ) {
-        let is_suspect = |peer: &Peer| peer.standing == PeerHealth::Suspect;
-        // The advertisement of a node that has just joined can arrive after the node is ready.
-        let all_support = self.oldest_version().is_some_and(|it| it >= WRITE_LOCK_SINCE);
-        let now = self.clock.now();
-        let mut change = PendingChange {
+        let change = PendingChange {
             outcome,
+            caller: request.caller.clone(),
             required_versions: None,
-            pushes_in_flight: 0,
-            is_partial,
+            doubts: None,
             deadline: request.deadline,
         };
-        if let (Some(cluster), Some(management)) = (&mut self.cluster, &self.management)
-            && !written.is_empty()
-            && self.records.shares_secrets()
-        {
-            let body = Push(written).encode();
-            let peers = cluster
-                .peers
-                .iter()
-                .filter(|(node, _)| all_support || management.peers.supports_objects(**node));
-            let peers: Vec<_> = peers.filter(|it| !is_suspect(it.1)).map(|it| it.1.addr).collect();
-            change.pushes_in_flight = peers.len();
-            for addr in peers {
-                cluster.start_peer_request(
-                    Purpose::PushRecords(request.id, body.clone()),
-                    addr,
-                    now + PUSH_TIMEOUT,
-                );
-            }
-            self.actions.append(&mut cluster.actions);
-        }
+        self.pushes.enqueue(request.id, records);
         self.records.retry_storage();
         // Workers limit their open requests, so this bounds the map even if the disk hangs.
+        let now = self.clock.now();
         self.confirmations.pending.retain(|_, change| change.deadline > now);
         self.confirmations.pending.insert(request.id, change);
     }
 
+    /// Acknowledges another node's push once the workers enforce all changes so far.
+    pub(super) fn defer_receipt(
+        &mut self,
+        conn: (WorkerId, ConnId),
+        conflicts: Vec<Record>,
+        has_ports: bool,
+    ) {
+        let now = self.clock.now();
+        let required = self.latest_serials();
+        let deadline = now + PUSH_TIMEOUT;
+        let receipts = &mut self.confirmations.deferred_receipts;
+        // Workers limit the concurrent requests of other nodes, so this bounds the queue.
+        receipts.retain(|receipt| receipt.deadline > now);
+        receipts.push_back(DeferredReceipt { required, conn, conflicts, has_ports, deadline });
+    }
+
+    /// Returns the serial numbers that cover all changes so far.
+    fn latest_serials(&self) -> EnforcedSerials {
+        let objects = self.management.as_ref().map_or(0, |it| it.registry().serial);
+        EnforcedSerials { objects, revocations: self.revocations.serial() }
+    }
+
     /// Responds to the requests whose changes are in effect.
     pub(super) fn confirm_changes(&mut self) {
-        while let Some((worker, to)) = self.confirmations.pop_receipt() {
-            let bytes = Push(self.port_failure_record().into_iter().cloned().collect()).encode();
-            self.send_to_worker(worker, ToWorker::SyncResponse { to, bytes });
+        while let Some(receipt) = self.confirmations.pop_receipt() {
+            let mut response = Push(receipt.conflicts);
+            if receipt.has_ports {
+                response.0.extend(self.port_failure_record().cloned());
+            }
+            let (worker, to) = receipt.conn;
+            self.send_to_worker(worker, ToWorker::SyncResponse { to, bytes: response.encode() });
         }
-        let objects = self.management.as_ref().map_or(0, |it| it.registry().serial);
-        let latest = EnforcedSerials { objects, revocations: self.revocations.serial() };
+        let latest = self.latest_serials();
         while let Some((id, change, is_stored)) =
             self.confirmations.pop_confirmed(latest, &self.records)
         {
-            let warning = change.is_partial.then_some(PARTIAL_MESSAGE);
+            let warning = change.warning();
             let response = match change.outcome {
                 _ if !is_stored => Error::from_reason(Reason::Internal, NOT_STORED_MESSAGE).into(),
                 Outcome::Object(mut output) => {
-                    if change.is_partial && !output.has_warning("nodes_unreachable") {
-                        output.add_warning("nodes_unreachable", PARTIAL_MESSAGE);
+                    if let Some(text) = warning.filter(|_| !output.has_warning("nodes_unreachable"))
+                    {
+                        output.add_warning("nodes_unreachable", &text);
                     }
                     ports::mark_bind_failure(&mut output, self.unavailable_ports());
                     output.into()
                 }
-                Outcome::Revocation(requested) => self.revocation_receipt(requested, warning),
+                Outcome::Revocation(edit) => self.revocation_receipt(edit, warning.as_deref()),
             };
             self.respond(id, response);
         }
     }
 }
 
-/// How long a response waits for another node to receive the change.
-const PUSH_TIMEOUT: Duration = Duration::from_secs(1);
-
 const NOT_STORED_MESSAGE: &str = "the change is in effect, but this node could not store it, so a \
     restart may undo it; check the node's log and state directory, and repeat the request";
-const PARTIAL_MESSAGE: &str = "some nodes were unreachable, and apply this change once they \
-    reconnect; if they have changed the same object, the merge can lose a part of either change";

@@ -3,16 +3,15 @@
 use super::confirmations::Outcome;
 use super::peer_request::Purpose;
 use super::{ControlPlane, Lifecycle, write_lock};
-use crate::basics::id::{ConnId, WorkerId};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::cluster::api::management::AuditEntry;
-use crate::cluster::gossip::{self, METADATA_PROGRAM, Member, State};
+use crate::cluster::gossip::{self, METADATA_PROGRAM, Member};
 use crate::cluster::management::grants;
 use crate::cluster::records::{Input, Kind, Page, Push, WriteLockRequest};
 use crate::routing::Peers;
-use crate::server::admin::{Operation, Request, RequestId, Response};
+use crate::server::admin::{Operation, Request, Response};
 use crate::server::directory_entry::DirectoryEntry;
 use crate::server::management::{Action, Context, Management, PORTS_MIN_VERSION, WRITE_LOCK_SINCE};
 use crate::server::message::ToWorker;
@@ -27,7 +26,7 @@ impl ControlPlane {
         let gossip = self.gossip().filter(|_| self.records.shares_secrets());
         let others = gossip.into_iter().flat_map(gossip::Machine::members);
         let can_grant = |it: &Member| {
-            matches!(it.state, State::Alive | State::Leaving)
+            self.cluster.as_ref().is_some_and(|cluster| cluster.is_responsive(it.boot))
                 && version(it).is_none_or(|it| it >= WRITE_LOCK_SINCE)
         };
         let members = others.map(|it| (it.boot, can_grant(it).then_some(it.addr))).collect();
@@ -38,6 +37,7 @@ impl ControlPlane {
                         request.after_sequence.max(self.records.peer_cursor(request.to));
                     if let Some(cluster) = &mut self.cluster {
                         cluster.start_peer_request(
+                            self.clock.now(),
                             Purpose::WriteLock(request, request.encode()),
                             addr,
                             due,
@@ -53,10 +53,11 @@ impl ControlPlane {
                     );
                     self.send_to_worker(worker, ToWorker::SyncResponse { to, bytes });
                 }
-                write_lock::Action::RunChanges { changes, is_granted } => {
+                write_lock::Action::RunChanges { changes, ungranted } => {
                     for change in &changes {
-                        self.run_management_request(change, is_granted);
+                        self.run_management_request(change, ungranted.is_empty());
                     }
+                    self.push_changes(Some(&ungranted));
                 }
             }
         }
@@ -76,8 +77,9 @@ impl ControlPlane {
     /// write lock.
     pub(super) fn run_management_request(&mut self, request: &Arc<Request>, is_granted: bool) {
         let Operation::Manage(command) = &request.operation else { return };
-        let has_unreachable_nodes = !is_granted || self.has_unreachable_nodes();
-        let (is_isolated, none) = (!self.join_failures().is_empty(), Peers::new());
+        let roster = self.roster();
+        let read_warnings = self.read_warnings(&roster, &request.caller);
+        let none = Peers::new();
         let missing_rules_warning = self.missing_rules_warning();
         let (clocks, oldest_version) = (self.clocks(), self.oldest_version());
         let (clock_lead, has_clock_skew) =
@@ -97,23 +99,19 @@ impl ControlPlane {
             revocations: &self.revocations.list.active,
             is_joining: matches!(self.lifecycle, Lifecycle::Joining),
             oldest_version,
-            is_isolated,
+            has_unreachable_nodes: !is_granted || !roster.is_complete(),
+            roster: &roster,
+            read_warnings,
             missing_rules_warning,
-            has_unreachable_nodes,
             is_usage_storage_full: self.usage_ledger.is_full(),
             clock_lead,
             has_clock_skew,
             invites: self.config.invites.as_deref(),
         };
-        if let Some((output, written)) =
+        if let Some((output, records)) =
             management.run((request, command), &node, &mut self.records)
         {
-            self.replicate_and_wait(
-                request,
-                Outcome::Object(output),
-                written,
-                has_unreachable_nodes,
-            );
+            self.await_confirmation(request, Outcome::Object(output), records);
         }
         self.pump_records();
     }
@@ -174,31 +172,6 @@ impl ControlPlane {
             &self.snapshot.registry,
             &mut self.records,
         );
-    }
-
-    /// Merges the records that another node has pushed. The workers receive the change, and open
-    /// its ports, before the other node receives the response.
-    pub(super) fn receive_push(&mut self, (worker, to): (WorkerId, ConnId), body: &[u8]) {
-        let Ok(push) = Push::decode(body) else {
-            return self.send_to_worker(worker, ToWorker::SyncResponse { to, bytes: Bytes::new() });
-        };
-        let has_ports = push.0.iter().any(|it| it.kind == Kind::PORT);
-        self.send_to_records(Input::Pushed(push));
-        self.pump_management();
-        self.publish_revocations();
-        if has_ports {
-            return self.confirmations.defer_receipt(self.snapshot.registry.serial, (worker, to));
-        }
-        self.send_to_worker(worker, ToWorker::SyncResponse { to, bytes: Push::default().encode() });
-    }
-
-    /// Handles the end of a push. The response has the ports on which the node cannot listen.
-    pub(super) fn on_push_response(&mut self, request: RequestId, body: Option<Bytes>) {
-        self.confirmations.on_pushed(request, body.is_some());
-        if let Some(push) = body.and_then(|it| Push::decode(&it).ok()).filter(|it| !it.0.is_empty())
-        {
-            self.send_to_records(Input::Pushed(push));
-        }
     }
 
     pub(super) fn tick_management(&mut self) {

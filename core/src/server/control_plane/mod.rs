@@ -26,6 +26,7 @@ mod evacuation;
 mod generated_names;
 mod health;
 mod history;
+mod known_nodes;
 mod lifecycle;
 mod management;
 mod move_pacer;
@@ -36,7 +37,9 @@ mod plain_names;
 mod ports;
 mod precedence;
 mod publication;
+mod pushes;
 mod quotas;
+mod reachability;
 mod replication;
 mod report;
 mod restart;
@@ -50,6 +53,7 @@ mod tenant_quotas;
 mod tenants;
 mod upstreams;
 mod usage;
+mod watchdog;
 mod write_lock;
 
 use super::admin::TenantRateLimiter;
@@ -133,6 +137,7 @@ pub struct ControlPlane {
     history: Option<Box<History>>,
     revocations: Revocations,
     write_lock: write_lock::WriteLock,
+    pushes: pushes::Pushes,
     confirmations: confirmations::Confirmations,
     management: Option<Management>,
     /// The public ports on which each worker cannot listen.
@@ -150,6 +155,7 @@ pub struct ControlPlane {
     cluster: Option<Cluster>,
     clock: Monotonic,
     skew_log: SkewLog,
+    watchdog: watchdog::Watchdog,
     actions: VecDeque<Action<Message>>,
     events: Events,
     pub(super) config: Arc<NodeConfig>,
@@ -213,6 +219,7 @@ impl ControlPlane {
             bootstrap: bootstrap::Bootstrap::new(config),
             history: config.history.clone().map(history),
             write_lock: write_lock::WriteLock::new(records.instance),
+            pushes: pushes::Pushes::default(),
             confirmations: confirmations::Confirmations::new(workers),
             revocations: Revocations::new(config.token_ports.clone(), config.login.as_deref()),
             management: config.management.then(|| Management::new(config, seed)),
@@ -227,6 +234,7 @@ impl ControlPlane {
             cluster: config.gossip.clone().map(join),
             clock: Monotonic::starting_at(now),
             skew_log: SkewLog::default(),
+            watchdog: watchdog::Watchdog::default(),
             actions: VecDeque::new(),
             events: Events::default(),
             config: shared,
@@ -320,6 +328,7 @@ impl ControlPlane {
             }
             ToControlPlane::Ejection(ejection) => self.record_ejection(ejection),
             ToControlPlane::LinkLost(instance) => {
+                self.cluster.iter_mut().for_each(|cluster| cluster.on_link_failure(now, instance));
                 self.send_to_gossip(gossip::Input::LinkLost(instance));
                 self.broadcast(&ToWorker::LinkLost(instance));
             }
@@ -482,6 +491,7 @@ impl Machine for ControlPlane {
             let unix =
                 unix_time.as_unix().saturating_add_signed(self.clocks().local_clock_correction());
             self.send_to_revocations(RevocationsInput::Time(unix));
+            self.run_watchdog(now);
         } else if let Input::Letter(message) = input {
             let Message::ControlPlane(message) = message else {
                 return message.report_misaddressed();

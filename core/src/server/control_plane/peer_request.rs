@@ -30,6 +30,8 @@ pub(super) struct PeerRequest {
     status: Option<u16>,
     /// When the request times out.
     deadline: Instant,
+    /// When the request times out unless its connection is established.
+    connect_deadline: Instant,
 }
 
 /// The content of a request to another node, and the recipient of the response.
@@ -41,8 +43,10 @@ pub(super) enum Purpose {
     PullRecords(InstanceId, Bytes),
     /// A request for the write lock to change objects, and its encoding.
     WriteLock(WriteLockRequest, Bytes),
-    /// The records that a request to the management API has written.
-    PushRecords(RequestId, Bytes),
+    /// The records of the push with this number, for this instance.
+    PushRecords(u64, InstanceId, Bytes),
+    /// An empty push, which tests whether this instance is reachable.
+    Probe(InstanceId, Bytes),
     /// The usage records that a stopping node sends to this address.
     UsageHandover(SocketAddr, Bytes),
     /// An operator's status query: its ID and its request target.
@@ -64,7 +68,8 @@ pub(super) enum Progress {
 }
 
 impl PeerRequest {
-    pub(super) fn new(purpose: Purpose, addr: SocketAddr, deadline: Instant) -> Self {
+    pub(super) fn new(now: Instant, purpose: Purpose, addr: SocketAddr, deadline: Instant) -> Self {
+        let is_for_change = matches!(purpose, Purpose::WriteLock(..) | Purpose::PushRecords(..));
         Self {
             purpose,
             interest: Interest::default(),
@@ -73,7 +78,16 @@ impl PeerRequest {
             response_body: BytesMut::new(),
             status: None,
             deadline,
+            connect_deadline: if is_for_change {
+                deadline.min(now + CHANGE_CONNECT_TIMEOUT)
+            } else {
+                deadline
+            },
         }
+    }
+
+    pub(super) const fn is_connected(&self) -> bool {
+        self.http.is_some()
     }
 
     pub(super) fn on_connected(&mut self, now: Instant, limits: &Arc<Limits>) {
@@ -84,7 +98,8 @@ impl PeerRequest {
             Purpose::Gossip(_, query)
             | Purpose::PullRecords(_, query)
             | Purpose::WriteLock(_, query)
-            | Purpose::PushRecords(_, query)
+            | Purpose::PushRecords(_, _, query)
+            | Purpose::Probe(_, query)
             | Purpose::UsageHandover(_, query) => {
                 fields.push(b"content-type", b"application/octet-stream");
                 fields.push(b"content-length", format!("{}", query.len()).as_bytes());
@@ -119,7 +134,7 @@ impl PeerRequest {
     /// Advances the request to another node. Call this repeatedly until it returns
     /// `Progress::Pending`, which means that the request is waiting for socket I/O.
     pub(super) fn pump(&mut self, now: Instant) -> Progress {
-        if self.deadline <= now {
+        if self.deadline <= now || !self.is_connected() && self.connect_deadline <= now {
             return Progress::Done(Err(Reason::NodeTimeout));
         }
         let Some(http) = &mut self.http else { return Progress::Pending };
@@ -165,10 +180,14 @@ impl PeerRequest {
     }
 
     pub(super) fn deadline(&self) -> Instant {
-        let http = self.http.as_ref().and_then(client::Machine::deadline);
-        http.map_or(self.deadline, |at| at.min(self.deadline))
+        let Some(http) = &self.http else { return self.connect_deadline };
+        http.deadline().map_or(self.deadline, |at| at.min(self.deadline))
     }
 }
+
+/// How long a change waits for a connection to another node. It is much shorter than the wait for
+/// the write lock, or all waiting nodes would time out together with the lock's holder.
+const CHANGE_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The size limit for another node's status response. It fits a page of 1,000 tunnels, each with a
 /// 128-byte endpoint ID, two 255-byte names that JSON escapes to six bytes per byte, and the
@@ -186,7 +205,7 @@ mod tests {
         let now = Instant::ZERO;
         let due = now + core::time::Duration::from_secs(1);
         let purpose = Purpose::Status((WorkerId(0), QueryId(1)), "/status/tunnels".into());
-        let mut request = PeerRequest::new(purpose, ([127, 0, 0, 1], 1).into(), due);
+        let mut request = PeerRequest::new(now, purpose, ([127, 0, 0, 1], 1).into(), due);
         request.on_connected(now, &Arc::default());
         let out = request.outbox().map_or(0, Outbox::len);
         request.on_socket_event(now, client::Input::Sent(out));

@@ -57,6 +57,9 @@ impl ControlPlane {
                 Action::Changed(record) if record.kind == Kind::USAGE => {
                     self.erase_deleted_tenant_usage(&record);
                 }
+                Action::Changed(record) if record.kind == Kind::DEPARTURE => {
+                    self.refute_departure(&record);
+                }
                 Action::Advertise { old, new } => {
                     if let Some(old) = old {
                         self.advertise(DirectoryEntry::Records(old, false));

@@ -1,10 +1,11 @@
 //! The control plane's part in answering status queries.
 
+use super::revocations::list::CAPACITY_WARNING_THRESHOLD;
 use super::{Clocks, ControlPlane, Lifecycle};
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::varint::to_u64;
-use crate::cluster::gossip::{METADATA_PROGRAM, State, View};
+use crate::cluster::gossip::{self, METADATA_PROGRAM, State, View};
 use crate::cluster::management::Registry;
 use crate::proxy::traffic::{Counts, Store};
 use crate::routing::{Peer, PeerHealth, RouteKey, Target, TenantFilter};
@@ -59,7 +60,7 @@ impl ControlPlane {
     fn metrics(&self) -> ControlPlaneMetrics {
         ControlPlaneMetrics {
             revocations: self.revocations.list.len(),
-            storage_failing: self.records.is_storage_failing(),
+            storage_failing: self.is_storage_failing(),
             clock_skew: self.clocks().own_skew(),
             isolated: !self.join_failures().is_empty(),
             renew_by: self.renewal_deadlines.clone(),
@@ -67,6 +68,7 @@ impl ControlPlane {
             health: self.health_metrics(),
             memory: self.config.memory.clone(),
             fixed_ports: Vec::new(),
+            problems: Vec::new(),
             traffic: self.endpoint_metrics(),
         }
     }
@@ -76,7 +78,8 @@ impl ControlPlane {
     }
 
     pub(super) fn join_failures(&self) -> Vec<String> {
-        self.cluster.as_ref().map(|it| it.join_failures(self.clock.now())).unwrap_or_default()
+        let Some(cluster) = &self.cluster else { return Vec::new() };
+        cluster.join_failures(self.clock.now(), &self.records)
     }
 
     pub(in crate::server) fn registry(&self) -> &Registry {
@@ -97,12 +100,32 @@ impl ControlPlane {
         self.cluster.as_ref()?.peers.get(&instance)
     }
 
+    /// Returns whether an endpoint has a tunnel on a node that this node cannot reach.
+    pub(in crate::server) fn is_cut_off_from(&self, endpoint: &RouteKey) -> bool {
+        let Some(cluster) = &self.cluster else { return false };
+        self.routes.upstreams(endpoint).iter().any(|upstream| match upstream.place {
+            Target::Node(node) => !cluster.is_responsive(node),
+            Target::Tunnel { .. } => false,
+        })
+    }
+
+    pub(in crate::server) fn is_near_revocation_limit(&self) -> bool {
+        self.revocations.list.len() >= CAPACITY_WARNING_THRESHOLD
+    }
+
+    /// Returns the number of members in each state, including this node.
+    fn member_states(&self, gossip: &gossip::Machine) -> [(State, usize); State::ALL.len()] {
+        let roster = self.roster();
+        let states = || gossip.members().chain([gossip.me()]).map(|member| roster.state_of(member));
+        State::ALL.map(|state| (state, states().filter(|other| *other == state).count()))
+    }
+
     fn node_status(&self) -> NodeStatus {
         let gossip = self.gossip().map(|gossip| GossipStatus {
             cluster: gossip.cluster().into(),
             me: gossip.me().clone(),
             counts: gossip.counts(),
-            states: gossip.states(),
+            states: self.member_states(gossip),
             health: gossip.health(),
             lag: gossip.lag(),
         });
@@ -123,7 +146,7 @@ impl ControlPlane {
         health.started = self.config.build_info.started_ms / 1_000;
         health.workers = self.workers;
         health.join_failures = self.join_failures();
-        health.storage_failing = self.records.is_storage_failing();
+        health.storage_failing = self.is_storage_failing();
         for certificate in &mut health.certificates {
             certificate.renew_by = self.renewal_deadlines.get(certificate.port.as_str()).copied();
         }
@@ -143,8 +166,9 @@ impl ControlPlane {
         let total = rows.len();
         let after = paging.after.as_deref();
         let behind = rows.into_iter().filter(|(id, _)| after.is_none_or(|after| *id > after));
+        let roster = self.roster();
         let rows = behind.map(|(_, view)| match view {
-            Some(view) => self.peer_row(view),
+            Some(view) => NodeEntry { state: roster.state_of(view.member), ..self.peer_row(view) },
             None => self.local_node_row(),
         });
         listing(total, rows, paging.limit, |row| row.id.clone())

@@ -72,7 +72,7 @@ impl ControlPlane {
     }
 
     /// Returns whether the node has no peers, and no seeds through which it could find any.
-    pub(super) fn is_single_server(&self) -> bool {
+    pub(in crate::server) fn is_single_server(&self) -> bool {
         self.config.may_be_single
             && self.config.seeds.is_empty()
             && self.cluster.as_ref().is_none_or(|cluster| cluster.peers.is_empty())

@@ -17,6 +17,8 @@ pub(super) struct Seeds {
     /// The instance that last responded at each seed address, which need not be the address that
     /// the instance advertises.
     responders: BTreeMap<SocketAddr, InstanceId>,
+    /// The seed addresses at which a member of the cluster has been.
+    known: BTreeSet<SocketAddr>,
     /// While no other node has been found: the time of the next warning, and the current backoff.
     next_warning: Option<(Instant, Duration)>,
 }
@@ -113,6 +115,7 @@ impl Seeds {
             self.names.iter().flat_map(|name| &name.addresses).copied().collect();
         self.failures.retain(|addr, _| all.contains(addr));
         self.responders.retain(|addr, _| all.contains(addr));
+        self.known.retain(|addr| all.contains(addr));
         Some(all)
     }
 
@@ -127,6 +130,46 @@ impl Seeds {
         if self.names.iter().any(|name| name.addresses.contains(&addr)) {
             self.responders.insert(addr, instance);
         }
+    }
+
+    /// Records the address of a member, whose fate gossip reports from now on.
+    pub(super) fn record_member(&mut self, addr: SocketAddr) {
+        if self.names.iter().any(|name| name.addresses.contains(&addr)) {
+            self.known.insert(addr);
+        }
+    }
+
+    /// Returns the seed addresses at which attempts have failed and no member has ever answered, and
+    /// the names that have never resolved.
+    pub(super) fn silent(&self, is_member: impl Fn(SocketAddr) -> bool) -> Vec<String> {
+        let is_silent = |addr: &SocketAddr| {
+            self.failures.get(addr).is_some_and(|why| *why != JoinError::Oneself)
+                && !self.responders.contains_key(addr)
+                && !self.known.contains(addr)
+                && !is_member(*addr)
+        };
+        let mut silent = Vec::new();
+        for name in &self.names {
+            if name.addresses.is_empty() && name.lookup_error.is_some() {
+                silent.push(name.to_text());
+            } else if !name.is_covered(&|addr| !is_silent(addr)) {
+                let addresses = name.addresses.iter().filter(|addr| is_silent(addr));
+                silent.extend(addresses.map(ToString::to_string));
+            }
+        }
+        silent
+    }
+
+    /// Returns whether the operator has forgotten every node that the entry `seed` names.
+    pub(super) fn is_forgotten(
+        &self,
+        seed: &str,
+        me: SocketAddr,
+        is_vacated: impl Fn(&str) -> bool,
+    ) -> bool {
+        let is_gone = |addr: &SocketAddr| *addr == me || is_vacated(&addr.to_string());
+        is_vacated(seed)
+            || self.names.iter().any(|name| name.to_text() == seed && name.is_covered(&is_gone))
     }
 
     /// Iterates over the entries of `cluster.join` that may name a node outside the known members.

@@ -26,6 +26,8 @@ impl ControlPlane {
     /// Handles a worker's report that its links to a node have gone silent or respond again.
     pub(super) fn on_link_silence(&mut self, node: InstanceId, is_silent: bool) {
         if is_silent {
+            let now = self.clock.now();
+            self.cluster.iter_mut().for_each(|cluster| cluster.on_link_failure(now, node));
             self.broadcast(&ToWorker::LinkLost(node));
         }
         let upstream = self.target_name(Target::Node(node));

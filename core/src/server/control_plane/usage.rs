@@ -76,9 +76,9 @@ impl ControlPlane {
         }
     }
 
-    /// Returns this node's watermark, if it shares managed objects with other nodes.
+    /// Returns this node's watermark, if it shares managed objects or revocations with other nodes.
     fn watermark(&self) -> Option<Watermark> {
-        let kinds = [Kind::TENANT, Kind::RULE, Kind::DOMAIN, Kind::PORT];
+        let kinds = [Kind::TENANT, Kind::RULE, Kind::DOMAIN, Kind::PORT, Kind::REVOCATION];
         let is_needed = self.records.shares_secrets()
             && kinds.iter().any(|it| self.records.iter(*it).next().is_some());
         let me = self.gossip().filter(|_| is_needed)?.me();
@@ -136,7 +136,7 @@ impl ControlPlane {
             self.usage_handover.next_push(now, to, success).zip(self.cluster.as_mut())
         {
             let due = self.usage_handover.deadline.min(now + PUSH_TIMEOUT);
-            cluster.start_peer_request(Purpose::UsageHandover(to, body), to, due);
+            cluster.start_peer_request(now, Purpose::UsageHandover(to, body), to, due);
             self.actions.append(&mut cluster.actions);
         } else if self.usage_handover.sent_counts.is_empty() {
             self.send_to_gossip(gossip::Input::Leave);

@@ -19,6 +19,8 @@ pub(super) struct WriteLock {
     /// The highest ticket that this node has taken or received, which is a Lamport clock.
     highest_ticket: u64,
     round: Option<Round>,
+    /// Whether this node has made changes that the other nodes have not acknowledged yet.
+    is_held: bool,
     deferred_requests: Vec<DeferredRequest>,
     /// The sequence number of each node up to which its responses have delivered all objects.
     peer_cursors: BTreeMap<InstanceId, u64>,
@@ -34,9 +36,9 @@ pub(super) enum Action {
     SendRequest(SocketAddr, WriteLockRequest, Instant),
     /// Respond to another node's request.
     Grant((WorkerId, ConnId), WriteLockRequest),
-    /// Run the changes before the next call of [`WriteLock::poll`]. `is_granted` is false if a node
-    /// has not responded in time.
-    RunChanges { changes: Vec<Arc<Request>>, is_granted: bool },
+    /// Run the changes and push their records, and then call [`WriteLock::release`]. The nodes in
+    /// `ungranted` have not responded in time.
+    RunChanges { changes: Vec<Arc<Request>>, ungranted: BTreeSet<InstanceId> },
 }
 
 /// One attempt to get the write lock, for all changes that arrive before it ends.
@@ -69,6 +71,7 @@ impl WriteLock {
             local_instance,
             highest_ticket: 0,
             round: None,
+            is_held: false,
             deferred_requests: Vec::new(),
             peer_cursors: BTreeMap::new(),
         }
@@ -122,6 +125,12 @@ impl WriteLock {
         self.advance_round(now, members).or_else(|| self.grant(now, members))
     }
 
+    /// Lets the next changes run. Until now, another version of a pushed record on any node could
+    /// only have been a concurrent one.
+    pub(super) const fn release(&mut self) {
+        self.is_held = false;
+    }
+
     pub(super) const fn is_idle(&self) -> bool {
         self.round.is_none() && self.deferred_requests.is_empty()
     }
@@ -129,7 +138,8 @@ impl WriteLock {
     fn advance_round(&mut self, now: Instant, members: &Members) -> Option<Action> {
         let round = self.round.as_mut()?;
         let in_time = now < round.deadline;
-        let (mut is_granted, mut is_over) = (in_time, true);
+        let mut ungranted = BTreeSet::new();
+        let mut is_over = !self.is_held;
         for (to, addr) in members.iter().filter_map(|(node, addr)| Some((*node, (*addr)?))) {
             match round.responses.get(&to) {
                 None if in_time => {
@@ -145,17 +155,21 @@ impl WriteLock {
                 }
                 Some(ResponseState::Pending) => is_over = false,
                 Some(ResponseState::Granted) => {}
-                Some(ResponseState::Failed) | None => is_granted = false,
+                Some(ResponseState::Failed) | None => _ = ungranted.insert(to),
             }
         }
         let mut changes = self.round.take_if(|_| is_over)?.changes;
         changes.retain(|it| it.deadline > now);
         self.peer_cursors.retain(|node, _| members.contains_key(node));
-        Some(Action::RunChanges { changes, is_granted })
+        self.is_held = true;
+        Some(Action::RunChanges { changes, ungranted })
     }
 
     fn grant(&mut self, now: Instant, members: &Members) -> Option<Action> {
         self.deferred_requests.retain(|it| it.deadline > now);
+        if self.is_held {
+            return None;
+        }
         let own = self.round.as_ref().map(|it| (it.ticket, self.local_instance));
         // This node would not ask a node that it does not know yet, so both could have the write
         // lock.
@@ -170,7 +184,7 @@ impl WriteLock {
 }
 
 /// How long a change waits for the other nodes. With the push, it fits into a request's 6 s.
-const TIMEOUT: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(3);
 /// The delay in handling a timeout from which the process counts as having been suspended.
 const SUSPENSION_MIN: Duration = Duration::from_millis(250);
 /// The maximum number of held requests. Each node has only one in flight.

@@ -123,6 +123,16 @@ pub(in crate::server) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Erro
         return Err(not_found(&host));
     }
     tx.check_preconditions(&read_entry(tx, keys.first().copied().unwrap_or(&own)))?;
+    // A repeated request finds none of the entries that the first one has deleted.
+    tx.require_on_all_nodes(Kind::DOMAIN, &host);
+    tx.require_on_all_nodes(Kind::DOMAIN, &own);
+    if was_claimed {
+        let claims = tx.records.iter_prefix(Kind::DOMAIN, claim_key(&host, ""), "");
+        tx.required_records.extend(claims.cloned());
+    }
+    if let Some(tenant) = tx.caller_tenant() {
+        tx.require_on_all_nodes(Kind::TENANT, tenant);
+    }
     // The last change is the one in the audit log.
     for key in keys.iter().rev() {
         let endpoint = tx.index.domains.endpoint(key).map_or("", EndpointId::as_str);
@@ -258,7 +268,11 @@ pub(super) fn check_wildcard(
 fn assign(tx: &mut Transaction<'_>, key: &str, endpoint: &EndpointId) -> Result<(), Error> {
     let (entry, endpoint) = (read_entry(tx, key), endpoint.as_str());
     let claim = match &entry.object {
-        Some(old) if old.endpoint == endpoint => return Ok(()),
+        Some(old) if old.endpoint == endpoint => {
+            tx.require_on_all_nodes(Kind::TENANT, owning_tenant(endpoint));
+            tx.require_on_all_nodes(Kind::DOMAIN, key);
+            return Ok(());
+        }
         Some(old) => old.claim.map(|it| Claim { revision: it.revision.saturating_add(1), ..it }),
         None => split_key(key).1.map(|_| Claim::default()),
     };

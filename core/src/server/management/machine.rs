@@ -7,7 +7,7 @@ use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::seed::{Rng, Seed};
 use crate::basics::time::Instant;
-use crate::cluster::api::management::AuditEntry;
+use crate::cluster::api::management::{AuditEntry, Warnings};
 use crate::cluster::gossip;
 use crate::cluster::history::History;
 use crate::cluster::management::token::InviteWriter;
@@ -23,6 +23,7 @@ use crate::server::certificates::AcmeReport;
 use crate::server::config::NodeConfig;
 use crate::server::directory_entry::ObjectSupport;
 use crate::server::domains::{Checker, DomainLookup, DomainRecords};
+use crate::server::roster::Roster;
 use crate::server::snapshot::Snapshot;
 
 /// The managed objects of a node, and the requests that are in progress.
@@ -62,8 +63,9 @@ pub(in crate::server) struct Context<'a> {
     /// Whether an unreachable node may have changes that this node lacks.
     pub(in crate::server) has_unreachable_nodes: bool,
     pub(in crate::server) is_joining: bool,
-    /// Whether the node should be part of a cluster, but reaches no other node.
-    pub(in crate::server) is_isolated: bool,
+    pub(in crate::server) roster: &'a Roster,
+    /// Why the result of a read may be outdated.
+    pub(in crate::server) read_warnings: Warnings,
     /// Why the node may never have received the cluster's objects, if that is so.
     pub(in crate::server) missing_rules_warning: Option<String>,
     /// Whether the node has usage that does not fit into the records.
@@ -105,7 +107,8 @@ impl Management {
     }
 
     /// Runs a request. The caller must then deliver the changed records to [`Self::on_record`].
-    /// Returns the response and the written records if the response must wait for their effect.
+    /// If the response must wait for the effect of a change, returns the response and the records
+    /// that all nodes must have.
     pub(in crate::server) fn run(
         &mut self,
         (request, command): (&Arc<Request>, &Command),
@@ -123,6 +126,7 @@ impl Management {
             rng: &mut self.rng,
             writer_id: self.writer_id,
             written_records: Vec::new(),
+            required_records: Vec::new(),
             audit_entry: None,
         };
         let mut result = if node.is_joining || tx.registry().is_pending {
@@ -130,7 +134,8 @@ impl Management {
         } else {
             tx.require_active_caller().and_then(|()| (command.handler)(&mut tx))
         };
-        let Transaction { written_records: mut written, mut audit_entry, .. } = tx;
+        let Transaction { written_records: mut written, required_records, mut audit_entry, .. } =
+            tx;
         // A restore can fail after it has changed records.
         if let Some(audit_entry) = audit_entry.take_if(|_| result.is_err()) {
             self.audit(request, node.config, audit_entry, records);
@@ -140,7 +145,7 @@ impl Management {
         {
             output.add_warning("node_isolated", warning);
         }
-        let may_lack_changes = node.has_unreachable_nodes || node.missing_rules_warning.is_some();
+        let may_lack_changes = node.has_unreachable_nodes || !node.read_warnings.codes.is_empty();
         let response = match result {
             Err(error) if error.is_transient && node.now + RESPONSE_MARGIN < request.deadline => {
                 self.deferred_requests.push_back((node.now + RETRY_INTERVAL, Arc::clone(request)));
@@ -148,13 +153,20 @@ impl Management {
             }
             Err(error) if may_lack_changes && error.may_be_stale() => {
                 let mut output = Output::from(error);
-                output.add_warning("nodes_unreachable", STALE_MESSAGE);
+                output.add_new_warnings(&node.read_warnings);
+                if node.has_unreachable_nodes && !output.has_warning("nodes_unreachable") {
+                    output.add_warning("nodes_unreachable", STALE_MESSAGE);
+                }
                 output.into()
             }
             Err(error) => error.into(),
-            Ok(output) if command.is_read() => output.into(),
+            Ok(mut output) if command.is_read() => {
+                output.add_new_warnings(&node.read_warnings);
+                output.into()
+            }
             // A repeated request waits too, because the first one may not have been stored.
             Ok(mut output) => {
+                let is_about_nodes = required_records.iter().any(|it| it.kind == Kind::DEPARTURE);
                 self.has_complete_copy |= !written.is_empty();
                 written.extend(
                     audit_entry.and_then(|it| self.audit(request, node.config, it, records)),
@@ -164,7 +176,7 @@ impl Management {
                 {
                     output.add_warning("unsupported_node", UNORDERED_MESSAGE);
                 }
-                if request.caller.tenant().is_none() {
+                if request.caller.tenant().is_none() && !is_about_nodes {
                     if !records.has_storage() {
                         output.add_warning("not_durable", NOT_DURABLE_MESSAGE);
                     }
@@ -173,6 +185,7 @@ impl Management {
                         output.add_warning("unsupported_node", &text);
                     }
                 }
+                written.extend(required_records);
                 return Some((output, written));
             }
         };

@@ -12,6 +12,7 @@ pub(super) mod domains;
 mod filter;
 mod last_use;
 mod machine;
+pub(super) mod nodes;
 mod output;
 mod ownership;
 mod peers;
@@ -27,14 +28,13 @@ mod transaction;
 pub(super) mod usage;
 mod users;
 
-pub(super) use completeness::Reachability;
 pub(super) use last_use::LastUse;
 pub(super) use machine::{Action, Context, Management};
 
 use crate::basics::prelude::*;
 use crate::protocols::head::RequestHead;
 use body::Body;
-pub(super) use output::{Error, Output};
+pub(super) use output::{Error, Output, summarize};
 use transaction::Transaction;
 
 /// A request to the management API.

@@ -2,6 +2,7 @@
 
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
+use crate::cluster::api::management::Warnings;
 use crate::proxy::local_response::{self, Reply};
 use crate::server::admin::Response;
 use crate::server::cluster_query::QueryError;
@@ -56,8 +57,17 @@ impl Output {
         codes.is_some_and(|all| all.iter().any(|it| it == code))
     }
 
+    /// Adds the warnings whose codes the response does not have yet.
+    pub(super) fn add_new_warnings(&mut self, warnings: &Warnings) {
+        for (code, text) in warnings.codes.iter().zip(&warnings.texts) {
+            if !self.has_warning(code) {
+                self.add_warning(code, text);
+            }
+        }
+    }
+
     /// Adds a sentence for people, with its stable code from `spec/management.md`.
-    pub(in crate::server) fn add_warning(&mut self, code: &'static str, text: &str) {
+    pub(in crate::server) fn add_warning(&mut self, code: &str, text: &str) {
         for (key, item) in [("warnings", text), ("warning_codes", code)] {
             if let Value::Array(all) = self.fields.entry(key).or_insert_with(|| json!([])) {
                 all.push(item.into());
@@ -107,7 +117,7 @@ impl Error {
 }
 
 /// Joins names for a message, and counts those that would make it too long.
-pub(super) fn summarize(names: &[String]) -> String {
+pub(in crate::server) fn summarize(names: &[String]) -> String {
     match names.split_at_checked(LISTED_NAMES_MAX) {
         Some((first, rest @ [_, ..])) => format!("{} and {} more", first.join(", "), rest.len()),
         Some(_) | None => names.join(", "),

@@ -96,6 +96,7 @@ pub(in crate::server) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Erro
     }
     let disconnects = wants_disconnect(tx)?;
     tx.check_entity_tags(&visible_entry(tx, number))?;
+    tx.require_on_all_nodes(Kind::PORT, &key(number));
     if disconnects {
         let next = tx.registry().last_disconnection(number).saturating_add(1);
         entry.disconnected = Some(next.max(tx.request.received_at));

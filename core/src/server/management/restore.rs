@@ -44,6 +44,12 @@ pub(in crate::server) fn merge(tx: &mut Transaction<'_>) -> Result<Output, Error
         Kind::PORT => restore.merge_port(record),
         _ => restore.merge_record(record),
     });
+    // A repeated restore changes nothing, but the first one may have missed a node.
+    let decides_access = |record: &&Record| {
+        record.kind == Kind::REVOCATION
+            || record.kind.is_managed_object() && !is_bookkeeping(record)
+    };
+    restore.tx.required_records.extend(records.iter().filter(decides_access).cloned());
     restore.finish(result)
 }
 

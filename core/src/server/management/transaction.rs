@@ -36,6 +36,9 @@ pub(in crate::server) struct Transaction<'a> {
     pub(super) writer_id: u32,
     /// The records to send to the other nodes.
     pub(super) written_records: Vec<Record>,
+    /// Further records that the response relies on. An earlier request may have written them, and
+    /// may not have reached every node.
+    pub(super) required_records: Vec<Record>,
     /// The entry for the audit log, once something has changed.
     pub(super) audit_entry: Option<AuditEntry>,
 }
@@ -289,7 +292,9 @@ impl<'a> Transaction<'a> {
         entry: &mut Entry<T>,
         object: Option<T>,
     ) -> Result<(), Error> {
+        self.require_on_all_nodes(Kind::TENANT, owning_tenant(endpoint));
         if entry.object == object {
+            self.require_on_all_nodes(T::KIND, key);
             return self.rewrite_unchanged(key, entry);
         }
         let (old, new) = (to_json_fields(&entry.object), to_json_fields(&object));
@@ -307,6 +312,12 @@ impl<'a> Transaction<'a> {
         let change = self.new_audit_entry(action, format!("{} {key}", T::NAME), owner);
         self.audit_entry = Some(AuditEntry { fields, ..change });
         Ok(())
+    }
+
+    /// Makes the response wait until every node has a record, although this request may leave the
+    /// record unchanged.
+    pub(super) fn require_on_all_nodes(&mut self, kind: Kind, key: &str) {
+        self.required_records.extend(self.records.record(kind, key.as_bytes()).cloned());
     }
 
     /// Returns the audit log's entry for a change of an object that belongs to `endpoint`.

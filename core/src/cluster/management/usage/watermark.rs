@@ -25,6 +25,14 @@ impl Watermark {
         all.filter_map(|it| serde_json::from_slice(it.value.as_ref()?).ok())
     }
 
+    /// Returns the record of the watermark for an address. It is a tombstone if the node has left.
+    pub(crate) fn record_at<'a>(
+        records: &'a records::Machine,
+        address: &str,
+    ) -> Option<&'a Record> {
+        records.record(Kind::USAGE, format!("{PREFIX}{address}").as_bytes())
+    }
+
     /// Deletes the expired watermarks, whose nodes count as lost.
     pub(super) fn prune(records: &mut records::Machine) {
         let all = records.iter_prefix(Kind::USAGE, PREFIX.into(), "");

@@ -15,6 +15,7 @@ use crate::proxy::local_response;
 use crate::server::admin::{Request, Response};
 use crate::server::control_plane::ControlPlane;
 use crate::server::control_plane::confirmations::Outcome;
+use crate::server::control_plane::pushes::PUSHES_SINCE;
 use crate::server::management::remaining_access;
 use crate::server::status::report::{Receipt, StatusReport};
 use crate::server::status::{Paging, listing};
@@ -83,12 +84,8 @@ impl ControlPlane {
                 {
                     written.extend(objects.backdate_credentials(added, &mut self.records));
                 }
-                self.replicate_and_wait(
-                    request,
-                    Outcome::Revocation(requested),
-                    written,
-                    self.has_unreachable_nodes(),
-                );
+                self.await_confirmation(request, Outcome::Revocation(requested), written);
+                self.push_changes(None);
             }
             Err(response) => self.respond(request.id, response),
         }
@@ -133,6 +130,9 @@ impl ControlPlane {
         };
         receipt.warnings.add("node_isolated", is_isolated.then_some(ISOLATED_MESSAGE));
         receipt.warnings.add("nodes_unreachable", partial.filter(|_| !is_isolated));
+        if receipt.older_nodes == 0 && self.oldest_version().is_some_and(|it| it < PUSHES_SINCE) {
+            receipt.warnings.add("unsupported_node", [UNCONFIRMED_MESSAGE]);
+        }
         receipt.unauthenticated_ports.retain(|port| !token_ports.contains(port));
         let report = match change {
             AppliedEdit::Add(revocation, tunnels) => {
@@ -291,6 +291,8 @@ const LISTED_ISSUERS_MAX: usize = 8;
 
 const ISOLATED_MESSAGE: &str = "this node cannot join the cluster, so the other nodes lack this \
     change: repeat it on one of them, and see pico status";
+const UNCONFIRMED_MESSAGE: &str =
+    "nodes older than 0.1.3 do not confirm changes, and may apply this one a few seconds later";
 const EXACT_CASE_MESSAGE: &str = "nodes older than 0.1.4 compare addresses exactly: upgrade them, \
     or also revoke the address in lowercase and as its provider spells it";
 const LONGER_REVOCATION_MESSAGE: &str =

@@ -1,0 +1,123 @@
+//! Keeps the records of departed nodes true, and warns when missing nodes make a read uncertain
+//! (`spec/known-nodes.md`).
+
+use super::{ControlPlane, Lifecycle};
+use crate::basics::prelude::*;
+use crate::basics::unix_time::UnixTime;
+use crate::cluster::api::management::Warnings;
+use crate::cluster::departures;
+use crate::cluster::management::usage::Watermark;
+use crate::cluster::records::{Kind, NEVER_EXPIRES, Record};
+use crate::server::admin::Caller;
+use crate::server::management::summarize;
+use crate::server::roster::{MissingNode, Roster};
+use crate::server::stored_state::IDENTITY_KEY;
+
+impl ControlPlane {
+    /// Returns which of the known nodes are missing.
+    pub(in crate::server) fn roster(&self) -> Roster {
+        let cluster = self.cluster.as_ref();
+        cluster.map(|cluster| cluster.roster(self.clock.now(), &self.records)).unwrap_or_default()
+    }
+
+    /// Returns the warnings for a read of this node's copy of the cluster's state.
+    pub(super) fn read_warnings(&self, roster: &Roster, caller: &Caller) -> Warnings {
+        let mut warnings = Warnings::default();
+        let silent: Vec<_> = roster.silent(self.clock.now()).collect();
+        if roster.is_isolated || !silent.is_empty() {
+            let details = describe_missing(silent, Vec::new(), caller);
+            let text = format!("the result may be outdated: some nodes are unreachable{details}");
+            warnings.add("nodes_unreachable", [text]);
+        } else if self.is_catching_up() {
+            warnings.add("catching_up", [CATCHING_UP_MESSAGE]);
+        }
+        warnings.add("node_isolated", self.missing_rules_warning());
+        warnings
+    }
+
+    /// Returns whether this node may still lack the changes of a node that was missing.
+    fn is_catching_up(&self) -> bool {
+        let now = self.clock.now();
+        let Some(at) = self.cluster.as_ref().and_then(|cluster| cluster.last_reunion(now)) else {
+            return false;
+        };
+        let elapsed = now.since(at);
+        elapsed < SUMMARY_DELAY || elapsed < CATCH_UP_MAX && self.records.is_lagging()
+    }
+
+    /// Handles the discovery of a node that was not live.
+    pub(super) fn on_member_found(&mut self, addr: SocketAddr) {
+        // A node with a watermark has been running, or has crashed, without this node noticing.
+        let watermark = Watermark::record_at(&self.records, &addr.to_string());
+        if watermark.is_some_and(|record| record.value.is_some())
+            && matches!(self.lifecycle, Lifecycle::Serving)
+            && let Some(cluster) = &mut self.cluster
+        {
+            cluster.reunited_at = Some(self.clock.now());
+        }
+        self.retire_previous_run();
+    }
+
+    /// Stores this node's address and ID. If the previous run on this disk had another address, the
+    /// other nodes cannot recognize the restart, so that run's departure is recorded.
+    fn retire_previous_run(&mut self) {
+        let Some(me) = self.gossip().filter(|_| self.records.has_storage()).map(|it| it.me())
+        else {
+            return;
+        };
+        let own_address = me.addr.to_string();
+        let identity = format!("{own_address} {}", me.id);
+        let stored = self.records.get(Kind::LOCAL, IDENTITY_KEY).unwrap_or_default();
+        let previous = String::from_utf8_lossy(stored).into_owned();
+        if previous == identity {
+            return;
+        }
+        // If a write fails, the previous run is reported as dead until the operator forgets it.
+        if let Some((address, id)) = previous.split_once(' ')
+            && address != own_address
+        {
+            let expires = self.records.unix_time().as_unix() + RETIREMENT_SECONDS;
+            _ = departures::record(&mut self.records, address, id, UnixTime::from_unix(expires));
+        }
+        _ = self.records.put(Kind::LOCAL, IDENTITY_KEY, identity.as_bytes(), NEVER_EXPIRES);
+        self.pump_records();
+    }
+
+    /// Deletes a record that states that the node at this node's address is gone.
+    pub(super) fn refute_departure(&mut self, record: &Record) {
+        if self.gossip().is_some_and(|gossip| gossip.me().addr.to_string() == record.key_text()) {
+            let deleted = self.records.delete(Kind::DEPARTURE, &record.key);
+            debug_assert!(deleted.is_ok(), "a tombstone needs no more space");
+        }
+    }
+}
+
+/// Returns the end of a warning, which names the missing nodes and adds other `findings`. Tenants do
+/// not learn about nodes.
+pub(super) fn describe_missing<'a>(
+    nodes: impl IntoIterator<Item = &'a MissingNode>,
+    mut findings: Vec<String>,
+    caller: &Caller,
+) -> String {
+    let mut hint = "";
+    for node in nodes {
+        findings.push(node.describe());
+        if node.is_forgettable() {
+            hint = "; if a node is gone for good, run pico node forget";
+        }
+    }
+    if caller.tenant().is_some() || findings.is_empty() {
+        return String::new();
+    }
+    format!(" ({}{hint})", summarize(&findings))
+}
+
+/// The time in which gossip delivers a returning node's summary of its records.
+const SUMMARY_DELAY: Duration = Duration::from_secs(2);
+/// The time after which a lag is no longer attributed to a node's return.
+const CATCH_UP_MAX: Duration = Duration::from_mins(1);
+/// How long the departure of a previous run is kept. It outlasts that run's traces in gossip.
+const RETIREMENT_SECONDS: u64 = 3 * 24 * 60 * 60;
+
+const CATCHING_UP_MESSAGE: &str =
+    "the result may be outdated: this node is catching up with nodes that were unreachable";

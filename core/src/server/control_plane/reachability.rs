@@ -1,0 +1,65 @@
+//! Detects the live nodes that this node cannot reach over TCP, and when they recover.
+//!
+//! Gossip keeps a node alive over UDP and through third nodes, but changes, records and forwarded
+//! requests need a direct TCP connection. After any failure, this node therefore probes the other
+//! node until a request succeeds.
+
+use crate::basics::id::InstanceId;
+use crate::basics::prelude::*;
+use crate::basics::time::Instant;
+
+/// The live nodes to which the latest request or link has failed.
+#[derive(Default, Debug)]
+pub(super) struct Reachability {
+    failing: BTreeMap<InstanceId, Failure>,
+}
+
+#[derive(Debug)]
+struct Failure {
+    since: Instant,
+    /// Whether a probe has failed too. One lost packet can explain the first failure.
+    is_confirmed: bool,
+    /// When to send the next probe, or `None` while one is in flight.
+    next_probe: Option<Instant>,
+}
+
+impl Reachability {
+    /// Records a failed request or link.
+    pub(super) fn on_failure(&mut self, now: Instant, node: InstanceId) {
+        let failure = Failure { since: now, is_confirmed: false, next_probe: Some(now) };
+        self.failing.entry(node).or_insert(failure);
+    }
+
+    pub(super) fn on_probe_failed(&mut self, now: Instant, node: InstanceId) {
+        if let Some(failure) = self.failing.get_mut(&node) {
+            failure.is_confirmed = true;
+            failure.next_probe = Some(now + PROBE_INTERVAL);
+        }
+    }
+
+    /// Forgets the failures of a node that has responded or is gone. Returns when they began.
+    pub(super) fn clear(&mut self, node: InstanceId) -> Option<Instant> {
+        self.failing.remove(&node).map(|failure| failure.since)
+    }
+
+    /// Returns since when a node has been unreachable, if it is.
+    pub(super) fn unreachable_since(&self, node: InstanceId) -> Option<Instant> {
+        self.failing.get(&node).filter(|failure| failure.is_confirmed).map(|failure| failure.since)
+    }
+
+    /// Returns a node whose probe is due. The caller must report the probe's result.
+    pub(super) fn poll_probe(&mut self, now: Instant) -> Option<InstanceId> {
+        self.failing.iter_mut().find_map(|(node, failure)| {
+            failure.next_probe.take_if(|due| *due <= now).map(|_| *node)
+        })
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.failing.values().filter_map(|failure| failure.next_probe).min()
+    }
+}
+
+/// The pause between a failed probe and the next one.
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+/// The timeout of a probe. It allows for one lost packet.
+pub(super) const PROBE_TIMEOUT: Duration = Duration::from_secs(2);

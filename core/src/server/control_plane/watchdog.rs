@@ -1,0 +1,40 @@
+//! Notices the faults of a node that consist of something not happening.
+
+use super::ControlPlane;
+use crate::basics::prelude::*;
+use crate::basics::time::Instant;
+use crate::interface::event::Event;
+
+/// The state of the checks that run with each reading of the wall clock.
+#[derive(Default, Debug)]
+pub(super) struct Watchdog {
+    /// Since when this node has lacked some changes of the other nodes' endpoints.
+    lagging_since: Option<Instant>,
+    was_storage_stalled: bool,
+}
+
+impl ControlPlane {
+    pub(super) fn run_watchdog(&mut self, now: Instant) {
+        let is_lagging = self.gossip().is_some_and(|gossip| gossip.lag().logs > 0);
+        let since = self.watchdog.lagging_since.unwrap_or(now);
+        self.watchdog.lagging_since = is_lagging.then_some(since);
+        let is_stalled = self.records.is_storage_stalled(now);
+        if is_stalled && !self.watchdog.was_storage_stalled {
+            self.events.push(Event::StorageStalled);
+        }
+        self.watchdog.was_storage_stalled = is_stalled;
+    }
+
+    /// Returns whether writes to storage fail or hang.
+    pub(super) fn is_storage_failing(&self) -> bool {
+        self.records.is_storage_failing() || self.records.is_storage_stalled(self.clock.now())
+    }
+
+    /// Returns whether the routing table has been behind the other nodes for too long.
+    pub(in crate::server) fn has_outdated_routes(&self) -> bool {
+        self.watchdog.lagging_since.is_some_and(|since| since + LAG_MAX <= self.clock.now())
+    }
+}
+
+/// The longest time for which gossip may lag, even after a large change.
+const LAG_MAX: Duration = Duration::from_mins(1);
