@@ -10,6 +10,7 @@ use crate::access::endpoints::{Authentication, Rule, Users};
 use crate::access::private_link::PrivateLink;
 use crate::basics::id::{ConnId, ConnIds, ConnMap, Side};
 use crate::basics::prelude::*;
+use crate::interface::event::Event;
 use crate::interface::event::ServiceRole;
 use crate::interface::host::Fault;
 use crate::interface::log_event::LogEvent;
@@ -277,8 +278,12 @@ impl Listeners {
     }
 
     /// Records that a connection to a backend's service was established.
-    pub(super) fn set_reachable(&mut self, key: BackendKey) {
-        self.backend_mut(key).unreachable = false;
+    pub(super) fn set_reachable(&mut self, io: &mut Io, key: BackendKey) {
+        let backend = self.backend_mut(key);
+        if core::mem::take(&mut backend.unreachable) {
+            let endpoint = backend.endpoint.clone();
+            io.events.push(Event::ServiceReachable { endpoint, service: backend.name.clone() });
+        }
     }
 
     /// Reports that a backend's service is unreachable, unless the previous attempt also failed.

@@ -306,6 +306,35 @@ pub enum Event {
         /// The number of such events that were suppressed since the previous one.
         suppressed: u64,
     },
+    /// A write to the node's storage has not finished for a long time.
+    #[doc(hidden)]
+    StorageStalled,
+    /// A request that another node has forwarded to this node has failed.
+    #[doc(hidden)]
+    #[non_exhaustive]
+    ForwardedRequestFailed {
+        /// The request ID.
+        id: String,
+        /// The endpoint ID.
+        endpoint: String,
+        /// The address of the other node's connection.
+        peer: core::net::SocketAddr,
+        /// The service's status code, or 0 if there was no response.
+        status: u16,
+        /// Why the request failed, unless the service's status is the only reason.
+        reason: Option<Reason>,
+        /// The tunnel of the last attempt.
+        tunnel: Option<crate::routing::Target>,
+    },
+    /// An agent has connected to a service that was unreachable.
+    #[doc(hidden)]
+    #[non_exhaustive]
+    ServiceReachable {
+        /// The endpoint of the listener.
+        endpoint: EndpointId,
+        /// The service's address.
+        service: String,
+    },
     /// The node cannot store the usage of tenants, because the limit for usage has been reached.
     UsageFull,
     /// The node cannot listen on a public port, and keeps retrying.

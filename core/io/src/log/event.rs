@@ -272,7 +272,7 @@ fn describe_link_failure(why: DisconnectReason) -> String {
 
 /// Formats a request's target as the status API does: a tunnel by its ID, and a node by its name
 /// or, if the node is gone, by its instance ID.
-fn format_target(target: Target, node: Option<&str>) -> String {
+pub(super) fn format_target(target: Target, node: Option<&str>) -> String {
     match (target, node) {
         (Target::Tunnel { worker, conn }, _) => format!("tunnel {}-{}", worker.0, conn.number()),
         (Target::Node(_), Some(name)) => format!("node {name}"),

@@ -1,7 +1,7 @@
 //! Converts the events that hosts report beside their log events ([`Event`]) to `tracing` events.
 
 use super::Part;
-use super::event::{CLUSTER, PROCESS, UPSTREAM};
+use super::event::{CLUSTER, PROCESS, REQUEST, UPSTREAM, format_target};
 use pico_core::event::{
     AgentState, ConnectionChange, Event, HealthFailure, Shortcut, StrandedCause,
 };
@@ -37,6 +37,11 @@ macro_rules! log_event {
 pub fn node_event(event: &Event) {
     if matches!(event, Event::LimitReached { .. }) {
         log_limit(event);
+    } else if matches!(event, Event::ForwardedRequestFailed { .. }) {
+        log_forwarded_failure(event);
+    } else if matches!(event, Event::StorageStalled) {
+        let hint = "changes time out until the write ends; check the disk of state-dir";
+        warn!(target: PROCESS, hint, "saving the state hangs");
     } else if let Event::RevocationRemoved { what, name, .. } = event {
         info!(target: PROCESS, what, name, "revocation removed");
     } else if let Event::Changed { role, actor, token_id, action, object, fields, .. } = event {
@@ -129,6 +134,24 @@ pub fn node_event(event: &Event) {
     } else {
         log_event!(Part::Upstream, event);
     }
+}
+
+/// Logs the end of a failed request at the node that has the agent's tunnel.
+fn log_forwarded_failure(event: &Event) {
+    let Event::ForwardedRequestFailed { id, endpoint, peer, status, reason, tunnel, .. } = event
+    else {
+        return;
+    };
+    info!(
+        target: REQUEST,
+        request_id = %id,
+        %endpoint,
+        %peer,
+        status,
+        code = reason.map(|reason| reason.codes().code),
+        upstream = tunnel.map(|target| format_target(target, None)),
+        "forwarded request failed"
+    );
 }
 
 /// Logs a silence as information, because congestion also causes one and fails no call.

@@ -202,7 +202,7 @@ impl Http1Connections {
         let Some(local) = self.conns.get_mut(conn) else { return };
         local.http = Some(client::Machine::new(cx.io.now(), Arc::clone(&self.limits)));
         local.deadline = None;
-        cx.listeners.set_reachable(local.backend);
+        cx.listeners.set_reachable(cx.io, local.backend);
         match local.call.and_then(|id| cx.calls.get_mut(id)) {
             Some(call) => local.send_request(cx.io, conn, call),
             None => debug_assert!(false, "a dial ends with its call"),

@@ -341,7 +341,7 @@ impl Http2Connections {
         shared.http = Some(http.with_unresponsive_timeout(self.unresponsive_timeout));
         shared.deadline = None;
         let backend = shared.backend;
-        cx.listeners.set_reachable(backend);
+        cx.listeners.set_reachable(cx.io, backend);
         let sharing = self.pools.at_mut(backend);
         sharing.conns.entry(shared.peer).or_default().push(conn);
         // Any call can use the new connection, so the call that dialed it now waits for a stream
@@ -397,7 +397,7 @@ impl Http2Connections {
             match http.poll() {
                 Some(client::Action::Response { stream, head, end }) => {
                     // A service that was frozen can recover on its old connection.
-                    cx.listeners.set_reachable(backend);
+                    cx.listeners.set_reachable(cx.io, backend);
                     call(stream).map(|id| cx.forward_response_head(id, head, end));
                 }
                 Some(client::Action::Data { stream, bytes, end }) => {

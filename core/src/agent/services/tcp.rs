@@ -393,7 +393,7 @@ impl Conn {
         else {
             return debug_assert!(false, "a dial ends with its call");
         };
-        cx.listeners.set_reachable(route.backend);
+        cx.listeners.set_reachable(cx.io, route.backend);
         let version = cx.listeners.get(route.listener).tcp.and_then(|tcp| tcp.proxy_protocol);
         let Some(call) = cx.calls.get_mut(id) else { return };
         call.route.conn_state = ServiceConnState::Open { conn, stream: 0 };

@@ -239,7 +239,7 @@ impl UdpSessions {
             if count > 0 {
                 attachment.credit -= count;
                 self.eviction.record_reply(cx.io.now(), conn);
-                cx.listeners.set_reachable(session.route.backend);
+                cx.listeners.set_reachable(cx.io, session.route.backend);
                 cx.forward_data(attachment.call, split_front(&mut attachment.unsent, count), false);
             }
         }

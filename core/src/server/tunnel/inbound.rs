@@ -11,10 +11,11 @@ use crate::basics::reason::Reason;
 use crate::basics::seed::Seed;
 use crate::basics::stream_map::StreamMap;
 use crate::basics::time::{Instant, Monotonic};
+use crate::interface::event;
 use crate::interface::host::{Event, Port};
 use crate::interface::log_event::LogEvent;
 use crate::interface::resource_limit::ResourceLimit;
-use crate::protocols::head::{Fields, RequestHead, ResponseHead};
+use crate::protocols::head::{Fields, RequestHead, ResponseHead, to_string_lossy};
 use crate::protocols::http1::rules;
 use crate::protocols::http1::server::Request;
 use crate::protocols::resume::ResumeReason;
@@ -23,6 +24,7 @@ use crate::protocols::tcp;
 use crate::protocols::tunnel::{self, node, stage::Stage};
 use crate::proxy::call::{self, Call, Caller, Record, RoutingResult};
 use crate::proxy::local_response::{self, Reply};
+use crate::proxy::traffic::Cause;
 use crate::server::admin;
 use crate::server::admit::{self, Admission, EntryChecks, PeerQuery};
 use crate::server::connection::{Action, Connection, Role, ShutdownStep};
@@ -238,6 +240,9 @@ impl InboundLink {
     /// Starts a call that the peer has forwarded.
     fn begin_call(&mut self, now: Instant, stream: StreamId, mut head: RequestHead, end: bool) {
         self.actions.push_back(Action::RequestStarted);
+        let is_logged = self.admission.config.log_requests;
+        let id = if is_logged { head.fields.get("x-request-id") } else { None };
+        let id = id.map(to_string_lossy).unwrap_or_default();
         let mut admitted = admit::relayed_call_endpoint(&head);
         if admitted
             .as_ref()
@@ -263,7 +268,7 @@ impl InboundLink {
                 });
                 let method =
                     tcp::call::is_tcp_or_udp_request(&head).then_some(http::Method::CONNECT);
-                let mut record = Record::new(now, String::new(), method);
+                let mut record = Record::new(now, id, method);
                 record.is_resumption = crate::protocols::resume::is_resume_attempt(&head);
                 record.is_udp = endpoint.protocol == crate::routing::Protocol::Udp;
                 let window = self.admission.config.limits.window_bytes;
@@ -275,6 +280,10 @@ impl InboundLink {
                 });
             }
             Err(reason) => {
+                let mut record = Record::new(now, id, None);
+                let key = admit::relayed_call_endpoint(&head);
+                record.endpoint = key.map(|key| key.id.to_string()).unwrap_or_default();
+                self.log_failure(record, Some(reason));
                 self.actions.push_back(Action::RelayedCallEnded { is_complete: false, stalls: 0 });
                 self.send_event(stream, StreamEvent::Reset(Reset { reason, started: false }));
             }
@@ -340,6 +349,7 @@ impl InboundLink {
     /// Performs the pending actions of the call on `stream`.
     fn perform_call_actions(&mut self, stream: StreamId) {
         let call = CallId { worker: self.id.0, conn: self.id.1, serial: stream.0 };
+        let mut reset_reason = None;
         while let Some(action) = next_action(&mut self.call_actions, false) {
             match action {
                 call::Action::Route { endpoint, failed_attempt: tried, head, end } => {
@@ -359,16 +369,57 @@ impl InboundLink {
                     self.actions.push_back(Action::AvoidTarget(target));
                 }
                 call::Action::MarkBusy(target) => self.actions.push_back(Action::MarkBusy(target)),
-                call::Action::ToCaller(event) => self.send_event(stream, event),
+                call::Action::ToCaller(event) => {
+                    if let StreamEvent::Reset(reset) = &event {
+                        reset_reason = Some(reset.reason);
+                    }
+                    self.send_event(stream, event);
+                }
                 call::Action::Finished(is_complete) => {
-                    let stalls = self.calls.remove(stream).map_or(0, |call| call.credit_stalls());
+                    let call = self.calls.remove(stream);
+                    let stalls = call.as_ref().map_or(0, |call| call.credit_stalls());
                     self.actions.push_back(Action::RelayedCallEnded { is_complete, stalls });
+                    if let Some(call) = call.filter(|it| !is_complete || it.record.status >= 500) {
+                        let reason = reset_reason.unwrap_or(Reason::Canceled);
+                        self.log_ended_call(*call, (!is_complete).then_some(reason));
+                    }
                 }
                 // Send no error response here: the node that forwarded the call generates one for
                 // its client.
                 call::Action::Refuse(_) => {}
             }
         }
+    }
+
+    /// Logs an incomplete call or a 5xx response, unless the call has ended in an ordinary way.
+    #[cold]
+    fn log_ended_call(&mut self, call: Call, reason: Option<Reason>) {
+        let mut record = call.record;
+        // Agents decline these calls unless they have the client's session.
+        let is_search = record.status == 0 && (record.is_udp || record.is_resumption);
+        let is_error = reason.is_some_and(|reason| Cause::Pico(reason).is_error());
+        let has_failed = match record.status {
+            101 => false,
+            0 | 500.. => !is_search,
+            _ => is_error,
+        };
+        if has_failed {
+            record.endpoint = call.stats.endpoint.map(|key| key.id.to_string()).unwrap_or_default();
+            self.log_failure(record, reason);
+        }
+    }
+
+    /// Logs a failed call under the request ID that its entry node logs too.
+    #[cold]
+    fn log_failure(&mut self, record: Record, reason: Option<Reason>) {
+        if !self.admission.config.log_requests {
+            return;
+        }
+        let Record { id, endpoint, status, target: tunnel, .. } = record;
+        let peer = self.peer;
+        let event =
+            event::Event::ForwardedRequestFailed { id, endpoint, peer, status, reason, tunnel };
+        self.actions.push_back(Action::Report(Box::new(event)));
     }
 
     /// Sends a stream event to the peer.
