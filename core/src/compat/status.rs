@@ -143,10 +143,12 @@ pub(super) fn from_node(
     let ToWorker::AdminResponse(ask, response) = message else {
         return message.send(to).translate(Letter::from_message);
     };
+    // The released reports have no warnings.
+    let response = if let Response::Uncertain(inner, _) = response { *inner } else { response };
     let part = match response {
         Response::Json(status, json) => Part::Other(status, json),
         Response::Error(reason) => Part::Refused(reason),
-        Response::Http(_) => Part::Refused(Reason::NotFound),
+        Response::Http(_) | Response::Uncertain(..) => Part::Refused(Reason::NotFound),
         Response::Report(report) => match Report::from(*report) {
             Report::Metrics(all, _) => Part::Node(NodePart::Numbers(all.numbers.into()), workers),
             Report::Nodes(list) => Part::Node(NodePart::Nodes(list), workers),

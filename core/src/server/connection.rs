@@ -279,6 +279,8 @@ pub(super) enum Action {
     LimitReached(ResourceLimit, Option<EndpointId>),
     /// Log this event about a malformed request, unless there are too many.
     LogMalformed(Box<crate::interface::event::Event>),
+    /// Emit this event.
+    Report(Box<crate::interface::event::Event>),
     /// Log this event.
     Log(Box<LogEvent>),
     /// Send FIN once the outbox is empty.

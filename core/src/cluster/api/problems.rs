@@ -23,6 +23,7 @@ pub struct Problem {
     pub hint: Option<Text>,
     pub time_ms: Option<u64>,
     pub total: usize,
+    pub failed_requests: u64,
     pub affected: Vec<AffectedResource>,
 }
 

@@ -58,6 +58,7 @@ pub struct Row {
     pub nodes: Vec<String>,
     pub nodes_total: usize,
     pub state: Text,
+    pub stopped: bool,
     pub cause: Option<Text>,
     pub remedy: Option<Text>,
     pub diagnosis: Option<String>,

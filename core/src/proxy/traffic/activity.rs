@@ -23,11 +23,15 @@ pub(crate) struct Activity {
     latest: SparseCounts,
     /// How many steps ago the last request was counted.
     age: u64,
+    /// Whether a node cannot reach one of the nodes that have the endpoint's tunnels.
+    pub(crate) is_cut_off: bool,
 }
 
 /// The condition of an endpoint, from best to worst.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum State {
+    /// The endpoint has recent traffic, and its last agent has shut down cleanly.
+    Stopped,
     Idle,
     Ok,
     Slow,
@@ -77,6 +81,7 @@ impl Activity {
         self.current = self.current.saturating_add(other.current);
         self.open = self.open.saturating_add(other.open);
         self.waiting = self.waiting.saturating_add(other.waiting);
+        self.is_cut_off |= other.is_cut_off;
         if other.latest.is_empty() {
             return;
         }
@@ -99,6 +104,14 @@ impl Activity {
         matches!(self.latest.counts().most_frequent_error(), Some(Cause::Pico(Reason::NoUpstream)))
     }
 
+    /// Returns the number of requests in the window that were errors, or that a hanging service has
+    /// made their clients abandon.
+    pub(crate) fn failed_requests(&self) -> u64 {
+        let counts = self.counts.counts();
+        let abandoned = if is_hanging(&self.latest.counts()) { counts.abandoned() } else { 0 };
+        counts.errors().saturating_add(abandoned)
+    }
+
     /// Returns the state of an endpoint with this many upstreams, of which `available` are neither
     /// paused nor unhealthy.
     pub(crate) fn state(&self, upstreams: u64, available: u64) -> State {
@@ -115,9 +128,9 @@ impl Activity {
             Some(Cause::Pico(Reason::NoUpstream)) => self.age > 1,
             Some(_) | None => false,
         };
-        if is_significant(latest.errors(), latest.requests())
-            && !is_resolved(latest.most_frequent_error())
-        {
+        let has_errors = is_significant(latest.errors(), latest.requests())
+            && !is_resolved(latest.most_frequent_error());
+        if has_errors || is_hanging(&latest) {
             State::Failing
         } else if available == 0 {
             State::Unhealthy
@@ -136,7 +149,25 @@ impl Activity {
         let mut diagnosis = match state {
             State::Idle | State::Ok => return None,
             State::Offline => Diagnosis::from_cause(Cause::Pico(Reason::NoUpstream)),
-            State::Failing => Diagnosis::from_cause(latest.most_frequent_error()?),
+            State::Stopped => Diagnosis {
+                text: "the agent has shut down".into(),
+                remedy: "Start the agent if the endpoint is still needed.",
+                ..Diagnosis::from_cause(Cause::Pico(Reason::NoUpstream))
+            },
+            State::Failing if is_hanging(&latest) => Diagnosis {
+                cause: "hanging",
+                text: "the service does not respond before its clients give up".into(),
+                remedy: "Find out why the service hangs, for example in its log. Restart it if \
+                         necessary.",
+            },
+            State::Failing => match latest.most_frequent_error()? {
+                Cause::Pico(
+                    Reason::NoUpstream | Reason::UpstreamLost | Reason::UpstreamTimeout,
+                ) if self.is_cut_off => Diagnosis::node_unreachable(),
+                cause @ (Cause::Service5xx | Cause::StreamReset | Cause::Pico(_)) => {
+                    Diagnosis::from_cause(cause)
+                }
+            },
             State::Slow => Diagnosis::slow(slow),
             State::Unhealthy => Diagnosis {
                 cause: "unavailable",
@@ -146,7 +177,8 @@ impl Activity {
         };
         let Diagnosis { text, .. } = &diagnosis;
         if state == State::Failing {
-            let percent = percent(latest.errors(), latest.requests());
+            let failed = if is_hanging(&latest) { latest.abandoned() } else { latest.errors() };
+            let percent = percent(failed, latest.requests());
             diagnosis.text = format!("{text} ({percent}% of requests{when})");
         } else if state == State::Slow {
             let (percent, waiting) =
@@ -168,8 +200,20 @@ impl Activity {
 
 impl State {
     /// All states, from best to worst.
-    pub(crate) const ALL: [Self; 6] =
-        [Self::Idle, Self::Ok, Self::Slow, Self::Unhealthy, Self::Failing, Self::Offline];
+    pub(crate) const ALL: [Self; 7] = [
+        Self::Stopped,
+        Self::Idle,
+        Self::Ok,
+        Self::Slow,
+        Self::Unhealthy,
+        Self::Failing,
+        Self::Offline,
+    ];
+
+    /// Returns whether the endpoint has no agent.
+    pub(crate) const fn is_offline(self) -> bool {
+        matches!(self, Self::Stopped | Self::Offline)
+    }
 
     /// Returns the name used in the status API.
     pub(crate) const fn name(self) -> &'static str {
@@ -179,7 +223,7 @@ impl State {
             Self::Slow => "slow",
             Self::Unhealthy => "unhealthy",
             Self::Failing => "failing",
-            Self::Offline => "offline",
+            Self::Stopped | Self::Offline => "offline",
         }
     }
 }
@@ -187,6 +231,14 @@ impl State {
 impl Diagnosis {
     pub(super) fn from_cause(cause: Cause) -> Self {
         Self { cause: cause.code(), text: cause.describe(), remedy: cause.remedy() }
+    }
+
+    fn node_unreachable() -> Self {
+        Self {
+            cause: "node_unreachable",
+            text: "the agent is online, but its node is unreachable from another node".into(),
+            remedy: "Repair the network between the nodes. The list of problems names them.",
+        }
     }
 
     pub(super) fn slow(threshold: Duration) -> Self {
@@ -200,11 +252,19 @@ const fn is_significant(part: u64, whole: u64) -> bool {
     part > 0 && part.saturating_mul(20) >= whole
 }
 
+/// Returns whether nearly all clients have left after a slow wait. Long polling has more responses.
+fn is_hanging(latest: &Counts) -> bool {
+    let abandoned = latest.abandoned();
+    abandoned >= HANGING_REQUESTS_MIN && percent(abandoned, latest.requests()) >= 90
+}
+
 /// Returns a share in percent. A stream can fail long after it was counted, so `part` can be larger.
 fn percent(part: u64, whole: u64) -> u64 {
     (part.saturating_mul(100) / whole.max(1)).min(100)
 }
 
+/// The number of abandoned requests from which a service can count as hanging.
+const HANGING_REQUESTS_MIN: u64 = 3;
 /// The number of requests that suffices for a diagnosis.
 const DIAGNOSIS_REQUESTS: u64 = 100;
 /// How many steps a diagnosis looks back from the last request, if there are fewer requests.

@@ -99,7 +99,8 @@ impl Cause {
                  causes no errors."
             }
             Reason::Overloaded => {
-                "Add agents or nodes, or raise upstream.limit.streams and proxy.limit.connections."
+                "Raise the limit that pico status names, or that the agent logs as \"limit \
+                 reached\". Otherwise add agents or nodes."
             }
             Reason::VerifierUnavailable => "Check that the node can fetch the token issuer's keys.",
             Reason::Internal => "Check the logs of the node and the agent.",

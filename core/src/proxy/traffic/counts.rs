@@ -109,6 +109,12 @@ impl Counts {
         self.sum_causes(|cause| !cause.is_error() && cause != Cause::StreamReset)
     }
 
+    /// Returns the number of clients that left after a slow wait, at most. The counters do not show
+    /// which of the slow requests were canceled.
+    pub(super) fn abandoned(&self) -> u64 {
+        self.slow().min(self.get(cause_index(CANCELED)))
+    }
+
     /// Returns the most frequent cause that is an error.
     pub(super) fn most_frequent_error(&self) -> Option<Cause> {
         let errors = self.causes().filter(|(cause, _)| cause.is_error());
@@ -147,7 +153,9 @@ impl Counts {
         outline.increase(REQUESTS, self.requests());
         outline.increase(SLOW, self.slow());
         outline.increase(FIRST_BUCKET_INDEX, self.latency_samples());
-        for (cause, count) in self.causes().filter(|(cause, _)| cause.is_error()) {
+        for (cause, count) in
+            self.causes().filter(|(cause, _)| cause.is_error() || *cause == CANCELED)
+        {
             outline.increase(cause_index(cause), count);
         }
         outline.to_sparse()
@@ -217,6 +225,8 @@ impl SparseCounts {
         self.0.is_empty()
     }
 }
+
+const CANCELED: Cause = Cause::Pico(Reason::Canceled);
 
 fn cause_index(cause: Cause) -> usize {
     match cause {

@@ -86,14 +86,17 @@ impl Job {
 
     pub(in crate::server) fn gather_worker(&mut self, worker: &Worker, cx: &Context<'_>) {
         match self {
-            Self::Status(status) => status.gather_worker(worker, cx.registry),
+            Self::Status(status) => {
+                status.gather_worker(worker, cx.registry);
+                status.gather_problems(worker, cx);
+            }
             Self::Cluster(job) => job.query.gather_worker(worker, cx),
         }
     }
 
     pub(in crate::server) fn gather_node(&mut self, node: &ControlPlane, cx: &Context<'_>) {
         match self {
-            Self::Status(status) => status.gather_node(node),
+            Self::Status(status) => status.gather_node(node, cx),
             Self::Cluster(job) => job.query.gather_node(node, cx),
         }
     }

@@ -54,4 +54,4 @@ pub(super) fn check_connected_agents(
 }
 
 /// How long a refused connection is listed.
-const REFUSAL_WINDOW: Duration = Duration::from_mins(15);
+const REFUSAL_WINDOW: Duration = Duration::from_mins(5);

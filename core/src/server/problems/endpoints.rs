@@ -10,6 +10,13 @@ use crate::server::cluster_query::Context;
 use crate::server::control_plane::ControlPlane;
 use crate::server::traffic::TrafficPart;
 
+/// The endpoints that have the same state for the same cause.
+struct Group {
+    diagnosis: Diagnosis,
+    keys: Vec<RouteKey>,
+    failed_requests: u64,
+}
+
 /// Adds the problems of all endpoints, and returns the number of lost endpoints.
 pub(super) fn check_endpoints(
     list: &mut List,
@@ -20,26 +27,30 @@ pub(super) fn check_endpoints(
     let history = node.history().map(|history| history.view(cx.tenant_filter()));
     let mut losses =
         history.as_ref().map(|it| it.lost_endpoints(cx.now, LOST_WINDOW)).unwrap_or_default();
-    let lost: BTreeSet<_> = losses.iter().map(|loss| loss.endpoint.as_str()).collect();
-    add_lost_endpoints(list, &mut losses);
+    // The number of failed requests of each lost endpoint.
+    let mut lost: BTreeMap<_, u64> =
+        losses.iter().map(|loss| (loss.endpoint.as_str(), 0)).collect();
     let mut count = lost.len();
-    let mut groups: BTreeMap<_, (Diagnosis, Vec<RouteKey>)> = BTreeMap::new();
-    traffic.diagnose(node.routes(), cx, |key, state, activity, diagnosis| {
-        let mut kind = state.name();
-        if state == State::Offline {
-            let is_stopped = history.as_ref().is_some_and(|it| it.has_stopped_cleanly(&key.id));
-            if lost.contains(key.id.as_str()) || is_stopped && !activity.lacks_upstream() {
-                return;
-            } else if is_stopped {
-                kind = STOPPED;
-            } else {
-                count += 1;
-            }
+    let mut groups: BTreeMap<_, Group> = BTreeMap::new();
+    traffic.diagnose(node, cx, |key, state, activity, diagnosis| {
+        let failed_requests = activity.failed_requests();
+        if let Some(sum) = lost.get_mut(key.id.as_str()).filter(|_| state.is_offline()) {
+            *sum = sum.saturating_add(failed_requests);
+            return;
         }
-        let group = groups.entry((state, kind, diagnosis.cause));
-        group.or_insert((diagnosis, Vec::new())).1.push(key.clone());
+        if state == State::Stopped && !activity.lacks_upstream() {
+            return;
+        }
+        count += usize::from(state == State::Offline);
+        let new = Group { keys: Vec::new(), failed_requests: 0, diagnosis };
+        let group = groups.entry((state, new.diagnosis.cause)).or_insert(new);
+        group.keys.push(key.clone());
+        group.failed_requests = group.failed_requests.saturating_add(failed_requests);
     });
-    for ((state, kind, _), (Diagnosis { cause, text, remedy }, keys)) in groups.into_iter().rev() {
+    add_lost_endpoints(list, &mut losses, &lost);
+    for ((state, _), Group { diagnosis, keys, failed_requests }) in groups.into_iter().rev() {
+        let Diagnosis { cause, text, remedy } = diagnosis;
+        let kind = if state == State::Stopped { STOPPED } else { state.name() };
         let message = match text.rsplit_once(" (") {
             _ if kind == STOPPED => "the agent shut down, but clients still send requests",
             // The figures in parentheses apply to only one endpoint.
@@ -52,7 +63,8 @@ pub(super) fn check_endpoints(
             protocol: Some(key.protocol.name().into()),
             ..AffectedResource::new("endpoint", key.id.as_str())
         });
-        let problem = Problem { hint: Some(as_hint(remedy).into()), ..problem.with_reason(cause) };
+        let hint = Some(as_hint(remedy).into());
+        let problem = Problem { hint, failed_requests, ..problem.with_reason(cause) };
         list.add_all(problem, keys.len(), affected);
     }
     count
@@ -67,7 +79,11 @@ fn as_hint(remedy: &str) -> String {
     remedy.trim_end_matches('.').split(". ").map(clause).collect::<Vec<_>>().join("; ")
 }
 
-fn add_lost_endpoints(list: &mut List, losses: &mut [LostEndpoint<'_>]) {
+fn add_lost_endpoints(
+    list: &mut List,
+    losses: &mut [LostEndpoint<'_>],
+    failed_requests: &BTreeMap<&str, u64>,
+) {
     let mut by_owner: BTreeMap<u64, usize> = BTreeMap::new();
     for loss in &*losses {
         *by_owner.entry(loss.owner).or_default() += 1;
@@ -92,6 +108,9 @@ fn add_lost_endpoints(list: &mut List, losses: &mut [LostEndpoint<'_>]) {
             .with_reason(latest.name())
             .with_hint(latest.hint().or(cause.hint()))
             .with_time(group.iter().map(|loss| loss.offline_since).max());
+        let failed = group.iter().filter_map(|loss| failed_requests.get(loss.endpoint.as_str()));
+        let problem =
+            Problem { failed_requests: failed.copied().fold(0, u64::saturating_add), ..problem };
         let affected =
             group.iter().map(|loss| AffectedResource::new("endpoint", loss.endpoint.as_str()));
         list.add_all(problem, group.len(), affected);

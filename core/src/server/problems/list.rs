@@ -30,6 +30,7 @@ impl List {
         };
         if let Some(old) = self.problems.iter_mut().find(is_same) {
             old.total += total;
+            old.failed_requests = old.failed_requests.saturating_add(new.failed_requests);
             old.affected.extend(affected.take(self.names_max - old.affected.len()));
         } else if total > 0 {
             (new.total, new.affected) = (total, affected.take(self.names_max).collect());

@@ -2,6 +2,8 @@
 
 mod access;
 mod agents;
+mod conditions;
+mod crashes;
 mod drift;
 mod endpoints;
 mod files;
@@ -55,6 +57,7 @@ pub(super) struct Part {
     /// The status of each node's files.
     files: BTreeMap<String, FileStatus>,
     limits: limits::RecentHits,
+    conditions: conditions::Conditions,
 }
 
 impl ClusterQuery for Problems {
@@ -72,7 +75,9 @@ impl ClusterQuery for Problems {
         if !cx.tenant_filter().is_all() {
             return Part { limits, ..Part::default() };
         }
-        Part { health: Overview::ALL.gather_worker(worker, cx), limits, ..Part::default() }
+        let health = Overview::ALL.gather_worker(worker, cx);
+        let conditions = conditions::Conditions::gather_worker(worker, cx);
+        Part { health, limits, conditions, ..Part::default() }
     }
 
     fn gather_node(&self, node: &ControlPlane, cx: &Context<'_>, part: &mut Part) {
@@ -82,6 +87,7 @@ impl ClusterQuery for Problems {
             return;
         }
         Overview::ALL.gather_node(node, cx, &mut part.health);
+        part.conditions.gather_node(node, cx);
         part.usage_full.extend(node.is_usage_storage_full().then(|| cx.node_name.into()));
         part.rules_missing
             .extend(node.missing_rules_warning().map(|why| (cx.node_name.into(), why)));
@@ -107,6 +113,7 @@ impl ClusterQuery for Problems {
         part.traffic.add(other.traffic);
         part.replicas.add(other.replicas);
         part.limits.add(other.limits);
+        part.conditions.add(other.conditions);
         part.usage_full.extend(other.usage_full);
         let capacity = RENEWALS_MAX.saturating_sub(part.renewals.len());
         part.renewals.extend(other.renewals.into_iter().take(capacity));
@@ -123,11 +130,24 @@ impl ClusterQuery for Problems {
         cx: &Context<'_>,
         part: Part,
     ) -> Result<impl Serialize, QueryError> {
-        let (mut list, unix) = (List::new(self.limit), cx.request.received_at);
+        Ok(self.list(node, cx, &part))
+    }
+}
+
+impl Problems {
+    /// The query behind the metrics, which count the affected resources without naming them.
+    pub(super) const UNNAMED: Self = Self { limit: 0 };
+
+    /// Turns the merged parts into the list.
+    pub(super) fn list(&self, node: &ControlPlane, cx: &Context<'_>, part: &Part) -> api::Problems {
+        let mut list = List::new(self.limit);
+        let unix = cx.request.received_at;
         if !cx.tenant_filter().is_all() {
-            return Ok(self.add_endpoint_and_agent_problems(list, node, cx, &part));
+            return self.add_endpoint_and_agent_problems(list, node, cx, part);
         }
         nodes::check_membership(&mut list, node, cx);
+        crashes::check_crashes(&mut list, node, cx);
+        part.conditions.check(&mut list);
         for (name, health) in &part.health {
             nodes::check_health(&mut list, name, health, unix);
         }
@@ -141,11 +161,9 @@ impl ClusterQuery for Problems {
         tenants::check_plain_names(&mut list, node, unix);
         access::check_older_nodes(&mut list, node);
         ports::check_ports(&mut list, node, unix);
-        Ok(self.add_endpoint_and_agent_problems(list, node, cx, &part))
+        self.add_endpoint_and_agent_problems(list, node, cx, part)
     }
-}
 
-impl Problems {
     /// Adds the problems of endpoints and agents, which are the only ones that a tenant sees.
     fn add_endpoint_and_agent_problems(
         &self,

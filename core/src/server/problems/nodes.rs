@@ -3,11 +3,11 @@
 use super::list::List;
 use crate::basics::prelude::*;
 use crate::cluster::api::problems::{AffectedResource, Problem};
-use crate::cluster::gossip::{self, State, View};
 use crate::server::certificates::Row;
 use crate::server::cluster_query::Context;
 use crate::server::cluster_query::overview::{Certificate, Health};
 use crate::server::control_plane::ControlPlane;
+use crate::server::roster::Absence;
 use serde::{Deserialize, Serialize};
 
 /// An automatic certificate whose last order failed.
@@ -26,25 +26,32 @@ impl FailedRenewal {
     }
 }
 
-/// Adds the problems that this node observes through gossip.
+/// Adds the missing nodes and the skewed clocks that this node observes.
 pub(super) fn check_membership(list: &mut List, node: &ControlPlane, cx: &Context<'_>) {
-    for View { member, since, .. } in node.gossip().into_iter().flat_map(gossip::Machine::views) {
-        let problem = match member.state {
-            State::Dead => {
+    let roster = node.roster();
+    // These problems name the silent seeds too.
+    let reports_seeds = roster.is_isolated || node.missing_rules_warning().is_some();
+    for missing in &roster.missing {
+        let problem = match missing.absence {
+            Absence::Dead => {
                 Problem::error("node_dead", "the node stopped responding without leaving")
-                    .with_hint("restart the node, or check its network")
+                    .with_hint(DEAD_HINT)
             }
-            State::Suspect => {
+            Absence::Suspect => {
                 Problem::warning("node_suspect", "the node does not respond to probes")
                     .with_hint("check the node's load and its network")
             }
-            State::Alive | State::Leaving | State::Left => continue,
+            Absence::SilentSeed if !reports_seeds => {
+                Problem::warning("seed_silent", "no node has answered at this cluster.join entry")
+                    .with_hint(SEED_HINT)
+            }
+            // Each node's part has the nodes that are unreachable from there.
+            Absence::SilentSeed | Absence::Unreachable => continue,
         };
-        let since = cx.request.received_at.saturating_sub(cx.now.since(since).as_secs());
-        list.add(
-            problem.with_time(since * 1_000),
-            AffectedResource::new("node", member.id.as_str()),
-        );
+        let age = missing.since.map(|since| cx.now.since(since).as_secs());
+        let time_ms = age.map(|age| cx.request.received_at.saturating_sub(age) * 1_000);
+        let kind = if missing.absence == Absence::SilentSeed { "address" } else { "node" };
+        list.add(problem.with_time(time_ms), AffectedResource::new(kind, &missing.name));
     }
     for skew in node.clocks().skews() {
         let problem = Problem::warning("clock_skew", skew.describe())
@@ -73,7 +80,7 @@ pub(super) fn check_health(list: &mut List, name: &str, health: &Health, unix: u
         add(Problem::warning("node_not_ready", "the node is still starting"), JOIN_HINT);
     }
     if health.storage_failing {
-        let problem = Problem::error("storage_failing", "the node cannot store its state");
+        let problem = Problem::error("storage_failing", STORAGE_MESSAGE);
         add(problem, STORAGE_HINT);
     }
     if health.unusable_files > 0 {
@@ -82,10 +89,13 @@ pub(super) fn check_health(list: &mut List, name: &str, health: &Health, unix: u
         add(Problem::warning("reload_failed", message), "the node's log names the file");
     }
     for Certificate { port, expires, renew_by } in health.certificates.iter().take(PORTS_MAX) {
-        if renew_by.unwrap_or(*expires) <= unix {
+        let renew_by = renew_by.unwrap_or(*expires);
+        if renew_by <= unix {
             let state = if *expires <= unix { "has expired" } else { "expires soon" };
             let message = format!("a certificate of the {port} port {state}");
-            let problem = Problem::warning("certificate", message).error_if(*expires <= unix);
+            let is_urgent = renew_by.midpoint(*expires) <= unix;
+            let problem = Problem::warning("certificate", message).error_if(is_urgent);
+            let problem = Problem { reason: Some(port.clone().into()), ..problem };
             add(problem.with_time(expires.saturating_mul(1_000)), "renew the certificate");
         }
     }
@@ -137,8 +147,13 @@ pub(super) fn check_renewals(list: &mut List, all: &BTreeMap<String, FailedRenew
     }
 }
 
-const STORAGE_HINT: &str = "check the free space and the permissions of state-dir and of any \
-    cluster.revocations-file; the node's log names the file";
+const DEAD_HINT: &str = "restart the node, or check its network; if the node is gone for good, run \
+    pico node forget NAME";
+const SEED_HINT: &str = "start the node, or check its network; if the node is gone for good, run \
+    pico node forget ADDRESS, and remove the entry";
+const STORAGE_MESSAGE: &str = "the node cannot store its state, because writes fail or hang";
+const STORAGE_HINT: &str = "check the disk, the free space and the permissions of state-dir and of \
+    any cluster.revocations-file; the node's log has the details";
 const JOIN_HINT: &str = "check cluster.join, the cluster keys, and that the other nodes' gossip \
     ports are reachable over TCP and UDP";
 /// The number of different errors from the CA up to which each is a problem of its own.

@@ -10,9 +10,11 @@ use crate::basics::reason::Reason;
 use crate::cluster::management::Registry;
 use crate::routing::{EndpointId, RouteKey, TenantFilter};
 use crate::server::admin::Response;
+use crate::server::cluster_query::{ClusterQuery as _, Context};
 use crate::server::control_plane::ControlPlane;
 use crate::server::control_plane::revocations::Edit;
 use crate::server::counters::{Counters, LinkState};
+use crate::server::problems::{self, Problems};
 use crate::server::worker::Worker;
 
 /// A query to one node, and the parts received so far.
@@ -30,6 +32,8 @@ pub struct StatusQuery {
     pub(crate) control_plane_part: Option<(ControlPlaneData, u16)>,
     /// Whether the query names an endpoint outside its tenant filter.
     is_outside_tenant: bool,
+    /// For the metrics: the workers' part of the list of problems.
+    problems: Option<Box<problems::Part>>,
 }
 
 /// The counters that each worker last reported. They stand in for a worker that does not reply, so
@@ -47,6 +51,7 @@ impl StatusQuery {
             worker_parts: BTreeMap::new(),
             control_plane_part: None,
             is_outside_tenant: false,
+            problems: None,
         }
     }
 
@@ -60,16 +65,32 @@ impl StatusQuery {
         }
     }
 
-    pub(in crate::server) fn gather_node(&mut self, node: &ControlPlane) {
+    /// Adds a worker's part of the list of problems, if the query needs that list.
+    pub(in crate::server) fn gather_problems(&mut self, worker: &Worker, cx: &Context<'_>) {
+        if self.query == Query::Metrics {
+            self.problems = Some(Box::new(Problems::UNNAMED.gather_worker(worker, cx)));
+        }
+    }
+
+    pub(in crate::server) fn gather_node(&mut self, node: &ControlPlane, cx: &Context<'_>) {
         let filter = TenantFilter::parse(self.tenant.as_deref(), node.registry());
         let is_selected = |id: &EndpointId| filter.includes(&RouteKey::decode(id.clone()).id);
         self.is_outside_tenant = matches!(&self.query, Query::Endpoint(id) if !is_selected(id));
-        self.control_plane_part = Some(node.status_part(&self.query, filter));
+        let (mut data, workers) = node.status_part(&self.query, filter);
+        if let ControlPlaneData::Metrics(_, Some(metrics)) = &mut data {
+            let mut part = self.problems.take().unwrap_or_default();
+            Problems::UNNAMED.gather_node(node, cx, &mut part);
+            metrics.problems = Problems::UNNAMED.list(node, cx, &part).problems;
+        }
+        self.control_plane_part = Some((data, workers));
     }
 
     /// Adds another worker's part.
     pub(in crate::server) fn merge(&mut self, other: Self) {
         self.worker_parts.extend(other.worker_parts);
+        if let Some(other) = other.problems {
+            Problems::UNNAMED.merge(self.problems.get_or_insert_default(), *other);
+        }
         if let Some((issuers, other)) = self.affected_issuers.as_mut().zip(other.affected_issuers) {
             issuers.extend(other);
         }

@@ -7,6 +7,7 @@ use crate::basics::id::{InstanceId, WorkerId};
 use crate::basics::memory::MemoryBudget;
 use crate::basics::prelude::*;
 use crate::cluster::api::management::Warnings;
+use crate::cluster::api::problems::Problem;
 use crate::interface::host::Port;
 use crate::proxy::traffic::Counts;
 use crate::routing::{EndpointId, RouteKey};
@@ -98,7 +99,7 @@ pub type Render = fn(AdminPage<'_>) -> RenderedPage;
 pub struct ControlPlaneMetrics {
     /// The number of unexpired revocations.
     pub revocations: usize,
-    /// Whether the last write to storage failed.
+    /// Whether writes to storage fail or hang.
     pub storage_failing: bool,
     /// The seconds by which the node's clock is ahead of the cluster's.
     pub clock_skew: i64,
@@ -115,6 +116,8 @@ pub struct ControlPlaneMetrics {
     pub memory: MemoryBudget,
     /// The address and the TCP endpoint of each fixed port. The worker adds them.
     pub fixed_ports: Vec<(SocketAddr, EndpointId)>,
+    /// The problems that this node's own part of `/status/problems` yields, without names.
+    pub problems: Vec<Problem>,
     /// The counters by routing key. `None` stands for all endpoints beyond the limit.
     pub traffic: Vec<(Option<RouteKey>, Counts)>,
 }

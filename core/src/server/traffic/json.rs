@@ -1,9 +1,9 @@
 //! Builds the JSON objects that the traffic queries share.
 
-use super::part::{TrafficPart, count_upstreams};
+use super::part::{TrafficPart, count_upstreams, endpoint_state};
 use crate::basics::prelude::*;
 use crate::cluster::api::traffic::{Point, Row, Totals, Traffic};
-use crate::proxy::traffic::{Activity, Counts, STEP_SECONDS, STEPS, SparseCounts};
+use crate::proxy::traffic::{Activity, Counts, STEP_SECONDS, STEPS, SparseCounts, State};
 use crate::routing::RouteKey;
 use crate::server::cluster_query::Context;
 use crate::server::control_plane::ControlPlane;
@@ -46,7 +46,7 @@ impl<'a> Writer<'a> {
         let (listed, _) = self.node.endpoint_row(endpoint);
         let is_partly_open = self.part.partly_open.contains(endpoint.encode().as_str());
         let agents = self.part.agents.of(self.node, endpoint);
-        let state = activity.state(upstreams, available);
+        let state = endpoint_state(self.node, endpoint, activity);
         let diagnosis = activity.diagnose(state, self.part.slow);
         Row {
             endpoint: endpoint.id.as_str().into(),
@@ -59,6 +59,7 @@ impl<'a> Writer<'a> {
             nodes: listed.nodes,
             nodes_total: listed.nodes_total,
             state: state.name().into(),
+            stopped: state == State::Stopped,
             cause: diagnosis.as_ref().map(|one| one.cause.into()),
             remedy: diagnosis.as_ref().map(|one| one.remedy.into()),
             diagnosis: diagnosis.map(|one| one.text),

@@ -10,7 +10,6 @@ use crate::routing::RouteKey;
 use crate::server::cluster_query::{ClusterQuery, Context, Parameters, QueryError};
 use crate::server::control_plane::ControlPlane;
 use core::cmp::Ordering;
-use core::ops::RangeInclusive;
 use serde::Serialize;
 
 /// The query for one page of endpoints.
@@ -18,7 +17,7 @@ use serde::Serialize;
 pub(in crate::server) struct ListQuery {
     window_steps: u64,
     search: String,
-    states: Option<RangeInclusive<State>>,
+    states: Option<&'static [State]>,
     /// The order of the list, or `None` to sort by name.
     sort_key: Option<SortKey>,
     ascending: bool,
@@ -41,8 +40,15 @@ impl ClusterQuery for ListQuery {
     type Part = TrafficPart;
 
     fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
-        let mut states: Vec<_> = State::ALL.map(|state| (state.name(), state..=state)).into();
-        states.push(("attention", State::Slow..=State::Offline));
+        let states: [(&str, &[State]); 7] = [
+            ("idle", &[State::Idle]),
+            ("ok", &[State::Ok]),
+            ("slow", &[State::Slow]),
+            ("unhealthy", &[State::Unhealthy]),
+            ("failing", &[State::Failing]),
+            ("offline", &[State::Offline, State::Stopped]),
+            ("attention", &[State::Slow, State::Unhealthy, State::Failing, State::Offline]),
+        ];
         let ranks = [
             ("name", None),
             ("state", Some(SortKey::State)),
@@ -68,7 +74,7 @@ impl ClusterQuery for ListQuery {
         part.add_node_details(node, |it| {
             cx.tenant_filter().includes(&it.id) && matches_search(it, &self.search)
         });
-        let wants_problems = self.states.as_ref().is_some_and(|states| *states.start() > State::Ok);
+        let wants_problems = self.states.is_some_and(|all| all.iter().any(|it| *it > State::Ok));
         let (rank, ascending) = match self.sort_key {
             Some(rank) if !wants_problems => (rank, self.ascending),
             Some(_) | None => (SortKey::State, !wants_problems),
@@ -102,16 +108,15 @@ impl ClusterQuery for ListQuery {
         part: TrafficPart,
     ) -> Result<impl Serialize, QueryError> {
         let writer = Writer::new(node, cx, self.window_steps, &part);
-        let ranking = Ranking::new(&part, node.routes());
+        let ranking = Ranking::new(&part, node);
         // If nodes have left out endpoints, an endpoint without a report may not be idle.
         let is_certain = |one: &RankedEndpoint<'_>| match (part.truncated, self.ignores_traffic()) {
             (false, _) => true,
-            (true, true) => one.state != State::Offline,
+            (true, true) => !one.state.is_offline(),
             (true, false) => one.state != State::Idle,
         };
-        let is_wanted = |one: &RankedEndpoint<'_>| {
-            self.states.as_ref().is_none_or(|all| all.contains(&one.state))
-        };
+        let is_wanted =
+            |one: &RankedEndpoint<'_>| self.states.is_none_or(|all| all.contains(&one.state));
         let all = ranking.endpoints(node.routes(), cx.tenant_filter(), &self.search);
         let mut all: Vec<_> = all.filter(is_certain).filter(is_wanted).collect();
         let total = all.len();

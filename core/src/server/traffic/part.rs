@@ -86,17 +86,17 @@ impl TrafficPart {
         part
     }
 
-    /// Calls `report` with the routing key of each endpoint whose state needs attention.
+    /// Calls `report` with the routing key of each endpoint that is offline or needs attention.
     pub(in crate::server) fn diagnose(
         &self,
-        routes: &Routes,
+        node: &ControlPlane,
         cx: &Context<'_>,
         mut report: impl FnMut(&RouteKey, State, &Activity, Diagnosis),
     ) {
-        let (ranking, none) = (Ranking::new(self, routes), Activity::default());
-        for one in
-            ranking.endpoints(routes, cx.tenant_filter(), "").filter(|one| one.state > State::Ok)
-        {
+        let ranking = Ranking::new(self, node);
+        let none = Activity::default();
+        let all = ranking.endpoints(node.routes(), cx.tenant_filter(), "");
+        for one in all.filter(|one| one.state > State::Ok || one.state == State::Stopped) {
             let activity = self.endpoints.get(one.endpoint.encode().as_str()).unwrap_or(&none);
             if let Some(diagnosis) = activity.diagnose(one.state, self.slow) {
                 report(one.endpoint, one.state, activity, diagnosis);
@@ -114,7 +114,8 @@ impl TrafficPart {
     ) {
         let encoded = key.encode();
         if !self.endpoints.contains_key(encoded.as_str()) {
-            let activity = node.traffic().activity(key, cx.now, window);
+            let mut activity = node.traffic().activity(key, cx.now, window);
+            activity.is_cut_off = node.is_cut_off_from(key);
             if !activity.is_empty() {
                 self.endpoints.insert(encoded.as_str().into(), activity);
             }
@@ -177,14 +178,12 @@ impl TrafficPart {
 }
 
 impl Ranking {
-    pub(super) fn new(part: &TrafficPart, routes: &Routes) -> Self {
+    pub(super) fn new(part: &TrafficPart, node: &ControlPlane) -> Self {
         let values = |(endpoint, activity): (&String, &Activity)| {
             let endpoint: RouteKey = endpoint.parse().ok()?;
-            let (upstreams, available) =
-                count_upstreams(routes, &endpoint, routes.upstreams(&endpoint));
             let counts = activity.counts.counts();
             let values = RankingValues {
-                state: activity.state(upstreams, available),
+                state: endpoint_state(node, &endpoint, activity),
                 requests: counts.requests(),
                 errors: counts.errors(),
                 latency: counts.percentile(95),
@@ -243,6 +242,19 @@ impl RankedEndpoint<'_> {
             (one, other) => other.cmp(&one),
         };
         by_value.then_with(|| compare_by_name(self.endpoint, other.endpoint))
+    }
+}
+
+/// Returns the state of an endpoint, from its traffic, its routes and its history.
+pub(super) fn endpoint_state(node: &ControlPlane, key: &RouteKey, activity: &Activity) -> State {
+    let routes = node.routes();
+    let (upstreams, available) = count_upstreams(routes, key, routes.upstreams(key));
+    let has_stopped_cleanly =
+        || node.history().is_some_and(|it| it.view(TenantFilter::ALL).has_stopped_cleanly(&key.id));
+    if upstreams == 0 && has_stopped_cleanly() {
+        State::Stopped
+    } else {
+        activity.state(upstreams, available)
     }
 }
 

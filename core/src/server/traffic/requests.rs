@@ -7,8 +7,8 @@ use crate::basics::reason::Reason;
 use crate::basics::varint::to_usize;
 use crate::cluster::api::traffic::{Hop, Request, Requests};
 use crate::interface::log_event::split_refusal;
-use crate::proxy::traffic::{Attempt, Trace};
-use crate::routing::{EndpointId, Protocol, Target};
+use crate::proxy::traffic::{Attempt, Cause, Diagnosis, Trace};
+use crate::routing::{EndpointId, Protocol, Target, TenantFilter};
 use crate::server::cluster_query::{ClusterQuery, Context, Parameters, QueryError};
 use crate::server::control_plane::ControlPlane;
 use serde::Serialize;
@@ -104,7 +104,7 @@ impl Requests {
         let newest = sorted_page(&mut found, 0, limit, |(at, one), (other_at, other)| {
             (other.ended_at, other_at).cmp(&(one.ended_at, at))
         });
-        Self { requests: newest.iter().map(|(_, trace)| Request::new(trace, cx)).collect() }
+        Self { requests: newest.iter().map(|(_, trace)| Request::new(trace, node, cx)).collect() }
     }
 
     fn add(&mut self, mut other: Self, limit: usize) {
@@ -115,8 +115,12 @@ impl Requests {
 }
 
 impl Request {
-    fn new(trace: &Trace, cx: &Context<'_>) -> Self {
-        let ((outcome, diagnosis), age) = (trace.diagnose(), cx.now - trace.ended_at);
+    fn new(trace: &Trace, node: &ControlPlane, cx: &Context<'_>) -> Self {
+        let (outcome, mut diagnosis) = trace.diagnose();
+        if let Some((text, remedy)) = explain_missing_upstream(trace, node) {
+            diagnosis = Diagnosis { text, remedy, ..diagnosis };
+        }
+        let age = cx.now - trace.ended_at;
         let hop = |(attempt, node): &(Attempt, Option<String>)| {
             let (via, node, tunnel) = match attempt.target {
                 Target::Node(_) => ("link", node.clone(), None),
@@ -171,5 +175,33 @@ impl Request {
     }
 }
 
+/// Distinguishes the causes of `no_upstream`: an unreachable node, an unknown name and a stopped
+/// agent. Returns a description and a remedy.
+fn explain_missing_upstream(trace: &Trace, node: &ControlPlane) -> Option<(String, &'static str)> {
+    let key = trace.endpoint.as_ref()?;
+    if trace.cause != Some(Cause::Pico(Reason::NoUpstream)) {
+        return None;
+    }
+    if let Some((attempt, Some(name))) = trace.attempts.last()
+        && matches!(attempt.target, Target::Node(_))
+        && attempt.reset.is_some_and(|(_, reason)| reason == Reason::UpstreamLost)
+    {
+        let text = format!("the link to node {name} failed, or that node lost the agent's tunnel");
+        return Some((text, LINK_REMEDY));
+    }
+    let history = node.history()?.view(TenantFilter::ALL);
+    if history.has_stopped_cleanly(&key.id) {
+        Some(("the agent has shut down".into(), "Start the agent if the endpoint is still needed."))
+    } else if trace.attempts.is_empty() && !history.knows(&key.id) {
+        Some(("no agent has ever served this name".into(), UNKNOWN_NAME_REMEDY))
+    } else {
+        None
+    }
+}
+
+const LINK_REMEDY: &str = "Run pico status, which names unreachable nodes, and search that node's \
+    log for the request ID.";
+const UNKNOWN_NAME_REMEDY: &str =
+    "Check the spelling of the name. Crawlers try many names, which needs no action.";
 /// The maximum number of requests that are listed for one ID.
 const SAME_ID_MAX: usize = 10;

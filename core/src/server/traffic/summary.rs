@@ -56,17 +56,19 @@ impl ClusterQuery for SummaryQuery {
         part: TrafficPart,
     ) -> Result<impl Serialize, QueryError> {
         let writer = Writer::new(node, cx, self.window_steps, &part);
-        let ranking = Ranking::new(&part, node.routes());
+        let ranking = Ranking::new(&part, node);
         let all = ranking.endpoints(node.routes(), cx.tenant_filter(), "");
         let notable: Vec<RankedEndpoint<'_>> = all.filter(|one| one.state != State::Idle).collect();
         let count = |state| notable.iter().filter(|one| one.state == state).count();
-        let endpoints = node.count_endpoints(cx.tenant_filter()) + count(State::Offline);
+        let offline = count(State::Offline) + count(State::Stopped);
+        let endpoints = node.count_endpoints(cx.tenant_filter()) + offline;
         let quiet = endpoints.saturating_sub(notable.len());
         // The active endpoints that no node has reported are those with the fewest problems.
         let unreported = to_usize(part.active).saturating_sub(part.endpoints.len());
         let unreported = if part.truncated { unreported.min(quiet) } else { 0 };
         let mut states = BTreeMap::new();
         states.extend(State::ALL.map(|one| (one.name().into(), count(one))));
+        states.insert(State::Offline.name().into(), offline);
         states.insert(State::Ok.name().into(), count(State::Ok) + unreported);
         states.insert(State::Idle.name().into(), quiet - unreported);
         let top = |rank, is_listed: &dyn Fn(&RankedEndpoint<'_>) -> bool| {

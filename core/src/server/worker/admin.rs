@@ -36,7 +36,7 @@ impl Worker {
 
     pub(super) fn finish_admin_request(&mut self, ask: QueryId, mut response: Response) {
         let Some(open) = self.admin_requests.close(ask) else { return };
-        if let Response::Report(report) = &mut response {
+        if let Some(report) = response.report_mut() {
             self.add_fixed_ports(report, open.tenant.is_some());
         }
         self.deliver_reply(

@@ -74,6 +74,11 @@ impl Worker {
         self.loads.total()
     }
 
+    /// Returns the number of tunnels that serve an endpoint.
+    pub(in crate::server) fn serving_tunnel_count(&self) -> u64 {
+        to_u64(self.serving_tunnels.len())
+    }
+
     /// Updates the per-role connection counts to match the connection's current role.
     pub(super) fn update_role_counts(&mut self, conn: ConnId) {
         let Some(entry) = self.conns.get_mut(conn) else { return };
@@ -126,7 +131,7 @@ impl Worker {
     pub fn counters(&self) -> Counters {
         let mut counters = self.counters.clone();
         (counters.calls.on_tunnels, counters.calls.on_links) = self.loads.totals();
-        counters.tunnels.serving = to_u64(self.serving_tunnels.len());
+        counters.tunnels.serving = self.serving_tunnel_count();
         counters.tunnels.shortcuts = to_u64(self.shortcuts.open.len());
         counters.tunnels.splices = to_u64(self.shortcuts.splices.len());
         for (_, state) in self.link_states() {
@@ -161,6 +166,9 @@ impl Worker {
             self.counters.refused.add(*reason, 1);
         } else if let LogEvent::Unregistered { reason, .. } = &event {
             self.counters.tunnels.closed.add(*reason, 1);
+            if !matches!(reason, Reason::Closed | Reason::Draining) {
+                self.tunnel_losses.record(self.clock.now());
+            }
         }
         // The message for `Forbidden` would blame the token, which may be valid.
         if let LogEvent::AgentRefused { endpoint, subject, peer, reason: Reason::Forbidden, .. } =
@@ -232,6 +240,7 @@ impl Worker {
                     self.report_limit(limit, endpoint.as_ref());
                 }
                 connection::Action::LogMalformed(event) => self.log_malformed(*event),
+                connection::Action::Report(event) => self.events.push(*event),
                 connection::Action::Log(log_event) => self.log(*log_event),
                 // Ignore the remaining actions. In particular, the callees of the aborted calls
                 // need no reset, because their connections are closing too.

@@ -90,6 +90,7 @@ impl Worker {
             Action::LinkDown(instance, why) => self.on_link_down(instance, conn, why),
             Action::LimitReached(limit, endpoint) => self.report_limit(limit, endpoint.as_ref()),
             Action::LogMalformed(event) => self.log_malformed(*event),
+            Action::Report(event) => self.events.push(*event),
             Action::Log(log_event) => self.log(*log_event),
             Action::SendFin => self.actions.push_back(host::Action::Finish(conn)),
             Action::Closed => self.remove_connection(conn),

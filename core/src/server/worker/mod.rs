@@ -29,6 +29,7 @@ mod shortcuts;
 mod single_drain;
 mod snapshots;
 mod traffic;
+mod tunnel_losses;
 mod udp_flows;
 mod udp_sessions;
 mod waits;
@@ -138,6 +139,7 @@ pub struct Worker {
     traffic_meter: Meter,
     refusal_throttles: RefusalLogThrottles,
     limit_hits: LimitHits,
+    pub(super) tunnel_losses: tunnel_losses::TunnelLosses,
     authorizer: Authorizer,
     rechecks: Rechecks,
     snapshot: Arc<Snapshot>,
@@ -230,6 +232,7 @@ impl Worker {
             traffic_meter: Meter::default(),
             refusal_throttles: RefusalLogThrottles::default(),
             limit_hits: LimitHits::default(),
+            tunnel_losses: tunnel_losses::TunnelLosses::default(),
             snapshot: Snapshot::initial(config),
             next_registry_sweep: None,
             shares_objects: config.shares_objects(),

@@ -46,6 +46,27 @@ impl View<'_> {
         losses.collect()
     }
 
+    /// Returns whether an endpoint is online or has a history.
+    pub(crate) fn knows(&self, endpoint: &EndpointId) -> bool {
+        self.online.contains(endpoint) || self.store.summary(endpoint).is_some()
+    }
+
+    /// Iterates over the names of the nodes' runs that ended without a shutdown `within` this time,
+    /// each with the age of its last sign of life.
+    pub(crate) fn crashed_nodes(
+        &self,
+        now: Instant,
+        within: Duration,
+    ) -> impl Iterator<Item = (&str, Duration)> {
+        let (from, until) =
+            self.query_period(now, Window { since: Some(within), ..Window::default() });
+        self.nodes.stopped().filter_map(move |(instance, cause)| {
+            let at = instance.last_seen.max(instance.started);
+            let age = Duration::from_millis(until.saturating_sub(at));
+            (cause == Cause::NodeDied && at >= from).then_some((instance.name.as_str(), age))
+        })
+    }
+
     /// Returns whether the last agent of an offline endpoint has shut down cleanly, or may be doing
     /// so: its tunnel stays open after its route is removed.
     pub(crate) fn has_stopped_cleanly(&self, endpoint: &EndpointId) -> bool {

@@ -1,0 +1,120 @@
+//! The faults that a node can only observe in itself: its workers, its links and its tunnels.
+
+use super::list::List;
+use crate::basics::prelude::*;
+use crate::cluster::api::problems::{AffectedResource, Problem};
+use crate::server::cluster_query::Context;
+use crate::server::control_plane::ControlPlane;
+use crate::server::management::summarize;
+use crate::server::roster::Absence;
+use crate::server::worker::Worker;
+use serde::{Deserialize, Serialize};
+
+/// The conditions of one or more nodes, by name.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Conditions(BTreeMap<String, NodeConditions>);
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct NodeConditions {
+    responding_workers: u16,
+    has_stuck_worker: bool,
+    tunnels: u64,
+    lost_tunnels: u64,
+    /// The live nodes to which this node's TCP connections fail.
+    unreachable_nodes: Vec<String>,
+    has_outdated_routes: bool,
+    is_near_revocation_limit: bool,
+}
+
+impl Conditions {
+    pub(super) fn gather_worker(worker: &Worker, cx: &Context<'_>) -> Self {
+        let conditions = NodeConditions {
+            responding_workers: 1,
+            tunnels: worker.serving_tunnel_count(),
+            lost_tunnels: worker.tunnel_losses.ongoing(cx.now),
+            ..NodeConditions::default()
+        };
+        Self(BTreeMap::from([(cx.node_name.into(), conditions)]))
+    }
+
+    /// Completes the merged conditions of a node's workers.
+    pub(super) fn gather_node(&mut self, node: &ControlPlane, cx: &Context<'_>) {
+        let own = self.0.entry(cx.node_name.into()).or_default();
+        own.has_stuck_worker = node.is_ready() && own.responding_workers < node.worker_count();
+        let roster = node.roster();
+        let unreachable = roster.silent(cx.now).filter(|it| it.absence == Absence::Unreachable);
+        own.unreachable_nodes = unreachable.map(|it| it.name.clone()).collect();
+        own.has_outdated_routes = node.has_outdated_routes();
+        own.is_near_revocation_limit = node.is_near_revocation_limit();
+    }
+
+    /// Adds the part of a worker or of another node, either of which reports on only one node.
+    pub(super) fn add(&mut self, other: Self) {
+        let Some((name, mut other)) = other.0.into_iter().next() else { return };
+        other.unreachable_nodes.truncate(UNREACHABLE_NODES_MAX);
+        let Some(own) = self.0.get_mut(&name) else { return drop(self.0.insert(name, other)) };
+        own.responding_workers = own.responding_workers.saturating_add(other.responding_workers);
+        own.tunnels = own.tunnels.saturating_add(other.tunnels);
+        own.lost_tunnels = own.lost_tunnels.saturating_add(other.lost_tunnels);
+    }
+
+    pub(super) fn check(&self, list: &mut List) {
+        let mut sources_by_node: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+        for (name, conditions) in &self.0 {
+            for problem in conditions.problems() {
+                list.add(problem, AffectedResource::new("node", name));
+            }
+            for node in &conditions.unreachable_nodes {
+                sources_by_node.entry(node).or_default().push(name.clone());
+            }
+        }
+        for (node, sources) in sources_by_node {
+            let message = format!(
+                "the node is running, but TCP connections from {} to its gossip port fail, so \
+                 requests and changes cannot be forwarded",
+                summarize(&sources)
+            );
+            let problem = Problem::error("node_unreachable", message).with_hint(UNREACHABLE_HINT);
+            list.add(problem, AffectedResource::new("node", node));
+        }
+    }
+}
+
+impl NodeConditions {
+    fn problems(&self) -> Vec<Problem> {
+        let mut problems = Vec::new();
+        if self.has_stuck_worker {
+            let message = "a worker does not respond, so its connections are stalled";
+            problems.push(Problem::error("worker_stuck", message).with_hint(WORKER_HINT));
+        }
+        // On average, a tunnel lasts less than five minutes.
+        if self.tunnels > 0 && self.lost_tunnels > self.tunnels.saturating_mul(2).max(LOSSES_MIN) {
+            let message = "agents keep losing their tunnels";
+            problems.push(Problem::warning("tunnels_cut", message).with_hint(TUNNELS_HINT));
+        }
+        if self.has_outdated_routes {
+            let message = "the node has been missing changes of the other nodes' endpoints";
+            let hint = "check the node's load, and its network for packet loss";
+            problems.push(Problem::warning("routes_outdated", message).with_hint(hint));
+        }
+        if self.is_near_revocation_limit {
+            let message = "the revocation list is nearly full";
+            let hint = "use pico revoke remove for revocations whose tokens have expired";
+            problems.push(Problem::warning("revocations_full", message).with_hint(hint));
+        }
+        problems
+    }
+}
+
+/// The number of broken tunnels that a few short-lived agents can explain.
+const LOSSES_MIN: u64 = 4;
+/// The maximum number of unreachable nodes that are accepted from one part.
+const UNREACHABLE_NODES_MAX: usize = 100;
+
+const UNREACHABLE_HINT: &str = "open the gossip port between all nodes for TCP as well as UDP, and \
+    check the routes between these nodes";
+const WORKER_HINT: &str =
+    "check the node's CPU load; if the node is idle, restart it and report a bug with its log";
+const TUNNELS_HINT: &str = "pico status history shows why; a proxy or load balancer in front of the \
+    node may close connections after a fixed time";
