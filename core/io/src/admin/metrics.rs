@@ -4,6 +4,7 @@
 mod acme;
 pub(crate) mod agent;
 mod endpoints;
+mod problems;
 
 use pico_core::Reason;
 use pico_core::event::AgentState;
@@ -63,6 +64,7 @@ impl Collector for MetricsCollector {
             encode_revocations(&mut page, control_plane)?;
             encode_membership(&mut page, control_plane)?;
             encode_fixed_ports(&mut page, control_plane)?;
+            problems::write(&mut page, &control_plane.problems)?;
             acme::write(&mut page, &control_plane.acme)?;
             endpoints::write(&mut page, &control_plane.traffic)?;
         }
@@ -213,7 +215,7 @@ fn encode_revocations(page: &mut MetricWriter<'_>, control_plane: &ControlPlaneM
     page.gauge("pico_revocations", "Unexpired revocations.", to_u64(control_plane.revocations))?;
     let help = "Number of unexpired revocations at which further revocations fail.";
     page.gauge("pico_revocations_limit", help, to_u64(REVOCATIONS_MAX))?;
-    let help = "1 if the last write to state-dir or the revocations file failed, otherwise 0.";
+    let help = "1 if writes to state-dir or the revocations file fail or hang, otherwise 0.";
     page.gauge("pico_storage_failing", help, control_plane.storage_failing.into())
 }
 

@@ -9,6 +9,8 @@ const TIMEOUT_MS = 15_000;
 /** The maximum age of a result that is expensive to compute and changes slowly. */
 export const SLOW = { maxAge: 10_000 };
 
+const CLUSTER_WARNINGS = ["nodes_unreachable", "node_isolated", "catching_up"];
+
 const cache = new Map();
 let clockOffset = 0;
 
@@ -75,6 +77,8 @@ export class Loader {
   /** The reason for each node whose data is missing. */
   missing = new Map();
   errors = new Set();
+  /** Why the data may be outdated. */
+  warnings = new Set();
 
   /**
    * Returns the response body, or null if the node responds with an error. The error is reported
@@ -88,6 +92,9 @@ export class Loader {
     if (!parameters.node) this.node = body.node ?? this.node;
     for (const { node, reason, code } of body.missing ?? []) {
       if (reason || !this.missing.has(node)) this.missing.set(node, reason ?? code);
+    }
+    for (const [at, code] of (body.warning_codes ?? []).entries()) {
+      if (CLUSTER_WARNINGS.includes(code)) this.warnings.add(body.warnings[at]);
     }
     // A feature that is turned off is not a failure.
     if (!ok && body.code !== expected && body.code !== "not_implemented") {

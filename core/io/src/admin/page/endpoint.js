@@ -29,14 +29,16 @@ export async function endpointView(loader, { name, query: { protocol, since = 86
   if (state === "unknown" && !history?.total) {
     return [heading(name, badge(state)), h("div", { class: "card" }, empty("This endpoint has no agent, no recent traffic and no history."))];
   }
+  const isStopped = outage ? outage.reason === "shutdown" && outage.last_refusal?.source !== "node" : row?.stopped;
+  const shownState = isStopped ? "stopped" : state;
   const subject = { label: "Subject", cell: (entry) => entry.subject };
   return [
-    heading(name, badge(state), row && row.protocol !== "http" && badge(row.protocol), outage ? soft("Went offline ", relativeTime(outage.since_ms)) : summary(row)),
+    heading(name, badge(shownState), row && row.protocol !== "http" && badge(row.protocol), outage ? soft("Went offline ", relativeTime(outage.since_ms)) : summary(row)),
     h("div", { class: "stack" },
       row?.access && h("p", { class: "reach" }, row.urls.map(publicLink), soft(`Access: ${accessText(row)}`)),
       outage
-        ? diagnosis(outage.reason === "shutdown" && outage.last_refusal?.source !== "node" ? "soft" : "bad", offlineCause(outage).message, offlineCause(outage).hint)
-        : row && finding(row) && diagnosis(state === "ok" ? "warn" : tone(state), finding(row), row.remedy),
+        ? diagnosis(tone(shownState), offlineCause(outage).message, offlineCause(outage).hint)
+        : row && finding(row) && diagnosis(state === "ok" ? "warn" : tone(shownState), finding(row), row.remedy),
       row && trafficCharts(row.series, row.traffic)),
     card(typeof history?.availability === "number" ? `Availability ${percent(history.availability)}` : "Availability",
       filters(selectField("since", "Period", PERIODS)),

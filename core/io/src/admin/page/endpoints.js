@@ -31,7 +31,7 @@ export const finding = ({ diagnosis, traffic }) => diagnosis ??
 const ENDPOINT_COLUMNS = [
   { label: "Endpoint", sort: "name", cell: (row) => [endpointLink(row.endpoint, row.protocol), detail(publicLink(row.urls?.[0]))] },
   { label: "Access", cell: (row) => accessText(row) ?? soft(NONE) },
-  { label: "State", sort: "state", kind: "prose", cell: (row) => [badge(row.state), detail(sentence(finding(row)))] },
+  { label: "State", sort: "state", kind: "prose", cell: (row) => [badge(row.stopped ? "stopped" : row.state), detail(sentence(finding(row)))] },
   { label: "Requests", sort: "requests", kind: "number", cell: ifActive((one) => perSecond(one.rate)) },
   { label: "Errors", sort: "errors", kind: "number", cell: ifActive((one) =>
     h("span", { class: one.errors > 0 ? "bad" : "soft" }, one.errors > 0 ? `${count(one.errors)} (${percent(one.error_ratio)})` : "0")) },

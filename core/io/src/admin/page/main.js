@@ -8,7 +8,7 @@ import { byId, h, patch } from "./dom.js";
 import { domainsView } from "./domains.js";
 import { endpointView } from "./endpoint.js";
 import { endpointsView, offlineView } from "./endpoints.js";
-import { timeOfDay, words } from "./format.js";
+import { sentence, timeOfDay, words } from "./format.js";
 import { isSigningIn, showAudience, showLogin, watchLogin } from "./login.js";
 import { auditView } from "./manage.js";
 import { nodeView, nodesView } from "./nodes.js";
@@ -109,7 +109,8 @@ function showView(content, loader, path) {
   shown = { path, hash: location.hash, time: Date.now() };
   byId("node").textContent = identity.tenant ?? loader.node ?? byId("node").textContent;
   const missing = [...loader.missing].map(([node, reason]) => `${node} (${ABSENCES[reason] ?? words(reason)})`);
-  showNotices([...loader.errors], missing.length > 0 && `Data is missing from ${missing.sort().join(", ")}.`);
+  const incomplete = missing.length > 0 && `Data is missing from ${missing.sort().join(", ")}.`;
+  showNotices([...loader.errors], incomplete || [...loader.warnings].map(sentence).join(" "));
 }
 
 function showFailure(error, path) {
