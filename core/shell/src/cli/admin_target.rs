@@ -148,7 +148,7 @@ impl AdminTarget {
     }
 
     /// Returns the tenant API of a profile whose token is a credential that can use the API.
-    fn of_tenant(name: &str, profile: &Profile) -> Option<Self> {
+    pub(super) fn of_tenant(name: &str, profile: &Profile) -> Option<Self> {
         let token = profile.token.clone().filter(|it| is_credential(it.as_bytes()))?;
         token::unverified_claims(&token).filter(|it| token::credential_scope(it) != "connect")?;
         Some(Self {

@@ -2,7 +2,7 @@
 
 use super::context::Context;
 use super::dns::Resolver;
-use super::{Outcome, Problem};
+use super::{Outcome, Problem, problems};
 use crate::cli::admin::Session;
 use pico_io::admin::json::{Node, Nodes};
 use pico_io::config::Server;
@@ -16,20 +16,19 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
     };
     let seeds = target.node().map_or(&[][..], |node| &node.server.join);
     let nodes = fetch_members(admin).map_err(|why| Problem::new(why.to_string(), FIX_ADMIN))?;
-    let alive: Vec<_> = nodes.iter().filter(|node| node.state == "alive").collect();
-    let is_alive_at =
-        |address: Option<&str>| alive.iter().any(|it| it.address.as_deref() == address);
-    // A node that has restarted has a new ID, and its former self stays listed for a while.
-    let has_failed = |node: &&Node| {
-        ["suspect", "dead"].contains(&&*node.state) && !is_alive_at(node.address.as_deref())
-    };
-    if let Some(Node { id, address, state, .. }) = nodes.iter().find(has_failed) {
-        let address = address.as_deref().unwrap_or("an unknown address");
-        return Err(Problem::new(format!("node {id} at {address} is {state}"), FIX_GOSSIP));
+    let list =
+        problems::fetch_list(admin).map_err(|why| Problem::new(why.to_string(), FIX_ADMIN))?;
+    if let Some(list) = &list
+        && let Some(problem) =
+            list.fields.problems.iter().find(|it| MEMBERSHIP_KINDS.contains(&&*it.kind))
+    {
+        return Err(problems::to_failure(list, problem));
     }
-    if alive.len() > 1 {
-        return Ok(Outcome::Passed(format!("{} nodes are alive", alive.len())));
+    let alive = nodes.iter().filter(|node| node.state == "alive").count();
+    if alive > 1 {
+        return Ok(Outcome::Passed(format!("{alive} nodes are alive")));
     }
+    // A node needs a few seconds to report that itself.
     if has_failed_to_join(&nodes, seeds, resolver) {
         return Err(Problem::new(NOT_JOINED, FIX_GOSSIP));
     }
@@ -74,6 +73,8 @@ fn has_failed_to_join(nodes: &[Node], seeds: &[(String, u16)], resolver: &Resolv
     alive.len() <= 1 && !seeds.iter().all(is_own)
 }
 
+/// The kinds of problem that mean that a node is missing.
+const MEMBERSHIP_KINDS: [&str; 3] = ["node_dead", "node_suspect", "node_unreachable"];
 const NOT_JOINED: &str = "the node has found no other node in cluster.join";
 const FIX_ADMIN: &str = "check that the admin port is reachable and accepts this key or token; a \
     node must be restarted after a change of its configuration";

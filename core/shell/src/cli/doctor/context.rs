@@ -22,6 +22,10 @@ pub(super) struct Context {
     pub(super) target: TargetServer,
     pub(super) resolver: Resolver,
     pub(super) admin: Option<Session>,
+    /// The tenant API, for a profile without admin access.
+    tenant_api: Option<Session>,
+    /// Whether the server lists problems that fail no check.
+    pub(super) has_open_problems: bool,
     pub(super) requester: Requester,
     /// The endpoint for the test request, or `None` if the token allows only fixed names.
     pub(super) test_endpoint: Option<String>,
@@ -54,6 +58,7 @@ impl Context {
             origins.push(wildcard);
         }
         let admin = target.admin_target()?.map(Session::connect::<P>).transpose()?;
+        let tenant_api = target.tenant_target().map(Session::connect::<P>).transpose()?;
         let mut client = Client::new::<P>();
         client.redirects_max = 0;
         client.use_proxy = resolver.is_system();
@@ -62,6 +67,8 @@ impl Context {
             target,
             resolver,
             admin,
+            tenant_api,
+            has_open_problems: false,
             requester: Requester::new(client),
             test_endpoint: endpoint,
             origins,
@@ -72,6 +79,20 @@ impl Context {
             new_client: Client::new::<P>,
             open_tunnel: TestTunnel::open::<P>,
         })
+    }
+
+    /// Returns the admin port, or else the tenant API, which has only the user's own objects.
+    pub(super) fn api(&mut self) -> Option<&mut Session> {
+        if self.admin.is_some() {
+            return self.admin.as_mut();
+        }
+        // The DNS check has resolved the server's name, perhaps with another server.
+        let Origin { host, addresses, .. } = self.origins.first()?;
+        let session = self.tenant_api.as_mut()?;
+        if !self.resolver.is_system() && !addresses.is_empty() {
+            session.override_host(host, addresses);
+        }
+        Some(session)
     }
 
     pub(super) fn public_origin(&self) -> &Origin {

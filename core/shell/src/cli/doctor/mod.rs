@@ -14,6 +14,7 @@ mod origin;
 mod path_diagnostics;
 mod ports;
 mod probe;
+mod problems;
 mod public_ports;
 mod requests;
 mod security_level;
@@ -99,6 +100,7 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         // Last, because a customer's port or domain must not hide a problem of the server.
         ("Port range", public_ports::check),
         ("Domains", domains::check),
+        ("Problems", problems::check),
     ];
     let all: Vec<_> =
         all.iter().filter(|(name, _)| is_behind || *name != WEB_SERVER_CHECK).collect();
@@ -125,7 +127,8 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
             }
         };
     }
-    log::write_stdout("No problems found.")?;
+    let verdict = if cx.has_open_problems { "All checks passed." } else { "No problems found." };
+    log::write_stdout(verdict)?;
     Ok(())
 }
 

@@ -5,38 +5,65 @@ use super::probe::check_tcp_connect;
 use super::{Outcome, Problem, join_with_commas};
 use pico_core::internal::api::management::Port;
 use serde_json::Value;
+use std::io;
 use std::net::SocketAddr;
 
 /// Checks the status of the ports, and connects to the lowest and the highest TCP port. A firewall
 /// treats the range alike, and each connection reaches a service.
 pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
-    let text =
-        cx.admin.as_mut().and_then(|it| it.get("/ports?limit=1000").ok()).unwrap_or_default();
+    let text = cx.api().and_then(|api| api.get("/ports?limit=1000").ok()).unwrap_or_default();
     let page: Value = serde_json::from_str(&text).unwrap_or_default();
     let all: Vec<Port> = serde_json::from_value(page["ports"].clone()).unwrap_or_default();
     if let Some(Port { port, message, .. }) = all.iter().find(|it| it.status != "active") {
         let fix = "correct the cause, or delete the port; pico port list --state failed shows all";
         return Err(Problem::new(format!("port {port}: {message}"), fix));
     }
+    let Some(first) = all.first() else { return Ok(Outcome::FeatureUnused) };
+    let count = all.len();
+    if cx.skip_if_proxied().is_some() {
+        return Ok(Outcome::Passed(format!("{count} open; none was tested")));
+    }
     let mut tcp = all.iter().filter(|it| it.protocols.iter().any(|it| it == "tcp"));
     let numbers = [tcp.next(), tcp.next_back()].into_iter().flatten().map(|it| it.port);
-    let addresses =
-        if cx.skip_if_proxied().is_some() { &[][..] } else { &cx.public_origin().addresses };
-    let targets =
-        numbers.flat_map(|port| addresses.iter().map(move |ip| SocketAddr::new(*ip, port)));
-    let targets: Vec<_> = targets.collect();
+    let targets: Vec<_> = numbers.flat_map(|port| socket_addresses(cx, port)).collect();
+    if targets.is_empty() {
+        return Ok(check_udp_only(cx, first.port, count));
+    }
     for target in &targets {
-        check_tcp_connect(*target).map_err(|why| {
-            let fix = "open the range in proxy.ports (TCP and UDP) in the firewall and in any load \
-                balancer, and check the address in that key";
-            Problem::new(format!("cannot connect to {target}: {why}"), cx.target.operator_fix(fix))
+        check_listener(*target).map_err(|why| {
+            Problem::new(format!("cannot connect to {target}: {why}"), cx.target.operator_fix(FIX))
         })?;
     }
-    Ok(match (all.len(), targets.len()) {
-        (0, _) => Outcome::FeatureUnused,
-        (count, 0) => Outcome::Passed(format!("{count} open; none was tested")),
-        (count, _) => {
-            Outcome::Passed(format!("{count} open; connected to {}", join_with_commas(targets)))
-        }
-    })
+    Ok(Outcome::Passed(format!("{count} open; connected to {}", join_with_commas(targets))))
 }
+
+/// A UDP service need not answer anything, so the check can only look for a firewall that drops TCP
+/// to the same number. The firewall may be open for UDP alone.
+fn check_udp_only(cx: &Context, port: u16, count: usize) -> Outcome {
+    let is_dropped = |target: &SocketAddr| {
+        check_tcp_connect(*target).is_err_and(|why| why.kind() == io::ErrorKind::TimedOut)
+    };
+    match socket_addresses(cx, port).find(is_dropped) {
+        Some(target) => Outcome::Advice(
+            format!("{count} open for UDP, which cannot be tested; TCP to {target} is dropped"),
+            vec![format!("if clients get no answer, {}", cx.target.operator_fix(FIX))],
+        ),
+        None => Outcome::Passed(format!("{count} open; none was tested")),
+    }
+}
+
+/// Checks that a node accepts connections at an address. A node resets an accepted connection at
+/// once if the endpoint's agent is stopped, which can happen before `connect` has returned.
+fn check_listener(target: SocketAddr) -> io::Result<()> {
+    match check_tcp_connect(target) {
+        Err(why) if why.kind() == io::ErrorKind::ConnectionReset => Ok(()),
+        result => result,
+    }
+}
+
+fn socket_addresses(cx: &Context, port: u16) -> impl Iterator<Item = SocketAddr> {
+    cx.public_origin().addresses.iter().map(move |ip| SocketAddr::new(*ip, port))
+}
+
+const FIX: &str = "open the range in proxy.ports (TCP and UDP) in the firewall and in any load \
+    balancer, and check the address in that key";

@@ -126,6 +126,12 @@ impl TargetServer {
         Ok(target)
     }
 
+    /// Returns the tenant API, if the profile has a credential that can use it.
+    pub(super) fn tenant_target(&self) -> Option<AdminTarget> {
+        let TargetSource::Profile(name) = &self.source else { return None };
+        Some(AdminTarget { tls: self.tls.clone(), ..AdminTarget::of_tenant(name, &self.profile)? })
+    }
+
     /// Returns the fix for a connection to `port` that broke without an explanation, as it does
     /// when a load balancer and a node disagree about the PROXY protocol. `other` is the
     /// alternative.

@@ -1,0 +1,44 @@
+//! The check of the server's own list of problems, which `pico status` shows too.
+
+use super::context::Context;
+use super::{Outcome, Problem};
+use crate::cli::admin::Session;
+use crate::cli::status::problems::{fetch, headline};
+use pico_core::internal::api::{self, Envelope};
+use std::io;
+
+/// The list of problems.
+pub(super) type List = Envelope<api::problems::Problems>;
+
+/// Fails if the list has an error of the server itself. Warnings, and the problems of single
+/// endpoints, are notes: the server works despite them.
+pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
+    // The Cluster check has reported an admin port that fails, and the tenant API is optional.
+    let Some(Ok(Some(list))) = cx.api().map(fetch_list) else {
+        return Ok(Outcome::FeatureUnused);
+    };
+    let is_fatal = |problem: &&api::problems::Problem| {
+        problem.severity == "error" && problem.affected.iter().any(|it| it.kind == "node")
+    };
+    if let Some(problem) = list.fields.problems.iter().find(is_fatal) {
+        return Err(to_failure(&list, problem));
+    }
+    if list.fields.problems.is_empty() {
+        return Ok(Outcome::FeatureUnused);
+    }
+    let details = list.fields.problems.iter().map(|problem| headline(problem, list.time));
+    cx.has_open_problems = true;
+    Ok(Outcome::Advice("pico status lists these, with their fixes:".into(), details.collect()))
+}
+
+/// Requests the list. Returns `None` if the node is too old to have one.
+pub(super) fn fetch_list(api: &mut Session) -> io::Result<Option<List>> {
+    let json = fetch(api, None)?;
+    json.map(|json| serde_json::from_str(&json).map_err(io::Error::other)).transpose()
+}
+
+/// Converts an entry of the list to a failed check.
+pub(super) fn to_failure(list: &List, problem: &api::problems::Problem) -> Problem {
+    let fix = problem.hint.as_deref().unwrap_or("see pico status");
+    Problem::new(headline(problem, list.time), fix)
+}
