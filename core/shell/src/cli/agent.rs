@@ -91,6 +91,7 @@ pub(super) fn run<P: Platform>(
         if let Event::ServiceMismatch { endpoint, service, mismatch, role, .. } = &event {
             shown.show_service_mismatch(endpoint.as_str(), service, *mismatch, *role);
         }
+        report::record_host_event(&event);
         log::agent_event(&event);
     });
     if let Some(watch) = watch {

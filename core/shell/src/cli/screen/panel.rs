@@ -166,7 +166,8 @@ impl StatusPanel {
             LogEvent::Request(request) => {
                 self.served_requests += 1;
                 self.failed_requests += u64::from(request.reason.is_some());
-                Some(self.format_request(request, viewport))
+                // The ID can wrap, because a truncated one would be useless.
+                Some(plain::append_failed_id(self.format_request(request, viewport), request))
             }
             LogEvent::Online { endpoint, service, node, rtt } => {
                 let nodes = vec![(node.clone(), *rtt)];

@@ -85,9 +85,14 @@ pub(super) fn format_public_urls(urls: &[String], service: &str) -> String {
 }
 
 /// Appends a request to `line`, including its endpoint if the agent has `many` listeners.
+pub(super) fn append_request(line: String, request: &Request, many: bool) -> String {
+    append_failed_id(append_outcome(line, request, many), request)
+}
+
+/// Like [`append_request`], but never with the request ID.
 ///
 /// This runs for every request, so it avoids `format!`, which takes five times as long.
-pub(super) fn append_request(mut line: String, request: &Request, many: bool) -> String {
+pub(super) fn append_outcome(mut line: String, request: &Request, many: bool) -> String {
     let Request { endpoint, method, path, status, reason, bytes_out, took, http2, .. } = request;
     let mut digits = itoa::Buffer::new();
     if many {
@@ -116,6 +121,22 @@ pub(super) fn append_request(mut line: String, request: &Request, many: bool) ->
         line.extend(["  user ", user]);
     }
     line
+}
+
+/// Appends the ID of a failed request, which the client's error response and the nodes' logs have
+/// too.
+pub(super) fn append_failed_id(mut line: String, request: &Request) -> String {
+    if has_failed(request) {
+        line.extend(["  id ", &*pico_io::log::escape(&request.id)]);
+    }
+    line
+}
+
+/// Returns whether a request with an ID has failed. A prompt for credentials is the normal start of
+/// a login, and many TCP sessions end with a reset.
+fn has_failed(request: &Request) -> bool {
+    let is_failure = |reason| reason != Reason::Unauthenticated && request.status != 101;
+    (request.status >= 500 || request.reason.is_some_and(is_failure)) && !request.id.is_empty()
 }
 
 /// Formats a finished TCP connection: its client, its duration, and the bytes in each direction.

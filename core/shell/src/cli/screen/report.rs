@@ -2,8 +2,9 @@
 
 use super::{DisplayedListener, access, describe_outage, describe_rejection};
 use crate::cli::{daemon, service};
-use pico_core::event::ListenerAccess;
+use pico_core::event::{Event, ListenerAccess};
 use pico_core::log_event::LogEvent;
+use pico_io::log::outage::describe_service_error;
 use pico_io::sys::clock::Clock;
 use pico_io::sys::thread::{lock, spawn};
 use serde::{Deserialize, Serialize};
@@ -30,6 +31,9 @@ pub(crate) struct Endpoint {
     pub(crate) status: Status,
     /// Why the listener is offline.
     pub(crate) reason: Option<String>,
+    /// Why the local service is down, whether or not the listener is online.
+    #[serde(default)]
+    pub(crate) service_error: Option<String>,
     pub(crate) urls: Vec<String>,
     /// The lines that describe who can connect.
     pub(crate) access: Vec<String>,
@@ -126,9 +130,27 @@ pub(super) fn record_event(event: &LogEvent) {
         });
     } else if let LogEvent::PublicUrls { endpoint, service, urls } = event {
         update_endpoint(endpoint, service, |it| it.urls.clone_from(urls));
+    } else if let LogEvent::ServiceUnreachable { endpoint, service, fault } = event {
+        set_service_error(endpoint, service, Some(describe_service_error(service, *fault)));
     } else if let LogEvent::Draining { .. } = event {
         update_state(|state| state.refusal_reason = Some("the agent is stopping"));
     }
+}
+
+/// Records an event of the agent's host, if it shows whether a service is up.
+pub(crate) fn record_host_event(event: &Event) {
+    if let Event::ServiceUnhealthy { endpoint, service, failure, .. } = event {
+        let error = format!("{HEALTH_CHECK_FAILS}: {failure}");
+        set_service_error(endpoint.as_str(), service, Some(error));
+    } else if let Event::ServiceHealthy { endpoint, service, .. }
+    | Event::ServiceReachable { endpoint, service, .. } = event
+    {
+        set_service_error(endpoint.as_str(), service, None);
+    }
+}
+
+fn set_service_error(endpoint: &str, service: &str, error: Option<String>) {
+    update_endpoint(endpoint, service, |it| it.service_error = error);
 }
 
 impl Endpoint {
@@ -153,6 +175,9 @@ fn update_state(apply: impl FnOnce(&mut State)) {
         let _ = writer.changed.try_send(());
     }
 }
+
+/// The start of a service error that a successful connection does not refute.
+pub(crate) const HEALTH_CHECK_FAILS: &str = "the health check fails";
 
 /// Global like the log, because the command line runs one agent per process.
 static WRITER: OnceLock<StatusFileWriter> = OnceLock::new();

@@ -3,7 +3,7 @@
 use super::manager::{Flags, Manager, Scope, State};
 use super::record::{Record, full_name};
 use super::{CONFIG_ARG, JSON_ARG, NAME_ARG};
-use crate::cli::screen::report::{Endpoint, Report, Status};
+use crate::cli::screen::report::{Endpoint, HEALTH_CHECK_FAILS, Report, Status};
 use crate::cli::sudo;
 use crate::cli::table::Table;
 use clap::ArgMatches;
@@ -14,7 +14,9 @@ use pico_io::sys::reload::read_all;
 use serde_json::{Value, json};
 use std::fs::File;
 use std::io;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
 use std::path::PathBuf;
+use std::time::Duration;
 
 /// A service that `pico service` has installed.
 pub(super) struct InstalledService<'a> {
@@ -36,8 +38,10 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), Failure> {
             State::Restarting => all.iter().all(|it| it.status == Status::Offline),
             State::Stopped | State::Unknown => false,
         };
-        let endpoints = service.report().map(|it| it.endpoints).filter(is_current);
-        let outage = outage_summary(endpoints.as_deref());
+        let mut endpoints = service.report().map(|it| it.endpoints).filter(is_current);
+        endpoints.iter_mut().flatten().for_each(test_local_service);
+        let is_down = endpoints.iter().flatten().any(|it| it.service_error.is_some());
+        let outage = outage_summary(endpoints.as_deref()).or(is_down.then_some("app down"));
         let summary = outage.map_or(state.name().into(), |it| format!("{}, {it}", state.name()));
         let command = record.as_ref().map(Record::command_line).unwrap_or_default();
         table.add_row([name.clone(), summary, scope.into(), command]);
@@ -71,6 +75,27 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), Failure> {
         format!("{}\n\n{}", table.render(None).trim_end(), details.join("\n\n"))
     })?;
     idle.map_or(Ok(()), |why| Err(why.into()))
+}
+
+/// Connects to an HTTP service on this machine, because the agent learns of a stop or a start only
+/// from the next request. Other protocols can log a connection without data as an attack.
+fn test_local_service(endpoint: &mut Endpoint) {
+    let authority = endpoint.service.strip_prefix("https://").unwrap_or(&endpoint.service);
+    let addresses = match authority.strip_prefix("localhost:").map(str::parse::<u16>) {
+        Some(Ok(port)) => {
+            vec![(Ipv4Addr::LOCALHOST, port).into(), (Ipv6Addr::LOCALHOST, port).into()]
+        }
+        Some(Err(_)) | None => authority.parse::<SocketAddr>().into_iter().collect(),
+    };
+    if !addresses.first().is_some_and(|address| address.ip().is_loopback()) {
+        return;
+    }
+    let is_listening = |address| TcpStream::connect_timeout(address, CONNECT_TIMEOUT).is_ok();
+    if addresses.iter().any(is_listening) {
+        endpoint.service_error.take_if(|error| !error.starts_with(HEALTH_CHECK_FAILS));
+    } else {
+        endpoint.service_error = Some("nothing accepts connections at this address".into());
+    }
 }
 
 /// Summarizes the endpoints, unless all are online or their status is unknown.
@@ -180,7 +205,7 @@ impl InstalledService<'_> {
                 "Status     unknown until you repeat the service's install command".into()
             });
         }
-        for Endpoint { name, service, status, reason, urls, access } in
+        for Endpoint { name, service, status, reason, service_error, urls, access } in
             endpoints.unwrap_or_default()
         {
             lines.push(format!("Endpoint   {name}  ->  {service}"));
@@ -191,6 +216,7 @@ impl InstalledService<'_> {
                     format!("Status     offline: {}", reason.as_deref().unwrap_or_default())
                 }
             });
+            lines.extend(service_error.iter().map(|error| format!("App        down: {error}")));
             lines.extend(urls.iter().map(|url| format!("URL        {url}")));
             lines.extend_from_slice(access);
         }
@@ -199,3 +225,4 @@ impl InstalledService<'_> {
 }
 
 const REPORT_BYTES_MAX: u64 = 64 << 20;
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
