@@ -6,6 +6,7 @@ use clap::{Arg, ArgMatches, ValueHint};
 use http::Method;
 use pico_core::Reason;
 use pico_core::internal::api;
+use pico_core::internal::api::management::Warnings;
 use pico_io::config::{Profile, ProfileSelection, Refusal};
 use pico_io::http_client::{Client, Error, Request, Url};
 use pico_io::log::tls::last_outbound_rejection;
@@ -137,6 +138,11 @@ impl Session {
         (self.client.use_proxy, self.client.proxy_url) = (true, url);
     }
 
+    /// Makes requests to `host` use these addresses instead of the system's DNS server.
+    pub(super) fn override_host(&mut self, host: &str, addresses: &[std::net::IpAddr]) {
+        self.client.host_overrides.insert(host.into(), addresses.to_vec());
+    }
+
     /// Sends a GET request and returns the response body.
     pub(super) fn get(&mut self, target: &str) -> io::Result<String> {
         self.send(Method::GET, target, None, None)
@@ -213,7 +219,10 @@ impl Session {
                 let lacks =
                     code == Reason::Unauthenticated.codes().code && !error.contains("admin.auth.");
                 let hint = if lacks { self.credentials.unauthorized_hint() } else { String::new() };
-                let message = format!("{} ({}){hint}", escape(&error), escape(&code));
+                let mut message = format!("{} ({}){hint}", escape(&error), escape(&code));
+                for warning in serde_json::from_slice::<Warnings>(&body).unwrap_or_default().texts {
+                    message.extend(["\nwarning: ", &escape(&warning)]);
+                }
                 io::Error::new(kind, ErrorResponse { code: (*code).to_owned(), message })
             }
             Err(_) => self.request_error(&format!(

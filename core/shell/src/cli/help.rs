@@ -82,7 +82,7 @@ const GROUPS: &[(&str, &[Row])] = &[
         "Monitor and troubleshoot",
         &[
             (&["status", "usage"], "Show nodes, endpoints, problems and tenants' usage"),
-            (&["doctor", "explain"], "Check a setup; find out why a request failed"),
+            (&["doctor", "explain", "node"], "Check a setup; trace a request; forget a lost node"),
         ],
     ),
     (

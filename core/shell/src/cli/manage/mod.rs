@@ -5,6 +5,7 @@ mod backup;
 mod backup_file;
 mod credential;
 mod domain;
+mod node;
 mod output;
 pub(super) mod port;
 pub(super) mod requests;
@@ -24,7 +25,8 @@ use serde_json::Value;
 
 pub(super) fn commands() -> impl Iterator<Item = Command> {
     let objects = [tenant::command(), credential::command(), rule::command(), domain::command()];
-    objects.into_iter().chain([port::command(), usage::command()]).chain(backup::commands())
+    let others = [port::command(), node::command(), usage::command()];
+    objects.into_iter().chain(others).chain(backup::commands())
 }
 
 /// Runs one of the [`commands`].
@@ -40,6 +42,7 @@ pub(super) fn run<P: Platform>(name: &str, matches: &ArgMatches) -> Result<(), F
         "rule" => rule::run(action, matches, session),
         "domain" => domain::run(action, matches, session),
         "port" => port::run(action, matches, session),
+        "node" => node::run(matches, session),
         "usage" => usage::run(matches, session),
         "backup" => backup::save(matches, session),
         _ => backup::restore(matches, session),

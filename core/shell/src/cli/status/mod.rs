@@ -5,7 +5,7 @@ mod endpoint_access;
 pub(super) mod explain;
 mod history;
 mod missing;
-mod problems;
+pub(super) mod problems;
 mod summary;
 mod traffic;
 mod units;

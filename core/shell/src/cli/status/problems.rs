@@ -13,7 +13,10 @@ use serde_json::{Map, Value};
 use std::io;
 
 /// Requests the list of problems. Returns `None` if the node is too old to have one.
-pub(super) fn fetch(session: &mut Session, node: Option<&str>) -> io::Result<Option<String>> {
+pub(in crate::cli) fn fetch(
+    session: &mut Session,
+    node: Option<&str>,
+) -> io::Result<Option<String>> {
     let query = node.map(|node| format!("?node={}", utf8_percent_encode(node, NON_ALPHANUMERIC)));
     match session.get(&format!("/status/problems{}", query.unwrap_or_default())) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -43,14 +46,15 @@ pub(super) fn format_problems(found: &Envelope<Problems>, width: Option<usize>) 
             full_list_command(problem).map(|command| format!("to list all: pico status {command}"));
         let notes = problem.hint.as_deref().into_iter().chain(more.as_deref());
         let notes = notes.map(|note| format!("    {note}"));
-        for line in [headline(problem, found.time)].into_iter().chain(notes) {
+        for line in [format!("  {}", headline(problem, found.time))].into_iter().chain(notes) {
             text.extend(["\n", &wrap_indented(&escape(&line), 4, width.unwrap_or(usize::MAX))]);
         }
     }
     text
 }
 
-fn headline(problem: &Problem, now: u64) -> String {
+/// Describes a problem in one line. `now` is the node's time in Unix seconds.
+pub(in crate::cli) fn headline(problem: &Problem, now: u64) -> String {
     let Problem { kind, message, total, affected, .. } = problem;
     let names = affected.iter().map(resource_name).collect::<Vec<_>>().join(", ");
     let more = format_omitted_count(total.saturating_sub(affected.len()));
@@ -68,7 +72,7 @@ fn headline(problem: &Problem, now: u64) -> String {
         }
         Some(_) | None => String::new(),
     };
-    format!("  {names}{more}{state}: {message}{time}")
+    format!("{names}{more}{state}: {message}{time}")
 }
 
 fn resource_name(

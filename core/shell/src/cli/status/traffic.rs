@@ -328,7 +328,7 @@ fn format_table(rows: &[Row], width: TerminalWidth) -> String {
 fn format_details(Detail { row, window_seconds, .. }: &Detail, width: TerminalWidth) -> String {
     let mut lines = vec![
         ("endpoint", endpoint_label(row)),
-        ("state", if row.state == "ok" { describe_state(row) } else { row.state.to_string() }),
+        ("state", if row.state == "failing" { row.state.to_string() } else { describe_state(row) }),
     ];
     lines.extend(endpoint_access::detail_lines(row));
     lines.extend(row.diagnosis.clone().map(|text| ("diagnosis", text)));
@@ -373,6 +373,7 @@ pub(super) fn request_line(request: &Request) -> String {
 fn describe_state(row: &Row) -> String {
     match &*row.state {
         "failing" => format!("failing: {}", row.cause.as_deref().unwrap_or_default()),
+        "offline" if row.stopped => "stopped".into(),
         "ok" if is_all_4xx(&row.traffic) => "ok, but only 4xx".into(),
         state => state.into(),
     }

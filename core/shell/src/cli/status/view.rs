@@ -5,12 +5,14 @@ use super::endpoint_access::{self, EndpointAccess};
 use super::traffic::EndpointProblems;
 use super::units::format_omitted_count;
 use crate::cli::table::{Table, format_key_values};
+use pico_core::internal::api::management::Warnings;
 use pico_io::admin::json::{
     Cluster, Endpoint, Endpoints, Gossip, Links, Nodes, Revocations, Tunnels,
 };
 use pico_io::log::units::{format_latency, format_seconds};
 use pico_io::sys::clock::Clock;
 use serde::de::DeserializeOwned;
+use std::collections::BTreeSet;
 use std::fmt::{Display, Write as _};
 use std::io;
 
@@ -183,9 +185,12 @@ fn format_paged_table<T: DeserializeOwned>(
     mut fill: impl FnMut(&mut Table, T) -> Pagination,
 ) -> io::Result<String> {
     let (mut left, mut after, mut complete) = (limit, None::<String>, true);
+    let mut warnings = BTreeSet::new();
     let Pagination { total, next_cursor: next, .. } = loop {
         let wanted = left.map(|left| left.min(PAGE_ROWS_MAX));
-        let found = fill(&mut table, parse_response(&fetch(wanted, after.as_deref())?)?);
+        let page = fetch(wanted, after.as_deref())?;
+        let found = fill(&mut table, parse_response(&page)?);
+        warnings.extend(parse_response::<Warnings>(&page)?.texts);
         complete &= found.complete;
         left = left.map(|left| left.saturating_sub(PAGE_ROWS_MAX));
         if left == Some(0) || found.next_cursor.is_none() {
@@ -202,6 +207,9 @@ fn format_paged_table<T: DeserializeOwned>(
     }
     if !complete {
         text.push_str("\nincomplete: a worker on the node did not respond in time\n");
+    }
+    for warning in warnings {
+        let _ = writeln!(text, "\nwarning: {}", pico_io::log::escape(&warning));
     }
     Ok(text)
 }
