@@ -1,4 +1,6 @@
 # promtool test rules alerts-test.yaml
+#
+# These tests check the delays, labels and texts. .ci/alerts checks the conditions with real nodes.
 rule_files: [alerts.yaml]
 evaluation_interval: 30s
 
@@ -12,10 +14,8 @@ tests:
       - { series: 'pico_cluster_nodes{job="pico", instance="1", state="alive"}', values: "2x20 _ 2x20" }
       - { series: 'pico_cluster_nodes{job="pico", instance="2", state="alive"}', values: "2x20 1 2x20" }
       - { series: 'pico_requests_accepted_total{job="pico", instance="2"}', values: "0+3000x41" }
-      - { series: 'pico_requests_failed_total{job="pico", instance="2", code="no_upstream"}', values: "0+3x41" }
-      - { series: 'pico_requests_failed_total{job="pico", instance="2", code="missing_endpoint"}', values: "0+900x41" }
-      - { series: 'pico_tunnels{job="pico", instance="2"}', values: "10x41" }
-      - { series: 'pico_tunnels_closed_total{job="pico", instance="2", code="draining"}', values: "0+10x41" }
+      - { series: 'pico_problem_failed_requests{job="pico", instance="2", kind="offline", severity="error"}', values: "30x41" }
+      - { series: 'pico_problem_failed_requests{job="pico", instance="2", kind="stopped", severity="warning"}', values: "9000x41" }
       - { series: 'pico_certificate_expiry_seconds{job="pico", instance="2", port="proxy"}', values: "2592000x41" }
     alert_rule_test: &silent
       - { eval_time: 11m, alertname: PicoNodeGone }
@@ -23,6 +23,7 @@ tests:
       - { eval_time: 11m, alertname: PicoNobodyReady }
       - { eval_time: 11m, alertname: PicoAllNodesDown }
       - { eval_time: 19m, alertname: PicoRequestsFail }
+      - { eval_time: 19m, alertname: PicoAgentsStopped }
       - { eval_time: 19m, alertname: PicoClusterInPieces }
       - { eval_time: 19m, alertname: PicoNodeDied }
       - { eval_time: 19m, alertname: PicoTunnelsAreCut }
@@ -43,11 +44,11 @@ tests:
       - { series: 'pico_ready{job="pico", instance="3"}', values: "1x40" }
       - { series: 'pico_cluster_nodes{job="pico", instance="2", state="alive"}', values: "1x40" }
       - { series: 'pico_cluster_nodes{job="pico", instance="3", state="alive"}', values: "2x40" }
-      - { series: 'pico_gossip_deaths_total{job="pico", instance="3"}', values: "0x30 1x10" }
+      - { series: 'pico_problems{job="pico", instance="3", kind="node_dead"}', values: "_x30 1x10" }
       - { series: 'pico_requests_accepted_total{job="pico", instance="2"}', values: "0+3000x40" }
-      - { series: 'pico_requests_failed_total{job="pico", instance="2", code="no_upstream"}', values: "0+300x40" }
-      - { series: 'pico_tunnels{job="pico", instance="2"}', values: "10x41" }
-      - { series: 'pico_tunnels_closed_total{job="pico", instance="2", code="connection_lost"}', values: "0+10x41" }
+      - { series: 'pico_problem_failed_requests{job="pico", instance="2", kind="offline", severity="error"}', values: "3000x40" }
+      - { series: 'pico_problems{job="pico", instance="2", kind="tunnels_cut"}', values: "1x40" }
+      - { series: 'pico_problems{job="pico", instance="2", kind="certificate", severity="error", reason="proxy"}', values: "1x40" }
       - { series: 'pico_certificate_expiry_seconds{job="pico", instance="2", port="proxy"}', values: "87540x40" }
     alert_rule_test:
       - eval_time: 19m
@@ -63,7 +64,7 @@ tests:
           - exp_labels: { job: pico, severity: page }
             exp_annotations:
               summary: 10 requests per second are failing in pico
-              description: Check the code label of pico_requests_failed_total, and look it up in spec/errors.md.
+              description: pico status names the endpoints and the causes.
       - eval_time: 19m
         alertname: PicoClusterInPieces
         exp_alerts:
@@ -79,7 +80,7 @@ tests:
           - exp_labels: { job: pico, severity: ticket }
             exp_annotations:
               summary: A node in pico was declared dead
-              description: "Run `pico status nodes` to identify the node. A graceful shutdown does not trigger this alert."
+              description: pico status names the node. If the node is gone for good, run pico node forget.
       - eval_time: 19m
         alertname: PicoTunnelsAreCut
         exp_alerts:
@@ -101,10 +102,12 @@ tests:
     interval: 30s
     input_series:
       - { series: 'pico_ready{job="pico", instance="1"}', values: "0x40" }
-      - { series: 'pico_gossip_behind_logs{job="pico", instance="1"}', values: "2x40" }
-      - { series: 'pico_links{job="pico", instance="1", state="avoided"}', values: "1x40" }
-      - { series: 'pico_connections_dropped_total{job="pico", instance="1"}', values: "0+5x40" }
-      - { series: 'pico_workers_silent{job="pico", instance="1"}', values: "1x40" }
+      - { series: 'pico_problems{job="pico", instance="1", kind="routes_outdated"}', values: "1x40" }
+      - { series: 'pico_problems{job="pico", instance="1", kind="node_unreachable"}', values: "1x40" }
+      - { series: 'pico_problems{job="pico", instance="1", kind="limit_reached", severity="error", reason="ulimit -n"}', values: "1x40" }
+      - { series: 'pico_problems{job="pico", instance="1", kind="worker_stuck"}', values: "1x40" }
+      - { series: 'pico_problems{job="pico", instance="1", kind="restart_needed"}', values: "1x40" }
+      - { series: 'process_start_time_seconds{job="pico", instance="1"}', values: "0+30x40" }
     alert_rule_test:
       - eval_time: 19m
         alertname: PicoNodeNotReady
@@ -126,17 +129,31 @@ tests:
       - eval_time: 19m
         alertname: PicoLinksFail
         exp_alerts:
-          - exp_labels: { job: pico, instance: "1", state: avoided, severity: ticket }
+          - exp_labels: { job: pico, instance: "1", severity: ticket }
             exp_annotations:
               summary: 1 cannot forward requests to some nodes
-              description: Gossip reaches these nodes, but TCP connections to their gossip port fail.
+              description: Gossip reaches these nodes, but TCP connections to their gossip port fail. pico status names them.
       - eval_time: 19m
         alertname: PicoConnectionsDropped
         exp_alerts:
-          - exp_labels: { job: pico, instance: "1", severity: page }
+          - exp_labels: { job: pico, instance: "1", reason: ulimit -n, severity: page }
             exp_annotations:
-              summary: 1 is dropping connections because of a limit
-              description: Raise proxy.limit.connections and the file descriptor limit, or add nodes.
+              summary: 1 is refusing clients because of the limit ulimit -n
+              description: Raise the limit, or add nodes. pico status has the details.
+      - eval_time: 19m
+        alertname: PicoCrashLoop
+        exp_alerts:
+          - exp_labels: { job: pico, severity: page }
+            exp_annotations:
+              summary: A node in pico keeps crashing
+              description: pico status names the node. Look for the cause at the end of its earlier logs.
+      - eval_time: 19m
+        alertname: PicoProblem
+        exp_alerts:
+          - exp_labels: { job: pico, kind: restart_needed, severity: ticket }
+            exp_annotations:
+              summary: pico has the problem restart_needed
+              description: pico status has the details and the fix.
       - eval_time: 19m
         alertname: PicoWorkerStuck
         exp_alerts:
@@ -163,9 +180,8 @@ tests:
   - name: a failing renewal fires one alert for the cluster, and a brief failure fires none
     interval: 5m
     input_series:
-      - { series: 'pico_acme_certificates{job="pico", instance="1", state="valid"}', values: "5x20" }
-      - { series: 'pico_acme_certificates{job="pico", instance="1", state="failing"}', values: "1x3 0x3 2x12" }
-      - { series: 'pico_acme_certificates{job="pico", instance="2", state="failing"}', values: "1x3 0x3 2x12" }
+      - { series: 'pico_problems{job="pico", instance="1", kind="renewal_failing"}', values: "1x3 stale _x3 2x12" }
+      - { series: 'pico_problems{job="pico", instance="2", kind="renewal_failing"}', values: "1x3 stale _x3 2x12" }
     alert_rule_test:
       - { eval_time: 15m, alertname: PicoAcmeFailing }
       - { eval_time: 60m, alertname: PicoAcmeFailing }
@@ -177,12 +193,13 @@ tests:
               summary: Pico cannot obtain or renew the certificates of 2 names
               description: Existing certificates stay in use. pico status certificates shows the names and the errors.
 
-  - name: alerts for a certificate depend on its lifetime
+  - name: an overdue renewal is a ticket at first, and later also a page
     interval: 5m
     input_series:
       # A certificate for 8 hours, whose renewal is overdue after 6 hours.
       - { series: 'pico_certificate_expiry_seconds{job="pico", instance="1", port="proxy"}', values: "28800x110" }
-      - { series: 'pico_certificate_renew_by_seconds{job="pico", instance="1", port="proxy"}', values: "21600x110" }
+      - { series: 'pico_problems{job="pico", instance="1", kind="certificate", severity="warning", reason="proxy"}', values: "_x72 1x11 stale" }
+      - { series: 'pico_problems{job="pico", instance="1", kind="certificate", severity="error", reason="proxy"}', values: "_x84 1x26" }
     promql_expr_test:
       - { expr: &severities count by (severity) (ALERTS), eval_time: 5h55m, exp_samples: [] }
       - { expr: *severities, eval_time: 6h55m, exp_samples: [{ labels: '{severity="ticket"}', value: 1 }] }

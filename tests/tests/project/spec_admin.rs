@@ -101,6 +101,8 @@ fn labels_of(text: &str) -> &str {
 #[test]
 fn alerts_and_dashboard_query_only_existing_metrics() {
     let (_, body) = get(&mut rig(), "/metrics", "*/*");
+    // A healthy node has no samples of problems.
+    let problems = table::page("problems.md");
     for file in ["alerts.yaml", "dashboard.json"] {
         let text = table::page(&format!("../docs/deploy/monitoring/{file}")).replace('\\', "");
         let asked = asked(&text);
@@ -110,12 +112,14 @@ fn alerts_and_dashboard_query_only_existing_metrics() {
                 body.contains(&format!("# TYPE {name} ")),
                 "{file} queries the unknown metric {name}"
             );
-            for label in labels.split(", ").filter(|label| !label.is_empty()) {
+            for label in labels.split(", ").map(str::trim).filter(|label| !label.is_empty()) {
                 let (label, values) = label.split_once(['=', '!']).unwrap();
                 for value in values.trim_matches(['=', '~', '"']).split('|') {
                     let said = format!("{label}=\"{value}\"");
                     let there = |line: &str| line.starts_with(name) && line.contains(&said);
-                    let there = label == "job" || body.lines().any(there);
+                    let is_problem = name.starts_with("pico_problem")
+                        && (label != "kind" || problems.contains(&format!("`{value}`")));
+                    let there = label == "job" || is_problem || body.lines().any(there);
                     assert!(there, "{file} queries {name} with the unknown label {said}");
                 }
             }
