@@ -2626,3 +2626,30 @@
   find: "Some(now + timeout)"
   replace: "Some(now + timeout * 1_000)"
   killed-by: { tests: [server::stalled_threads] }
+
+# Known nodes and problems
+- name: repeated-deletion-is-not-pushed
+  file: core/src/server/management/transaction.rs
+  find: self.required_records.extend(self.records.record(kind, key.as_bytes()).cloned());
+  replace: _ = (kind, key);
+  killed-by: { simulator: run --scenario blocked-link }
+- name: missing-nodes-cause-no-doubt
+  file: core/src/server/control_plane/pushes.rs
+  find: self.roster.is_complete() && self.unanswered.is_empty()
+  replace: self.unanswered.is_empty()
+  killed-by: { simulator: run --scenario blocked-link }
+- name: reads-ignore-missing-nodes
+  file: core/src/server/control_plane/known_nodes.rs
+  find: if roster.is_isolated || !silent.is_empty() {
+  replace: if roster.is_isolated {
+  killed-by: { simulator: run --scenario blocked-link }
+- name: unreachable-node-is-not-listed
+  file: core/src/server/problems/conditions.rs
+  find: own.unreachable_nodes = unreachable.map(|it| it.name.clone()).collect();
+  replace: drop(unreachable);
+  killed-by: { simulator: run --scenario blocked-link }
+- name: restarted-node-stays-dead
+  file: core/src/server/roster.rs
+  find: if absence != Absence::Unreachable && is_replaced || is_forgotten {
+  replace: if absence == Absence::Suspect && is_replaced || is_forgotten {
+  killed-by: { simulator: run --scenario hanging-service }

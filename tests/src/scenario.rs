@@ -78,6 +78,8 @@ scenarios! {
     "sick-service": "one of two services responds with 503, and later its machine loses power",
     "resetting-replica": "one of two TCP services accepts connections and resets them at once",
     "silent-agent": "one of two agents freezes, and new requests go to the other",
+    "blocked-link": "TCP between two nodes is blocked, and the list of problems names the cause",
+    "hanging-service": "a service freezes, and a node crashes and returns under another name",
     "webhook": "agents go offline while nodes die in turn, and the webhook reports each outage",
     "health-checks": "agents check their services, which become sick or crash",
     "dead-nodes": "two of six nodes die while a partitioned node still gossips about them",

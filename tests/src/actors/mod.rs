@@ -30,7 +30,7 @@ mod workload;
 pub use balancer::{Backend, Balancer, ProxiedConn};
 pub use browser::{Browser, Browsers, PageLoad, Step};
 pub use client::{Client, GIVE_UP};
-pub use operator::{Answer, CLUSTER_PATHS, Operator, Query, Request};
+pub use operator::{Answer, CLUSTER_PATHS, Operator, PROBLEMS_PATH, Query, Request};
 pub use pace::Pace;
 pub use plan::{Abort, AfterResponse, Body, Plan};
 pub use record::{ActorClock, Arrival, End, Outcome, Record, ServiceId, Stray};

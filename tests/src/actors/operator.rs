@@ -87,6 +87,12 @@ impl Query {
         self.path.starts_with("/tenants/race")
     }
 
+    /// Returns whether the response says that a change or a read may not hold for all nodes.
+    pub fn is_uncertain(&self) -> bool {
+        let codes = self.body["warning_codes"].as_array().into_iter().flatten();
+        codes.filter_map(Value::as_str).any(|code| UNCERTAIN_CODES.contains(&code))
+    }
+
     /// Returns whether the request is a cluster-wide query.
     pub fn is_cluster_wide(&self) -> bool {
         let route = |path: &'static str| path.split('?').next();
@@ -385,6 +391,11 @@ const PATHS: [&str; 9] = [
     "/status/tunnels?limit=1",
     "/status/gossip",
 ];
+/// The warnings which say that some nodes may disagree with a response.
+const UNCERTAIN_CODES: [&str; 4] =
+    ["nodes_unreachable", "node_isolated", "catching_up", "unsupported_node"];
+/// The query for the list of problems.
+pub const PROBLEMS_PATH: &str = "/status/problems?limit=1000";
 /// The cluster-wide queries.
 pub const CLUSTER_PATHS: [&str; 12] = [
     "/status/agents",
@@ -392,7 +403,7 @@ pub const CLUSTER_PATHS: [&str; 12] = [
     "/status/history",
     "/status/history/endpoint-0",
     "/status/cluster",
-    "/status/problems?limit=1000",
+    PROBLEMS_PATH,
     "/status/certificates",
     "/status/traffic?window=900",
     "/status/traffic/endpoints?window=900",

@@ -6,6 +6,7 @@ use crate::actors::Query;
 use crate::case::Role;
 use crate::run::{Instance, Run, parse_revocation};
 use crate::sometimes;
+use core::net::SocketAddr;
 use core::time::Duration;
 use pico_core::Instant;
 use pico_core::internal::server::RouteKey;
@@ -27,8 +28,9 @@ pub(super) fn check(run: &Run, query: &Query, is_calm: bool) -> Result<(), Strin
         expect("complete", &body["complete"], &json!(missing.is_empty()))?;
         check_missing(run, query, &missing, is_calm)?;
     }
-    let has_all_parts = missing.values().all(|reason| *reason == "dead");
-    if query.is_scripted && has_all_parts && gossipers::is_one_cluster(run) {
+    let has_all_parts =
+        missing.iter().all(|(name, reason)| *reason == "dead" || is_absent_seed(run, name));
+    if query.is_scripted && is_calm && has_all_parts && gossipers::is_one_cluster(run) {
         sometimes!(QueriedAtRest);
         check_truth(run, node, query)?;
     }
@@ -52,7 +54,8 @@ fn check_missing(
         sometimes!(SilentNodeMissing if *reason == "timeout");
         // All nodes run the same version.
         let is_possible = !["unsupported", "failed"].contains(reason);
-        if !is_possible || is_calm && (ran(name) || *reason != "dead") {
+        let is_absent_seed = *reason == "unreachable" && is_absent_seed(run, name);
+        if !is_possible || is_calm && !is_absent_seed && (ran(name) || *reason != "dead") {
             return Err(format!("lists {name} as missing: {reason}"));
         }
     }
@@ -73,6 +76,15 @@ fn check_missing(
         }
     }
     Ok(())
+}
+
+/// Returns whether `name` is an entry of `cluster.join` that leads to a node which does not run.
+fn is_absent_seed(run: &Run, name: &str) -> bool {
+    let running = gossipers::running(run);
+    run.seeds().into_iter().any(|seed| {
+        let is_meant = name.parse().ok().is_none_or(|addr: SocketAddr| addr.ip() == seed.ip());
+        name.contains(':') && is_meant && running.iter().all(|node| node.member != seed)
+    })
 }
 
 /// Compares a response from a cluster at rest with the state of the simulation.

@@ -105,27 +105,30 @@ fn must_have(run: &Run, node: &Instance, change: &Query, at: Instant) -> bool {
             && gossipers::running(run).into_iter().any(has_copy)
 }
 
+/// Returns whether a node's objects reflect a change.
+pub(super) fn is_enforced(change: &Query, registry: &Registry) -> bool {
+    let Query { method, path, body, .. } = change;
+    let is_deletion = method == Method::DELETE;
+    match path.split('/').collect::<Vec<_>>()[1..] {
+        ["tenants", name, _, id] if is_deletion => {
+            registry.credentials.get(&format!("{name}/{id}")).is_none()
+        }
+        ["tenants", name] => registry.tenants.get(name).is_some_and(|it| {
+            it.epoch > 0 || !is_deletion && (it.suspended || body["suspended"] == false)
+        }),
+        ["domains", host] if is_deletion => registry.domains.get(host).is_none(),
+        ["rules", key] if key.starts_with("kept") => registry.rules.get(key).is_some(),
+        ["rules", key] if body["users"][1].is_null() => !admits_both_users(registry, key),
+        _ => true,
+    }
+}
+
 fn check_changes(run: &Run, node: &Instance, registry: &Registry) -> Result<(), String> {
-    for change @ Query { method, path, body, .. } in confirmed(run) {
-        let is_deletion = method == Method::DELETE;
-        let is_enforced = match path.split('/').collect::<Vec<_>>()[1..] {
-            ["tenants", name, _, id] if is_deletion => {
-                registry.credentials.get(&format!("{name}/{id}")).is_none()
-            }
-            ["tenants", name] => registry.tenants.get(name).is_some_and(|it| {
-                it.epoch > 0 || !is_deletion && (it.suspended || body["suspended"] == false)
-            }),
-            ["domains", host] if is_deletion => registry.domains.get(host).is_none(),
-            ["rules", key] if key.starts_with("kept") => registry.rules.get(key).is_some(),
-            ["rules", key] if body["users"][1].is_null() => !admits_both_users(registry, key),
-            _ => true,
-        };
+    for change in confirmed(run).filter(|it| it.method != Method::GET) {
         let excuse = Excuse::Converging.when(!must_have(run, node, change, run.world.now()));
-        if run.verdicts.judge_unless(excuse) && !is_enforced {
-            return Err(format!(
-                "does not enforce {method} {path}, which node-{} confirmed",
-                change.to
-            ));
+        if run.verdicts.judge_unless(excuse) && !is_enforced(change, registry) {
+            let Query { method, path, to, .. } = change;
+            return Err(format!("does not enforce {method} {path}, which node-{to} confirmed"));
         }
     }
     Ok(())

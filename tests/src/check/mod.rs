@@ -1,6 +1,7 @@
 //! The invariants that every run must satisfy. Each invariant has a number, a name, a one-sentence
 //! description, and a checker in its own file.
 
+mod acknowledged;
 mod answered;
 mod authorized;
 mod avoided;
@@ -8,11 +9,13 @@ mod bounded;
 mod budgeted;
 mod bytes;
 mod certified;
+mod cleared;
 mod cluster_queries;
 mod connections;
 mod conserved;
 mod counted;
 mod dependencies;
+mod diagnosed;
 pub(crate) mod disruptions;
 mod drained;
 mod evicted;
@@ -31,6 +34,7 @@ mod once;
 mod placed;
 mod ports;
 pub mod prefix;
+mod problems;
 mod protection;
 mod quiet;
 mod replicated;
@@ -198,6 +202,7 @@ pub fn checkers() -> Vec<Box<dyn InvariantChecker>> {
         Box::<limited::Checker>::default(),
         Box::<certified::Checker>::default(),
         Box::<revoked::Checker>::default(),
+        Box::<acknowledged::Checker>::default(),
         Box::<managed::Checker>::default(),
         Box::<ports::Checker>::default(),
         Box::<replicated::Checker>::default(),
@@ -212,6 +217,8 @@ pub fn checkers() -> Vec<Box<dyn InvariantChecker>> {
         Box::<visited::Checker>::default(),
         Box::<evicted::Checker>::default(),
         Box::<sessions::Checker>::default(),
+        Box::new(diagnosed::Checker),
+        Box::new(cleared::Checker),
     ]
 }
 

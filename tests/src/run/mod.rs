@@ -22,6 +22,7 @@ mod history;
 mod instances;
 mod intruder;
 mod login;
+mod monitor;
 mod nodes;
 mod operator_agents;
 mod ports;
@@ -92,6 +93,7 @@ pub struct Run {
     pub(crate) recoveries: recovery::Recoveries,
     pub(crate) operator_agents: operator_agents::OperatorAgents,
     schedule: Schedule,
+    monitor: monitor::Monitor,
     sites: sites::Sites,
     udp_clients: udp_clients::UdpClients,
     intruder: Intruder,
@@ -172,6 +174,7 @@ impl Run {
             tunnel_history: tunnel_history::TunnelHistory::default(),
             recoveries: recovery::Recoveries::default(),
             schedule: Schedule::of(&case),
+            monitor: monitor::Monitor::default(),
             administration: Administration::new(&seed, &case.shape),
             sites: sites::Sites::default(),
             udp_clients: udp_clients::UdpClients::default(),
@@ -284,6 +287,7 @@ impl Run {
             self.advance(REST / 2);
             self.send_all_queries();
             self.advance(REST / 2);
+            self.request_final_problems();
         } else {
             self.advance(REST);
         }

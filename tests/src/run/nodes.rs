@@ -208,7 +208,7 @@ impl Run {
 
     /// Returns the seed nodes through which a node joins: the first three nodes with a static join
     /// list, or all nodes when joining by DNS.
-    fn seeds(&self) -> Vec<Member> {
+    pub(crate) fn seeds(&self) -> Vec<Member> {
         let hosts = self.case.shape.hosts();
         let missing =
             self.case.shape.added_node().filter(|node| self.instances.start_count(*node) == 0);

@@ -206,6 +206,7 @@ impl Run {
             self.visit_sites();
             self.send_udp_datagrams();
             self.manage_tenants();
+            self.watch_problems();
             self.intrude();
             self.reap();
             self.receive_webhooks();

@@ -28,7 +28,8 @@ impl Run {
         let due =
             self.vendor_queries().last().map_or(at(self.case.warm_up), |it| it.began + INTERVAL);
         if let Some(vendor) = self.vendor().filter(|_| (due..at(self.case.heal)).contains(&now)) {
-            let probe = self.token_probe();
+            let probe =
+                self.token_probe().or_else(|| self.repetition()).or_else(|| self.read(number));
             if probe.is_some() || !number.is_multiple_of(RACE_EVERY) || !self.race() {
                 let request = probe.unwrap_or_else(|| self.next_change(number));
                 self.world.send(vendor, request);
@@ -90,6 +91,31 @@ impl Run {
             let is_due = created == last || last.method == Method::DELETE && last.path == path;
             is_due.then(|| Request { path, token, ..Request::default() })
         })
+    }
+
+    /// Returns the repetition of a recent deletion that has had a warning, at the same node.
+    fn repetition(&self) -> Option<Request> {
+        let queries = self.vendor_queries();
+        let is_due = |deletion: &&Query| {
+            let is_same = |it: &&Query| it.method == Method::DELETE && it.path == deletion.path;
+            deletion.method == Method::DELETE
+                && deletion.is_uncertain()
+                && !deletion.is_for_ports()
+                && queries.iter().filter(is_same).count() == 1
+        };
+        let Query { path, to, .. } = queries.iter().rev().take(12).find(is_due)?;
+        let method = Method::DELETE;
+        Some(Request { method, path: path.clone(), to: Some(*to), ..Request::default() })
+    }
+
+    /// Returns the read of a rule that is never deleted, if a read is due.
+    fn read(&self, number: u64) -> Option<Request> {
+        let is_kept = |it: &&Query| {
+            it.path.starts_with("/rules/kept") && matches!(it.answer, Answer::Said(201, _))
+        };
+        let is_old = |it: &&Query| it.began + READ_DELAY <= self.world.now();
+        let rule = self.vendor_queries().iter().filter(is_kept).rfind(is_old)?;
+        (number % 4 == 1).then(|| Request { path: rule.path.clone(), ..Request::default() })
     }
 
     fn next_change(&self, number: u64) -> Request {
@@ -170,5 +196,7 @@ impl Run {
 
 /// The minimum interval between two requests.
 const INTERVAL: Duration = Duration::from_millis(400);
+/// The age from which the backend reads a rule. A read may lack a younger one without a warning.
+const READ_DELAY: Duration = Duration::from_secs(21);
 /// The number of requests after which the backend starts another race.
 const RACE_EVERY: u64 = 12;

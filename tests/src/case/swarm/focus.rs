@@ -29,6 +29,8 @@ pub(super) enum Focus {
     Latency,
     /// One silent agent, node or link beside a healthy replica (43).
     Silence,
+    /// One lasting fault, which the list of problems must explain (47).
+    Incident,
 }
 
 impl Focus {
@@ -44,6 +46,7 @@ impl Focus {
             (30..33, _) | (36..48, false) => Self::Outage,
             (33..36, _) | (48..56, false) => Self::Latency,
             (22..30 | 36..56, true) => Self::Changes,
+            (84..91, false) => Self::Incident,
             (91..100, false) => Self::Silence,
             _ => Self::Mixed,
         }
@@ -53,7 +56,7 @@ impl Focus {
     pub(super) const fn needs_tcp(self) -> Option<bool> {
         match self {
             Self::Mixed | Self::Changes | Self::Shutdowns | Self::Silence => None,
-            Self::ServiceCrashes | Self::GreedyEndpoint => Some(false),
+            Self::ServiceCrashes | Self::GreedyEndpoint | Self::Incident => Some(false),
             Self::Outage | Self::Latency => Some(true),
         }
     }
@@ -74,6 +77,7 @@ impl Focus {
             Self::Outage => outage(case, rng),
             Self::Latency => latency(case, rng),
             Self::Silence => silence(case, rng),
+            Self::Incident => incident(case, rng),
         }
     }
 }
@@ -200,6 +204,42 @@ fn silence(case: &mut Case, rng: &mut Rng) {
         3 => cut(agent, node),
         4 => cut(node, next_node),
         _ => Fault::Pause { who: node, at, lasts },
+    }];
+}
+
+fn incident(case: &mut Case, rng: &mut Rng) {
+    keep_connections_open(case);
+    let shape = &mut case.shape;
+    (shape.operator, shape.cluster_queries) = (true, true);
+    // Without a replica or a second tunnel, nothing hides the fault.
+    (shape.endpoints, shape.agents, shape.tunnels) = (2, 2, 1);
+    shape.lanes = 16;
+    shape.quotas.clear();
+    case.link.loss = Chance::NEVER;
+    case.link.rate = 0;
+    case.load.requests = 160;
+    case.load.body_bytes = case.load.body_bytes.min(200);
+    case.load.kinds.clear();
+    spread_load(case);
+    let at = Span(case.warm_up.0 + Span::secs(2).0.min(fault_phase(case) / 2));
+    let lasts = Span(case.heal.0.saturating_sub(at.0));
+    let first = rng.index(case.shape.nodes);
+    let node = format!("node-{first}");
+    let next_node = format!("node-{}", (first + 1) % case.shape.nodes);
+    let both = rng.chance(1, 2);
+    let cut = |from, to, only| Fault::Cut { from, to, both, only, at, lasts, flaps: None };
+    let fail = |who, rng: &mut Rng| match rng.below(3) {
+        0 => Fault::Crash { who, at, back: Some(lasts), renamed: rng.chance(1, 2) },
+        1 => Fault::PowerLoss { who, at, back: Some(lasts) },
+        _ => Fault::Pause { who, at, lasts },
+    };
+    case.faults = vec![match rng.below(if case.shape.nodes > 1 { 10 } else { 5 }) {
+        0 => fail("agent-0".into(), rng),
+        1 => cut("agent-0".into(), "nodes".into(), Traffic::All),
+        2 | 3 => fail("service-0".into(), rng),
+        4 => Fault::Sick { who: "service-0".into(), at, lasts },
+        5 | 6 => fail(node, rng),
+        _ => cut(node, next_node, Traffic::Streams),
     }];
 }
 

@@ -69,7 +69,8 @@ impl Case {
             shape.nodes = shape.nodes.max(most_nodes.min(3));
         }
         // The faults of these focuses are on the links between agents or clients and the nodes.
-        shape.balancer &= !matches!(focus, Focus::Outage | Focus::Latency | Focus::Silence);
+        shape.balancer &=
+            !matches!(focus, Focus::Outage | Focus::Latency | Focus::Silence | Focus::Incident);
         shape.keys = shape.nodes > 1 && root.fork("keys").into_rng().chance(1, 2);
         if shape.nodes > 1 {
             cluster::shape(&root, &mut shape);

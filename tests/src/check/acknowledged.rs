@@ -1,0 +1,173 @@
+//! Invariant 46: a response without a warning is true on every known node.
+
+use super::{Excuse, Invariant, InvariantChecker, Violation, disruptions, gossipers, managed};
+use crate::actors::{Answer, Query};
+use crate::case::Role;
+use crate::kernel::MachineId;
+use crate::run::{Instance, Phase, Run};
+use core::time::Duration;
+use http::Method;
+use pico_core::Instant;
+use pico_core::id::InstanceId;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Compares each response to the vendor, and each confirmed revocation, with the state of all nodes.
+#[derive(Debug, Default)]
+pub(super) struct Checker {
+    /// When each node's membership list first had each other process.
+    acquaintances: BTreeMap<(MachineId, InstanceId), Instant>,
+    /// The indexes of the vendor's requests that have been checked.
+    checked: BTreeSet<usize>,
+    /// The start times of the revocations that have been checked.
+    checked_revocations: BTreeSet<Instant>,
+}
+
+impl InvariantChecker for Checker {
+    fn invariant(&self) -> Invariant {
+        Invariant {
+            number: 46,
+            name: "acknowledged",
+            description: "a change that is confirmed without a warning is in effect on every known \
+                          node, and a read without a warning lacks no change that is 20 s old",
+        }
+    }
+
+    fn check(&mut self, run: &Run) -> Result<(), Violation> {
+        if !run.case.shape.operator || run.phase >= Phase::Idle {
+            return Ok(());
+        }
+        for (index, query) in run.vendor_queries().iter().enumerate() {
+            if query.ended.is_some() && self.checked.insert(index) {
+                self.check_response(run, query).map_err(|why| {
+                    let Query { method, path, to, .. } = query;
+                    let detail =
+                        format!("node-{to} answered {method} {path} without a warning, {why}");
+                    self.violation(run, detail).seen(format_args!("{query:?}"))
+                })?;
+            }
+        }
+        self.check_revocations(run).map_err(|why| self.violation(run, why))?;
+        if run.is_before_heal(run.world.now()) {
+            self.observe_membership(run);
+        }
+        Ok(())
+    }
+}
+
+impl Checker {
+    fn observe_membership(&mut self, run: &Run) {
+        for node in gossipers::running(run) {
+            for member in run.gossip(node).into_iter().flat_map(|gossip| gossip.members()) {
+                let pair = (node.machines[0], member.boot);
+                self.acquaintances.entry(pair).or_insert(run.world.now());
+            }
+        }
+    }
+
+    /// Returns whether `node` had learned of the process `other` by the time `when`.
+    fn knew(&self, run: &Run, node: &Instance, other: &Instance, when: Instant) -> bool {
+        let met = |gossip: &pico_core::gossip::Machine| {
+            self.acquaintances.get(&(node.machines[0], gossip.me().boot))
+        };
+        node.machines[0] == other.machines[0]
+            || run.gossip(other).and_then(met).is_some_and(|since| *since <= when)
+    }
+
+    /// Returns the running nodes that must have acknowledged a request to `origin`. A node that
+    /// shuts down may have left the cluster.
+    fn known_nodes<'a>(&self, run: &'a Run, origin: &Instance, query: &Query) -> Vec<&'a Instance> {
+        let mut nodes = gossipers::running(run);
+        nodes.retain(|it| it.stop_requested.is_none() && self.knew(run, origin, it, query.began));
+        nodes
+    }
+
+    fn check_response(&self, run: &Run, query: &Query) -> Result<(), String> {
+        let Answer::Said(status, _) = query.answer else { return Ok(()) };
+        let Some(origin) = run.receiver(query).filter(|it| !it.foreign && !query.is_uncertain())
+        else {
+            return Ok(());
+        };
+        match status {
+            200 | 404 if query.method == Method::GET => self.check_read(run, origin, query),
+            200 | 201 => self.check_change(run, origin, query),
+            _ => Ok(()),
+        }
+    }
+
+    fn check_change(&self, run: &Run, origin: &Instance, change: &Query) -> Result<(), String> {
+        for node in self.known_nodes(run, origin, change) {
+            let Some(registry) = run.node(node).map(|it| &it.snapshot().registry) else { continue };
+            run.verdicts.judge();
+            if !managed::is_enforced(change, registry) {
+                return Err(format!("but {} does not enforce the change", node.name));
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks the read of a rule that the vendor never deletes.
+    fn check_read(&self, run: &Run, reader: &Instance, read: &Query) -> Result<(), String> {
+        let is_creation = |it: &&Query| {
+            it.method == Method::PUT
+                && it.path == read.path
+                && it.path.starts_with("/rules/kept")
+                && matches!(it.answer, Answer::Said(200 | 201, _))
+        };
+        let Some(creation) = run.vendor_queries().iter().find(is_creation) else { return Ok(()) };
+        let Some((origin, created)) = run.receiver(creation).zip(creation.ended) else {
+            return Ok(());
+        };
+        let is_due = created + STALENESS_MAX <= read.began;
+        let is_known =
+            self.knew(run, reader, origin, read.began) || is_seed_of(run, origin, reader);
+        let excuse = Excuse::Converging
+            .when(!is_due || !is_known)
+            .or(Excuse::LostState.when(!origin.is_alive() || origin.stop_requested.is_some()));
+        if run.verdicts.is_violation(read.answer != Answer::Said(200, String::new()), excuse) {
+            let age = read.began.since(created);
+            return Err(format!("but lacks the rule that {} created {age:.1?} ago", origin.name));
+        }
+        Ok(())
+    }
+
+    fn check_revocations(&mut self, run: &Run) -> Result<(), String> {
+        for confirmation in run.confirmations() {
+            let query = confirmation.query;
+            let is_certain = query.method != Method::DELETE && !query.is_uncertain();
+            if !is_certain || !self.checked_revocations.insert(query.began) {
+                continue;
+            }
+            let is_removal = |it: &Query| it.method == Method::DELETE && it.path == query.path;
+            let excuse = disruptions::wrong_date(run, query.began, confirmation.at)
+                .or(Excuse::ConcurrentChange.when(run.queries().iter().any(is_removal)));
+            for node in self.known_nodes(run, confirmation.node, query) {
+                let enforced = run.revocations_at(node);
+                let is_missing = confirmation
+                    .revocations
+                    .iter()
+                    .any(|added| enforced.iter().all(|other| other.name != added.name));
+                if run.verdicts.is_violation(is_missing, excuse) {
+                    return Err(format!(
+                        "{} confirmed {} without a warning, but {} lacks the revocation",
+                        confirmation.node.name, query.path, node.name
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns whether `node` has tried to reach `seed` since its own start, and no other process has
+/// had that address.
+fn is_seed_of(run: &Run, seed: &Instance, node: &Instance) -> bool {
+    let mut predecessors = run.instances.of(Role::Node).filter(|it| it.member == seed.member);
+    run.seeds().contains(&seed.member)
+        && run.case.shape.added_node() != Some(seed.member)
+        && seed.started <= node.started
+        && predecessors.all(|it| it.number == seed.number)
+}
+
+/// The age of a change from which a read must have it, or else warn. Gossip needs a few seconds to
+/// suspect a node, and the node must then stay silent for 5 s.
+const STALENESS_MAX: Duration = Duration::from_secs(20);

@@ -1,0 +1,60 @@
+//! Invariant 48: after the faults have healed, the list of problems has only what is still wrong.
+
+use super::history::connected_agents;
+use super::problems::{Entry, ProblemList};
+use super::{Excuse, Invariant, InvariantChecker, Violation, gossipers};
+use crate::case::Role;
+use crate::run::{Instance, Phase, Run};
+
+/// Checks the list that the operator requests at the end of the idle period.
+#[derive(Debug, Default)]
+pub(super) struct Checker;
+
+impl InvariantChecker for Checker {
+    fn invariant(&self) -> Invariant {
+        Invariant {
+            number: 48,
+            name: "cleared",
+            description: "six minutes after the last fault and request, the list of problems has \
+                          only processes that are still down and settings that are still wrong",
+        }
+    }
+
+    fn check(&mut self, run: &Run) -> Result<(), Violation> {
+        let Some(asked_at) = run.final_problems_at().filter(|_| run.phase == Phase::Idle) else {
+            return Ok(());
+        };
+        for list in ProblemList::all(run).filter(|list| list.query.began >= asked_at) {
+            let stale = list.entries().find(|entry| !still_holds(run, entry));
+            let excuse = Excuse::NoSeed.when(!gossipers::is_one_cluster(run));
+            if run.verdicts.judge_unless(excuse)
+                && let Some(Entry { kind, name, .. }) = stale
+            {
+                let detail = format!("{} still has {kind} for {name}", list.describe());
+                return Err(self.violation(run, detail).seen(format_args!("{:?}", list.query)));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns whether the simulation still has the condition that an entry reports.
+fn still_holds(run: &Run, entry: &Entry<'_>) -> bool {
+    let nodes = gossipers::running(run);
+    let is_vacant = |node: &Instance| nodes.iter().all(|other| other.member != node.member);
+    let mut all = run.instances.of(Role::Node);
+    match entry.kind {
+        "node_dead" => all.any(|node| node.name == entry.name && is_vacant(node)),
+        "seed_silent" | "not_joined" | "rules_missing" => all.any(is_vacant),
+        "offline" if entry.resource == "endpoint" && !run.case.shape.init => connected_agents(run)
+            .iter()
+            .all(|(agent, _)| run.endpoint_of(agent.member) != entry.name),
+        "protection_not_enforced" | "objects_not_enforced" => run.case.shape.mixed,
+        // Invariant 15 compares the skew with the clocks.
+        "clock_skew" => true,
+        // These describe the settings and agents that the users of sites have chosen.
+        "offline" | "access_differs" | "open_standby" | "blocked" | "rule_overridden"
+        | "rule_gap" | "plain_names_shared" => run.case.shape.init || run.case.shape.tenants,
+        _ => false,
+    }
+}

@@ -1,0 +1,221 @@
+//! Invariant 47: a lasting fault that fails requests appears in the list of problems, with the right
+//! node or endpoint.
+
+use super::dependencies::replicas_of;
+use super::problems::{Entry, ProblemList};
+use super::requests::FinishedRequest;
+use super::{Cursor, Excuse, Invariant, InvariantChecker, Violation};
+use crate::case::{Case, Chance, Fault, Member, Role, Traffic};
+use crate::run::{Instance, Phase, Run};
+use core::ops::Range;
+use core::time::Duration;
+use pico_core::Instant;
+
+/// Compares the lists of problems with what the clients saw in the 30 s before each.
+#[derive(Debug, Default)]
+pub(super) struct Checker;
+
+/// The only fault of a run.
+#[derive(Debug)]
+struct Incident {
+    period: Range<Instant>,
+    culprit: Culprit,
+}
+
+/// What an operator would have to repair.
+#[derive(Clone, Copy, Debug)]
+enum Culprit {
+    /// A node that is down or frozen.
+    Node(Member),
+    /// The TCP connections between two nodes.
+    Link(Member, Member),
+    /// An agent that is down, frozen or cut off.
+    Agent,
+    /// A service that is down, frozen or sick.
+    Service(Member),
+}
+
+impl InvariantChecker for Checker {
+    fn invariant(&self) -> Invariant {
+        Invariant {
+            number: 47,
+            name: "diagnosed",
+            description: "a fault that keeps failing requests appears in the list of problems \
+                          within 30 s, with the right node or endpoint",
+        }
+    }
+
+    fn check(&mut self, run: &Run) -> Result<(), Violation> {
+        if run.phase != Phase::Idle || !run.case.shape.cluster_queries {
+            return Ok(());
+        }
+        let requests = Cursor::default().requests(run);
+        let incident = Incident::of(&run.case);
+        for list in ProblemList::all(run) {
+            let Some(start) = list.query.began.since(Instant::ZERO).checked_sub(DIAGNOSIS) else {
+                continue;
+            };
+            let window = Instant::ZERO + start..list.query.began;
+            let ended = list.query.ended.unwrap_or(window.end);
+            let culprit = incident
+                .as_ref()
+                .filter(|it| it.period.start <= window.start && ended < it.period.end)
+                .filter(|it| was_intact_before(run, it.period.start))
+                .map(|it| it.culprit);
+            check_list(run, &list, &requests, &window, culprit).map_err(|why| {
+                let violation = self.violation(run, format!("{} {why}", list.describe()));
+                violation.at(ended).seen(format_args!("{:?}, {incident:?}", list.query))
+            })?;
+        }
+        Ok(())
+    }
+}
+
+fn check_list(
+    run: &Run,
+    list: &ProblemList<'_>,
+    requests: &[FinishedRequest<'_>],
+    window: &Range<Instant>,
+    culprit: Option<Culprit>,
+) -> Result<(), String> {
+    let mut has_failures = false;
+    for (index, endpoint) in run.work.endpoints.iter().enumerate() {
+        let mut own: Vec<_> = requests.iter().filter(|it| it.plan.endpoint == index).collect();
+        own.retain(|it| overlaps(it, window));
+        let is_frozen = matches!(culprit, Some(Culprit::Service(service))
+            if replicas_of(run, index).contains(&service.at));
+        let failed: Vec<_> = own.iter().filter(|it| has_failed(run, it, is_frozen)).collect();
+        let third = DIAGNOSIS / 3;
+        let is_steady = (0..3).map(|nth| window.start + third * nth).all(|from| {
+            failed.iter().filter(|it| overlaps(it, &(from..from + third))).count() >= 2
+        });
+        if !is_steady || failed.len() * 4 < own.len() {
+            continue;
+        }
+        has_failures = true;
+        let excuse = failed.iter().find_map(|request| blind_spot(run, list, request, window));
+        if run.verdicts.is_violation(!list.names(endpoint), excuse) {
+            let share = format!("{} of {}", failed.len(), own.len());
+            return Err(format!("lacks {endpoint}, although {share} requests failed in 30 s"));
+        }
+    }
+    culprit.map_or(Ok(()), |culprit| check_culprit(run, list, culprit, has_failures))
+}
+
+/// Checks that a list names the node at fault, and blames nothing that works.
+fn check_culprit(
+    run: &Run,
+    list: &ProblemList<'_>,
+    culprit: Culprit,
+    has_failures: bool,
+) -> Result<(), String> {
+    let (nodes, must_be_named) = match culprit {
+        Culprit::Node(node) => (vec![node], true),
+        Culprit::Link(one, other) => (vec![one, other], has_failures),
+        Culprit::Agent | Culprit::Service(_) => (Vec::new(), false),
+    };
+    let is_at_fault = |name: &str| {
+        run.instances.of(Role::Node).any(|it| it.name == name && nodes.contains(&it.member))
+    };
+    let blames_node = |entry: &Entry<'_>| entry.kind.starts_with("node_");
+    run.verdicts.judge();
+    if must_be_named && !list.entries().any(|it| blames_node(&it) && is_at_fault(it.name)) {
+        return Err(format!("names no node at fault, 30 s into a fault of {culprit:?}"));
+    }
+    let are_agents_online = matches!(culprit, Culprit::Link(..) | Culprit::Service(_));
+    let is_wrong = |entry: &Entry<'_>| {
+        blames_node(entry) && !is_at_fault(entry.name)
+            || are_agents_online && ["offline", "stopped"].contains(&entry.kind)
+    };
+    let wrong = list.entries().find(is_wrong);
+    wrong.map_or(Ok(()), |it| Err(format!("blames {} for a fault of {culprit:?}", it.name)))
+}
+
+/// Returns whether Pico or the service has failed a request, or a frozen service has kept it waiting.
+fn has_failed(run: &Run, request: &FinishedRequest<'_>, is_frozen: bool) -> bool {
+    let FinishedRequest { record, plan, .. } = request;
+    let waited = record.head.unwrap_or(record.ended).since(record.began);
+    let is_hanging = is_frozen && waited > plan.think + DIAGNOSIS / 2;
+    (is_hanging || record.status >= Some(500) && request.has_failed(run))
+        && request.planned_failure(run).is_none()
+        && record.behind.is_none()
+}
+
+/// Returns why the responding node cannot know that a request has failed.
+fn blind_spot(
+    run: &Run,
+    list: &ProblemList<'_>,
+    request: &FinishedRequest<'_>,
+    window: &Range<Instant>,
+) -> Option<Excuse> {
+    let dependencies = &request.dependencies;
+    let is_entry = |node: &&Instance| {
+        Some(node.member) == dependencies.entry
+            && node.ran_within(dependencies.began, dependencies.began)
+    };
+    let Some(entry) = run.instances.of(Role::Node).find(is_entry) else {
+        return Some(Excuse::Network);
+    };
+    let ended = list.query.ended.unwrap_or(window.end);
+    // An endpoint that a node has never seen online is an unknown name, which is not a problem.
+    let was_online = |node: &Instance| {
+        let online = run.recoveries.first_after(&dependencies.endpoint, node.started);
+        online.is_some_and(|at| at <= window.start + DIAGNOSIS / 3)
+    };
+    Excuse::LostState
+        .when(!entry.ran_within(ended, ended) || entry.stop_requested.is_some_and(|at| at <= ended))
+        .or(Excuse::Starting.when(!was_online(entry) || !was_online(list.node)))
+        .or(Excuse::Network.when(list.lacks(entry) || !dependencies.has_sound_entry(run)))
+}
+
+fn overlaps(request: &FinishedRequest<'_>, period: &Range<Instant>) -> bool {
+    request.record.began < period.end && period.start <= request.record.ended
+}
+
+fn was_intact_before(run: &Run, when: Instant) -> bool {
+    let before = Instant::ZERO + when.since(Instant::ZERO + Duration::from_millis(500));
+    run.work.endpoints.iter().all(|endpoint| run.recoveries.was_connected(endpoint, before, before))
+}
+
+impl Incident {
+    /// Returns the fault of a case that has only one, if it has a clear culprit.
+    fn of(case: &Case) -> Option<Self> {
+        let [fault] = &case.faults[..] else { return None };
+        let select = |who: &str| -> Vec<Member> {
+            case.shape.hosts().into_iter().filter(|host| case.shape.selects(who, *host)).collect()
+        };
+        let culprit = if let Fault::Cut { from, to, only, flaps: None, .. } = fault {
+            match (&select(from)[..], &select(to)[..], only) {
+                ([one], [other], Traffic::Streams) if [one.role, other.role] == [Role::Node; 2] => {
+                    Culprit::Link(*one, *other)
+                }
+                ([one], _, Traffic::All) if one.role == Role::Agent && to == "nodes" => {
+                    Culprit::Agent
+                }
+                _ => return None,
+            }
+        } else if let Fault::Crash { who, .. }
+        | Fault::PowerLoss { who, .. }
+        | Fault::Pause { who, .. }
+        | Fault::Sick { who, .. } = fault
+        {
+            let [host] = select(who)[..] else { return None };
+            match host.role {
+                Role::Node => Culprit::Node(host),
+                Role::Agent => Culprit::Agent,
+                Role::Service => Culprit::Service(host),
+                Role::Balancer | Role::Client | Role::Operator | Role::Ca => return None,
+            }
+        } else {
+            return None;
+        };
+        let start = Instant::ZERO + fault.at()?.0;
+        let lasts = fault.lasts().or(fault.back()).unwrap_or(case.heal).0;
+        let period = start..(start + lasts).min(Instant::ZERO + case.heal.0);
+        let is_calm = case.link.loss == Chance::NEVER && !case.shape.init;
+        is_calm.then_some(Self { period, culprit })
+    }
+}
+
+/// The time within which a lasting fault must appear in the list.
+const DIAGNOSIS: Duration = Duration::from_secs(30);
