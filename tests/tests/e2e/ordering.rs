@@ -12,6 +12,7 @@ pico_sim::once!(
     one_of_several_simultaneous_conditional_changes_succeeds,
     token_of_a_repeated_request_outlasts_the_stalled_original,
     restarted_node_still_warns_about_a_node_that_is_cut_off,
+    repeated_deletion_warns_until_the_lost_node_is_forgotten,
 );
 
 fn one_of_several_simultaneous_conditional_changes_succeeds(on: &'static Runtime) {
@@ -84,6 +85,25 @@ fn restarted_node_still_warns_about_a_node_that_is_cut_off(on: &'static Runtime)
         let (status, json) = call(&node, line);
         assert!(status == expected && is_uncertain(&json), "{line}: {json}");
     }
+}
+
+fn repeated_deletion_warns_until_the_lost_node_is_forgotten(on: &'static Runtime) {
+    let folder = folder("forget");
+    let mut nodes = cluster(on, &folder, 2);
+    until("the tenant", || call(&nodes[0], "PUT /tenants/a").0 == 200);
+    nodes[1].process.kill();
+    for _ in 0..2 {
+        let (status, json) = call(&nodes[0], "DELETE /tenants/a");
+        assert!(status == 200 && json["warnings"].to_string().contains("node-1"), "{json}");
+    }
+    fs::write(folder.join("token"), own("pico-admin", &[], 3_600)).unwrap();
+    let url = format!("--url=http://{}", nodes[0].admin);
+    let token = format!("--token-file={}", folder.join("token").display());
+    until("the node to be declared dead", || {
+        on.run(&["node", "forget", "node-1", &url, &token]).wait().status.success()
+    });
+    let (status, json) = call(&nodes[0], "DELETE /tenants/a");
+    assert!(status == 200 && !is_uncertain(&json), "{json}");
 }
 
 fn folder(name: &str) -> PathBuf {

@@ -8,15 +8,16 @@ pico_sim::once!(any_node_diagnoses_dead_slow_and_failing_services);
 
 fn any_node_diagnoses_dead_slow_and_failing_services(on: &Runtime) {
     // The threshold is so low that a service is slow if it responds at all.
-    let entry = Server::start(on, &["--cluster.node-id", "n1", "--admin.slow-request", "1ms"]);
-    let other = crate::cluster::node(on, "n2", &[&entry]);
+    let mut entry = Server::start(on, &["--cluster.node-id", "n1", "--admin.slow-request", "1ms"]);
+    let mut other = crate::cluster::node(on, "n2", &[&entry]);
     let (slow, broken) = (Service::start("slow"), Scripted::start());
     let services = [
         ("dead", dead_address().to_string()),
         ("slow", slow.target()),
         ("broken", broken.address.to_string()),
     ];
-    let _agents = services.map(|(endpoint, address)| Agent::start(on, &other, endpoint, &address));
+    let mut agents =
+        services.map(|(endpoint, address)| Agent::start(on, &other, endpoint, &address));
     let pico = |node: &Server, args: &[&str]| -> Ended {
         on.run(&[args, &["--url", &format!("http://{}", node.admin)]].concat()).wait()
     };
@@ -25,6 +26,9 @@ fn any_node_diagnoses_dead_slow_and_failing_services(on: &Runtime) {
     let dead = entry.client().call("GET", "/cart?key=secret", "dead", "");
     let body: serde_json::Value = serde_json::from_str(&dead.text()).expect("an error response");
     let id = body["request_id"].as_str().expect("a request ID");
+    for process in [&mut entry.process, &mut other.process, &mut agents[0].process] {
+        process.wait_for("the request ID", |line| line.contains(id).then_some(()));
+    }
     let mut waiting = entry.client();
     waiting.head("GET", "/hang/x", "slow", "");
     let mut client = entry.client();

@@ -96,9 +96,13 @@ impl Mesh {
         response(&mut self.nodes[node], at)
     }
 
-    pub(crate) fn metric(&mut self, node: usize, name: &str) -> i64 {
+    pub(crate) fn metrics(&mut self, node: usize) -> String {
         let at = self.send(node, "GET /metrics");
-        let text = self.nodes[node].text(at);
+        self.nodes[node].text(at)
+    }
+
+    pub(crate) fn metric(&mut self, node: usize, name: &str) -> i64 {
+        let text = self.metrics(node);
         text.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok()).unwrap()
     }
 

@@ -33,6 +33,7 @@ mod inherit;
 mod isolation;
 mod join;
 pub(crate) mod kit;
+mod known_nodes;
 mod link_dialing;
 mod link_failures;
 mod link_handshake;

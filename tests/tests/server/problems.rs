@@ -6,6 +6,7 @@ use crate::server::cluster_queries::{Net, get, http, response, send, settings};
 use crate::server::history_kit::{agent, id};
 use crate::server::isolation::joining;
 use crate::server::kit::{Agent, Rig, data};
+use crate::server::management_kit::{self, call, managed, node};
 use crate::server::mesh::Mesh;
 use pico_core::host::{Address, Fault, Port};
 use pico_core::id::{ConnIds, Side, WorkerId};
@@ -118,9 +119,51 @@ fn a_clean_shutdown_is_listed_only_if_requests_or_registrations_then_fail() {
     rig.pass(SECOND * 20);
     assert_eq!(problems(&mut rig), ["stopped no_upstream shop"]);
     assert_eq!(get(&mut rig, PATH).1["lost_endpoints"], 0);
+    assert_eq!(get(&mut rig, "/status/traffic").1["attention"], serde_json::json!([]));
     let (endpoint, agent, cause) = (id("shop"), agent("ann", 1), Cause::TokenExpired);
     observe(&mut rig, Observation::Refused { endpoint, agent, cause, is_named: true });
     assert_eq!(problems(&mut rig), ["offline token_expired shop"]);
+}
+
+#[test]
+fn requests_for_unknown_names_are_no_problem() {
+    let mut rig = rig();
+    let _agent = serve(&mut rig, "shop", 200);
+    (0..20).for_each(|number| request(&mut rig, &format!("never{number}")));
+    rig.pass(SECOND * 20);
+    assert_eq!(problems(&mut rig), [""; 0]);
+}
+
+#[test]
+fn a_service_that_hangs_until_its_clients_leave_is_failing() {
+    let mut rig = rig();
+    let mut agent = Agent::online(&mut rig, 0, "shop");
+    for _ in 0..3 {
+        let client = rig.ask(0, "GET / HTTP/1.1\r\nhost: x\r\nx-pico-endpoint: shop\r\n\r\n");
+        agent.called(&mut rig);
+        for _ in 0..4 {
+            rig.pass(SECOND / 2);
+            agent.pump(&mut rig);
+        }
+        rig.lose(client);
+    }
+    rig.pass(SECOND * 2);
+    let (_, body) = get(&mut rig, PATH);
+    assert_eq!(lines(&body), ["failing hanging shop"]);
+    assert_eq!(body["problems"][0]["failed_requests"], 3);
+}
+
+#[test]
+fn a_write_that_hangs_is_listed_until_it_ends() {
+    let mut rig = managed(node(0).with_storage());
+    let problems = |rig: &mut Rig| lines(&call(rig, "GET /status/problems", "").1);
+    let _waiting = management_kit::send(&mut rig, "PUT /rules/a", "", "{}");
+    rig.pass(SECOND * 9);
+    assert_eq!(problems(&mut rig), [""; 0]);
+    rig.pass(SECOND * 2);
+    assert_eq!(problems(&mut rig), ["storage_failing n0"]);
+    rig.write_to(Address::Node, Message::ControlPlane(ToControlPlane::Stored(true)));
+    assert_eq!(problems(&mut rig), [""; 0]);
 }
 
 #[test]

@@ -73,6 +73,7 @@ const ROUTES: &[(&str, &str, For)] = &[
     ("POST,DELETE", "/revocations?subject=x", For::Operators),
     ("POST", "/disconnect?endpoint=x", For::Operators),
     ("POST", "/certificates/renew?name=x.example.org", For::Operators),
+    ("DELETE", "/nodes/{n9}", For::Operators),
     ("POST", "/backup", For::Operators),
     ("POST", "/restore", For::Operators),
     ("PUT,PATCH,DELETE", "/tenants/{acme}", For::Operators),
@@ -216,8 +217,8 @@ fn every_route_admits_exactly_its_scopes_on_both_ports() {
                 (For::Operators, "manage", _) | (_, "tenant-read", _) => "403",
                 (_, "none" | "connect", _) | (.., Port::Proxy) => "401",
                 (_, "read", _) if method != "GET" => "403",
-                // The node has no automatic certificates.
-                _ if path.starts_with("/certificates") => "404",
+                // The node has no automatic certificates, and no node is missing.
+                _ if path.starts_with("/certificates") || path.starts_with("/nodes") => "404",
                 _ => "20",
             };
             let at = send(rig, port, &token, (method, &path, body));

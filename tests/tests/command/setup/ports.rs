@@ -2,6 +2,7 @@
 #![cfg(target_os = "linux")]
 
 use super::Machine;
+use super::doctor::{DOMAIN, WILDCARD, checks, dns, doctor};
 use pico_sim::e2e::{
     Client, Process, Runtime, Server, Service, listening, reserved_address, until,
 };
@@ -21,6 +22,7 @@ pico_sim::once!(
     agent_that_starts_before_its_server_gets_its_port,
     agent_that_starts_during_a_suspension_gets_its_port,
     listeners_in_a_file_request_their_ports,
+    doctor_on_a_laptop_tests_the_port_of_a_stopped_agent,
 );
 
 const STATE: &str = "state-dir: state\nproxy.tenant-api: true\n";
@@ -182,4 +184,15 @@ fn listeners_in_a_file_request_their_ports(on: &'static Runtime) {
     let added = format!("- {{endpoint: alice-b, addr: 'udp://1', public-port: {}}}\n", port.port());
     write(&laptop, &format!("{listeners}{added}"));
     agent.wait_for("the UDP port", |line| line.contains(&format!("udp{address}")).then_some(()));
+}
+
+fn doctor_on_a_laptop_tests_the_port_of_a_stopped_agent(on: &'static Runtime) {
+    let [host, laptop] = ["doctor-host", "doctor-laptop"].map(|name| Machine::new(on, name));
+    let port = reserved_address().port();
+    let _server = ready(host.serve("pico.test", &format!("{STATE}proxy.ports: {port}")));
+    laptop.log_in(&host, "alice");
+    host.run(&format!("port add alice-db {port}")).ok();
+    let run = doctor(&laptop, dns(&[DOMAIN, WILDCARD]));
+    assert!(checks(&run, "FAILED").is_empty(), "{run:?}");
+    assert!(run.out.contains(&format!("connected to 127.0.0.1:{port}")), "{run:?}");
 }

@@ -2,8 +2,9 @@
 
 use super::profiles::{sample_invite, with_sample};
 use super::{Machine, Run};
-use pico_sim::e2e::{Process, Runtime, Server, Service, skip_without, until};
+use pico_sim::e2e::{Process, Runtime, Server, Service, reserved_address, skip_without, until};
 use serde_json::{Value, json};
+use std::net::TcpListener;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::Command;
@@ -666,8 +667,9 @@ fn status_follows_the_endpoints_of_a_supervised_agent(on: &'static Runtime) {
     let host = Host::new(on, "status");
     let server =
         Server::start(on, &["--workers", "1", "--proxy.public-url", "https://*.example.com"]);
+    let app = reserved_address();
     let command =
-        format!("http 3000 --name shop --basic-auth a:b --connect.url http://{}", server.upstream);
+        format!("http {app} --name shop --basic-auth a:b --connect.url http://{}", server.upstream);
     let _supervisor = supervise(&host, on, &command);
     let shows = |words: &[&str]| {
         let out = host.run("status it --manager launchd").ok();
@@ -676,6 +678,9 @@ fn status_follows_the_endpoints_of_a_supervised_agent(on: &'static Runtime) {
     until("the endpoint to be online", || {
         shows(&[" online", "https://shop.example.com", "password"])
     });
+    assert!(shows(&["running, app down", "nothing accepts connections"]));
+    let _app = TcpListener::bind(app).unwrap();
+    assert!(!shows(&["down"]));
     drop(server);
     until("the endpoint to be offline", || shows(&["running, offline", "offline: 127."]));
     let all: Value =

@@ -1,0 +1,96 @@
+//! Missing nodes in warnings and problems, and how to forget them (`spec/known-nodes.md`).
+
+use crate::server::isolation::joining;
+use crate::server::mesh::{Mesh, address};
+use crate::server::problems::lines;
+use pico_core::host::Fault;
+use serde_json::{Value, json};
+
+fn managed_mesh(count: usize) -> Mesh {
+    Mesh::with(&vec![0; count], |node| node.management = true)
+}
+
+/// Returns two nodes of which the second has died.
+fn bereaved() -> Mesh {
+    let mut mesh = managed_mesh(2);
+    mesh.nodes.pop();
+    mesh.pass(40);
+    mesh
+}
+
+fn problems(mesh: &mut Mesh) -> Vec<String> {
+    lines(&mesh.request(0, "GET /status/problems").1)
+}
+
+fn is_uncertain(response: &Value) -> bool {
+    response["warning_codes"].to_string().contains("nodes_unreachable")
+}
+
+#[test]
+fn every_read_names_a_dead_node() {
+    let mut mesh = bereaved();
+    for path in ["/tenants", "/tenants/acme", "/rules", "/status/endpoints", "/status/revocations"]
+    {
+        let (_, response) = mesh.request(0, &format!("GET {path}"));
+        assert!(is_uncertain(&response), "{path}: {response}");
+        assert!(response["warnings"].to_string().contains("n1 is dead"), "{path}: {response}");
+    }
+    assert_eq!(problems(&mut mesh), ["node_dead n1"]);
+    let sample = r#"pico_problems{kind="node_dead",severity="error",reason=""}"#;
+    assert_eq!(mesh.metric(0, sample), 1);
+}
+
+#[test]
+fn a_forgotten_node_causes_no_warning_and_no_problem() {
+    for name in ["n1".to_owned(), address(1).to_string()] {
+        let mut mesh = bereaved();
+        // The repetition succeeds too.
+        for _ in 0..2 {
+            let (status, response) = mesh.request(0, &format!("DELETE /nodes/{name}"));
+            assert!(status == 200 && !is_uncertain(&response), "{response}");
+        }
+        for line in ["GET /tenants", "POST /revocations?subject=ann"] {
+            assert!(!is_uncertain(&mesh.request(0, line).1), "{line}");
+        }
+        assert_eq!(problems(&mut mesh), [""; 0]);
+        assert_eq!(mesh.request(0, "GET /status/cluster").1["missing"], json!([]));
+        assert!(!mesh.metrics(0).contains("pico_problems{"));
+    }
+}
+
+#[test]
+fn only_a_missing_node_can_be_forgotten() {
+    let mut mesh = bereaved();
+    assert_eq!(mesh.request(0, "DELETE /nodes/n0").0, 409);
+    let (status, error) = mesh.request(0, "DELETE /nodes/n7");
+    assert!(status == 404 && error.to_string().contains("the missing nodes are n1"), "{error}");
+    assert_eq!(problems(&mut mesh), ["node_dead n1"]);
+}
+
+#[test]
+fn a_node_that_has_left_is_not_missing() {
+    let mut mesh = managed_mesh(2);
+    mesh.nodes[1].drain();
+    mesh.pass(40);
+    assert!(!is_uncertain(&mesh.request(0, "GET /tenants").1));
+    assert_eq!(problems(&mut mesh), [""; 0]);
+}
+
+/// Only datagrams pass between the nodes of a mesh.
+#[test]
+fn a_node_that_is_unreachable_over_tcp_is_named_after_five_seconds() {
+    let mut mesh = managed_mesh(2);
+    let (_, receipt) = mesh.request(0, "POST /revocations?subject=ann");
+    assert!(is_uncertain(&receipt), "{receipt}");
+    mesh.pass(6);
+    assert_eq!(problems(&mut mesh), ["node_unreachable n1"]);
+    let (_, read) = mesh.request(0, "GET /status/revocations");
+    assert!(read["warnings"].to_string().contains("n1 is unreachable over TCP"), "{read}");
+}
+
+#[test]
+fn an_isolated_node_warns_about_an_empty_result() {
+    let mut mesh = joining(1, &[address(1)], Fault::Refused);
+    let (status, response) = mesh.request(0, "GET /status/endpoints");
+    assert!(status == 200 && is_uncertain(&response), "{response}");
+}
