@@ -119,6 +119,8 @@ fn greedy_endpoint(case: &mut Case) {
     case.shape.streams = 8;
     // With so few streams, an HTTP/2 client would queue most requests itself.
     case.shape.http2 = false;
+    // The vendor's first tenant would own all three endpoints, and memory is divided by tenant.
+    (case.shape.tenants, case.shape.public_ports) = (false, false);
     case.load.greedy_endpoints = 1;
     case.load.paused_endpoints = 1;
     case.shape.lanes = 24;
