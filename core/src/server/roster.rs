@@ -41,7 +41,7 @@ pub(in crate::server) enum Absence {
     Unreachable,
     /// The node has stopped responding without leaving.
     Dead,
-    /// No node has ever answered at this entry of `cluster.join`.
+    /// No node answers at this entry of `cluster.join`, and gossip lists none there.
     SilentSeed,
 }
 
@@ -92,10 +92,15 @@ impl Roster {
 
     /// Adds a seed that has never answered, unless the records know what became of its node.
     pub(in crate::server) fn add_silent_seed(&mut self, seed: String, records: &records::Machine) {
-        let is_accounted_for = departures::is_vacated(records, &seed)
-            || Watermark::record_at(records, &seed).is_some()
-            || self.missing.iter().any(|node| node.address == seed);
-        if !is_accounted_for {
+        if Watermark::record_at(records, &seed).is_none() {
+            self.add_lost_seed(seed, records);
+        }
+    }
+
+    /// Adds a seed that does not answer, unless it has been forgotten or is already missing.
+    pub(in crate::server) fn add_lost_seed(&mut self, seed: String, records: &records::Machine) {
+        let is_listed = self.missing.iter().any(|node| node.address == seed);
+        if !is_listed && !departures::is_vacated(records, &seed) {
             let name = seed.clone();
             let absence = Absence::SilentSeed;
             self.missing.push(MissingNode { name, address: seed, absence, since: None });
@@ -135,7 +140,7 @@ impl MissingNode {
             Absence::Suspect => "does not respond",
             Absence::Unreachable => "is unreachable over TCP",
             Absence::Dead => "is dead",
-            Absence::SilentSeed => "has never answered",
+            Absence::SilentSeed => "does not answer",
         };
         format!("{} {absence}", self.name)
     }

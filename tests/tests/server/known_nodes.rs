@@ -94,3 +94,24 @@ fn an_isolated_node_warns_about_an_empty_result() {
     let (status, response) = mesh.request(0, "GET /status/endpoints");
     assert!(status == 200 && is_uncertain(&response), "{response}");
 }
+
+#[test]
+fn removing_a_revocation_that_does_not_exist_warns_about_a_dead_node() {
+    let (status, response) = bereaved().request(0, "DELETE /revocations?subject=ann");
+    assert!(status == 404 && is_uncertain(&response), "{response}");
+}
+
+#[test]
+fn a_seed_that_has_left_is_missing_only_if_it_could_be_running() {
+    for (fault, is_missing) in [(Fault::Refused, false), (Fault::TimedOut, true)] {
+        let mut mesh = joining(2, &[address(1)], fault);
+        mesh.nodes[1].drain();
+        mesh.pass(10);
+        mesh.nodes.pop();
+        mesh.pass(30);
+        assert!(!is_uncertain(&mesh.request(0, "GET /status/endpoints").1), "{fault:?}");
+        mesh.pass(90);
+        let (_, response) = mesh.request(0, "GET /status/endpoints");
+        assert_eq!(is_uncertain(&response), is_missing, "{response}");
+    }
+}

@@ -106,6 +106,11 @@ impl Request {
 }
 
 impl Response {
+    /// Adds warnings to the response's JSON object.
+    pub(in crate::server) fn with_warnings(self, warnings: Warnings) -> Self {
+        if warnings.codes.is_empty() { self } else { Self::Uncertain(Box::new(self), warnings) }
+    }
+
     /// Returns the result that the worker renders, if there is one.
     pub(in crate::server) fn report_mut(&mut self) -> Option<&mut StatusReport> {
         match self {

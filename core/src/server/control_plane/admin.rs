@@ -9,7 +9,7 @@ use crate::basics::reason::Reason;
 use crate::cluster::api::MissingReason;
 use crate::cluster::gossip;
 use crate::server::admin::queries::{Action, Input, Member};
-use crate::server::admin::{Operation, Request, RequestId, Response};
+use crate::server::admin::{Caller, Operation, Request, RequestId, Response};
 use crate::server::cluster_query::response::MissingNodes;
 use crate::server::cluster_query::{Context, Job};
 use crate::server::message::ToWorker;
@@ -33,7 +33,7 @@ impl ControlPlane {
                 }
             }
             Operation::Query(job, _) if job.is_cluster_wide() && !request.is_from_peer() => {
-                let (members, missing) = self.query_recipients();
+                let (members, missing) = self.query_recipients(&request.caller);
                 self.send_to_queries(Input::Start(request, members, missing));
             }
             Operation::Query(..) => {
@@ -52,7 +52,7 @@ impl ControlPlane {
     }
 
     /// Returns the other nodes that a cluster-wide query asks, and the known nodes that it lacks.
-    fn query_recipients(&self) -> (Vec<Member>, MissingNodes) {
+    fn query_recipients(&self, caller: &Caller) -> (Vec<Member>, MissingNodes) {
         let roster = self.roster();
         let missing: MissingNodes = roster
             .silent(self.clock.now())
@@ -62,7 +62,9 @@ impl ControlPlane {
                     Absence::Unreachable | Absence::SilentSeed => MissingReason::Unreachable,
                     Absence::Suspect => return None,
                 };
-                Some((node.name.clone(), reason))
+                // A seed is named by its address, which tenants must not learn.
+                let is_hidden = node.absence == Absence::SilentSeed && caller.tenant().is_some();
+                Some((if is_hidden { "seed".into() } else { node.name.clone() }, reason))
             })
             .collect();
         let members = self.gossip().into_iter().flat_map(gossip::Machine::members);
@@ -81,10 +83,7 @@ impl ControlPlane {
                 Query::Endpoints(_) | Query::Endpoint(_) | Query::Revocations(_)
             )
         {
-            let warnings = self.read_warnings(&self.roster(), &request.caller);
-            if !warnings.codes.is_empty() {
-                response = Response::Uncertain(Box::new(response), warnings);
-            }
+            response = response.with_warnings(self.read_warnings(&self.roster(), &request.caller));
         }
         self.respond(request.id, response);
     }

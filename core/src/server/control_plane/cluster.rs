@@ -272,7 +272,7 @@ impl Cluster {
         match request.purpose {
             Purpose::Gossip(ask, _) => {
                 match body.as_deref().map(gossip::wire::open) {
-                    None => self.seeds.record_failure(request.addr, missing),
+                    None => self.seeds.record_failure(now, request.addr, missing),
                     Some(Ok((envelope, _))) => {
                         self.seeds.record_responder(request.addr, envelope.from);
                     }
@@ -351,6 +351,10 @@ impl Cluster {
         for seed in self.seeds.silent(is_member) {
             roster.add_silent_seed(seed, records);
         }
+        let is_live = |addr| self.peers.values().any(|peer| peer.addr == addr);
+        for addr in self.seeds.lost(now).filter(|addr| !is_live(*addr)) {
+            roster.add_lost_seed(addr.to_string(), records);
+        }
         roster.is_isolated = !self.join_failures(now, records).is_empty();
         roster
     }
@@ -415,7 +419,8 @@ impl Cluster {
                     self.on_member_changed(&member, was_live);
                     if member.state.is_live() && before == Some(State::Dead) {
                         self.reunited_at = Some(now);
-                    } else if member.state.is_live() && !was_live {
+                    }
+                    if member.state.is_live() && !was_live {
                         events.push(Event::MemberFound(member.addr));
                     }
                     self.expects_peers_from = (member.state != State::Left).then_some(now);
@@ -437,7 +442,9 @@ impl Cluster {
                 gossip::Action::Ready { complete } => {
                     events.push(self.on_initial_sync_done(complete));
                 }
-                gossip::Action::Missed { addr, why } => self.seeds.record_failure(addr, why.into()),
+                gossip::Action::Missed { addr, why } => {
+                    self.seeds.record_failure(now, addr, why.into())
+                }
                 gossip::Action::Unopened(peer) => {
                     let why = HandshakeError::Datagram;
                     self.log(LogEvent::Untrusted { peer, why, suppressed: 0 });

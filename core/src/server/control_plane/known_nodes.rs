@@ -35,6 +35,20 @@ impl ControlPlane {
         warnings
     }
 
+    /// Returns the warnings for a change that has found nothing to do. Unlike a read, a change warns
+    /// as soon as a node is missing.
+    pub(super) fn missing_node_warnings(&self, caller: &Caller) -> Warnings {
+        let roster = self.roster();
+        if roster.missing.is_empty() {
+            return self.read_warnings(&roster, caller);
+        }
+        let details = describe_missing(&roster.missing, Vec::new(), caller);
+        let mut warnings = Warnings::default();
+        let text = format!("some nodes are unreachable{details}, and may disagree with this node");
+        warnings.add("nodes_unreachable", [text]);
+        warnings
+    }
+
     /// Returns whether this node may still lack the changes of a node that was missing.
     fn is_catching_up(&self) -> bool {
         let now = self.clock.now();
@@ -55,12 +69,21 @@ impl ControlPlane {
         {
             cluster.reunited_at = Some(self.clock.now());
         }
+        // Nodes before version 0.1.5 do not refute their own departure.
+        if departures::is_vacated(&self.records, &addr.to_string()) {
+            let deleted = self.records.delete(Kind::DEPARTURE, addr.to_string().as_bytes());
+            debug_assert!(deleted.is_ok(), "a tombstone needs no more space");
+            self.pump_records();
+        }
         self.retire_previous_run();
     }
 
     /// Stores this node's address and ID. If the previous run on this disk had another address, the
     /// other nodes cannot recognize the restart, so that run's departure is recorded.
-    fn retire_previous_run(&mut self) {
+    ///
+    /// A node with seeds first waits for another member, because its disk could be a copy of a
+    /// running node's, which must be able to refute the departure.
+    pub(super) fn retire_previous_run(&mut self) {
         let Some(me) = self.gossip().filter(|_| self.records.has_storage()).map(|it| it.me())
         else {
             return;

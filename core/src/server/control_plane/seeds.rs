@@ -19,6 +19,9 @@ pub(super) struct Seeds {
     responders: BTreeMap<SocketAddr, InstanceId>,
     /// The seed addresses at which a member of the cluster has been.
     known: BTreeSet<SocketAddr>,
+    /// Since when the attempts at each seed address have failed although a node could be running
+    /// there. A refused connection shows that none is.
+    doubtful_since: BTreeMap<SocketAddr, Instant>,
     /// While no other node has been found: the time of the next warning, and the current backoff.
     next_warning: Option<(Instant, Duration)>,
 }
@@ -116,12 +119,18 @@ impl Seeds {
         self.failures.retain(|addr, _| all.contains(addr));
         self.responders.retain(|addr, _| all.contains(addr));
         self.known.retain(|addr| all.contains(addr));
+        self.doubtful_since.retain(|addr, _| all.contains(addr));
         Some(all)
     }
 
     /// Records that no member of this cluster responded at `addr`.
-    pub(super) fn record_failure(&mut self, addr: SocketAddr, why: JoinError) {
+    pub(super) fn record_failure(&mut self, now: Instant, addr: SocketAddr, why: JoinError) {
         if self.names.iter().any(|name| name.addresses.contains(&addr)) {
+            if matches!(why, JoinError::Silent(Fault::Refused) | JoinError::Oneself) {
+                self.doubtful_since.remove(&addr);
+            } else {
+                self.doubtful_since.entry(addr).or_insert(now);
+            }
             self.failures.insert(addr, why);
         }
     }
@@ -129,6 +138,7 @@ impl Seeds {
     pub(super) fn record_responder(&mut self, addr: SocketAddr, instance: InstanceId) {
         if self.names.iter().any(|name| name.addresses.contains(&addr)) {
             self.responders.insert(addr, instance);
+            self.doubtful_since.remove(&addr);
         }
     }
 
@@ -136,7 +146,17 @@ impl Seeds {
     pub(super) fn record_member(&mut self, addr: SocketAddr) {
         if self.names.iter().any(|name| name.addresses.contains(&addr)) {
             self.known.insert(addr);
+            self.doubtful_since.remove(&addr);
         }
+    }
+
+    /// Iterates over the seed addresses whose member has left or been dropped, and at which a node
+    /// may since have been running without contact to this one.
+    pub(super) fn lost(&self, now: Instant) -> impl Iterator<Item = SocketAddr> {
+        let lost = self.doubtful_since.iter().filter(move |(addr, since)| {
+            self.known.contains(addr) && **since + RETURN_PERIOD <= now
+        });
+        lost.map(|(addr, _)| *addr)
     }
 
     /// Returns the seed addresses at which attempts have failed and no member has ever answered, and
@@ -254,6 +274,9 @@ impl Seeds {
 
 /// The interval between DNS lookups of a seed.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(30);
+/// How long a seed that has left may be unreachable, as during a reboot. It exceeds the time in which
+/// a lookup drops the address of a replaced node.
+const RETURN_PERIOD: Duration = Duration::from_mins(1);
 /// The time after which a lookup without a result is repeated.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum number of unanswered lookups of a seed whose results are still accepted.

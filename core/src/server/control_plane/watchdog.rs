@@ -23,6 +23,9 @@ impl ControlPlane {
             self.events.push(Event::StorageStalled);
         }
         self.watchdog.was_storage_stalled = is_stalled;
+        if self.is_single_server() {
+            self.retire_previous_run();
+        }
     }
 
     /// Returns whether writes to storage fail or hang.

@@ -8,7 +8,7 @@ use crate::basics::prelude::*;
 use crate::basics::varint::{to_u64, to_usize};
 use crate::cluster::management::Entry;
 use crate::cluster::management::port::{PublicPort, Reservation, key};
-use crate::cluster::records::NEVER_EXPIRES;
+use crate::cluster::records::{Kind, NEVER_EXPIRES};
 
 /// A validated change of the ports that are reserved for a tenant.
 pub(super) struct Resize {
@@ -72,6 +72,10 @@ impl Resize {
     }
 
     pub(super) fn apply(&self, tx: &mut Transaction<'_>) -> Result<(), Error> {
+        // The response reports these ports, although an earlier request may have reserved them.
+        for number in &self.port_numbers {
+            tx.require_on_all_nodes(Kind::PORT, &key(*number));
+        }
         self.writes.iter().try_for_each(|(number, port)| write(tx, *number, port.clone()))
     }
 

@@ -173,12 +173,11 @@ pub(in crate::server) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Erro
         // domains or ports on another node.
         tx.written_records
             .retain(|record| record.kind == Kind::DOMAIN || record.expires == NEVER_EXPIRES);
-        tx.written_records.truncate(PUSHED_RECORDS_MAX);
     } else {
         tx.require_on_all_nodes(Kind::TENANT, &name);
         // These are the rules that the deletion has closed.
         let rules = tenant_rule_records(tx.records, &name, "");
-        let rules = rules.filter(|record| record.expires == NEVER_EXPIRES).take(PUSHED_RECORDS_MAX);
+        let rules = rules.filter(|record| record.expires == NEVER_EXPIRES);
         tx.required_records.extend(rules.cloned());
     }
     if tx.node.has_clock_skew {
@@ -240,5 +239,3 @@ const METADATA_DEPTH_MAX: usize = 100;
 const COUNT_MAX: u64 = 1_000_000_000;
 const BANDWIDTH_MAX: u64 = 1_000_000_000_000;
 const METADATA_MAX_BYTES: usize = 4_096;
-/// The number of records that a deletion pushes.
-const PUSHED_RECORDS_MAX: usize = 512;

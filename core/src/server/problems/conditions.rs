@@ -23,6 +23,8 @@ struct NodeConditions {
     lost_tunnels: u64,
     /// The live nodes to which this node's TCP connections fail.
     unreachable_nodes: Vec<String>,
+    /// The entries of `cluster.join` at which no node answers.
+    silent_seeds: Vec<String>,
     has_outdated_routes: bool,
     is_near_revocation_limit: bool,
 }
@@ -45,6 +47,11 @@ impl Conditions {
         let roster = node.roster();
         let unreachable = roster.silent(cx.now).filter(|it| it.absence == Absence::Unreachable);
         own.unreachable_nodes = unreachable.map(|it| it.name.clone()).collect();
+        // The problems `not_joined` and `rules_missing` name the silent seeds too.
+        if !roster.is_isolated && node.missing_rules_warning().is_none() {
+            let seeds = roster.missing.iter().filter(|it| it.absence == Absence::SilentSeed);
+            own.silent_seeds = seeds.map(|it| it.name.clone()).collect();
+        }
         own.has_outdated_routes = node.has_outdated_routes();
         own.is_near_revocation_limit = node.is_near_revocation_limit();
     }
@@ -52,7 +59,8 @@ impl Conditions {
     /// Adds the part of a worker or of another node, either of which reports on only one node.
     pub(super) fn add(&mut self, other: Self) {
         let Some((name, mut other)) = other.0.into_iter().next() else { return };
-        other.unreachable_nodes.truncate(UNREACHABLE_NODES_MAX);
+        other.unreachable_nodes.truncate(NAMES_MAX);
+        other.silent_seeds.truncate(NAMES_MAX);
         let Some(own) = self.0.get_mut(&name) else { return drop(self.0.insert(name, other)) };
         own.responding_workers = own.responding_workers.saturating_add(other.responding_workers);
         own.tunnels = own.tunnels.saturating_add(other.tunnels);
@@ -61,7 +69,11 @@ impl Conditions {
 
     pub(super) fn check(&self, list: &mut List) {
         let mut sources_by_node: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+        let mut sources_by_seed: BTreeMap<&str, Vec<String>> = BTreeMap::new();
         for (name, conditions) in &self.0 {
+            for seed in &conditions.silent_seeds {
+                sources_by_seed.entry(seed).or_default().push(name.clone());
+            }
             for problem in conditions.problems() {
                 list.add(problem, AffectedResource::new("node", name));
             }
@@ -77,6 +89,12 @@ impl Conditions {
             );
             let problem = Problem::error("node_unreachable", message).with_hint(UNREACHABLE_HINT);
             list.add(problem, AffectedResource::new("node", node));
+        }
+        for (seed, sources) in sources_by_seed {
+            let message =
+                format!("no node answers at this cluster.join entry of {}", summarize(&sources));
+            let problem = Problem::warning("seed_silent", message).with_hint(SEED_HINT);
+            list.add(problem, AffectedResource::new("address", seed));
         }
     }
 }
@@ -109,11 +127,13 @@ impl NodeConditions {
 
 /// The number of broken tunnels that a few short-lived agents can explain.
 const LOSSES_MIN: u64 = 4;
-/// The maximum number of unreachable nodes that are accepted from one part.
-const UNREACHABLE_NODES_MAX: usize = 100;
+/// The maximum number of unreachable nodes, and of seeds, that are accepted from one part.
+const NAMES_MAX: usize = 100;
 
 const UNREACHABLE_HINT: &str = "open the gossip port between all nodes for TCP as well as UDP, and \
     check the routes between these nodes";
+const SEED_HINT: &str = "start the node, or check its network; if the node is gone for good, run \
+    pico node forget ADDRESS on a node that has the entry, and remove the entry";
 const WORKER_HINT: &str =
     "check the node's CPU load; if the node is idle, restart it and report a bug with its log";
 const TUNNELS_HINT: &str = "pico status history shows why; a proxy or load balancer in front of the \

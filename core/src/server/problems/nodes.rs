@@ -29,8 +29,6 @@ impl FailedRenewal {
 /// Adds the missing nodes and the skewed clocks that this node observes.
 pub(super) fn check_membership(list: &mut List, node: &ControlPlane, cx: &Context<'_>) {
     let roster = node.roster();
-    // These problems name the silent seeds too.
-    let reports_seeds = roster.is_isolated || node.missing_rules_warning().is_some();
     for missing in &roster.missing {
         let problem = match missing.absence {
             Absence::Dead => {
@@ -41,17 +39,12 @@ pub(super) fn check_membership(list: &mut List, node: &ControlPlane, cx: &Contex
                 Problem::warning("node_suspect", "the node does not respond to probes")
                     .with_hint("check the node's load and its network")
             }
-            Absence::SilentSeed if !reports_seeds => {
-                Problem::warning("seed_silent", "no node has answered at this cluster.join entry")
-                    .with_hint(SEED_HINT)
-            }
-            // Each node's part has the nodes that are unreachable from there.
+            // Each node's part has the nodes and seeds that are unreachable from there.
             Absence::SilentSeed | Absence::Unreachable => continue,
         };
         let age = missing.since.map(|since| cx.now.since(since).as_secs());
         let time_ms = age.map(|age| cx.request.received_at.saturating_sub(age) * 1_000);
-        let kind = if missing.absence == Absence::SilentSeed { "address" } else { "node" };
-        list.add(problem.with_time(time_ms), AffectedResource::new(kind, &missing.name));
+        list.add(problem.with_time(time_ms), AffectedResource::new("node", &missing.name));
     }
     for skew in node.clocks().skews() {
         let problem = Problem::warning("clock_skew", skew.describe())
@@ -149,8 +142,6 @@ pub(super) fn check_renewals(list: &mut List, all: &BTreeMap<String, FailedRenew
 
 const DEAD_HINT: &str = "restart the node, or check its network; if the node is gone for good, run \
     pico node forget NAME";
-const SEED_HINT: &str = "start the node, or check its network; if the node is gone for good, run \
-    pico node forget ADDRESS, and remove the entry";
 const STORAGE_MESSAGE: &str = "the node cannot store its state, because writes fail or hang";
 const STORAGE_HINT: &str = "check the disk, the free space and the permissions of state-dir and of \
     any cluster.revocations-file; the node's log has the details";

@@ -70,6 +70,7 @@ impl ControlPlane {
         };
         let object = format!("{} {}", of.name(), name.without_issuer().text());
         let before = self.records.summary();
+        let is_removal = matches!(edit, Edit::Remove(..));
         match self.revocations.edit(edit, &mut self.records) {
             Ok(requested) => {
                 let changed = match &requested {
@@ -86,6 +87,11 @@ impl ControlPlane {
                 }
                 self.await_confirmation(request, Outcome::Revocation(requested), written);
                 self.push_changes(None);
+            }
+            // A missing node may still have the revocation, or may have received it meanwhile.
+            Err(response) if is_removal => {
+                let warnings = self.missing_node_warnings(&request.caller);
+                self.respond(request.id, response.with_warnings(warnings));
             }
             Err(response) => self.respond(request.id, response),
         }
