@@ -2,6 +2,7 @@
 
 mod caddy;
 mod files;
+mod machine;
 mod nginx;
 mod plan;
 mod web_server;
@@ -34,7 +35,11 @@ const CONFIG_KEY_FLAGS: [(&str, &str, &str); 13] = [
         "1|2",
         "Security level; 2 is recommended [default: ask, or 1 in a script]",
     ),
-    (PROXY_PORTS_KEY, "FIRST-LAST", "Range of public ports for TCP and UDP [default: none]"),
+    (
+        PROXY_PORTS_KEY,
+        "PORTS",
+        "Public ports for TCP and UDP, as in 20000-29999,51820 [default: none]",
+    ),
     (ACME_EMAIL_KEY, "ADDRESS", "Contact address for the CA (optional)"),
     (ACME_DIRECTORY_KEY, "URL", "Directory URL of the ACME CA [default: Let's Encrypt]"),
     (ACME_ROOT_CAS_KEY, "FILE", "CAs to trust for that URL"),
@@ -232,6 +237,7 @@ fn build_plan(matches: &ArgMatches) -> Result<Plan, Failure> {
         directory,
         public_addresses: addresses,
         address_behind_nat: behind_nat,
+        is_in_container: machine::is_container_command(),
         web_server,
         listeners,
         config_values: keys,

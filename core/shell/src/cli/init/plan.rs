@@ -4,7 +4,7 @@ use super::web_server::{HTTPS_PORT, ListeningSockets, WebServer};
 use super::{
     ACME_DIRECTORY_KEY, ACME_EMAIL_KEY, ACME_ROOT_CAS_KEY, ADMIN_ADDRESS_KEY, DNS_ADDRESS_KEY,
     DNS_COMMAND_KEY, GOSSIP_ADDRESS_KEY, PROXY_ADDRESS_KEY, PROXY_PORTS_KEY, REDIRECT_ADDRESS_KEY,
-    SECURITY_LEVEL_KEY, UPSTREAM_ADDRESS_KEY, caddy, nginx,
+    SECURITY_LEVEL_KEY, UPSTREAM_ADDRESS_KEY, caddy, machine, nginx,
 };
 use crate::cli::cert::shell_quote_path;
 use crate::cli::local_node::{FILE_NAME, SYSTEM_DIRECTORY, https_url};
@@ -24,6 +24,8 @@ pub(super) struct Plan {
     pub(super) public_addresses: Vec<IpAddr>,
     /// This machine's private address, if IPv4 clients reach it through NAT.
     pub(super) address_behind_nat: Option<IpAddr>,
+    /// Whether the server will run in a container, which has no service manager.
+    pub(super) is_in_container: bool,
     pub(super) web_server: WebServer,
     pub(super) listeners: ListeningSockets,
     /// The values of the configuration keys that flags can set.
@@ -173,7 +175,7 @@ acme:
         };
         let config = if is_here { String::new() } else { format!(" --config {file}") };
         let install = format!("{} service install{config}", sudo::pico_as_root());
-        let (start, pico, config) = if self.is_system_service() {
+        let (start, pico, config) = if self.is_system_service() && !self.is_in_container {
             (
                 unit_start_command().unwrap_or_else(|| install.clone()),
                 sudo::pico_as_root(),
@@ -184,7 +186,9 @@ acme:
         };
         let (records, ports, notes) =
             (self.dns_records(), self.describe_public_ports(), self.notes());
-        let at_boot = if self.is_system_service() {
+        let at_boot = if self.is_in_container {
+            format!("\n   {CONTAINER_START_ADVICE}\n")
+        } else if self.is_system_service() {
             String::new()
         } else {
             format!("\n   To run it now and at every boot instead: {install}\n")
@@ -240,7 +244,7 @@ Wrote {names} to {directory}.
     }
 
     fn second_node_instructions(&self) -> String {
-        if self.web_server.proxy_name().is_some() {
+        if self.web_server.proxy_name().is_some() || self.is_in_container {
             return String::new();
         }
         let owner = if self.is_system_service() { " and owner" } else { "" };
@@ -301,19 +305,27 @@ To add a second node, which shares the certificates and accepts the same invites
     /// Returns the advice that applies only to some machines.
     fn notes(&self) -> String {
         let mut text = String::new();
-        if let Some(own) = self.address_behind_nat {
+        if self.is_in_container {
+            let _ = writeln!(text, "\n   {CONTAINER_NETWORK_ADVICE}");
+        } else if let Some(own) = self.address_behind_nat {
             let _ = writeln!(
                 text,
                 "\n   This machine is behind NAT. The A records need the public address, and the \
                  router or\n   cloud provider must forward these ports to {own}."
             );
         }
-        let is_low =
-            |(key, address): (&&str, &String)| key.ends_with("-addr") && parse_port(address) < 1024;
-        if !self.is_system_service() && !is_root() && self.config_values.iter().any(is_low) {
-            text += "\n   Ports below 1024 need root, or: sudo setcap cap_net_bind_service=+ep ";
-            text +=
-                &(shell_quote_path(&env::current_exe().unwrap_or_else(|_| "pico".into())) + "\n");
+        let lowest = machine::lowest_permitted_port();
+        let is_low = |(key, address): (&&str, &String)| {
+            key.ends_with("-addr") && parse_port(address) < lowest
+        };
+        if !self.is_system_service() && self.config_values.iter().any(is_low) {
+            let remedy = if self.is_in_container {
+                "--sysctl net.ipv4.ip_unprivileged_port_start=0".into()
+            } else {
+                let program = env::current_exe().unwrap_or_else(|_| "pico".into());
+                format!("sudo setcap cap_net_bind_service=+ep {}", shell_quote_path(&program))
+            };
+            let _ = writeln!(text, "\n   Ports below {lowest} need root, or: {remedy}");
         }
         if let Some(address) =
             self.config_values.get(DNS_ADDRESS_KEY).filter(|it| !it.starts_with(':'))
@@ -358,13 +370,10 @@ fn quote_yaml(text: &str) -> String {
     serde_json::Value::from(text).to_string()
 }
 
-/// Returns whether this process is certain to be allowed to listen on any port.
-fn is_root() -> bool {
-    #[cfg(target_os = "linux")]
-    return rustix::process::geteuid().is_root();
-    #[cfg(not(target_os = "linux"))]
-    true
-}
+const CONTAINER_START_ADVICE: &str = "Make that the command of a container with the same volume, \
+    and run the commands\n   below in that container, as with docker exec.";
+const CONTAINER_NETWORK_ADVICE: &str =
+    "Publish these ports of the container. The A records need the host's public address.";
 
 pub(super) const TOKEN_KEYS: &str = "tokens.keys";
 pub(super) const CLUSTER_KEYS: &str = "cluster.keys";
