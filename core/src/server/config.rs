@@ -427,12 +427,27 @@ pub struct PortRange {
     pub ip: Option<IpAddr>,
     /// The port numbers.
     #[doc(hidden)]
-    pub numbers: core::ops::RangeInclusive<u16>,
+    pub numbers: BTreeSet<u16>,
 }
 
 impl PortRange {
-    /// Creates a range of ports on `ip`, or on the IP address of [`NodeConfig::proxy_address`].
-    pub const fn new(ip: Option<IpAddr>, numbers: core::ops::RangeInclusive<u16>) -> Self {
-        Self { ip, numbers }
+    /// Creates a set of ports on `ip`, or on the IP address of [`NodeConfig::proxy_address`]. The
+    /// numbers can be a range, such as `20000..=29999`, or any other collection.
+    pub fn new(ip: Option<IpAddr>, numbers: impl IntoIterator<Item = u16>) -> Self {
+        Self { ip, numbers: numbers.into_iter().collect() }
+    }
+
+    /// Returns the numbers from which a node chooses unless a request names one, in ascending order.
+    /// A number without a neighbor is some service's standard port, so it is left out, unless there
+    /// are no others.
+    #[doc(hidden)]
+    pub fn pool(&self) -> Vec<u16> {
+        let has_neighbor = |number: &u16| {
+            let mut neighbors =
+                [number.checked_sub(1), number.checked_add(1)].into_iter().flatten();
+            neighbors.any(|neighbor| self.numbers.contains(&neighbor))
+        };
+        let pool: Vec<u16> = self.numbers.iter().copied().filter(has_neighbor).collect();
+        if pool.is_empty() { self.numbers.iter().copied().collect() } else { pool }
     }
 }

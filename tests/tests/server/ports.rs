@@ -131,6 +131,17 @@ fn errors_name_what_the_operator_must_do() {
 }
 
 #[test]
+fn standard_port_is_assigned_only_by_its_number() {
+    let ports = PortRange::new(Some([127, 0, 0, 1].into()), [25, 100, 101, 51_820]);
+    let rig = &mut managed(ported(0, 100).reconfigured(|config| config.public_ports = Some(ports)));
+    assert_eq!(reserve(rig, "acme", 16).1["port_ranges"], "100-101");
+    assert_eq!(call(rig, "POST /ports", r#"{"endpoint": "mail"}"#).0, 409);
+    assert_eq!(call(rig, "POST /ports", r#"{"endpoint": "mail", "port": 25}"#).0, 201);
+    let refusal = call(rig, "POST /ports", r#"{"endpoint": "dns", "port": 53}"#);
+    assert!(mentions(&refusal, "25, 100-101, 51820"), "{refusal:?}");
+}
+
+#[test]
 fn released_port_rests_if_it_has_ever_been_open() {
     for release in ["DELETE /tenants/acme", "PATCH /tenants/acme"] {
         let rig = &mut ported(0, 101);

@@ -183,7 +183,7 @@ impl Server {
         let has_dns = self.acme.as_ref().is_some_and(|acme| acme.dns_address.is_some());
         let dns = u64::try_from(DNS_CONNECTIONS_MAX).ok().filter(|_| has_dns).unwrap_or(0);
         // A public port needs up to three descriptors, but a range is rarely used up.
-        let ports = self.options.public_ports.iter().flat_map(|it| it.numbers.clone()).count();
+        let ports = self.options.public_ports.as_ref().map_or(0, |it| it.numbers.len());
         let ports = u64::try_from(3 * ports).unwrap_or(u64::MAX).min(descriptors / 4);
         let share =
             descriptors.saturating_sub(RESERVED_FDS + dns + ports) / u64::from(self.workers.max(1));
@@ -299,7 +299,7 @@ impl Server {
         self.check_agent_certificates(errors);
         self.check_proxy_protocol(errors);
         self.check_fixed_ports(errors);
-        self.check_public_ports(errors);
+        self.skip_own_ports(errors);
         self.history.check_webhook(errors);
         if self.node.drain_delay > self.node.grace_period {
             errors.add(

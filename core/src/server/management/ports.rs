@@ -186,7 +186,8 @@ fn choose_port(tx: &mut Transaction<'_>, target: &Target) -> Result<u16, Error> 
     if let Some((number, _)) = open.min_by_key(|(_, it)| lacks(it)) {
         return Ok(number);
     }
-    let (range, tenant) = (reservations::port_range(tx)?, owning_tenant(tx, target));
+    let range = &reservations::port_range(tx)?.numbers;
+    let tenant = owning_tenant(tx, target);
     let own: Vec<_> =
         tenant.iter().flat_map(|it| tx.index.ports.reserved_for(it, tx.registry())).collect();
     let mut idle: Vec<_> =
@@ -223,10 +224,12 @@ fn choose_port(tx: &mut Transaction<'_>, target: &Target) -> Result<u16, Error> 
 fn assign(tx: &mut Transaction<'_>, number: u16, assignment: Assignment) -> Result<Output, Error> {
     let (Assignment { target, force }, old) = (assignment, current_target(tx, number));
     if old != Some(&target) {
-        let range = reservations::port_range(tx)?;
+        let range = &reservations::port_range(tx)?.numbers;
         if tx.caller_tenant().is_none() && !range.contains(&number) {
-            let why =
-                format!("expected a number within proxy.ports, which is {}", format_ranges(range));
+            let why = format!(
+                "expected a number within proxy.ports, which is {}",
+                format_ranges(range.iter().copied())
+            );
             return Err(Error::invalid("port", why));
         }
         tx.require_feature_support("public ports")?;

@@ -9,6 +9,7 @@ use crate::basics::varint::{to_u64, to_usize};
 use crate::cluster::management::Entry;
 use crate::cluster::management::port::{PublicPort, Reservation, key};
 use crate::cluster::records::{Kind, NEVER_EXPIRES};
+use crate::server::config::PortRange;
 
 /// A validated change of the ports that are reserved for a tenant.
 pub(super) struct Resize {
@@ -100,23 +101,24 @@ pub(super) fn release_tenant_ports(tx: &mut Transaction<'_>, name: &str) {
 }
 
 /// Returns the numbers of `proxy.ports`, or an error if public ports are not enabled.
-pub(super) fn port_range(tx: &Transaction<'_>) -> Result<core::ops::RangeInclusive<u16>, Error> {
-    let range = tx.node.config.public_ports.as_ref().map(|it| it.numbers.clone());
+pub(super) fn port_range<'a>(tx: &Transaction<'a>) -> Result<&'a PortRange, Error> {
+    let range = tx.node.config.public_ports.as_ref();
     range.ok_or_else(|| Error::new(409, "ports_disabled", DISABLED_MESSAGE))
 }
 
-/// Returns the free ports, of which there is at least one.
+/// Returns the free ports of the pool, of which there is at least one.
 pub(super) fn free_ports(tx: &Transaction<'_>) -> Result<Vec<u16>, Error> {
     let is_free =
         |number: &u16| tx.index.ports.is_free(*number, tx.registry(), tx.request.received_at);
-    let all: Vec<_> = port_range(tx)?.filter(is_free).collect();
+    let all: Vec<_> = port_range(tx)?.pool().into_iter().filter(is_free).collect();
     if all.is_empty() { Err(Error::new(409, "limit_reached", FULL_MESSAGE)) } else { Ok(all) }
 }
 
 /// Chooses up to `count` free ports. They are consecutive if possible, because games need
 /// neighboring numbers, and random, so that the sides of a partition rarely choose the same.
 fn choose_free_ports(tx: &mut Transaction<'_>, count: usize) -> Result<Vec<u16>, Error> {
-    let (first, mut free) = (*port_range(tx)?.start(), free_ports(tx)?);
+    let first = port_range(tx)?.pool().first().copied().unwrap_or_default();
+    let mut free = free_ports(tx)?;
     tx.require_feature_support("public ports")?;
     let is_run =
         |it: &&[u16]| it.first().zip(it.last()).is_some_and(|(a, b)| usize::from(b - a) < count);

@@ -1,11 +1,12 @@
 //! `pico init`.
 
 use super::{Machine, Run, setting};
-use pico_sim::e2e::{Runtime, configure_network};
+use pico_sim::e2e::{Runtime, configure_network, hide_profiles};
 use pico_sim::init;
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use std::fs::{self, File};
 use std::io::Write as _;
+use std::process::Command;
 
 pico_sim::once!(
     doctor_reports_that_visitors_appear_as_the_web_server,
@@ -18,6 +19,7 @@ pico_sim::once!(
     no_file_is_overwritten,
     simulator_runs_the_written_configuration,
     nat_and_a_public_ipv6_address_are_detected,
+    advice_in_a_container_has_no_service_and_no_forwarding,
     server_reads_the_configuration_in_its_working_directory,
     private_acme_ca_without_the_issuer_ca_flag_causes_a_warning,
     interactive_prompt_accepts_the_terms_only_on_yes,
@@ -97,7 +99,9 @@ fn nothing_is_written_if_terms_are_not_accepted_or_input_is_invalid(on: &'static
 
 fn nothing_is_written_if_the_server_would_refuse_it(on: &'static Runtime) {
     let machine = Machine::new(on, "init-conflict");
-    for flags in ["--ports 1024-30000", "--ports 20000-20009 --admin.bind-addr 127.0.0.1:20001"] {
+    for flags in
+        ["--ports 443", "--ports 20000-20009,x", "--ports 20001 --admin.bind-addr 127.0.0.1:20001"]
+    {
         let run = machine.run(&format!("{INIT} --accept-terms --dir new {flags}"));
         assert!(!run.refused("proxy.ports").contains("pico.yaml"));
     }
@@ -150,6 +154,22 @@ fn nat_and_a_public_ipv6_address_are_detected(on: &'static Runtime) {
     let out = out.split_whitespace().collect::<Vec<_>>().join(" ");
     for text in ["*.example.com. A <", "*.example.com. AAAA 2001:db8::7", "NAT", "to 10.0.0.7"] {
         assert!(out.contains(text), "{text}: {out}");
+    }
+}
+
+fn advice_in_a_container_has_no_service_and_no_forwarding(on: &'static Runtime) {
+    if !configure_network(&["address add 172.18.0.2 dev lo", "route add default dev lo"]) {
+        return;
+    }
+    let machine = Machine::new(on, "init-container");
+    // The empty directory hides the host's systemd.
+    let script = r#"mount -t tmpfs none /run && exec "$0" init example.com --accept-terms"#;
+    let mut command = Command::new("unshare");
+    command.args(["--mount", "--pid", "--fork", "sh", "-c", script]).arg(on.path());
+    let out = Run::of(hide_profiles(command.current_dir(&machine.directory)), "").ok();
+    assert!(out.contains("Publish these ports") && out.contains("docker exec"), "{out}");
+    for wrong in ["service install", "172.18.0.2", "setcap"] {
+        assert!(!out.contains(wrong), "{wrong}: {out}");
     }
 }
 

@@ -22,6 +22,7 @@ pico_sim::once!(
     agent_that_starts_before_its_server_gets_its_port,
     agent_that_starts_during_a_suspension_gets_its_port,
     listeners_in_a_file_request_their_ports,
+    list_of_ports_skips_the_servers_own,
     doctor_on_a_laptop_tests_the_port_of_a_stopped_agent,
 );
 
@@ -129,7 +130,7 @@ fn flag_is_refused_where_it_cannot_work(on: &'static Runtime) {
         ("agent tcp 22 --public-port", "name the endpoint"),
         ("tcp 53 --udp", "pico udp"),
         ("http 3000 --public-port", "TCP and UDP"),
-        ("server --proxy.ports 8000-9000", "proxy.bind-addr"),
+        ("server --proxy.ports 8001", "proxy.bind-addr"),
     ] {
         laptop.run(arguments).refused(word);
     }
@@ -195,4 +196,17 @@ fn doctor_on_a_laptop_tests_the_port_of_a_stopped_agent(on: &'static Runtime) {
     let run = doctor(&laptop, dns(&[DOMAIN, WILDCARD]));
     assert!(checks(&run, "FAILED").is_empty(), "{run:?}");
     assert!(run.out.contains(&format!("connected to 127.0.0.1:{port}")), "{run:?}");
+}
+
+fn list_of_ports_skips_the_servers_own(on: &'static Runtime) {
+    let host = Machine::new(on, "ports-list");
+    let [public, fixed] = [reserved_address(), reserved_address()];
+    let [number, own] = [public.port(), fixed.port()];
+    let more = format!(
+        "{STATE}proxy.ports: [{number}, {own}]\nproxy.tcp: [{{ bind-addr: '{fixed}', endpoint: db }}]"
+    );
+    let _server = ready(host.serve("localhost", &more));
+    let run = host.run(&format!("port add game {own}"));
+    assert!(run.code == Some(1) && run.err.contains(&format!("which is {number}")), "{run:?}");
+    host.run(&format!("port add game {number}")).ok();
 }

@@ -101,12 +101,12 @@ const PROXY: &[Key<Server>] = &[
             s.node.redirect = Some(port.ok_or_else(wrong)?);
             Ok(())
         }),
-    key("proxy.ports", "[IP:]FIRST-LAST", "")
+    key("proxy.ports", "[IP:]PORT[-LAST]...", "")
         .help(
-            "Range from which TCP and UDP endpoints get public ports at run time. The default IP \
-               address is that of proxy.bind-addr",
+            "Ports and ranges from which TCP and UDP endpoints get public ports at run time. The \
+               node's own ports are skipped. The default IP address is that of proxy.bind-addr",
         )
-        .set(|s, text| public_ports::parse(text).map(|found| s.options.public_ports = found)),
+        .set(|s, text| public_ports::append(&mut s.options.public_ports, text)),
     key("proxy.tcp", "bind-addr=HOST:PORT,endpoint=NAME...", "")
         .help(
             "Fixed port whose connections all go to one TCP endpoint. Add proxy-protocol=true to \

@@ -1,51 +1,70 @@
-//! Parses and validates `proxy.ports`, the range of the public ports (`spec/ports.md`).
+//! Parses and validates `proxy.ports`, the numbers of the public ports (`spec/ports.md`).
 
 use super::Server;
 use crate::config::ConfigErrors;
-use crate::config::value::parse_listen_address;
+use crate::config::value::{parse_listen_address, split_list};
 use crate::driver::process::ephemeral_ports;
 use pico_core::node::PortRange;
+use std::net::IpAddr;
+use std::ops::RangeInclusive;
 
-/// Parses `20000-29999`, `:20000-29999` or `10.0.0.1:20000-29999`. An empty text disables the ports.
-pub(super) fn parse(text: &str) -> Result<Option<PortRange>, String> {
+/// Adds the items of a comma-separated list. An empty text disables the ports.
+pub(super) fn append(ports: &mut Option<PortRange>, text: &str) -> Result<(), String> {
     if text.is_empty() {
-        return Ok(None);
+        *ports = None;
+        return Ok(());
     }
+    for item in split_list(text) {
+        let (ip, numbers) = parse_item(item)?;
+        let all = ports.get_or_insert_with(|| PortRange::new(None, []));
+        if let (Some(earlier), Some(ip)) = (all.ip, ip)
+            && earlier != ip
+        {
+            return Err(format!("expected one address for all ports, not {earlier} and {ip}"));
+        }
+        all.ip = all.ip.or(ip);
+        all.numbers.extend(numbers);
+    }
+    Ok(())
+}
+
+/// Parses `25565`, `20000-29999`, `:20000-29999` or `10.0.0.1:20000-29999`.
+fn parse_item(text: &str) -> Result<(Option<IpAddr>, RangeInclusive<u16>), String> {
     let (host, numbers) = text.rsplit_once(':').map_or((None, text), |(host, it)| (Some(host), it));
     let (first, last) = numbers.split_once('-').unwrap_or((numbers, numbers));
     let [first, last] = [first, last].map(|it| it.trim().parse::<u16>().ok().filter(|it| *it > 0));
     let numbers = first.zip(last).map(|(first, last)| first..=last).filter(|it| !it.is_empty());
-    let wrong = || format!("expected one range of ports, such as 20000-29999, not {text:?}");
+    let wrong =
+        || format!("expected a port or a range, such as 25565 or 20000-29999, not {text:?}");
     // Firewalls write a range as `FIRST:LAST`, and a resolver would take the number for an address.
     let is_number = host.is_some_and(|it| it.parse::<u32>().is_ok());
     let numbers = numbers.filter(|_| !is_number).ok_or_else(wrong)?;
-    let ip = host
+    let address = host
         .map(|host| parse_listen_address(&format!("{host}:{}", numbers.start())))
         .transpose()?;
-    Ok(Some(PortRange::new(ip.map(|address| address.ip()), numbers)))
+    Ok((address.map(|address| address.ip()), numbers))
 }
 
 impl Server {
-    /// Reports the node's other ports within the range. A tenant's clients would reach those.
-    pub(super) fn check_public_ports(&self, errors: &mut ConfigErrors) {
-        let Some(PortRange { numbers, .. }) = &self.options.public_ports else { return };
+    /// Removes the node's other ports from the public ports. A tenant's clients would reach those.
+    pub(super) fn skip_own_ports(&mut self, errors: &mut ConfigErrors) {
         let tcp = self.fixed_ports.iter().map(|it| (it.address, "proxy.tcp"));
         let udp = self.udp_ports.iter().map(|it| (it.address, "proxy.udp"));
         let own = self.tcp_addresses().into_iter().chain(self.udp_addresses());
-        let mut all = own.chain(tcp).chain(udp);
-        if let Some((address, key)) = all.find(|(address, _)| numbers.contains(&address.port())) {
+        let Some(PortRange { numbers, .. }) = &mut self.options.public_ports else { return };
+        for (address, key) in own.chain(tcp).chain(udp) {
             let port = address.port();
-            errors.add(format!("proxy.ports: {key} uses port {port}; choose a range without it"));
+            if numbers.remove(&port) && numbers.is_empty() {
+                errors.add(format!("proxy.ports: no port is left, because {key} uses port {port}"));
+            }
         }
     }
 
     /// Describes why the public ports may not work.
     pub(super) fn public_port_warnings(&self) -> Vec<String> {
-        let Some(PortRange { ip, numbers, .. }) = &self.options.public_ports else {
-            return Vec::new();
-        };
-        let (first, last) = (numbers.start(), numbers.end());
-        let overlap = ephemeral_ports().filter(|it| it.start() <= last && first <= it.end());
+        let Some(ports) = &self.options.public_ports else { return Vec::new() };
+        let pool = ports.pool();
+        let overlap = ephemeral_ports().filter(|range| pool.iter().any(|it| range.contains(it)));
         let overlap = overlap.map(|it| {
             format!(
                 "proxy.ports overlaps the system's ephemeral ports {}-{}, so an outgoing \
@@ -55,31 +74,37 @@ impl Server {
             )
         });
         let is_behind = self.proxy.ip().is_loopback() && !self.node.trusted_proxies.is_empty();
-        let hidden = (is_behind && ip.is_none()).then(|| {
-            format!(
-                "proxy.ports listens on loopback, like proxy.bind-addr; to listen on all \
-                 addresses, set it to :{first}-{last}"
-            )
-        });
+        let hidden = (is_behind && ports.ip.is_none()).then(|| HIDDEN_MESSAGE.to_owned());
         overlap.into_iter().chain(hidden).collect()
     }
 }
+
+const HIDDEN_MESSAGE: &str = "proxy.ports listens on loopback, like proxy.bind-addr; to listen on \
+    all addresses, put a colon before the first port, as in :20000-29999";
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn parse(text: &str) -> Result<Option<PortRange>, String> {
+        let mut ports = None;
+        append(&mut ports, text).map(|()| ports)
+    }
+
     #[test]
-    fn range_has_an_optional_address() {
+    fn list_has_ports_ranges_and_an_optional_address() {
         for (text, ip, numbers) in [
-            ("20000-29999", None, 20_000..=29_999),
-            ("25565", None, 25_565..=25_565),
-            (":1 - 2", "::".parse().ok(), 1..=2),
-            ("[::1]:1-2", "::1".parse().ok(), 1..=2),
+            ("25565", None, &[25_565][..]),
+            ("4-5, 1,4,", None, &[1, 4, 5]),
+            (":1 - 2", "::".parse().ok(), &[1, 2]),
+            ("7,[::1]:1-2,[::1]:9", "::1".parse().ok(), &[1, 2, 7, 9]),
         ] {
-            assert_eq!(parse(text), Ok(Some(PortRange::new(ip, numbers))), "{text}");
+            let expected = PortRange::new(ip, numbers.iter().copied());
+            assert_eq!(parse(text), Ok(Some(expected)), "{text}");
         }
-        for wrong in ["0-9", "9-1", "1-65536", "1-2,4-5", "-", "10.0.0.1", "20000:29999"] {
+        for wrong in
+            ["0-9", "9-1", "1-65536", "1,,2", "1 2", "-", "10.0.0.1", "20000:29999", ":1,[::1]:2"]
+        {
             assert!(parse(wrong).is_err(), "{wrong}");
         }
     }
