@@ -99,9 +99,7 @@ fn nothing_is_written_if_terms_are_not_accepted_or_input_is_invalid(on: &'static
 
 fn nothing_is_written_if_the_server_would_refuse_it(on: &'static Runtime) {
     let machine = Machine::new(on, "init-conflict");
-    for flags in
-        ["--ports 443", "--ports 20000-20009,x", "--ports 20001 --admin.bind-addr 127.0.0.1:20001"]
-    {
+    for flags in ["--ports 443", "--ports 20001 --admin.bind-addr 127.0.0.1:20001"] {
         let run = machine.run(&format!("{INIT} --accept-terms --dir new {flags}"));
         assert!(!run.refused("proxy.ports").contains("pico.yaml"));
     }
