@@ -16,13 +16,8 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
     };
     let seeds = target.node().map_or(&[][..], |node| &node.server.join);
     let nodes = fetch_members(admin).map_err(|why| Problem::new(why.to_string(), FIX_ADMIN))?;
-    let list =
-        problems::fetch_list(admin).map_err(|why| Problem::new(why.to_string(), FIX_ADMIN))?;
-    if let Some(list) = &list
-        && let Some(problem) =
-            list.fields.problems.iter().find(|it| MEMBERSHIP_KINDS.contains(&&*it.kind))
-    {
-        return Err(problems::to_failure(list, problem));
+    if let Some(problem) = problems::find_missing_node(admin) {
+        return Err(problem);
     }
     let alive = nodes.iter().filter(|node| node.state == "alive").count();
     if alive > 1 {
@@ -73,8 +68,6 @@ fn has_failed_to_join(nodes: &[Node], seeds: &[(String, u16)], resolver: &Resolv
     alive.len() <= 1 && !seeds.iter().all(is_own)
 }
 
-/// The kinds of problem that mean that a node is missing.
-const MEMBERSHIP_KINDS: [&str; 3] = ["node_dead", "node_suspect", "node_unreachable"];
 const NOT_JOINED: &str = "the node has found no other node in cluster.join";
 const FIX_ADMIN: &str = "check that the admin port is reachable and accepts this key or token; a \
     node must be restarted after a change of its configuration";

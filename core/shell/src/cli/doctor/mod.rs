@@ -108,7 +108,12 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         log::write_stdout(&format!("{mark:<7}  {name:<11}  {}", escape(text)))
     };
     for (index, (name, check)) in all.iter().enumerate() {
-        match check(&mut cx) {
+        let mut result = check(&mut cx);
+        // These checks connect to every node, so a missing node fails them first.
+        if ["Ports", "Certificate"].contains(name) {
+            result = result.map_err(|problem| problem.caused_by(problems::missing_node(&mut cx)));
+        }
+        match result {
             Ok(Outcome::Passed(text)) => print("ok", name, &text)?,
             Ok(Outcome::Skipped(text)) => print("skipped", name, &text)?,
             Ok(Outcome::Advice(headline, details)) => {
@@ -127,7 +132,11 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
             }
         };
     }
-    let verdict = if cx.has_open_problems { "All checks passed." } else { "No problems found." };
+    let verdict = if cx.has_open_problems {
+        "The server works, apart from the problems in the note above."
+    } else {
+        "No problems found."
+    };
     log::write_stdout(verdict)?;
     Ok(())
 }

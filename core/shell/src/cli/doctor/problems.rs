@@ -8,7 +8,7 @@ use pico_core::internal::api::{self, Envelope};
 use std::io;
 
 /// The list of problems.
-pub(super) type List = Envelope<api::problems::Problems>;
+type List = Envelope<api::problems::Problems>;
 
 /// Fails if the list has an error of the server itself. Warnings, and the problems of single
 /// endpoints, are notes: the server works despite them.
@@ -31,14 +31,29 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
     Ok(Outcome::Advice("pico status lists these, with their fixes:".into(), details.collect()))
 }
 
+/// Returns the problem of a node that is missing, if this machine has admin access.
+pub(super) fn missing_node(cx: &mut Context) -> Option<Problem> {
+    let Problem { description, fix } = find_missing_node(cx.admin.as_mut()?)?;
+    Some(Problem::new(format!("a node is missing ({description})"), fix))
+}
+
+pub(super) fn find_missing_node(admin: &mut Session) -> Option<Problem> {
+    let list = fetch_list(admin).ok()??;
+    let problem = list.fields.problems.iter().find(|it| MEMBERSHIP_KINDS.contains(&&*it.kind))?;
+    Some(to_failure(&list, problem))
+}
+
 /// Requests the list. Returns `None` if the node is too old to have one.
-pub(super) fn fetch_list(api: &mut Session) -> io::Result<Option<List>> {
+fn fetch_list(api: &mut Session) -> io::Result<Option<List>> {
     let json = fetch(api, None)?;
     json.map(|json| serde_json::from_str(&json).map_err(io::Error::other)).transpose()
 }
 
 /// Converts an entry of the list to a failed check.
-pub(super) fn to_failure(list: &List, problem: &api::problems::Problem) -> Problem {
+fn to_failure(list: &List, problem: &api::problems::Problem) -> Problem {
     let fix = problem.hint.as_deref().unwrap_or("see pico status");
     Problem::new(headline(problem, list.time), fix)
 }
+
+/// The kinds of problem that mean that a node is missing.
+const MEMBERSHIP_KINDS: [&str; 3] = ["node_dead", "node_suspect", "node_unreachable"];
