@@ -2646,7 +2646,7 @@
 - name: unreachable-node-is-not-listed
   file: core/src/server/problems/conditions.rs
   find: own.unreachable_nodes = unreachable.map(|it| it.name.clone()).collect();
-  replace: drop(unreachable);
+  replace: own.unreachable_nodes = unreachable.take(0).map(|it| it.name.clone()).collect();
   killed-by: { simulator: run --scenario blocked-link }
 - name: restarted-node-stays-dead
   file: core/src/server/roster.rs

@@ -289,7 +289,10 @@ impl Cluster {
             Purpose::PushRecords(push, peer, _) => {
                 self.pending_events.push(Event::PushResponse(push, peer, body));
             }
-            Purpose::Probe(..) => {}
+            Purpose::SeedProbe(_) if answer.is_err() => {
+                self.seeds.record_failure(now, request.addr, missing);
+            }
+            Purpose::Probe(..) | Purpose::SeedProbe(_) => {}
             Purpose::UsageHandover(to, _) => {
                 self.pending_events.push(Event::UsageHandedOver(to, body.is_some()));
             }
@@ -335,6 +338,19 @@ impl Cluster {
         }
     }
 
+    /// Probes the seeds that are not members. Once gossip has found a node, it tries the other seeds
+    /// only rarely.
+    fn probe_seeds(&mut self, now: Instant) {
+        while !self.peers.is_empty()
+            && let Some(addr) = self.seeds.poll_untried()
+        {
+            if addr != self.gossip.me().addr && self.peers.values().all(|peer| peer.addr != addr) {
+                let purpose = Purpose::SeedProbe(records::Push::default().encode());
+                self.start_peer_request(now, purpose, addr, now + PROBE_TIMEOUT);
+            }
+        }
+    }
+
     /// Returns whether a node is live, and nothing suggests that a request to it would time out.
     pub(super) fn is_responsive(&self, node: InstanceId) -> bool {
         self.peers.get(&node).is_some_and(|peer| peer.standing != PeerHealth::Suspect)
@@ -369,6 +385,7 @@ impl Cluster {
     pub(super) fn tick(&mut self, now: Instant) {
         self.gossip.tick(now);
         self.peer_requests.values_mut().for_each(|request| request.tick(now));
+        self.probe_seeds(now);
     }
 
     /// Starts the DNS lookups of seeds that are due, and logs a warning if no other node has been

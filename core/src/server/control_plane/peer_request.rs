@@ -47,6 +47,8 @@ pub(super) enum Purpose {
     PushRecords(u64, InstanceId, Bytes),
     /// An empty push, which tests whether this instance is reachable.
     Probe(InstanceId, Bytes),
+    /// An empty push, which tests whether any node answers at a seed's address.
+    SeedProbe(Bytes),
     /// The usage records that a stopping node sends to this address.
     UsageHandover(SocketAddr, Bytes),
     /// An operator's status query: its ID and its request target.
@@ -100,6 +102,7 @@ impl PeerRequest {
             | Purpose::WriteLock(_, query)
             | Purpose::PushRecords(_, _, query)
             | Purpose::Probe(_, query)
+            | Purpose::SeedProbe(query)
             | Purpose::UsageHandover(_, query) => {
                 fields.push(b"content-type", b"application/octet-stream");
                 fields.push(b"content-length", format!("{}", query.len()).as_bytes());

@@ -22,6 +22,8 @@ pub(super) struct Seeds {
     /// Since when the attempts at each seed address have failed although a node could be running
     /// there. A refused connection shows that none is.
     doubtful_since: BTreeMap<SocketAddr, Instant>,
+    /// The seed addresses that [`Self::poll_untried`] has returned.
+    probed: BTreeSet<SocketAddr>,
     /// While no other node has been found: the time of the next warning, and the current backoff.
     next_warning: Option<(Instant, Duration)>,
 }
@@ -120,6 +122,7 @@ impl Seeds {
         self.responders.retain(|addr, _| all.contains(addr));
         self.known.retain(|addr| all.contains(addr));
         self.doubtful_since.retain(|addr, _| all.contains(addr));
+        self.probed.retain(|addr| all.contains(addr));
         Some(all)
     }
 
@@ -148,6 +151,19 @@ impl Seeds {
             self.known.insert(addr);
             self.doubtful_since.remove(&addr);
         }
+    }
+
+    /// Returns a seed address about which nothing is known yet. Each address is returned only once.
+    pub(super) fn poll_untried(&mut self) -> Option<SocketAddr> {
+        let mut all = self.names.iter().flat_map(|name| &name.addresses);
+        let addr = *all.find(|addr| {
+            !self.probed.contains(addr)
+                && !self.known.contains(addr)
+                && !self.responders.contains_key(addr)
+                && !self.failures.contains_key(addr)
+        })?;
+        self.probed.insert(addr);
+        Some(addr)
     }
 
     /// Iterates over the seed addresses whose member has left or been dropped, and at which a node

@@ -43,7 +43,10 @@ fn is_live(tx: &Transaction<'_>, name: &str) -> bool {
 }
 
 fn not_missing<'a>(name: &str, missing: impl Iterator<Item = &'a MissingNode>) -> Error {
-    let names: Vec<String> = missing.map(|node| node.name.clone()).collect();
+    let describe = |MissingNode { name, address, .. }: &MissingNode| {
+        if name == address { name.clone() } else { format!("{name} ({address})") }
+    };
+    let names: Vec<String> = missing.map(describe).collect();
     let others = if names.is_empty() {
         "no node is missing".into()
     } else {

@@ -1,8 +1,10 @@
 //! The faults that a node can only observe in itself: its workers, its links and its tunnels.
 
+use super::limits::RecentHits;
 use super::list::List;
 use crate::basics::prelude::*;
 use crate::cluster::api::problems::{AffectedResource, Problem};
+use crate::interface::resource_limit::ResourceLimit;
 use crate::server::cluster_query::Context;
 use crate::server::control_plane::ControlPlane;
 use crate::server::management::summarize;
@@ -41,12 +43,20 @@ impl Conditions {
     }
 
     /// Completes the merged conditions of a node's workers.
-    pub(super) fn gather_node(&mut self, node: &ControlPlane, cx: &Context<'_>) {
+    pub(super) fn gather_node(
+        &mut self,
+        node: &ControlPlane,
+        cx: &Context<'_>,
+        limits: &RecentHits,
+    ) {
         let own = self.0.entry(cx.node_name.into()).or_default();
         own.has_stuck_worker = node.is_ready() && own.responding_workers < node.worker_count();
         let roster = node.roster();
         let unreachable = roster.silent(cx.now).filter(|it| it.absence == Absence::Unreachable);
-        own.unreachable_nodes = unreachable.map(|it| it.name.clone()).collect();
+        // Without file descriptors, connections fail although the other nodes are reachable.
+        if !limits.includes(ResourceLimit::Descriptors) {
+            own.unreachable_nodes = unreachable.map(|it| it.name.clone()).collect();
+        }
         // The problems `not_joined` and `rules_missing` name the silent seeds too.
         if !roster.is_isolated && node.missing_rules_warning().is_none() {
             let seeds = roster.missing.iter().filter(|it| it.absence == Absence::SilentSeed);
@@ -130,8 +140,8 @@ const LOSSES_MIN: u64 = 4;
 /// The maximum number of unreachable nodes, and of seeds, that are accepted from one part.
 const NAMES_MAX: usize = 100;
 
-const UNREACHABLE_HINT: &str = "open the gossip port between all nodes for TCP as well as UDP, and \
-    check the routes between these nodes";
+const UNREACHABLE_HINT: &str = "open the gossip port between all nodes for TCP as well as UDP; if it \
+    is open, check the routes, and the node's log for a lack of file descriptors";
 const SEED_HINT: &str = "start the node, or check its network; if the node is gone for good, run \
     pico node forget ADDRESS on a node that has the entry, and remove the entry";
 const WORKER_HINT: &str =

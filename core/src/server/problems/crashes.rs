@@ -16,8 +16,13 @@ pub(super) fn check_crashes(list: &mut List, node: &ControlPlane, cx: &Context<'
     for (name, age) in history.crashed_nodes(cx.now, WINDOW) {
         ages_by_node.entry(current_name(node, cx, name)).or_default().push(age);
     }
+    let roster = node.roster();
     for (name, ages) in ages_by_node {
-        if ages.len() >= CRASHES_MIN && ages.iter().any(|age| *age < QUIET_PERIOD) {
+        // A node that has not restarted yet may only be suspended.
+        let is_missing = roster.missing.iter().any(|missing| missing.name == name);
+        if ages.len() >= CRASHES_MIN + usize::from(is_missing)
+            && ages.iter().any(|age| *age < QUIET_PERIOD)
+        {
             let message = format!("the node has crashed {} times in 15 minutes", ages.len());
             let problem = Problem::error("crash_loop", message).with_hint(HINT);
             list.add(problem, AffectedResource::new("node", name));

@@ -5,6 +5,7 @@ use crate::basics::prelude::*;
 use crate::cluster::api::Text;
 use crate::cluster::api::problems::{AffectedResource, Problem};
 use crate::interface::limit_hits::LimitHits;
+use crate::interface::resource_limit::ResourceLimit;
 use crate::server::cluster_query::Context;
 use serde::{Deserialize, Serialize};
 
@@ -57,6 +58,11 @@ impl RecentHits {
             names.len() < NAMES_MAX && names.insert((kind, name))
         });
         self.0.truncate(HITS_MAX);
+    }
+
+    /// Returns whether a limit has been hit.
+    pub(super) fn includes(&self, limit: ResourceLimit) -> bool {
+        self.0.iter().any(|hit| hit.key == limit.key())
     }
 
     /// Adds one problem for each limit, with the time of its latest hit.

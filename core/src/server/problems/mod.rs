@@ -87,7 +87,7 @@ impl ClusterQuery for Problems {
             return;
         }
         Overview::ALL.gather_node(node, cx, &mut part.health);
-        part.conditions.gather_node(node, cx);
+        part.conditions.gather_node(node, cx, &part.limits);
         part.usage_full.extend(node.is_usage_storage_full().then(|| cx.node_name.into()));
         part.rules_missing
             .extend(node.missing_rules_warning().map(|why| (cx.node_name.into(), why)));
