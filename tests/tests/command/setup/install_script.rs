@@ -17,7 +17,7 @@ const SCRIPT: &str = include_str!("../../../../docs/deploy/install.sh");
 const PROGRAM: &str = "#!/bin/sh\necho released\n";
 /// Packages `PROGRAM`, and publishes it in the layout of the release workflow as version 9.9.9.
 const PUBLISH: &str = r#"
-python3 "$1" --target aarch64-apple-darwin --binary program packages
+python3 "$1" --target aarch64-apple-darwin --binary program --notices /dev/null packages
 mkdir -p site/download/v9.9.9 site/latest/download
 cd site/download/v9.9.9
 mv ../../../packages/*.tar.gz pico-9.9.9-x86_64-unknown-linux-musl.tar.gz
