@@ -17,30 +17,25 @@ env:
   RUSTUP_TOOLCHAIN: "1.95.0"
 
 jobs:
-  test:
+  version:
     runs-on: ubuntu-24.04
-    timeout-minutes: 180
+    timeout-minutes: 5
     steps:
       - uses: actions/checkout@08c6903cd8c0fde910a37f88322edcfb5dd907a8 # v5.0.0
         with:
-          # The compatibility checks build earlier releases.
-          fetch-depth: 0
           persist-credentials: false
       - name: Compare the tag with the version
         if: github.event_name == 'push'
         run: grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
-      - name: Allow the tests to create namespaces, and to listen on port 53
-        run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0 net.ipv4.ip_unprivileged_port_start=53
-      - name: Install the programs that tests need
-        run: |
-          sudo apt-get update
-          sudo apt-get install --yes --no-install-recommends pebble caddy haproxy nginx nghttp2-client
-          sudo systemctl disable --now caddy haproxy nginx
-      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
-      - run: .ci/run
+
+  test:
+    uses: ./.github/workflows/test.yml
 
   build:
+    # If an experimental platform fails, the release omits its files.
+    continue-on-error: ${{ !contains(matrix.target, '-linux-') }}
     strategy:
+      fail-fast: false
       matrix:
         include:
           - { target: x86_64-unknown-linux-musl, runner: ubuntu-24.04 }
@@ -100,6 +95,8 @@ jobs:
           if-no-files-found: error
 
   build-armv7:
+    # Experimental, like macOS and Windows.
+    continue-on-error: true
     runs-on: ubuntu-24.04
     # The binary requires the glibc of its build system, here that of Raspberry Pi OS 12.
     container: rust:1.95.0-bookworm
@@ -131,7 +128,7 @@ jobs:
   # Only this job can write, and it runs no code of the project or of its dependencies.
   publish:
     if: github.event_name == 'push'
-    needs: [test, build, build-armv7]
+    needs: [version, test, build, build-armv7]
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     permissions:
