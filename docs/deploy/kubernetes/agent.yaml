@@ -41,8 +41,8 @@ spec:
   template:
     metadata:
       labels:
-        app.kubernetes.io/name: pico-agent
         app.kubernetes.io/instance: pico
+        app.kubernetes.io/name: pico-agent
       annotations:
         checksum/config: 9a5523f6786ed60c71d63f1ec1428b07ed7aa1743f86147aa7a194055366c9a6
     spec:

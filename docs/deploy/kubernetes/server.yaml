@@ -33,23 +33,6 @@ data:
     gossip:
       bind-addr: :8004
 ---
-# The Service for clients and agents. It routes only to ready nodes.
-apiVersion: v1
-kind: Service
-metadata:
-  name: pico
-  labels:
-    app.kubernetes.io/name: pico-server
-    app.kubernetes.io/instance: pico
-spec:
-  type: ClusterIP
-  selector:
-    app.kubernetes.io/name: pico-server
-    app.kubernetes.io/instance: pico
-  ports:
-    - { name: clients, port: 80, targetPort: clients }
-    - { name: agents, port: 8002, targetPort: agents }
----
 # The headless Service for node discovery. A node becomes ready only after it has tried to join the
 # cluster. Without publishNotReadyAddresses, nodes that start together would not find each other.
 apiVersion: v1
@@ -68,6 +51,24 @@ spec:
   ports:
     - { name: gossip, port: 8004, protocol: TCP }
     - { name: gossip-udp, port: 8004, protocol: UDP }
+---
+# The Service for clients and agents. It routes only to ready nodes.
+apiVersion: v1
+kind: Service
+metadata:
+  name: pico
+  labels:
+    app.kubernetes.io/name: pico-server
+    app.kubernetes.io/instance: pico
+spec:
+  type: ClusterIP
+  selector:
+    app.kubernetes.io/name: pico-server
+    app.kubernetes.io/instance: pico
+  ports:
+    - { name: clients, port: 80, protocol: TCP, targetPort: clients }
+    - { name: agents, port: 8002, protocol: TCP, targetPort: agents }
+
 ---
 apiVersion: apps/v1
 kind: Deployment
@@ -89,12 +90,12 @@ spec:
   template:
     metadata:
       labels:
-        app.kubernetes.io/name: pico-server
         app.kubernetes.io/instance: pico
+        app.kubernetes.io/name: pico-server
       annotations:
         checksum/config: 4ab70bae1f342df2fa0672fe8f9f61c89bc82406ced5e6bcdb4ac89029db3ad1
-        prometheus.io/scrape: "true"
         prometheus.io/port: "8003"
+        prometheus.io/scrape: "true"
     spec:
       automountServiceAccountToken: false
       imagePullSecrets: []

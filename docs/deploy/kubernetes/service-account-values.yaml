@@ -1,6 +1,10 @@
 # Chart values with which agents authenticate with their Kubernetes service accounts. The account
 # `web` in the namespace `shop-a` may register the endpoint `web.shop-a`.
 server:
+  storage:
+    enabled: true
+  config:
+    security-level: 2
   automountServiceAccountToken: true
   tokenRules:
     upstream:

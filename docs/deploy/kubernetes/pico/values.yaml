@@ -7,15 +7,22 @@ server:
   replicas: 3
   # Sets up what `pico init DOMAIN` does: automatic HTTPS for this domain and all names under it,
   # agents on port 443, and tokens for agents and operators. Requires acceptTerms and secrets.tokens.
-  # The nodes then form a StatefulSet, and keep their certificates on persistent volumes.
+  # Implies storage.enabled.
   domain: ""
   # Set to true to agree to the terms of service of the CA, which is Let's Encrypt by default.
   acceptTerms: false
-  # The volume of each node, if `domain` is set. An empty class selects the cluster's default.
-  storage: { size: 1Gi, className: "" }
+  storage:
+    # Runs the nodes as a StatefulSet that keeps revocations, users and rules on persistent volumes.
+    # With secrets.tokens, it also makes the admin port require a token, which `pico revoke` needs.
+    enabled: false
+    # The volume of each node. An empty class selects the cluster's default. Kubernetes does not
+    # allow these two values to change after the installation.
+    size: 1Gi
+    className: ""
   # Configuration for `pico server` (spec/configuration.md). Write dotted keys as nested maps.
   # `helm install` sets cluster.name to RELEASE.NAMESPACE, and upgrades keep the name. With
   # `helm template` or Argo CD, the name is `pico` unless you set it here.
+  # For a new installation, set `security-level: 2` (docs/security-levels.md).
   config: {}
   # For each port, a list of rules that accept tokens from identity providers (docs/tokens.md).
   tokenRules:
@@ -39,11 +46,39 @@ server:
     # Optional. A TLS Secret with `tls.crt` and `tls.key`, such as cert-manager creates. Enables TLS
     # on the proxy and upstream ports.
     tls: ""
-  # The Service that exposes the proxy and upstream ports. It also lists each port in the range
-  # config.proxy.ports, so keep that range within your load balancer's limit.
+  # The Service that exposes the proxy and upstream ports. It lists each number in config.proxy.ports
+  # twice, for TCP and UDP, so keep those within your load balancer's limit.
   service:
     type: ClusterIP
     annotations: {}
+    # The default is Local for a LoadBalancer, and Cluster for a NodePort. Cluster replaces the
+    # addresses of clients, which defeats allowlists, denylists and per-address quotas.
+    externalTrafficPolicy: ""
+    # Selects the implementation of a LoadBalancer. It cannot change after the installation.
+    loadBalancerClass: ""
+    # Also exposes the fixed ports in config.proxy.tcp and config.proxy.udp.
+    fixedPorts: true
+    # Confirms that the upgrade to this revision runs with --force. The chart asks for this value
+    # if Helm cannot apply a change of ports otherwise.
+    forcedRevision: 0
+  # An Ingress for the proxy port. ../ingress-values.yaml is a complete example.
+  ingress:
+    enabled: false
+    className: ""
+    annotations: {}
+    hosts: []
+    # The TLS Secret with the certificate for the hosts.
+    tlsSecret: ""
+  # An HTTPRoute of the Gateway API for the proxy port, as an alternative to the Ingress.
+  httpRoute:
+    enabled: false
+    # The Gateways, such as [{ name: public, namespace: gateways }].
+    parentRefs: []
+    annotations: {}
+    hostnames: []
+  podAnnotations: {}
+  podLabels: {}
+  affinity: {}
   resources:
     requests: { cpu: 100m, memory: 64Mi }
   # Additional volumes and mounts, in the format of a pod specification, for other files that the
@@ -56,7 +91,8 @@ agent:
   # empty, no agent is installed.
   listeners: []
   replicas: 2
-  # Configuration for `pico agent start`. connect.url defaults to the server of this Helm release.
+  # Configuration for `pico agent start`. connect.url defaults to the server of this Helm release,
+  # or with `server.replicas: 0` to the server of the invite in secrets.token.
   config: {}
   # If set, the agent presents a service account token for this audience instead of secrets.token.
   tokenAudience: ""
@@ -64,10 +100,13 @@ agent:
   serviceAccountName: ""
   # Names of existing Kubernetes Secrets.
   secrets:
-    # Optional. Its `token` entry holds the agent's token, from `pico token create`.
+    # Optional. Its `token` entry holds an invite, or a token from `pico token create`.
     token: ""
     # Optional. Its `ca.crt` entry holds the private CA that issued the server's certificate.
     ca: ""
+  podAnnotations: {}
+  podLabels: {}
+  affinity: {}
   resources:
     requests: { cpu: 50m, memory: 32Mi }
   # Additional volumes and mounts, in the format of a pod specification, for other files that the

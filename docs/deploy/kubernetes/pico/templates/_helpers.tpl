@@ -12,11 +12,25 @@ securityContext:
   capabilities: { drop: [ALL] }
 {{- end }}
 
+{{/* A pod's labels and annotations. The checksum of .config replaces the pods when it changes. */}}
+{{- define "pico.podMetadata" -}}
+{{- $values := get .Values .part -}}
+{{- $labels := merge (include "pico.labels" . | fromYaml) ($values.podLabels | default dict) -}}
+{{- $checksum := dict "checksum/config" (sha256sum .config) -}}
+{{- $annotations := merge $checksum ($values.podAnnotations | default dict) (.annotations | default dict) -}}
+labels: {{- toYaml $labels | nindent 2 }}
+annotations: {{- toYaml $annotations | nindent 2 }}
+{{- end }}
+
+{{/* The common part of a pod's specification. .ports is a result of pico.endpointPorts. */}}
 {{- define "pico.pod" -}}
 {{- $values := get .Values .part -}}
 automountServiceAccountToken: {{ $values.automountServiceAccountToken | default false }}
 {{- with $values.serviceAccountName }}
 serviceAccountName: {{ . }}
+{{- end }}
+{{- with $values.affinity }}
+affinity: {{- toYaml . | nindent 2 }}
 {{- end }}
 imagePullSecrets: {{ toJson .Values.imagePullSecrets }}
 # Otherwise Kubernetes injects Service variables such as PICO_PORT, and Pico reads PICO_*.
@@ -27,27 +41,14 @@ securityContext:
   runAsGroup: 65532
   fsGroup: 65532
   seccompProfile: { type: RuntimeDefault }
+  {{- $lowest := 65535 }}
+  {{- range .ports }}
+  {{- $lowest = min $lowest (int .port) }}
+  {{- end }}
+  {{- if lt $lowest 1024 }}
+  # Lets an unprivileged user listen on ports below 1024. Restricted Pod Security permits this.
+  sysctls: [{ name: net.ipv4.ip_unprivileged_port_start, value: "0" }]
+  {{- end }}
 # Must exceed grace-period (1 min) plus 5 s for closing connections.
 terminationGracePeriodSeconds: 75
-{{- end }}
-
-{{/*
-The default for cluster.name. Pod addresses are reused, so two releases with the same name and keys
-could merge. A new installation therefore gets a name of its own. An existing installation keeps its
-name, because nodes with different names ignore each other during a rolling update.
-
-Without access to the API server, as in `helm template`, every lookup is empty. The installation may
-then exist already, so it gets the name that nodes use by default.
-*/}}
-{{- define "pico.clusterName" -}}
-{{- $namespace := .Release.Namespace }}
-{{- $installed := lookup "v1" "ConfigMap" $namespace (printf "%s-server" .Release.Name) }}
-{{- if $installed }}
-{{- dig "data" "server.yaml" "" $installed | fromYaml | dig "cluster" "name" "pico" }}
-{{- else if and .Release.IsInstall (lookup "v1" "ConfigMap" $namespace "") }}
-{{- $name := printf "%s.%s" .Release.Name $namespace }}
-{{- gt (len $name) 64 | ternary (printf "%s-%s" (trunc 55 $name) (sha256sum $name | trunc 8)) $name }}
-{{- else }}
-{{- "pico" }}
-{{- end }}
 {{- end }}

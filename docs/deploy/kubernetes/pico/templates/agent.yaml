@@ -2,10 +2,25 @@
 {{- $agent := .Values.agent }}
 {{- $name := .Release.Name }}
 {{- $it := merge (dict "part" "agent") . }}
-{{- $scheme := empty .Values.server.secrets.tls | ternary "http" "https" }}
-{{- $connect := dict "url" (printf "%s://%s:8002" $scheme $name) }}
-{{- with .Values.server.domain }}
-{{- $_ := set $connect "url" (printf "https://%s" .) }}
+{{- $server := .Values.server }}
+{{- $given := ($agent.config).connect | default dict }}
+{{- $connect := dict }}
+{{- /* A URL would override an invite, so an agent without a server in its namespace gets none. */}}
+{{- $hasServer := or $server.replicas (not $agent.secrets.token) }}
+{{- if not (or $hasServer $given.url) }}
+{{- $service := lookup "v1" "Service" .Release.Namespace $name }}
+{{- $hasServer = and $service (ne (dig "metadata" "annotations" "meta.helm.sh/release-name" "" $service) $name) }}
+{{- end }}
+{{- if $server.domain }}
+{{- $_ := set $connect "url" (printf "https://%s" $server.domain) }}
+{{- else if $hasServer }}
+{{- $_ := set $connect "url" (printf "%s://%s:8002" (empty $server.secrets.tls | ternary "http" "https") $name) }}
+{{- /* A public CA does not certify the Service's name, so verify a name under the public wildcard. */}}
+{{- $wildcard := get (($server.config).proxy | default dict) "public-url" | toString | regexFind "\\*\\.[^:/]+" }}
+{{- $isCustom := or $agent.secrets.ca $given.url (get ($given.tls | default dict) "root-cas") }}
+{{- if and $server.secrets.tls $wildcard (not $isCustom) }}
+{{- $_ := set $connect "tls" (dict "server-name" (replace "*" $name $wildcard)) }}
+{{- end }}
 {{- end }}
 {{- if and $agent.secrets.token $agent.tokenAudience }}
 {{- fail "set only one of agent.secrets.token and agent.tokenAudience" }}
@@ -42,9 +57,7 @@ spec:
     rollingUpdate: { maxSurge: 1, maxUnavailable: 0 }
   template:
     metadata:
-      labels: {{- include "pico.labels" $it | nindent 8 }}
-      annotations:
-        checksum/config: {{ sha256sum $config }}
+      {{- include "pico.podMetadata" (merge (dict "config" $config) $it) | nindent 6 }}
     spec:
       {{- include "pico.pod" $it | nindent 6 }}
       containers:

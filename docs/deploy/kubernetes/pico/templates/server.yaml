@@ -2,60 +2,8 @@
 {{- $server := .Values.server }}
 {{- $name := .Release.Name }}
 {{- $it := merge (dict "part" "server") . }}
-{{- $config := dict
-  "admin" (dict "bind-addr" ":8003")
-  "gossip" (dict "bind-addr" ":8004")
-  "cluster" (dict
-    "name" (include "pico.clusterName" .)
-    "join" (list (printf "%s-nodes:8004" $name))
-    "keys-file" "/etc/pico/cluster.keys")
-}}
-{{- if $server.secrets.tls }}
-{{- $tls := dict "cert" "/etc/pico/tls.crt" "key" "/etc/pico/tls.key" }}
-{{- $config = merge $config (dict "proxy" (dict "tls" $tls) "upstream" (dict "tls" (deepCopy $tls))) }}
-{{- end }}
-{{- if $server.secrets.tokens }}
-{{- $auth := dict "auth" (dict "keys-file" "/etc/pico/tokens.keys") }}
-{{- $config = merge $config (dict "upstream" $auth) }}
-{{- end }}
-{{- with $server.domain }}
-{{- if ne (toString $server.acceptTerms) "true" }}
-{{- fail "server.domain requires server.acceptTerms=true, with which you agree to the CA's terms of service" }}
-{{- end }}
-{{- if not $server.secrets.tokens }}
-{{- fail "server.domain requires server.secrets.tokens, or anyone could register endpoints" }}
-{{- end }}
-{{- $config = merge $config (dict
-  "acme" (dict
-    "domains" (list . (printf "*.%s" .))
-    "accept-terms" true
-    "dns" (dict "bind-addr" ":8053"))
-  "proxy" (dict
-    "redirect-addr" ":8080"
-    "redirect-port" 443
-    "public-url" (printf "https://*.%s" .)
-    "agents" true)
-  "upstream" (dict "bind-addr" "127.0.0.1:8002")
-  "admin" (dict "auth" (dict "keys-file" "/etc/pico/tokens.keys"))
-  "state-dir" "/var/lib/pico/state")
-}}
-{{- if dig "acme" "dns" "command" "" $server.config }}
-{{- $_ := unset $config.acme "dns" }}
-{{- end }}
-{{- end }}
-{{- $files := dict }}
-{{- range $port, $rules := $server.tokenRules }}
-{{- if $rules }}
-{{- $file := printf "%s-rules.yaml" $port }}
-{{- $_ := set $files $file $rules }}
-{{- $config = merge $config (dict $port (dict "auth" (dict "rules-file" (printf "/etc/pico/%s" $file)))) }}
-{{- end }}
-{{- end }}
-{{- with $server.endpointRules }}
-{{- $_ := set $files "endpoints.yaml" . }}
-{{- $config = merge $config (dict "proxy" (dict "endpoints-file" "/etc/pico/endpoints.yaml")) }}
-{{- end }}
-{{- $config = toYaml (mergeOverwrite $config (deepCopy $server.config)) }}
+{{- $config := include "pico.serverConfig" . }}
+{{- $persistent := include "pico.isPersistent" . }}
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -64,41 +12,16 @@ metadata:
 data:
   server.yaml: |
     {{- $config | nindent 4 }}
-  {{- range $file, $rules := $files }}
-  {{ $file }}: |
+  {{- with $server.endpointRules }}
+  endpoints.yaml: |
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
+  {{- range $port, $rules := $server.tokenRules }}
+  {{- if $rules }}
+  {{ $port }}-rules.yaml: |
     {{- toYaml $rules | nindent 4 }}
   {{- end }}
----
-# The Service for clients and agents. It routes only to ready nodes.
-apiVersion: v1
-kind: Service
-metadata:
-  name: {{ $name }}
-  labels: {{- include "pico.labels" $it | nindent 4 }}
-  {{- with $server.service.annotations }}
-  annotations: {{- toYaml . | nindent 4 }}
   {{- end }}
-spec:
-  type: {{ $server.service.type }}
-  selector: {{- include "pico.labels" $it | nindent 4 }}
-  ports:
-    {{- if $server.domain }}
-    - { name: clients, port: 443, targetPort: clients }
-    - { name: redirect, port: 80, targetPort: redirect }
-    - { name: dns, port: 53, targetPort: dns }
-    - { name: dns-udp, port: 53, targetPort: dns-udp, protocol: UDP }
-    {{- else }}
-    - { name: clients, port: {{ if $server.secrets.tls }}443{{ else }}80{{ end }}, targetPort: clients }
-    - { name: agents, port: 8002, targetPort: agents }
-    {{- end }}
-    {{- with dig "proxy" "ports" "" $server.config }}
-    {{- /* A Service has no port ranges. */}}
-    {{- $range := toString . | splitList ":" | last | splitList "-" }}
-    {{- range untilStep (first $range | int) (last $range | add1 | int) 1 }}
-    - { name: tcp-{{ . }}, port: {{ . }} }
-    - { name: udp-{{ . }}, port: {{ . }}, protocol: UDP }
-    {{- end }}
-    {{- end }}
 ---
 # The headless Service for node discovery. A node becomes ready only after it has tried to join the
 # cluster. Without publishNotReadyAddresses, nodes that start together would not find each other.
@@ -126,7 +49,7 @@ spec:
     matchLabels: {{- include "pico.labels" $it | nindent 6 }}
 ---
 apiVersion: apps/v1
-kind: {{ if $server.domain }}StatefulSet{{ else }}Deployment{{ end }}
+kind: {{ if $persistent }}StatefulSet{{ else }}Deployment{{ end }}
 metadata:
   name: {{ $name }}-server
   labels: {{- include "pico.labels" $it | nindent 4 }}
@@ -134,10 +57,10 @@ spec:
   replicas: {{ $server.replicas }}
   selector:
     matchLabels: {{- include "pico.labels" $it | nindent 6 }}
-  {{- if $server.domain }}
+  {{- if $persistent }}
   serviceName: {{ $name }}-nodes
   podManagementPolicy: Parallel
-  # Without these volumes, restarting all nodes would order new certificates, and CAs limit orders.
+  # These volumes keep revocations, users and certificates when all nodes restart.
   volumeClaimTemplates:
     - metadata: { name: state }
       spec:
@@ -154,13 +77,11 @@ spec:
   minReadySeconds: 10
   template:
     metadata:
-      labels: {{- include "pico.labels" $it | nindent 8 }}
-      annotations:
-        checksum/config: {{ sha256sum $config }}
-        prometheus.io/scrape: "true"
-        prometheus.io/port: "8003"
+      {{- $annotations := dict "prometheus.io/scrape" "true" "prometheus.io/port" "8003" }}
+      {{- include "pico.podMetadata" (merge (dict "config" $config "annotations" $annotations) $it) | nindent 6 }}
     spec:
-      {{- include "pico.pod" $it | nindent 6 }}
+      {{- $ports := include "pico.endpointPorts" (fromYaml $config) | fromYamlArray }}
+      {{- include "pico.pod" (merge (dict "ports" $ports) $it) | nindent 6 }}
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
@@ -196,7 +117,7 @@ spec:
           resources: {{- toYaml $server.resources | nindent 12 }}
           volumeMounts:
             - { name: pico, mountPath: /etc/pico, readOnly: true }
-            {{- if $server.domain }}
+            {{- if $persistent }}
             - { name: state, mountPath: /var/lib/pico }
             {{- end }}
             {{- with $server.extraVolumeMounts }}

@@ -1,0 +1,9 @@
+# Add to public-values.yaml on Azure Kubernetes Service. Not run on AKS.
+server:
+  service:
+    annotations:
+      # In minutes. The default of 4 is shorter than proxy.timeout.idle.
+      service.beta.kubernetes.io/azure-load-balancer-tcp-idle-timeout: "15"
+  config:
+    # Leaves the load balancer's health probes time to notice that a pod is stopping.
+    drain-delay: 20s

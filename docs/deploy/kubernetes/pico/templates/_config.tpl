@@ -1,0 +1,86 @@
+{{/* Nonempty if each node has a persistent volume. */}}
+{{- define "pico.isPersistent" -}}
+{{- if or .Values.server.domain (.Values.server.storage | default dict).enabled }}true{{ end }}
+{{- end }}
+
+{{/* The nodes' configuration file. With server.domain, it has the keys that `pico init` writes. */}}
+{{- define "pico.serverConfig" -}}
+{{- $server := .Values.server }}
+{{- $config := dict
+  "admin" (dict "bind-addr" ":8003")
+  "gossip" (dict "bind-addr" ":8004")
+  "cluster" (dict
+    "name" (include "pico.clusterName" .)
+    "join" (list (printf "%s-nodes:8004" .Release.Name))
+    "keys-file" "/etc/pico/cluster.keys")
+}}
+{{- if $server.secrets.tls }}
+{{- $tls := dict "cert" "/etc/pico/tls.crt" "key" "/etc/pico/tls.key" }}
+{{- $config = merge $config (dict "proxy" (dict "tls" $tls) "upstream" (dict "tls" (deepCopy $tls))) }}
+{{- end }}
+{{- $auth := dict "auth" (dict "keys-file" "/etc/pico/tokens.keys") }}
+{{- if $server.secrets.tokens }}
+{{- $config = merge $config (dict "upstream" (deepCopy $auth)) }}
+{{- end }}
+{{- if include "pico.isPersistent" . }}
+{{- $_ := set $config "state-dir" "/var/lib/pico/state" }}
+{{- /* `pico revoke` needs admin.auth. Without volumes, it stays off for existing Prometheus jobs. */}}
+{{- if $server.secrets.tokens }}
+{{- $config = merge $config (dict "admin" (deepCopy $auth)) }}
+{{- end }}
+{{- end }}
+{{- with $server.domain }}
+{{- if ne (toString $server.acceptTerms) "true" }}
+{{- fail "server.domain requires server.acceptTerms=true, with which you agree to the CA's terms of service" }}
+{{- end }}
+{{- if not $server.secrets.tokens }}
+{{- fail "server.domain requires server.secrets.tokens, or anyone could register endpoints" }}
+{{- end }}
+{{- $config = merge $config (dict
+  "acme" (dict
+    "domains" (list . (printf "*.%s" .))
+    "accept-terms" true
+    "dns" (dict "bind-addr" ":8053"))
+  "proxy" (dict
+    "redirect-addr" ":8080"
+    "redirect-port" 443
+    "public-url" (printf "https://*.%s" .)
+    "agents" true
+    "tenant-api" true)
+  "upstream" (dict "bind-addr" "127.0.0.1:8002"))
+}}
+{{- if dig "acme" "dns" "command" "" $server.config }}
+{{- $_ := unset $config.acme "dns" }}
+{{- end }}
+{{- end }}
+{{- range $port, $rules := $server.tokenRules }}
+{{- if $rules }}
+{{- $config = merge $config (dict $port (dict "auth" (dict "rules-file" (printf "/etc/pico/%s-rules.yaml" $port)))) }}
+{{- end }}
+{{- end }}
+{{- if $server.endpointRules }}
+{{- $config = merge $config (dict "proxy" (dict "endpoints-file" "/etc/pico/endpoints.yaml")) }}
+{{- end }}
+{{- toYaml (mergeOverwrite $config (deepCopy $server.config)) }}
+{{- end }}
+
+{{/*
+The default for cluster.name. Pod addresses are reused, so two releases with the same name and keys
+could merge. A new installation therefore gets a name of its own. An existing installation keeps its
+name, because nodes with different names ignore each other during a rolling update.
+
+Without access to the API server, as in `helm template`, every lookup is empty. The installation may
+then exist already, so it gets the name that nodes use by default.
+*/}}
+{{- define "pico.clusterName" -}}
+{{- $namespace := .Release.Namespace }}
+{{- $installed := lookup "v1" "ConfigMap" $namespace (printf "%s-server" .Release.Name) }}
+{{- if $installed }}
+{{- dig "data" "server.yaml" "" $installed | fromYaml | dig "cluster" "name" "pico" }}
+{{- else if and .Release.IsInstall (lookup "v1" "ConfigMap" $namespace "") }}
+{{- $name := printf "%s.%s" .Release.Name $namespace }}
+{{- gt (len $name) 64 | ternary (printf "%s-%s" (trunc 55 $name) (sha256sum $name | trunc 8)) $name }}
+{{- else }}
+{{- "pico" }}
+{{- end }}
+{{- end }}
