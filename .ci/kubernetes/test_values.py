@@ -183,12 +183,15 @@ class Values(unittest.TestCase):
             "enabled": True,
             "parentRefs": [{"name": "public"}],
             "hostnames": ["*.example.com"],
+            "timeouts": {"request": "0s"},
         }
         self.assertEqual(
             render({"server": {"httpRoute": route}})["HTTPRoute/pico"]["spec"],
             {
                 "parentRefs": route["parentRefs"],
                 "hostnames": route["hostnames"],
-                "rules": [{"backendRefs": [{"name": "pico", "port": 80}]}],
+                "rules": [
+                    {"backendRefs": [{"name": "pico", "port": 80}], "timeouts": route["timeouts"]}
+                ],
             },
         )

@@ -76,6 +76,9 @@ server:
     parentRefs: []
     annotations: {}
     hostnames: []
+    # Envoy-based Gateways abort a response after 15 s unless this is { request: 0s }. GKE's Gateway
+    # rejects a route with timeouts.
+    timeouts: {}
   podAnnotations: {}
   podLabels: {}
   affinity: {}

@@ -19,4 +19,7 @@ spec:
   rules:
     - backendRefs:
         - { name: {{ .Release.Name }}, port: {{ include "pico.clientPort" . }} }
+      {{- with $route.timeouts }}
+      timeouts: {{ toJson . }}
+      {{- end }}
 {{- end }}
