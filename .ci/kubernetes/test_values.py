@@ -92,6 +92,10 @@ class Values(unittest.TestCase):
                 ):
                     render({}, "--set", value, helm=helm)
 
+    def test_an_image_with_repository_and_tag_is_refused(self) -> None:
+        with self.assertRaisesRegex(CommandError, "image.*string"):
+            render({"image": {"repository": "registry.example.com/pico", "tag": "1"}})
+
     def test_the_schema_accepts_what_the_released_chart_used(self) -> None:
         render(
             {
