@@ -127,7 +127,11 @@ jobs:
 
   # Only this job can write, and it runs no code of the project or of its dependencies.
   publish:
-    if: github.event_name == 'push'
+    # continue-on-error does not cover a build that is canceled by its timeout. This job therefore
+    # ignores the results of the builds, and checks for the required files instead.
+    if: >-
+      !cancelled() && github.event_name == 'push' &&
+      needs.version.result == 'success' && needs.test.result == 'success'
     needs: [version, test, build, build-armv7]
     runs-on: ubuntu-24.04
     timeout-minutes: 30
@@ -142,6 +146,9 @@ jobs:
         with:
           path: dist
           merge-multiple: true
+      # A build uploads its files only after all of its checks have passed.
+      - name: Require the x86-64 and ARM64 builds for Linux
+        run: ls "dist/pico-${GITHUB_REF_NAME#v}"-{x86_64,aarch64}-unknown-linux-musl.tar.gz
       - name: Add the Helm chart, which names this release's image
         run: |
           cp -r docs/deploy/kubernetes/pico "$RUNNER_TEMP/pico"
