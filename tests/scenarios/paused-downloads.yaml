@@ -12,7 +12,8 @@ shape:
   window-bytes: 4096
   memory-limit: 1048576
 link:
-  window: 65536
+  window: 16384
+  latency: 20ms
 load:
   requests: 60
   every: 250ms
