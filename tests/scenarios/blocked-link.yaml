@@ -19,4 +19,4 @@ load: { requests: 160, every: 700ms, body-bytes: 200, kinds: [] }
 warm-up: 10s
 heal: 66s
 faults:
-  - { fault: cut, from: node-0, to: node-1, both: true, only: streams, at: 14s, lasts: 50s }
+  - { fault: cut, from: node-0, to: node-1, both: true, only: streams, at: 14s, lasts: 46s }

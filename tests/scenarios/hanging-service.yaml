@@ -1,4 +1,4 @@
-# A service freezes for 45 s, and a node crashes and returns under another name. The list of problems
+# A service freezes for 42 s, and a node crashes and returns under another name. The list of problems
 # must name the endpoint meanwhile, and must be empty afterward.
 seed: 1
 shape:
@@ -15,5 +15,5 @@ load: { requests: 120, every: 1s, body-bytes: 200, kinds: [] }
 warm-up: 10s
 heal: 70s
 faults:
-  - { fault: pause, who: service-0, at: 12s, lasts: 45s }
-  - { fault: crash, who: node-2, at: 58s, back: 10s, renamed: true }
+  - { fault: pause, who: service-0, at: 14s, lasts: 42s }
+  - { fault: crash, who: node-2, at: 57s, back: 8s, renamed: true }

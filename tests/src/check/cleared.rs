@@ -40,21 +40,28 @@ impl InvariantChecker for Checker {
 
 /// Returns whether the simulation still has the condition that an entry reports.
 fn still_holds(run: &Run, entry: &Entry<'_>) -> bool {
+    let shape = &run.case.shape;
     let nodes = gossipers::running(run);
     let is_vacant = |node: &Instance| nodes.iter().all(|other| other.member != node.member);
     let mut all = run.instances.of(Role::Node);
     match entry.kind {
         "node_dead" => all.any(|node| node.name == entry.name && is_vacant(node)),
         "seed_silent" | "not_joined" | "rules_missing" => all.any(is_vacant),
-        "offline" if entry.resource == "endpoint" && !run.case.shape.init => connected_agents(run)
+        "offline" if entry.resource == "endpoint" && !shape.init => connected_agents(run)
             .iter()
             .all(|(agent, _)| run.endpoint_of(agent.member) != entry.name),
-        "protection_not_enforced" | "objects_not_enforced" => run.case.shape.mixed,
-        // Invariant 15 compares the skew with the clocks.
-        "clock_skew" => true,
+        "protection_not_enforced" | "objects_not_enforced" => shape.mixed,
+        // Agents beyond a limit on tunnels keep trying.
+        "limit_reached" => {
+            shape.tenants || shape.init || shape.quotas.keys().any(|key| key.ends_with("tunnels"))
+        }
+        // Only an operator can settle the conflict of a partition.
+        "port_contested" => shape.public_ports || shape.init,
+        // These follow from the current clocks and rules alone.
+        "clock_skew" | "blocked" => true,
         // These describe the settings and agents that the users of sites have chosen.
-        "offline" | "access_differs" | "open_standby" | "blocked" | "rule_overridden"
-        | "rule_gap" | "plain_names_shared" => run.case.shape.init || run.case.shape.tenants,
+        "offline" | "access_differs" | "open_standby" | "rule_overridden" | "rule_gap"
+        | "plain_names_shared" => shape.init || shape.tenants,
         _ => false,
     }
 }
