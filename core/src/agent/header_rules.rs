@@ -3,6 +3,7 @@
 use crate::basics::prelude::*;
 use crate::protocols::head::{Fields, valid_name, valid_value};
 use crate::protocols::http1::rules::{is, is_hop_by_hop, is_pico_header, normalizes_to};
+use core::net::IpAddr;
 use http::Method;
 
 /// The header rules of a listener or route.
@@ -49,15 +50,48 @@ impl HeaderRules {
         self.request.iter().any(|rule| rule.matches_name(name) && !rule.value.is_empty())
     }
 
-    pub(super) fn apply_to_request(&self, method: &Method, fields: &mut Fields) {
+    /// Describes the rules that seem to use the syntax of another program, which Pico takes literally.
+    pub fn foreign_syntax_warnings(&self) -> impl Iterator<Item = String> {
+        let request = self.request.iter().map(|rule| (rule, rule.value.replace(CLIENT_IP, "")));
+        let response = self.response.iter().map(|rule| (rule, rule.value.clone()));
+        request.chain(response).filter_map(|(HeaderRule { name, .. }, value)| {
+            let why = if name.starts_with(['+', '-']) {
+                "the sign becomes part of the name; write 'NAME: VALUE' to set a header, and \
+                 'NAME:' to remove one"
+            } else if has_placeholder(&value) {
+                "the value seems to have a placeholder, which is sent as literal text; Pico \
+                 replaces only {client_ip}, in request headers"
+            } else {
+                return None;
+            };
+            Some(format!("header rule {name}: {why}"))
+        })
+    }
+
+    /// Applies the rules to a request of `client`. A rule that needs an unknown address only removes.
+    pub(super) fn apply_to_request(
+        &self,
+        method: &Method,
+        client: Option<IpAddr>,
+        fields: &mut Fields,
+    ) {
         self.strip_conflicting_headers(fields);
         // The response to TRACE repeats the request's headers (RFC 9110, section 9.3.8).
-        if *method != Method::TRACE {
-            append_rule_headers(&self.request, fields, None);
+        if *method == Method::TRACE {
+            return;
+        }
+        for HeaderRule { name, value, .. } in self.request.iter().filter(|it| !it.value.is_empty())
+        {
+            if !value.contains(CLIENT_IP) {
+                fields.push(name.as_bytes(), value.as_bytes());
+            } else if let Some(client) = client {
+                let value = value.replace(CLIENT_IP, &client.to_canonical().to_string());
+                fields.push(name.as_bytes(), value.as_bytes());
+            }
         }
     }
 
-    /// Like [`Self::apply_to_request`], but with a placeholder for each value.
+    /// Like [`Self::apply_to_request`], but hides each value.
     pub(super) fn apply_masked(&self, fields: &mut Fields) {
         self.strip_conflicting_headers(fields);
         append_rule_headers(&self.request, fields, Some(MASKED_VALUE));
@@ -119,6 +153,29 @@ fn append_rule_headers(rules: &[HeaderRule], fields: &mut Fields, placeholder: O
     }
 }
 
+/// Returns whether a value has a placeholder of Caddy (`{remote_host}`), nginx (`$remote_addr`),
+/// ngrok (`${conn.client_ip}`) or Apache and HAProxy (`%{REMOTE_ADDR}s`, `%[src]`).
+fn has_placeholder(value: &str) -> bool {
+    let is_name_character = |c: char| c.is_ascii_alphanumeric() || "_.-".contains(c);
+    value.char_indices().any(|(at, sign)| {
+        let (before, rest) = value.split_at(at);
+        let rest = rest.strip_prefix(sign).unwrap_or_default();
+        let after_name = rest.trim_start_matches(is_name_character);
+        let name = rest.strip_suffix(after_name).unwrap_or_default();
+        match sign {
+            '{' => name.len() > 2 && after_name.starts_with('}'),
+            '[' => before.ends_with('%') && !name.is_empty(),
+            // A password or a hash can have a dollar sign too, but rarely at the start of a word.
+            '$' => {
+                !before.ends_with(is_name_character)
+                    && name.len() > 2
+                    && !name.contains(|c: char| c.is_ascii_digit() || c.is_ascii_uppercase())
+            }
+            _ => false,
+        }
+    })
+}
+
 /// Returns `true` if a header controls framing, a connection, a WebSocket handshake or Pico itself.
 fn is_reserved_header(name: &str) -> bool {
     matches!(name, "content-length" | "upgrade" | "trailer")
@@ -127,7 +184,34 @@ fn is_reserved_header(name: &str) -> bool {
         || is_pico_header(name.as_bytes())
 }
 
+/// The placeholder for the client's IP address in a request rule.
+const CLIENT_IP: &str = "{client_ip}";
 /// What the inspector captures instead of a rule's value.
 const MASKED_VALUE: &str = "[masked-by-header-rule]";
 /// The maximum length of a rule, which is the default limit of nginx and Apache for one header.
 const RULE_MAX_BYTES: usize = 8 * 1024;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn placeholders_of_other_programs_are_recognized() {
+        for value in [
+            "{remote_host}",
+            "for={http.request.remote.host}",
+            "$remote_addr",
+            "https://$host$request_uri",
+            "${conn.client_ip}",
+            "%{REMOTE_ADDR}s",
+            "%[src]",
+        ] {
+            assert!(has_placeholder(value), "{value}");
+        }
+        for value in
+            [r#"{"max_age":60}"#, "$2y$10$abcdef", "pa$$w0rd", "5 $", "[::1]", "{}", "é{é}"]
+        {
+            assert!(!has_placeholder(value), "{value}");
+        }
+    }
+}

@@ -11,6 +11,7 @@ pico_sim::once!(
     folder_becomes_cross_origin_isolated,
     configuration_is_shown_without_values_and_warns_about_shared_credentials,
     invalid_rule_is_an_error_without_its_value,
+    client_ip_is_filled_in_and_foreign_syntax_causes_a_warning,
 );
 
 fn flags_set_and_remove_headers(on: Pair) {
@@ -133,5 +134,24 @@ fn invalid_rule_is_an_error_without_its_value(on: &'static Runtime) {
     ] {
         let output = on.run(&args).wait().stderr.concat();
         assert!(output.contains(why) && !output.contains("s3cret"), "{output}");
+    }
+}
+
+fn client_ip_is_filled_in_and_foreign_syntax_causes_a_warning(on: &'static Runtime) {
+    let (server, service) = (Server::start(on, &[]), Service::start("web"));
+    let flags = ["--request-header=X-Real-IP: {client_ip}"];
+    let _agent = Agent::with(on, server.upstream, "a", &service.target(), &flags);
+    let mut client = server.client();
+    client.head("GET", "/head", "a", "X-Real-IP: 192.0.2.1\r\nX-Forwarded-For: 192.0.2.1\r\n");
+    let head = client.response("GET").text();
+    assert!(head.contains("x-real-ip: 127.0.0.1\n") && !head.contains("ip: 192"), "{head}");
+    for (rules, warns) in [
+        ("request-headers: ['X-Real-IP: {client_ip}']", false),
+        ("request-headers: ['X-Real-IP: {remote_host}']", true),
+        ("response-headers: ['X-Real-IP: {client_ip}']", true),
+        ("response-headers: ['-Server:']", true),
+    ] {
+        let (code, output) = config(on, &["check"], &format!("addr: 3000, {rules}"));
+        assert!(code == Some(0) && output.contains("header rule") == warns, "{rules}: {output}");
     }
 }

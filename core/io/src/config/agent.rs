@@ -57,7 +57,7 @@ use pico_core::internal::agent::HeaderRules;
 use pico_core::internal::login::AllowList;
 use pico_core::routing::EndpointId;
 use pico_core::rpc::Identity;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -354,12 +354,9 @@ impl Agent {
         let has_rules = self.routes.iter().any(|route| !route.backend.headers.is_empty());
         if has_rules || !self.headers.is_empty() || !self.listener_headers.is_empty() {
             let listeners = self.options().listeners;
-            all.extend(
-                listeners
-                    .iter()
-                    .filter_map(headers::exposed_credentials_warning)
-                    .map(Warning::Setting),
-            );
+            // Listeners and routes inherit rules, so the same warning can occur many times.
+            let texts: BTreeSet<_> = listeners.iter().flat_map(headers::warnings).collect();
+            all.extend(texts.into_iter().map(Warning::Setting));
         }
         let folders = self.folders.values().chain(self.routes.folders());
         all.extend(folders.filter_map(Folder::warning).map(Warning::Setting));

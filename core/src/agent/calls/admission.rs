@@ -75,8 +75,9 @@ impl CallContext<'_> {
         let route =
             Route::new(listener, backend, backend.http2_transport(&head.fields, upgrade.is_some()));
         let is_captured = self.calls.recorder.is_some() && !is_tcp && is_match;
+        let needs_address = is_captured || backend.header_rules.is_some();
         let address =
-            is_captured.then(|| client_address(&head).ip()).filter(|ip| !ip.is_unspecified());
+            needs_address.then(|| client_address(&head).ip()).filter(|ip| !ip.is_unspecified());
         let user = (self.calls.log_requests || is_captured)
             .then(|| wire::read_identity(&head.fields).map(|user| user.name().into()))
             .flatten();
@@ -101,7 +102,7 @@ impl CallContext<'_> {
             recorder.begin_capture(start, end)
         });
         if let Some(rules) = &backend.header_rules {
-            rules.apply_to_request(&head.method, &mut head.fields);
+            rules.apply_to_request(&head.method, address, &mut head.fields);
         }
         let is_examined =
             self.calls.diagnose_services && !is_tcp && backend.in_process_transport.is_none();

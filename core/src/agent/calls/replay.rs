@@ -30,7 +30,8 @@ pub(in crate::agent) fn start(services: &mut Services, cx: &mut CallContext<'_>,
         let tap = cx.calls.recorder.as_mut()?.begin_capture(start, end)?;
         let peer = backend.in_process_transport.map(|_| client_address(&head));
         if let Some(rules) = &backend.header_rules {
-            rules.apply_to_request(&head.method, &mut head.fields);
+            let client = Some(client_address(&head).ip()).filter(|ip| !ip.is_unspecified());
+            rules.apply_to_request(&head.method, client, &mut head.fields);
         }
         Some(Call {
             route,

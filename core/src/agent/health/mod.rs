@@ -339,7 +339,7 @@ impl HealthChecker {
         fields.push(b"User-Agent", USER_AGENT.as_bytes());
         fields.push(b"Accept", b"*/*");
         if let Some(rules) = &listener.backend.header_rules {
-            rules.apply_to_request(&Method::GET, &mut fields);
+            rules.apply_to_request(&Method::GET, None, &mut fields);
         }
         let head = RequestHead::new(Method::GET, path.as_bytes(), fields);
         let scheme = if cx.io.is_plain_tcp(conn) { "http" } else { "https" };

@@ -60,8 +60,15 @@ pub(super) fn is_header_key(name: &str) -> bool {
     is_headers_key(name) && !name.contains('.')
 }
 
+/// Returns the warnings about the rules of a listener and its routes.
+pub(super) fn warnings(listener: &ListenerOptions) -> impl Iterator<Item = String> {
+    let routes = listener.routes.iter().map(|route| &route.backend.headers);
+    let foreign = routes.chain([&listener.headers]).flat_map(HeaderRules::foreign_syntax_warnings);
+    foreign.chain(exposed_credentials_warning(listener))
+}
+
 /// Returns a warning if anyone can use the credentials that a listener adds to requests.
-pub(super) fn exposed_credentials_warning(listener: &ListenerOptions) -> Option<String> {
+fn exposed_credentials_warning(listener: &ListenerOptions) -> Option<String> {
     let routes = listener.routes.iter().map(|route| &route.backend.headers);
     let logs_in =
         routes.chain([&listener.headers]).any(|rules| rules.sets_request_header("authorization"));
@@ -82,7 +89,10 @@ pub(super) fn exposed_credentials_warning(listener: &ListenerOptions) -> Option<
 /// The agent-wide keys.
 pub(super) const KEYS: &[Key<Agent>] = &[
     key("service.request-headers", "NAME:VALUE...", "")
-        .help("Set a header of requests to services. An empty value removes the header")
+        .help(
+            "Set a header of requests to services. {client_ip} stands for the client's address. An \
+             empty value removes the header",
+        )
         .set(|a, text| add_rule(&mut a.headers, REQUEST, text)),
     key("service.response-headers", "NAME:VALUE...", "")
         .help("Set a header of services' responses. An empty value removes the header")
