@@ -22,6 +22,7 @@ pico_sim::on_each_runtime!(
     help_fits_on_one_screen_and_has_every_command_in_one_group,
     short_help_lists_common_flags_and_points_to_long_help,
     long_help_lists_every_key_under_a_topic_heading,
+    help_shows_only_the_flags_that_apply_to_the_protocol,
     blocked_log_output_drops_lines_instead_of_stalling_requests,
     server_exits_with_an_error_if_the_descriptor_limit_is_too_low,
     agent_exits_with_an_error_if_endpoints_exceed_the_descriptor_limit,
@@ -247,6 +248,20 @@ fn long_help_lists_every_key_under_a_topic_heading(on: &'static Runtime) {
             assert!(help.contains(&variable), "{command}: {variable}");
         }
         assert_eq!(heading(example), Some(topic), "{command}");
+    }
+}
+
+fn help_shows_only_the_flags_that_apply_to_the_protocol(on: &'static Runtime) {
+    let flags = ["--host-header", "--inspect", "--service.resume-for", "--service.health-check"];
+    for (command, shown) in [
+        ("http", [true, true, false, true]),
+        ("tcp", [false, false, true, true]),
+        ("udp", [false; 4]),
+    ] {
+        let help = stdout(on, &format!("{command} --help"));
+        assert_eq!(flags.map(|flag| help.contains(flag)), shown, "{help}");
+        let (common, _) = help.split_once("Server connection:").unwrap();
+        assert!(common.contains("--service.access.networks"), "{help}");
     }
 }
 

@@ -407,7 +407,7 @@ Examples:
   pico http 3000 --name shop --basic-auth guest:s3cret
   pico http ./public
   pico http 3000 --request-header 'X-Api-Key: abc' --response-header 'X-Robots-Tag: noindex'
-  pico http 5173 --service.host-header rewrite --route /api=8000,host-header=keep";
+  pico http 5173 --host-header rewrite --route /api=8000,host-header=keep";
 
 const SHORT_TCP_EXAMPLES: &str = "\
 Examples:

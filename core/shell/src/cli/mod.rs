@@ -14,6 +14,7 @@ mod demo;
 mod doctor;
 mod endpoint_name;
 mod expose;
+mod expose_help;
 mod forward;
 mod help;
 mod init;
@@ -162,7 +163,7 @@ fn command(runtime: &'static str) -> Command {
         .after_long_help(EXAMPLES)
         .styles(Styles::plain())
         .subcommand_required(true)
-        .subcommands(expose::short_commands().map(ngrok::accept_aliases))
+        .subcommands(expose::short_commands().map(ngrok::accept_aliases).map(expose_help::tailor))
         .subcommands(login::commands())
         .subcommands([init::command(), invite::command(), doctor::command()])
         .subcommand(

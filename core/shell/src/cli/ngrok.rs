@@ -17,6 +17,8 @@ pub(super) fn accept_aliases(command: Command) -> Command {
             return arg.value_parser(file_url_to_path);
         }
         match ALIASES.iter().find(|(_, own)| arg.get_long() == Some(*own)) {
+            // The manual uses this spelling.
+            Some((alias @ "host-header", _)) => arg.visible_alias(*alias),
             Some((alias, _)) => arg.alias(*alias),
             None => arg,
         }
