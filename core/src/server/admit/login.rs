@@ -116,7 +116,7 @@ fn route_reserved_path(
                 ReturnTarget::from_query_or_referrer(head, query, site),
                 head,
             );
-            start.prompts_for_account = true;
+            start.prompts_for_account = !flow::keeps_account(query);
             LoginStep::Start(start)
         }
         (FINISH_PATH, Some(site)) => {

@@ -100,6 +100,14 @@ impl Error {
         }
     }
 
+    /// Returns whether the user merely lacks a session, and so needs no other account.
+    pub(crate) const fn is_missing_session(&self) -> bool {
+        matches!(
+            self,
+            Self::Required | Self::FormNotSubmitted | Self::SessionEnded | Self::InsideFrame
+        )
+    }
+
     /// Returns the title of the error page, and the label of its link to a new login, if that helps.
     pub(crate) const fn page_labels(&self) -> (&'static str, Option<&'static str>) {
         match self {

@@ -328,6 +328,16 @@ impl From<Result<Reply, Error>> for Outcome {
     }
 }
 
+/// Makes the URL of a login keep the account with which the user is logged in at the provider.
+pub(crate) fn with_current_account(login_url: &str) -> String {
+    format!("{login_url}{}account=current", if login_url.contains('?') { '&' } else { '?' })
+}
+
+/// Returns whether the query of a login's URL is from [`with_current_account`].
+pub(crate) fn keeps_account(query: &[u8]) -> bool {
+    query::single_value(query, "account").is_some_and(|value| value == "current")
+}
+
 /// Returns the URL that the operator registers at the provider.
 pub fn callback_url(public: &PublicUrl) -> String {
     public.origin(public.bare_host()) + CALLBACK_PATH

@@ -68,7 +68,9 @@ fn form_that_the_agent_refuses_links_to_a_login_that_returns_to_the_form() {
     let headers = format!("{NAVIGATE}Referer: https://{DEV}/form\r\n");
     let call = world.call("POST https://dev.example.com/save", &headers);
     let page = refuse(&mut world, &call, 401);
-    assert!(page.0.contains("/pico/v1/login?return=%2Fform>"), "{page:?}");
+    assert!(page.0.contains("/pico/v1/login?return=%2Fform&amp;account=current>"), "{page:?}");
+    let start = world.navigate(&format!("https://{DEV}/pico/v1/login?account=current"));
+    assert!(start.status() == 302 && !start.0.contains("prompt="), "{start:?}");
 }
 
 #[test]

@@ -13,7 +13,7 @@ use crate::server::admit::{LoginRoute, Visitor};
 use crate::server::check::{Check, LoginStep};
 use crate::server::client::Client;
 use crate::server::connection::Action;
-use crate::server::login::flow::{LOGIN_PATH, Outcome};
+use crate::server::login::flow::{LOGIN_PATH, Outcome, with_current_account};
 use crate::server::login::session::{AgentGroups, Session};
 use crate::server::login::{Error, LoginEvent};
 use http::StatusCode;
@@ -292,7 +292,11 @@ impl Exchange {
         let (reason, message) = (error.reason(), error.to_string());
         let (title, label) = error.page_labels();
         let retry = retry.or_else(|| self.request.login.as_ref()?.retry_url());
-        let url = escape_html(retry.as_deref().unwrap_or(LOGIN_PATH));
+        let mut url = retry.unwrap_or_else(|| LOGIN_PATH.into());
+        if error.is_missing_session() {
+            url = with_current_account(&url);
+        }
+        let url = escape_html(&url);
         let tab = if matches!(error, Error::InsideFrame) { " target=_blank" } else { "" };
         // Without quotes, the link cannot end an attribute in which a template puts the message.
         let link = label.map(|label| format!(" <a href={url}{tab}>{label}</a>"));
