@@ -355,7 +355,16 @@ impl RawRule {
             let why = |_| format!("expected an endpoint ID with at most one *, not {text:?}");
             EndpointPattern::parse(&clean(text)).map_err(why)
         };
-        parse_each("endpoint", flaws.ok_or_record(line, given)?, flaws, parse).pop()
+        let written =
+            parse_each("endpoint", flaws.ok_or_record(line, given)?, flaws, parse).pop()?;
+        // No host name selects an ID that ends with a dot, so the dot is from a sentence or from DNS.
+        let meant = written.as_str().strip_suffix('.').filter(|_| written.is_single());
+        let Some(meant) = meant.and_then(|it| EndpointPattern::parse(it).ok()) else {
+            return Some(written);
+        };
+        let name = meant.as_str();
+        flaws.warn(line, format!("endpoint: the final dot is ignored; this rule is for {name}"));
+        Some(meant)
     }
 
     /// Adds the rule's custom domains to `hosts`. Returns `false` if the rule has no such key.
@@ -447,6 +456,12 @@ mod tests {
         let parsed = parse(Path::new("/e.yaml"), text, true, BrokenLists::Fail)
             .map_err(|wrong| wrong.join("\n"))?;
         Ok(parsed.build_rules(&BTreeMap::new()))
+    }
+
+    #[test]
+    fn final_dot_of_an_endpoint_is_ignored() {
+        let rules = parsed("- endpoint: shop.\n  methods: get\n").unwrap();
+        assert!(rules.of(&"shop".parse().unwrap()).is_some_and(|rule| rule.needs_http()));
     }
 
     #[test]

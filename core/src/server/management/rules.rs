@@ -143,7 +143,12 @@ fn endpoint_from_path(tx: &Transaction<'_>) -> Result<EndpointPattern, Error> {
     });
     let why = "expected an endpoint ID such as acme-api, or a pattern of the form acme-*";
     let pattern = pattern.ok_or_else(|| Error::invalid("endpoint", why))?;
-    tx.require_owner(pattern.as_str()).map(|()| pattern)
+    tx.require_owner(pattern.as_str())?;
+    // No host name selects such an ID, so a new rule would leave the intended endpoint open.
+    if pattern.as_str().ends_with('.') && read_entry(tx, pattern.as_str()).object.is_none() {
+        return Err(Error::invalid("endpoint", "expected an endpoint ID without a final dot"));
+    }
+    Ok(pattern)
 }
 
 /// Returns the entry of a rule, without the rule if it belonged to a deleted tenant.
