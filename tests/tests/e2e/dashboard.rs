@@ -188,6 +188,10 @@ fn search_and_sort(browser: &mut Browser) {
     "SHO".chars().for_each(|key| browser.press(&key.to_string()));
     wait_for_first(browser, "shop");
     assert_eq!(browser.eval("document.activeElement.value"), "SHO", "the field keeps the focus");
+    browser.click("td a[href='#/domains?endpoint=shop']");
+    browser.wait_for_text("#view header", "shop ×");
+    check_view(browser);
+    visit(browser, "#/endpoints", "Endpoints");
     browser.fill("[name=search]", "kill");
     wait_for_first(browser, "killed");
     browser.fill("[name=search]", HOSTILE);

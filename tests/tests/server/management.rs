@@ -97,6 +97,21 @@ fn invalid_input_names_the_field_and_changes_nothing() {
 }
 
 #[test]
+fn rule_for_a_name_with_a_final_dot_is_refused() {
+    let (status, error) = call(&mut node(0), "PUT /rules/shop.", r#"{"networks": "10.0.0.0/8"}"#);
+    assert!(status == 400 && error["field"] == "endpoint", "{error}");
+}
+
+#[test]
+fn domains_are_filtered_by_endpoint() {
+    let rig = &mut node(0);
+    ok(rig, "PUT /domains/a.example.org", r#"{"endpoint": "shop"}"#);
+    ok(rig, "PUT /domains/b.example.org", r#"{"endpoint": "shop-api"}"#);
+    let page = ok(rig, "GET /domains?endpoint=Shop", "");
+    assert_eq!(column(&page, "domains", "name"), json!(["a.example.org"]));
+}
+
+#[test]
 fn conditions_and_idempotency_keys_prevent_repeated_changes() {
     let rig = &mut node(0);
     let matching = format!("if-match: {}\r\n", ok(rig, "PUT /tenants/acme", "")["etag"]);

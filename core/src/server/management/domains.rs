@@ -21,7 +21,7 @@ use crate::server::domains::DomainState;
 use serde_json::json;
 
 pub(in crate::server) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error> {
-    let filter = Filter::parse(tx, tx.parameters()?, &["active", "pending", "failed"])?;
+    let filter = Filter::parse_with_endpoint(tx, &["active", "pending", "failed"])?;
     let (listing, domains) = (&filter.page_request, &tx.index.domains);
     let keys: &mut dyn Iterator<Item = &str> = match &listing.tenant {
         Some(name) if !tx.has_plain_names() => {

@@ -12,6 +12,7 @@ pub(super) struct Filter {
     pub(super) page_request: PageRequest,
     prefix: String,
     state: Option<String>,
+    endpoint: Option<String>,
 }
 
 impl Filter {
@@ -27,7 +28,17 @@ impl Filter {
             let why = format!("parameter state must be one of [{}]", states.join(", "));
             return Err(Error::from_reason(Reason::InvalidQuery, why).with_detail("field", "state"));
         }
-        Ok(Self { page_request: tx.page_request_from(parameters)?, prefix, state })
+        Ok(Self { page_request: tx.page_request_from(parameters)?, prefix, state, endpoint: None })
+    }
+
+    /// Like [`Self::parse`], for objects that lead to an endpoint and can be filtered by it.
+    pub(super) fn parse_with_endpoint(
+        tx: &Transaction<'_>,
+        states: &[&str],
+    ) -> Result<Self, Error> {
+        let mut parameters = tx.parameters()?;
+        let endpoint = parameters.take("endpoint").map(|it| it.to_ascii_lowercase());
+        Ok(Self { endpoint, ..Self::parse(tx, parameters, states)? })
     }
 
     /// Builds a page from the sorted keys that follow the cursor. `view` returns the state and the
@@ -40,7 +51,12 @@ impl Filter {
     ) -> Output {
         let (mut items, mut bytes, mut last, mut next) = (Vec::new(), 0, None, None);
         for (examined, key) in keys.filter(|key| key.starts_with(&self.prefix)).enumerate() {
-            let item = view(key).filter(|it| self.state.as_ref().is_none_or(|own| *own == it.0));
+            let item = view(key).filter(|(state, fields)| {
+                self.state.as_ref().is_none_or(|wanted| wanted == state)
+                    && self.endpoint.as_deref().is_none_or(|wanted| {
+                        fields.get("endpoint").and_then(Value::as_str) == Some(wanted)
+                    })
+            });
             let is_full = items.len() == self.page_request.limit || bytes >= PAGE_BYTES;
             if is_full && item.is_some() || examined == EXAMINED_MAX {
                 next = last;

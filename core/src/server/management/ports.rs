@@ -21,7 +21,7 @@ struct Assignment {
 }
 
 pub(in crate::server) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error> {
-    let filter = Filter::parse(tx, tx.parameters()?, &["active", "failed"])?;
+    let filter = Filter::parse_with_endpoint(tx, &["active", "failed"])?;
     let tenant = filter.page_request.tenant.as_deref();
     let is_listed = |number| {
         is_assigned(tx, number)

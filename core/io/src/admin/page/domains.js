@@ -5,7 +5,7 @@ import { badge, card, cursorPager, endpointLink, table } from "./components.js";
 import { confirmAction, createButton, inputField, openForm, withActions } from "./dialogs.js";
 import { h } from "./dom.js";
 import { sentence } from "./format.js";
-import { manageHeading, objectFilters, objectParameters } from "./manage.js";
+import { endpointFilter, manageHeading, objectFilters, objectParameters } from "./manage.js";
 
 const domainDetails = (domain) => [
   h("p", {}, domain.message.startsWith(domain.name) ? domain.message : sentence(domain.message)),
@@ -21,11 +21,11 @@ const DOMAIN_COLUMNS = [
 ];
 
 export async function domainsView(loader, { query }) {
-  const list = await loader.get("/domains", objectParameters(query));
+  const list = await loader.get("/domains", { ...objectParameters(query), endpoint: query.endpoint });
   const columns = withActions(DOMAIN_COLUMNS, (domain) => domain.name, { Edit: editDomain, Remove: removeDomain });
   return [
     manageHeading("Domains"),
-    card("Custom domains", objectFilters(["active", "pending", "failed"], createButton("Add domain", () => editDomain(null))),
+    card("Custom domains", objectFilters(["active", "pending", "failed"], [endpointFilter(query), createButton("Add domain", () => editDomain(null))]),
       table(columns, list?.domains, "No domains."), cursorPager(list)),
   ];
 }

@@ -28,6 +28,31 @@ export const publicLink = (url) => /^https?:\/\//.test(url ?? "") && h("a", { hr
 export const finding = ({ diagnosis, traffic }) => diagnosis ??
   (traffic.service_4xx > 0 && traffic.service_4xx >= traffic.requests ? "the service answered every request with a 4xx status" : null);
 
+/** Copies a text. Unlike the Clipboard API, this also works without HTTPS. */
+function copyText(text) {
+  const field = h("textarea", { readonly: true }, text);
+  const focused = document.activeElement;
+  document.body.append(field);
+  field.select();
+  const isCopied = document.execCommand("copy");
+  field.remove();
+  focused?.focus();
+  return isCopied;
+}
+
+const copyUrlButton = (url, endpoint) => url && Object.assign(h("button", { type: "button", "aria-label": `Copy the URL of ${endpoint}` }, "Copy URL"), {
+  onclick: ({ target }) => { if (copyText(url)) target.textContent = "Copied"; },
+});
+
+/** Offers to copy an endpoint's URL, and leads to the objects that concern the endpoint. */
+const endpointActions = ({ endpoint, protocol, urls }) => [
+  copyUrlButton(urls?.[0], endpoint),
+  h("a", { href: href("rules", "", { prefix: endpoint }) }, "Rule"),
+  protocol === "http"
+    ? h("a", { href: href("domains", "", { endpoint }) }, "Domains")
+    : h("a", { href: href("ports", "", { endpoint }) }, "Ports"),
+];
+
 const ENDPOINT_COLUMNS = [
   { label: "Endpoint", sort: "name", cell: (row) => [endpointLink(row.endpoint, row.protocol), detail(publicLink(row.urls?.[0]))] },
   { label: "Access", cell: (row) => accessText(row) ?? soft(NONE) },
@@ -39,6 +64,7 @@ const ENDPOINT_COLUMNS = [
   { label: "Data", sort: "bytes", kind: "number", cell: ifActive((one) => bytes(one.bytes_in + one.bytes_out)) },
   { label: "Tunnels", kind: "number", cell: (row) => [count(row.upstreams), detail(row.unavailable > 0 && `${row.unavailable} unavailable`)] },
   { label: "Nodes", cell: (row) => commaList(row.nodes.slice(0, 3), row.nodes_total) },
+  { label: "Actions", kind: "prose actions", cell: endpointActions },
 ];
 
 const OFFLINE_COLUMNS = [

@@ -4,7 +4,7 @@ import { identity } from "./api.js";
 import { card, cursorPager, detail, filters, heading, searchField, selectField, table } from "./components.js";
 import { h } from "./dom.js";
 import { dateAndTime } from "./format.js";
-import { currentRoute, href } from "./router.js";
+import { currentRoute, href, hrefWith } from "./router.js";
 
 export function manageHeading(title, ...rest) {
   const { section: active, name, query } = currentRoute();
@@ -26,6 +26,10 @@ export const stateFilter = (...states) => selectField("state", "State", [["", "A
 export const objectFilters = (states, button) => tenantFilters(searchField("prefix", "Name starts with"), stateFilter(...states), button);
 
 export const objectParameters = (query) => ({ ...listParameters(query), prefix: query.prefix?.trim(), state: query.state });
+
+/** Shows the endpoint to which a link has limited a list. */
+export const endpointFilter = ({ endpoint }) =>
+  endpoint && h("a", { href: hrefWith({ endpoint: null, after: null }), title: "Remove this filter" }, `${endpoint} ×`);
 
 export const tenantLink = (name) => h("a", { class: "name", href: href("tenants", name) }, name);
 

@@ -5,7 +5,7 @@ import { badge, card, cursorPager, detail, endpointLink, table } from "./compone
 import { choiceField, confirmAction, createButton, inputField, openForm, withActions } from "./dialogs.js";
 import { h } from "./dom.js";
 import { sentence } from "./format.js";
-import { listParameters, manageHeading, stateFilter, tenantFilters } from "./manage.js";
+import { endpointFilter, listParameters, manageHeading, stateFilter, tenantFilters } from "./manage.js";
 
 const portDetails = (port) => [h("p", {}, sentence(port.message)), port.urls.map(detail)];
 
@@ -17,11 +17,11 @@ const PORT_COLUMNS = [
 ];
 
 export async function portsView(loader, { query }) {
-  const list = await loader.get("/ports", { ...listParameters(query), state: query.state });
+  const list = await loader.get("/ports", { ...listParameters(query), state: query.state, endpoint: query.endpoint });
   const columns = withActions(PORT_COLUMNS, ({ port }) => `${port}`, { Delete: deletePort });
   return [
     manageHeading("Ports"),
-    card("Public ports", tenantFilters(stateFilter("active", "failed"), createButton("Add port", addPort)),
+    card("Public ports", tenantFilters(stateFilter("active", "failed"), endpointFilter(query), createButton("Add port", addPort)),
       table(columns, list?.ports, "No ports."), cursorPager(list)),
   ];
 }
