@@ -23,6 +23,9 @@ fn released_flags_keys_metrics_paths_and_error_codes_still_exist(on: &'static Ru
     now.extend(told_by_a_node(on));
     now.extend(Reason::ALL.iter().map(|reason| format!("code {}", reason.codes().code)));
     let released = fs::read_to_string(LIST).expect("released.txt is readable");
+    let hidden: Vec<&str> =
+        released.lines().filter(|line| !now.contains(*line) && is_hidden_flag(on, line)).collect();
+    now.extend(hidden.into_iter().map(String::from));
     let gone: Vec<&str> = released.lines().filter(|line| !now.contains(*line)).collect();
     assert!(
         released.lines().count() > 200 && gone.is_empty(),
@@ -54,6 +57,17 @@ fn commands_and_flags(on: &Runtime, command: &[&str]) -> Vec<String> {
         found.extend(commands_and_flags(on, &command));
     }
     found
+}
+
+/// Returns whether a line of the list names a flag that its command accepts without showing it.
+fn is_hidden_flag(on: &Runtime, line: &str) -> bool {
+    let Some(arguments) = line.strip_prefix("flag ") else { return false };
+    // An unknown flag is an error before `--help` takes effect.
+    ["=true", ""].into_iter().any(|value| {
+        let arguments = format!("{arguments}{value} --help");
+        let output = on.command().args(arguments.split(' ')).output().expect("the command starts");
+        output.status.success()
+    })
 }
 
 /// Returns the configuration keys of the command `process`, such as `server`.

@@ -15,18 +15,16 @@ pub(super) fn tailor(command: Command) -> Command {
         if hidden.iter().copied().flatten().any(|prefix| name.starts_with(prefix)) {
             return arg.hide(true);
         }
-        match COMMON.iter().find(|(own, _)| *own == name) {
-            Some((_, summary)) => arg.help(*summary).help_heading(None).hide_short_help(false),
-            None => arg,
-        }
+        if COMMON.contains(&name) { arg.help_heading(None) } else { arg }
     })
 }
 
-/// The configuration keys that many users need, each with its text for `-h`.
-const COMMON: &[(&str, &str)] = &[
-    ("service.host-header", "Host header to send; rewrite suits development servers"),
-    ("service.request-headers", "Set a request header"),
-    ("service.access.networks", "Allow only clients from these networks"),
+/// The configuration keys that many users need.
+const COMMON: &[&str] = &[
+    "service.access.networks",
+    "service.host-header",
+    "service.request-headers",
+    "service.response-headers",
 ];
 
 // The following lists hold prefixes of flags.
