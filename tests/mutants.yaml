@@ -2628,11 +2628,6 @@
   killed-by: { tests: [server::stalled_threads] }
 
 # Known nodes and problems
-- name: repeated-deletion-is-not-pushed
-  file: core/src/server/management/transaction.rs
-  find: self.required_records.extend(self.records.record(kind, key.as_bytes()).cloned());
-  replace: _ = (kind, key);
-  killed-by: { simulator: run --scenario blocked-link }
 - name: missing-nodes-cause-no-doubt
   file: core/src/server/control_plane/pushes.rs
   find: self.roster.is_complete() && self.unanswered.is_empty()

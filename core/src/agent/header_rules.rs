@@ -154,7 +154,7 @@ fn append_rule_headers(rules: &[HeaderRule], fields: &mut Fields, placeholder: O
 }
 
 /// Returns whether a value has a placeholder of Caddy (`{remote_host}`), nginx (`$remote_addr`),
-/// ngrok (`${conn.client_ip}`) or Apache and HAProxy (`%{REMOTE_ADDR}s`, `%[src]`).
+/// ngrok (`${conn.client_ip}`) or another proxy (`%{REMOTE_ADDR}s`, `%[src]`).
 fn has_placeholder(value: &str) -> bool {
     let is_name_character = |c: char| c.is_ascii_alphanumeric() || "_.-".contains(c);
     value.char_indices().any(|(at, sign)| {

@@ -8,6 +8,7 @@ use crate::run::{Instance, Phase, Run};
 use core::time::Duration;
 use http::Method;
 use pico_core::Instant;
+use pico_core::gossip::Machine;
 use pico_core::id::InstanceId;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -57,7 +58,7 @@ impl InvariantChecker for Checker {
 impl Checker {
     fn observe_membership(&mut self, run: &Run) {
         for node in gossipers::running(run) {
-            for member in run.gossip(node).into_iter().flat_map(|gossip| gossip.members()) {
+            for member in run.gossip(node).into_iter().flat_map(Machine::members) {
                 let pair = (node.machines[0], member.boot);
                 self.acquaintances.entry(pair).or_insert(run.world.now());
             }
@@ -66,9 +67,7 @@ impl Checker {
 
     /// Returns whether `node` had learned of the process `other` by the time `when`.
     fn knew(&self, run: &Run, node: &Instance, other: &Instance, when: Instant) -> bool {
-        let met = |gossip: &pico_core::gossip::Machine| {
-            self.acquaintances.get(&(node.machines[0], gossip.me().boot))
-        };
+        let met = |gossip: &Machine| self.acquaintances.get(&(node.machines[0], gossip.me().boot));
         node.machines[0] == other.machines[0]
             || run.gossip(other).and_then(met).is_some_and(|since| *since <= when)
     }

@@ -460,7 +460,7 @@ impl Cluster {
                     events.push(self.on_initial_sync_done(complete));
                 }
                 gossip::Action::Missed { addr, why } => {
-                    self.seeds.record_failure(now, addr, why.into())
+                    self.seeds.record_failure(now, addr, why.into());
                 }
                 gossip::Action::Unopened(peer) => {
                     let why = HandshakeError::Datagram;

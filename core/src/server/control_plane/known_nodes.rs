@@ -6,6 +6,7 @@ use crate::basics::prelude::*;
 use crate::basics::unix_time::UnixTime;
 use crate::cluster::api::management::Warnings;
 use crate::cluster::departures;
+use crate::cluster::gossip::Machine;
 use crate::cluster::management::usage::Watermark;
 use crate::cluster::records::{Kind, NEVER_EXPIRES, Record};
 use crate::server::admin::Caller;
@@ -84,8 +85,7 @@ impl ControlPlane {
     /// A node with seeds first waits for another member, because its disk could be a copy of a
     /// running node's, which must be able to refute the departure.
     pub(super) fn retire_previous_run(&mut self) {
-        let Some(me) = self.gossip().filter(|_| self.records.has_storage()).map(|it| it.me())
-        else {
+        let Some(me) = self.gossip().filter(|_| self.records.has_storage()).map(Machine::me) else {
             return;
         };
         let own_address = me.addr.to_string();

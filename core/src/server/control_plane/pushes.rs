@@ -103,12 +103,11 @@ impl ControlPlane {
         let shared = keys.iter().filter(|(kind, _)| self.records.is_replicated(*kind));
         for record in shared.filter_map(|(kind, key)| self.records.record(*kind, key)) {
             cost += record.cost();
-            match pushes.last_mut().filter(|_| cost <= PUSH_COST_MAX) {
-                Some(push) => push.0.push(record.clone()),
-                None => {
-                    cost = record.cost();
-                    pushes.push(Push(vec![record.clone()]));
-                }
+            if let Some(push) = pushes.last_mut().filter(|_| cost <= PUSH_COST_MAX) {
+                push.0.push(record.clone());
+            } else {
+                cost = record.cost();
+                pushes.push(Push(vec![record.clone()]));
             }
         }
         pushes.iter().map(Push::encode).collect()
