@@ -134,6 +134,10 @@ impl Run {
                 && !it.is_for_ports()
         };
         let created: Vec<_> = self.vendor_queries().iter().filter(is_created).collect();
+        // Later reads need rules that were created throughout the faults.
+        if !created.is_empty() && number % KEPT_RULE_EVERY == KEPT_RULE_EVERY / 2 {
+            return request(Method::PUT, &format!("/rules/kept-{number}"), json!({"paths": "/"}));
+        }
         if self.case.shape.public_ports && !created.is_empty() && !number.is_multiple_of(3) {
             return self.next_port_change(number);
         }
@@ -198,5 +202,7 @@ impl Run {
 const INTERVAL: Duration = Duration::from_millis(400);
 /// The age from which the backend reads a rule. A read may lack a younger one without a warning.
 const READ_DELAY: Duration = Duration::from_secs(21);
+/// The number of requests after which the backend creates another rule that it never deletes.
+const KEPT_RULE_EVERY: u64 = 14;
 /// The number of requests after which the backend starts another race.
 const RACE_EVERY: u64 = 12;
