@@ -87,7 +87,7 @@ impl Checker {
             return Ok(());
         };
         match status {
-            200 | 404 if query.method == Method::GET => self.check_read(run, origin, query),
+            200 if query.method == Method::GET => self.check_read(run, origin, query),
             200 | 201 => self.check_change(run, origin, query),
             _ => Ok(()),
         }
@@ -104,13 +104,12 @@ impl Checker {
         Ok(())
     }
 
-    /// Checks the read of a rule that the vendor never deletes.
+    /// Checks the search for a rule that the vendor never deletes.
     fn check_read(&self, run: &Run, reader: &Instance, read: &Query) -> Result<(), String> {
+        let Some(name) = read.path.strip_prefix("/rules?prefix=") else { return Ok(()) };
         let is_creation = |it: &&Query| {
-            it.method == Method::PUT
-                && it.path == read.path
-                && it.path.starts_with("/rules/kept")
-                && matches!(it.answer, Answer::Said(200 | 201, _))
+            it.path.strip_prefix("/rules/") == Some(name)
+                && matches!(it.answer, Answer::Said(201, _))
         };
         let Some(creation) = run.vendor_queries().iter().find(is_creation) else { return Ok(()) };
         let Some((origin, created)) = run.receiver(creation).zip(creation.ended) else {
@@ -122,7 +121,8 @@ impl Checker {
         let excuse = Excuse::Converging
             .when(!is_due || !is_known)
             .or(Excuse::LostState.when(!origin.is_alive() || origin.stop_requested.is_some()));
-        if run.verdicts.is_violation(read.answer != Answer::Said(200, String::new()), excuse) {
+        let mut found = read.body["rules"].as_array().into_iter().flatten();
+        if run.verdicts.is_violation(found.all(|rule| rule["endpoint"] != name), excuse) {
             let age = read.began.since(created);
             return Err(format!("but lacks the rule that {} created {age:.1?} ago", origin.name));
         }

@@ -108,14 +108,15 @@ impl Run {
         Some(Request { method, path: path.clone(), to: Some(*to), ..Request::default() })
     }
 
-    /// Returns the read of a rule that is never deleted, if a read is due.
+    /// Returns the search for a rule that is never deleted, if a read is due.
     fn read(&self, number: u64) -> Option<Request> {
         let is_kept = |it: &&Query| {
             it.path.starts_with("/rules/kept") && matches!(it.answer, Answer::Said(201, _))
         };
         let is_old = |it: &&Query| it.began + READ_DELAY <= self.world.now();
         let rule = self.vendor_queries().iter().filter(is_kept).rfind(is_old)?;
-        (number % 4 == 1).then(|| Request { path: rule.path.clone(), ..Request::default() })
+        let path = rule.path.replace("/rules/", "/rules?prefix=");
+        (number % 4 == 1).then(|| Request { path, ..Request::default() })
     }
 
     fn next_change(&self, number: u64) -> Request {
