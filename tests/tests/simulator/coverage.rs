@@ -62,10 +62,9 @@ fn points_have_unique_names() {
 }
 
 const SEEDS: core::ops::Range<u64> = 0..500;
-/// Seeds that run first. When they were selected, the first 23 reached every coverage point, and the
+/// Seeds that run first. When they were selected, the first 21 reached every coverage point, and the
 /// rest reached nearly all again. The other seeds follow if any points are still missing.
-const RARE: [u64; 47] = [
-    484, 106, 257, 60, 477, 340, 77, 192, 437, 450, 359, 61, 479, 326, 456, 151, 365, 131, 68, 241,
-    37, 86, 137, 119, 325, 256, 497, 270, 462, 262, 265, 475, 227, 25, 42, 74, 16, 2, 341, 1, 124,
-    21, 271, 466, 264, 335, 442,
+const RARE: [u64; 39] = [
+    21, 131, 450, 151, 1, 33, 442, 335, 25, 12, 16, 437, 7, 77, 341, 270, 479, 61, 256, 326, 14, 5,
+    37, 340, 10, 264, 462, 241, 124, 32, 22, 24, 271, 262, 6, 11, 86, 477, 119,
 ];

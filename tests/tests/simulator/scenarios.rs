@@ -22,7 +22,7 @@ fn every_invariant_holds_in_every_scenario() {
         );
         if run.case.shape.public_ports {
             assert_vendor_was_served(&run, PORT_REQUESTS);
-        } else if run.case.shape.tenants {
+        } else if scenario.name == "tenants" {
             assert_vendor_was_served(&run, OBJECT_REQUESTS);
         }
     });
