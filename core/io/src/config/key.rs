@@ -237,7 +237,7 @@ mod tests {
             "NUMBER" => vec!["2", "3"],
             "NUMBER|off" => vec!["2", "off"],
             "SIZE" => vec!["256KiB"],
-            "[IP:]FIRST-LAST" => vec!["20000-29999"],
+            "[IP:]PORT[-LAST]..." => vec!["20000-29999"],
             "RATE" => vec!["1Mbit"],
             "PERCENT|off" => vec!["30%", "off"],
             "PERCENT" => vec!["30%"],
