@@ -240,7 +240,7 @@
   killed-by: { tests: [rpc::lifecycle] }
 - name: window-growth-is-never-released
   file: core/src/protocols/rpc/machine.rs
-  find: self.window_growth -= stream.receive_window.size() - self.local_settings.initial_window;
+  find: self.window_growth -= stream.receive_window.size() - self.limits.window_bytes;
   replace: ""
   killed-by: { tests: [rpc::lifecycle] }
 
@@ -579,8 +579,8 @@
   killed-by: { tests: [server::calls] }
 - name: response-from-another-worker-is-lost
   file: core/src/server/worker/dispatch.rs
-  find: ToWorker::CalleeEvent { call, event } => self.on_callee_event(call, event),
-  replace: "ToWorker::CalleeEvent { .. } => {}"
+  find: self.on_callee_event(call, event);
+  replace: _ = call;
   killed-by: { tests: [server::calls] }
 - name: a-call-to-a-tunnel-that-is-gone-is-not-answered
   file: core/src/server/worker/calls.rs
@@ -955,8 +955,8 @@
   killed-by: { tests: [server::fairness] }
 - name: link-is-not-shared-fairly-between-endpoints
   file: core/src/server/tunnel/inbound.rs
-  find: endpoint.encode().as_str().as_bytes().into()
-  replace: endpoint.encode().as_str().as_bytes()[..0].into()
+  find: party.as_bytes().into()
+  replace: party.as_bytes()[..0].into()
   killed-by: { tests: [server::fairness] }
 - name: each-unknown-endpoint-gets-a-share-of-the-verifier
   file: core/src/server/worker/dispatch.rs
@@ -1567,8 +1567,8 @@
   killed-by: { tests: [simulator::history] }
 - name: last-batch-of-records-is-not-stored
   file: core/src/cluster/records/machine.rs
-  find: self.storage.as_mut()?.flush(&self.set)
-  replace: self.storage.as_mut()?.flush(&self.set).filter(|_| false)
+  find: self.storage.as_mut()?.flush(self.clock.now(), &self.set)
+  replace: self.storage.as_mut()?.flush(self.clock.now(), &self.set).filter(|_| false)
   killed-by: { simulator: run --scenario stored-revocations }
 
 # Private endpoints and guards
@@ -1693,8 +1693,8 @@
   killed-by: { tests: [server::clocks] }
 - name: node-that-lists-itself-is-isolated
   file: core/src/server/control_plane/cluster.rs
-  find: is_alone && *why != JoinError::Oneself
-  replace: is_alone || *why == JoinError::Other
+  find: "*why != JoinError::Oneself && !self.seeds.is_forgotten"
+  replace: "*why != JoinError::Other && !self.seeds.is_forgotten"
   killed-by: { tests: [server::isolation] }
 - name: clean-shutdown-counts-as-lost
   file: core/src/cluster/history/view/lost_endpoints.rs
@@ -1923,7 +1923,7 @@
   killed-by: { tests: [server::management] }
 - name: change-is-confirmed-before-workers-enforce-it
   file: core/src/server/control_plane/confirmations.rs
-  find: "it.objects >= objects && "
+  find: "self.objects >= required.objects && "
   replace: ""
   killed-by: { tests: [server::management] }
 - name: two-nodes-hold-the-write-lock
@@ -2324,7 +2324,7 @@
   killed-by: { tests: [server::credentials] }
 - name: revocation-is-confirmed-before-workers-enforce-it
   file: core/src/server/control_plane/confirmations.rs
-  find: " && it.revocations >= revocations"
+  find: " && self.revocations >= required.revocations"
   replace: ""
   killed-by: { tests: [server::revocations] }
 
