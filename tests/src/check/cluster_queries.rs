@@ -2,7 +2,7 @@
 
 use super::gossipers;
 use super::history::connected_agents;
-use crate::actors::Query;
+use crate::actors::{PROBLEMS_PATH, Query};
 use crate::case::Role;
 use crate::run::{Instance, Run, parse_revocation};
 use crate::sometimes;
@@ -30,7 +30,9 @@ pub(super) fn check(run: &Run, query: &Query, is_calm: bool) -> Result<(), Strin
     }
     let has_all_parts =
         missing.iter().all(|(name, reason)| *reason == "dead" || is_absent_seed(run, name));
-    if query.is_scripted && is_calm && has_all_parts && gossipers::is_one_cluster(run) {
+    // Invariant 47 checks the lists of problems that the operator requests during the faults.
+    let is_poll = query.path == PROBLEMS_PATH && run.is_before_heal(query.began);
+    if query.is_scripted && !is_poll && has_all_parts && gossipers::is_one_cluster(run) {
         sometimes!(QueriedAtRest);
         check_truth(run, node, query)?;
     }
