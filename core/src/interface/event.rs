@@ -321,7 +321,7 @@ pub enum Event {
         peer: core::net::SocketAddr,
         /// The service's status code, or 0 if there was no response.
         status: u16,
-        /// Why the request failed, unless the service's status is the only reason.
+        /// The error that ended the request, or `None` if the service sent a 5xx response.
         reason: Option<Reason>,
         /// The tunnel of the last attempt.
         tunnel: Option<crate::routing::Target>,

@@ -46,7 +46,7 @@ pub(in crate::server) enum Absence {
 }
 
 impl Roster {
-    /// Combines gossip with the records, which still know the nodes after a restart.
+    /// Finds the missing nodes in gossip, and in the stored watermarks, which outlast a restart.
     /// `unreachable_since` returns since when requests to a live member have been failing.
     pub(in crate::server) fn new(
         gossip: &gossip::Machine,

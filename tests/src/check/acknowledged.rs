@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Compares each response to the vendor, and each confirmed revocation, with the state of all nodes.
 #[derive(Debug, Default)]
 pub(super) struct Checker {
-    /// When each node's membership list first had each other process.
+    /// When a node first listed another node's process as a member, for each such pair.
     acquaintances: BTreeMap<(MachineId, InstanceId), Instant>,
     /// The indexes of the vendor's requests that have been checked.
     checked: BTreeSet<usize>,

@@ -11,7 +11,7 @@ use core::ops::Range;
 use core::time::Duration;
 use pico_core::Instant;
 
-/// Compares the lists of problems with what the clients saw in the 30 s before each.
+/// Compares each list of problems with the outcomes of the requests in the preceding 30 s.
 #[derive(Debug, Default)]
 pub(super) struct Checker;
 

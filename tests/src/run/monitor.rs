@@ -28,7 +28,7 @@ impl Run {
         }
     }
 
-    /// Asks a running node for the list, and waits for the response.
+    /// Requests the list of problems from a running node, and waits for the response.
     pub(super) fn request_final_problems(&mut self) {
         self.monitor.final_query_at = Some(self.world.now());
         self.request_problems();

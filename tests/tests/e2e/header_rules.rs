@@ -138,7 +138,8 @@ fn invalid_rule_is_an_error_without_its_value(on: &'static Runtime) {
 }
 
 fn client_ip_is_filled_in_and_foreign_syntax_causes_a_warning(on: &'static Runtime) {
-    let (server, service) = (Server::start(on, &[]), Service::start("web"));
+    let server = Server::start(on, &[]);
+    let service = Service::start("web");
     let flags = ["--request-header=X-Real-IP: {client_ip}"];
     let _agent = Agent::with(on, server.upstream, "a", &service.target(), &flags);
     let mut client = server.client();

@@ -135,7 +135,7 @@ pub(super) fn describe_missing<'a>(
     format!(" ({}{hint})", summarize(&findings))
 }
 
-/// The time in which gossip delivers a returning node's summary of its records.
+/// How long it takes to learn by gossip whether a returning node has newer records.
 const SUMMARY_DELAY: Duration = Duration::from_secs(2);
 /// The time after which a lag is no longer attributed to a node's return.
 const CATCH_UP_MAX: Duration = Duration::from_mins(1);
