@@ -28,6 +28,9 @@ type Listener struct {
 	closeOnce sync.Once
 	closing   atomic.Bool // whether Close has been called
 
+	// accepting is read-locked while Accept may hold a call that has left the queue.
+	accepting sync.RWMutex
+
 	mu       sync.Mutex // orders additions to the queue with closing
 	queue    chan *tunnel.Stream
 	unserved sync.Map // set of *tunnel.Stream
@@ -39,6 +42,8 @@ func (l *Listener) Accept() (net.Conn, error) { return l.AcceptContext(context.B
 
 // AcceptContext is like Accept, but also returns when ctx is done.
 func (l *Listener) AcceptContext(ctx context.Context) (Conn, error) {
+	l.accepting.RLock()
+	defer l.accepting.RUnlock()
 	for {
 		select {
 		case <-ctx.Done():
@@ -148,6 +153,9 @@ func (l *Listener) stopAccepting() {
 		close(l.closed)
 	}
 	l.mu.Unlock()
+	// A refusal after Close has flushed the tunnels would be lost when the program exits.
+	l.accepting.Lock()
+	defer l.accepting.Unlock()
 	l.unserved.Range(func(s, _ any) bool {
 		l.refuse(s.(*tunnel.Stream))
 		return true
