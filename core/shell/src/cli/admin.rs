@@ -86,13 +86,12 @@ impl Session {
             return Err(io::Error::other(no_admin_access_message(name, profile)).into());
         }
         let ((host, _), _, secure) = parse_url(&target.url)?;
-        if let Some(profile) = tls::build_profile(matches, &host, secure, "--url")? {
+        let profile =
+            tls::build_profile(matches, &host, secure, "--url", target.tls.root_cas.as_deref())?;
+        if let Some(profile) = profile {
             let given = profile.config.tls.clone();
-            target.tls = ClientTls {
-                root_cas: given.root_cas.or(target.tls.root_cas),
-                server_name: given.server_name.or(target.tls.server_name),
-                ..given
-            };
+            target.tls =
+                ClientTls { server_name: given.server_name.or(target.tls.server_name), ..given };
         }
         if let Some(file) = matches.get_one::<String>(TOKEN_FILE_ARG) {
             let token = secret::read_admin_token("--token-file", file.as_ref()).map_err(Refusal)?;

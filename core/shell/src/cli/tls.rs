@@ -5,6 +5,7 @@ use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches};
 use pico_io::config::{AGENT_KEYS, CLIENT_TLS_KEYS, Refusal};
 use pico_io::transport::tls::Profile;
+use std::path::Path;
 
 /// The flag that enables HTTP/2, in commands that support it.
 pub(crate) const HTTP2_ARG: &str = "http2";
@@ -21,12 +22,14 @@ pub(super) fn with_agent_alias(flag: Arg) -> Arg {
 }
 
 /// Builds the TLS profile for connecting to `host`, or returns `None` if the URL does not use TLS.
-/// `url` is the name of the URL argument, for error messages.
+/// `url` is the name of the URL argument, for error messages. `default_cas` applies unless a flag
+/// or a variable names other CAs.
 pub(crate) fn build_profile(
     matches: &ArgMatches,
     host: &str,
     secure: bool,
     url: &str,
+    default_cas: Option<&Path>,
 ) -> Result<Option<Profile>, Refusal> {
     if !secure {
         // Reject TLS flags but ignore TLS environment variables, which may be meant for other
@@ -40,6 +43,9 @@ pub(crate) fn build_profile(
         return flag.map_or(Ok(None), |flag| Err(why(flag)));
     }
     let mut tls = CLIENT_TLS_KEYS.read_flags_and_env(matches)?;
+    if tls.root_cas.is_none() {
+        tls.root_cas = default_cas.map(Path::to_path_buf);
+    }
     // Only some commands define `--http2`.
     tls.http2 = matches.try_get_one(HTTP2_ARG).ok().flatten().copied().unwrap_or_default();
     let refuse = |wrong: Vec<String>| {

@@ -11,6 +11,7 @@ pico_sim::once!(
     command_that_changes_nothing_says_so,
     invite_has_a_credential_only_if_the_node_can_store_one,
     an_invited_user_manages_only_their_own_objects,
+    private_ca_of_a_profile_needs_no_system_cas,
     commands_take_nothing_from_an_existing_tenant,
     command_names_the_scope_that_it_lacks,
     list_reads_back_the_largest_metadata,
@@ -160,6 +161,18 @@ fn an_invited_user_manages_only_their_own_objects(on: &'static Runtime) {
     host.run("revoke subject alice").ok();
     let run = laptop.run("status");
     assert!(run.code == Some(1) && run.err.contains("pico login"), "{run:?}");
+}
+
+fn private_ca_of_a_profile_needs_no_system_cas(on: &'static Runtime) {
+    let (host, _server) = serve(on, "no-cas-host", "state-dir: state\nproxy.tenant-api: true");
+    let laptop = Machine::new(on, "no-cas-laptop");
+    laptop.log_in(&host, "alice");
+    fs::write(laptop.path("empty.pem"), "").unwrap();
+    for arguments in ["status", "rule list"] {
+        let mut command = laptop.command(arguments);
+        command.env("SSL_CERT_FILE", laptop.path("empty.pem")).env_remove("SSL_CERT_DIR");
+        Run::of(&mut command, "").ok();
+    }
 }
 
 fn commands_take_nothing_from_an_existing_tenant(on: &'static Runtime) {

@@ -53,7 +53,7 @@ impl Plan {
         let flag_error = |name: &'static str| move |why| Refusal(format!("--{name}: {why}"));
         let ((host, port), target, secure) =
             split_url(word(URL_ARG), &["http"]).map_err(|why| Refusal(format!("URL: {why}")))?;
-        let tls = tls::build_profile(matches, &host, secure, "URL")?;
+        let tls = tls::build_profile(matches, &host, secure, "URL", None)?;
         let target = if target.is_empty() { "/" } else { target }.to_owned();
         let body = parse_size(word(BODY_ARG)).map_err(flag_error(BODY_ARG))?;
         if body > BODY_MAX {
