@@ -95,14 +95,18 @@ impl AdminTarget {
             local_node::reachable_address(node.server.admin).ip().is_loopback()
                 && node.config_value("admin.auth.keys-file").is_some()
         };
+        let tenant = profile.as_ref().and_then(|(name, it)| Self::of_tenant(name, it));
         if !is_explicit
             && !has_token
             && let Ok(Some(node)) = LocalNode::discover().inspect_err(warn_if_config_ignored)
             && is_usable(&node)
         {
-            return Self::of_node(&node, false);
+            match Self::of_node(&node, false) {
+                // Other users of the server's machine can read its configuration, but not its key.
+                Err(why) if tenant.is_some() => warn_if_config_ignored(&why),
+                result => return result,
+            }
         }
-        let tenant = profile.as_ref().and_then(|(name, it)| Self::of_tenant(name, it));
         if let Some(target) = tenant.filter(|_| !has_token) {
             return Ok(target);
         }
@@ -160,7 +164,7 @@ impl AdminTarget {
     }
 }
 
-/// Reports an invalid `pico.yaml`, because the command then continues with other credentials.
+/// Reports an unusable `pico.yaml`, because the command then continues with other credentials.
 fn warn_if_config_ignored(Refusal(why): &Refusal) {
     if has_server_file() {
         log::write_stderr(&format!("warning: ignoring the configuration: {}", log::escape(why)));

@@ -12,6 +12,7 @@ pico_sim::once!(
     invite_has_a_credential_only_if_the_node_can_store_one,
     an_invited_user_manages_only_their_own_objects,
     private_ca_of_a_profile_needs_no_system_cas,
+    profile_is_used_if_the_key_of_the_local_node_is_unreadable,
     commands_take_nothing_from_an_existing_tenant,
     command_names_the_scope_that_it_lacks,
     list_reads_back_the_largest_metadata,
@@ -173,6 +174,24 @@ fn private_ca_of_a_profile_needs_no_system_cas(on: &'static Runtime) {
         command.env("SSL_CERT_FILE", laptop.path("empty.pem")).env_remove("SSL_CERT_DIR");
         Run::of(&mut command, "").ok();
     }
+}
+
+fn profile_is_used_if_the_key_of_the_local_node_is_unreadable(on: &'static Runtime) {
+    let (host, _server) = serve(on, "shared-host", "state-dir: state\nproxy.tenant-api: true");
+    let account = Machine::new(on, "shared-account");
+    // Tests can run as root, who can read every file that exists.
+    let config = "proxy.public-url: https://*.localhost\nupstream.auth.keys-file: missing.keys\n\
+        admin.auth.keys-file: missing.keys\n";
+    fs::write(account.path("node.yaml"), config).unwrap();
+    let run = |arguments: &str| {
+        Run::of(account.command(arguments).env("PICO_CONFIG", account.path("node.yaml")), "")
+    };
+    run("status").refused("missing.keys");
+    account.log_in(&host, "alice");
+    run("status").ok();
+    run("rule set alice-shop --methods GET").ok();
+    let doctor = run("doctor");
+    assert!(doctor.out.contains("(profile ") && doctor.err.contains("missing.keys"), "{doctor:?}");
 }
 
 fn commands_take_nothing_from_an_existing_tenant(on: &'static Runtime) {

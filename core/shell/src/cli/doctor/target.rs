@@ -42,15 +42,19 @@ impl TargetServer {
         // The Debian package installs a configuration on every machine, also for agents.
         let is_set_up = |node: &LocalNode| node.public_url().is_some();
         let found = match found {
-            Ok(Some(node)) if is_set_up(&node) => return Self::of_node(node),
+            Ok(Some(node)) if is_set_up(&node) => match node.signing_key("upstream") {
+                // Other users of the server's machine can read its configuration, but not its key.
+                Err(why) if !pico_io::config::has_server_file() => Err(why),
+                Ok(_) | Err(_) => return Self::of_node(node),
+            },
             Err(invalid) if pico_io::config::has_server_file() => return Err(invalid.into()),
             other => other,
         };
         if let Some((name, profile)) = selection.load().map_err(Refusal)? {
             if let Err(Refusal(why)) = &found {
                 log::write_stderr(&format!(
-                    "warning: checking a profile, because the configuration file on this machine \
-                     is not valid for a server:\n{why}"
+                    "warning: checking a profile, because the server's configuration on this \
+                     machine cannot be used:\n{why}"
                 ));
             }
             return Ok(Self {
