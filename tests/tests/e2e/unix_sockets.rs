@@ -136,6 +136,7 @@ fn invalid_socket_is_an_error(on: &'static Runtime) {
         ("unix:", "unix:/run/app.sock"),
         ("unix:app.sock", "unix:./app.sock"),
         ("http://unix:/run/app.sock:/", "unix:/run/app.sock"),
+        ("unix//run/app.sock", "unix:/run/app.sock"),
     ] {
         for command in ["http", "tcp"] {
             let ended = on.run(&[command, address]).wait();

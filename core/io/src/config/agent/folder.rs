@@ -32,8 +32,10 @@ impl Folder {
         let path = Path::new(addr);
         let is_relative = |(first, _): (&str, &str)| {
             let is_host = first.contains([':', '.']) || first == "localhost";
+            // This is Caddy's form of a Unix socket, for which `parse_service` has a better error.
+            let is_socket = addr.starts_with("unix//");
             parse_service(addr).is_err()
-                && (path.is_dir() || !is_host && parse_service(first).is_err())
+                && (path.is_dir() || !is_host && !is_socket && parse_service(first).is_err())
         };
         path.has_root()
             || [".", "..", "~"].iter().any(|start| path.starts_with(start))
