@@ -127,7 +127,11 @@ pub(super) fn resolve_requested(token: Option<&str>, name: &str) -> Result<Strin
     // A wildcard certificate covers only one label, so a dot needs a token that asks for it.
     let has_dot = |pattern: &EndpointPattern| pattern.fits(&id) && pattern.as_str().contains('.');
     if name.contains('.') && !patterns.iter().any(has_dot) {
-        return Err(invalid(name));
+        let label = name.split('.').next().unwrap_or_default();
+        return Err(format!(
+            "expected a name without dots, such as {label}, to which the server adds its domain; \
+             for a domain of your own, also run: pico domain add {name} ENDPOINT"
+        ));
     }
     Ok(id.to_string())
 }
@@ -216,6 +220,15 @@ mod tests {
         assert!(ann != bob && ann.starts_with("team-"), "{ann}");
         assert_eq!(name(&token(1, "ci", &["shop"]), "http", "80"), "shop");
         assert_eq!(stable(None, "http 80"), stable(Some("opaque"), "http 80"));
+    }
+
+    #[test]
+    fn error_for_a_host_name_suggests_a_custom_domain() {
+        let alice = token(1, "alice", &["alice-*"]);
+        for presented in [None, Some(alice.as_str())] {
+            let why = resolve_requested(presented, "git.example.com").unwrap_err();
+            assert!(why.contains("pico domain add git.example.com"), "{why}");
+        }
     }
 
     #[test]
