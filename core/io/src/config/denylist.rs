@@ -33,15 +33,26 @@ fn parse(text: &str) -> Result<NetworkSet, String> {
             // Published lists often have host bits set. The whole network is the safer reading.
             let whole =
                 item.parse().map_or_else(|_| item.into(), |it: IpNet| it.trunc().to_string());
-            let expected =
-                |_| format!("line {number}: expected an address, or a network like 10.0.0.0/8");
-            networks.push(parse_network(&whole).map_err(expected)?);
+            let invalid = |_| format!("line {number}: {}", describe_invalid_entry(item));
+            networks.push(parse_network(&whole).map_err(invalid)?);
         }
     }
     if networks.len() > NETWORKS_MAX {
         return Err(format!("expected at most {NETWORKS_MAX} networks, not {}", networks.len()));
     }
     Ok(NetworkSet::new(networks))
+}
+
+/// Explains why an entry is invalid. The text omits the entry, because a wrong file can be secret.
+fn describe_invalid_entry(entry: &str) -> String {
+    let expected = "expected an address, or a network like 10.0.0.0/8";
+    if entry.starts_with('{') {
+        return format!(
+            "{expected}; JSON is not supported, so extract the networks first, for Spamhaus with: \
+             jq -r '.cidr // empty'"
+        );
+    }
+    expected.into()
 }
 
 const NETWORKS_MAX: usize = 200_000;
@@ -63,5 +74,11 @@ mod tests {
         assert!(parse("10.0.0.0/8\n<html>").unwrap_err().starts_with("line 2: "));
         assert!(parse(&"::1\n".repeat(NETWORKS_MAX)).is_ok());
         assert!(parse(&"::1\n".repeat(NETWORKS_MAX + 1)).is_err());
+    }
+
+    #[test]
+    fn error_for_json_names_the_conversion() {
+        let why = parse(r#"{"cidr":"1.10.16.0/20","sblid":"SBL1"}"#).unwrap_err();
+        assert!(why.starts_with("line 1: ") && why.contains("jq -r"), "{why}");
     }
 }
