@@ -9,6 +9,7 @@ use std::process::Stdio;
 pico_sim::once!(
     common_value_formats_are_parsed_and_errors_suggest_a_fix,
     empty_environment_variable_counts_as_unset,
+    usage_error_names_a_non_breaking_space,
 );
 
 /// Runs `pico config check` on `text` through a pipe, which can be read only once, and returns the
@@ -55,4 +56,20 @@ fn empty_environment_variable_counts_as_unset(on: &'static Runtime) {
     let empty = show(&["PICO_WORKERS", "PICO_CONNECT_URL", "PICO_CONNECT_TOKEN_FILE"]);
     assert!(empty.status.success(), "{empty:?}");
     assert_eq!(empty, show(&[]));
+}
+
+fn usage_error_names_a_non_breaking_space(on: &'static Runtime) {
+    for (arguments, is_named) in [
+        (["config\u{a0}show", "agent"], true),
+        (["http", "3000\u{a0}--json"], true),
+        (["http", "70000"], false),
+    ] {
+        let output = on.command().args(arguments).stdin(Stdio::null()).output().unwrap();
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(
+            (output.status.code(), error.contains("U+00A0")),
+            (Some(2), is_named),
+            "{error}"
+        );
+    }
 }

@@ -1,6 +1,6 @@
 //! Parses the file that `deny-networks-file` names (`spec/access.md`).
 
-use crate::parse::text::decode;
+use crate::parse::text::{decode, invisible_char_name};
 use crate::sys::reload::{Reloadable, read};
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use pico_core::internal::rules::{NetworkSet, parse_network};
@@ -52,7 +52,10 @@ fn describe_invalid_entry(entry: &str) -> String {
              jq -r '.cidr // empty'"
         );
     }
-    expected.into()
+    match entry.chars().find_map(invisible_char_name) {
+        Some(name) => format!("{expected}, but found {name}; remove it"),
+        None => expected.into(),
+    }
 }
 
 const NETWORKS_MAX: usize = 200_000;
@@ -74,6 +77,11 @@ mod tests {
         assert!(parse("10.0.0.0/8\n<html>").unwrap_err().starts_with("line 2: "));
         assert!(parse(&"::1\n".repeat(NETWORKS_MAX)).is_ok());
         assert!(parse(&"::1\n".repeat(NETWORKS_MAX + 1)).is_err());
+    }
+
+    #[test]
+    fn error_names_an_invisible_character() {
+        assert!(parse("192.0.2.7\u{a0}# host").unwrap_err().contains("U+00A0"));
     }
 
     #[test]

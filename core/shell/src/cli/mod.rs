@@ -82,6 +82,9 @@ pub fn main<P: Platform>() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
             log::write_stderr(&failure.to_string());
+            if matches!(failure, Failure::Usage(_)) && has_non_breaking_space() {
+                log::write_stderr(NON_BREAKING_SPACE_HINT);
+            }
             ExitCode::from(match failure {
                 Failure::Usage(_) => 2,
                 Failure::Runtime(_) => 1,
@@ -133,6 +136,12 @@ fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         Some(("demo", matches)) => demo::run::<P>(matches.get_flag("once"), Logs::quiet()),
         Some(_) | None => Err(Refusal("expected a command; see pico --help".into()).into()),
     }
+}
+
+/// Returns whether the command line has a space that was copied from a web page or a document. A
+/// shell does not split arguments there.
+fn has_non_breaking_space() -> bool {
+    std::env::args_os().skip(1).any(|word| word.to_string_lossy().contains('\u{a0}'))
 }
 
 /// Rejects an invite in an argument that takes no token. A command would print such a value, or
@@ -356,6 +365,9 @@ fn missing_command_message(error: &clap::Error) -> String {
     }
     "expected a command; see pico --help".into()
 }
+
+const NON_BREAKING_SPACE_HINT: &str =
+    "the command line contains a non-breaking space (U+00A0); replace it with a normal space";
 
 /// The end of the man page.
 const EXAMPLES: &str = "\
