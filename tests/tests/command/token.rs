@@ -10,6 +10,7 @@ use std::process::{Command, Output, Stdio};
 pico_sim::once!(
     show_prints_the_claims_but_not_the_signature,
     created_token_is_a_standard_hs256_jwt,
+    create_finds_the_key_in_the_local_configuration,
     show_reports_why_a_token_is_invalid,
     usage_errors_are_one_line_and_contain_no_secret,
     agent_does_not_start_with_an_empty_or_missing_token_file,
@@ -104,6 +105,18 @@ head, claims = [json.loads(decode(part)) for part in signed.split('.')]
 life = claims['exp'] - claims['iat']
 print(head['alg'], claims['aud'], claims['endpoints'], life, sorted(claims))";
 
+fn create_finds_the_key_in_the_local_configuration(on: &'static Runtime) {
+    let dir = folder(on, "discovery");
+    fs::write(dir.join("pico.yaml"), "upstream.auth.keys-file: keys\n").unwrap();
+    for port in ["upstream", "proxy"] {
+        let token = said(on, &dir, &["token", "create", "a", "--port", port]);
+        fs::write(dir.join("token"), token).unwrap();
+        said(on, &dir, &["token", "show", "token", "--keys-file", "keys"]);
+    }
+    let why = complaint(on, &dir, 2, &["token", "create", "--port", "admin"]);
+    assert!(why.contains("admin.auth.keys-file"), "{why}");
+}
+
 fn show_reports_why_a_token_is_invalid(on: &'static Runtime) {
     let dir = folder(on, "refused");
     fs::write(dir.join("others"), format!("{}\n", "8".repeat(64))).unwrap();
@@ -125,6 +138,8 @@ const ENDED: &str = "eyJhbGciOiJIUzI1NiIsInR5cCI6IkpXVCJ9.eyJhdWQiOiJwaWNvLXVwc3
 
 fn usage_errors_are_one_line_and_contain_no_secret(on: &'static Runtime) {
     let dir = folder(on, "wrong");
+    // This file hides any server that is set up on the machine.
+    fs::write(dir.join("pico.yaml"), "workers: 1\n").unwrap();
     fs::write(dir.join("none"), "# none\n").unwrap();
     fs::write(dir.join("short"), &KEY[1..]).unwrap();
     let token = said(on, &dir, &["token", "create", "a", "--keys-file", "keys"]);

@@ -2,6 +2,7 @@
 
 mod show;
 
+use super::local_node::LocalNode;
 use super::option;
 use clap::builder::{
     NonEmptyStringValueParser, PathBufValueParser, PossibleValuesParser, TypedValueParser as _,
@@ -38,9 +39,8 @@ pub(super) fn command() -> Command {
             .num_args(0..)
             .value_parser(parse_pattern)
             .help("Endpoint that the token grants access to; * matches any characters"),
-        file(KEYS_FILE_ARG, "The port's auth.keys-file; its first key signs the token")
-            .long(KEYS_FILE_ARG)
-            .required(true),
+        file(KEYS_FILE_ARG, "File whose first key signs the token [default: from pico.yaml]")
+            .long(KEYS_FILE_ARG),
         option(PORT_ARG, "PORT", port)
             .value_parser(PossibleValuesParser::new(PORT_NAMES).map(|it| it.to_ascii_lowercase()))
             .ignore_case(true)
@@ -110,9 +110,11 @@ fn create(matches: &ArgMatches) -> Result<(), Failure> {
             return Err(Refusal(why.into()).into());
         }
     }
-    let file = matches.get_one::<PathBuf>(KEYS_FILE_ARG).cloned().unwrap_or_default();
-    let keys = read_key_file("--keys-file", &file).map_err(Refusal)?;
-    let Some(key) = keys.first() else { return Ok(()) };
+    let key = match matches.get_one::<PathBuf>(KEYS_FILE_ARG) {
+        Some(file) => read_key_file("--keys-file", file).map_err(Refusal)?.first().copied(),
+        None => Some(local_signing_key(port)?),
+    };
+    let Some(key) = key else { return Ok(()) };
     let lifetime = matches.get_one::<Duration>(LIFETIME_ARG).copied().unwrap_or_default();
     let mut claims = json!({ "aud": audience });
     if port != ADMIN {
@@ -121,13 +123,28 @@ fn create(matches: &ArgMatches) -> Result<(), Failure> {
     if let Some(subject) = matches.get_one::<String>(SUBJECT_ARG) {
         claims["sub"] = json!(subject);
     }
-    let token = issue_token(key, claims, lifetime)?;
+    let token = issue_token(&key, claims, lifetime)?;
     if token.len() > TOKEN_MAX {
         let why = "too many endpoints to fit in a token; use a pattern such as 'team-*'";
         return Err(Refusal(why.into()).into());
     }
     log::write_stdout(&token)?;
     Ok(())
+}
+
+/// Returns the key with which the node on this machine verifies the tokens of `port`.
+fn local_signing_key(port: &str) -> Result<Key, Refusal> {
+    let node = LocalNode::discover()?.map_or_else(LocalNode::of_service, |node| Ok(Some(node)))?;
+    let node = node.ok_or_else(|| Refusal(NO_CONFIGURATION.into()))?;
+    let mut key = node.signing_key(port)?;
+    // A proxy port that requires no tokens verifies those for login rules with the agents' key.
+    if key.is_none() && port == "proxy" && node.config_value("proxy.auth.rules-file").is_none() {
+        key = node.signing_key("upstream")?;
+    }
+    key.ok_or_else(|| {
+        let path = node.config_path.display();
+        Refusal(format!("{path} does not set {port}.auth.keys-file; set it, or pass --keys-file"))
+    })
 }
 
 /// Signs a token that has `claims`, a new ID, and the given lifetime from now.
@@ -159,6 +176,9 @@ const PORT_ARG: &str = "port";
 const RULES_FILE_ARG: &str = "rules-file";
 const SCOPE_ARG: &str = "scope";
 const SUBJECT_ARG: &str = "subject";
+
+const NO_CONFIGURATION: &str =
+    "found no pico.yaml here or in /etc/pico; run this command on the server, or pass --keys-file";
 
 const HELP: &str = "\
 A port requires tokens when its auth.keys-file is set to a file of keys from pico keygen. Keep
