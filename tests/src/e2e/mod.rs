@@ -222,6 +222,9 @@ pub fn behind_time(line: &str) -> Option<&str> {
     shape.eq("0000-00-00 00:00:00".chars()).then_some(said)
 }
 
+/// The commands that their parent's help does not list.
+pub const UNLISTED_COMMANDS: [&str; 4] = ["agent http", "agent tcp", "agent udp", "cluster"];
+
 /// Returns the subcommands that a help text lists, except for `help`.
 pub fn listed_commands(help: &str) -> Vec<&str> {
     let sections = help.split("\n\n").filter_map(|section| section.split_once(":\n"));

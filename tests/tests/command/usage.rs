@@ -3,7 +3,8 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 use pico_sim::e2e::{
-    Pair, Runtime, behind_time, hide_profiles, listed_commands, reserved_address, until, until_some,
+    Pair, Runtime, UNLISTED_COMMANDS, behind_time, hide_profiles, listed_commands,
+    reserved_address, until, until_some,
 };
 use rustix::process::{Pid, Signal, kill_process};
 use std::io::{BufRead as _, BufReader, Read, Write as _};
@@ -192,6 +193,7 @@ fn the_version_names_the_runtime_and_help_has_examples(on: &'static Runtime) {
 
 fn short_help_of_every_command_fits_on_one_screen(on: &'static Runtime) {
     let mut pending = vec![String::new()];
+    pending.extend(UNLISTED_COMMANDS.map(|command| format!(" {command}")));
     let mut checked = Vec::new();
     while let Some(command) = pending.pop() {
         let help = stdout(on, &format!("{command} -h"));
@@ -209,11 +211,13 @@ fn help_fits_on_one_screen_and_has_every_command_in_one_group(on: &'static Runti
     let script = stdout(on, "completions bash");
     let known =
         script.lines().filter_map(|line| line.trim().strip_prefix("pico,")?.strip_suffix(')'));
-    let mut known: Vec<_> = known.filter(|name| *name != "help").collect();
+    let mut known: Vec<_> =
+        known.filter(|name| *name != "help" && !UNLISTED_COMMANDS.contains(name)).collect();
     let mut listed = listed_commands(&help);
     known.sort_unstable();
     listed.sort_unstable();
     assert_eq!(listed, known);
+    assert_eq!(listed_commands(&stdout(on, "agent --help")), ["start"]);
 }
 
 fn short_help_lists_common_flags_and_points_to_long_help(on: &'static Runtime) {

@@ -5,7 +5,7 @@
 //! test --workspace --test project released`. Removing a line is a breaking change.
 
 use pico_core::Reason;
-use pico_sim::e2e::{Client, Runtime, Server};
+use pico_sim::e2e::{Client, Runtime, Server, UNLISTED_COMMANDS};
 use pico_sim::scrape;
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -17,6 +17,10 @@ pico_sim::once!(released_flags_keys_metrics_paths_and_error_codes_still_exist);
 fn released_flags_keys_metrics_paths_and_error_codes_still_exist(on: &'static Runtime) {
     let mut now = BTreeSet::new();
     now.extend(commands_and_flags(on, &[]));
+    for command in UNLISTED_COMMANDS {
+        now.insert(format!("command {command}"));
+        now.extend(commands_and_flags(on, &command.split(' ').collect::<Vec<_>>()));
+    }
     now.extend(
         ["server", "agent", "forward", "cluster"].iter().flat_map(|process| keys(on, process)),
     );

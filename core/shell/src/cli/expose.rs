@@ -59,7 +59,8 @@ pub(super) fn agent_command() -> Command {
         Command::new(START_COMMAND).about("Expose the services listed in a configuration file");
     Command::new("agent")
         .about("Run an agent that exposes local services through a server")
-        .after_help(format!("{AGENT_EXAMPLES}\n\nUse pico agent http --help to list all options."))
+        .help_template(AGENT_HELP_TEMPLATE)
+        .after_help(AGENT_OVERVIEW)
         .subcommand_required(true)
         .subcommand(
             help(single_service_command(HTTP, CommandForm::Long))
@@ -415,6 +416,28 @@ Examples:
   pico tcp 22 --private
   pico tcp 5432 --name db
       Clients connect with pico forward, as in pico forward alice-db 15432";
+
+/// Omits the subcommands that overlap with `pico http`, `pico tcp` and `pico udp`. Hiding them
+/// would also remove their man pages and shell completions.
+const AGENT_HELP_TEMPLATE: &str = "\
+{about-with-newline}
+{usage-heading} {usage}
+
+Commands:
+  start  Expose the services listed in a configuration file
+
+Options:
+{options}{after-help}";
+
+const AGENT_OVERVIEW: &str = "\
+To expose a single service, use pico http, pico tcp or pico udp. Their long forms, such as
+pico agent http ENDPOINT SERVICE, use the endpoint name exactly as given.
+
+Examples:
+  pico agent start --config agent.yaml
+  pico agent start --config agent.yaml --watch
+
+Use pico agent start --help to list all options.";
 
 const AGENT_NOTES: &str = "\
 Every key can be set in a YAML file (nested at the dots), as an environment variable

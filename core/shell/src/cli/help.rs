@@ -8,14 +8,15 @@ type Row = (&'static [&'static str], &'static str);
 
 /// Replaces the help of the top-level command.
 ///
-/// Names in [`GROUPS`] that this build lacks are omitted. Commands without a group are listed under
-/// a heading of their own, which a test rejects.
+/// Names in [`GROUPS`] that this build lacks are omitted, and so are the [`UNLISTED`] commands.
+/// Other commands without a group are listed under a heading of their own, which a test rejects.
 pub(super) fn group_commands(pico: Command) -> Command {
     let mut text = "{about}\n{usage-heading} {usage}\n".to_owned();
     let grouped = || GROUPS.iter().flat_map(|(_, rows)| *rows).flat_map(|(names, _)| *names);
     let others: Vec<_> = pico
         .get_subcommands()
         .filter(|it| !it.is_hide_set() && !grouped().any(|name| *name == it.get_name()))
+        .filter(|command| !UNLISTED.contains(&command.get_name()))
         .collect();
     if !others.is_empty() {
         text += "\nUngrouped:\n";
@@ -63,7 +64,7 @@ const GROUPS: &[(&str, &[Row])] = &[
         &[
             (&["init"], "Set up a server with automatic HTTPS"),
             (&["server"], "Run a server node"),
-            (&["agent"], "Run an agent for one service or several"),
+            (&["agent"], "Expose the services in a configuration file"),
             (&["service"], "Run a server or an agent at boot"),
             (&["config", "cert", "keygen"], "Check a configuration; create certificates and keys"),
         ],
@@ -88,11 +89,15 @@ const GROUPS: &[(&str, &[Row])] = &[
     (
         "Other",
         &[
-            (&["demo", "cluster", "bench"], "Try Pico on this machine; measure performance"),
+            (&["demo", "bench"], "Try Pico on this machine; measure performance"),
             (&["completions", "man"], "Generate shell completions and man pages"),
         ],
     ),
 ];
+
+/// The commands that few users need. Unlike hidden commands, they keep their man pages and shell
+/// completions. `pico demo` refers to `pico cluster`.
+const UNLISTED: &[&str] = &["cluster"];
 
 const EXAMPLES: [(&str, &str); 4] = [
     ("pico init example.com --security-level 2", "Configure, and then run pico server"),
