@@ -88,7 +88,7 @@ impl Server {
     }
 
     pub(super) fn udp_addresses(&self) -> Vec<(SocketAddr, &'static str)> {
-        let dns = self.acme.as_ref().and_then(|it| Some((it.dns_address?, "acme.dns.bind-addr")));
+        let dns = self.acme.as_ref().and_then(|it| Some((it.dns_address?, DNS_KEY)));
         [(self.gossip, "gossip.bind-addr")].into_iter().chain(dns).collect()
     }
 
@@ -123,8 +123,8 @@ fn check_ports(
         if let Some((_, owner)) =
             taken.iter().find(|(other, _)| addresses_conflict(*address, *other))
         {
-            errors
-                .add(format!("{key}: {text}: {owner} already uses this port; choose another port"));
+            let fix = if owner == DNS_KEY { DNS_CONFLICT_FIX } else { "choose another port" };
+            errors.add(format!("{key}: {text}: {owner} already uses this port; {fix}"));
         }
         taken.push((*address, format!("endpoint {endpoint}")));
     }
@@ -138,6 +138,10 @@ fn addresses_conflict(a: SocketAddr, b: SocketAddr) -> bool {
     shares_ip && a.port() == b.port() && a.port() != 0
 }
 
+const DNS_KEY: &str = "acme.dns.bind-addr";
+/// DNS clients and CAs both need port 53, so another port is no solution.
+const DNS_CONFLICT_FIX: &str =
+    "replace that key with acme.dns.command, or give each listener its own IP address";
 const KEYS: [&str; 3] = ["bind-addr", "endpoint", "proxy-protocol"];
 /// The maximum number of fixed ports. A worker scans its listeners for each new connection.
 const PORTS_MAX: usize = 1024;
@@ -158,6 +162,15 @@ mod tests {
         let ports = load("bind-addr=127.0.0.1:22,endpoint=A; endpoint=b, bind-addr=[::1]:22");
         let ports = ports.unwrap().into_iter().map(|it| format!("{} {}", it.address, it.endpoint));
         assert_eq!(ports.collect::<Vec<_>>(), ["127.0.0.1:22 a", "[::1]:22 b"]);
+    }
+
+    #[test]
+    fn conflict_with_the_dns_responder_names_its_alternative() {
+        let port = FixedPort::parse("bind-addr=:53,endpoint=dns").unwrap();
+        let own = vec![(port.address, DNS_KEY)];
+        let mut errors = ConfigErrors::default();
+        check_ports("proxy.udp", &[port], own, &mut errors);
+        assert!(errors.mentions("acme.dns.command"), "{errors:?}");
     }
 
     #[test]
