@@ -10,6 +10,7 @@ pico_sim::once!(
     common_value_formats_are_parsed_and_errors_suggest_a_fix,
     empty_environment_variable_counts_as_unset,
     usage_error_names_a_non_breaking_space,
+    errors_for_raw_listeners_name_what_is_unsupported,
 );
 
 /// Runs `pico config check` on `text` through a pipe, which can be read only once, and returns the
@@ -71,5 +72,17 @@ fn usage_error_names_a_non_breaking_space(on: &'static Runtime) {
             (Some(2), is_named),
             "{error}"
         );
+    }
+}
+
+fn errors_for_raw_listeners_name_what_is_unsupported(on: &'static Runtime) {
+    for (arguments, cause) in [
+        ("udp 2456-2458", "not a range"),
+        ("udp localhost:2456-2458", "not a range"),
+        ("tcp 50000-50010", "not a range"),
+    ] {
+        let output = on.command().args(arguments.split(' ')).stdin(Stdio::null()).output().unwrap();
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.code() == Some(2) && error.contains(cause), "{arguments}: {error}");
     }
 }

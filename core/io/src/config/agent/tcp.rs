@@ -277,6 +277,11 @@ fn parse_tcp_service(text: &str) -> Result<Service, String> {
     if addr.contains("//") {
         return Err("expected a port or HOST:PORT for a TCP service, not a URL".into());
     }
+    let port = addr.rsplit_once(':').map_or(addr, |(_, port)| port);
+    let is_port = |text: &str| text.parse::<u16>().is_ok();
+    if port.split_once('-').is_some_and(|(first, last)| is_port(first) && is_port(last)) {
+        return Err(PORT_RANGE_MESSAGE.into());
+    }
     if !addr.bytes().all(|byte| byte.is_ascii_digit()) && !addr.starts_with(':') {
         parse_authority(addr, None)?;
     }
@@ -312,6 +317,8 @@ pub(super) const HTTP_KEYS: &[&str] = &[
 ];
 
 const ONLY_HTTP: &str = "applies only to HTTP listeners, not to TCP or UDP";
+const PORT_RANGE_MESSAGE: &str = "expected one port, not a range; for each port, run an agent or \
+    add a listener with its own endpoint name";
 const NOT_FOR_UDP: &str = "does not apply to UDP listeners";
 pub(super) const ONLY_TCP: &str =
     "applies only to TCP listeners; an HTTP service gets the client's address in X-Forwarded-For";
