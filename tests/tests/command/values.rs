@@ -80,6 +80,7 @@ fn errors_for_raw_listeners_name_what_is_unsupported(on: &'static Runtime) {
         ("udp 2456-2458", "not a range"),
         ("udp localhost:2456-2458", "not a range"),
         ("tcp 50000-50010", "not a range"),
+        ("udp 2456 --service.proxy-protocol v2", "a UDP service"),
     ] {
         let output = on.command().args(arguments.split(' ')).stdin(Stdio::null()).output().unwrap();
         let error = String::from_utf8_lossy(&output.stderr);

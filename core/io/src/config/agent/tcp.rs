@@ -57,7 +57,8 @@ impl TcpListeners {
             .http_keys
             .iter()
             .filter(|_| self.options.len() + self.udp_indexes.len() == total && total > 0);
-        let unused = unused.map(|_| format!("service.proxy-protocol: {ONLY_TCP}"));
+        let why = if self.udp_indexes.is_empty() { ONLY_TCP } else { NO_PROXY_PROTOCOL_FOR_UDP };
+        let unused = unused.map(|_| format!("service.proxy-protocol: {why}"));
         unused.into_iter().chain(http_keys.map(|key| format!("{key}: {ONLY_HTTP}"))).collect()
     }
 }
@@ -320,5 +321,7 @@ const ONLY_HTTP: &str = "applies only to HTTP listeners, not to TCP or UDP";
 const PORT_RANGE_MESSAGE: &str = "expected one port, not a range; for each port, run an agent or \
     add a listener with its own endpoint name";
 const NOT_FOR_UDP: &str = "does not apply to UDP listeners";
+const NO_PROXY_PROTOCOL_FOR_UDP: &str = "applies only to TCP listeners; a UDP service cannot get \
+    the client's address, so filter clients with access.networks or access.deny-networks";
 pub(super) const ONLY_TCP: &str =
     "applies only to TCP listeners; an HTTP service gets the client's address in X-Forwarded-For";
