@@ -273,6 +273,11 @@ pub(super) fn run<P: Platform>(
         agent.inspector.enabled.get_or_insert_with(|| io::stdout().is_terminal());
     }
     let has_port_flag = public_port::is_requested(matches);
+    // A generated name depends on the protocol, and a port belongs to one name.
+    let has_generated_name = agent.machine.is_some();
+    if name == UDP && has_port_flag && has_generated_name && show == OutputMode::Auto {
+        log::write_stderr("to share the port with pico tcp, give both commands the same --name");
+    }
     agent::run::<P>(agent, show, ConfigWatch::from_matches(matches)?, has_port_flag)
 }
 

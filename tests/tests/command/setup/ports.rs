@@ -19,6 +19,7 @@ mod driver {
 pico_sim::once!(
     port_opens_on_each_node_that_can_bind_it,
     flag_is_refused_where_it_cannot_work,
+    udp_agent_without_a_name_explains_how_to_share_its_port,
     agent_that_starts_before_its_server_gets_its_port,
     agent_that_starts_during_a_suspension_gets_its_port,
     listeners_in_a_file_request_their_ports,
@@ -136,6 +137,12 @@ fn flag_is_refused_where_it_cannot_work(on: &'static Runtime) {
     }
     let run = laptop.run("udp 53 --public-port");
     assert!(run.code == Some(1) && run.err.contains("must set proxy.ports"), "{run:?}");
+}
+
+fn udp_agent_without_a_name_explains_how_to_share_its_port(on: &'static Runtime) {
+    let (_host, _server, laptop, _port) = set_up(on, "ports-unnamed", "");
+    let mut agent = laptop.start("udp 27015 --public-port");
+    agent.wait_for("the hint", |line| line.contains("same --name").then_some(()));
 }
 
 fn agent_that_starts_before_its_server_gets_its_port(on: &'static Runtime) {
