@@ -20,6 +20,7 @@ pico_sim::once!(
     invalid_commands_install_nothing,
     foreign_units_are_never_changed,
     a_changed_service_requires_replace,
+    a_second_protocol_is_offered_its_own_service,
     a_replacement_names_what_it_drops,
     an_invalid_configuration_is_not_restarted,
     failures_of_the_manager_are_reported,
@@ -348,6 +349,17 @@ fn a_changed_service_requires_replace(on: &'static Runtime) {
     host.run("install --user http 4000 --name shop --replace --remove-protection").ok();
     assert!(host.read(&format!("{USER_UNITS}/pico-shop.service")).contains(" 4000 "));
     assert!(!host.read(file).contains("PICO_BASIC_AUTH"));
+}
+
+fn a_second_protocol_is_offered_its_own_service(on: &'static Runtime) {
+    let host = Host::new(on, "protocols");
+    host.run("install --user tcp 27015 --name game").ok();
+    let udp = "install --user udp 27015 --name game";
+    let why = host.run(udp).refused("--service-name game-udp");
+    assert!(why.find("--service-name") < why.find("--replace"), "{why}");
+    host.run(&format!("{udp} --service-name game-udp")).ok();
+    let why = host.run("install --user tcp 27016 --name game").refused("--replace");
+    assert!(!why.contains("game-tcp"), "{why}");
 }
 
 fn a_replacement_names_what_it_drops(on: &'static Runtime) {

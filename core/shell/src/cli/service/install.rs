@@ -4,7 +4,7 @@ use super::account::Account;
 use super::control::{apply_steps, wait_for_start};
 use super::invocation::{self, Invocation, path_to_text};
 use super::manager::{Flags, Manager, Scope, Service};
-use super::record::{Record, full_name};
+use super::record::{Record, SERVICE_NAME_PREFIX, full_name};
 use super::status::{self, InstalledService};
 use super::{
     CONFIG_ARG, ENV_ARG, REMOVE_PROTECTION_ARG, REPLACE_ARG, RUN_AS_ARG, SERVICE_NAME_ARG, check,
@@ -116,6 +116,18 @@ fn check_settings_kept(service: &Service, target: &InstalledService<'_>) -> Resu
     let has_moved = service.requirements.uses_working_directory() && old.directory != new.directory;
     if old.arguments == new.arguments && old.variables == new.variables && !has_moved {
         return Ok(());
+    }
+    // A game can need TCP and UDP under one endpoint name, and so two services.
+    if let (Some(installed), Some(protocol)) = (old.protocol(), new.protocol())
+        && installed != protocol
+    {
+        let name = &target.name;
+        let short_name = name.strip_prefix(SERVICE_NAME_PREFIX).unwrap_or(name);
+        return Err(Refusal(format!(
+            "{name} already runs {}\nto run both commands, pass --{SERVICE_NAME_ARG} \
+             {short_name}-{protocol}\nto run only the new command, pass --{REPLACE_ARG}",
+            old.command_line(),
+        )));
     }
     Err(Refusal(format!(
         "{} is installed with other settings: {}{}\nto restart it as it is, run {}\npass \

@@ -55,6 +55,12 @@ impl Record {
         self.arguments.first().is_some_and(|name| ["http", "tcp", "udp"].contains(&name.as_str()))
     }
 
+    /// Returns the protocol, if the command line itself names the service that it exposes.
+    pub(super) fn protocol(&self) -> Option<&str> {
+        let command = self.arguments.iter().map(String::as_str).find(|word| *word != "agent")?;
+        ["http", "tcp", "udp"].contains(&command).then_some(command)
+    }
+
     pub(super) fn stop_timeout(&self) -> Duration {
         Duration::from_secs(self.stop_seconds)
     }
@@ -127,6 +133,6 @@ fn json(value: &impl Serialize) -> String {
 }
 
 pub(super) const NAME_MAX: usize = 64;
-const SERVICE_NAME_PREFIX: &str = "pico-";
+pub(super) const SERVICE_NAME_PREFIX: &str = "pico-";
 const RECORD_FILE: &str = "service.json";
 const ENVIRONMENT_FILE: &str = "environment.json";
