@@ -24,6 +24,7 @@ pico_sim::once!(
     agent_that_starts_during_a_suspension_gets_its_port,
     listeners_in_a_file_request_their_ports,
     list_of_ports_skips_the_servers_own,
+    port_with_the_default_protocol_names_the_flag_for_udp,
     doctor_on_a_laptop_tests_the_port_of_a_stopped_agent,
 );
 
@@ -216,4 +217,12 @@ fn list_of_ports_skips_the_servers_own(on: &'static Runtime) {
     let run = host.run(&format!("port add game {own}"));
     assert!(run.code == Some(1) && run.err.contains(&format!("which is {number}")), "{run:?}");
     host.run(&format!("port add game {number}")).ok();
+}
+
+fn port_with_the_default_protocol_names_the_flag_for_udp(on: &'static Runtime) {
+    let (_host, _server, laptop, _port) = set_up(on, "ports-default", "");
+    for (flags, has_hint) in [("", true), ("--tcp", false), ("--udp", false), ("", false)] {
+        let run = laptop.run(&format!("port add alice-vpn {flags}"));
+        assert_eq!((run.code, run.err.contains("--udp")), (Some(0), has_hint), "{run:?}");
+    }
 }

@@ -10,6 +10,7 @@ use crate::cli::flag;
 use clap::{ArgMatches, Command};
 use http::Method;
 use pico_core::internal::api::management::Port;
+use pico_io::log;
 use pico_io::run::Failure;
 use serde_json::{Value, json};
 use std::io;
@@ -54,13 +55,18 @@ pub(super) fn run(verb: &str, matches: &ArgMatches, session: &mut Session) -> Re
         "add" => {
             let named: Vec<_> =
                 ["tcp", "udp"].into_iter().filter(|it| matches.get_flag(it)).collect();
+            let has_default_protocol = named.is_empty();
             let body = json!({
                 "endpoint": arg_value(matches, "endpoint"),
-                "protocols": (!named.is_empty()).then_some(named),
+                "protocols": (!has_default_protocol).then_some(named),
                 "port": given,
                 "force": matches.get_flag("force"),
             });
-            create(session, &body)?
+            let response = create(session, &body)?;
+            if has_default_protocol && response["protocols"] == json!(["tcp"]) {
+                log::write_stderr("the port accepts only TCP; for UDP, repeat this with --udp");
+            }
+            response
         }
         _ => get(session, &target)?,
     };
