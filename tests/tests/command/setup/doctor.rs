@@ -5,7 +5,7 @@ use pico_sim::e2e::{
     Head, Pebble, Process, Runtime, Scripted, configure_network, dead_address, reserved_address,
     until,
 };
-use std::io::{BufReader, Write as _};
+use std::io::{BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::time::Duration;
 use std::{fs, thread};
@@ -21,6 +21,7 @@ pico_sim::once!(
     program_on_a_port_of_a_stopped_node_is_reported,
     cdn_other_web_server_and_nat_are_reported_as_causes,
     a_broken_custom_domain_fails_after_all_other_checks,
+    custom_domain_behind_a_cdn_is_a_note,
     failed_cluster_join_postpones_acme_orders_and_is_reported,
     generated_config_passes_unless_acme_validation_fails,
     tunnel_check_uses_the_client_certificate_or_is_skipped,
@@ -156,6 +157,25 @@ fn a_broken_custom_domain_fails_after_all_other_checks(on: &'static Runtime) {
     fails(&doctor(&host, elsewhere), "Domains", "127.0.0.2");
     let run = doctor(&host, dns(&[DOMAIN, WILDCARD, ("*.shop.test", A, &[127, 0, 0, 1])]));
     assert!(checks(&run, "ok").contains(&"Domains") && run.code == Some(0), "{run:?}");
+}
+
+fn custom_domain_behind_a_cdn_is_a_note(on: &'static Runtime) {
+    let host = Machine::new(on, "cdn-host");
+    fs::write(host.path("rules.yaml"), "- { endpoint: shop, hosts: [www.shop.test] }").unwrap();
+    let server = host.serve("pico.test", "proxy.endpoints-file: rules.yaml");
+    // Only Linux has this address without configuration.
+    let Ok(cdn) = TcpListener::bind(("127.0.0.2", server.proxy.port())) else { return };
+    thread::spawn(move || {
+        // The probe switches to plain HTTP after this response to its TLS handshake.
+        let response = b"HTTP/1.1 404 Not Found\r\nvia: 1.1 edge\r\ncontent-length: 0\r\n\r\n";
+        for mut stream in cdn.incoming().flatten() {
+            if stream.read(&mut [0; 8192]).is_ok_and(|length| length > 0) {
+                _ = stream.write_all(response);
+            }
+        }
+    });
+    let run = doctor(&host, dns(&[DOMAIN, WILDCARD, ("www.shop.test", A, &[127, 0, 0, 2])]));
+    assert!(checks(&run, "note").contains(&"Domains") && run.code == Some(0), "{run:?}");
 }
 
 fn failed_cluster_join_postpones_acme_orders_and_is_reported(on: &'static Runtime) {

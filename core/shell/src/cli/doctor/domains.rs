@@ -2,6 +2,7 @@
 
 use super::context::Context;
 use super::dns::{Resolver, resolver_problem};
+use super::path_diagnostics::PathDiagnostics;
 use super::web_server::WebServer;
 use super::{Outcome, Problem, caa, certificates, join_with_commas};
 use crate::cli::admin::Session;
@@ -23,7 +24,8 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
     let origins = cx.origins.iter().filter(|_| is_needed);
     let server: BTreeSet<_> =
         origins.flat_map(|it| cx.resolver.lookup_addresses(&it.host).unwrap_or_default()).collect();
-    let outcome = cx.custom_domains.check(&Vec::from_iter(server), &cx.resolver)?;
+    let outcome =
+        cx.custom_domains.check(&Vec::from_iter(server), &cx.resolver, &cx.path_diagnostics())?;
     if cx.skip_if_proxied().is_none() {
         caa::check(
             cx,
@@ -67,14 +69,30 @@ impl CustomDomains {
         Ok(())
     }
 
-    /// Checks that every host resolves to addresses in `server`, unless that is empty, and that no
-    /// certificate is failing. Reports all broken domains, with the fix for the first.
-    fn check(&self, server: &[IpAddr], resolver: &Resolver) -> Result<Outcome, Problem> {
+    /// Checks that every host resolves to a CDN or to addresses in `server`, unless that is empty,
+    /// and that no certificate is failing. Reports all broken domains, with the fix for the first.
+    fn check(
+        &self,
+        server: &[IpAddr],
+        resolver: &Resolver,
+        diagnostics: &PathDiagnostics<'_>,
+    ) -> Result<Outcome, Problem> {
         let hosts = self.hosts.iter().take(LOOKUPS_MAX);
-        let mut broken: Vec<_> = hosts
-            .clone()
-            .filter_map(|host| Some((host, dns_problem(host, server, resolver)?)))
-            .collect();
+        let is_behind_cdn = |host: &str| {
+            let addresses = resolver.lookup_addresses(host).unwrap_or_default();
+            let foreign = addresses.into_iter().find(|ip| !server.contains(ip));
+            foreign.is_some_and(|ip| diagnostics.is_proxy(host, ip))
+        };
+        let mut broken: Vec<(&String, Problem)> = Vec::new();
+        let mut behind_cdn = Vec::new();
+        for host in hosts.clone() {
+            let Some(problem) = dns_problem(host, server, resolver) else { continue };
+            if broken.len() < FAILED_PROBES_MAX && is_behind_cdn(host) {
+                behind_cdn.push(host);
+            } else {
+                broken.push((host, problem));
+            }
+        }
         for row in &self.certificates {
             if broken.iter().all(|(name, _)| **name != row.name) {
                 broken.extend(
@@ -93,6 +111,10 @@ impl CustomDomains {
                 );
             }
             return Err(first);
+        }
+        if !behind_cdn.is_empty() {
+            let headline = format!("a CDN answers for {}", join_with_commas(behind_cdn));
+            return Ok(Outcome::Advice(headline, vec![CDN_ADVICE.into()]));
         }
         let names = hosts.chain(self.certificates.iter().map(|row| &row.name));
         Ok(match names.collect::<BTreeSet<_>>() {
@@ -124,3 +146,7 @@ fn dns_problem(host: &str, server: &[IpAddr], resolver: &Resolver) -> Option<Pro
 
 /// Maximum number of hosts that are resolved, one after the other.
 const LOOKUPS_MAX: usize = 200;
+/// The number of broken domains after which no address is probed, because each probe can time out.
+const FAILED_PROBES_MAX: usize = 3;
+const CDN_ADVICE: &str = "check that the CDN forwards to this server; Pico orders a certificate \
+    for such a domain only if the endpoints file lists it";

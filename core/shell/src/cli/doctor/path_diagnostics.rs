@@ -100,6 +100,11 @@ impl PathDiagnostics<'_> {
         }
     }
 
+    /// Returns whether a CDN or a reverse proxy answers for `host` at `ip`.
+    pub(super) fn is_proxy(&self, host: &str, ip: IpAddr) -> bool {
+        self.web_responders(host, ip).any(|responder| matches!(responder, Responder::Proxy(_)))
+    }
+
     /// Explains why a request to `origin` has failed.
     pub(super) fn explain_request_failure(&self, origin: &Origin) -> Option<Problem> {
         let mut all = origin.addresses.iter().map(|ip| SocketAddr::from((*ip, origin.port)));
