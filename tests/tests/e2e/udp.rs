@@ -3,7 +3,9 @@
 #![cfg(target_os = "linux")]
 
 use super::tokens::Folder;
-use pico_sim::e2e::{Client, Process, Runtime, Server, listening, until, until_some};
+use pico_sim::e2e::{
+    Browser, Client, Process, Runtime, Server, dead_address, listening, until, until_some,
+};
 use std::net::{SocketAddr, UdpSocket};
 use std::thread;
 use std::time::Duration;
@@ -15,6 +17,12 @@ pico_sim::on_each_runtime!(
     one_endpoint_serves_tcp_and_udp_with_the_listeners_rules,
     dropped_replies_name_their_limit_and_endpoint,
 );
+
+mod status {
+    use super::failed_flow_is_not_shown_as_an_http_request;
+
+    pico_sim::once!(failed_flow_is_not_shown_as_an_http_request);
+}
 
 /// Starts a service that returns each datagram, after `tag` if that is not empty.
 fn echo(address: &str, tag: &'static [u8]) -> Option<SocketAddr> {
@@ -145,4 +153,19 @@ fn dropped_replies_name_their_limit_and_endpoint(on: &Runtime) {
     assert!(problems.contains(r#""game""#), "{problems}");
     let is_named = |line: &str| line.contains("proxy.udp-reply-rate") && line.contains("game");
     server.process.wait_for("the log line", |line| is_named(line).then_some(()));
+}
+
+fn failed_flow_is_not_shown_as_an_http_request(on: &Runtime) {
+    let (server, port) = node(on, "127.0.0.1", &[]);
+    let _agent = agent(on, &server, &["udp", "game", &dead_address().to_string()]);
+    let socket = client(port);
+    let url = format!("--url=http://{}", server.admin);
+    until("the failure", || {
+        _ = socket.send(b"ping");
+        on.run(&["status", "failures", &url]).wait().stdout.concat().contains("UDP flow")
+    });
+    let Some(mut browser) = Browser::start() else { return };
+    browser.open(&format!("http://{}/#/requests", server.admin));
+    browser.wait_for_text("td", "UDP flow");
+    assert!(!browser.text("tbody").contains("101 failed"));
 }

@@ -5,9 +5,14 @@ import { h } from "./dom.js";
 import { NONE, bytes, dateAndTime, millis, sentence } from "./format.js";
 import { href } from "./router.js";
 
-const requestLine = (one) => (one.method ? `${one.method} ${one.path}` : "TCP connection");
+// A UDP flow has a method and a status only inside the tunnel.
+function requestLine(one) {
+  if (one.protocol === "udp") return "UDP flow";
+  return one.method ? `${one.method} ${one.path}` : "TCP connection";
+}
 
-const outcome = (one) => badge(one.status ? `${one.status} ${one.outcome}` : one.outcome, tone(one.outcome));
+const outcome = (one) =>
+  badge(one.status && one.protocol !== "udp" ? `${one.status} ${one.outcome}` : one.outcome, tone(one.outcome));
 
 export const FAILURE_COLUMNS = [
   { label: "Request", cell: (one) =>

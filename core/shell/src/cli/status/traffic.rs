@@ -347,7 +347,7 @@ fn format_failures(found: &Requests, width: TerminalWidth) -> String {
             format_age(request.age_ms),
             request.id.clone(),
             endpoint_of(request),
-            request.status.to_string(),
+            if request.protocol == "udp" { "-".into() } else { request.status.to_string() },
             request.cause.clone(),
             format_latency(Some(request.total_ms)),
             request.node.clone(),
@@ -366,6 +366,10 @@ pub(super) fn endpoint_of(request: &Request) -> String {
 }
 
 pub(super) fn request_line(request: &Request) -> String {
+    // A UDP flow has a method and a status only inside the tunnel.
+    if request.protocol == "udp" {
+        return "UDP flow".into();
+    }
     format!("{} {}", request.method.as_deref().unwrap_or_default(), request.path)
 }
 
