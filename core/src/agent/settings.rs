@@ -30,9 +30,16 @@ pub fn unix_socket_path(service: &str) -> Option<&str> {
 /// Describes a failure to connect to the service with this display name, if it is a Unix socket.
 /// `Fault` cannot gain variants, so drivers report the nearest equivalent for a network.
 pub fn describe_unix_socket_fault(service: &str, fault: Fault) -> Option<&'static str> {
-    unix_socket_path(service)?;
+    let path = unix_socket_path(service)?;
+    // The systemd units have `PrivateTmp`.
+    let missing = if path.starts_with("/tmp/") || path.starts_with("/var/tmp/") {
+        "the socket does not exist; start the service, or check the path; if the agent is a system \
+         service with a private /tmp, move the socket to /run"
+    } else {
+        "the socket does not exist; start the service, or check the path"
+    };
     let known = [
-        (Fault::NoSuchHost, "the socket does not exist; start the service, or check the path"),
+        (Fault::NoSuchHost, missing),
         (Fault::Unreachable, "permission denied; let the agent's user write to the socket"),
         (Fault::Refused, "connection refused; no program is listening on the socket"),
     ];

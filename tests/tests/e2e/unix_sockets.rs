@@ -121,6 +121,7 @@ fn missing_socket_is_explained_and_used_once_it_exists(on: &'static Runtime) {
         assert_eq!(server.client().call("GET", target, "a", "").code(), "service_unreachable");
         wait_for(&mut agent.process, why);
     }
+    wait_for(&mut agent.process, "private /tmp");
     let web = Service::start("web");
     directory.relay("web", &web);
     until("the new socket", || server.client().call("GET", "/", "a", "").text() == "web");
