@@ -148,13 +148,14 @@ impl Domain {
 
 fn unverified_status(host: &str, target: &str, reach: DnsStatus) -> Domain {
     let (state, finding) = if reach == DnsStatus::Lost {
-        (FAILED, "no longer leads to this server")
+        (FAILED, "no longer leads to this server;")
     } else {
-        (PENDING, "does not lead to this server yet")
+        // This is also the status before the first check, when the records may be correct.
+        (PENDING, "is waiting for a DNS check to succeed; if you have not done so,")
     };
     let apex = if host.starts_with('*') { "" } else { "for an apex name, an ALIAS record, or " };
     let why = format!(
-        "{host} {finding}; create a CNAME record that points to {target}, or {apex}A and AAAA \
+        "{host} {finding} create a CNAME record that points to {target}, or {apex}A and AAAA \
          records with the addresses of {target}"
     );
     let alias = may_be_apex(host).then(|| dns_record(host, "ALIAS", target));

@@ -14,6 +14,7 @@ pico_sim::once!(
     private_ca_of_a_profile_needs_no_system_cas,
     profile_is_used_if_the_key_of_the_local_node_is_unreadable,
     commands_take_nothing_from_an_existing_tenant,
+    new_domain_is_reported_as_unchecked,
     command_names_the_scope_that_it_lacks,
     list_reads_back_the_largest_metadata,
     lists_and_backups_span_several_pages,
@@ -206,6 +207,13 @@ fn commands_take_nothing_from_an_existing_tenant(on: &'static Runtime) {
     ] {
         assert_eq!(host.run(command).code, Some(code), "{command}");
     }
+}
+
+fn new_domain_is_reported_as_unchecked(on: &'static Runtime) {
+    let (host, _server) = serve(on, "unchecked-host", "");
+    let domain = host.json("domain add shop.test acme");
+    assert_eq!(domain["status"], "pending");
+    assert!(domain["message"].as_str().unwrap().contains("is waiting for a DNS check"), "{domain}");
 }
 
 fn command_names_the_scope_that_it_lacks(on: &'static Runtime) {

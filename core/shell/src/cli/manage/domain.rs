@@ -60,7 +60,10 @@ pub(super) fn run(verb: &str, matches: &ArgMatches, session: &mut Session) -> Re
     if records.len() > 0 {
         // People copy these values, so they must not be truncated.
         let which = if domain.name.starts_with('*') { "these" } else { "one of these" };
-        text = format!("{text}\nCreate {which} DNS records:\n{}", records.render(None));
+        text = format!(
+            "{text}\nIf you have not done so, create {which} DNS records:\n{}",
+            records.render(None)
+        );
     }
     output::print(matches, &response, &text)
 }
