@@ -18,6 +18,7 @@ pico_sim::once!(
     client_token_passes_a_login_while_other_endpoints_stay_open,
     a_node_and_an_agent_accept_htpasswd_files,
     list_that_is_broken_at_startup_closes_only_its_endpoints,
+    list_that_is_broken_at_startup_is_one_problem,
     agent_service_starts_with_a_broken_users_file,
     removed_password_is_rejected_even_if_another_file_fails_to_reload,
 );
@@ -324,6 +325,20 @@ fn list_that_is_broken_at_startup_closes_only_its_endpoints(on: &Runtime) {
     server.process.hang_up();
     until("all endpoints", || statuses() == [502; 5]);
     until("the end of the problem", || !is_listed());
+}
+
+fn list_that_is_broken_at_startup_is_one_problem(on: &Runtime) {
+    let (folder, service) = (Folder::new(), Service::start("one"));
+    folder.write("page", "<html>");
+    let rules = folder.write("rules", "- {endpoint: a, deny-networks-file: page}\n");
+    let server = Server::start(on, &["--proxy.endpoints-file", &rules]);
+    let _agent = Agent::start(on, &server, "a", &service.target());
+    let get = |target: &str| Client::connect(server.admin).call("GET", target, "", "").text();
+    until_counted(&server, 1);
+    until("the endpoint", || get("/status/endpoints").contains(r#""a""#));
+    until("the problem", || get("/status/problems").contains("file_not_loaded"));
+    let problems = get("/status/problems");
+    assert!(!problems.contains("reload_failed") && !problems.contains("blocked"), "{problems}");
 }
 
 fn agent_service_starts_with_a_broken_users_file(on: &Runtime) {

@@ -67,8 +67,14 @@ pub(super) fn check_blocked_endpoints(list: &mut List, node: &ControlPlane, cx: 
     let message = "nobody can connect, because the server's rules reject every client";
     let problem = Problem::warning("blocked", message).with_hint(BLOCKED_HINT);
     let online = node.routes().entries().map(|(key, _)| key);
-    let blocked =
-        online.filter(|key| cx.tenant_filter().includes(&key.id) && node.is_blocked_by_rules(key));
+    // The problem `file_not_loaded` has the cause and the remedy, but tenants do not see it.
+    let lacks_file = cx.tenant_filter().is_all() && node.file_status.unloaded_files > 0;
+    let is_explained = |key: &RouteKey| {
+        lacks_file && node.snapshot().rules.of(&key.id).is_some_and(|rule| rule.admits_nobody())
+    };
+    let blocked = online.filter(|key| {
+        cx.tenant_filter().includes(&key.id) && node.is_blocked_by_rules(key) && !is_explained(key)
+    });
     add_endpoints(list, &problem, blocked.cloned());
 }
 

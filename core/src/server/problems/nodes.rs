@@ -57,8 +57,15 @@ pub(super) fn check_membership(list: &mut List, node: &ControlPlane, cx: &Contex
     }
 }
 
-/// Adds the problems that the node `name` reports about itself.
-pub(super) fn check_health(list: &mut List, name: &str, health: &Health, unix: u64) {
+/// Adds the problems that the node `name` reports about itself. `unloaded_files` is the number of
+/// its invalid files that are reported as `file_not_loaded` instead.
+pub(super) fn check_health(
+    list: &mut List,
+    name: &str,
+    health: &Health,
+    unloaded_files: u64,
+    unix: u64,
+) {
     let mut add = |problem: Problem, hint| {
         list.add(problem.with_hint(hint), AffectedResource::new("node", name));
     };
@@ -76,7 +83,7 @@ pub(super) fn check_health(list: &mut List, name: &str, health: &Health, unix: u
         let problem = Problem::error("storage_failing", STORAGE_MESSAGE);
         add(problem, STORAGE_HINT);
     }
-    if health.unusable_files > 0 {
+    if health.unusable_files > unloaded_files {
         let message =
             "a changed file is invalid, so its previous contents, if any, remain in effect";
         add(Problem::warning("reload_failed", message), "the node's log names the file");
