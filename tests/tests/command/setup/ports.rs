@@ -26,6 +26,7 @@ pico_sim::once!(
     list_of_ports_skips_the_servers_own,
     port_with_the_default_protocol_names_the_flag_for_udp,
     doctor_on_a_laptop_tests_the_port_of_a_stopped_agent,
+    doctor_ignores_the_port_of_a_suspended_tenant,
 );
 
 const STATE: &str = "state-dir: state\nproxy.tenant-api: true\n";
@@ -204,6 +205,17 @@ fn doctor_on_a_laptop_tests_the_port_of_a_stopped_agent(on: &'static Runtime) {
     let run = doctor(&laptop, dns(&[DOMAIN, WILDCARD]));
     assert!(checks(&run, "FAILED").is_empty(), "{run:?}");
     assert!(run.out.contains(&format!("connected to 127.0.0.1:{port}")), "{run:?}");
+}
+
+fn doctor_ignores_the_port_of_a_suspended_tenant(on: &'static Runtime) {
+    let host = Machine::new(on, "doctor-suspended");
+    let port = reserved_address().port();
+    let _server = ready(host.serve("pico.test", &format!("{STATE}proxy.ports: {port}")));
+    host.run("invite alice").ok();
+    host.run(&format!("port add alice-db {port}")).ok();
+    host.run("tenant suspend alice").ok();
+    assert_eq!(host.json(&format!("port show {port}"))["status"], "failed");
+    doctor(&host, dns(&[DOMAIN, WILDCARD])).ok();
 }
 
 fn list_of_ports_skips_the_servers_own(on: &'static Runtime) {

@@ -13,7 +13,9 @@ use std::net::SocketAddr;
 pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
     let text = cx.api().and_then(|api| api.get("/ports?limit=1000").ok()).unwrap_or_default();
     let page: Value = serde_json::from_str(&text).unwrap_or_default();
-    let all: Vec<Port> = serde_json::from_value(page["ports"].clone()).unwrap_or_default();
+    let mut all: Vec<Port> = serde_json::from_value(page["ports"].clone()).unwrap_or_default();
+    // The operator has closed these ports on purpose. The API has the cause only as text.
+    all.retain(|port| !port.message.contains("tenant is suspended"));
     if let Some(Port { port, message, .. }) = all.iter().find(|it| it.status != "active") {
         let fix = "correct the cause, or delete the port; pico port list --state failed shows all";
         return Err(Problem::new(format!("port {port}: {message}"), fix));
