@@ -10,11 +10,16 @@ use std::path::{Path, PathBuf};
 
 /// Loads the server's configuration in `file` as if `new_files` had been written. Each error starts
 /// with its key, without a position in the file, which the user cannot open.
-pub fn server(file: &Path, new_files: Vec<(PathBuf, String)>) -> Result<(), Vec<String>> {
+///
+/// Returns the warnings about the public ports, which the user is about to open in a firewall.
+pub fn server(file: &Path, new_files: Vec<(PathBuf, String)>) -> Result<Vec<String>, Vec<String>> {
     let path = file.to_string_lossy();
     let loaded = draft::with_files(new_files, || Server::load(Sources::from_file(&path), true));
     text::forget_cached(file);
-    let Err(Refusal(errors)) = loaded else { return Ok(()) };
+    let errors = match loaded {
+        Ok((server, _)) => return Ok(server.public_port_warnings()),
+        Err(Refusal(errors)) => errors,
+    };
     let without_position = |error: &str| {
         let parts = error.strip_prefix(&*path).and_then(|rest| rest.split_once(": "));
         parts.map_or(error, |(_, message)| message).to_owned()

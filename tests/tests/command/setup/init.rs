@@ -16,6 +16,7 @@ pico_sim::once!(
     nothing_is_written_if_the_server_would_refuse_it,
     directory_with_capitals_and_digits_is_accepted,
     dns_command_can_be_installed_later,
+    ephemeral_public_ports_cause_a_warning,
     no_file_is_overwritten,
     simulator_runs_the_written_configuration,
     nat_and_a_public_ipv6_address_are_detected,
@@ -195,6 +196,15 @@ fn server_reads_the_configuration_in_its_working_directory(on: &'static Runtime)
     assert!(!requires_tokens(""));
     fs::write(machine.path("pico.yaml"), "upstream: [").unwrap();
     machine.run("config show server").refused("pico.yaml");
+}
+
+fn ephemeral_public_ports_cause_a_warning(on: &'static Runtime) {
+    let Ok(range) = fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range") else { return };
+    let ports = range.split_whitespace().collect::<Vec<_>>().join("-");
+    let run = Machine::new(on, "init-ephemeral").run(&format!(
+        "init example.com --accept-terms --address 203.0.113.7 --web-server none --ports {ports}"
+    ));
+    assert!(run.code == Some(0) && run.err.contains("ephemeral"), "{run:?}");
 }
 
 fn no_file_is_overwritten(on: &'static Runtime) {

@@ -61,7 +61,7 @@ impl Server {
     }
 
     /// Describes why the public ports may not work.
-    pub(super) fn public_port_warnings(&self) -> Vec<String> {
+    pub(crate) fn public_port_warnings(&self) -> Vec<String> {
         let Some(ports) = &self.options.public_ports else { return Vec::new() };
         let pool = ports.pool();
         let overlap = ephemeral_ports().filter(|range| pool.iter().any(|it| range.contains(it)));

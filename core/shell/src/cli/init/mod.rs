@@ -170,7 +170,15 @@ fn check_configuration(plan: &Plan, other_files: &[NewFile]) -> Result<(), Refus
     for other in other_files {
         new_files.push((plan.directory.join(other.name), other.text.clone()));
     }
-    let Err(errors) = validate::server(&file, new_files) else { return Ok(()) };
+    let errors = match validate::server(&file, new_files) {
+        Ok(warnings) => {
+            for warning in warnings {
+                log::write_stderr(&format!("warning: {warning}"));
+            }
+            return Ok(());
+        }
+        Err(errors) => errors,
+    };
     let message = errors.join("\n");
     // The user can install the program after this command, without changing the configuration.
     if errors.iter().all(|error| error.starts_with(DNS_COMMAND_KEY)) {
