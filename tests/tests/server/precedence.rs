@@ -26,25 +26,32 @@ fn gets_requests(rig: &mut Rig, agent: &mut Agent) -> bool {
 
 #[test]
 fn an_agent_is_on_standby_only_while_a_better_protected_agent_serves() {
-    for (weak, strong, yields) in [
-        ("yield", "exclusive", true),
-        ("yield", "password", true),
-        ("", "exclusive", true),
-        ("", "password", false),
-        ("yield", "", false),
-        ("password", "exclusive", false),
+    for (level, weak, strong, yields) in [
+        (SecurityLevel::One, "yield", "exclusive", true),
+        (SecurityLevel::One, "yield", "password", true),
+        (SecurityLevel::One, "", "exclusive", true),
+        (SecurityLevel::One, "", "password", false),
+        (SecurityLevel::One, "yield", "", false),
+        (SecurityLevel::One, "password", "exclusive", false),
+        (SecurityLevel::Two, "yield", "password", true),
+        (SecurityLevel::Two, "", "exclusive", true),
+        (SecurityLevel::Two, "", "password", true),
+        (SecurityLevel::Two, "", "yield", false),
+        (SecurityLevel::Two, "yield", "", false),
+        (SecurityLevel::Two, "password", "exclusive", false),
     ] {
-        let mut rig = Rig::new(2);
+        let case = (level, weak, strong);
+        let mut rig = Rig::new(2).reconfigured(|config| config.security_level = level);
         let mut agents = [weak, strong, weak].map(|protection| online(&mut rig, 1, protection));
         for agent in &mut agents {
             agent.pump(&mut rig);
         }
         let [mut before, protected, mut after] = agents;
-        assert_eq!(gets_requests(&mut rig, &mut before), !yields, "{weak} {strong}");
-        assert_eq!(gets_requests(&mut rig, &mut after), !yields, "{weak} {strong}");
+        assert_eq!(gets_requests(&mut rig, &mut before), !yields, "{case:?}");
+        assert_eq!(gets_requests(&mut rig, &mut after), !yields, "{case:?}");
         rig.lose(before.at);
         rig.lose(protected.at);
-        assert!(gets_requests(&mut rig, &mut after), "{weak} {strong}");
+        assert!(gets_requests(&mut rig, &mut after), "{case:?}");
         rig.lose(after.at);
         assert!(rig.node.routes().is_empty());
     }

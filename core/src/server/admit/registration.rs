@@ -115,13 +115,24 @@ impl Admission {
                 (false, Protocol::Tcp | Protocol::Udp) => {
                     Protection::from_filter_header(&request.head.fields).unwrap_or_default()
                 }
-                (false, Protocol::Http) => Protection::from_headers(&request.head.fields),
+                (false, Protocol::Http) => self.http_protection(&request.head),
             },
             restrictions: 0,
             sharing,
             wants_access_reports,
         };
         Ok(AdmittedRegistration { key, response, token: None, shortcut, origin })
+    }
+
+    /// Returns the protection of an HTTP agent. Only level 1 assumes that an open agent is meant to
+    /// serve beside one with a password.
+    fn http_protection(&self, head: &RequestHead) -> Protection {
+        let stated = Protection::from_headers(&head.fields);
+        if stated == Protection::Unspecified && self.config.security_level >= SecurityLevel::Two {
+            Protection::Yield
+        } else {
+            stated
+        }
     }
 }
 

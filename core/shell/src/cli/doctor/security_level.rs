@@ -78,7 +78,7 @@ impl Usage {
 }
 
 /// Describes the changes that apply to every server, with the affected names if they are known.
-fn describe_changes(usage: Option<&Usage>) -> [String; 5] {
+fn describe_changes(usage: Option<&Usage>) -> [String; 6] {
     let tcp = format_names("open now", usage.map(|usage| &usage.open_tcp_endpoints));
     let rules = format_names("managed patterns", usage.map(|usage| &usage.wide_rules));
     let holders = format_names("plain names now", usage.map(|usage| &usage.plain_name_holders));
@@ -89,6 +89,7 @@ fn describe_changes(usage: Option<&Usage>) -> [String; 5] {
             "a new tenant could not take names in use unasked, and only one tenant could get \
              plain names{holders}"
         ),
+        "an open pico agent would get no requests beside an agent with a password".into(),
         "a user's second machine would need --name to expose the same port".into(),
         "an agent with an empty or misspelled access setting would be refused".into(),
     ]
