@@ -19,6 +19,7 @@ pico_sim::once!(
     tokens_in_plain_text_on_a_public_address_cause_a_warning,
     trust_in_the_headers_of_a_layer4_proxy_causes_a_warning,
     unauthenticated_agents_beyond_loopback_cause_a_warning,
+    unauthenticated_agents_on_the_proxy_port_are_an_error_at_level_two,
     invisible_characters_are_reported_in_every_kind_of_yaml_file,
     secret_given_as_a_file_name_is_not_printed,
     secret_does_not_become_a_file_name,
@@ -261,6 +262,31 @@ fn unauthenticated_agents_beyond_loopback_cause_a_warning(on: &'static Runtime) 
         let warned = output.split_once(" port accepts agents without");
         let warned = warned.and_then(|(start, _)| start.rsplit(' ').next());
         assert_eq!((code, warned), (0, port), "{arguments:?}: {output}");
+    }
+}
+
+fn unauthenticated_agents_on_the_proxy_port_are_an_error_at_level_two(on: &'static Runtime) {
+    let folder = Folder::new(on, "proxy-agents");
+    folder.run(&["cert", "server", "a"], &[]);
+    let mtls = "--proxy.tls.cert a.pem --proxy.tls.key a.key --proxy.tls.client-ca ca.pem";
+    for (flags, is_open) in [
+        ("", true),
+        ("--proxy.auth.keys-file keys", true),
+        ("--proxy.bind-addr [::1]:2 --proxy.trusted-proxies 127.0.0.1", true),
+        ("--proxy.bind-addr [::1]:2 --proxy.layer4-proxies 127.0.0.1", true),
+        ("--proxy.bind-addr [::1]:2", false),
+        ("--upstream.auth.keys-file keys", false),
+        (mtls, false),
+    ] {
+        for level in [1, 2] {
+            let command =
+                format!("config show server --security-level {level} --proxy.agents true {flags}");
+            let arguments: Vec<_> = command.split_whitespace().collect();
+            let (code, output) = folder.run(&arguments, &[]);
+            let is_reported = output.contains("the proxy port accepts agents without");
+            let expected = if is_open && level == 2 { 2 } else { 0 };
+            assert_eq!((code, is_reported), (expected, is_open), "{command}: {output}");
+        }
     }
 }
 

@@ -48,7 +48,9 @@ impl Cluster {
     /// Describes each port of the load balancer that is open to any agent. The nodes listen on
     /// loopback, so they do not warn. Returns `None` if their configuration is invalid.
     fn describe_open_agent_ports(&self) -> Option<Vec<String>> {
-        let arguments = ["server", "--config", self.node_config_file().to_str()?];
+        // Like the nodes, override the proxy port's address, which security level 2 could refuse.
+        let file = self.node_config_file().to_str()?;
+        let arguments = ["server", "--config", file, "--proxy.bind-addr", "127.0.0.1:0"];
         let matches =
             Command::new("server").args(SERVER_KEYS.arguments()).try_get_matches_from(arguments);
         let (mut node, _) = Server::load(SERVER_KEYS.sources(&matches.ok()?), false).ok()?;

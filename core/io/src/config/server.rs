@@ -11,6 +11,7 @@ mod history;
 mod keys;
 mod login;
 mod login_digests;
+mod open_agents;
 mod proxies;
 mod public_ports;
 mod quotas;
@@ -297,6 +298,7 @@ impl Server {
             );
         }
         self.check_agent_certificates(errors);
+        self.check_open_agent_ports(errors);
         self.check_proxy_protocol(errors);
         self.check_fixed_ports(errors);
         self.skip_own_ports(errors);

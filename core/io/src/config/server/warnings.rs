@@ -1,7 +1,6 @@
 //! Finds the settings of a node that deserve a warning.
 
 use super::Server;
-use super::bypasses::requires_certificate;
 use crate::config::Warning;
 use pico_core::host::Port;
 use std::net::{IpAddr, SocketAddr};
@@ -28,26 +27,6 @@ impl Server {
             all.push(Warning::TokensWithoutKeys);
         }
         all
-    }
-
-    /// Describes each port beyond loopback on which an agent needs neither a token nor a client
-    /// certificate.
-    pub(in crate::config) fn describe_open_agent_ports(&self) -> impl Iterator<Item = String> {
-        let is_open = !self.node.tokens.contains(&Port::Upstream)
-            && !requires_certificate(&self.tls.upstream);
-        let is_proxy_open =
-            is_open && self.node.agents_at_proxy && !requires_certificate(&self.tls.proxy);
-        let ports = [("upstream", self.upstream, is_open), ("proxy", self.proxy, is_proxy_open)];
-        let exposed = ports
-            .into_iter()
-            .filter(|(_, address, is_open)| *is_open && !address.ip().to_canonical().is_loopback());
-        exposed.map(|(name, address, _)| {
-            format!(
-                "the {name} port accepts agents without authentication on {address}, so anyone who \
-                 can reach it can register any endpoint; set upstream.auth.keys-file, or set \
-                 {name}.bind-addr to a loopback address"
-            )
-        })
     }
 
     /// Describes each port that accepts tokens without TLS on a public address.
