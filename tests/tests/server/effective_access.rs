@@ -178,18 +178,16 @@ fn rule_change_names_the_tcp_endpoint_that_it_opens() {
 }
 
 #[test]
-fn lost_passwords_and_bans_are_named_at_level_two() {
+fn lost_bans_are_always_named_and_lost_passwords_at_level_two() {
     for level in [SecurityLevel::One, SecurityLevel::Two] {
         let rig = &mut node(level, &[]);
         online(rig, "");
         ok(rig, "PUT /rules/acme-*", PASSWORD);
         ok(rig, "PUT /rules/acme-a", r#"{"deny-networks": ["10.0.0.1", "192.0.2.7"]}"#);
-        for (request, body, text) in [
-            ("PUT /rules/acme-a", r#"{"deny-networks": "10.0.0.0/8"}"#, "covers 192.0.2.7/32"),
-            ("DELETE /rules/acme-*", "", "no credentials for acme-*, acme-a;"),
-        ] {
-            let response = ok(rig, request, body).to_string();
-            assert_eq!(response.contains(text), level == SecurityLevel::Two, "{response}");
-        }
+        let response = ok(rig, "PUT /rules/acme-a", r#"{"deny-networks": "10.0.0.0/8"}"#);
+        assert!(response.to_string().contains("covers 192.0.2.7/32"), "{response}");
+        let response = ok(rig, "DELETE /rules/acme-*", "");
+        let is_named = response.to_string().contains("no credentials for acme-*, acme-a;");
+        assert_eq!(is_named, level == SecurityLevel::Two, "{response}");
     }
 }

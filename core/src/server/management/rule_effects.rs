@@ -126,8 +126,8 @@ pub(super) fn warn_about_access(
     warn_about_lockouts(tx, &online, new, output);
     if tx.node.config.security_level >= SecurityLevel::Two {
         warn_about_credentials(tx, pattern, &online, new, output);
-        warn_about_unbanned_networks(tx, pattern, new, output);
     }
+    warn_about_unbanned_networks(tx, pattern, new, output);
 }
 
 /// Names the endpoints whose credentials the `new` rules remove or replace.
