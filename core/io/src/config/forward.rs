@@ -6,7 +6,7 @@ use super::layers::Sources;
 use super::listener_item::ListenerItem;
 use super::tls::{self, client_tls, set_file};
 use super::value::{parse_duration, parse_positive_duration};
-use super::{ConfigErrors, ProfileInUse, Refusal, Setting, Warning};
+use super::{ConfigErrors, ProfileInUse, Refusal, SavedLogin, Setting, Warning};
 use crate::log::{Format, Levels, Logs, Part};
 use crate::parse::address::{format_host_port, split_url};
 use crate::parse::secret;
@@ -47,6 +47,8 @@ pub struct Forward {
     pub warnings: Vec<Warning>,
     /// The user's profile, if it supplies the server.
     pub login_profile: Option<ProfileInUse>,
+    /// The user's profile, if it also supplies the token.
+    pub(crate) saved_login: Option<SavedLogin>,
     /// Whether the connection to the server uses TLS.
     pub(crate) secure: bool,
     tls: ClientTls,
@@ -95,6 +97,10 @@ impl Forward {
         layers.add_locations(&mut errors);
         errors.finish()?;
         forward.login_profile.clone_from(&layers.profile);
+        let login = layers.profile.as_ref().filter(|_| layers.has_token_from_profile);
+        forward.saved_login = login
+            .zip(forward.token.as_ref())
+            .map(|(profile, token)| SavedLogin::for_forwarder(profile, token));
         forward.warnings.extend(layers.warnings().into_iter().map(Warning::Setting));
         if let ProxyChoice::Via(proxy, _) = &forward.proxy
             && let Some(row) = settings.iter_mut().find(|row| row.key == PROXY_URL)
@@ -184,6 +190,7 @@ impl Default for Forward {
             proxy: ProxyChoice::default(),
             warnings: Vec::new(),
             login_profile: None,
+            saved_login: None,
             secure: false,
             tls: ClientTls::default(),
             proxy_url: ProxyUrl::default(),

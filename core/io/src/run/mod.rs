@@ -19,6 +19,9 @@ mod users_file;
 pub mod watch;
 mod watched_file;
 
+#[doc(hidden)]
+pub use token_file::LoginWatch;
+
 use crate::config::Refusal;
 use std::io;
 

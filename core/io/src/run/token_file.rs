@@ -1,7 +1,7 @@
 //! Reloads the agent's token file or saved login, and warns before the token expires.
 
 use super::watch::Watcher;
-use crate::config::{Agent, Renewal, SavedLogin, read_token};
+use crate::config::{Agent, Forward, Renewal, SavedLogin, read_token};
 use crate::driver::mail::Mailboxes;
 use crate::sys::clock::Clock;
 use crate::{auth, log};
@@ -37,16 +37,21 @@ pub(super) fn watch(agent: &Agent, mailboxes: Mailboxes<Message>) -> io::Result<
     Watcher::spawn(POLL_INTERVAL, poll).map(Some)
 }
 
-/// Follows the profile that has supplied the agent's token.
-struct LoginWatch {
+/// Follows the profile that has supplied the token of an agent or a forwarder.
+pub struct LoginWatch {
     login: SavedLogin,
     /// The token that the profile had at the last poll.
     seen: String,
 }
 
 impl LoginWatch {
-    /// Returns the profile's token if it is new, and the agent may use it.
-    fn poll(&mut self) -> Option<String> {
+    /// Returns `None` unless the forwarder's token comes from a profile.
+    pub fn for_forwarder(config: &Forward) -> Option<Self> {
+        Some(Self { login: config.saved_login.clone()?, seen: config.token.clone()? })
+    }
+
+    /// Returns the profile's token if it is new, and belongs to the same user and server.
+    pub fn poll(&mut self) -> Option<String> {
         let (token, is_usable) = match self.login.read()? {
             Renewal::SameUser(token) => (token, true),
             Renewal::Foreign(token) => (token, false),

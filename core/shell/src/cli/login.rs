@@ -85,12 +85,16 @@ pub(super) fn login(matches: &ArgMatches) -> Result<(), Failure> {
         describe_token(profile),
         file.display(),
     ))?;
-    let is_renewal = previous.as_ref().is_some_and(|old| {
+    let of_same_user = previous.as_ref().filter(|old| {
         let user = token_subject(profile);
-        old.url == profile.url && user.is_some() && user == token_subject(old)
+        user.is_some() && user == token_subject(old)
     });
     for (name, restart, is_agent) in service::services_using_profile(&name, "restart") {
-        log::write_stdout(&if is_renewal && is_agent {
+        // The other services with a profile are forwarders, which connect to the proxy port.
+        let is_renewal = of_same_user.is_some_and(|old| {
+            if is_agent { old.url == profile.url } else { old.proxy_url() == profile.proxy_url() }
+        });
+        log::write_stdout(&if is_renewal {
             format!("The service {name} switches to this login without a restart.")
         } else {
             format!("The service {name} keeps the previous login until you run: {restart}")

@@ -1,12 +1,17 @@
 //! `pico invite`, and what a user and an operator can then do without flags.
 
 use super::{Machine, Run, setting};
-use pico_sim::e2e::{Client, Process, Runtime, Server, Service, until, until_some};
+use pico_sim::e2e::{
+    Client, Process, Runtime, Server, Service, reserved_address, until, until_some,
+};
+use std::io::{self, Write as _};
+use std::net::{Shutdown, SocketAddr, TcpStream};
 
 pico_sim::once!(
     an_invited_user_exposes_a_service_under_a_stable_name,
     invite_token_allows_only_the_users_endpoints_until_revoked,
     running_agent_follows_only_a_login_of_the_same_user,
+    running_forwarder_follows_only_a_login_of_the_same_user,
     pasted_invite_works_as_a_token_until_it_is_revoked,
     tcp_and_forward_commands_use_the_login_profile,
     plain_names_keep_self_service_and_status_shows_who_may_connect,
@@ -112,6 +117,40 @@ fn running_agent_follows_only_a_login_of_the_same_user(on: &'static Runtime) {
         .process
         .wait_for_next("the new token", |line| is_registration(line).then(|| line.to_owned()));
     assert!(!line.contains("bob"), "{line}");
+}
+
+fn running_forwarder_follows_only_a_login_of_the_same_user(on: &'static Runtime) {
+    let [host, desktop, laptop] =
+        ["forward-host", "forward-desktop", "forward-laptop"].map(|name| Machine::new(on, name));
+    let _server = host.serve("localhost", "proxy.auth.keys-file: tokens.keys");
+    let service = Service::start("over-tcp");
+    desktop.log_in(&host, "bob --endpoint db");
+    let mut agent = desktop.start(&format!("agent tcp db {}", service.address));
+    online(&mut agent);
+    let log_in = |user: &str| {
+        let invite = host.run(&format!("invite {user} --endpoint db")).ok();
+        Run::of(&mut laptop.command("login --profile home"), &invite).ok();
+    };
+    log_in("alice");
+    let port = reserved_address();
+    let mut forwarder = laptop.start(&format!("forward db {port}"));
+    let is_served = || fetch(port).is_ok_and(|response| response.contains("over-tcp"));
+    until("a response", is_served);
+    // This token covers the endpoint too, but is another user's.
+    log_in("bob");
+    forwarder.wait_for("the warning", |line| line.contains("previous login").then_some(()));
+    host.run("revoke subject alice").ok();
+    until("the refusal", || !is_served());
+    log_in("alice");
+    until("a response with the new token", is_served);
+}
+
+/// Sends an HTTP request to a forwarded port, and returns everything that comes back.
+fn fetch(port: SocketAddr) -> io::Result<String> {
+    let mut stream = TcpStream::connect(port)?;
+    stream.write_all(b"GET / HTTP/1.1\r\nhost: a\r\n\r\n")?;
+    stream.shutdown(Shutdown::Write)?;
+    io::read_to_string(stream)
 }
 
 fn pasted_invite_works_as_a_token_until_it_is_revoked(on: &'static Runtime) {

@@ -2,7 +2,7 @@
 
 use super::{Agent, read_token};
 use crate::auth::token::unverified_claims;
-use crate::config::Profiles;
+use crate::config::{ProfileInUse, Profiles};
 use std::path::PathBuf;
 
 /// Where an agent's token comes from. It has no `Debug`, because the token is secret.
@@ -13,11 +13,13 @@ pub struct TokenOrigin {
     login: Option<SavedLogin>,
 }
 
-/// The profile that has supplied an agent's token.
+/// The profile that has supplied the token of an agent or a forwarder.
 #[derive(Clone, Debug)]
 pub(crate) struct SavedLogin {
     pub(crate) profile: String,
     url: String,
+    /// Whether `url` is the profile's URL for clients, and not that for agents.
+    is_proxy_url: bool,
     user: Option<String>,
 }
 
@@ -57,15 +59,21 @@ impl TokenOrigin {
 
 impl SavedLogin {
     pub(super) fn new(profile: &str, url: &str, token: &str) -> Self {
-        Self { profile: profile.into(), url: url.into(), user: subject(token) }
+        Self { profile: profile.into(), url: url.into(), is_proxy_url: false, user: subject(token) }
+    }
+
+    /// Returns the login of a forwarder, which connects to the proxy port.
+    pub(in crate::config) fn for_forwarder(profile: &ProfileInUse, token: &str) -> Self {
+        Self { is_proxy_url: true, ..Self::new(&profile.name, &profile.proxy_url, token) }
     }
 
     /// Reads the profile again. Returns `None` if it is missing, is damaged or has no token.
     pub(crate) fn read(&self) -> Option<Renewal> {
         let profile = Profiles::for_current_user().ok()?.load(&self.profile).ok()?;
+        let url = if self.is_proxy_url { profile.proxy_url() } else { profile.url.as_str() };
+        let is_same_server = url == self.url;
         let token = profile.token?;
-        let is_same =
-            profile.url == self.url && self.user.is_some() && subject(&token) == self.user;
+        let is_same = is_same_server && self.user.is_some() && subject(&token) == self.user;
         Some(if is_same { Renewal::SameUser(token) } else { Renewal::Foreign(token) })
     }
 }

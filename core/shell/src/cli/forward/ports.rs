@@ -9,6 +9,7 @@ use pico_io::driver::process::{self, Task};
 use pico_io::embed::connection::forwarder;
 use pico_io::log;
 use pico_io::parse::secret;
+use pico_io::run::LoginWatch;
 use pico_io::run::watch::Watcher;
 use pico_io::sys::listen;
 use pico_io::sys::platform::Platform;
@@ -75,16 +76,23 @@ impl BoundPorts {
     }
 }
 
-/// Sends each new token in the token file to the state machines.
+/// Sends each new token in the token file or profile to the state machines.
 pub(super) fn watch_token(
     config: &Forward,
     mailboxes: &Mailboxes<Message>,
 ) -> io::Result<Option<Watcher>> {
-    let Some(file) = config.token_file.clone() else { return Ok(None) };
+    let file = config.token_file.clone();
+    let mut login = LoginWatch::for_forwarder(config);
+    if file.is_none() && login.is_none() {
+        return Ok(None);
+    }
     let (mailboxes, mut current) = (mailboxes.clone(), config.token.clone());
     let poll = move || {
         // Ignore read errors: the file may be in the middle of an update.
-        if let Ok(token) = secret::read_client_token("token-file", &file)
+        let found =
+            file.as_ref().and_then(|file| secret::read_client_token("token-file", file).ok());
+        let found = found.or_else(|| login.as_mut()?.poll());
+        if let Some(token) = found
             && current.as_ref() != Some(&token)
         {
             mailboxes.send_to_workers(Message::Token(BearerToken(token.clone())));
@@ -118,5 +126,5 @@ fn bind_all(addresses: &[SocketAddr]) -> io::Result<Vec<TcpListener>> {
     error.filter(|_| sockets.is_empty()).map_or(Ok(sockets), Err)
 }
 
-/// The polling interval of the token file.
+/// The polling interval of the token file or profile.
 const TOKEN_POLL_INTERVAL: Duration = Duration::from_secs(1);
