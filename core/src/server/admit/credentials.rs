@@ -31,8 +31,6 @@ pub(in crate::server) enum Credentials {
     AgentOrClientToken(Token),
     /// A password, which is correct unless it remains to be compared with a hash.
     Password(PresentedPassword, Option<Box<PasswordCheck>>),
-    /// A correct password, and an [optional token](Self::OptionalToken).
-    PasswordAndToken(PresentedPassword, Token),
     /// The request needs a session or else this token from `Authorization`, which belongs to the
     /// service if the request has a session.
     Login(Option<Token>),
@@ -103,14 +101,11 @@ impl Admission {
                 .map(Credentials::Token)
                 .ok_or(Refusal::ByRule((Reason::Unauthenticated, None)));
         }
-        if matches!(required, Credentials::NotRequired | Credentials::Password(_, None))
+        if matches!(required, Credentials::NotRequired)
             && self.config.token_ports.contains(&Port::Upstream)
             && let Some(Ok(token)) =
                 [TOKEN_HEADER, AUTHORIZATION].iter().find_map(|it| Token::find(fields, it))
         {
-            if let Credentials::Password(password, _) = required {
-                return Ok(Credentials::PasswordAndToken(password, Token::new(token)));
-            }
             return Ok(Credentials::OptionalToken(Token::new(token)));
         }
         Ok(required)

@@ -217,10 +217,6 @@ impl Exchange {
                     return Err(Interruption::Wait(PendingCheck::Password, check));
                 }
             }
-            Credentials::PasswordAndToken(password, token) => {
-                self.record_proof(Proof::Password(password));
-                self.check_token(client, (Port::Upstream, token), endpoint)?;
-            }
             Credentials::Login(Some(token)) if self.session().is_none() => {
                 self.check_token(client, (Port::Proxy, token), endpoint)?;
             }
