@@ -3,7 +3,6 @@
 
 use std::borrow::Cow;
 use std::fmt::{self, Write as _};
-use std::io;
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
 
@@ -59,28 +58,10 @@ impl<'w> FormatFields<'w> for EscapedFields {
     }
 }
 
-/// A writer that escapes JSON log lines, in which the serializer has escaped only C0 controls.
-/// Each write must consist of whole lines.
-pub(super) struct EscapedJson<W>(pub(super) W);
-
-impl<W: io::Write> io::Write for EscapedJson<W> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let text = str::from_utf8(bytes).map_err(io::Error::other)?;
-        match escape(text.trim_end_matches('\n')) {
-            Cow::Borrowed(_) => self.0.write_all(bytes)?,
-            Cow::Owned(_) => self.0.write_all(escape_lines(text).as_bytes())?,
-        }
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        self.0.flush()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::io;
 
     #[test]
     fn unsafe_characters_are_escaped_and_others_are_kept() {

@@ -14,6 +14,7 @@ pub mod escape;
 mod event;
 pub mod forward;
 mod host_event;
+mod json;
 mod levels;
 pub(crate) mod login;
 pub mod mismatch;
@@ -29,10 +30,11 @@ pub(crate) mod webhook;
 pub use access::AccessFile;
 pub(crate) use auth::*;
 pub use console::*;
-use escape::{EscapedFields, EscapedJson};
+use escape::EscapedFields;
 pub use escape::{escape, escape_lines};
 pub use event::event;
 pub use host_event::{agent_event, node_event};
+use json::JsonLayer;
 pub use levels::{Format, Level, Levels, Logs, Part};
 use pico_core::log_event::LogEvent;
 pub use process::*;
@@ -58,14 +60,14 @@ pub fn start(logs: Logs) {
     let colour = terminal
         && crate::sys::console::enable_escapes()
         && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
-    let lines = fmt::layer().with_ansi(colour);
     let lines = if json {
-        lines.json().flatten_event(true).with_writer(|| EscapedJson(&STDERR_QUEUE)).boxed()
+        JsonLayer(|line: &str| STDERR_QUEUE.add(line)).boxed()
     } else {
-        lines.fmt_fields(EscapedFields).with_writer(|| &STDERR_QUEUE).boxed()
+        let text = fmt::layer().with_ansi(colour).fmt_fields(EscapedFields);
+        text.with_writer(|| &STDERR_QUEUE).boxed()
     };
     // If the process already has a subscriber, keep that subscriber.
-    let _ = registry().with(lines.with_filter(wanted)).try_init();
+    let _ = registry().with(lines).with(wanted).try_init();
 }
 
 fn level_filter(level: Level) -> LevelFilter {

@@ -47,6 +47,11 @@ impl Clock {
         UnixTime::from_unix(Self::unix_now())
     }
 
+    /// Returns the wall-clock time, which is displayed in RFC 3339 format.
+    pub(crate) fn timestamp() -> jiff::Timestamp {
+        std::time::SystemTime::now().try_into().unwrap_or_default()
+    }
+
     /// Returns the local time formatted as `HH:MM:SS`.
     pub fn time_of_day() -> String {
         jiff::Zoned::now().strftime("%H:%M:%S").to_string()
