@@ -76,8 +76,8 @@ pub(super) fn run<P: Platform>(
         if let (LogEvent::Request(request), Some(_)) = (&log_event, &access_log.file) {
             AccessFile::add(&access_log_line(request, access_log.json));
         }
-        shown.show_event(&log_event);
         log::event(&log_event);
+        shown.show_event(log_event);
     });
     let shown = Arc::clone(&screen);
     let mut plan = Plan::new(agent, log_sink)?.with_events(move |event| {

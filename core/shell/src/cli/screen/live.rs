@@ -19,7 +19,15 @@ use std::time::Duration;
 #[derive(Clone)]
 pub(crate) struct LiveScreen {
     events: SyncSender<Event>,
-    dropped_count: Arc<AtomicU64>,
+    counters: Arc<Counters>,
+}
+
+/// What has happened since the last frame, apart from the queued events.
+#[derive(Default)]
+struct Counters {
+    requests: AtomicU64,
+    failed_requests: AtomicU64,
+    dropped_lines: AtomicU64,
 }
 
 /// A message to the drawing thread.
@@ -48,17 +56,17 @@ impl LiveScreen {
     /// Starts the drawing thread.
     pub(super) fn start(panel: StatusPanel) -> io::Result<Self> {
         let (events, inbox) = sync_channel(QUEUED_EVENTS_MAX);
-        let dropped = Arc::new(AtomicU64::new(0));
+        let counters = Arc::<Counters>::default();
         let painter = ScreenRenderer {
             term: Term::stdout(),
             panel,
             clock: Clock::start(),
             last_frame: Vec::new(),
-            dropped_count: Arc::clone(&dropped),
+            counters: Arc::clone(&counters),
         };
         spawn("pico-screen", move || painter.run(&inbox))?;
         // Only the first screen in a process receives log lines.
-        let live = Self { events, dropped_count: dropped };
+        let live = Self { events, counters };
         let _ = SCREEN.set(live.clone());
         Ok(live)
     }
@@ -68,11 +76,25 @@ impl LiveScreen {
         self.send(Event::Line(format!("  {}   {}", Clock::time_of_day(), escape(line))));
     }
 
+    /// Shows an event. Requests that do not fit into the next frame are only counted, so that they
+    /// cannot fill the queue.
+    pub(super) fn show_event(&self, event: LogEvent) {
+        if let LogEvent::Request(request) = &event {
+            let counters = &self.counters;
+            counters.failed_requests.fetch_add(request.reason.is_some().into(), Ordering::Relaxed);
+            if counters.requests.fetch_add(1, Ordering::Relaxed) >= LINES_PER_FRAME_MAX as u64 {
+                counters.dropped_lines.fetch_add(1, Ordering::Relaxed);
+                return;
+            }
+        }
+        self.send(Event::Log(Box::new(event)));
+    }
+
     /// Queues a message for the drawing thread. If the queue is full, the message is dropped and
     /// counted, and the screen shows the count.
     pub(super) fn send(&self, event: Event) {
         if self.events.try_send(event).is_err() {
-            self.dropped_count.fetch_add(1, Ordering::Relaxed);
+            self.counters.dropped_lines.fetch_add(1, Ordering::Relaxed);
         }
     }
 }
@@ -107,7 +129,19 @@ struct ScreenRenderer {
     clock: Clock,
     /// The status block as last drawn, which the next frame erases.
     last_frame: Vec<String>,
-    dropped_count: Arc<AtomicU64>,
+    counters: Arc<Counters>,
+}
+
+/// What all lines of one frame share.
+struct Frame {
+    viewport: Viewport,
+    time_of_day: String,
+}
+
+impl Frame {
+    fn with_time(&self, line: &str) -> String {
+        format!("  {}   {line}", self.time_of_day)
+    }
 }
 
 impl ScreenRenderer {
@@ -116,23 +150,26 @@ impl ScreenRenderer {
         self.draw(&lines);
         loop {
             let timeout = if self.panel.has_countdown() { SECOND } else { IDLE_REDRAW_INTERVAL };
-            let mut done = None;
-            match inbox.recv_timeout(timeout) {
-                Ok(event) => done = self.handle_event(event, &mut lines),
+            let first = match inbox.recv_timeout(timeout) {
+                Ok(event) => Some(event),
                 // Redraw on timeout: the window may have been resized, or a countdown may have
                 // advanced.
-                Err(RecvTimeoutError::Timeout) => {}
+                Err(RecvTimeoutError::Timeout) => None,
                 Err(RecvTimeoutError::Disconnected) => return,
+            };
+            // Let the events of one frame collect. While this thread waits on the queue instead,
+            // every request must wake it, which costs the worker a system call.
+            if !matches!(first, Some(Event::Exit(_))) {
+                #[expect(clippy::disallowed_methods, reason = "this limits the frame rate")]
+                std::thread::sleep(FRAME_INTERVAL);
             }
-            // Batch the events that arrive within one frame.
-            let end = self.clock.now() + FRAME_INTERVAL;
-            while done.is_none()
-                && self.clock.now() < end
-                && let Ok(event) = inbox.recv_timeout(end.since(self.clock.now()))
-            {
-                done = self.handle_event(event, &mut lines);
-            }
-            let dropped = self.dropped_count.swap(0, Ordering::Relaxed);
+            let frame = Frame { viewport: self.viewport(), time_of_day: Clock::time_of_day() };
+            let mut events = first.into_iter().chain(inbox.try_iter().take(QUEUED_EVENTS_MAX));
+            let done = events.find_map(|event| self.handle_event(event, &frame, &mut lines));
+            let requests = self.counters.requests.swap(0, Ordering::Relaxed);
+            let failures = self.counters.failed_requests.swap(0, Ordering::Relaxed);
+            self.panel.count_requests(requests, failures);
+            let dropped = self.counters.dropped_lines.swap(0, Ordering::Relaxed);
             if dropped > 0 {
                 lines.push(format!("  … and {dropped} more lines"));
             }
@@ -145,25 +182,30 @@ impl ScreenRenderer {
         }
     }
 
-    fn handle_event(&mut self, event: Event, lines: &mut Vec<String>) -> Option<SyncSender<()>> {
+    /// Applies an event. Returns the channel for the reply if the process is exiting.
+    fn handle_event(
+        &mut self,
+        event: Event,
+        frame: &Frame,
+        lines: &mut Vec<String>,
+    ) -> Option<SyncSender<()>> {
+        let viewport = frame.viewport;
         match event {
             Event::Log(log_event) => {
-                let viewport = self.viewport();
                 if let Some(line) = self.panel.on_log_event(self.clock.now(), &log_event, viewport)
                 {
-                    let line = format!("  {}   {line}", Clock::time_of_day());
+                    let line = frame.with_time(&line);
                     self.queue_line(truncate_str(&line, viewport.width, "…").into_owned(), lines);
                 }
             }
             Event::Access(listed, access) => {
                 for line in self.panel.set_access(&listed, access) {
-                    self.queue_line(format!("  {}   {line}", Clock::time_of_day()), lines);
+                    self.queue_line(frame.with_time(&line), lines);
                 }
             }
             Event::PrivateLink(listed, link) => {
-                let viewport = self.viewport();
                 for line in self.panel.set_private_link(&listed, link, viewport) {
-                    self.queue_line(format!("  {}   {line}", Clock::time_of_day()), lines);
+                    self.queue_line(frame.with_time(&line), lines);
                 }
             }
             Event::Paused(paused) => self.panel.paused = paused,
@@ -182,7 +224,7 @@ impl ScreenRenderer {
         if lines.len() < LINES_PER_FRAME_MAX {
             lines.push(line);
         } else {
-            self.dropped_count.fetch_add(1, Ordering::Relaxed);
+            self.counters.dropped_lines.fetch_add(1, Ordering::Relaxed);
         }
     }
 

@@ -272,25 +272,25 @@ impl Screen {
     }
 
     /// Displays an event.
-    pub(crate) fn show_event(&self, event: &LogEvent) {
-        report::record_event(event);
+    pub(crate) fn show_event(&self, event: LogEvent) {
+        report::record_event(&event);
         match self {
-            Self::Live(live) => live.send(Event::Log(Box::new(event.clone()))),
+            Self::Live(live) => live.show_event(event),
             Self::Plain(shared, outages) => {
                 let shared = shared.read().unwrap_or_else(PoisonError::into_inner);
-                if let LogEvent::Request(request) = event {
+                if let LogEvent::Request(request) = &event {
                     log::print(&plain::append_request(
                         with_timestamp(""),
                         request,
                         shared.has_multiple,
                     ));
-                } else if let Some(line) =
-                    plain::format_log_event(event, &shared).filter(|_| outages.should_print(event))
+                } else if let Some(line) = plain::format_log_event(&event, &shared)
+                    .filter(|_| outages.should_print(&event))
                 {
                     log::print(&with_timestamp(&line));
                 }
             }
-            Self::Json => json::format_log_event(event).iter().for_each(|line| log::print(line)),
+            Self::Json => json::format_log_event(&event).iter().for_each(|line| log::print(line)),
             Self::Quiet => {}
         }
     }

@@ -164,8 +164,6 @@ impl StatusPanel {
     ) -> Option<String> {
         match event {
             LogEvent::Request(request) => {
-                self.served_requests += 1;
-                self.failed_requests += u64::from(request.reason.is_some());
                 // The ID can wrap, because a truncated one would be useless.
                 Some(plain::append_failed_id(self.format_request(request, viewport), request))
             }
@@ -230,6 +228,12 @@ impl StatusPanel {
             }
             node_only_log_events!() => None,
         }
+    }
+
+    /// Adds to the totals in the status block.
+    pub(super) const fn count_requests(&mut self, requests: u64, failures: u64) {
+        self.served_requests += requests;
+        self.failed_requests += failures;
     }
 
     /// Formats an event as a line for the terminal.
