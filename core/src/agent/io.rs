@@ -77,6 +77,8 @@ pub(super) enum Timer {
     LinkUrlWait(ListenerKey),
     /// The longest wait of an early response for the rest of its request.
     DeferredEnd(CallId),
+    /// The rate limit allows the next batch for the inspector.
+    CaptureBatch,
     /// The timeout of a replay.
     Replay(CallId),
     /// The start or the timeout of a listener's health check.

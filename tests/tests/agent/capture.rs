@@ -145,6 +145,28 @@ fn a_stalled_inspector_delays_no_call_and_bounds_the_memory_of_a_worker() {
 }
 
 #[test]
+fn sustained_small_updates_share_batches_and_none_is_left_behind() {
+    let (mut rig, mut node, mut inspector) = start(|options| {
+        let capture = options.capture.as_mut().unwrap();
+        (capture.body_bytes_max, capture.batch_bytes_max) = (1 << 20, 64 * 1024);
+    });
+    let call = node.call(&mut rig, "POST", &[], false);
+    accept(&mut rig);
+    let mut send = |rig: &mut Rig, inspector: &mut Inspector, bytes: &[u8]| {
+        node.say(rig, call, data(bytes, false));
+        let is_sent = !rig.captures.is_empty();
+        sync(rig, inspector);
+        is_sent
+    };
+    let sent: Vec<_> = (0..200).map(|_| send(&mut rig, &mut inspector, b"x")).collect();
+    assert!(!sent[..90].contains(&false) && !sent[110..].contains(&true));
+    assert!(send(&mut rig, &mut inspector, &[b'x'; 5000]), "a large batch must not wait");
+    assert!(!send(&mut rig, &mut inspector, b"x"));
+    rig.wait(Duration::from_millis(20));
+    assert_eq!(show(&mut rig, &mut inspector, 1)["request"]["body"]["size"], 5201);
+}
+
+#[test]
 fn captured_body_is_truncated_without_gaps_when_a_batch_fills_up() {
     let (mut rig, mut node, _) = start(|it| it.capture.as_mut().unwrap().body_bytes_max = 1 << 20);
     let mut inspector = Inspector::new(1 << 20, 1 << 22);

@@ -3,10 +3,12 @@
 //! A worker copies what it forwards into a [`Batch`], and sends the next batch only after the
 //! inspector has acknowledged the previous one. If the inspector falls behind, the batch fills up
 //! and the worker omits data from it. Forwarding never waits for the inspector.
+//!
+//! Each batch wakes two threads, so a token bucket limits the rate of small batches.
 
 pub(crate) mod exchange;
 
-use super::io::Io;
+use super::io::{Io, Timer};
 use super::message::Message;
 use crate::basics::id::WorkerId;
 use crate::basics::prelude::*;
@@ -82,6 +84,8 @@ pub(super) struct Recorder {
     has_updates: bool,
     /// When the previous batch was sent.
     last_sent_at: Instant,
+    /// When the token bucket of batches is full again.
+    bucket_full_at: Instant,
     awaits_ack: bool,
     captured_call_count: u64,
 }
@@ -94,6 +98,7 @@ impl Recorder {
             batch_bytes_remaining: options.batch_bytes_max,
             has_updates: false,
             last_sent_at: Instant::ZERO,
+            bucket_full_at: Instant::ZERO,
             awaits_ack: false,
             captured_call_count: 0,
         }
@@ -221,10 +226,29 @@ impl Recorder {
         if self.awaits_ack || !(self.has_updates || has_sizes) {
             return;
         }
+        // A batch that fills up would omit data.
+        let is_large = self.batch_bytes_remaining < self.options.batch_bytes_max / 8 * 7;
+        if !is_large && !self.take_token(io) {
+            return;
+        }
         (self.awaits_ack, self.has_updates) = (true, false);
         (self.last_sent_at, self.batch_bytes_remaining) = (io.now(), self.options.batch_bytes_max);
         let message = Message::Captured(self.options.worker, Box::new(mem::take(&mut self.batch)));
         io.push_action(Action::Letter { to: Recipient::Inspector.address(), letter: message });
+    }
+
+    /// Returns whether the rate limit allows a batch now. Sets the timer for the next token.
+    fn take_token(&mut self, io: &mut Io) -> bool {
+        let horizon = io.now() + BATCH_INTERVAL * BATCH_BURST;
+        if self.bucket_full_at > horizon {
+            return false;
+        }
+        self.bucket_full_at = self.bucket_full_at.max(io.now()) + BATCH_INTERVAL;
+        if self.bucket_full_at > horizon {
+            let due = io.now() + self.bucket_full_at.since(horizon);
+            io.timers.schedule(Timer::CaptureBatch, Some(due));
+        }
+        true
     }
 
     fn reserve(&mut self, bytes: usize) -> bool {
@@ -250,3 +274,8 @@ impl Recorder {
 /// The minimum interval between batches that only update sizes, so that a long download does not
 /// wake the inspector for every read.
 const SIZE_UPDATE_INTERVAL: Duration = Duration::from_millis(250);
+/// The interval between small batches under sustained load.
+const BATCH_INTERVAL: Duration = Duration::from_millis(20);
+/// The number of batches that can follow each other without that interval, so that a script finds
+/// its request in the inspector as soon as it has the response.
+const BATCH_BURST: u32 = 100;
