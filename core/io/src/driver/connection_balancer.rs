@@ -56,6 +56,8 @@ pub(crate) struct BalancerHandle {
 struct LoadSample {
     at: Instant,
     cpu_time: Duration,
+    /// The load in the period that this sample ends.
+    load: u32,
 }
 
 impl ConnectionBalancer {
@@ -154,11 +156,15 @@ impl BalancerHandle {
     }
 
     fn measure(&mut self, now: Instant, cpu_time: Duration) -> Option<Instant> {
-        let last = std::mem::replace(&mut self.last_sample, LoadSample { at: now, cpu_time });
+        let last = self.last_sample;
         let load = (cpu_time.saturating_sub(last.cpu_time) * FULL_LOAD).as_nanos()
             / now.since(last.at).as_nanos();
         let load = u32::try_from(load).unwrap_or(FULL_LOAD).min(FULL_LOAD);
-        self.update(|me| me.load = (load, now + SAMPLE_TTL));
+        self.last_sample = LoadSample { at: now, cpu_time, load };
+        // A tunnel stays on its worker for good, so one busy period must not send it elsewhere. The
+        // first period is always busy, because it includes the start of the process.
+        let sustained_load = load.min(last.load);
+        self.update(|me| me.load = (sustained_load, now + SAMPLE_TTL));
         self.saturated_periods = if load < SATURATED_LOAD { 0 } else { self.saturated_periods + 1 };
         if self.saturated_periods < SHED_AFTER_PERIODS {
             return None;
@@ -276,10 +282,20 @@ mod tests {
             (&[100; 8], &[0, 1, 2, 3, 4, 5, 6, 7]),
         ] {
             node.run(loads);
+            node.run(loads);
             assert_eq!(node.accepting(), accepting, "{loads:?}");
         }
         node.now = node.now + SAMPLE_TTL;
         assert_eq!(node.accepting(), [0]);
+    }
+
+    #[test]
+    fn one_busy_period_sends_no_connection_to_another_worker() {
+        let mut node = Node::new(2, 65_536);
+        for load in [100, 10, 100, 10] {
+            node.run(&[load]);
+            assert_eq!(node.accepting(), [0]);
+        }
     }
 
     #[test]
