@@ -32,8 +32,8 @@ use crate::log;
 use crate::sys::reload::Reloadable;
 use files::LoadedConfig;
 use pico_core::host::Port;
-use rustls::ServerConfig;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
+use rustls::{CipherSuite, ServerConfig};
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -44,11 +44,14 @@ use std::sync::Arc;
 /// CPUs with AVX2 but without AVX-512. The library alone does not: with two providers enabled,
 /// rustls panics in an embedding program that relies on the default provider.
 fn provider() -> Arc<CryptoProvider> {
-    Arc::new(CryptoProvider {
+    let mut provider = CryptoProvider {
         #[cfg(feature = "cli")]
         cipher_suites: rustls::crypto::ring::DEFAULT_CIPHER_SUITES.to_vec(),
         ..aws_lc_rs::default_provider()
-    })
+    };
+    // Like browsers, prefer AES-128, which has 10 rounds instead of 14.
+    provider.cipher_suites.sort_by_key(|it| it.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);
+    Arc::new(provider)
 }
 
 /// A port's TLS configuration, shared by all workers.
