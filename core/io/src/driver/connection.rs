@@ -7,6 +7,7 @@ use super::ready::{ReadyQueue, Token};
 use super::sockets::scheduler::ScheduleState;
 use super::udp::{ServiceSocket, Udp};
 use crate::sys::platform::{Platform, Stream};
+use crate::sys::retransmit_limit::RetransmitLimit;
 use crate::sys::send_tuning::SendTuning;
 use crate::sys::{listen, notsent_lowat};
 use crate::transport::stream::{self, Channel, Event, Origin, Stop};
@@ -30,6 +31,7 @@ pub(crate) struct Connection<P: Platform> {
     write_waker: Waker,
     pub(crate) schedule_state: ScheduleState,
     send_tuning: SendTuning,
+    retransmit_limit: RetransmitLimit,
     close_mode: CloseMode,
     /// How the peer has gone, if that was found out without reading.
     disconnect: Option<Disconnect>,
@@ -88,6 +90,7 @@ impl<P: Platform> Connection<P> {
             write_waker: ready.waker(Token::Write(conn)),
             schedule_state: ScheduleState::default(),
             send_tuning: SendTuning::default(),
+            retransmit_limit: RetransmitLimit::default(),
             close_mode: CloseMode::Framed,
             disconnect: None,
         }
@@ -173,24 +176,33 @@ impl<P: Platform> Connection<P> {
         channel.write(&mut io, outbox)
     }
 
-    /// Records a write of `count` bytes and adapts the socket's options to its link.
+    /// Records a write of `count` bytes and adapts the socket's options to its link. Returns `true`
+    /// if the caller must start calling [`check_retransmissions`](Self::check_retransmissions).
     pub(crate) fn record_write(
         &mut self,
         now: Instant,
         count: usize,
         round_trip: impl Fn() -> Option<Duration>,
         is_contended: impl FnOnce() -> bool,
-    ) {
+    ) -> bool {
+        let Socket::Open(stream) = &self.socket else { return false };
+        let (Origin::Dialled(peer) | Origin::Accepted(_, peer)) = self.channel.origin();
+        let socket = || stream.socket();
+        self.send_tuning.record_write(now, count, peer.ip(), socket, &round_trip, is_contended);
+        let is_remote_tunnel = || !peer.ip().to_canonical().is_loopback() && round_trip().is_some();
+        self.retransmit_limit.record_write(is_remote_tunnel)
+    }
+
+    /// Limits the retransmission interval during an outage. Returns whether to check again.
+    pub(super) fn check_retransmissions(&mut self, now: Instant) -> bool {
+        let Socket::Open(stream) = &self.socket else { return false };
+        self.retransmit_limit.check(now, &stream.socket())
+    }
+
+    /// Lifts that limit, with which the kernel would discard the data of a closed socket.
+    pub(super) fn lift_retransmit_limit(&mut self, now: Instant) {
         if let Socket::Open(stream) = &self.socket {
-            let (Origin::Dialled(peer) | Origin::Accepted(_, peer)) = self.channel.origin();
-            self.send_tuning.record_write(
-                now,
-                count,
-                peer.ip(),
-                || stream.socket(),
-                round_trip,
-                is_contended,
-            );
+            self.retransmit_limit.lift(now, &stream.socket());
         }
     }
 
@@ -221,14 +233,11 @@ impl<P: Platform> Connection<P> {
         let _ = (self, turn);
     }
 
-    /// Sets how long data may stay unacknowledged, or restores the system's default.
+    /// Sets how long data may stay unacknowledged, or restores the usual timeout.
     pub(super) fn set_user_timeout(&self, timeout: Option<Duration>) {
-        #[cfg(any(target_os = "android", target_os = "linux"))]
         if let Socket::Open(stream) = &self.socket {
-            let _ = stream.socket().set_tcp_user_timeout(timeout);
+            self.retransmit_limit.set_user_timeout(&stream.socket(), timeout);
         }
-        // `TCP_USER_TIMEOUT` exists only on Linux and Android.
-        let _ = (self, timeout);
     }
 
     /// Makes the kernel reset the connection if the process dies. It would otherwise send a FIN,

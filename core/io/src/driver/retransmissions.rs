@@ -1,15 +1,41 @@
-//! Limits TCP's retransmission backoff on tunnels that are held through an outage.
-//!
-//! With exponential backoff, a connection can stay silent for as long again as the outage lasted.
-//! Linux never schedules a retransmission beyond `TCP_USER_TIMEOUT` (`tcp_clamp_rto_to_user_timeout`
-//! in the kernel), so a timeout that is always about to expire, but never does, bounds the interval.
-//! `TCP_RTO_MAX_MS` would be simpler, but needs Linux 6.15 and has no safe binding.
+//! Schedules the two ways of limiting TCP's retransmission backoff during an outage. With exponential
+//! backoff, a connection can stay silent for as long again as the outage lasted.
 
 use pico_core::Instant;
 use pico_core::id::ConnId;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Schedules the updates of the retired tunnels' user timeouts.
+/// Schedules the checks of each socket's [`RetransmitLimit`](crate::sys::retransmit_limit).
+#[derive(Default)]
+pub(super) struct RetransmitMonitor {
+    watched: BTreeSet<ConnId>,
+    deadline: Option<Instant>,
+}
+
+impl RetransmitMonitor {
+    pub(super) const fn deadline(&self) -> Option<Instant> {
+        self.deadline
+    }
+
+    pub(super) fn watch(&mut self, now: Instant, conn: ConnId) {
+        self.watched.insert(conn);
+        self.deadline.get_or_insert(now + UPDATE_INTERVAL);
+    }
+
+    /// If a check is due, calls `check` for each connection, and keeps those that need another.
+    pub(super) fn poll(&mut self, now: Instant, mut check: impl FnMut(ConnId) -> bool) {
+        if self.deadline.is_some_and(|due| due <= now) {
+            self.watched.retain(|conn| check(*conn));
+            self.deadline = (!self.watched.is_empty()).then(|| now + UPDATE_INTERVAL);
+        }
+    }
+}
+
+/// Schedules the updates of the retired tunnels' user timeouts, for kernels before Linux 6.15.
+///
+/// Linux never schedules a retransmission beyond `TCP_USER_TIMEOUT` (`tcp_clamp_rto_to_user_timeout`
+/// in the kernel), so a timeout that is always about to expire, but never does, bounds the interval.
 #[derive(Default)]
 pub(super) struct UserTimeoutUpdater {
     deadline: Option<Instant>,

@@ -24,7 +24,7 @@ use super::reached_limits::ReachedLimits;
 use super::read_buffer::ReadBuffer;
 use super::ready::{ReadyQueue, Token};
 use super::resolver::Resolver;
-use super::retransmissions::UserTimeoutUpdater;
+use super::retransmissions::{RetransmitMonitor, UserTimeoutUpdater};
 use super::udp::{FlowChange, ServiceSocket, Udp, UdpPort};
 use crate::log;
 use crate::sys::clock::Clock;
@@ -67,6 +67,7 @@ pub(crate) struct Sockets<P: Platform, L> {
     disconnect_monitor: DisconnectMonitor,
     network_monitor: NetworkMonitor,
     certificate_monitor: ClientCertificateMonitor,
+    retransmit_monitor: RetransmitMonitor,
     user_timeouts: UserTimeoutUpdater,
     delayed_resets: DelayedResets<P::Stream>,
     transports: TransportFactory,
@@ -113,6 +114,7 @@ impl<P: Platform, L> Sockets<P, L> {
             disconnect_monitor: DisconnectMonitor::default(),
             network_monitor: NetworkMonitor::default(),
             certificate_monitor: ClientCertificateMonitor::new(&transports),
+            retransmit_monitor: RetransmitMonitor::default(),
             user_timeouts: UserTimeoutUpdater::default(),
             delayed_resets: DelayedResets::new(),
             transports,
@@ -183,8 +185,11 @@ impl<P: Platform, L> Sockets<P, L> {
         }
     }
 
-    /// Keeps TCP retransmitting on the tunnels that the state machine holds through an outage.
+    /// Keeps TCP retransmitting on tunnels during an outage.
     pub(super) fn limit_retransmit_backoff(&mut self, host: &impl Host) {
+        self.retransmit_monitor.poll(self.now, |conn| {
+            self.connections.get_mut(conn).is_some_and(|it| it.check_retransmissions(self.now))
+        });
         let set = |conn, timeout| {
             self.connections.get(conn).inspect(|connection| connection.set_user_timeout(timeout));
         };
@@ -200,6 +205,7 @@ impl<P: Platform, L> Sockets<P, L> {
         let polls =
             polls.chain(self.network_monitor.deadline()).chain(self.user_timeouts.deadline());
         retries
+            .chain(self.retransmit_monitor.deadline())
             .chain(self.public_ports.deadline())
             .chain(self.udp.deadline())
             .chain(self.handshakes.deadline())
@@ -357,7 +363,8 @@ impl<P: Platform, L> Sockets<P, L> {
     }
 
     fn remove_connection(&mut self, conn: ConnId) {
-        let Some(connection) = self.connections.remove(conn) else { return };
+        let Some(mut connection) = self.connections.remove(conn) else { return };
+        connection.lift_retransmit_limit(self.now);
         let channel = &connection.channel;
         if let Origin::Accepted(..) = channel.origin() {
             self.freed_ids.push(conn);
@@ -490,7 +497,10 @@ impl<P: Platform, H: Host> Io<H> for Sockets<P, H::Letter> {
                 }
                 written => written?,
             };
-        connection.record_write(self.now, count, || host.min_rtt(conn), || host.is_contended(conn));
+        let (min_rtt, is_contended) = (|| host.min_rtt(conn), || host.is_contended(conn));
+        if connection.record_write(self.now, count, min_rtt, is_contended) {
+            self.retransmit_monitor.watch(self.now, conn);
+        }
         Ok(count)
     }
 
