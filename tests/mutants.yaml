@@ -1725,8 +1725,13 @@
   killed-by: { tests: [server::tcp] }
 - name: stale-attempt-replaces-the-call
   file: core/src/agent/services/resumable.rs
-  find: attempt > self.last_resume_attempt
-  replace: attempt != self.last_resume_attempt
+  find: attempt.number <= self.last_resume_attempt
+  replace: attempt.number == self.last_resume_attempt
+  killed-by: { tests: [agent::tcp] }
+- name: attempt-replaces-a-congested-call
+  file: core/src/protocols/resume/machine.rs
+  find: self.call.is_some() && self.liveness.is_only_slow(now, peer_silence)
+  replace: self.call.is_none() && self.liveness.is_only_slow(now, peer_silence)
   killed-by: { tests: [agent::tcp] }
 - name: resuming-skips-the-agents-rule
   file: core/src/agent/calls/admission.rs

@@ -13,6 +13,15 @@ use crate::protocols::rpc::StreamEvent;
 use crate::protocols::tcp::{self, Stream};
 use bytes::BytesMut;
 use core::net::SocketAddr;
+use core::time::Duration;
+
+/// A forwarder's attempt to resume a connection.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Attempt {
+    pub(super) number: u64,
+    /// How long the forwarder has received nothing, if the attempt states that.
+    pub(super) silence: Option<Duration>,
+}
 
 /// Connects a service's socket to whichever call currently carries its connection.
 #[derive(Debug)]
@@ -26,7 +35,7 @@ pub(super) struct Session {
     pub(super) admitted: Option<AdmittedRequest>,
     /// The number of bytes that the service's socket has supplied or accepted.
     pub(super) payload_bytes: u64,
-    /// The number of the latest accepted attempt to resume.
+    /// The number of the latest attempt to resume.
     last_resume_attempt: u64,
     /// The number of bytes from the current call for which no credit has been returned yet.
     uncredited_bytes: usize,
@@ -60,14 +69,19 @@ impl Session {
         }
     }
 
-    /// Switches to the call of an attempt. Returns `false` if a later attempt has overtaken it.
-    pub(super) fn resume(&mut self, now: Instant, attempt: u64) -> bool {
-        let is_latest = attempt > self.last_resume_attempt;
-        if is_latest {
-            (self.last_resume_attempt, self.uncredited_bytes) = (attempt, 0);
-            self.machine.attach_call(now);
+    /// Switches to the call of an attempt. Returns `false` if a later attempt has overtaken it, or
+    /// if the current call still works.
+    pub(super) fn resume(&mut self, now: Instant, attempt: Attempt) -> bool {
+        if attempt.number <= self.last_resume_attempt {
+            return false;
         }
-        is_latest
+        self.last_resume_attempt = attempt.number;
+        if attempt.silence.is_some_and(|silence| self.machine.is_call_only_slow(now, silence)) {
+            return false;
+        }
+        self.uncredited_bytes = 0;
+        self.machine.attach_call(now);
+        true
     }
 
     /// Responds to the call that carries the connection from now on.

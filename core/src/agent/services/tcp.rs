@@ -1,6 +1,6 @@
 //! Connections to TCP services, each of which belongs to one call at a time (`spec/tcp.md`).
 
-use super::resumable::Session;
+use super::resumable::{Attempt, Session};
 use super::route::{DialStep, Route, ServiceConnState};
 use crate::access::endpoints::admitted::AdmittedRequest;
 use crate::agent::calls::{CallContext, CallId};
@@ -16,7 +16,7 @@ use crate::basics::time::Instant;
 use crate::interface::host::{Action, Event, Fault};
 use crate::protocols::proxy_protocol::{Addresses, encode_v1, encode_v2};
 use crate::protocols::resume::ResumeReason;
-use crate::protocols::resume::handshake::{Digest, Grant, Request, Ticket};
+use crate::protocols::resume::handshake::{Digest, DurationHeaderName, Grant, Request, Ticket};
 use crate::protocols::rpc::{Reset, StreamEvent};
 use crate::protocols::tcp::call::TransportProtocol;
 use crate::protocols::tcp::{self, Stream};
@@ -92,9 +92,11 @@ impl TcpConnections {
     /// Starts connecting for a new call.
     pub(super) fn connect(&mut self, cx: &mut CallContext<'_>, id: CallId) {
         let Some(call) = cx.calls.get_mut(id) else { return };
-        if let Some(Request::Resume(ticket, attempt)) =
-            call.request.head().and_then(|head| Request::from_headers(&head.fields))
+        if let Some(head) = call.request.head()
+            && let Some(Request::Resume(ticket, number)) = Request::from_headers(&head.fields)
         {
+            let attempt =
+                Attempt { number, silence: DurationHeaderName::Silence.read(&head.fields) };
             let listener = call.route.listener;
             return self.resume(cx, (id, listener), ticket, attempt);
         }
@@ -121,13 +123,13 @@ impl TcpConnections {
         }
     }
 
-    /// Moves a connection to a new call, even if its previous call still seems to be open.
+    /// Moves a connection to a new call, even if its previous call is still open.
     fn resume(
         &mut self,
         cx: &mut CallContext<'_>,
         (id, listener): (CallId, ListenerKey),
         ticket: Ticket,
-        attempt: u64,
+        attempt: Attempt,
     ) {
         let conn = self.conns_by_ticket.get(&ticket.secret.digest()).copied();
         // The connection may have ended earlier in this step.

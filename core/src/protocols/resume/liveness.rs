@@ -106,6 +106,13 @@ impl Liveness {
         }
     }
 
+    /// Returns whether a call on which the peer has received nothing for `peer_silence` is probably
+    /// congested. A TCP connection that has failed in one direction soon stops in the other too.
+    pub(super) fn is_only_slow(&self, now: Instant, peer_silence: Duration) -> bool {
+        now.since(self.last_received_at) <= RECENT_INPUT
+            && (PING_TIMEOUT..CONGESTION_SILENCE_MAX).contains(&peer_silence)
+    }
+
     pub(super) fn shorten_suspension(&mut self, now: Instant) {
         if let Some(suspension) = &mut self.suspension {
             suspension.expires_at = suspension.expires_at.min(now + RECONNECT_TIME_MIN);
@@ -167,6 +174,10 @@ const IDLE_PING_DELAY: Duration = Duration::from_secs(10);
 /// The same after data in either direction.
 const ACTIVE_PING_DELAY: Duration = Duration::from_secs(1);
 const PING_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long the ping that precedes an attempt shows that the current call works.
+const RECENT_INPUT: Duration = Duration::from_secs(2);
+/// The silence from which a call is replaced even if its other direction works.
+const CONGESTION_SILENCE_MAX: Duration = Duration::from_mins(1);
 /// The minimum time for replacing a lost call, however long that call was silent.
 const RECONNECT_TIME_MIN: Duration = Duration::from_secs(20);
 /// A longer wait is an outage, and says nothing about the round-trip time.

@@ -143,11 +143,19 @@ impl Machine {
         self.liveness.on_call_attached(now);
     }
 
-    /// Records the start of an attempt, for which the agent will reset the current call.
+    /// Records the start of an attempt. The agent will reset the current call for the attempt,
+    /// unless a ping shows that the call still works.
     pub(crate) const fn on_resume_attempt(&mut self) {
         if let Some(call) = &mut self.call {
             call.has_resume_attempt = true;
+            call.is_ping_pending = true;
         }
+    }
+
+    /// Returns whether an agent should keep its call, although the forwarder has received nothing
+    /// for `peer_silence`. On a congested path, another call would only add round trips.
+    pub(crate) fn is_call_only_slow(&self, now: Instant, peer_silence: Duration) -> bool {
+        self.call.is_some() && self.liveness.is_only_slow(now, peer_silence)
     }
 
     /// Handles the reset of the current call, which suspends or ends the connection.

@@ -69,6 +69,33 @@ fn only_a_later_attempt_with_the_secret_replaces_the_current_call() {
 }
 
 #[test]
+fn a_congested_call_that_still_delivers_pings_is_kept_for_a_minute() {
+    for (seconds_since_ping, silence, is_open, answer) in [
+        (0, "4000", true, "Draining false"),
+        (1, "59000", true, "Draining false"),
+        (0, "60000", true, "101"),
+        (3, "4000", true, "101"),
+        (0, "4000", false, "101"),
+        // The forwarder has lost its socket, which the agent does not know yet.
+        (0, "50", true, "101"),
+    ] {
+        let mut held = Held::new();
+        held.rig.pass([&mut held.node], 4);
+        held.node.say(&mut held.rig, held.call, data(b"\x06\0\0\0\0", false));
+        held.rig.pass([&mut held.node], seconds_since_ping);
+        if !is_open {
+            held.interrupt(Reason::Draining);
+        }
+        let ticket = format!("{}.1", held.ticket);
+        let attempt = [("x-pico-resume", &*ticket), ("x-pico-silence", silence)];
+        let headers = [&FIELDS[..], &attempt].concat();
+        let call = held.node.call_bare(&mut held.rig, "CONNECT", &headers, false);
+        assert_eq!(held.node.heard(call)[0], answer, "{seconds_since_ping} {silence} {is_open}");
+        assert!(held.rig.agent.calls() == 1 && !held.was_reset());
+    }
+}
+
+#[test]
 fn the_reason_of_a_reset_determines_how_long_the_service_waits() {
     for (reason, secs) in
         [(Reason::Canceled, 0), (Reason::NoUpstream, 299), (Reason::Draining, 299)]

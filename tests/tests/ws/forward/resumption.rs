@@ -35,7 +35,9 @@ impl Rig {
 
     fn redial_after(&mut self, span: Duration) -> ConnId {
         self.wait(span);
-        let Some(Action::Resolve { ask, .. }) = self.actions.pop() else { panic!() };
+        // If the previous call is still open, the write of a ping follows the lookup.
+        let lookup = self.actions.iter().rposition(|it| matches!(it, Action::Resolve { .. }));
+        let Action::Resolve { ask, .. } = self.actions.remove(lookup.unwrap()) else { panic!() };
         self.input(Input::Resolved { ask, result: Ok(vec![address(1)]) });
         self.connect(1)
     }
@@ -45,9 +47,12 @@ impl Rig {
 fn a_silent_socket_is_replaced_and_unacknowledged_data_is_sent_again() {
     let (mut rig, client, old) = Rig::resumable();
     rig.receive(client, b"abc");
-    (0..4).for_each(|_| rig.wait(SECOND));
+    (0..3).for_each(|_| rig.wait(SECOND));
+    rig.flush(old);
+    rig.wait(SECOND);
     let new = rig.redial();
     assert!(!rig.ends(old).1);
+    assert_eq!(frame(&rig.flush(old)).1, b"\x06\0\0\0\0", "a ping precedes the attempt");
     let request = rig.grant(new);
     assert!(request.starts_with("GET /base/pico/v1/tcp/db/resume "));
     assert!(request.contains("\r\nx-pico-silence: 5000\r\n"), "{request}");
