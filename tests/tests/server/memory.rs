@@ -140,6 +140,24 @@ fn request_body_that_is_kept_for_a_retry_is_charged() {
 }
 
 #[test]
+fn upload_that_is_reset_before_its_response_gets_an_error_response() {
+    let (mut rig, budget) = node();
+    let _agent = Agent::online(&mut rig, 0, "a");
+    let head = "PUT / HTTP/1.1\r\nhost: x\r\nx-pico-endpoint: a\r\ncontent-length: 99999\r\n\r\n";
+    let clients: Vec<_> = (0..30).map(|_| rig.ask(0, head)).collect();
+    for client in &clients {
+        rig.receive(*client, &vec![b'x'; BODY]);
+        rig.pass(Duration::from_millis(1));
+    }
+    rig.pass(Duration::from_secs(1));
+    let responses: Vec<_> = clients.iter().map(|client| rig.text(*client)).collect();
+    let refused = responses.iter().filter(|text| text.starts_with("HTTP/1.1 502 ")).count();
+    assert!(refused >= 10, "{responses:?}");
+    assert_eq!(rig.calls(), u64::try_from(clients.len() - refused).unwrap());
+    assert!(budget.buffered_bytes() <= budget.limit() / 8 * 5);
+}
+
+#[test]
 fn http2_connections_that_are_not_read_are_closed() {
     let (mut rig, budget) = node();
     let mut videos = Agent::online(&mut rig, 0, "a");

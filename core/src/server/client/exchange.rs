@@ -177,6 +177,19 @@ impl Exchange {
         self.finish(client);
     }
 
+    /// Refuses the request to free its memory. Returns `false` if there is no request, or if it is
+    /// too late for an error response.
+    pub(super) fn shed(&mut self, client: &mut Client) -> bool {
+        let progress = self.request.call.as_ref().map(|call| call.response_progress());
+        let can_respond = progress.is_some_and(|progress| progress <= ResponseProgress::Interim);
+        if can_respond {
+            // The request may have reached the service, and `overloaded` would invite a retry.
+            let why = "the node has ended the request because it is short of memory (memory-limit)";
+            self.refuse_with_message(client, Reason::UpstreamLost, &why);
+        }
+        can_respond
+    }
+
     /// Ends the request when its connection closes. It counts as canceled unless the response was
     /// complete.
     pub(super) fn close(&mut self, client: &mut Client) {

@@ -254,7 +254,14 @@ impl Connection for Http1Connection {
     }
 
     fn shed_buffer(&mut self, now: Instant, _owner: BufferOwner) {
-        self.evict(now);
+        self.client.clock.advance(now);
+        // The error would wait behind the unsent data of an earlier response.
+        let is_flushed = self.http.outbox().is_empty() && self.chunked_upgrade.is_none();
+        if is_flushed && self.exchange.shed(&mut self.client) {
+            self.pump();
+        } else {
+            self.evict(now);
+        }
     }
 
     fn on_socket_event(&mut self, now: Instant, event: Event) {

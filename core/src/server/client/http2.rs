@@ -280,7 +280,13 @@ impl Connection for Http2Connection {
     fn shed_buffer(&mut self, now: Instant, owner: BufferOwner) {
         let BufferOwner::Call(serial) = owner else { return self.evict(now) };
         self.client.clock.advance(now);
-        self.cancel_request(stream_of(serial), Reason::Overloaded);
+        let mut has_responded = false;
+        self.with_exchange(stream_of(serial), |exchange, client| {
+            has_responded = exchange.shed(client)
+        });
+        if !has_responded {
+            self.cancel_request(stream_of(serial), Reason::Overloaded);
+        }
         self.pump();
     }
 
