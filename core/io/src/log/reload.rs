@@ -36,8 +36,8 @@ pub(crate) fn login_changed(profile: &str, is_used: bool) {
     if is_used {
         tracing::info!(target: PROCESS, profile, "using the renewed login");
     } else {
-        let hint = "the agent follows only a login of the same user at the same server; restart \
-            the agent to use this one";
+        let hint = "a running command follows only a login of the same user at the same server; \
+            restart the command to use the new login";
         tracing::warn!(target: PROCESS, profile, hint, "keeping the previous login");
     }
 }

@@ -56,8 +56,8 @@ fn describe(service: &str, access: &ListenerAccess) -> String {
     )
 }
 
-const UDP_NEEDS_PORT_MESSAGE: &str = "nobody: this name needs a port (--public-port, or the \
-    server's proxy.udp), and a rule with access: public if the server would require credentials";
+const UDP_NEEDS_PORT_MESSAGE: &str = "nobody: this name needs a port (--public-port, pico port \
+    add --udp, or the server's proxy.udp), and a rule with access: public if the server would require credentials";
 const VARIES_BY_AGENT_MESSAGE: &str = "depends on the agent; this one admits ";
 const SHARED_ENDPOINT_MESSAGE: &str = "another agent also serves this name, and may accept other \
     clients or passwords; unless that is intended, stop it or choose another name";
