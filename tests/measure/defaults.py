@@ -35,6 +35,7 @@ import tempfile
 import termios
 import threading
 import time
+from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -289,7 +290,7 @@ def main() -> None:
     arguments = parser.parse_args()
     with contextlib.ExitStack() as stack:
         lab = Lab(stack, arguments.pico)
-        starters = {
+        starters: dict[str, Callable[[], System]] = {
             "nginx": lab.nginx,
             "haproxy": lambda: lab.haproxy("http/1.1"),
             "haproxy-h2": lambda: lab.haproxy("h2"),
