@@ -88,10 +88,20 @@ impl Runtime {
 
     /// Returns a command that runs this binary, with the default log level and without colors.
     pub fn command(&self) -> Command {
-        let mut command = Command::new(self.path());
-        command.env_remove("RUST_LOG").env("NO_COLOR", "1");
-        hide_profiles(&mut command);
-        command
+        with_test_environment(Command::new(self.path()))
+    }
+
+    /// Like [`Self::command`], but runs a shell script in which `"$0"` is this binary, and `"$@"`
+    /// the command's arguments. Never put a path into the script itself: it can contain spaces.
+    pub fn shell(&self, script: &str) -> Command {
+        let mut command = Command::new("sh");
+        command.args(["-c", script]).arg(self.path());
+        with_test_environment(command)
+    }
+
+    /// Like [`Self::command`], but the process can open at most `limit` file descriptors.
+    pub fn command_with_descriptor_limit(&self, limit: usize) -> Command {
+        self.shell(&format!(r#"ulimit -n {limit}; exec "$0" "$@""#))
     }
 
     /// Starts this binary with the given arguments.
@@ -100,6 +110,12 @@ impl Runtime {
         command.args(args);
         Process::start(&args.join(" "), &mut command)
     }
+}
+
+fn with_test_environment(mut command: Command) -> Command {
+    command.env_remove("RUST_LOG").env("NO_COLOR", "1");
+    hide_profiles(&mut command);
+    command
 }
 
 /// A running `pico server` process and its addresses.

@@ -141,9 +141,9 @@ fn show_prints_the_source_of_each_value_and_hides_secrets(on: &'static Runtime) 
 }
 
 fn show_prints_defaults_derived_from_system_limits(on: &'static Runtime) {
-    let pico = on.path();
-    let script = format!("ulimit -n 1000; exec {} config show server --json", pico.display());
-    let output = Command::new("sh").args(["-c", &script]).stdin(Stdio::null()).output().unwrap();
+    let mut command = on.command_with_descriptor_limit(1000);
+    command.args(["config", "show", "server", "--json"]);
+    let output = command.stdin(Stdio::null()).output().unwrap();
     let all: Vec<serde_json::Value> = serde_json::from_slice(&output.stdout).unwrap();
     let row = |key: &str| all.iter().find(|setting| setting["key"] == key).unwrap();
     let number = |key: &str| row(key)["value"].as_str().unwrap().parse::<usize>().unwrap();
@@ -186,8 +186,8 @@ fn whitespace_and_bom_around_values_are_trimmed(on: &'static Runtime) {
 
 fn exceeding_the_file_size_limit_exits_with_1_instead_of_a_signal(on: &'static Runtime) {
     let file = file(on, "small.md", "");
-    let script = format!("ulimit -f 1; exec {} config reference > {file}", on.path().display());
-    let output = Command::new("sh").args(["-c", &script]).output().unwrap();
+    let script = r#"ulimit -f 1; exec "$0" config reference > "$1""#;
+    let output = on.shell(script).arg(file).output().unwrap();
     assert_eq!(output.status.code(), Some(1), "{output:?}");
 }
 

@@ -3,8 +3,8 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 use pico_sim::e2e::{
-    Pair, Runtime, UNLISTED_COMMANDS, behind_time, hide_profiles, listed_commands,
-    reserved_address, until, until_some,
+    Pair, Runtime, UNLISTED_COMMANDS, behind_time, listed_commands, reserved_address, until,
+    until_some,
 };
 use rustix::process::{Pid, Signal, kill_process};
 use std::io::{BufRead as _, BufReader, Read, Write as _};
@@ -372,14 +372,11 @@ fn blocked_log_output_drops_lines_instead_of_stalling_requests(on: &'static Runt
 
 fn server_exits_with_an_error_if_the_descriptor_limit_is_too_low(on: &'static Runtime) {
     for most in (20..=60).step_by(8) {
-        let pico = on.path();
-        let pico = pico.display();
         let ports = ["proxy", "upstream", "admin", "gossip"]
-            .map(|port| format!("--{port}.bind-addr 127.0.0.1:0"))
-            .join(" ");
-        let script = format!("ulimit -n {most}; exec {pico} server --workers 16 {ports}");
-        let mut command = Command::new("sh");
-        let output = command.args(["-c", &script]).stdin(Stdio::null()).output().unwrap();
+            .map(|port| format!("--{port}.bind-addr=127.0.0.1:0"));
+        let mut command = on.command_with_descriptor_limit(most);
+        command.args(["server", "--workers", "16"]).args(ports);
+        let output = command.stdin(Stdio::null()).output().unwrap();
         let told = String::from_utf8_lossy(&output.stderr);
         assert!(told.contains("pico: 16 workers cannot start: "), "{most}: {told}");
         assert!(told.contains("raise ulimit -n"), "{most}: {told}");
@@ -391,10 +388,9 @@ fn agent_exits_with_an_error_if_endpoints_exceed_the_descriptor_limit(on: &'stat
     let count = pico_sim::effort::of(5_000, 100_000);
     let rows = (0..count).map(|at| format!("  - {{endpoint: e-{at}, addr: \"3000\"}}\n"));
     let file = file(on, "many.yaml", &format!("listeners:\n{}", rows.collect::<String>()));
-    let (pico, file) = (on.path(), file.display());
-    let script = format!("ulimit -n 4096; exec {} agent start --config {file}", pico.display());
-    let mut shell = Command::new("sh");
-    let output = hide_profiles(shell.args(["-c", &script])).stdin(Stdio::null()).output().unwrap();
+    let mut command = on.command_with_descriptor_limit(4096);
+    command.args(["agent", "start", "--config"]).arg(file);
+    let output = command.stdin(Stdio::null()).output().unwrap();
     let told = String::from_utf8_lossy(&output.stderr);
     let why = format!(
         "pico: {count} endpoints need one connection each, but the file descriptor limit is 4096; \
@@ -408,12 +404,10 @@ fn redundant_tunnels_use_at_most_half_of_the_file_descriptors(on: &'static Runti
     let rows = (0..20).map(|at| format!("  - {{endpoint: e-{at}, addr: 3000}}\n"));
     let url = format!("connect.url: http://{}", server.local_addr().unwrap());
     let file = file(on, "spare.yaml", &format!("{url}\nlisteners:\n{}", rows.collect::<String>()));
-    let (pico, file) = (on.path(), file.display());
     for (most, tunnels) in [(79, 1), (120, 3)] {
-        let agent = format!("{} agent start --config {file} --connect.tunnels 4", pico.display());
-        let script = format!("ulimit -n {most}; exec {agent}");
-        let mut agent =
-            pico_sim::e2e::Process::start("agent", Command::new("sh").args(["-c", &script]));
+        let mut command = on.command_with_descriptor_limit(most);
+        command.args(["agent", "start", "--connect.tunnels", "4", "--config"]).arg(&file);
+        let mut agent = pico_sim::e2e::Process::start("agent", &mut command);
         let told = format!("\"descriptors\":{most},\"tunnels\":{tunnels}");
         agent.wait_for("a warning", |line| line.contains(&told).then_some(()));
     }

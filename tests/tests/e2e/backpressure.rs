@@ -7,7 +7,6 @@ use pico_sim::e2e::{
 };
 use std::io;
 use std::net::{Shutdown, SocketAddr, TcpListener};
-use std::process::Command;
 use std::thread;
 
 pico_sim::on_each_runtime!(
@@ -107,13 +106,11 @@ fn memory_is_returned_to_the_os_after_a_burst(on: &'static Runtime) {
 
 fn node_at_the_file_descriptor_limit_keeps_accepting_connections(on: Pair) {
     let service = Service::start("one");
-    let pico = on.server.path();
     let ports = ["proxy", "upstream", "admin", "gossip"]
-        .map(|port| format!("--{port}.bind-addr 127.0.0.1:0"))
-        .join(" ");
-    let script =
-        format!("ulimit -n 100; exec {} server --workers 1 {ports}", pico.to_string_lossy());
-    let mut server = Process::start("server", Command::new("sh").args(["-c", &script]));
+        .map(|port| format!("--{port}.bind-addr=127.0.0.1:0"));
+    let mut command = on.server.command_with_descriptor_limit(100);
+    command.args(["server", "--workers", "1"]).args(ports);
+    let mut server = Process::start("server", &mut command);
     let (proxy, upstream) = (port(&mut server, "proxy"), port(&mut server, "upstream"));
     let _agent = Agent::towards(on.agent, upstream, "web", &service.target());
     // The node evicts idle connections to accept new ones.

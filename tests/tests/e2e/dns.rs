@@ -270,7 +270,7 @@ impl Hosts {
         // Use a search domain and `ndots:5`, as a Kubernetes pod does.
         let text = format!("nameserver {server}\nsearch local.test\noptions ndots:5\n");
         fs::write(&servers, text).expect("a file can be written");
-        let script = "mount --bind $1 /etc/hosts && mount --bind $2 /etc/resolv.conf && \
+        let script = "mount --bind \"$1\" /etc/hosts && mount --bind \"$2\" /etc/resolv.conf && \
                       shift 2 && exec \"$@\"";
         let mut command = Command::new("unshare");
         command.args(["-rm", "sh", "-c", script, "sh"]).arg(&self.0).arg(servers).arg(on.path());

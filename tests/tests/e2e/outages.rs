@@ -10,7 +10,6 @@ use pico_sim::e2e::{
 };
 use std::io;
 use std::net::TcpListener;
-use std::process::Command;
 use std::sync::mpsc::channel;
 use std::thread;
 use std::time::Duration;
@@ -262,14 +261,9 @@ fn exhausted_descriptors_are_named_by_the_agent(on: &Runtime) {
 }
 
 fn start_agent_with_few_descriptors(on: &Runtime, server: &Server, service: &Service) -> Process {
-    let script = format!(
-        "ulimit -n 48; exec {} agent http a {} --connect.url http://{}",
-        on.path().display(),
-        service.target(),
-        server.upstream
-    );
-    let mut command = Command::new("sh");
-    command.args(["-c", &script]).env("NO_COLOR", "1");
+    let url = format!("http://{}", server.upstream);
+    let mut command = on.command_with_descriptor_limit(48);
+    command.args(["agent", "http", "a", &service.target(), "--connect.url", &url]);
     let mut agent = Process::start("agent", &mut command);
     wait_until(&mut agent, " online ");
     agent

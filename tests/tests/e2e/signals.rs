@@ -80,16 +80,14 @@ fn has_pending_signal(process: &Process) -> bool {
 fn sighup_starts_a_drain_unless_the_signal_is_ignored(on: &'static Runtime) {
     let ports = ["proxy", "upstream", "admin", "gossip"];
     let ports = ports.map(|port| format!("--{port}.bind-addr 127.0.0.1:0")).join(" ");
-    let run = format!("exec {} server {ports}", on.path().display());
+    let run = format!(r#"exec "$0" server {ports}"#);
     // Skip the default case if the test runner itself ignores SIGHUP, because children inherit
     // that.
     let usual = (!pico_shell::platform::ignores_hangup()).then_some(("true", 1));
     for (before, code) in usual.into_iter().chain([("trap '' HUP", 0)]) {
-        let mut command = Command::new("sh");
         let delay = if code == 0 { "1s" } else { "30s" };
         let script = format!("{before}; {run} --drain-delay {delay}");
-        command.args(["-c", &script]).env_remove("RUST_LOG");
-        let mut server = Process::start("a server", &mut command);
+        let mut server = Process::start("a server", &mut on.shell(&script));
         server.wait_for("readiness", |line| line.contains("ready").then_some(()));
         server.hang_up();
         if code == 1 {
@@ -115,14 +113,10 @@ fn pending_dns_lookup_does_not_delay_agent_shutdown(on: &'static Runtime) {
     }
     let servers = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("{}.conf", on.name));
     fs::write(&servers, "nameserver 10.9.9.9\n").expect("a file can be written");
-    let script = format!(
-        "{network} && mount --bind {} /etc/resolv.conf && exec {} agent http web 1 \
-         --connect.url http://slow.example:8002",
-        servers.display(),
-        on.path().display()
-    );
+    let script = format!(r#"{network} && mount --bind "$0" /etc/resolv.conf && exec "$@""#);
     let mut command = Command::new("unshare");
-    command.args(["-rmn", "sh", "-c", &script]);
+    command.args(["-rmn", "sh", "-c", &script]).arg(servers).arg(on.path());
+    command.args(["agent", "http", "web", "1", "--connect.url", "http://slow.example:8002"]);
     // Make the lookup take longer than the test's own timeout.
     command.env("RES_OPTIONS", "timeout:30 attempts:5").env("NO_COLOR", "1");
     let mut agent = Process::start("an agent without names", &mut command);

@@ -4,7 +4,7 @@
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use crate::hostile::handshake;
-use crate::time_of_day::library;
+use crate::time_of_day::{library, preload};
 use crate::tokens::{Folder, now};
 use data_encoding::BASE64;
 use pico_sim::e2e::{
@@ -449,7 +449,7 @@ impl Files {
     fn command(&self) -> Command {
         let mut command = self.on.command();
         command.current_dir(&self.directory).env("PICO_CONFIG_DIR", self.path("config"));
-        command.env("LD_PRELOAD", &self.clock_library).env("SECONDS_AHEAD", self.path("ahead"));
+        preload(&mut command, &self.clock_library).env("SECONDS_AHEAD", self.path("ahead"));
         command
     }
 

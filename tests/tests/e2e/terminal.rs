@@ -47,11 +47,10 @@ fn terminal_echo_is_restored_after_sigterm_and_sigquit(on: &'static Runtime) {
     for signal in ["TERM", "QUIT"] {
         let (terminal, name) = terminal();
         let echoes = || tcgetattr(&terminal).unwrap().local_modes.contains(LocalModes::ECHO);
-        let agent =
-            format!("{} agent http a 1 --connect.url http://127.0.0.1:1", on.path().display());
+        let agent = r#""$0" agent http a 1 --connect.url http://127.0.0.1:1"#;
         let run =
             format!("ulimit -c 0; export TERM=vt100; exec {IN_A_SESSION} {agent} <>{name} >&0");
-        let agent = Process::start("an agent", Command::new("sh").args(["-c", &run]));
+        let agent = Process::start("an agent", &mut on.shell(&run));
         until("terminal echo to be disabled", || !echoes());
         agent.signal(signal);
         agent.wait();
@@ -69,9 +68,9 @@ fn only_pico_http_on_a_terminal_starts_the_inspector_by_default(on: &'static Run
     {
         let (terminal, name) = terminal();
         let flags = format!("--connect.url http://{server} --inspector.port 0");
-        let agent = format!("{} {command} {service} {flags}", on.path().display());
+        let agent = format!(r#""$0" {command} {service} {flags}"#);
         let run = format!("export TERM=vt100; exec {IN_A_SESSION} {agent} <>{name} >&0");
-        let _agent = Process::start("an agent", Command::new("sh").args(["-c", &run]));
+        let _agent = Process::start("an agent", &mut on.shell(&run));
         let (mut shown, mut lines) = (String::new(), BufReader::new(File::from(terminal)));
         while !shown.split_once("Reason").is_some_and(|(_, rest)| rest.contains("Requests")) {
             lines.read_line(&mut shown).unwrap();
@@ -85,10 +84,11 @@ fn an_agent_in_the_background_does_not_draw_over_its_terminal(on: &'static Runti
         return skip_without("setsid");
     }
     let (terminal, name) = terminal();
-    let agent = format!("{} agent http a 1 --connect.url http://127.0.0.1:1", on.path().display());
+    let agent = r#""$0" agent http a 1 --connect.url http://127.0.0.1:1"#;
     let job = format!("set -m; timeout -k 1 60 {agent} & trap \"kill $!\" TERM; wait");
-    let run = format!("export TERM=vt100; exec {IN_A_SESSION} sh -c '{job}' <>{name} >&0 2>&0");
-    let shell = Process::start("a shell", Command::new("sh").args(["-c", &run]));
+    let run =
+        format!(r#"export TERM=vt100; exec {IN_A_SESSION} sh -c '{job}' "$0" <>{name} >&0 2>&0"#);
+    let shell = Process::start("a shell", &mut on.shell(&run));
     let mut shown = String::new();
     let mut lines = BufReader::new(File::from(terminal));
     while shown.matches("offline").count() < 2 {
@@ -111,11 +111,11 @@ fn server_drains_when_its_terminal_closes_with_or_without_tls(on: &'static Runti
     std::fs::write(&both, format!("{}{}", pair.cert, pair.key)).unwrap();
     let ports = ["proxy", "upstream", "admin", "gossip"];
     let ports = ports.map(|port| format!("--{port}.bind-addr 127.0.0.1:0")).join(" ");
-    for tls in ["", &format!("--proxy.tls.cert {}", both.display())] {
+    for tls in ["", r#"--proxy.tls.cert "$1""#] {
         let (terminal, name) = terminal();
-        let server = format!("{} server --drain-delay 0s {ports} {tls}", on.path().display());
+        let server = format!(r#""$0" server --drain-delay 0s {ports} {tls}"#);
         let run = format!("exec {IN_A_SESSION} {server} < {name}");
-        let mut server = Process::start("a server", Command::new("sh").args(["-c", &run]));
+        let mut server = Process::start("a server", on.shell(&run).arg(&both));
         server.wait_for("readiness", |line| line.contains("ready").then_some(()));
         drop(terminal);
         let ended = server.wait();

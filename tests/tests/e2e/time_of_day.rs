@@ -9,14 +9,23 @@ use std::{env, fs};
 
 pico_sim::once!(tokens_are_verified_again_after_a_wall_clock_jump);
 
+const LIBRARY_NAME: &str = "time_of_day.so";
+
 /// Builds an `LD_PRELOAD` library that shifts a process's wall clock. Returns `None` if compiling
 /// it fails, for example because there is no C compiler.
 pub(crate) fn library(folder: &Path) -> Option<PathBuf> {
     let from = concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/time_of_day.c");
-    let to = folder.join("time_of_day.so");
+    let to = folder.join(LIBRARY_NAME);
     let compiler = env::var_os("CC").unwrap_or_else(|| "cc".into());
     let made = Command::new(compiler).args(["-shared", "-fPIC", from, "-o"]).arg(&to).status();
     made.is_ok_and(|status| status.success()).then_some(to)
+}
+
+/// Makes `command` load `library`. `LD_PRELOAD` gets only the file's name, because the variable
+/// cannot hold a path with a space.
+pub(crate) fn preload<'a>(command: &'a mut Command, library: &Path) -> &'a mut Command {
+    let directory = library.parent().expect("the library has a parent directory");
+    command.env("LD_LIBRARY_PATH", directory).env("LD_PRELOAD", LIBRARY_NAME)
 }
 
 fn tokens_are_verified_again_after_a_wall_clock_jump(on: Pair) {
@@ -30,7 +39,7 @@ fn tokens_are_verified_again_after_a_wall_clock_jump(on: Pair) {
         fs::rename(next, &ahead).expect("the file can be renamed");
     };
     let mut command = on.server.command();
-    command.env("LD_PRELOAD", library).env("SECONDS_AHEAD", &ahead);
+    preload(&mut command, &library).env("SECONDS_AHEAD", &ahead);
     let ask_for_tokens = ["--proxy.auth.keys-file", &keys, "--upstream.auth.keys-file", &keys];
     // Use one worker, so that every request reaches the worker that has cached the tokens.
     let server = Server::start_as(command, &[&ask_for_tokens[..], &["--workers", "1"]].concat());

@@ -608,16 +608,17 @@ fn a_service_depends_only_on_directories_that_it_uses(on: &'static Runtime) {
     host.write("etc/relative.yaml", "listeners: [{ endpoint: alice, addr: ./site }]\n");
     let [here, etc, site] =
         ["site/..", "etc", "site"].map(|it| host.0.path(it).canonicalize().unwrap());
+    let out = Run::of(host.command("install --user --dry-run http").arg(site), "").ok();
+    assert_eq!(value(&out, "WorkingDirectory"), "/");
     for (arguments, directory) in [
-        (format!("http {}", site.display()), Path::new("/")),
-        ("http 3000 --route /api=8000 --service.access.networks 10.0.0.0/8".into(), Path::new("/")),
-        ("--config etc/absolute.yaml".into(), &etc),
-        ("--config etc/relative.yaml".into(), &here),
-        ("http ./site".into(), &here),
-        ("http unix:./app.sock --name app".into(), &here),
-        ("http 3000 --route /files=./site".into(), &here),
-        ("http 3000 --access-log.file access.log".into(), &here),
-        ("server --state-dir state".into(), &here),
+        ("http 3000 --route /api=8000 --service.access.networks 10.0.0.0/8", Path::new("/")),
+        ("--config etc/absolute.yaml", &etc),
+        ("--config etc/relative.yaml", &here),
+        ("http ./site", &here),
+        ("http unix:./app.sock --name app", &here),
+        ("http 3000 --route /files=./site", &here),
+        ("http 3000 --access-log.file access.log", &here),
+        ("server --state-dir state", &here),
     ] {
         let out = host.run(&format!("install --user --dry-run {arguments}")).ok();
         assert_eq!(Path::new(value(&out, "WorkingDirectory")), directory, "{arguments}");
