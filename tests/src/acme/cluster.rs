@@ -16,6 +16,8 @@ use std::collections::{BTreeMap, BTreeSet};
 const START: u64 = 1_800_000_000;
 /// How long nodes take to notice a change of membership.
 const DETECTION: Duration = Duration::from_secs(3);
+/// How long a resolver caches a response of the DNS responder.
+const DNS_TTL: Duration = Duration::from_secs(1);
 
 /// A cluster and its CA. Times are in seconds.
 pub struct Cluster {
@@ -36,6 +38,8 @@ pub struct Cluster {
     seed: Seed,
     nodes: Vec<Node>,
     wanted: Vec<CertificateSpec>,
+    /// When a DNS responder first answered with each value.
+    dns_values_since: BTreeMap<String, Instant>,
     now: Instant,
     queue: BTreeMap<(Instant, u64), Event>,
     events: u64,
@@ -83,6 +87,7 @@ impl Cluster {
             ca: Ca::default(),
             misdirected: BTreeSet::new(),
             txt_records: BTreeSet::new(),
+            dns_values_since: BTreeMap::new(),
             command_time: 0,
             loss: 0,
             log: Vec::new(),
@@ -336,10 +341,21 @@ impl Cluster {
             Challenge::Dns { name, value } if has_command(name) => {
                 Some(self.txt_records.contains(&(name.clone(), value.clone())))
             }
-            Challenge::Dns { name, .. } => {
+            Challenge::Dns { name, value } => {
+                let age = self.dns_values_since.get(value).map(|since| self.now.since(*since));
+                assert!(age.is_none_or(|age| age > DNS_TTL), "{name} may still be cached");
                 Some(is_answered(challenge) && !self.misdirected.contains(name))
             }
         })
+    }
+
+    fn set_challenges(&mut self, node: usize, challenges: Vec<Challenge>) {
+        for challenge in &challenges {
+            if let Challenge::Dns { value, .. } = challenge {
+                self.dns_values_since.entry(value.clone()).or_insert(self.now);
+            }
+        }
+        self.nodes[node].challenges = challenges;
     }
 
     fn replicate(&mut self, from: usize) {
@@ -401,7 +417,7 @@ impl Cluster {
                     let delay = Duration::from_secs(self.command_time) + self.latency();
                     self.schedule(delay, Event::Deliver { node, run, input });
                 }
-                Action::SetChallenges(challenges) => self.nodes[node].challenges = challenges,
+                Action::SetChallenges(challenges) => self.set_challenges(node, challenges),
                 Action::CertificatesChanged => {}
                 Action::Event(event) => {
                     self.log.push(format!(

@@ -18,6 +18,9 @@ use crate::basics::time::Instant;
 
 /// How long to wait for nodes that do not acknowledge, such as those without ACME settings.
 const ACKNOWLEDGMENT_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a resolver can keep an earlier response of the DNS responder: its TTL, and a second for
+/// rounding. A domain and its wildcard share one TXT name, so the CA may just have queried it.
+const RESOLVER_CACHE_TIME: Duration = Duration::from_secs(2);
 const REQUEST_TIMEOUT: Duration = Duration::from_mins(1);
 /// A command may wait until a DNS provider has published the record.
 const COMMAND_TIMEOUT: Duration = Duration::from_mins(10);
@@ -47,6 +50,8 @@ pub(super) struct Task {
 #[derive(PartialEq, Eq)]
 enum Wait {
     Acknowledgments(u32),
+    /// The acknowledgments of a DNS challenge, after which the resolvers' caches must expire.
+    DnsAcknowledgments(u32),
     Response(u64),
     /// The command counts as slow from the given time.
     Command(u64, Instant),
@@ -146,6 +151,10 @@ impl Task {
     pub(super) fn end_wait(&mut self, local: &mut NodeState) -> Option<Outcome> {
         match self.wait {
             Wait::Acknowledgments(_) | Wait::Timer => self.advance(local),
+            Wait::DnsAcknowledgments(_) => {
+                self.wait_for(local, Wait::Timer, RESOLVER_CACHE_TIME);
+                None
+            }
             Wait::Response(id) => self.on_response(local, id, Err("timed out".into())),
             Wait::Flush(id, _) => self.on_flushed(local, id, false),
             Wait::Command(id, _) => self.on_command_done(local, id, Err("timed out".into())),
@@ -155,7 +164,8 @@ impl Task {
     /// Returns whether the current wait is over.
     pub(super) fn is_due(&self, local: &NodeState) -> bool {
         local.clock.now() >= self.wait_until
-            || matches!(self.wait, Wait::Acknowledgments(id) if local.peers().have_acknowledged(id))
+            || matches!(self.wait, Wait::Acknowledgments(id) | Wait::DnsAcknowledgments(id)
+                if local.peers().have_acknowledged(id))
     }
 
     pub(super) const fn awaits_command(&self, id: u64) -> bool {
@@ -203,7 +213,11 @@ impl Task {
         let claim =
             OrderClaim { id: local.rng.next_u32(), name: self.spec.name.clone(), challenge };
         local.write(&Change::OrderClaim(Some(&claim)));
-        self.wait_for(local, Wait::Acknowledgments(claim.id), ACKNOWLEDGMENT_TIMEOUT);
+        let wait = match claim.challenge {
+            Some(Challenge::Dns { .. }) => Wait::DnsAcknowledgments(claim.id),
+            Some(Challenge::Http { .. }) | None => Wait::Acknowledgments(claim.id),
+        };
+        self.wait_for(local, wait, ACKNOWLEDGMENT_TIMEOUT);
     }
 
     fn wait_for(&mut self, local: &NodeState, wait: Wait, timeout: Duration) {
