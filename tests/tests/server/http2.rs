@@ -150,6 +150,17 @@ fn malformed_request_logs_omit_secrets_and_are_rate_limited() {
 }
 
 #[test]
+fn unparsable_http1_request_is_logged_with_the_peers_address() {
+    let (mut rig, _agent, _) = connect();
+    let client = rig.accept(0, Port::Proxy);
+    rig.receive(client, b"GET /a b HTTP/1.1\r\nHost: a\r\n\r\n");
+    assert!(rig.text(client).starts_with("HTTP/1.1 400 "));
+    rig.eof(client);
+    let is_logged = |event: &LogEvent| matches!(event, LogEvent::Request(request) if request.status == 400 && request.client.is_some());
+    assert!(rig.log_events.iter().any(is_logged), "{:?}", rig.log_events);
+}
+
+#[test]
 fn password_in_the_target_of_a_rejected_request_is_not_logged() {
     for target in [
         "http://ann:hunter2@a.test/",

@@ -121,8 +121,10 @@ impl Exchange {
             return self.refuse(client, reason);
         }
         let id = forward::generate_request_id(client.next_request_id_salt());
-        self.open_call(client, true, false, Record::new(client.clock.now(), id, None));
-        // No forwarding headers could be parsed, so count the request against the peer's address.
+        // No forwarding headers could be parsed, so log and count the peer's address.
+        let mut record = Record::new(client.clock.now(), id, None);
+        record.client = Some(client.peer.ip().to_canonical());
+        self.open_call(client, true, false, record);
         self.charge_rate_limit(
             client,
             &Fields::new(),
