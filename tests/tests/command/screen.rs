@@ -23,6 +23,7 @@ pico_sim::once!(
     no_color_disables_colors,
     pressing_p_pauses_the_agent_and_exit_restores_the_terminal,
     log_lines_are_not_truncated_on_a_narrow_terminal,
+    id_of_a_failed_request_is_not_truncated,
     dumb_terminal_gets_no_escape_sequences,
     json_mode_prints_one_object_per_event,
     a_quiet_agent_prints_nothing_but_its_log,
@@ -156,6 +157,17 @@ fn log_lines_are_not_truncated_on_a_narrow_terminal(on: &'static Runtime) {
     screen.wait_for("retry_ms=");
     let text = screen.stop();
     assert!(text.contains("process: drained cut=0"), "{text}");
+}
+
+fn id_of_a_failed_request_is_not_truncated(on: &'static Runtime) {
+    let server = Server::start(on, &[]);
+    let (url, service) = (format!("http://{}", server.upstream), dead_address().to_string());
+    let mut screen = Screen::open(on, &[], &["shop", &service, "--connect.url", &url]);
+    screen.resize(80);
+    screen.wait_for("online");
+    let error: Value =
+        serde_json::from_str(&server.client().call("GET", "/", "shop", "").text()).unwrap();
+    screen.wait_for(&format!("id {}", error["request_id"].as_str().unwrap()));
 }
 
 fn dumb_terminal_gets_no_escape_sequences(on: &'static Runtime) {

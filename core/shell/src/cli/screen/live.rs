@@ -194,8 +194,12 @@ impl ScreenRenderer {
             Event::Log(log_event) => {
                 if let Some(line) = self.panel.on_log_event(self.clock.now(), &log_event, viewport)
                 {
-                    let line = frame.with_time(&line);
-                    self.queue_line(truncate_str(&line, viewport.width, "…").into_owned(), lines);
+                    let mut line = frame.with_time(&line);
+                    // The panel has fitted a request's line, apart from the ID, which must stay whole.
+                    if !matches!(*log_event, LogEvent::Request(_)) {
+                        line = truncate_str(&line, viewport.width, "…").into_owned();
+                    }
+                    self.queue_line(line, lines);
                 }
             }
             Event::Access(listed, access) => {
