@@ -90,10 +90,8 @@ impl AdminTarget {
         if let Some(target) = profile.as_ref().and_then(|(name, it)| Self::of_profile(name, it)) {
             return Ok(target);
         }
-        // A file that was only found must not direct a token to another machine.
         let is_usable = |node: &LocalNode| {
-            local_node::reachable_address(node.server.admin).ip().is_loopback()
-                && node.config_value("admin.auth.keys-file").is_some()
+            node.is_admin_port_local() && node.config_value("admin.auth.keys-file").is_some()
         };
         let tenant = profile.as_ref().and_then(|(name, it)| Self::of_tenant(name, it));
         if !is_explicit

@@ -213,10 +213,8 @@ fn credential_unavailable_reason(
     if let Some(key) = required.into_iter().find(|key| node.config_value(key).is_none()) {
         return Some(format!("{} does not set {key}", node.config_path.display()));
     }
-    // A file that was only found must not direct an admin token to another machine.
-    let is_local = local_node::reachable_address(node.server.admin).ip().is_loopback();
-    (!is_local && !matches.contains_id("config"))
-        .then(|| "the admin port is not on loopback; pass --config to use it".into())
+    (!node.is_admin_port_local() && !matches.contains_id("config"))
+        .then(|| "the admin port is not on this machine; pass --config to use it".into())
 }
 
 /// Returns the likely URL of the admin port. If the port listens on loopback, the user reaches the

@@ -9,6 +9,7 @@ use pico_io::config::{Kind, Profile, Refusal, SERVER_KEYS, Server, Setting, Sour
 use pico_io::parse::address::format_host_port;
 use pico_io::parse::cluster_keys::read_key_file;
 use pico_io::parse::file_name;
+use pico_io::sys::interfaces;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::{env, io};
@@ -138,6 +139,13 @@ impl LocalNode {
         };
         let proxy_url = proxy_url.filter(|_| !is_shared);
         Some(Profile { url, proxy_url, public_url, ..Profile::default() })
+    }
+
+    /// Returns whether the admin port listens on an address of this machine. A configuration file
+    /// that was only found must not direct a token to another machine.
+    pub(super) fn is_admin_port_local(&self) -> bool {
+        let ip = reachable_address(self.server.admin).ip();
+        ip.is_loopback() || interfaces::addresses().is_ok_and(|own| own.contains(&ip))
     }
 
     /// Returns the URL at which this machine reaches the port `name`, which listens on `bound`.

@@ -2,7 +2,8 @@
 
 use super::{Machine, Run, setting};
 use pico_sim::e2e::{
-    Client, Process, Runtime, Server, Service, reserved_address, until, until_some,
+    Client, Process, Runtime, Server, Service, configure_network, reserved_address, until,
+    until_some,
 };
 use std::io::{self, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpStream};
@@ -17,6 +18,7 @@ pico_sim::once!(
     plain_names_keep_self_service_and_status_shows_who_may_connect,
     refused_invite_creates_no_tenant,
     only_the_operator_and_admins_see_the_status,
+    found_configuration_selects_an_admin_port_only_on_this_machine,
     invite_contains_the_configured_url_and_ca_but_no_private_key,
     revoking_an_unmatched_name_suggests_a_correction,
 );
@@ -233,6 +235,28 @@ fn only_the_operator_and_admins_see_the_status(on: &'static Runtime) {
     host.run("revoke subject ops").ok();
     let run = laptop.run("status");
     assert!(run.code == Some(1) && run.err.contains("token of profile ops@localhost"), "{run:?}");
+}
+
+fn found_configuration_selects_an_admin_port_only_on_this_machine(on: &'static Runtime) {
+    if !configure_network(&["address add 10.0.0.1/32 dev lo"]) {
+        return;
+    }
+    let host = Machine::new(on, "private-admin");
+    std::fs::write(host.path("tokens.keys"), host.run("keygen").ok()).unwrap();
+    let configure = |address: &str| {
+        let admin =
+            format!("admin: {{ bind-addr: {address}, auth: {{ keys-file: tokens.keys }} }}");
+        let configuration = format!("{admin}\ncluster.node-id: first\nworkers: 1\n");
+        std::fs::write(host.path("pico.yaml"), configuration).unwrap();
+    };
+    configure("10.0.0.1:8003");
+    let mut server = host.start("server --config pico.yaml");
+    server.wait_for("readiness", |line| line.contains(r#""ready""#).then_some(()));
+    assert!(host.run("status nodes").ok().contains("first"));
+
+    configure("10.0.0.2:8003");
+    let run = host.run("status nodes");
+    assert!(run.code == Some(1) && run.err.contains("127.0.0.1:8003"), "{run:?}");
 }
 
 fn invite_contains_the_configured_url_and_ca_but_no_private_key(on: &'static Runtime) {
