@@ -14,6 +14,13 @@ pub(crate) fn file_unusable(file: &str, kept: &str, why: &str) {
     tracing::warn!(target: PROCESS, why, hint, "cannot reload {file}");
 }
 
+/// Logs that the changed configuration file of an agent or a node is invalid.
+pub(crate) fn config_unusable(why: &str) {
+    let hint = "the previous configuration remains in effect; fix the file, and the log then shows \
+        whether the changes need a restart";
+    tracing::warn!(target: PROCESS, why, hint, "cannot reload the configuration file");
+}
+
 /// Logs that the agent's configuration file was reloaded, and how many listeners that affects.
 pub(crate) fn config_reloaded([added, changed, removed]: [usize; 3]) {
     tracing::info!(target: PROCESS, added, changed, removed, "reloaded the configuration file");

@@ -56,8 +56,7 @@ impl WatchedFile {
         };
         let before = mem::replace(&mut self.state, State::Invalid(why.clone()));
         if !matches!(before, State::Invalid(logged) if logged == why) {
-            let kept = "the previous configuration remains in effect";
-            log::file_unusable("the configuration file", kept, &why.replace('\n', "; "));
+            log::config_unusable(&why.replace('\n', "; "));
         }
         DEBOUNCE_TIME
     }
