@@ -338,8 +338,9 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// The part of a request's time that is reserved for confirming its change.
 const RESPONSE_MARGIN: Duration = Duration::from_secs(4);
 
-const NOT_READY_MESSAGE: &str =
-    "this node has not received the cluster's objects yet; retry the request";
+const NOT_READY_MESSAGE: &str = "this node has not received the cluster's objects yet; retry the \
+    request, or restart the node without cluster.join if it is the first node of a new or restored \
+    cluster";
 const NOT_DURABLE_MESSAGE: &str =
     "this node has no state-dir, so objects are lost when all nodes stop";
 const STALE_MESSAGE: &str =

@@ -106,7 +106,8 @@ pub(super) fn check_missing_rules(list: &mut List, nodes: &BTreeMap<String, Stri
     for (name, why) in nodes {
         let problem = Problem::warning("rules_missing", why.clone()).with_hint(
             "start the nodes in cluster.join and open their gossip ports, or remove the entries of \
-             nodes that no longer exist",
+             nodes that no longer exist; if no node has any state left, remove cluster.join here, \
+             and restore a backup before you start the other nodes",
         );
         list.add(problem, AffectedResource::new("node", name));
     }
