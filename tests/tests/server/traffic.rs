@@ -191,6 +191,28 @@ fn hung_service_is_reported_as_slow_before_and_after_its_client_disconnects() {
 }
 
 #[test]
+fn time_lost_in_a_failed_attempt_is_not_attributed_to_the_service() {
+    for (lost, service, is_delayed) in [(5, 0, true), (2, 5, false)] {
+        let mut site = Site::new(&["a"]);
+        site.send("a", "retried");
+        site.called();
+        site.pass(lost * SECOND);
+        let replica = Agent::online(&mut site.rig, 0, "a");
+        let first = std::mem::replace(&mut site.agent, replica);
+        site.rig.lose(first.at);
+        let stream = site.called();
+        site.pass(service * SECOND);
+        site.say(stream, head(200, true));
+        for found in [site.explain("retried"), site.endpoint("a")] {
+            assert_eq!(found["cause"], "slow");
+            let diagnosis = found["diagnosis"].as_str().unwrap();
+            assert_eq!(diagnosis.contains("failed attempt"), is_delayed, "{found}");
+            assert_eq!(diagnosis.contains("service"), !is_delayed, "{found}");
+        }
+    }
+}
+
+#[test]
 fn endpoint_state_follows_the_latest_requests() {
     let mut site = Site::new(&["a"]);
     site.serve("a", 200, 300);

@@ -6,7 +6,7 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::protocols::resume::record::Reader;
-use crate::proxy::traffic::{Attempt, Billing, Cause, Path, Sample, Trace};
+use crate::proxy::traffic::{Attempt, Billing, Cause, Path, Sample, Slowness, Trace};
 use crate::routing::{RouteKey, Target};
 
 /// The course of a call, and how much of it has been reported. A call that succeeds at its first
@@ -80,6 +80,14 @@ impl CallStats {
             attempt.reset = Some((now, reason));
         }
     }
+
+    /// Returns the part of the latency that passed before the attempt that was answered or is still
+    /// pending.
+    fn delay(&self, now: Instant) -> Duration {
+        let current =
+            self.attempt.filter(|attempt| self.responded_at.is_some() || attempt.reset.is_none());
+        current.map_or(now, |attempt| attempt.started_at).since(self.uploaded_at)
+    }
 }
 
 impl Call {
@@ -124,7 +132,13 @@ impl Call {
         if sample.counts_request {
             let latency = self.latency(now, slow);
             sample.latency = latency.map(|one| u32::try_from(one.as_micros()).unwrap_or(u32::MAX));
-            sample.slow = latency.is_some_and(|latency| latency >= slow);
+            sample.slow = latency.filter(|latency| *latency >= slow).map(|latency| {
+                if self.stats.delay(now) > latency / 2 {
+                    Slowness::Delayed
+                } else {
+                    Slowness::LastAttempt
+                }
+            });
             sample.service_4xx = has_response && (400..500).contains(&self.record.status);
         }
         let (received, sent) = (self.record.bytes_in, self.record.bytes_out);
@@ -230,6 +244,7 @@ impl Call {
             status: record.status,
             cause: self.cause(),
             slow_threshold,
+            delay: trail.delay(now),
             refused_by: record.refused_by.clone(),
             started_at: record.started_at,
             uploaded_at: trail.uploaded_at,

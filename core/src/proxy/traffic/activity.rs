@@ -1,6 +1,6 @@
 //! An endpoint's traffic within a window, and the diagnosis that follows from it.
 
-use super::cause::SLOW_REMEDY;
+use super::cause::{DELAYED_REMEDY, SLOW_REMEDY, UNANSWERED_REMEDY};
 use super::series::Series;
 use super::{Cause, Counts, STEP_SECONDS, SparseCounts};
 use crate::basics::prelude::*;
@@ -156,9 +156,8 @@ impl Activity {
             },
             State::Failing if is_hanging(&latest) => Diagnosis {
                 cause: "hanging",
-                text: "the service does not respond before its clients give up".into(),
-                remedy: "Find out why the service hangs, for example in its log. Restart it if \
-                         necessary.",
+                text: "no response arrives before the clients give up".into(),
+                remedy: UNANSWERED_REMEDY,
             },
             State::Failing => match latest.most_frequent_error()? {
                 Cause::Pico(
@@ -168,6 +167,15 @@ impl Activity {
                     Diagnosis::from_cause(cause)
                 }
             },
+            State::Slow if latest.delayed() > self.slow_count(&latest) / 2 => Diagnosis::delayed(
+                "requests were delayed by failed attempts, or waited for an agent".into(),
+            ),
+            State::Slow
+                if self.waiting.saturating_add(latest.abandoned())
+                    > self.slow_count(&latest) / 2 =>
+            {
+                Diagnosis::unanswered(slow)
+            }
             State::Slow => Diagnosis::slow(slow),
             State::Unhealthy => Diagnosis {
                 cause: "unavailable",
@@ -244,6 +252,15 @@ impl Diagnosis {
     pub(super) fn slow(threshold: Duration) -> Self {
         let text = format!("the service took longer than {threshold:?} to respond");
         Self { cause: "slow", text, remedy: SLOW_REMEDY }
+    }
+
+    pub(super) fn unanswered(threshold: Duration) -> Self {
+        let text = format!("no response arrived within {threshold:?}");
+        Self { cause: "slow", text, remedy: UNANSWERED_REMEDY }
+    }
+
+    pub(super) const fn delayed(text: String) -> Self {
+        Self { cause: "slow", text, remedy: DELAYED_REMEDY }
     }
 }
 

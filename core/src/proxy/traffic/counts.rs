@@ -1,6 +1,6 @@
 //! The counters of a set of requests.
 
-use super::{Cause, Sample};
+use super::{Cause, Sample, Slowness};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::varint::{self, Cursor, to_u64, to_usize};
@@ -23,7 +23,8 @@ impl Counts {
         self.increase(REQUESTS, sample.counts_request.into());
         self.increase(BYTES_IN, sample.bytes.0);
         self.increase(BYTES_OUT, sample.bytes.1);
-        self.increase(SLOW, sample.slow.into());
+        self.increase(SLOW, sample.slow.is_some().into());
+        self.increase(DELAYED, (sample.slow == Some(Slowness::Delayed)).into());
         self.increase(SERVICE_4XX, sample.service_4xx.into());
         if let Some(micros) = sample.latency.map(u64::from) {
             self.increase(LATENCY_SUM, micros);
@@ -95,6 +96,11 @@ impl Counts {
         self.get(SLOW)
     }
 
+    /// Returns the number of slow requests that were [delayed](Slowness::Delayed).
+    pub(super) fn delayed(&self) -> u64 {
+        self.get(DELAYED)
+    }
+
     pub(crate) fn service_4xx(&self) -> u64 {
         self.get(SERVICE_4XX)
     }
@@ -112,7 +118,7 @@ impl Counts {
     /// Returns the number of clients that left after a slow wait, at most. The counters do not show
     /// which of the slow requests were canceled.
     pub(super) fn abandoned(&self) -> u64 {
-        self.slow().min(self.get(cause_index(CANCELED)))
+        self.slow().saturating_sub(self.delayed()).min(self.get(cause_index(CANCELED)))
     }
 
     /// Returns the most frequent cause that is an error.
@@ -152,6 +158,7 @@ impl Counts {
         let mut outline = Self::default();
         outline.increase(REQUESTS, self.requests());
         outline.increase(SLOW, self.slow());
+        outline.increase(DELAYED, self.delayed());
         outline.increase(FIRST_BUCKET_INDEX, self.latency_samples());
         for (cause, count) in
             self.causes().filter(|(cause, _)| cause.is_error() || *cause == CANCELED)
@@ -245,6 +252,7 @@ const LATENCY_SUM: usize = 5;
 const LATENCY_MAX: usize = 6;
 const SERVICE_5XX: usize = 7;
 const STREAM_RESET: usize = 8;
+const DELAYED: usize = 9;
 /// The index of the first latency bucket.
 const FIRST_BUCKET_INDEX: usize = 11;
 /// The index of the reason with RPC code 0.

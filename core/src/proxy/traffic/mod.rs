@@ -29,7 +29,6 @@ use crate::routing::RouteKey;
 
 /// What a client's call has done since its previous sample. Most calls yield only one.
 #[derive(Debug, Default)]
-#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(crate) struct Sample {
     /// The routing key that the client asked for, which may name no endpoint.
     pub(crate) endpoint: Option<RouteKey>,
@@ -39,7 +38,7 @@ pub(crate) struct Sample {
     pub(crate) counts_request: bool,
     /// The service's latency, in microseconds.
     pub(crate) latency: Option<u32>,
-    pub(crate) slow: bool,
+    pub(crate) slow: Option<Slowness>,
     pub(crate) service_4xx: bool,
     pub(crate) cause: Option<Cause>,
     /// The body bytes from the client and to the client.
@@ -50,6 +49,15 @@ pub(crate) struct Sample {
     /// The change in the number of calls whose response is overdue.
     pub(crate) overdue_delta: i8,
     pub(crate) trace: Option<Box<Trace>>,
+}
+
+/// Where a slow request spent most of its time.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Slowness {
+    /// In the attempt that was answered, or is still pending.
+    LastAttempt,
+    /// In failed attempts, or waiting for an agent.
+    Delayed,
 }
 
 /// The length of one step of a time series, in seconds.

@@ -25,6 +25,8 @@ pub(crate) struct Trace {
     pub(crate) cause: Option<Cause>,
     /// The threshold that the latency reached, if the request was slow.
     pub(crate) slow_threshold: Option<Duration>,
+    /// The part of the latency that was spent in failed attempts or waiting for an agent.
+    pub(crate) delay: Duration,
     pub(crate) refused_by: Option<String>,
     pub(crate) started_at: Instant,
     /// When the last request byte before the response arrived.
@@ -88,8 +90,56 @@ impl Trace {
             Some(cause) if cause.is_error() || self.slow_threshold.is_none() => {
                 ("failed", Diagnosis::from_cause(cause))
             }
-            Some(_) | None => ("slow", Diagnosis::slow(self.slow_threshold.unwrap_or_default())),
+            Some(_) | None => ("slow", self.diagnose_latency()),
         }
+    }
+
+    /// Explains where a slow request spent most of its time.
+    fn diagnose_latency(&self) -> Diagnosis {
+        let threshold = self.slow_threshold.unwrap_or_default();
+        let latency = self.responded_at.unwrap_or(self.ended_at).since(self.uploaded_at);
+        let delay = self.delay;
+        let service_time = latency.saturating_sub(delay);
+        if delay > latency / 2 {
+            self.diagnose_delay()
+        } else if self.responded_at.is_none() {
+            Diagnosis::unanswered(threshold)
+        } else if service_time >= threshold {
+            Diagnosis::slow(threshold)
+        } else {
+            Diagnosis::delayed(format!(
+                "the response took {service_time:.1?}, and the request was delayed by {delay:.1?} \
+                 before that attempt"
+            ))
+        }
+    }
+
+    /// Attributes the delay to the failed attempts or to the wait for an agent, whichever is longer.
+    fn diagnose_delay(&self) -> Diagnosis {
+        let delay_end = self.uploaded_at + self.delay;
+        let failures = self.attempts.iter().filter_map(|(attempt, _)| {
+            let (failed_at, reason) = attempt.reset.filter(|(at, _)| *at <= delay_end)?;
+            Some((failed_at.since(attempt.started_at.max(self.uploaded_at)), reason))
+        });
+        let lost: Duration = failures.clone().map(|(duration, _)| duration).sum();
+        let waited = self.delay.saturating_sub(lost);
+        let longest = failures.max_by_key(|(duration, _)| *duration);
+        let Some((duration, reason)) = longest.filter(|_| lost >= waited) else {
+            return Diagnosis {
+                remedy: "Find out why no agent was available. pico status history shows when and \
+                         why agents disconnected.",
+                ..Diagnosis::delayed(format!("the request waited {waited:.1?} for an agent"))
+            };
+        };
+        let cause = Cause::Pico(reason);
+        let mut diagnosis = Diagnosis::delayed(format!(
+            "a failed attempt delayed the request: {} after {duration:.1?}",
+            cause.code()
+        ));
+        if reason == Reason::ServiceUnreachable {
+            diagnosis.remedy = cause.remedy();
+        }
+        diagnosis
     }
 }
 
