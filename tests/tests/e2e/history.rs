@@ -98,7 +98,7 @@ fn one_command_on_any_node_diagnoses_each_failure(on: &Runtime) {
     killed.kill();
     operate(on, &first, &["--token-file", &admin], "revoke subject revoked");
 
-    diagnoses("status history killed", &["disconnected", "n1", "killed or crashed"]);
+    diagnoses("status history killed", &["disconnected", "n1", "closed abruptly"]);
     let wrong = folder.write("wrong", &Authority::new("wrong").pem);
     let _wrong_ca = agent("killed", first.upstream, &wrong, now() + 600);
     diagnoses("status history", &["rejected the node's certificate: unknown_ca", "localhost"]);

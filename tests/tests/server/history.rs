@@ -65,6 +65,10 @@ fn the_death_of_a_node_closes_its_tunnels_without_rewriting_their_records() {
     assert_eq!(net.offline(1)[0]["since_ms"], START_MS + 11_000);
     let nodes = json!(net.nodes[1].history.unattributed(net.now, Window::default()));
     assert_eq!(story(&nodes), ["node_stopped node_died"]);
+    let [single, double] = ["single-7", "double"].map(|endpoint| net.history(2, endpoint));
+    for row in [&single["items"][0], &double["items"][0], &nodes["items"][0], &net.offline(1)[0]] {
+        assert!(row["message"].as_str().unwrap().contains("last seen"), "{row}");
+    }
 }
 
 #[test]
@@ -135,6 +139,25 @@ fn pause_and_health_changes_are_recorded_once_except_the_first_health_check() {
     assert_eq!(net.story(2, "web"), expected);
     let states = column(&net.history(2, "web")["timeline"], "state");
     assert_eq!(states, json!(["online", "paused", "online", "unhealthy", "offline"]));
+}
+
+#[test]
+fn replicas_with_one_name_keep_the_exact_time_of_their_disconnection() {
+    let mut net = Net::new(1, Options::default());
+    let tunnels = [1, 3].map(|instance| net.open(0, "web", agent("a", instance)));
+    net.pass(11);
+    for tunnel in &tunnels {
+        net.close(tunnel, Cause::AgentKilled);
+    }
+    net.pass(6);
+    _ = [1, 3].map(|instance| net.open(0, "web", agent("a", instance)));
+    net.pass(1);
+    let history = net.history(0, "web");
+    let start = history["items"][5]["at_ms"].as_u64().unwrap();
+    let times = [17, 17, 11, 11, 0, 0].map(|seconds| start + seconds * 1_000);
+    assert_eq!(column(&history["items"], "at_ms"), json!(times));
+    let lost = "disconnected connection_reset";
+    assert_eq!(story(&history)[2..4], [lost, lost]);
 }
 
 #[test]

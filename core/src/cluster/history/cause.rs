@@ -43,8 +43,9 @@ macro_rules! causes {
 causes! {
     Unknown = 1, "unknown", "the cause is unknown", None;
     Shutdown = 2, "shutdown", "the agent shut down cleanly", None;
-    AgentKilled = 3, "agent_killed", "the agent was killed or crashed",
-        Some("check the agent's process; a proxy that drops the connection looks the same");
+    AgentKilled = 3, "agent_killed",
+        "the connection closed abruptly, at the agent or at a proxy",
+        Some("check whether the agent was killed or crashed, or a load balancer or proxy stopped");
     ConnectionReset = 4, "connection_reset", "the connection was closed while the agent ran",
         Some("check the proxies, firewalls and load balancers between the agent and the node");
     NetworkLost = 5, "network_lost", "the network was lost",
@@ -93,6 +94,15 @@ impl Cause {
     pub(super) fn from_code(code: u8) -> Self {
         let at = usize::from(code).wrapping_sub(1);
         Self::ALL.get(at).copied().unwrap_or(Self::Unknown)
+    }
+
+    /// Describes the cause in a row that also has a time. No node observes the moment of a crash.
+    pub(super) const fn dated_message(self) -> &'static str {
+        if matches!(self, Self::NodeDied) {
+            "the node died (last seen at about this time)"
+        } else {
+            self.message()
+        }
     }
 
     /// Classifies the reason for which a node's side of a tunnel closed.

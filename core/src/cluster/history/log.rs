@@ -79,9 +79,11 @@ impl Log {
                 end < entry.last_started_at + FLAP_THRESHOLD && next < end + FLAP_THRESHOLD
             })
         };
+        // Overlapping periods belong to replicas with the same name, and are not repetitions.
+        let precedes = |entry: &Entry, next: &Entry| entry.end <= Some(next.first_started_at);
         if let Some(latest) = closed.pop().filter(|latest| is_short_before(latest, by.now))
             && (latest.count > 1
-                || closed.last().is_some_and(|before| {
+                || closed.iter().rfind(|before| precedes(before, latest)).is_some_and(|before| {
                     before.cause == latest.cause && is_short_before(before, latest.first_started_at)
                 }))
         {

@@ -95,7 +95,7 @@ fn add_period(
 }
 
 fn tunnel_closed_item(at: Millis, cause: Cause, who: Participants) -> Item {
-    let message = format!("{}; another tunnel kept serving", cause.message());
+    let message = format!("{}; another tunnel kept serving", cause.dated_message());
     Item { message, hint: None, ..Item::with_cause(at, "tunnel_closed", cause, who) }
 }
 
@@ -110,7 +110,7 @@ fn repetition_items(log: &Log, lifetime: &Lifetime<'_>, nodes: &Nodes) -> Vec<It
                 && period.last.end_or_max() >= entry.last_started_at
         };
         let [start, stop] = event_labels(entry.kind);
-        let item = match entry.cause.filter(|_| entry.kind == Kind::Tunnel) {
+        let mut item = match entry.cause.filter(|_| entry.kind == Kind::Tunnel) {
             Some(Cause::AgentKilled) if lifetime.tunnels().any(is_steady) => {
                 tunnel_closed_item(at, Cause::ConnectionReset, who)
             }
@@ -118,6 +118,10 @@ fn repetition_items(log: &Log, lifetime: &Lifetime<'_>, nodes: &Nodes) -> Vec<It
             Some(cause) => Item::with_cause(at, stop.0, cause, who),
             None => Item::new(at, start.0, start.1, who),
         };
+        if item.reason.is_some() {
+            // The entry does not store when its earlier occurrences ended.
+            item.message.push_str("; dated by the start of a connection that lasted under 1m");
+        }
         Item { last_ms: entry.last_started_at, count: entry.count - 1, ..item }
     };
     without_duplicates(series.map(item).collect())

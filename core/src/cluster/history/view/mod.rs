@@ -109,7 +109,7 @@ impl Item {
     }
 
     fn with_cause(at_ms: Millis, event: &'static str, cause: Cause, who: Participants) -> Self {
-        let item = Self::new(at_ms, event, cause.message(), who);
+        let item = Self::new(at_ms, event, cause.dated_message(), who);
         Self { reason: Some(cause), hint: cause.hint().map(Into::into), ..item }
     }
 

@@ -76,7 +76,7 @@ impl View<'_> {
             endpoint: id.as_str().into(),
             since_ms,
             reason,
-            message: reason.message().into(),
+            message: reason.dated_message().into(),
             hint: reason.hint().map(Into::into),
             who,
             was_online: lifetime.last_tunnel().is_some(),
