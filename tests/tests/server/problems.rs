@@ -126,6 +126,26 @@ fn a_clean_shutdown_is_listed_only_if_requests_or_registrations_then_fail() {
 }
 
 #[test]
+fn requests_that_failed_before_a_clean_shutdown_are_no_problem() {
+    let mut rig = rig();
+    let serve_and_stop = |rig: &mut Rig| {
+        let mut agent = serve(rig, "shop", 200);
+        agent.tell(rig, rpc::Input::Drain);
+        rig.pass(SECOND);
+    };
+    serve_and_stop(&mut rig);
+    request(&mut rig, "shop");
+    rig.pass(SECOND * 20);
+    assert_eq!(problems(&mut rig), ["stopped no_upstream shop"]);
+    rig.pass(SECOND);
+    serve_and_stop(&mut rig);
+    assert_eq!(problems(&mut rig), [""; 0]);
+    request(&mut rig, "shop");
+    rig.pass(SECOND * 20);
+    assert_eq!(problems(&mut rig), ["stopped no_upstream shop"]);
+}
+
+#[test]
 fn requests_for_unknown_names_are_no_problem() {
     let mut rig = rig();
     let _agent = serve(&mut rig, "shop", 200);

@@ -94,6 +94,11 @@ impl Activity {
         }
     }
 
+    /// Excludes the `no_upstream` errors from the diagnosis, but not from the counts.
+    pub(crate) fn ignore_missing_upstream(&mut self) {
+        self.latest.remove_cause(Cause::Pico(Reason::NoUpstream));
+    }
+
     /// Returns whether there was no traffic at all.
     pub(crate) fn is_empty(&self) -> bool {
         self.counts.is_empty() && self.open == 0

@@ -222,6 +222,11 @@ impl SparseCounts {
         *self = sum.to_sparse();
     }
 
+    /// Resets the counter of one cause.
+    pub(super) fn remove_cause(&mut self, cause: Cause) {
+        self.0.retain(|(at, _)| usize::from(*at) != cause_index(cause));
+    }
+
     pub(crate) fn counts(&self) -> Counts {
         let mut counts = Counts::default();
         self.0.iter().for_each(|(at, value)| counts.increase(usize::from(*at), *value));

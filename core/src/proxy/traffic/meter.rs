@@ -1,7 +1,8 @@
 //! A worker's traffic counters since it last reported them.
 
-use super::{Counts, Sample, Totals, Trace};
+use super::{Cause, Counts, Sample, Totals, Trace};
 use crate::basics::prelude::*;
+use crate::basics::reason::Reason;
 use crate::basics::seed::fnv1a;
 use crate::basics::time::Instant;
 use crate::routing::RouteKey;
@@ -33,6 +34,8 @@ pub(super) struct Reading {
     pub(super) routed: bool,
     /// The time of the first sample.
     pub(super) since: Instant,
+    /// When a request last failed with `no_upstream`, or zero.
+    pub(super) no_upstream_at: Instant,
     pub(super) counts: Counts,
     pub(super) usage: Totals,
     pub(super) open_delta: i32,
@@ -77,6 +80,9 @@ impl Meter {
         });
         let reading = self.readings.get_mut(at).expect("the index holds positions of readings");
         reading.routed |= sample.routed;
+        if sample.cause == Some(Cause::Pico(Reason::NoUpstream)) {
+            reading.no_upstream_at = now;
+        }
         reading.counts.add_sample(&sample);
         reading.usage.add_sample(&sample);
         reading.open_delta += i32::from(sample.open_delta);

@@ -24,8 +24,9 @@ pub(crate) struct Store {
     total: Entry,
     /// The requests that named no known endpoint.
     unknown_endpoint_series: Series,
-    /// The endpoints that recently lost their last upstream: the newer and the older generation.
-    recently_offline: [BTreeSet<RouteKey>; 2],
+    /// The endpoints that recently lost their last upstream, and when: the newer and the older
+    /// generation.
+    recently_offline: [BTreeMap<RouteKey, Instant>; 2],
     /// When the traffic of each deleted tenant was erased, and whether a new tenant has its name.
     erased_tenants: BTreeMap<String, (Instant, bool)>,
     labeled_counters: LabeledCounters,
@@ -41,6 +42,8 @@ struct Entry {
     series: Series,
     /// The last step with traffic.
     last_active_step: u64,
+    /// When a request last failed with `no_upstream`, or zero.
+    no_upstream_at: Instant,
     open_calls: u32,
     overdue_calls: u32,
     scores: Scores,
@@ -82,7 +85,12 @@ impl Store {
 
     /// Remembers an endpoint that has lost its last upstream, so that requests for it are not taken
     /// for requests for an invented name.
-    pub(crate) fn on_upstream_removed(&mut self, endpoint: &RouteKey, routes: &Routes) {
+    pub(crate) fn on_upstream_removed(
+        &mut self,
+        now: Instant,
+        endpoint: &RouteKey,
+        routes: &Routes,
+    ) {
         if !routes.upstreams(endpoint).is_empty() {
             return;
         }
@@ -97,7 +105,7 @@ impl Store {
         if newer.len() >= RECENTLY_OFFLINE_MAX {
             *older = core::mem::take(newer);
         }
-        newer.insert(endpoint.clone());
+        newer.insert(endpoint.clone(), now);
     }
 
     /// Forgets the traffic of a tenant that was deleted, or whose name `is_name_reused` by a new
@@ -112,7 +120,7 @@ impl Store {
             self.remove(endpoint);
         }
         for generation in &mut self.recently_offline {
-            generation.retain(|key| !tenant.includes(&key.id));
+            generation.retain(|key, _| !tenant.includes(&key.id));
         }
         self.traces.erase(|key| tenant.includes(&key.id));
         self.erased_tenants.insert(name.into(), (now, is_reused));
@@ -145,7 +153,7 @@ impl Store {
                 reading.routed
                     || !routes.upstreams(key).is_empty()
                     || self.endpoints.contains_key(key)
-                    || self.recently_offline.iter().any(|generation| generation.contains(key))
+                    || self.recently_offline.iter().any(|generation| generation.contains_key(key))
             };
             let endpoint = reading.endpoint.clone().filter(is_known);
             let is_erased = self.is_erased(&reading, routes);
@@ -244,6 +252,21 @@ impl Store {
         self.endpoints.get(of).map(|it| it.activity(self.step_at(now), window)).unwrap_or_default()
     }
 
+    /// Returns whether an endpoint lost its last upstream later than `time`.
+    pub(crate) fn went_offline_after(&self, of: &RouteKey, time: Instant) -> bool {
+        self.recently_offline
+            .iter()
+            .filter_map(|generation| generation.get(of))
+            .any(|at| *at > time)
+    }
+
+    /// Returns whether no request has failed with `no_upstream` since an endpoint went offline.
+    pub(crate) fn is_unused_since_offline(&self, of: &RouteKey) -> bool {
+        self.endpoints
+            .get(of)
+            .is_some_and(|entry| self.went_offline_after(of, entry.no_upstream_at))
+    }
+
     /// Returns the activity and the series for the sum of the known endpoints that `tenant` selects.
     pub(crate) fn total(
         &self,
@@ -329,6 +352,7 @@ impl Entry {
         if counts.is_empty() {
             return;
         }
+        self.no_upstream_at = self.no_upstream_at.max(reading.no_upstream_at);
         self.series.add(step, counts);
         let add = |score: u64, more: u64| score.saturating_add(more.saturating_mul(SCORE_UNIT));
         let (old, (received, sent)) = (self.scores_at(step), counts.bytes());

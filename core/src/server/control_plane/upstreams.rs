@@ -70,7 +70,7 @@ impl ControlPlane {
         }
         if weight.is_none() && !self.precedence.is_standby(key, target) {
             self.forget_health(key, target);
-            self.traffic.on_upstream_removed(key, &self.routes);
+            self.traffic.on_upstream_removed(self.clock.now(), key, &self.routes);
         }
         self.pending_calls.on_route_changed(self.clock.now(), change, &self.routes);
         self.rebalancer.schedule_check(self.clock.now());

@@ -116,6 +116,12 @@ impl TrafficPart {
         if !self.endpoints.contains_key(encoded.as_str()) {
             let mut activity = node.traffic().activity(key, cx.now, window);
             activity.is_cut_off = node.is_cut_off_from(key);
+            // Failures from before the agent left do not show that clients still need the endpoint.
+            if node.routes().upstreams(key).is_empty()
+                && node.traffic().is_unused_since_offline(key)
+            {
+                activity.ignore_missing_upstream();
+            }
             if !activity.is_empty() {
                 self.endpoints.insert(encoded.as_str().into(), activity);
             }

@@ -190,7 +190,9 @@ fn explain_missing_upstream(trace: &Trace, node: &ControlPlane) -> Option<(Strin
         return Some((text, LINK_REMEDY));
     }
     let history = node.history()?.view(TenantFilter::ALL);
-    if history.has_stopped_cleanly(&key.id) {
+    if history.has_stopped_cleanly(&key.id)
+        && !node.traffic().went_offline_after(key, trace.ended_at)
+    {
         Some(("the agent has shut down".into(), "Start the agent if the endpoint is still needed."))
     } else if trace.attempts.is_empty() && !history.knows(&key.id) {
         Some(("no agent has ever served this name".into(), UNKNOWN_NAME_REMEDY))
