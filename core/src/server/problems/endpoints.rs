@@ -42,8 +42,13 @@ pub(super) fn check_endpoints(
             return;
         }
         count += usize::from(state == State::Offline);
+        let remedy = diagnosis.remedy;
         let new = Group { keys: Vec::new(), failed_requests: 0, diagnosis };
         let group = groups.entry((state, new.diagnosis.cause)).or_insert(new);
+        if state == State::Slow && group.diagnosis.remedy != remedy {
+            group.diagnosis.text = "requests are slow for different reasons".into();
+            group.diagnosis.remedy = "Run pico status top with an endpoint to see its reason.";
+        }
         group.keys.push(key.clone());
         group.failed_requests = group.failed_requests.saturating_add(failed_requests);
     });
