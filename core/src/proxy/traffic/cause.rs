@@ -131,7 +131,7 @@ pub(super) const SLOW_REMEDY: &str = "Check the service's load and its log. If t
     status tunnels is also high, the agent's network is slow.";
 /// The advice for a request without a response, whose cause a node cannot determine.
 pub(super) const UNANSWERED_REMEDY: &str = "Check whether the service hangs, for example in its \
-    log. If pico status history shows a lost tunnel or node at that time, check the network instead.";
+    log. If pico status history shows a lost tunnel or node at that time, check the network.";
 /// The advice for a request that lost its time before the last attempt.
 pub(super) const DELAYED_REMEDY: &str = "Check the network between the nodes and to the agent. \
     pico status history shows lost tunnels and nodes.";

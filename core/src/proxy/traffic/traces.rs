@@ -114,7 +114,7 @@ impl Trace {
         }
     }
 
-    /// Attributes the delay to the failed attempts or to the wait for an agent, whichever is longer.
+    /// Attributes the delay to failed attempts or to the wait for an agent, whichever is longer.
     fn diagnose_delay(&self) -> Diagnosis {
         let delay_end = self.uploaded_at + self.delay;
         let failures = self.attempts.iter().filter_map(|(attempt, _)| {
