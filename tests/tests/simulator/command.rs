@@ -93,7 +93,8 @@ fn violation_exits_with_1_and_prints_the_replay_command() {
     let file = failing_case("broken.yaml");
     let output = sim(&["replay", as_text(&file)]);
     assert_eq!(code(&output), 1, "{output:?}");
-    let stdout = text(&output.stdout);
+    // The command has quotes if the path contains a space.
+    let stdout = text(&output.stdout).replace('\'', "");
     let replay = format!("replay:  pico-sim replay {}", as_text(&file));
     for part in ["seed 5", "revision ", "invariant 6 (answered) violated at ", &replay] {
         assert!(stdout.contains(part), "{part:?} is missing in: {stdout}");
