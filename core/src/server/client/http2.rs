@@ -282,7 +282,7 @@ impl Connection for Http2Connection {
         self.client.clock.advance(now);
         let mut has_responded = false;
         self.with_exchange(stream_of(serial), |exchange, client| {
-            has_responded = exchange.shed(client)
+            has_responded = exchange.shed(client);
         });
         if !has_responded {
             self.cancel_request(stream_of(serial), Reason::Overloaded);
