@@ -31,4 +31,8 @@ fn unhealthy_agent_is_reported_and_excluded_from_routing(on: &'static Runtime) {
     assert!(admin(&near, "/metrics").contains("pico_tunnels_unavailable{state=\"unhealthy\"} 1"));
     let tunnels = on.run(&["status", "tunnels", "--url", &format!("http://{}", near.admin)]).wait();
     assert!(tunnels.stdout.iter().any(|line| line.contains("shop (unhealthy)")), "{tunnels:?}");
+    until("the other node to name the endpoint and its agent", || {
+        let list = admin(&far, "/status/problems");
+        list.contains("\"degraded\"") && list.contains("\"agents\"")
+    });
 }

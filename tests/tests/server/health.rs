@@ -1,7 +1,9 @@
 //! Routing around paused and unhealthy agents and failing services.
 
+use crate::server::cluster_queries::settings;
 use crate::server::kit::stream_events::GET;
 use crate::server::kit::{Agent, Cluster, Rig};
+use crate::server::problems::problems;
 use http::StatusCode;
 use pico_core::Reason;
 use pico_core::head::{Fields, ResponseHead};
@@ -172,6 +174,53 @@ fn a_paused_or_unhealthy_agent_is_chosen_only_if_no_other_is_available() {
     set_health(&mut c, 1, true);
     c.agents[0].1.tell(&mut c.nodes[0], rpc::Input::Paused(true));
     assert_eq!(calls(&mut c, 20, ok), [0, 20]);
+}
+
+/// Returns a node that has two agents for one endpoint, and that serves the list of problems.
+fn two_replicas() -> Cluster {
+    let mut c = Cluster::of(vec![Rig::with(1, settings(0)).with_details()]);
+    c.online(0, 0, "a");
+    c.online(0, 0, "a");
+    c.settle();
+    c
+}
+
+fn is_degraded(c: &mut Cluster) -> bool {
+    problems(&mut c.nodes[0]).iter().any(|line| line == "degraded a")
+}
+
+#[test]
+fn an_ejected_replica_degrades_its_endpoint_until_it_recovers_or_leaves_or_traffic_ends() {
+    let refusal = StreamEvent::Reset(Reset { reason: Reason::ServiceUnreachable, started: false });
+    let endings: [fn(&mut Cluster); 4] = [
+        |c| _ = calls(c, 30, |_| response(200, &[])),
+        |c| c.nodes[0].lose(c.agents[0].1.at),
+        |c| c.nodes[0].lose(c.agents[1].1.at),
+        |c| c.pass(Duration::from_mins(4)),
+    ];
+    for (index, end) in endings.into_iter().enumerate() {
+        let mut c = two_replicas();
+        calls(&mut c, 40, |agent| if agent == 0 { refusal.clone() } else { response(200, &[]) });
+        assert_eq!(problems(&mut c.nodes[0]), ["degraded a"]);
+        // With little traffic, the next probe can be minutes away.
+        c.pass(Duration::from_secs(70));
+        assert!(is_degraded(&mut c));
+        end(&mut c);
+        assert!(!is_degraded(&mut c), "ending {index}");
+    }
+}
+
+#[test]
+fn an_unhealthy_replica_degrades_its_endpoint_and_a_paused_one_does_not() {
+    let mut c = two_replicas();
+    set_health(&mut c, 0, false);
+    assert_eq!(problems(&mut c.nodes[0]), ["degraded a"]);
+    set_health(&mut c, 1, false);
+    assert_eq!(problems(&mut c.nodes[0]), ["unhealthy unavailable a"]);
+    set_health(&mut c, 0, true);
+    set_health(&mut c, 1, true);
+    c.agents[0].1.tell(&mut c.nodes[0], rpc::Input::Paused(true));
+    assert_eq!(problems(&mut c.nodes[0]), [""; 0]);
 }
 
 #[test]

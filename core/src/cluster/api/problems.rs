@@ -38,4 +38,6 @@ pub struct AffectedResource {
     pub protocol: Option<Text>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub possible_endpoint: Option<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub agents: Vec<String>,
 }

@@ -213,6 +213,12 @@ impl History {
         }
     }
 
+    /// Returns the instance ID of the agent behind one of this node's tunnels.
+    pub(super) fn agent_instance(&self, endpoint: &EndpointId, target: Target) -> Option<u64> {
+        let tunnel = self.tunnels.get(endpoint)?.iter().find(|tunnel| tunnel.target == target)?;
+        Some(tunnel.instance)
+    }
+
     /// Applies the change of a tunnel to its endpoint's log. All tunnels of one agent to this node
     /// share one entry. Returns `None` if the log has no entry for the tunnel.
     fn apply_tunnel_change(

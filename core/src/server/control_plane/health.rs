@@ -96,13 +96,14 @@ impl ControlPlane {
         let (now, key) = (self.clock.now(), (endpoint.clone(), target));
         if self.health.last_pruned_at.is_none_or(|last| last + EJECTION_LIFETIME <= now) {
             self.health.last_pruned_at = Some(now);
-            self.health.ejected_until.retain(|_, until| now < *until);
+            self.health.ejected_until.retain(|_, until| now < *until + PROBLEM_EXTENSION);
         }
         let is_routed = self.routes.upstreams(&endpoint).iter().any(|one| one.place == target)
             || self.routes.substitutes(&endpoint).iter().any(|(other, _)| *other == target);
         let (endpoint, upstream) = (endpoint.encode().into_owned(), self.target_name(target));
         if let Some(cause) = cause.filter(|_| is_routed) {
-            if self.health.ejected_until.insert(key, now + EJECTION_LIFETIME).is_none() {
+            let before = self.health.ejected_until.insert(key, now + EJECTION_LIFETIME);
+            if before.is_none_or(|until| until <= now) {
                 self.health.ejection_count += 1;
                 self.events.push(Event::UpstreamEjected { endpoint, upstream, cause });
             }
@@ -162,6 +163,31 @@ impl ControlPlane {
         }
     }
 
+    /// Returns the unhealthy and the ejected upstreams of `endpoint`, provided that another
+    /// upstream works. Other nodes report their own unhealthy tunnels.
+    pub(in crate::server) fn failed_replicas(&self, endpoint: &RouteKey) -> Vec<Target> {
+        let mut failed = Vec::new();
+        if self.health.unavailable.is_empty() && self.health.ejected_until.is_empty() {
+            return failed;
+        }
+        let availability = self.routes.availability(endpoint);
+        let is_ejected = |target: Target| {
+            let until = self.health.ejected_until.get(&(endpoint.clone(), target));
+            until.is_some_and(|until| self.clock.now() < *until + PROBLEM_EXTENSION)
+        };
+        let mut has_working_upstream = false;
+        for target in self.routes.upstreams(endpoint).iter().map(|upstream| upstream.place) {
+            let is_available = availability.is_available(target);
+            let is_unhealthy = self.health.unavailable.get(&target) == Some(&AgentState::Unhealthy);
+            if is_unhealthy || is_available && is_ejected(target) {
+                failed.push(target);
+            } else if is_available {
+                has_working_upstream = true;
+            }
+        }
+        if has_working_upstream { failed } else { Vec::new() }
+    }
+
     /// Names a target as the status API does.
     pub(super) fn target_name(&self, target: Target) -> String {
         match target {
@@ -176,3 +202,6 @@ impl ControlPlane {
 
 /// How long an ejection is shown after the last report. This is twice the longest back-off.
 const EJECTION_LIFETIME: Duration = Duration::from_mins(1);
+/// How much longer an ejection stays in the list of problems. A probe needs several calls, so with
+/// little traffic a worker's reports are minutes apart.
+const PROBLEM_EXTENSION: Duration = Duration::from_mins(4);

@@ -4,6 +4,7 @@ mod access;
 mod agents;
 mod conditions;
 mod crashes;
+mod degraded;
 mod drift;
 mod endpoints;
 mod files;
@@ -44,6 +45,7 @@ pub(super) struct Part {
     health: BTreeMap<String, Health>,
     traffic: traffic::TrafficPart,
     replicas: access::Replicas,
+    degraded: degraded::DegradedEndpoints,
     /// The nodes that cannot store their usage.
     usage_full: BTreeSet<String>,
     /// Why each node that started empty may lack the cluster's rules.
@@ -83,6 +85,7 @@ impl ClusterQuery for Problems {
     fn gather_node(&self, node: &ControlPlane, cx: &Context<'_>, part: &mut Part) {
         part.traffic = traffic::TrafficPart::worst_endpoints(node, cx);
         part.replicas = access::Replicas::gather(node, cx);
+        part.degraded = degraded::DegradedEndpoints::gather(node, cx);
         if !cx.tenant_filter().is_all() {
             return;
         }
@@ -112,6 +115,7 @@ impl ClusterQuery for Problems {
         Overview::ALL.merge(&mut part.health, other.health);
         part.traffic.add(other.traffic);
         part.replicas.add(other.replicas);
+        part.degraded.add(other.degraded);
         part.limits.add(other.limits);
         part.conditions.add(other.conditions);
         part.usage_full.extend(other.usage_full);
@@ -174,6 +178,7 @@ impl Problems {
         part: &Part,
     ) -> api::Problems {
         let lost_endpoints = endpoints::check_endpoints(&mut list, node, cx, &part.traffic);
+        part.degraded.check(&mut list, node, cx, &part.traffic);
         part.limits.check(&mut list, cx.request.received_at);
         access::check_replicas(&mut list, node, &part.replicas);
         access::check_blocked_endpoints(&mut list, node, cx);

@@ -20,8 +20,9 @@ function problemRow(problem) {
     h("div", { class: "soft" }, problem.time_ms && relativeTime(problem.time_ms)));
 }
 
-function affectedLink({ type, name, protocol, possible_endpoint: endpoint }, more) {
+function affectedLink({ type, name, protocol, possible_endpoint: endpoint, agents }, more) {
   if (type === "node") return nodeLink(name);
+  if (agents) return [endpointLink(name, protocol), ` (${agents.length > 1 ? "agents" : "agent"} ${agents.join(", ")})`];
   if (type === "endpoint") return endpointLink(name, protocol);
   return [h("a", { class: "name", href: more }, name), endpoint && [" (possibly ", endpointLink(endpoint), ")"]];
 }
@@ -40,6 +41,7 @@ function fullListLink({ kind, reason }) {
     access_differs: href("endpoints"),
     open_standby: href("endpoints"),
     blocked: href("endpoints"),
+    degraded: href("endpoints"),
     token_expiring: href("agents", "", { show: "expiring" }),
     outdated: href("agents", "", { show: "outdated" }),
   }[kind] ?? href("nodes");

@@ -59,7 +59,7 @@ pub(in crate::cli) fn headline(problem: &Problem, now: u64) -> String {
     let names = affected.iter().map(resource_name).collect::<Vec<_>>().join(", ");
     let more = format_omitted_count(total.saturating_sub(affected.len()));
     let state = match &**kind {
-        "offline" | "stopped" | "failing" | "unhealthy" | "slow" | "refused" => {
+        "offline" | "stopped" | "failing" | "unhealthy" | "slow" | "degraded" | "refused" => {
             format!(" {} {kind}", if *total == 1 { "is" } else { "are" })
         }
         _ => String::new(),
@@ -76,11 +76,16 @@ pub(in crate::cli) fn headline(problem: &Problem, now: u64) -> String {
 }
 
 fn resource_name(
-    AffectedResource { name, protocol, possible_endpoint, .. }: &AffectedResource,
+    AffectedResource { name, protocol, possible_endpoint, agents, .. }: &AffectedResource,
 ) -> String {
-    match possible_endpoint {
-        Some(endpoint) => format!("{name} (possibly {endpoint})"),
-        None => with_protocol(name.clone(), protocol.as_deref()),
+    if let Some(endpoint) = possible_endpoint {
+        return format!("{name} (possibly {endpoint})");
+    }
+    let name = with_protocol(name.clone(), protocol.as_deref());
+    match agents.as_slice() {
+        [] => name,
+        [agent] => format!("{name} (agent {agent})"),
+        _ => format!("{name} (agents {})", agents.join(", ")),
     }
 }
 

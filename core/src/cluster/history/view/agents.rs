@@ -6,7 +6,7 @@ use crate::basics::time::Instant;
 use crate::cluster::history::entry::{Agent, Kind, TokenTimes};
 use crate::cluster::history::summary::OpenEntry;
 use crate::cluster::history::{Millis, millis};
-use crate::routing::{AgentState, EndpointId};
+use crate::routing::{AgentState, EndpointId, Target};
 use data_encoding::HEXLOWER;
 use ipnet::IpNet;
 
@@ -156,6 +156,22 @@ impl View<'_> {
             paused: count(&|process| process.state == AgentState::Paused),
             page: Page { now_ms, total, next, items },
         }
+    }
+
+    /// Returns the name of the agent behind an upstream of `endpoint`, or its address if it has no
+    /// name. Returns `None` for a node with several agents.
+    pub(crate) fn agent_name(&self, endpoint: &EndpointId, target: Target) -> Option<String> {
+        let instance = self.agent_instance(endpoint, target);
+        let entries = self.agent_entries(Some(endpoint));
+        let mut behind = entries.iter().map(|(.., entry)| *entry).filter(|entry| match target {
+            Target::Tunnel { .. } => Some(entry.agent.instance) == instance,
+            Target::Node(node) => entry.node == node,
+        });
+        let agent = &behind.next()?.agent;
+        if behind.any(|other| other.agent.instance != agent.instance) {
+            return None;
+        }
+        Some(if agent.name.is_empty() { agent.address.to_string() } else { agent.name.clone() })
     }
 
     /// Returns the open entries of one online endpoint or of all, sorted by agent.
