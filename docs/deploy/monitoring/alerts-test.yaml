@@ -132,7 +132,7 @@ tests:
           - exp_labels: { job: pico, instance: "1", severity: ticket }
             exp_annotations:
               summary: 1 cannot forward requests to some nodes
-              description: Gossip reaches these nodes, but TCP connections to their gossip port fail. pico status names them.
+              description: Gossip reaches these nodes, but TCP connections to their gossip port fail, or their cluster keys differ. pico status names them.
       - eval_time: 19m
         alertname: PicoConnectionsDropped
         exp_alerts:

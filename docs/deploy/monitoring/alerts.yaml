@@ -109,7 +109,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.instance }} cannot forward requests to some nodes"
-          description: Gossip reaches these nodes, but TCP connections to their gossip port fail. pico status names them.
+          description: Gossip reaches these nodes, but TCP connections to their gossip port fail, or their cluster keys differ. pico status names them.
 
       - alert: PicoTunnelsAreCut
         expr: sum by (job) (pico_problems{kind="tunnels_cut"})

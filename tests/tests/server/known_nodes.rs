@@ -88,6 +88,21 @@ fn a_node_that_is_unreachable_over_tcp_is_named_after_five_seconds() {
     assert!(read["warnings"].to_string().contains("n1 is unreachable over TCP"), "{read}");
 }
 
+/// The driver reports a failed handshake as a reset.
+#[test]
+fn a_node_that_rejects_the_handshake_is_reported_with_the_cluster_keys() {
+    let mut mesh = managed_mesh(2);
+    mesh.fault = Fault::Reset;
+    mesh.request(0, "POST /revocations?subject=ann");
+    mesh.pass(6);
+    let (_, list) = mesh.request(0, "GET /status/problems");
+    assert_eq!(lines(&list), ["node_unreachable handshake n1"]);
+    assert!(list["problems"][0]["hint"].to_string().contains("cluster.keys"), "{list}");
+    mesh.fault = Fault::Refused;
+    mesh.pass(2);
+    assert_eq!(problems(&mut mesh), ["node_unreachable n1"]);
+}
+
 #[test]
 fn an_isolated_node_warns_about_an_empty_result() {
     let mut mesh = joining(1, &[address(1)], Fault::Refused);

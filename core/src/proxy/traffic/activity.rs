@@ -250,7 +250,7 @@ impl Diagnosis {
         Self {
             cause: "node_unreachable",
             text: "the agent is online, but its node is unreachable from another node".into(),
-            remedy: "Repair the network between the nodes. The list of problems names them.",
+            remedy: "Repair the connection between the nodes. The list of problems has the cause.",
         }
     }
 

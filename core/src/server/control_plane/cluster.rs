@@ -267,7 +267,7 @@ impl Cluster {
     ) {
         let Some(request) = self.peer_requests.remove(conn) else { return };
         self.conn_ids.release(conn);
-        self.update_reachability(now, &request, answer.is_ok());
+        self.update_reachability(now, &request, answer.is_err().then_some(&missing));
         let body = answer.clone().ok().filter(|(status, _)| *status == 200).map(|(_, body)| body);
         match request.purpose {
             Purpose::Gossip(ask, _) => {
@@ -306,15 +306,21 @@ impl Cluster {
         }
     }
 
-    fn update_reachability(&mut self, now: Instant, request: &PeerRequest, has_response: bool) {
+    fn update_reachability(
+        &mut self,
+        now: Instant,
+        request: &PeerRequest,
+        failure: Option<&JoinError>,
+    ) {
         let at_address = self.peers.iter().filter(|(_, peer)| peer.addr == request.addr);
         for node in at_address.map(|(node, _)| *node) {
-            if has_response {
+            if failure.is_none() {
                 if self.reachability.clear(node).is_some_and(|since| since + SILENCE <= now) {
                     self.reunited_at = Some(now);
                 }
             } else if matches!(request.purpose, Purpose::Probe(probed, _) if probed == node) {
-                self.reachability.on_probe_failed(now, node);
+                let is_rejected = matches!(failure, Some(JoinError::Other));
+                self.reachability.on_probe_failed(now, node, is_rejected);
             } else if !(request.is_connected() && matches!(request.purpose, Purpose::WriteLock(..)))
             {
                 // A node holds a request for the write lock for as long as it needs the lock.

@@ -21,6 +21,16 @@ impl ControlPlane {
         cluster.map(|cluster| cluster.roster(self.clock.now(), &self.records)).unwrap_or_default()
     }
 
+    /// Returns the names of the live nodes that reject this node's handshakes.
+    pub(in crate::server) fn nodes_rejecting_handshakes(&self) -> BTreeSet<String> {
+        let Some(cluster) = &self.cluster else { return BTreeSet::new() };
+        let rejecting = cluster
+            .peers
+            .iter()
+            .filter(|(node, _)| cluster.reachability.rejects_handshakes(**node));
+        rejecting.map(|(_, peer)| peer.id.clone()).collect()
+    }
+
     /// Returns the warnings for a read of this node's copy of the cluster's state.
     pub(super) fn read_warnings(&self, roster: &Roster, caller: &Caller) -> Warnings {
         let mut warnings = Warnings::default();

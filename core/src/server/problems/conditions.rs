@@ -25,6 +25,8 @@ struct NodeConditions {
     lost_tunnels: u64,
     /// The live nodes to which this node's TCP connections fail.
     unreachable_nodes: Vec<String>,
+    /// The live nodes that accept this node's connections, but reject its handshakes.
+    rejecting_nodes: BTreeSet<String>,
     /// The entries of `cluster.join` at which no node answers.
     silent_seeds: Vec<String>,
     has_outdated_routes: bool,
@@ -56,6 +58,7 @@ impl Conditions {
         // Without file descriptors, connections fail although the other nodes are reachable.
         if !limits.includes(ResourceLimit::Descriptors) {
             own.unreachable_nodes = unreachable.map(|it| it.name.clone()).collect();
+            own.rejecting_nodes = node.nodes_rejecting_handshakes();
         }
         // The problems `not_joined` and `rules_missing` name the silent seeds too.
         if !roster.is_isolated && node.missing_rules_warning().is_none() {
@@ -70,6 +73,7 @@ impl Conditions {
     pub(super) fn add(&mut self, other: Self) {
         let Some((name, mut other)) = other.0.into_iter().next() else { return };
         other.unreachable_nodes.truncate(NAMES_MAX);
+        other.rejecting_nodes.retain(|node| other.unreachable_nodes.contains(node));
         other.silent_seeds.truncate(NAMES_MAX);
         let Some(own) = self.0.get_mut(&name) else { return drop(self.0.insert(name, other)) };
         own.responding_workers = own.responding_workers.saturating_add(other.responding_workers);
@@ -78,7 +82,7 @@ impl Conditions {
     }
 
     pub(super) fn check(&self, list: &mut List) {
-        let mut sources_by_node: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+        let mut sources_by_node: BTreeMap<(&str, bool), Vec<String>> = BTreeMap::new();
         let mut sources_by_seed: BTreeMap<&str, Vec<String>> = BTreeMap::new();
         for (name, conditions) in &self.0 {
             for seed in &conditions.silent_seeds {
@@ -88,16 +92,12 @@ impl Conditions {
                 list.add(problem, AffectedResource::new("node", name));
             }
             for node in &conditions.unreachable_nodes {
-                sources_by_node.entry(node).or_default().push(name.clone());
+                let is_rejected = conditions.rejecting_nodes.contains(node);
+                sources_by_node.entry((node.as_str(), is_rejected)).or_default().push(name.clone());
             }
         }
-        for (node, sources) in sources_by_node {
-            let message = format!(
-                "the node is running, but TCP connections from {} to its gossip port fail, so \
-                 requests and changes cannot be forwarded",
-                summarize(&sources)
-            );
-            let problem = Problem::error("node_unreachable", message).with_hint(UNREACHABLE_HINT);
+        for ((node, is_rejected), sources) in sources_by_node {
+            let problem = unreachable_problem(&summarize(&sources), is_rejected);
             list.add(problem, AffectedResource::new("node", node));
         }
         for (seed, sources) in sources_by_seed {
@@ -135,6 +135,23 @@ impl NodeConditions {
     }
 }
 
+/// Describes a node that `sources` cannot connect to, or whose handshakes it rejects.
+fn unreachable_problem(sources: &str, is_rejected: bool) -> Problem {
+    if is_rejected {
+        let message = format!(
+            "the node aborts the handshakes of {sources}, probably because its cluster keys \
+             differ, so requests and changes cannot be forwarded"
+        );
+        Problem::error("node_unreachable", message).with_reason("handshake").with_hint(KEYS_HINT)
+    } else {
+        let message = format!(
+            "the node is running, but TCP connections from {sources} to its gossip port fail, so \
+             requests and changes cannot be forwarded"
+        );
+        Problem::error("node_unreachable", message).with_hint(UNREACHABLE_HINT)
+    }
+}
+
 /// The number of broken tunnels that a few short-lived agents can explain.
 const LOSSES_MIN: u64 = 4;
 /// The maximum number of unreachable nodes, and of seeds, that are accepted from one part.
@@ -142,6 +159,9 @@ const NAMES_MAX: usize = 100;
 
 const UNREACHABLE_HINT: &str = "open the gossip port between all nodes for TCP as well as UDP; if it \
     is open, check the routes, and the node's log for a lack of file descriptors";
+const KEYS_HINT: &str = "give all nodes the same cluster.keys or cluster.keys-file, including any \
+    node that a key rotation has skipped; if the keys match, check for a proxy or firewall that \
+    resets the connections";
 const SEED_HINT: &str = "start the node, or check its network; if the node is gone for good, run \
     pico node forget ADDRESS on a node that has the entry, and remove the entry";
 const WORKER_HINT: &str =

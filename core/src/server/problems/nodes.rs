@@ -148,8 +148,8 @@ pub(super) fn check_renewals(list: &mut List, all: &BTreeMap<String, FailedRenew
     }
 }
 
-const DEAD_HINT: &str = "restart the node, or check its network; if the node is gone for good, run \
-    pico node forget NAME";
+const DEAD_HINT: &str = "restart the node, or check its network and its cluster keys; if the node \
+    is gone for good, run pico node forget NAME";
 const STORAGE_MESSAGE: &str = "the node cannot store its state, because writes fail or hang";
 const STORAGE_HINT: &str = "check the disk, the free space and the permissions of state-dir and of \
     any cluster.revocations-file; the node's log has the details";
