@@ -309,6 +309,13 @@ pub enum Event {
     /// A write to the node's storage has not finished for a long time.
     #[doc(hidden)]
     StorageStalled,
+    /// The node has not run for a long time, although a timer was due.
+    #[doc(hidden)]
+    #[non_exhaustive]
+    ProcessPaused {
+        /// The time by which the timer was late.
+        duration: Duration,
+    },
     /// A request that another node has forwarded to this node has failed.
     #[doc(hidden)]
     #[non_exhaustive]

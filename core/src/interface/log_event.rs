@@ -358,8 +358,8 @@ pub enum HandshakeError {
     Late,
     /// The peer closed the connection during the handshake.
     #[error(
-        "the peer aborted the handshake; check the port, and that \
-         cluster.keys and cluster.name match"
+        "the peer aborted the handshake, for example because a node was paused or overloaded; \
+         if this repeats, check the port, and that cluster.keys and cluster.name match"
     )]
     Cut,
     /// Data received after the handshake failed to decrypt.

@@ -8,7 +8,8 @@ use crate::server::isolation::joining;
 use crate::server::kit::{Agent, Rig, data};
 use crate::server::management_kit::{self, call, managed, node};
 use crate::server::mesh::Mesh;
-use pico_core::host::{Address, Fault, Port};
+use pico_core::event::Event;
+use pico_core::host::{Address, Fault, Host as _, Port};
 use pico_core::id::{ConnIds, Side, WorkerId};
 use pico_core::internal::certificates::{AcmeReport, CertificateUpdate, Row};
 use pico_core::internal::history::{Cause, Input, Observation, TunnelChange};
@@ -16,6 +17,7 @@ use pico_core::internal::server::ToControlPlane;
 use pico_core::node::Message;
 use pico_core::routing::Target;
 use pico_core::rpc;
+use pico_core::server::Settings;
 use serde_json::Value;
 use std::time::Duration;
 
@@ -184,6 +186,29 @@ fn a_write_that_hangs_is_listed_until_it_ends() {
     assert_eq!(problems(&mut rig), ["storage_failing n0"]);
     rig.write_to(Address::Node, Message::ControlPlane(ToControlPlane::Stored(true)));
     assert_eq!(problems(&mut rig), [""; 0]);
+}
+
+#[test]
+fn a_pause_is_logged_once_and_does_not_count_as_a_hanging_write() {
+    let settings = Settings { tokens: vec![Port::Admin], ..settings(0) };
+    let mut rig = managed(Rig::among(1, settings).with_storage());
+    let problems = |rig: &mut Rig| lines(&call(rig, "GET /status/problems", "").1);
+    let _waiting = management_kit::send(&mut rig, "PUT /rules/a", "", "{}");
+    rig.pass(SECOND * 2);
+    rig.tick(rig.now + SECOND * 35);
+    management_kit::set_clock(&mut rig, management_kit::UNIX + 37);
+    assert_eq!(problems(&mut rig), [""; 0]);
+    rig.pass(SECOND * 10);
+    assert_eq!(problems(&mut rig), ["storage_failing n0"]);
+    let mut pauses = Vec::new();
+    while let Some(event) = rig.node.poll_event() {
+        assert_ne!(event, Event::StorageStalled);
+        if let Event::ProcessPaused { duration, .. } = event {
+            pauses.push(duration.as_secs());
+        }
+    }
+    // The pause counts from the first timer that was due.
+    assert!(matches!(pauses[..], [25..=35]), "{pauses:?}");
 }
 
 #[test]

@@ -39,9 +39,8 @@ pub fn node_event(event: &Event) {
         log_limit(event);
     } else if matches!(event, Event::ForwardedRequestFailed { .. }) {
         log_forwarded_failure(event);
-    } else if matches!(event, Event::StorageStalled) {
-        let hint = "changes time out until the write ends; check the disk of state-dir";
-        warn!(target: PROCESS, hint, "saving the state hangs");
+    } else if matches!(event, Event::StorageStalled | Event::ProcessPaused { .. }) {
+        log_stall(event);
     } else if let Event::RevocationRemoved { what, name, .. } = event {
         info!(target: PROCESS, what, name, "revocation removed");
     } else if let Event::Changed { role, actor, token_id, action, object, fields, .. } = event {
@@ -221,6 +220,18 @@ pub fn agent_event(event: &Event) {
         warn!(target: PROCESS, %endpoint, service, %reason, "service unhealthy");
     } else {
         log_event!(Part::Tunnel, event);
+    }
+}
+
+/// Logs that the process or its disk has stood still.
+fn log_stall(event: &Event) {
+    if let Event::ProcessPaused { duration, .. } = event {
+        let hint = "the usual causes are a suspended VM or container, swapping, a lack of CPU time \
+            and a stopped process; timeouts and lost connections now result from the pause";
+        warn!(target: PROCESS, seconds = duration.as_secs(), hint, "the process was paused");
+    } else {
+        let hint = "changes time out until the write ends; check the disk of state-dir";
+        warn!(target: PROCESS, hint, "saving the state hangs");
     }
 }
 

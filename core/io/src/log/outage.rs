@@ -68,7 +68,8 @@ pub fn describe_outage(why: DisconnectReason, endpoint: &str) -> String {
 /// they queue behind a large packet.
 pub(super) fn mtu_hint(reason: Reason) -> Option<&'static str> {
     matches!(reason, Reason::HeartbeatTimeout | Reason::WriteTimeout).then_some(
-        "if this happens only with large bodies, lower the MTU or set net.ipv4.tcp_mtu_probing=1",
+        "one side was paused, or the network failed; if this happens only with large bodies, \
+         lower the MTU or set net.ipv4.tcp_mtu_probing=1",
     )
 }
 

@@ -158,6 +158,13 @@ impl Machine {
         self.storage.as_ref().is_some_and(|storage| storage.is_stalled(now))
     }
 
+    /// Excludes a period in which the process did not run from the duration of the write in flight.
+    pub(crate) fn exclude_pause(&mut self, pause: Duration) {
+        if let Some(storage) = &mut self.storage {
+            storage.exclude_pause(pause);
+        }
+    }
+
     /// Retries a failed write now instead of after its backoff.
     pub fn retry_storage(&mut self) {
         self.storage.iter_mut().for_each(Storage::retry_now);

@@ -59,7 +59,7 @@ pub(super) struct Storage {
     submitted_sequence: u64,
     /// The sequence number up to which all changes are durable.
     durable_sequence: u64,
-    /// When the write in flight started.
+    /// When the write in flight started, plus the pauses of the process since then.
     writing_since: Option<Instant>,
     /// The total cost of the stored records, including superseded versions.
     cost: usize,
@@ -125,6 +125,10 @@ impl Storage {
 
     pub(super) fn is_stalled(&self, now: Instant) -> bool {
         self.writing_since.is_some_and(|since| since + STALL_TIME <= now)
+    }
+
+    pub(super) fn exclude_pause(&mut self, pause: Duration) {
+        self.writing_since = self.writing_since.map(|since| since + pause);
     }
 
     /// Ends the wait after a failed write.

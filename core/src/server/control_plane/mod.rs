@@ -474,6 +474,7 @@ impl Machine for ControlPlane {
     type Action = Action<Message>;
 
     fn handle(&mut self, now: Instant, input: Input<Message>) {
+        self.detect_pause(now);
         let now = self.clock.advance(now);
         if self.lifecycle.is_stopped() {
             return;
@@ -503,6 +504,7 @@ impl Machine for ControlPlane {
     }
 
     fn tick(&mut self, now: Instant) {
+        self.detect_pause(now);
         // Use the gossip deadline to detect that the process was suspended, for example by SIGSTOP.
         // That deadline is always set in the near future, so it is long overdue only after a
         // suspension.

@@ -1,9 +1,11 @@
 //! Notices the faults of a node that consist of something not happening.
 
 use super::ControlPlane;
+use crate::basics::machine::Machine as _;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::interface::event::Event;
+use crate::server::roster::SILENCE;
 
 /// The state of the checks that run with each reading of the wall clock.
 #[derive(Default, Debug)]
@@ -14,6 +16,23 @@ pub(super) struct Watchdog {
 }
 
 impl ControlPlane {
+    /// Reports a pause of the process, which shows as a long overdue timer, and excludes the pause
+    /// from the watched durations. Call this before the clock advances to `now`.
+    pub(super) fn detect_pause(&mut self, now: Instant) {
+        let inactive = now.since(self.clock.now());
+        // This test spares most inputs the computation of the deadline.
+        if inactive < SILENCE {
+            return;
+        }
+        let Some(due) = self.deadline() else { return };
+        let duration = now.since(due).min(inactive);
+        if duration >= SILENCE {
+            self.events.push(Event::ProcessPaused { duration });
+            self.records.exclude_pause(inactive);
+            self.watchdog.lagging_since = self.watchdog.lagging_since.map(|since| since + inactive);
+        }
+    }
+
     pub(super) fn run_watchdog(&mut self, now: Instant) {
         let is_lagging = self.gossip().is_some_and(|gossip| gossip.lag().logs > 0);
         let since = self.watchdog.lagging_since.unwrap_or(now);
