@@ -147,8 +147,9 @@ mod tests {
     use std::net::{TcpListener, TcpStream};
 
     fn connect() -> (TcpListener, Socket) {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let stream = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
+        let address = listener.local_addr().expect("the socket is bound");
+        let stream = TcpStream::connect(address).expect("the listener has a backlog");
         (listener, stream.into())
     }
 
