@@ -122,6 +122,21 @@ fn operators_domain_routes_at_once_and_names_its_missing_record() {
 }
 
 #[test]
+fn domain_is_not_called_ready_if_no_certificate_file_covers_it() {
+    let rig = &mut public_node(0);
+    ok(rig, PUT, &to("web"));
+    resolve(rig, &address(1));
+    for (name, is_ready) in [("*.pico.test", false), ("*.example.org", true)] {
+        let file = Row { names: vec![name.into()], ports: vec!["proxy".into()], ..Row::default() };
+        let update = ToControlPlane::Certificates(CertificateUpdate::Files(Arc::new(vec![file])));
+        rig.write_to(Address::Node, Message::ControlPlane(update));
+        let domain = ok(rig, GET, "");
+        assert_eq!(domain["status"], "active");
+        assert_eq!(domain["message"].as_str().unwrap().contains("ready"), is_ready, "{domain}");
+    }
+}
+
+#[test]
 fn claim_is_proved_only_by_a_record_that_names_an_endpoint_of_its_tenant() {
     let rig = &mut public_node(0);
     let text = |text: &str| {

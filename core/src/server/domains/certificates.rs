@@ -17,6 +17,8 @@ pub(in crate::server) struct Certificates {
 pub(super) enum CertificateStatus<'a> {
     Valid,
     Pending,
+    /// The node orders no certificates, and none of the proxy port's files covers the name.
+    NotInFiles,
     /// The CA issues no certificate for such a name.
     Ineligible,
     /// The last order has failed, or the certificate has expired.
@@ -57,21 +59,28 @@ impl Certificates {
         self.report.is_some()
     }
 
-    /// Returns the state for `host` at a monotonic and a Unix time. Without an ACME client,
-    /// certificates are the operator's concern, and count as valid.
+    /// Returns the state for `host` at a monotonic and a Unix time. Without an ACME client and
+    /// without certificate files, another proxy terminates TLS, so the certificate counts as valid.
     pub(super) fn status<'a>(
         &'a self,
         host: &str,
         files: &'a [Row],
         (now, unix): (Instant, u64),
     ) -> CertificateStatus<'a> {
-        let Some(report) = &self.report else { return CertificateStatus::Valid };
         let wildcard = host.split_once('.').map(|(_, domain)| format!("*.{domain}"));
         let names = || [host].into_iter().chain(wildcard.as_deref());
-        let files = files.iter().filter(|file| {
-            file.ports.iter().any(|port| port == "proxy")
-                && names().any(|name| file.names.iter().any(|own| own == name))
-        });
+        let files = files.iter().filter(|file| file.ports.iter().any(|port| port == "proxy"));
+        let has_files = files.clone().next().is_some();
+        let mut files =
+            files.filter(|file| names().any(|name| file.names.iter().any(|own| own == name)));
+        let Some(report) = &self.report else {
+            let is_missing = has_files && files.next().is_none();
+            return if is_missing {
+                CertificateStatus::NotInFiles
+            } else {
+                CertificateStatus::Valid
+            };
+        };
         let rows = names().filter_map(|name| find(report, name)).chain(files);
         let is_spreading =
             |row: &Row| self.propagating_until.get(&row.name).is_some_and(|at| *at > now);

@@ -90,6 +90,7 @@ impl Checker {
             (now, request.received_at),
         ) {
             CertificateStatus::Valid => status(ACTIVE, "the domain is ready"),
+            CertificateStatus::NotInFiles => status(ACTIVE, NOT_IN_FILES_MESSAGE),
             CertificateStatus::Pending
                 if reach == DnsStatus::NeverVerified && in_file.is_none() =>
             {
@@ -212,3 +213,5 @@ const NO_RESPONDER_MESSAGE: &str = "the wildcard routes, but has no certificate;
     certificate file";
 const NO_ACME_CLIENT_MESSAGE: &str = "the wildcard routes; for HTTPS, the server's operator must \
     provide a wildcard certificate, because the server orders none";
+const NOT_IN_FILES_MESSAGE: &str = "the domain routes, but has no certificate; for HTTPS, the \
+    server's operator must add one to proxy.tls.cert, because the server orders none";
