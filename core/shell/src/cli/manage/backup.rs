@@ -106,12 +106,14 @@ pub(super) fn restore(matches: &ArgMatches, session: &mut Session) -> Result<(),
         ),
         None => format!(
             "Restored {restored} records; {unchanged} were already present, and {superseded} were \
-             changed or deleted after the backup."
+             skipped, because the server has a newer version or has deleted them."
         ),
     };
     output::print(matches, &json!(total), &text)?;
     if tenant.is_none() && superseded > 0 && !matches.get_flag("json") {
-        log::write_stderr("to undo the deletion of a tenant, add --tenant NAME");
+        log::write_stderr(
+            "if you have deleted a tenant by mistake, add --tenant NAME to restore it",
+        );
     }
     Ok(())
 }
