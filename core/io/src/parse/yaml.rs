@@ -178,9 +178,15 @@ impl Reader<'_> {
                 continue;
             }
             if !before.insert(key.value.as_str()) {
-                let wrong =
-                    (key.referenced.into(), format!("duplicate key {name}; remove one of the two"));
-                self.document.errors.push(wrong);
+                let fix = if matches!(node.value, Node::Map(_)) {
+                    "move the keys of this section into the first one"
+                } else if name == LISTENERS_KEY {
+                    "move these listeners into the first list"
+                } else {
+                    "remove one of the two"
+                };
+                let why = format!("duplicate key {name}; {fix}");
+                self.document.errors.push((key.referenced.into(), why));
                 continue;
             }
             if name == LISTENERS_KEY && !self.is_in_listener {
@@ -637,7 +643,7 @@ mod tests {
     #[test]
     fn every_error_is_reported_with_line_and_column() {
         let source = "b: 1\na: ${NONE}\nlisteners: [3]\nc: [{x: 1}]\nd: {e: 1, e: 2}\nb: 2\naccess: \
-             {paths: []}\n";
+             {paths: []}\nd: {f: 3}\n";
         let document = parse(source, &env).unwrap();
         let message = document.errors.iter().map(|(at, why)| format!("{at}: {why}"));
         let expected = [
@@ -647,6 +653,7 @@ mod tests {
             "5:11: duplicate key d.e; remove one of the two",
             "6:1: duplicate key b; remove one of the two",
             "7:10: access.paths: expected at least one value; remove the key to allow everything",
+            "8:1: duplicate key d; move the keys of this section into the first one",
         ];
         assert_eq!(message.collect::<Vec<_>>(), expected);
     }
