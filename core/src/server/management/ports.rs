@@ -227,7 +227,8 @@ fn assign(tx: &mut Transaction<'_>, number: u16, assignment: Assignment) -> Resu
         let range = &reservations::port_range(tx)?.numbers;
         if tx.caller_tenant().is_none() && !range.contains(&number) {
             let why = format!(
-                "expected a number within proxy.ports, which is {}",
+                "expected a number within proxy.ports, which is {}; to use another port, add it to \
+                 that key and restart the nodes",
                 format_ranges(range.iter().copied())
             );
             return Err(Error::invalid("port", why));
