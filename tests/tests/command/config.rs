@@ -266,6 +266,8 @@ fn man_pages_are_generated_for_commands_and_subcommands(on: &'static Runtime) {
     let output = pico(on, &["man", &taken]);
     assert_eq!((output.status.code(), output.stdout), (Some(1), Vec::new()));
     let told = String::from_utf8(output.stderr).unwrap();
+    // The message has quotes if the path contains a space.
+    let told = told.replace('\'', "");
     assert!(told.starts_with(&format!("pico: {taken}: ")) && told.lines().count() == 1, "{told}");
     let folder = format!("{taken}.d/man1");
     assert_eq!(pico(on, &["man", &folder]).status.code(), Some(0));
