@@ -109,6 +109,13 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
                 format!("--{PLAIN_NAMES_ARG} requires a credential from the running node: {why}");
             return Err(io::Error::other(why).into());
         }
+        // A running node that fails, as with a full disk, is no reason for a weaker invite.
+        Err(why)
+            if error_code(&why).is_some() && node.config_value("security-level") == Some("2") =>
+        {
+            let why = format!("no invite was created, because the node failed a request: {why}");
+            return Err(io::Error::other(why).into());
+        }
         Err(why) => format!("signed a token instead of creating a credential: {why}"),
     };
     log::write_stdout(&invite.encode().map_err(Refusal)?)?;
@@ -120,7 +127,8 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     ];
     notes.extend(profile.admin_url.as_ref().map(|url| format!("includes admin access at {url}")));
     notes.extend(ca_file.map(|file| format!("includes the CA in {}", file.display())));
-    notes.push(format!("to withdraw it, run: pico revoke subject {name}"));
+    notes.push("to withdraw only this invite, run: pico revoke token LINE".into());
+    notes.push(format!("to lock out all machines of {name}, run: pico revoke subject {name}"));
     log::write_stderr(&notes.join("\n"));
     if is_guessed {
         log::write_stderr(&format!(

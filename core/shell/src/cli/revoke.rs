@@ -201,7 +201,11 @@ impl<'a> Target<'a> {
             }
             _ => "check the name with pico status tunnels".into(),
         };
-        format!("no tunnel on this node matches the {} {}; {advice}", self.kind, self.name)
+        format!(
+            "no tunnel on this node matched the {} {}, although other nodes of a cluster may have \
+             closed some; {advice}",
+            self.kind, self.name
+        )
     }
 
     /// Explains why the node has recorded the revocation without enforcing it, if that is the case.
