@@ -116,6 +116,11 @@ impl Session {
             UrlSource::FlagOrDefault | UrlSource::ProfileWithoutAdmin(..) => {
                 "check --url and that the node is running".into()
             }
+            UrlSource::DefaultAfterInvalidConfig => {
+                "the node may be running at another address; correct pico.yaml before you restart \
+                 the node, or pass --url and --token-file"
+                    .into()
+            }
             UrlSource::Discovered(_) => "check that the node is running".into(),
             UrlSource::TenantProfile(..) | UrlSource::AgentServer => {
                 "run pico doctor to find the cause".into()

@@ -27,6 +27,8 @@ pub(super) struct AdminTarget {
 pub(super) enum UrlSource {
     /// A flag or a variable, or the default.
     FlagOrDefault,
+    /// The default, because the local configuration file is invalid.
+    DefaultAfterInvalidConfig,
     /// A profile or a configuration file, as this text describes it.
     Discovered(String),
     /// The default, because the selected profile, which is attached, has no admin URL.
@@ -94,15 +96,20 @@ impl AdminTarget {
             node.is_admin_port_local() && node.config_value("admin.auth.keys-file").is_some()
         };
         let tenant = profile.as_ref().and_then(|(name, it)| Self::of_tenant(name, it));
-        if !is_explicit
-            && !has_token
-            && let Ok(Some(node)) = LocalNode::discover().inspect_err(warn_if_config_ignored)
-            && is_usable(&node)
-        {
-            match Self::of_node(&node, false) {
-                // Other users of the server's machine can read its configuration, but not its key.
-                Err(why) if tenant.is_some() => warn_if_config_ignored(&why),
-                result => return result,
+        let mut default_source = UrlSource::FlagOrDefault;
+        if !is_explicit && !has_token {
+            match LocalNode::discover() {
+                Ok(Some(node)) if is_usable(&node) => match Self::of_node(&node, false) {
+                    // Other users of the server's machine can read its configuration, but not its
+                    // key.
+                    Err(why) if tenant.is_some() => warn_if_config_ignored(&why),
+                    result => return result,
+                },
+                Err(why) if has_server_file() => {
+                    warn_if_config_ignored(&why);
+                    default_source = UrlSource::DefaultAfterInvalidConfig;
+                }
+                Ok(_) | Err(_) => {}
             }
         }
         if let Some(target) = tenant.filter(|_| !has_token) {
@@ -115,7 +122,7 @@ impl AdminTarget {
             return Self::of_node(&node, false);
         }
         let user = |(name, profile)| UrlSource::ProfileWithoutAdmin(name, Box::new(profile));
-        Ok(Self { source: profile.map_or(UrlSource::FlagOrDefault, user), ..Self::default() })
+        Ok(Self { source: profile.map_or(default_source, user), ..Self::default() })
     }
 
     /// Returns the admin port of the node on this machine. Reads its signing key unless the user

@@ -17,6 +17,7 @@ pico_sim::once!(
     tcp_and_forward_commands_use_the_login_profile,
     plain_names_keep_self_service_and_status_shows_who_may_connect,
     refused_invite_creates_no_tenant,
+    error_of_the_node_leads_to_a_signed_token_only_at_level_1,
     only_the_operator_and_admins_see_the_status,
     found_configuration_selects_an_admin_port_only_on_this_machine,
     invite_contains_the_configured_url_and_ca_but_no_private_key,
@@ -257,6 +258,10 @@ fn found_configuration_selects_an_admin_port_only_on_this_machine(on: &'static R
     configure("10.0.0.2:8003");
     let run = host.run("status nodes");
     assert!(run.code == Some(1) && run.err.contains("127.0.0.1:8003"), "{run:?}");
+
+    configure("10.0.0.1:8003, typo: 1");
+    let run = host.run("status nodes");
+    assert!(run.code == Some(1) && run.err.contains("correct pico.yaml"), "{run:?}");
 }
 
 fn invite_contains_the_configured_url_and_ca_but_no_private_key(on: &'static Runtime) {
@@ -337,4 +342,19 @@ fn refused_invite_creates_no_tenant(on: &'static Runtime) {
     let run = host.run("invite bob --plain-names");
     assert!(run.code == Some(1) && run.out.is_empty() && run.err.contains("alice"), "{run:?}");
     assert!(host.run("tenant show bob").err.contains("not_found"));
+}
+
+fn error_of_the_node_leads_to_a_signed_token_only_at_level_1(on: &'static Runtime) {
+    let host = Machine::new(on, "failing-host");
+    let _server = host.serve("localhost", "state-dir: state\n");
+    // The node rejects requests that are signed with another key.
+    std::fs::write(host.path("other.keys"), host.run("keygen").ok()).unwrap();
+    let configuration = std::fs::read_to_string(host.path("pico.yaml")).unwrap();
+    let configuration = configuration.replace("tokens.keys", "other.keys");
+    for (level, code) in [(1, 0), (2, 1)] {
+        let text = format!("{configuration}security-level: {level}\n");
+        std::fs::write(host.path("other.yaml"), text).unwrap();
+        let run = host.run("invite bob --config other.yaml");
+        assert_eq!((run.code, run.out.is_empty()), (Some(code), code == 1), "{run:?}");
+    }
 }

@@ -22,7 +22,10 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
             return describe_login(name, profile, NO_ACCESS);
         }
         UrlSource::TenantProfile(name, profile) => Some((name.clone(), profile.clone())),
-        UrlSource::AgentServer | UrlSource::FlagOrDefault | UrlSource::Discovered(_) => None,
+        UrlSource::AgentServer
+        | UrlSource::FlagOrDefault
+        | UrlSource::DefaultAfterInvalidConfig
+        | UrlSource::Discovered(_) => None,
     };
     let overview = traffic::Query::new(None, matches)?;
     let mut session = Session::open_target::<P>(matches, target)?;
