@@ -71,6 +71,7 @@ scenarios! {
     "rolling-nodes": "all nodes restart gracefully, one after another",
     "slow-fleet": "two nodes restart in turn, and their agents need long to reconnect",
     "single-restart": "the only server restarts under load, and holds requests for its agents",
+    "cluster-outage": "all nodes crash and restart, and hold requests for their agents",
     "rolling-addresses": "three nodes behind one DNS name restart, and tunnels are rebalanced",
     "cluster-zone-loss": "one of three zones, with three of nine nodes, loses power for a minute",
     "one-of-two-agents": "one of an endpoint's two agents stops, on a node that clients do not use",

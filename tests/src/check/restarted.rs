@@ -1,14 +1,16 @@
-//! Invariant 44: a single server restarts with a short pause (`spec/restart.md`).
+//! Invariant 44: a single server restarts with a short pause, and a cluster holds requests after
+//! an outage of all nodes (`spec/restart.md`).
 //!
 //! Invariant 11 requires that the requests from before the pause complete.
 
 use super::requests::FinishedRequest;
 use super::{Cursor, Excuse, Invariant, InvariantChecker, Violation, connections, disruptions};
+use crate::actors::Outcome;
 use crate::case::Role;
 use crate::run::{Instance, Phase, Run};
 use core::ops::Range;
 use core::time::Duration;
-use pico_core::Instant;
+use pico_core::{Instant, Reason};
 
 /// Checks when a single server closes its ports and exits, and the first requests of its successor.
 #[derive(Debug, Default)]
@@ -31,13 +33,17 @@ impl InvariantChecker for Checker {
             number: 44,
             name: "restarted",
             description: "a single server serves until just before it exits, waits for no \
-                          WebSocket, and its successor holds requests until the agents are back",
+                          WebSocket, and its successor holds requests until the agents are back, \
+                          as does a cluster after an outage of all nodes",
         }
     }
 
     fn check(&mut self, run: &Run) -> Result<(), Violation> {
-        if run.case.shape.nodes > 1 || run.case.shape.gossip_only {
+        if run.case.shape.gossip_only {
             return Ok(());
+        }
+        if run.case.shape.nodes > 1 {
+            return self.check_cluster(run);
         }
         for request in self.new.requests(run) {
             self.transfers.push(Transfer::of_request(run, &request));
@@ -57,6 +63,23 @@ impl InvariantChecker for Checker {
 }
 
 impl Checker {
+    /// Checks that no node refuses a request at once while it must wait for the endpoint's agent.
+    fn check_cluster(&mut self, run: &Run) -> Result<(), Violation> {
+        for request in self.new.requests(run) {
+            let record = request.record;
+            let is_refused = record.ended < record.began + SHORT_REQUEST
+                && matches!(&record.outcome, Outcome::Error { code, .. }
+                    if code == Reason::NoUpstream.codes().code);
+            if let Some(outage) = preceding_outage(run, &request)
+                && run.verdicts.judge_unless(outage_excuse(run, &request, outage))
+                && is_refused
+            {
+                return Err(request.violation(self, run));
+            }
+        }
+        Ok(())
+    }
+
     fn check_shutdown(&self, run: &Run, node: &Instance) -> Result<(), Violation> {
         let closed = run.world.proxy_port_closed_at(node.workers());
         let (Some(stop), Some(closed), Some(exit)) = (node.stop_requested, closed, node.ended)
@@ -164,6 +187,36 @@ fn hold_excuse(run: &Run, request: &FinishedRequest<'_>, stop: Instant) -> Optio
         .or_else(|| fault_excuse(run, stop..request.record.ended))
 }
 
+/// Returns when all nodes died, if that was the run's only fault, the request is among the first of
+/// a node that has become ready since, and its endpoint was online in the stored history.
+fn preceding_outage(run: &Run, request: &FinishedRequest<'_>) -> Option<Instant> {
+    let (shape, record) = (&run.case.shape, request.record);
+    if !shape.disk || !shape.history || run.case.faults.len() != 1 {
+        return None;
+    }
+    let node = run.instances.current(request.dependencies.entry?)?;
+    let ready = run.recoveries.ready_at(node)?;
+    let outage = run.instances.of(Role::Node).next()?.ended?;
+    let mut previous = run.instances.of(Role::Node).filter(|it| it.number == 0);
+    let is_total = previous.all(|it| it.ended == Some(outage) && it.stop_requested.is_none());
+    let is_prompt = node.number == 1 && !node.foreign && node.started <= outage + DOWNTIME_MAX;
+    let is_early = ready < record.began && record.began < ready + DOWNTIME_MAX;
+    let stored = Instant::ZERO + outage.since(Instant::ZERO + STORAGE_DELAY);
+    let before = Instant::ZERO + outage.since(Instant::ZERO + MARGIN);
+    let was_online = run.recoveries.was_connected(&request.dependencies.endpoint, stored, before);
+    (is_total && is_prompt && is_early && was_online).then_some(outage)
+}
+
+/// Returns why a node may refuse a request soon after the `outage` of all nodes.
+fn outage_excuse(run: &Run, request: &FinishedRequest<'_>, outage: Instant) -> Option<Excuse> {
+    let is_slow = !run.case.link.is_fast() || run.has_loss(outage);
+    request
+        .planned_failure(run)
+        .or(Excuse::Unserved.when(!request.dependencies.had_all_replicas_since(run, outage)))
+        .or(Excuse::Quota.when(run.case.shape.limits_tunnels()))
+        .or(Excuse::SlowLink.when(is_slow))
+}
+
 fn fault_excuse(run: &Run, period: Range<Instant>) -> Option<Excuse> {
     let is_slow = !run.case.link.is_fast() || run.has_loss(period.start);
     let tolerated = [Excuse::Starting, Excuse::Converging];
@@ -174,5 +227,7 @@ fn fault_excuse(run: &Run, period: Range<Instant>) -> Option<Excuse> {
 const SHORT_REQUEST: Duration = Duration::from_secs(1);
 /// The longest downtime after which an agent's backoff certainly ends while requests are held.
 const DOWNTIME_MAX: Duration = Duration::from_secs(5);
+/// The time within which a new tunnel is in the stored history of all nodes.
+const STORAGE_DELAY: Duration = Duration::from_secs(10);
 /// The allowance for round trips, clock drift and the intervals of the server's checks.
 const MARGIN: Duration = Duration::from_millis(300);

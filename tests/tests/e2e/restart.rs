@@ -1,16 +1,20 @@
-//! Tests of a single server's restart (`spec/restart.md`).
+//! Tests of a single server's restart, and of a cluster's start after an outage (`spec/restart.md`).
 
+use pico_shell::clock::Clock;
 use pico_sim::e2e::{
-    Agent, Client, Pair, Process, Runtime, Scripted, Server, Service, dead_address, until,
+    Agent, Client, Pair, Process, Response, Runtime, Scripted, Server, Service, dead_address, until,
 };
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::time::Duration;
 
 pico_sim::once!(
     server_exits_although_a_websocket_and_an_idle_connection_are_open,
     server_accepts_requests_and_agents_while_a_long_request_is_in_flight,
     restarted_server_holds_requests_only_for_the_endpoints_that_were_online,
     first_node_of_a_new_cluster_serves_without_waiting_for_its_seeds,
+    node_holds_requests_after_an_outage_of_the_whole_cluster,
+    node_that_rejoins_a_running_cluster_holds_no_requests,
 );
 
 /// The addresses and the state directory of a server that restarts.
@@ -18,6 +22,7 @@ struct Site {
     runtime: &'static Runtime,
     proxy: SocketAddr,
     upstream: SocketAddr,
+    admin: SocketAddr,
     state: PathBuf,
 }
 
@@ -25,19 +30,46 @@ impl Site {
     fn new(runtime: &'static Runtime, name: &str) -> Self {
         let state =
             std::env::temp_dir().join(format!("pico-restart-{}-{name}", std::process::id()));
-        Self { runtime, proxy: dead_address(), upstream: dead_address(), state }
+        Self {
+            runtime,
+            proxy: dead_address(),
+            upstream: dead_address(),
+            admin: dead_address(),
+            state,
+        }
     }
 
     /// Starts the server, and waits until it is ready.
     fn start(&self, more: &[&str]) -> Process {
         let mut command = self.runtime.command();
-        command.args(["server", "--admin.bind-addr=127.0.0.1:0", "--gossip.bind-addr=127.0.0.1:0"]);
+        command.args(["server", "--gossip.bind-addr=127.0.0.1:0"]);
+        command.arg(format!("--admin.bind-addr={}", self.admin));
         command.arg(format!("--proxy.bind-addr={}", self.proxy));
         command.arg(format!("--upstream.bind-addr={}", self.upstream));
         command.arg("--drain-delay=0s").arg("--state-dir").arg(&self.state).args(more);
         let mut server = Process::start("server", &mut command);
         server.wait_for("readiness", |line| line.contains("ready").then_some(()));
         server
+    }
+
+    /// Starts the server as a node that joins `seed`, and waits until it is ready.
+    fn join(&self, seed: SocketAddr) -> Process {
+        let node = self.start(&[&format!("--cluster.join={seed}"), "--cluster.join-timeout=3s"]);
+        until("readiness", || self.query("/ready").status == 200);
+        node
+    }
+
+    fn query(&self, path: &str) -> Response {
+        Client::connect(self.admin).call("GET", path, "none", "")
+    }
+
+    /// Waits until the state directory contains `text`.
+    fn wait_until_stored(&self, text: &str) {
+        until("the stored history", || {
+            let files = std::fs::read_dir(&self.state).expect("the state directory").flatten();
+            let mut contents = files.filter_map(|file| std::fs::read(file.path()).ok());
+            contents.any(|bytes| String::from_utf8_lossy(&bytes).contains(text))
+        });
     }
 }
 
@@ -114,4 +146,46 @@ fn first_node_of_a_new_cluster_serves_without_waiting_for_its_seeds(on: Pair) {
     let seed = format!("--cluster.join={}", dead_address());
     let _server = site.start(&[&seed, "--cluster.join-timeout=1h"]);
     assert_eq!(Client::connect(site.proxy).call("POST", "/", "shop", "x").text(), "shop");
+}
+
+fn node_holds_requests_after_an_outage_of_the_whole_cluster(on: Pair) {
+    let service = Service::start("shop");
+    let site = Site::new(on.server, "outage");
+    let mut peer = Server::start(on.server, &[]);
+    let mut node = site.join(peer.gossip);
+    let agent = Agent::towards(on.agent, site.upstream, "bookshop", &service.target());
+    site.wait_until_stored("bookshop");
+    agent.process.pause();
+    node.kill();
+    peer.process.kill();
+    let _node = site.join(dead_address());
+    let mut held = Client::connect(site.proxy);
+    held.head("POST", "/", "bookshop", "content-length: 0\r\n");
+    assert_eq!(Client::connect(site.proxy).call("GET", "/", "other", "").code(), "no_upstream");
+    agent.process.resume();
+    assert_eq!(held.response("POST").text(), "shop");
+}
+
+fn node_that_rejoins_a_running_cluster_holds_no_requests(on: Pair) {
+    let service = Service::start("shop");
+    let site = Site::new(on.server, "rejoin");
+    let peer = Server::start(on.server, &[]);
+    let mut node = site.join(peer.gossip);
+    let mut agent = Agent::towards(on.agent, site.upstream, "bookshop", &service.target());
+    let peer_knows = |event: &str| {
+        let mut admin = Client::connect(peer.admin);
+        admin.call("GET", "/status/history/bookshop", "none", "").text().contains(event)
+    };
+    until("the tunnel in the peer's history", || peer_knows("\"connected\""));
+    agent.process.pause();
+    node.kill();
+    agent.process.kill();
+    until("the death of the node", || peer_knows("node_died"));
+    let _node = site.join(peer.gossip);
+    let clock = Clock::start();
+    let began = clock.now();
+    assert_eq!(Client::connect(site.proxy).call("GET", "/", "bookshop", "").code(), "no_upstream");
+    assert!(clock.now().since(began) < Duration::from_secs(10), "the request was held");
+    // Only the history tells this process that the endpoint exists.
+    until("the endpoint's traffic", || site.query("/status/traffic").text().contains("bookshop"));
 }
