@@ -155,12 +155,40 @@ impl History {
     /// Iterates over the endpoints that went offline because the previous process of a single
     /// server stopped or died.
     pub(crate) fn online_at_last_stop(&self) -> impl Iterator<Item = &EndpointId> {
-        let last_stop = self.nodes.stopped().map(|(node, _)| node.last_seen).max().unwrap_or(0);
+        let last_stop = self.nodes.last_stop();
         self.store.iter(TenantFilter::ALL).filter_map(move |(endpoint, summary)| {
             let (at, cause) = summary.last_close_or_refusal(&self.nodes)?;
             let is_recent = at + millis(RESTART_SERIES) >= last_stop;
             (is_recent && matches!(cause, Cause::NodeDrained | Cause::NodeDied)).then_some(endpoint)
         })
+    }
+
+    /// Returns the endpoints that have been offline since all nodes of the cluster stopped or died.
+    /// There are none if a live node has kept running.
+    pub(crate) fn offline_since_outage(&self) -> BTreeSet<EndpointId> {
+        let last_stop = self.nodes.last_stop();
+        let restart = self.nodes.first_peer_ready().unwrap_or(Millis::MAX);
+        if restart <= last_stop {
+            return BTreeSet::new();
+        }
+        // Nodes that died together were last seen up to one heartbeat interval apart.
+        let unnoticed = self.nodes.stopped().filter(|(node, _)| node.stop_cause.is_none()).count();
+        let heartbeat = HEARTBEAT_INTERVAL * u32::try_from(unnoticed).unwrap_or(u32::MAX);
+        let since = last_stop.saturating_sub(millis(RESTART_SERIES + heartbeat));
+        let all = self.store.iter(TenantFilter::ALL);
+        all.filter(|(_, summary)| summary.was_open_at_outage(&self.nodes, since, restart))
+            .map(|(endpoint, _)| endpoint)
+            .chain(self.online_at_last_stop())
+            .filter(|endpoint| !self.online.contains(*endpoint))
+            .cloned()
+            .collect()
+    }
+
+    /// Returns whether an endpoint has had a tunnel, and has none now.
+    pub(crate) fn has_gone_offline(&self, endpoint: &EndpointId) -> bool {
+        let summary = self.store.summary(endpoint);
+        summary.is_some_and(|(_, summary)| !summary.addresses.is_empty())
+            && !self.online.contains(endpoint)
     }
 
     pub(super) fn now(&self) -> Now {

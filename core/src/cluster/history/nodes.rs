@@ -167,6 +167,23 @@ impl Nodes {
         stopped.map(|(_, instance)| (instance, instance.stop_cause.unwrap_or(Cause::NodeDied)))
     }
 
+    /// Returns the latest time at which a stopped instance was seen, or 0.
+    pub(super) fn last_stop(&self) -> Millis {
+        self.stopped().map(|(instance, _)| instance.last_seen).max().unwrap_or(0)
+    }
+
+    /// Returns whether `node` has stopped after `since`, and no node has recorded its end.
+    pub(super) fn has_died_unnoticed(&self, node: InstanceId, since: Millis) -> bool {
+        let instance = self.others.get(&node).filter(|_| !self.is_live(node));
+        instance.is_some_and(|it| it.stop_cause.is_none() && it.last_seen >= since)
+    }
+
+    /// Returns when the first of the other live nodes became ready, if any has.
+    pub(super) fn first_peer_ready(&self) -> Option<Millis> {
+        let peers = self.live.keys().filter_map(|node| self.others.get(node));
+        peers.map(|peer| peer.started).filter(|started| *started > 0).min()
+    }
+
     /// Returns whether this node is the oldest live node that has a webhook and is not stopping.
     pub(super) fn is_webhook_sender(&self) -> bool {
         let can_send = |it: &Instance| {

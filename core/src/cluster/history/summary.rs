@@ -90,6 +90,15 @@ impl Summary {
         Some((at, cause.unwrap_or(Cause::Unknown)))
     }
 
+    /// Returns whether a tunnel was open when all nodes died, after `since`, and no tunnel has
+    /// closed since their `restart`. The time of that death is unknown, so another tunnel can seem
+    /// to have closed later.
+    pub(super) fn was_open_at_outage(&self, nodes: &Nodes, since: Millis, restart: Millis) -> bool {
+        let mut tunnels = self.open_entries.iter().filter(|entry| entry.kind == Kind::Tunnel);
+        tunnels.any(|tunnel| nodes.has_died_unnoticed(tunnel.node, since))
+            && self.last_close.is_none_or(|(at, _)| at < restart)
+    }
+
     /// Returns when the last tunnel closed or, without one, when the first agent was refused. A
     /// tunnel that is still recorded as open counts as closed at `now`.
     pub(super) fn offline_since(&self, nodes: &Nodes, now: Millis) -> Option<Millis> {

@@ -144,8 +144,15 @@ impl Store {
         })
     }
 
-    /// Adds a worker's readings.
-    pub(crate) fn add(&mut self, now: Instant, batch: Batch, routes: &Routes) {
+    /// Adds a worker's readings. `was_served` identifies the offline endpoints that this process
+    /// may never have seen online.
+    pub(crate) fn add(
+        &mut self,
+        now: Instant,
+        batch: Batch,
+        routes: &Routes,
+        was_served: impl Fn(&RouteKey) -> bool,
+    ) {
         let step = self.step_at(batch.at);
         let (mut total, mut unknown) = (Reading::default(), Counts::default());
         for mut reading in batch.readings {
@@ -154,6 +161,7 @@ impl Store {
                     || !routes.upstreams(key).is_empty()
                     || self.endpoints.contains_key(key)
                     || self.recently_offline.iter().any(|generation| generation.contains_key(key))
+                    || was_served(key)
             };
             let endpoint = reading.endpoint.clone().filter(is_known);
             let is_erased = self.is_erased(&reading, routes);

@@ -123,6 +123,8 @@ pub struct ControlPlane {
     unrouted_calls: VecDeque<Action<Message>>,
     /// Calls that are held because an upstream for them may appear soon.
     pending_calls: PendingCalls,
+    /// Whether the node started as a member of a cluster, all of whose nodes may have stopped.
+    may_follow_outage: bool,
     /// Tunnels that may be dead and have not yet answered a ping.
     suspected_tunnels: BTreeSet<Target>,
     precedence: Precedence,
@@ -206,6 +208,7 @@ impl ControlPlane {
             has_route_changes: false,
             unrouted_calls: VecDeque::new(),
             pending_calls: PendingCalls::default(),
+            may_follow_outage: gossip.is_some() && !config.starts_single(),
             suspected_tunnels: BTreeSet::new(),
             precedence: Precedence::default(),
             health: Health::default(),
@@ -451,6 +454,9 @@ impl ControlPlane {
         if is_joining && !self.acme.finish_join(me, cluster, &mut self.actions) {
             self.lifecycle = Lifecycle::Serving;
             self.send_to_history(HistoryInput::Ready);
+            if self.may_follow_outage {
+                self.resume_after_outage();
+            }
             self.publish_revocations();
             self.pump_management();
             self.log_missing_rules();

@@ -1,4 +1,5 @@
-//! What a single server knows from its previous run (`spec/restart.md#startup`).
+//! What a single server, or a cluster after an outage, knows from its previous run
+//! (`spec/restart.md#startup`).
 
 use super::ControlPlane;
 use crate::basics::prelude::*;
@@ -60,6 +61,15 @@ impl ControlPlane {
             _ = self.records.put(Kind::LOCAL, SINGLE_KEY, &[], NEVER_EXPIRES);
             self.pump_records();
         }
+    }
+
+    /// Prepares a node that becomes ready for the agents that an outage of its whole cluster has
+    /// disconnected. Only now does the node know its peers and their history.
+    pub(super) fn resume_after_outage(&mut self) {
+        let Some(history) = self.history() else { return };
+        let until = self.clock.now() + RETURN_WINDOW;
+        let deadlines = history.offline_since_outage().into_iter().map(|id| (id, until)).collect();
+        self.pending_calls.expect(ExpectedEndpoints { deadlines, all_until: None });
     }
 
     /// Records that the node has met another node, which may later have newer records.
