@@ -1,4 +1,4 @@
-//! Tests of a single server's restart, and of a cluster's start after an outage (`spec/restart.md`).
+//! Tests of a single server's restart and of a cluster's outage (`spec/restart.md`).
 
 use pico_shell::clock::Clock;
 use pico_sim::e2e::{
