@@ -6,8 +6,9 @@ use pico_core::UnixTime;
 use pico_core::auth::EndpointPattern;
 use pico_core::event::Event;
 use pico_core::internal::history::{
-    Cause, Deletion, Input, Options, Outcome, PeerState, WebhookOptions,
+    Agent, Cause, Deletion, Input, Options, Outcome, PeerState, WebhookOptions,
 };
+use pico_core::rpc::Identity;
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -104,6 +105,42 @@ fn short_outages_and_endpoints_that_were_never_online_are_not_reported() {
     net.open(1, "web", agent("a", 1));
     net.pass(1_000);
     assert_eq!(sent(&net), []);
+}
+
+fn doctor() -> Agent {
+    let identity = Identity { id: "laptop".into(), agent: "pico-doctor pico/9.9.9".into() };
+    Agent::new(Some(2), [192, 0, 2, 1].into(), &identity, "alice")
+}
+
+#[test]
+fn test_endpoint_of_doctor_is_neither_reported_nor_listed_as_offline() {
+    for cause in [Cause::Shutdown, Cause::AgentKilled] {
+        let mut net = cluster(2);
+        let tunnel = net.open(1, "alice-test", doctor());
+        net.pass(2);
+        net.close(&tunnel, cause);
+        net.pass(200);
+        assert_eq!(sent(&net), []);
+        assert_eq!([net.offline(0), net.offline(1)], [json!([]), json!([])]);
+        assert_eq!(net.story(0, "alice-test").len(), 2);
+    }
+}
+
+#[test]
+fn agent_that_claims_to_be_doctor_cannot_hide_an_ordinary_endpoint() {
+    for tunnels in
+        [vec![(doctor(), 61)], vec![(doctor(), 25); 4], vec![(agent("a", 2), 2), (doctor(), 2)]]
+    {
+        let mut net = cluster(2);
+        for (who, seconds) in tunnels {
+            let tunnel = net.open(1, "web", who);
+            net.pass(seconds);
+            net.close(&tunnel, Cause::Shutdown);
+        }
+        net.pass(200);
+        assert_eq!(sent(&net), [(0, "offline")]);
+        assert_eq!(net.offline(0)[0]["endpoint"], "web");
+    }
 }
 
 #[test]

@@ -19,6 +19,9 @@ pub struct Agent {
 }
 
 impl Agent {
+    /// The prefix of the software name with which `pico doctor` registers its test endpoint.
+    pub const DOCTOR_PREFIX: &str = "pico-doctor ";
+
     /// Describes an agent. Long texts are truncated.
     pub fn new(instance: Option<u64>, address: IpAddr, identity: &Identity, subject: &str) -> Self {
         let (name, version) = (truncated(&identity.id), truncated(&identity.agent));

@@ -27,6 +27,8 @@ pub(super) struct Summary {
     open_entries: Box<[OpenEntry]>,
     /// The latest end of a tunnel that its node has closed, and the reason.
     last_close: Option<(Millis, Option<Cause>)>,
+    /// Whether every agent that the endpoint has had claims to be `pico doctor`.
+    has_only_doctor: bool,
 }
 
 /// The fields of an open [`Entry`] that describe its agent.
@@ -67,7 +69,15 @@ impl Summary {
                 .map(open)
                 .collect(),
             last_close: of_kind(Kind::Tunnel).filter_map(|it| Some((it.end?, it.cause))).max(),
+            has_only_doctor: log.trimmed_until == 0
+                && log.entries.iter().all(|it| it.agent.version.starts_with(Agent::DOCTOR_PREFIX)),
         }
+    }
+
+    /// Returns whether an offline endpoint was only a test of `pico doctor`. Any agent can claim to
+    /// be one, so the claim counts only if the endpoint's whole history is short.
+    pub(super) const fn is_test(&self, offline_since: Millis) -> bool {
+        self.has_only_doctor && offline_since.saturating_sub(self.oldest_start) <= TEST_DURATION_MAX
     }
 
     /// Iterates over the open entries of live nodes.
@@ -110,3 +120,6 @@ impl Summary {
             .or_else(|| self.refusal_times.map(|(first, _)| first))
     }
 }
+
+/// The maximum lifetime of a test endpoint.
+const TEST_DURATION_MAX: Millis = 60_000;

@@ -103,6 +103,9 @@ fn working_setup_passes_on_the_server_and_on_the_client(on: &'static Runtime) {
         assert_eq!(checks(&run, "note") == ["Security"], passed.contains("Config"), "{run:?}");
         run.ok();
     }
+    let offline = host.run("status endpoints --offline --json");
+    assert!(!offline.out.contains("\"endpoint\""), "{offline:?}");
+    offline.ok();
     host.run("revoke subject alice").ok();
     fails(&doctor(&laptop, dns), "Tunnel", "new invite");
 

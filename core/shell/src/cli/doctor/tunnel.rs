@@ -9,6 +9,7 @@ use crate::cli::demo::{Service, start_service};
 use crate::cli::endpoint_name;
 use crate::cli::token_hint::PresentedToken;
 use pico_core::agent::HostHeader;
+use pico_core::internal::history;
 use pico_core::log_event::{DisconnectReason, LogEvent};
 use pico_io::config::{self, Agent, Sources};
 use pico_io::driver::LogSink;
@@ -185,6 +186,8 @@ impl TestTunnel {
         let (mut listener, _) = config::parse_listener(endpoint, &service_address.to_string())?;
         listener.host_header = HostHeader::Value(secret.clone());
         agent.settings.listeners = vec![listener];
+        // Nodes then do not report the end of the test as an outage.
+        agent.settings.identity.agent.insert_str(0, history::Agent::DOCTOR_PREFIX);
         agent.report_gateways = true;
         let _ = PresentedToken::from_config(&agent).install_diagnosis();
         let (sender, log_events) = channel();

@@ -26,6 +26,9 @@ impl View<'_> {
         let offline = self.summaries().filter(|(.., is_online)| !is_online);
         let losses = offline.filter_map(|(endpoint, summary, _)| {
             let (offline_since, cause) = summary.last_close_or_refusal(&self.nodes)?;
+            if summary.is_test(offline_since) {
+                return None;
+            }
             let refused =
                 summary.refusal_times.map(|(_, latest)| latest).filter(|at| *at >= offline_since);
             let refusal =

@@ -42,7 +42,8 @@ impl View<'_> {
                 return None;
             }
             // Decode the history only if the summary is not enough to decide.
-            let since = summary.offline_since(&self.nodes, now)?;
+            let since =
+                summary.offline_since(&self.nodes, now).filter(|at| !summary.is_test(*at))?;
             let may_be_recent = || {
                 since >= from
                     || summary.refusal_times.is_some_and(|(_, latest)| latest >= from)

@@ -13,6 +13,7 @@ use super::nodes::Nodes;
 use super::notification::{DeliveryState, Notification};
 use super::schedule::Schedule;
 use super::store::{Now, Store, Urgency};
+use super::summary::Summary;
 use super::view::{self, Lifetime};
 use super::{Action, Cause, millis};
 use crate::basics::backoff::Backoff;
@@ -329,6 +330,7 @@ impl Webhook {
             notice.filter(|notice| {
                 notice.offline_since >= cx.nodes.webhook_since()
                     && self.options.should_report(endpoint, notice.cause)
+                    && !Summary::from_log(&log).is_test(notice.offline_since)
             })
         };
         if notice.is_none() {
