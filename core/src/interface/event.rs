@@ -309,6 +309,18 @@ pub enum Event {
     /// A write to the node's storage has not finished for a long time.
     #[doc(hidden)]
     StorageStalled,
+    /// An instance at another address has replaced a node that seemed live. Either two nodes
+    /// have the same ID, or the node has crashed and restarted there.
+    #[doc(hidden)]
+    #[non_exhaustive]
+    NodeIdTakenOver {
+        /// The node ID.
+        node: String,
+        /// The gossip address of the replaced instance.
+        previous: SocketAddr,
+        /// The gossip address of the instance that has the ID now.
+        successor: SocketAddr,
+    },
     /// The node has not run for a long time, although a timer was due.
     #[doc(hidden)]
     #[non_exhaustive]

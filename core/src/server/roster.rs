@@ -10,6 +10,7 @@ use crate::cluster::departures;
 use crate::cluster::gossip::{self, Member, State, View};
 use crate::cluster::management::usage::Watermark;
 use crate::cluster::records;
+use serde::{Deserialize, Serialize};
 
 /// Which of the nodes that one node knows are missing.
 #[derive(Default, Debug)]
@@ -17,6 +18,8 @@ pub(in crate::server) struct Roster {
     pub(in crate::server) missing: Vec<MissingNode>,
     /// Whether the node should be part of a cluster, but reaches no other node.
     pub(in crate::server) is_isolated: bool,
+    /// The takeovers that explain silent seeds, by the seed's address.
+    pub(in crate::server) takeovers: BTreeMap<String, Takeover>,
     /// The members that gossip lists as suspect or dead, but that have restarted or been forgotten.
     retired: BTreeSet<InstanceId>,
 }
@@ -30,6 +33,15 @@ pub(in crate::server) struct MissingNode {
     pub(in crate::server) absence: Absence,
     /// When the absence began, unless that was before this process started.
     pub(in crate::server) since: Option<Instant>,
+}
+
+/// The replacement of a live member by an instance at another address.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(in crate::server) struct Takeover {
+    /// The ID of both instances.
+    pub(in crate::server) node: String,
+    /// The gossip address of the new instance.
+    pub(in crate::server) successor: String,
 }
 
 /// How a node is missing.

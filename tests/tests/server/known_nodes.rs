@@ -3,7 +3,9 @@
 use crate::server::isolation::joining;
 use crate::server::mesh::{Mesh, address};
 use crate::server::problems::lines;
-use pico_core::host::Fault;
+use pico_core::Machine as _;
+use pico_core::event::Event;
+use pico_core::host::{Fault, Host as _, Input};
 use serde_json::{Value, json};
 
 fn managed_mesh(count: usize) -> Mesh {
@@ -129,4 +131,59 @@ fn a_seed_that_has_left_is_missing_only_if_it_could_be_running() {
         let (_, response) = mesh.request(0, "GET /status/endpoints");
         assert_eq!(is_uncertain(&response), is_missing, "{response}");
     }
+}
+
+/// Returns the previous and the new address of each takeover that a node has logged.
+fn takeovers(mesh: &mut Mesh, node: usize) -> Vec<[std::net::SocketAddr; 2]> {
+    let mut found = Vec::new();
+    while let Some(event) = mesh.nodes[node].node.poll_event() {
+        if let Event::NodeIdTakenOver { previous, successor, .. } = event {
+            found.push([previous, successor]);
+        }
+    }
+    found
+}
+
+fn silent_seed(mesh: &mut Mesh) -> Option<Value> {
+    let (_, list) = mesh.request(0, "GET /status/problems");
+    list["problems"].as_array()?.iter().find(|it| it["kind"] == "seed_silent").cloned()
+}
+
+#[test]
+fn a_seed_whose_id_was_taken_over_is_reported_with_both_addresses() {
+    let mut mesh = joining(2, &[address(1)], Fault::Refused);
+    mesh.add("n1");
+    mesh.pass(5);
+    for survivor in [0, 2] {
+        assert_eq!(takeovers(&mut mesh, survivor), [[address(1), address(2)]], "{survivor}");
+    }
+    mesh.pass(60);
+    let problem = silent_seed(&mut mesh).unwrap();
+    for part in [address(1).to_string(), address(2).to_string(), "cluster.node-id".into()] {
+        assert!(problem["hint"].to_string().contains(&part), "{problem}");
+    }
+}
+
+#[test]
+fn a_seed_whose_name_follows_it_to_a_new_address_is_not_a_problem() {
+    let mut mesh = joining(2, &[address(1)], Fault::Refused);
+    mesh.add("n1");
+    mesh.pass(40);
+    assert_eq!(silent_seed(&mut mesh), None);
+    let rig = &mut mesh.nodes[0];
+    let ask = rig.lookups[rig.lookups.len() - 1];
+    rig.node.handle(rig.now, Input::Resolved { ask, result: Ok(vec![address(2)]) });
+    mesh.pass(40);
+    assert_eq!(silent_seed(&mut mesh), None);
+}
+
+#[test]
+fn a_restart_at_a_new_address_after_a_shutdown_is_not_a_takeover() {
+    let mut mesh = joining(2, &[address(1)], Fault::Refused);
+    mesh.nodes[1].drain();
+    mesh.pass(10);
+    mesh.add("n1");
+    mesh.pass(70);
+    assert!(takeovers(&mut mesh, 0).is_empty());
+    assert_eq!(silent_seed(&mut mesh), None);
 }

@@ -39,19 +39,9 @@ impl Mesh {
     }
 
     pub(crate) fn with(clocks: &[i64], change: fn(&mut NodeConfig)) -> Self {
-        let start = |node: u16| {
-            let own = Settings { tokens: vec![Port::Admin], ..settings(node) };
-            let gossip = gossip_settings(&own.node_id, own.boot, address(node));
-            let rig = Rig::among(1, own).with_details().reconfigured(change);
-            let mut rig = rig.reconfigured(|config| config.gossip = Some(gossip));
-            rig.grant = Some(Grant { lasts: Duration::from_hours(1), ..Grant::default() });
-            rig
-        };
+        let start = |node: u16| start_node(settings(node), address(node), change);
         let mut nodes: Vec<Rig> = (0..).take(clocks.len()).map(start).collect();
-        let first = nodes[0].node.gossip().unwrap().me().clone();
-        let mut hello = BytesMut::new();
-        Envelope { cluster: "pico", from: first.boot }.put(&mut hello);
-        Message::Member(first).put(&mut hello);
+        let hello = introduction(&nodes[0]);
         for rig in &mut nodes[1..] {
             rig.datagram(address(0), hello.clone());
         }
@@ -60,6 +50,18 @@ impl Mesh {
             Self { nodes, clocks: clocks.into(), delay, fault: Fault::Refused, in_flight };
         mesh.pass(6);
         mesh
+    }
+
+    /// Starts another node at the next address. It takes precedence over a node with the same ID.
+    pub(crate) fn add(&mut self, node_id: &str) {
+        let node = u16::try_from(self.nodes.len()).unwrap();
+        let own = Settings { node_id: node_id.into(), ..settings(node) };
+        let mut rig = start_node(own, address(node), |_| {});
+        rig.tick(self.nodes[0].now);
+        rig.datagram(address(0), introduction(&self.nodes[0]));
+        self.nodes[0].datagram(address(node), introduction(&rig));
+        self.nodes.push(rig);
+        self.clocks.push(0);
     }
 
     /// Returns the correct time, in Unix seconds.
@@ -114,6 +116,24 @@ impl Mesh {
         fail_dials(rig, self.fault);
         at
     }
+}
+
+fn start_node(own: Settings, addr: SocketAddr, change: fn(&mut NodeConfig)) -> Rig {
+    let own = Settings { tokens: vec![Port::Admin], ..own };
+    let gossip = gossip_settings(&own.node_id, own.boot, addr);
+    let rig = Rig::among(1, own).with_details().reconfigured(change);
+    let mut rig = rig.reconfigured(|config| config.gossip = Some(gossip));
+    rig.grant = Some(Grant { lasts: Duration::from_hours(1), ..Grant::default() });
+    rig
+}
+
+/// Returns a datagram with the node's own member record.
+fn introduction(rig: &Rig) -> BytesMut {
+    let member = rig.node.gossip().unwrap().me().clone();
+    let mut hello = BytesMut::new();
+    Envelope { cluster: "pico", from: member.boot }.put(&mut hello);
+    Message::Member(member).put(&mut hello);
+    hello
 }
 
 fn fail_dials(rig: &mut Rig, fault: Fault) {

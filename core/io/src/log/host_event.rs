@@ -7,6 +7,7 @@ use pico_core::event::{
 };
 use pico_core::internal::server::RouteKey;
 use pico_core::routing::EndpointId;
+use std::net::SocketAddr;
 use tracing::{info, warn};
 
 /// Logs an event under a component. This is a macro because a `tracing` target is a constant.
@@ -41,6 +42,8 @@ pub fn node_event(event: &Event) {
         log_forwarded_failure(event);
     } else if matches!(event, Event::StorageStalled | Event::ProcessPaused { .. }) {
         log_stall(event);
+    } else if let Event::NodeIdTakenOver { node, previous, successor, .. } = event {
+        log_takeover(node, *previous, *successor);
     } else if let Event::RevocationRemoved { what, name, .. } = event {
         info!(target: PROCESS, what, name, "revocation removed");
     } else if let Event::Changed { role, actor, token_id, action, object, fields, .. } = event {
@@ -221,6 +224,12 @@ pub fn agent_event(event: &Event) {
     } else {
         log_event!(Part::Tunnel, event);
     }
+}
+
+fn log_takeover(node: &str, previous: SocketAddr, addr: SocketAddr) {
+    let hint = "unless the node has restarted at the new address, two nodes have the same ID and \
+        the previous one exits; in that case, give each node a unique cluster.node-id";
+    warn!(target: CLUSTER, node, %previous, %addr, hint, "node ID has moved to another address");
 }
 
 /// Logs that the process or its disk has stood still.

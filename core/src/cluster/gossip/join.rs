@@ -22,6 +22,10 @@ pub(super) struct Join {
     /// Whether another live process with this node's ID was confirmed. This node must then exit,
     /// and starts no more duplicate checks.
     superseded: bool,
+    /// The latest live process that has lost its node ID to this node.
+    displaced: Option<InstanceId>,
+    /// The record of that process, until [`Machine::take_displaced`] returns it.
+    unreported_displaced: Option<Member>,
     /// The members to ping because this node considers them dead but another node reports them
     /// alive.
     pub(super) disputed_deaths: VecDeque<(InstanceId, SocketAddr)>,
@@ -171,7 +175,16 @@ impl Machine {
             // The other process is alive, but this node's record takes precedence. Send it this
             // node's record, so that it exits.
             self.append(reply, &Message::Member(self.local_member.clone()));
+            if member.state == State::Alive && self.join.displaced != Some(instance) {
+                self.join.displaced = Some(instance);
+                self.join.unreported_displaced = Some(member.clone());
+            }
         }
+    }
+
+    /// Returns a live process that has lost its node ID to this node since the last call.
+    pub(crate) const fn take_displaced(&mut self) -> Option<Member> {
+        self.join.unreported_displaced.take()
     }
 
     fn ping_duplicate(&mut self) {

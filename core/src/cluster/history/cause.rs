@@ -50,7 +50,7 @@ causes! {
         Some("check the proxies, firewalls and load balancers between the agent and the node");
     NetworkLost = 5, "network_lost", "the network was lost",
         Some("check the agent's network, and that its machine is not off or suspended");
-    NodeDied = 6, "node_died", "the node died", Some("check the node's process and its machine");
+    NodeDied = 6, "node_died", "the node died", Some("check the node's log, process and machine");
     NodeDrained = 7, "node_drained", "the node shut down", None;
     TokenExpired = 8, "token_expired", "the token expired", Some("give the agent a new token");
     TokenRevoked = 9, "token_revoked", "the token was revoked",

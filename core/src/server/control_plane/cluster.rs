@@ -22,7 +22,7 @@ use crate::server::admin::{RequestId, Response};
 use crate::server::config::NodeConfig;
 use crate::server::directory_entry::DirectoryEntry;
 use crate::server::message::{Message, ToWorker};
-use crate::server::roster::{Roster, SILENCE};
+use crate::server::roster::{Roster, SILENCE, Takeover};
 
 /// The cluster state of a node.
 #[derive(Debug)]
@@ -93,6 +93,8 @@ pub(super) enum Event {
     Ready,
     /// Another process uses this node's ID.
     DuplicateId,
+    /// An instance at another address has replaced a member that was considered live.
+    IdTakenOver { node: String, previous: SocketAddr, successor: SocketAddr },
     /// The node is required to join a cluster, but found no other node in time.
     JoinFailed,
     /// The node's departure has been announced to the cluster.
@@ -377,6 +379,12 @@ impl Cluster {
         for addr in self.seeds.lost(now).filter(|addr| !is_live(*addr)) {
             roster.add_lost_seed(addr.to_string(), records);
         }
+        for (addr, takeover) in self.seeds.takeovers(now) {
+            if !is_live(addr) && addr != self.gossip.me().addr {
+                roster.add_lost_seed(addr.to_string(), records);
+                roster.takeovers.insert(addr.to_string(), takeover.clone());
+            }
+        }
         roster.is_isolated = !self.join_failures(now, records).is_empty();
         roster
     }
@@ -440,6 +448,11 @@ impl Cluster {
                 gossip::Action::Member { member, before } => {
                     let was_live = before.is_some_and(State::is_live);
                     self.on_member_changed(&member, was_live);
+                    if member.state == State::Left
+                        && matches!(before, Some(State::Alive | State::Suspect))
+                    {
+                        events.extend(self.detect_takeover(now, &member));
+                    }
                     if member.state.is_live() && before == Some(State::Dead) {
                         self.reunited_at = Some(now);
                     }
@@ -479,7 +492,25 @@ impl Cluster {
                 gossip::Action::Left => events.push(Event::Left),
             }
         }
+        if let Some(displaced) = self.gossip.take_displaced() {
+            events.extend(self.detect_takeover(now, &displaced));
+        }
         events
+    }
+
+    /// Checks whether a live instance at another address now has the ID of `member`, which was
+    /// considered live. A member that has shut down or was declared dead is replaced silently.
+    fn detect_takeover(&mut self, now: Instant, member: &gossip::Member) -> Option<Event> {
+        let me = self.gossip.me();
+        let holder = if member.id == me.id { me } else { self.gossip.last_of(&member.id)? };
+        if holder.addr == member.addr || !holder.state.is_live() {
+            return None;
+        }
+        let node = String::from(member.id.as_str());
+        let successor = holder.addr;
+        let takeover = Takeover { node: node.clone(), successor: successor.to_string() };
+        self.seeds.record_takeover(now, member.addr, member.boot, takeover);
+        Some(Event::IdTakenOver { node, previous: member.addr, successor })
     }
 
     /// Ends an initial sync that waits for `records`, if they have arrived or the time is up.

@@ -8,6 +8,7 @@ use crate::basics::id::InstanceId;
 use crate::basics::machine::Machine as _;
 use crate::basics::prelude::*;
 use crate::cluster::{gossip, records};
+use crate::interface::event::Event as HostEvent;
 use crate::routing::{RouteChange, Target};
 use crate::server::admin::queries;
 use crate::server::directory_entry::DirectoryEntry;
@@ -72,6 +73,9 @@ impl ControlPlane {
                 self.unmark_single_server();
                 self.report_member(&member);
                 self.infer_peer_stage(&member);
+            }
+            Event::IdTakenOver { node, previous, successor } => {
+                self.events.push(HostEvent::NodeIdTakenOver { node, previous, successor });
             }
             Event::Ready => self.mark_ready(),
             // A duplicate node ID normally stops the node immediately. A draining node is about to

@@ -8,7 +8,7 @@ use crate::interface::resource_limit::ResourceLimit;
 use crate::server::cluster_query::Context;
 use crate::server::control_plane::ControlPlane;
 use crate::server::management::summarize;
-use crate::server::roster::Absence;
+use crate::server::roster::{Absence, Takeover};
 use crate::server::worker::Worker;
 use serde::{Deserialize, Serialize};
 
@@ -29,6 +29,8 @@ struct NodeConditions {
     rejecting_nodes: BTreeSet<String>,
     /// The entries of `cluster.join` at which no node answers.
     silent_seeds: Vec<String>,
+    /// The takeovers that explain silent seeds, by seed.
+    takeovers: BTreeMap<String, Takeover>,
     has_outdated_routes: bool,
     is_near_revocation_limit: bool,
 }
@@ -64,6 +66,7 @@ impl Conditions {
         if !roster.is_isolated && node.missing_rules_warning().is_none() {
             let seeds = roster.missing.iter().filter(|it| it.absence == Absence::SilentSeed);
             own.silent_seeds = seeds.map(|it| it.name.clone()).collect();
+            own.takeovers.clone_from(&roster.takeovers);
         }
         own.has_outdated_routes = node.has_outdated_routes();
         own.is_near_revocation_limit = node.is_near_revocation_limit();
@@ -75,6 +78,7 @@ impl Conditions {
         other.unreachable_nodes.truncate(NAMES_MAX);
         other.rejecting_nodes.retain(|node| other.unreachable_nodes.contains(node));
         other.silent_seeds.truncate(NAMES_MAX);
+        other.takeovers.retain(|seed, _| other.silent_seeds.contains(seed));
         let Some(own) = self.0.get_mut(&name) else { return drop(self.0.insert(name, other)) };
         own.responding_workers = own.responding_workers.saturating_add(other.responding_workers);
         own.tunnels = own.tunnels.saturating_add(other.tunnels);
@@ -101,9 +105,8 @@ impl Conditions {
             list.add(problem, AffectedResource::new("node", node));
         }
         for (seed, sources) in sources_by_seed {
-            let message =
-                format!("no node answers at this cluster.join entry of {}", summarize(&sources));
-            let problem = Problem::warning("seed_silent", message).with_hint(SEED_HINT);
+            let takeover = self.0.values().find_map(|conditions| conditions.takeovers.get(seed));
+            let problem = seed_problem(seed, &summarize(&sources), takeover);
             list.add(problem, AffectedResource::new("address", seed));
         }
     }
@@ -150,6 +153,21 @@ fn unreachable_problem(sources: &str, is_rejected: bool) -> Problem {
         );
         Problem::error("node_unreachable", message).with_hint(UNREACHABLE_HINT)
     }
+}
+
+/// Describes an entry in the `cluster.join` of `sources` at which no node answers.
+fn seed_problem(seed: &str, sources: &str, takeover: Option<&Takeover>) -> Problem {
+    let message = format!("no node answers at this cluster.join entry of {sources}");
+    let Some(Takeover { node, successor }) = takeover else {
+        return Problem::warning("seed_silent", message).with_hint(SEED_HINT);
+    };
+    let message = format!("{message} since the node ID {node} moved from {seed} to {successor}");
+    let hint = format!(
+        "if {seed} and {successor} are different nodes, give each node a unique cluster.node-id, \
+         and start the node at {seed} again; if the node has moved, run pico node forget {seed} on \
+         a node that has the entry, and update the entry"
+    );
+    Problem { hint: Some(hint.into()), ..Problem::warning("seed_silent", message) }
 }
 
 /// The number of broken tunnels that a few short-lived agents can explain.
