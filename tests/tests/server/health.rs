@@ -192,7 +192,11 @@ fn is_degraded(c: &mut Cluster) -> bool {
 #[test]
 fn an_ejected_replica_degrades_its_endpoint_until_it_recovers_or_leaves_or_traffic_ends() {
     let refusal = StreamEvent::Reset(Reset { reason: Reason::ServiceUnreachable, started: false });
-    let endings: [fn(&mut Cluster); 4] = [
+    let endings: [fn(&mut Cluster); 5] = [
+        |c| {
+            set_health(c, 0, false);
+            set_health(c, 0, true);
+        },
         |c| _ = calls(c, 30, |_| response(200, &[])),
         |c| c.nodes[0].lose(c.agents[0].1.at),
         |c| c.nodes[0].lose(c.agents[1].1.at),

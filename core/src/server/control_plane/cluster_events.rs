@@ -100,6 +100,7 @@ impl ControlPlane {
             }
             DirectoryEntry::Available(key, count) => {
                 self.routes.set_available(&key, target, count);
+                self.forget_failure(key, target);
                 self.has_route_changes = true;
             }
             DirectoryEntry::Responsive(key, count) => self.set_responsive(key, target, count),

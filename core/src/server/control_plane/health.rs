@@ -22,6 +22,8 @@ pub(super) struct Health {
     /// When each ejection expires. A worker renews its ejections while it probes the target, but
     /// reports nothing once it has no more calls for the endpoint.
     ejected_until: BTreeMap<(RouteKey, Target), Instant>,
+    /// When each ejected target last failed, unless its agents or their states have changed since.
+    failed_at: BTreeMap<(ShortKey, Target), Instant>,
     /// When expired ejections were last removed.
     last_pruned_at: Option<Instant>,
     /// The total number of ejections.
@@ -47,10 +49,18 @@ impl ControlPlane {
             self.health.unavailable.insert_or_remove(target, (!is_available).then_some(state));
         if is_available != before.is_none() {
             let count = (!is_available).then_some(0);
-            self.routes.set_available(&ShortKey::from_route_key(endpoint), target, count);
+            let key = ShortKey::from_route_key(endpoint);
+            self.routes.set_available(&key, target, count);
+            self.forget_failure(key, target);
             self.has_route_changes = true;
             self.advertise_tunnel_states(endpoint);
         }
+    }
+
+    /// Stops listing an ejected target as a problem, because its agents or their states have
+    /// changed. The next failed probe lists it again.
+    pub(super) fn forget_failure(&mut self, key: ShortKey, target: Target) {
+        self.health.failed_at.remove(&(key, target));
     }
 
     /// Forgets a target that no longer serves `endpoint`.
@@ -96,10 +106,14 @@ impl ControlPlane {
         let (now, key) = (self.clock.now(), (endpoint.clone(), target));
         if self.health.last_pruned_at.is_none_or(|last| last + EJECTION_LIFETIME <= now) {
             self.health.last_pruned_at = Some(now);
-            self.health.ejected_until.retain(|_, until| now < *until + PROBLEM_EXTENSION);
+            self.health.ejected_until.retain(|_, until| now < *until);
+            self.health.failed_at.retain(|_, at| now < *at + PROBLEM_LIFETIME);
         }
         let is_routed = self.routes.upstreams(&endpoint).iter().any(|one| one.place == target)
             || self.routes.substitutes(&endpoint).iter().any(|(other, _)| *other == target);
+        let failed_at = (cause.is_some() && is_routed).then_some(now);
+        let short_key = ShortKey::from_route_key(&endpoint);
+        self.health.failed_at.insert_or_remove((short_key, target), failed_at);
         let (endpoint, upstream) = (endpoint.encode().into_owned(), self.target_name(target));
         if let Some(cause) = cause.filter(|_| is_routed) {
             let before = self.health.ejected_until.insert(key, now + EJECTION_LIFETIME);
@@ -167,13 +181,13 @@ impl ControlPlane {
     /// upstream works. Other nodes report their own unhealthy tunnels.
     pub(in crate::server) fn failed_replicas(&self, endpoint: &RouteKey) -> Vec<Target> {
         let mut failed = Vec::new();
-        if self.health.unavailable.is_empty() && self.health.ejected_until.is_empty() {
+        if self.health.unavailable.is_empty() && self.health.failed_at.is_empty() {
             return failed;
         }
         let availability = self.routes.availability(endpoint);
         let is_ejected = |target: Target| {
-            let until = self.health.ejected_until.get(&(endpoint.clone(), target));
-            until.is_some_and(|until| self.clock.now() < *until + PROBLEM_EXTENSION)
+            let at = self.health.failed_at.get(&(ShortKey::from_route_key(endpoint), target));
+            at.is_some_and(|at| self.clock.now() < *at + PROBLEM_LIFETIME)
         };
         let mut has_working_upstream = false;
         for target in self.routes.upstreams(endpoint).iter().map(|upstream| upstream.place) {
@@ -202,6 +216,6 @@ impl ControlPlane {
 
 /// How long an ejection is shown after the last report. This is twice the longest back-off.
 const EJECTION_LIFETIME: Duration = Duration::from_mins(1);
-/// How much longer an ejection stays in the list of problems. A probe needs several calls, so with
+/// How long an ejection stays in the list of problems. A probe needs several calls, so with
 /// little traffic a worker's reports are minutes apart.
-const PROBLEM_EXTENSION: Duration = Duration::from_mins(4);
+const PROBLEM_LIFETIME: Duration = Duration::from_mins(5);

@@ -65,6 +65,7 @@ impl ControlPlane {
         self.quotas.on_route_changed(change);
         let RouteChange { ref key, target, weight } = *change;
         self.report_route(key);
+        self.forget_failure(ShortKey::from_route_key(key), target);
         if let Some(evacuation) = &mut self.evacuation {
             evacuation.on_route_changed(self.clock.now(), &self.routes, key);
         }
