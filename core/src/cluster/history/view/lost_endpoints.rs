@@ -71,11 +71,12 @@ impl View<'_> {
     }
 
     /// Returns whether the last agent of an offline endpoint has shut down cleanly, or may be doing
-    /// so: its tunnel stays open after its route is removed.
+    /// so: its tunnel stays open after its route is removed. The end of a test always counts as clean.
     pub(crate) fn has_stopped_cleanly(&self, endpoint: &EndpointId) -> bool {
         let found = self.store.summary(endpoint).filter(|_| !self.online.contains(endpoint));
         found.is_some_and(|(_, it)| {
-            it.last_close_or_refusal(&self.nodes).is_none_or(|end| end.1 == Cause::Shutdown)
+            let end = it.last_close_or_refusal(&self.nodes);
+            end.is_none_or(|(at, cause)| cause == Cause::Shutdown || it.is_test(at))
         })
     }
 }
