@@ -173,7 +173,7 @@ impl Activity {
                 }
             },
             State::Slow if latest.delayed() > self.slow_count(&latest) / 2 => Diagnosis::delayed(
-                "requests were delayed by failed attempts, or waited for an agent".into(),
+                "requests were delayed by failed attempts, missing agents or authentication".into(),
             ),
             State::Slow
                 if self.waiting.saturating_add(latest.abandoned())

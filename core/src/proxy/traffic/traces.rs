@@ -126,9 +126,11 @@ impl Trace {
         let longest = failures.max_by_key(|(duration, _)| *duration);
         let Some((duration, reason)) = longest.filter(|_| lost >= waited) else {
             return Diagnosis {
-                remedy: "Find out why no agent was available. pico status history shows when and \
-                         why agents disconnected.",
-                ..Diagnosis::delayed(format!("the request waited {waited:.1?} for an agent"))
+                remedy: "Check with pico status history whether an agent was online. If one was, \
+                         the node was slow to verify the password or token; check its CPU load.",
+                ..Diagnosis::delayed(format!(
+                    "the request waited {waited:.1?} for an agent or for authentication"
+                ))
             };
         };
         let cause = Cause::Pico(reason);
