@@ -191,7 +191,9 @@ fn hold_excuse(run: &Run, request: &FinishedRequest<'_>, stop: Instant) -> Optio
 /// a node that has become ready since, and its endpoint was online in the stored history.
 fn preceding_outage(run: &Run, request: &FinishedRequest<'_>) -> Option<Instant> {
     let (shape, record) = (&run.case.shape, request.record);
-    if !shape.disk || !shape.history || run.case.faults.len() != 1 {
+    // A node tells an outage from a restart by comparing the wall clocks of several nodes.
+    if !shape.disk || !shape.history || !shape.clock_skew.0.is_zero() || run.case.faults.len() != 1
+    {
         return None;
     }
     let node = run.instances.current(request.dependencies.entry?)?;
