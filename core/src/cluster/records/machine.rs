@@ -158,10 +158,10 @@ impl Machine {
         self.storage.as_ref().is_some_and(|storage| storage.is_stalled(now))
     }
 
-    /// Excludes a period in which the process did not run from the duration of the write in flight.
-    pub(crate) fn exclude_pause(&mut self, pause: Duration) {
+    /// Records the end of a pause of the process. The time before it does not count as a stall.
+    pub(crate) const fn on_resumed(&mut self, now: Instant) {
         if let Some(storage) = &mut self.storage {
-            storage.exclude_pause(pause);
+            storage.on_resumed(now);
         }
     }
 

@@ -59,8 +59,10 @@ pub(super) struct Storage {
     submitted_sequence: u64,
     /// The sequence number up to which all changes are durable.
     durable_sequence: u64,
-    /// When the write in flight started, plus the pauses of the process since then.
+    /// When the write in flight started.
     writing_since: Option<Instant>,
+    /// When the latest pause of the process ended. A write can start with a time from before that.
+    resumed_at: Instant,
     /// The total cost of the stored records, including superseded versions.
     cost: usize,
     /// The number of consecutive failed writes.
@@ -124,11 +126,11 @@ impl Storage {
     }
 
     pub(super) fn is_stalled(&self, now: Instant) -> bool {
-        self.writing_since.is_some_and(|since| since + STALL_TIME <= now)
+        self.writing_since.is_some_and(|since| since.max(self.resumed_at) + STALL_TIME <= now)
     }
 
-    pub(super) fn exclude_pause(&mut self, pause: Duration) {
-        self.writing_since = self.writing_since.map(|since| since + pause);
+    pub(super) const fn on_resumed(&mut self, now: Instant) {
+        self.resumed_at = now;
     }
 
     /// Ends the wait after a failed write.

@@ -28,7 +28,7 @@ impl ControlPlane {
         let duration = now.since(due).min(inactive);
         if duration >= SILENCE {
             self.events.push(Event::ProcessPaused { duration });
-            self.records.exclude_pause(inactive);
+            self.records.on_resumed(now);
             self.watchdog.lagging_since = self.watchdog.lagging_since.map(|since| since + inactive);
         }
     }
