@@ -11,6 +11,7 @@ use crate::proxy::traffic::{Attempt, Cause, Diagnosis, Trace};
 use crate::routing::{EndpointId, Protocol, Target, TenantFilter};
 use crate::server::cluster_query::{ClusterQuery, Context, Parameters, QueryError};
 use crate::server::control_plane::ControlPlane;
+use crate::server::roster::Absence;
 use serde::Serialize;
 
 /// The query for the latest traces of one endpoint, or of all.
@@ -196,11 +197,16 @@ fn explain_missing_upstream(trace: &Trace, node: &ControlPlane) -> Option<(Strin
         Some(("the agent has shut down".into(), "Start the agent if the endpoint is still needed."))
     } else if trace.attempts.is_empty() && !history.knows(&key.id) {
         Some(("no agent has ever served this name".into(), UNKNOWN_NAME_REMEDY))
+    } else if node.roster().missing.iter().any(|it| it.absence != Absence::SilentSeed) {
+        let text = "no agent is available on the nodes that this node can reach";
+        Some((text.into(), MISSING_NODE_REMEDY))
     } else {
         None
     }
 }
 
+const MISSING_NODE_REMEDY: &str = "Run pico status, which names the missing nodes. If the agent is \
+    connected to one of them, repair the network, or remove this node from the load balancer.";
 const LINK_REMEDY: &str = "Run pico status, which names unreachable nodes, and search that node's \
     log for the request ID.";
 const UNKNOWN_NAME_REMEDY: &str =
