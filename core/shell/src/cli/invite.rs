@@ -113,7 +113,9 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         Err(why)
             if error_code(&why).is_some() && node.config_value("security-level") == Some("2") =>
         {
-            let why = format!("no invite was created, because the node failed a request: {why}");
+            let why = format!(
+                "no invite was printed, but the tenant may exist now; the node reported: {why}"
+            );
             return Err(io::Error::other(why).into());
         }
         Err(why) => format!("signed a token instead of creating a credential: {why}"),

@@ -2,6 +2,7 @@
 
 use super::admin::{self, Session};
 use super::cert::shell_quote_path;
+use super::manage::requests::get_if_exists;
 use super::option;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Arg, ArgMatches, Command};
@@ -179,6 +180,12 @@ impl<'a> Target<'a> {
         Some(expires.saturating_sub(Clock::unix_now()).min(u32::MAX.into()))
     }
 
+    /// Returns whether the name is that of a tenant, which proves on any node that it is no typo.
+    fn is_tenant(&self, session: &mut Session) -> bool {
+        let path = format!("/tenants/{}", percent_encode(&self.name));
+        self.kind == "subject" && get_if_exists(session, &path).is_ok_and(|it| it.is_some())
+    }
+
     /// Returns the warning for a name that matches no tunnel, with what the user may have meant.
     fn unmatched_warning(&self) -> String {
         let user = self.name.split_once('@').map(|(user, _)| user);
@@ -196,10 +203,11 @@ impl<'a> Target<'a> {
                 );
             }
             ("subject", None) => {
-                "unless it is a browser user or a client, check the name with pico status tunnels"
+                "no tenant has this name either, so check the name with pico status agents, unless \
+                 it is a browser user or a client"
                     .into()
             }
-            _ => "check the name with pico status tunnels".into(),
+            _ => "check the name with pico status agents".into(),
         };
         format!(
             "no tunnel on this node matched the {} {}, although other nodes of a cluster may have \
@@ -288,7 +296,7 @@ fn revoke(target: &Target<'_>, asked: Option<u64>, session: &mut Session) -> Res
          Expires: {expires}.\n",
         describe(&revocation)
     ))?;
-    if tunnels == Some(0) && target.claims.is_none() {
+    if tunnels == Some(0) && target.claims.is_none() && !target.is_tenant(session) {
         warn(&target.unmatched_warning());
     }
     if u64::from(revocation.at) > Clock::unix_now() {

@@ -301,6 +301,11 @@ fn revoking_an_unmatched_name_suggests_a_correction(on: &'static Runtime) {
         let run = host.run(&format!("revoke {target}"));
         assert!(run.code == Some(0) && run.err.contains(hint), "{run:?}");
     }
+    host.run("tenant create shop").ok();
+    for (subject, is_typo) in [("shop", false), ("shpo", true)] {
+        let run = host.run(&format!("revoke subject {subject}"));
+        assert_eq!((run.code, run.err.contains("check the name")), (Some(0), is_typo), "{run:?}");
+    }
 }
 
 fn plain_names_keep_self_service_and_status_shows_who_may_connect(on: &'static Runtime) {

@@ -26,7 +26,10 @@ pub(super) fn get(session: &mut Session, target: &str) -> io::Result<Value> {
 }
 
 /// Returns an object, or `None` if it does not exist.
-pub(super) fn get_if_exists(session: &mut Session, target: &str) -> io::Result<Option<Value>> {
+pub(in crate::cli) fn get_if_exists(
+    session: &mut Session,
+    target: &str,
+) -> io::Result<Option<Value>> {
     match get(session, target) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         result => result.map(Some),
