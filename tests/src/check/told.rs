@@ -130,9 +130,11 @@ fn is_defined_error(status: u16, code: &str, query: &Query) -> bool {
 /// Returns whether an error is the correct response to the query.
 fn is_expected_error(status: u16, query: &Query, run: &Run) -> bool {
     let nobody = query.about == Some(run.case.shape.nodes);
-    // The queried node may be shutting down, or may have restarted under a different name.
+    // The queried node may be shutting down, may have started only during the query, or may have
+    // restarted under a different name.
     let there = |instance: &Instance| {
         instance.stop_requested.is_none()
+            && instance.started <= query.began
             && query.path.ends_with(&format!("node={}", instance.name))
     };
     let gone = query.about.is_some_and(|at| {
