@@ -129,7 +129,7 @@ impl Transfer {
     }
 }
 
-/// Returns the TCP connections of the load, and the visits of sites.
+/// Returns the TCP connections of the load, the visits of sites, and the requests of browsers.
 fn other_transfers(run: &Run) -> Vec<Transfer> {
     let mut all = Vec::new();
     for connection in connections::all(run) {
@@ -141,6 +141,9 @@ fn other_transfers(run: &Run) -> Vec<Transfer> {
         let end = visit.answered.filter(|_| visit.visit.kind.is_session()).or(visit.ended);
         let end = end.unwrap_or(run.world.now());
         all.push(Transfer { period: visit.began..end, received: visit.answered.unwrap_or(end) });
+    }
+    for load in run.page_loads() {
+        all.push(Transfer { period: load.began..load.ended, received: load.ended });
     }
     all
 }
