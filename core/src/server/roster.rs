@@ -18,7 +18,7 @@ pub(in crate::server) struct Roster {
     pub(in crate::server) missing: Vec<MissingNode>,
     /// Whether the node should be part of a cluster, but reaches no other node.
     pub(in crate::server) is_isolated: bool,
-    /// The takeovers that explain silent seeds, by the seed's address.
+    /// The `cluster.join` addresses whose node ID is now used at another address.
     pub(in crate::server) takeovers: BTreeMap<String, Takeover>,
     /// The members that gossip lists as suspect or dead, but that have restarted or been forgotten.
     retired: BTreeSet<InstanceId>,

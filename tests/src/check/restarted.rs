@@ -164,7 +164,8 @@ fn drain_delay(run: &Run) -> Range<Duration> {
 /// Returns when the previous process was stopped, if the request is among the first of a server
 /// that has restarted with its history, and its endpoint was online.
 fn preceding_stop(run: &Run, request: &FinishedRequest<'_>) -> Option<Instant> {
-    let (shape, record) = (&run.case.shape, request.record);
+    let shape = &run.case.shape;
+    let record = request.record;
     let nodes = run.instances.of(Role::Node);
     let node = nodes.filter(|node| node.started < record.began).last()?;
     let previous = run.instances.of(Role::Node).find(|it| it.number + 1 == node.number)?;
@@ -193,7 +194,8 @@ fn hold_excuse(run: &Run, request: &FinishedRequest<'_>, stop: Instant) -> Optio
 /// Returns when all nodes died, if that was the run's only fault, the request is among the first of
 /// a node that has become ready since, and its endpoint was online in the stored history.
 fn preceding_outage(run: &Run, request: &FinishedRequest<'_>) -> Option<Instant> {
-    let (shape, record) = (&run.case.shape, request.record);
+    let shape = &run.case.shape;
+    let record = request.record;
     // A node tells an outage from a restart by comparing the wall clocks of several nodes.
     if !shape.disk || !shape.history || !shape.clock_skew.0.is_zero() || run.case.faults.len() != 1
     {

@@ -161,7 +161,8 @@ fn log_lines_are_not_truncated_on_a_narrow_terminal(on: &'static Runtime) {
 
 fn id_of_a_failed_request_is_not_truncated(on: &'static Runtime) {
     let server = Server::start(on, &[]);
-    let (url, service) = (format!("http://{}", server.upstream), dead_address().to_string());
+    let url = format!("http://{}", server.upstream);
+    let service = dead_address().to_string();
     let mut screen = Screen::open(on, &[], &["shop", &service, "--connect.url", &url]);
     screen.resize(80);
     screen.wait_for("online");

@@ -497,7 +497,8 @@ impl<P: Platform, H: Host> Io<H> for Sockets<P, H::Letter> {
                 }
                 written => written?,
             };
-        let (min_rtt, is_contended) = (|| host.min_rtt(conn), || host.is_contended(conn));
+        let min_rtt = || host.min_rtt(conn);
+        let is_contended = || host.is_contended(conn);
         if connection.record_write(self.now, count, min_rtt, is_contended) {
             self.retransmit_monitor.watch(self.now, conn);
         }

@@ -13,7 +13,7 @@ use std::time::Duration;
 /// The retransmission limit of one socket.
 #[derive(Default)]
 pub(crate) struct RetransmitLimit {
-    /// The number of checks that recent writes still require.
+    /// How many more times to check the socket for retransmission timeouts after its last write.
     checks_remaining: u8,
     state: State,
 }

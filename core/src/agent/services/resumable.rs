@@ -35,7 +35,7 @@ pub(super) struct Session {
     pub(super) admitted: Option<AdmittedRequest>,
     /// The number of bytes that the service's socket has supplied or accepted.
     pub(super) payload_bytes: u64,
-    /// The number of the latest attempt to resume.
+    /// The sequence number of the forwarder's latest attempt to resume this connection.
     last_resume_attempt: u64,
     /// The number of bytes from the current call for which no credit has been returned yet.
     uncredited_bytes: usize,

@@ -23,7 +23,7 @@ pub(super) struct Seeds {
     /// Since when the attempts at each seed address have failed although a node could be running
     /// there. A refused connection shows that none is.
     doubtful_since: BTreeMap<SocketAddr, Instant>,
-    /// The seed addresses whose member has lost its node ID to an instance at another address.
+    /// The `cluster.join` addresses whose node was replaced by one with the same ID elsewhere.
     displaced: BTreeMap<SocketAddr, DisplacedSeed>,
     /// The seed addresses that [`Self::poll_untried`] has returned.
     probed: BTreeSet<SocketAddr>,

@@ -29,7 +29,7 @@ struct NodeConditions {
     rejecting_nodes: BTreeSet<String>,
     /// The entries of `cluster.join` at which no node answers.
     silent_seeds: Vec<String>,
-    /// The takeovers that explain silent seeds, by seed.
+    /// The entries of `silent_seeds` whose node ID is now used at another address.
     takeovers: BTreeMap<String, Takeover>,
     has_outdated_routes: bool,
     is_near_revocation_limit: bool,

@@ -1,4 +1,4 @@
-//! The endpoints that work, but have lost the service of a replica.
+//! The problem `degraded`: an endpoint still works, but the service behind one of its agents fails.
 
 use super::list::List;
 use crate::basics::prelude::*;
