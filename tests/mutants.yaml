@@ -670,7 +670,7 @@
   replace: drop(expected);
   killed-by: { simulator: run --scenario single-restart }
 - name: former-single-server-waits-for-its-seeds
-  file: core/src/server/control_plane/cluster.rs
+  file: core/src/server/control_plane/cluster/mod.rs
   find: if config.seeds.is_empty() || config.starts_single() {
   replace: if config.seeds.is_empty() {
   killed-by: { tests: [e2e::restart] }
@@ -1692,7 +1692,7 @@
   replace: "agreeing >= half"
   killed-by: { tests: [server::clocks] }
 - name: node-that-lists-itself-is-isolated
-  file: core/src/server/control_plane/cluster.rs
+  file: core/src/server/control_plane/cluster/join.rs
   find: "*why != JoinError::Oneself && !self.seeds.is_forgotten"
   replace: "*why != JoinError::Other && !self.seeds.is_forgotten"
   killed-by: { tests: [server::isolation] }

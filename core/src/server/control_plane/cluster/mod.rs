@@ -1,21 +1,23 @@
-//! Cluster membership: drives the gossip state machine, turns its output into events for the
-//! control plane, and sends requests to other nodes.
+//! Cluster membership: drives the gossip state machine, and turns its output into events for the
+//! control plane.
 
-use super::peer_request::{PeerRequest, Progress, Purpose};
-use super::reachability::{PROBE_TIMEOUT, Reachability};
+mod join;
+mod requests;
+
+use super::peer_request::{PeerRequest, Purpose};
+use super::reachability::Reachability;
 use super::seeds::{Seeds, WARN_INTERVAL_MIN};
 use crate::basics::id::{ConnId, ConnIds, ConnMap, InstanceId, QueryId, Side, WorkerId};
 use crate::basics::limits::Limits;
 use crate::basics::machine::Machine as _;
-use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::seed::Seed;
 use crate::basics::time::Instant;
 use crate::cluster::gossip::{self, Machine as Gossip, State};
-use crate::cluster::{departures, records};
-use crate::interface::host::{Action, Fault, Input, Transport};
-use crate::interface::log_event::{Departure, HandshakeError, JoinError, LogEvent};
+use crate::cluster::records;
+use crate::interface::host::{Action, Input};
+use crate::interface::log_event::{Departure, HandshakeError, LogEvent};
 use crate::protocols::http1::client;
 use crate::routing::{Peer, PeerHealth, Peers};
 use crate::server::admin::{RequestId, Response};
@@ -23,6 +25,7 @@ use crate::server::config::NodeConfig;
 use crate::server::directory_entry::DirectoryEntry;
 use crate::server::message::{Message, ToWorker};
 use crate::server::roster::{Roster, SILENCE, Takeover};
+use join::JoinLogCondition;
 
 /// The cluster state of a node.
 #[derive(Debug)]
@@ -57,15 +60,6 @@ pub(super) struct Cluster {
     /// Actions for the driver. The control plane drains this queue after each call.
     pub(super) actions: VecDeque<Action<Message>>,
     limits: Arc<Limits>,
-}
-
-/// What the node waits for before it logs the join, which scripts and embedding programs take
-/// for readiness.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum JoinLogCondition {
-    Sync,
-    SyncAndRules,
-    Rules,
 }
 
 /// An event from gossip that the control plane must handle.
@@ -165,44 +159,6 @@ impl Cluster {
         self.gossip.handle(now, gossip::Input::Asked { ask, bytes });
     }
 
-    /// Forwards an operator's status query to the node with the name `node`.
-    pub(super) fn forward_status_query(
-        &mut self,
-        now: Instant,
-        id: RequestId,
-        node: &str,
-        target: String,
-    ) -> Result<(), Reason> {
-        let peer = self.peers.values().find(|peer| peer.id == node).ok_or(Reason::UnknownNode)?;
-        if self.peer_requests.len() >= REQUESTS_MAX {
-            return Err(Reason::Overloaded);
-        }
-        let due = now + self.limits.status_remote_timeout;
-        self.start_peer_request(now, Purpose::Status(id, target), peer.addr, due);
-        Ok(())
-    }
-
-    /// Sends a request for records to another node. Returns `false` if that node is no longer live.
-    pub(super) fn pull_records(&mut self, now: Instant, request: records::Request) -> bool {
-        let Some(peer) = self.peers.get(&request.to) else { return false };
-        let purpose = Purpose::PullRecords(request.to, request.encode());
-        self.start_peer_request(now, purpose, peer.addr, now + self.sync_timeout);
-        true
-    }
-
-    /// Starts a request to another node. Its result always follows, at the latest at `due`.
-    pub(super) fn start_peer_request(
-        &mut self,
-        now: Instant,
-        purpose: Purpose,
-        to: SocketAddr,
-        due: Instant,
-    ) {
-        let conn = self.conn_ids.issue();
-        self.peer_requests.insert(conn, PeerRequest::new(now, purpose, to, due));
-        self.actions.push_back(Action::Dial { conn, to, wire: Transport::Cluster });
-    }
-
     fn log(&mut self, event: LogEvent) {
         self.actions.push_back(Action::Note(event));
     }
@@ -240,122 +196,6 @@ impl Cluster {
             | Input::Expiring { .. }
             | Input::Unlistened(_)
             | Input::Wall(_) => {}
-        }
-    }
-
-    fn on_socket_event(&mut self, now: Instant, conn: ConnId, input: client::Input) {
-        if let Some(request) = self.peer_requests.get_mut(conn) {
-            request.on_socket_event(now, input);
-        }
-    }
-
-    /// Handles a connection that was lost or could not be established.
-    fn on_connection_lost(&mut self, now: Instant, conn: ConnId, fault: Fault) {
-        // Treat a reset as a peer that is not part of this cluster: a node with different keys or a
-        // different cluster name resets the connection during the handshake.
-        let is_foreign = fault == Fault::Reset;
-        let missing = if is_foreign { JoinError::Other } else { JoinError::Silent(fault) };
-        self.complete_request(now, conn, Err(Reason::NodeUnreachable), missing);
-    }
-
-    /// Completes a request to another node with its response or error. If a gossip sync request
-    /// failed, `missing` is stored as the cause, for the warning about unreachable seed nodes.
-    fn complete_request(
-        &mut self,
-        now: Instant,
-        conn: ConnId,
-        answer: Result<(u16, Bytes), Reason>,
-        missing: JoinError,
-    ) {
-        let Some(request) = self.peer_requests.remove(conn) else { return };
-        self.conn_ids.release(conn);
-        self.update_reachability(now, &request, answer.is_err().then_some(&missing));
-        let body = answer.clone().ok().filter(|(status, _)| *status == 200).map(|(_, body)| body);
-        match request.purpose {
-            Purpose::Gossip(ask, _) => {
-                match body.as_deref().map(gossip::wire::open) {
-                    None => self.seeds.record_failure(now, request.addr, missing),
-                    Some(Ok((envelope, _))) => {
-                        self.seeds.record_responder(request.addr, envelope.from);
-                    }
-                    Some(Err(_)) => {}
-                }
-                self.gossip.handle(now, gossip::Input::Answered { ask, answer: body });
-            }
-            Purpose::PullRecords(peer, _) => {
-                self.pending_events.push(Event::Records(records::Input::Pulled(peer, body)));
-            }
-            Purpose::WriteLock(request, _) => {
-                self.pending_events.push(Event::WriteLockResponse(request, body));
-            }
-            Purpose::PushRecords(push, peer, _) => {
-                self.pending_events.push(Event::PushResponse(push, peer, body));
-            }
-            Purpose::SeedProbe(_) if answer.is_err() => {
-                self.seeds.record_failure(now, request.addr, missing);
-            }
-            Purpose::Probe(..) | Purpose::SeedProbe(_) => {}
-            Purpose::UsageHandover(to, _) => {
-                self.pending_events.push(Event::UsageHandedOver(to, body.is_some()));
-            }
-            Purpose::QueryPart(query, node, _) => {
-                self.pending_events.push(Event::QueryPart(query, node, answer));
-            }
-            Purpose::Status(id, _) => {
-                let response = answer.map_or_else(Response::Error, Response::from);
-                self.pending_events.push(Event::ForwardedResponse(id, response));
-            }
-        }
-    }
-
-    fn update_reachability(
-        &mut self,
-        now: Instant,
-        request: &PeerRequest,
-        failure: Option<&JoinError>,
-    ) {
-        let at_address = self.peers.iter().filter(|(_, peer)| peer.addr == request.addr);
-        for node in at_address.map(|(node, _)| *node) {
-            if failure.is_none() {
-                if self.reachability.clear(node).is_some_and(|since| since + SILENCE <= now) {
-                    self.reunited_at = Some(now);
-                }
-            } else if matches!(request.purpose, Purpose::Probe(probed, _) if probed == node) {
-                let is_rejected = matches!(failure, Some(JoinError::Other));
-                self.reachability.on_probe_failed(now, node, is_rejected);
-            } else if !(request.is_connected() && matches!(request.purpose, Purpose::WriteLock(..)))
-            {
-                // A node holds a request for the write lock for as long as it needs the lock.
-                self.reachability.on_failure(now, node);
-            }
-        }
-    }
-
-    /// Tests whether a node is reachable, because a worker's link to it has failed.
-    pub(super) fn on_link_failure(&mut self, now: Instant, node: InstanceId) {
-        if self.peers.contains_key(&node) {
-            self.reachability.on_failure(now, node);
-        }
-    }
-
-    fn start_probes(&mut self, now: Instant) {
-        while let Some(node) = self.reachability.poll_probe(now) {
-            let Some(peer) = self.peers.get(&node) else { continue };
-            let purpose = Purpose::Probe(node, records::Push::default().encode());
-            self.start_peer_request(now, purpose, peer.addr, now + PROBE_TIMEOUT);
-        }
-    }
-
-    /// Probes the seeds that are not members. Once gossip has found a node, it tries the other seeds
-    /// only rarely.
-    fn probe_seeds(&mut self, now: Instant) {
-        while !self.peers.is_empty()
-            && let Some(addr) = self.seeds.poll_untried()
-        {
-            if addr != self.gossip.me().addr && self.peers.values().all(|peer| peer.addr != addr) {
-                let purpose = Purpose::SeedProbe(records::Push::default().encode());
-                self.start_peer_request(now, purpose, addr, now + PROBE_TIMEOUT);
-            }
         }
     }
 
@@ -400,25 +240,6 @@ impl Cluster {
         self.gossip.tick(now);
         self.peer_requests.values_mut().for_each(|request| request.tick(now));
         self.probe_seeds(now);
-    }
-
-    /// Starts the DNS lookups of seeds that are due, and logs a warning if no other node has been
-    /// found.
-    fn poll_seeds(&mut self, now: Instant) {
-        let me = self.gossip.me();
-        let alone = self.peers.is_empty() && me.state == State::Alive;
-        let log_events = self.seeds.poll_warnings(now, alone, me.addr);
-        self.actions.extend(log_events.into_iter().map(Action::Note));
-        while let Some((host, port)) =
-            self.seeds.next_lookup(now, QueryId(self.last_request_id + 1))
-        {
-            self.last_request_id += 1;
-            self.actions.push_back(Action::Resolve {
-                ask: QueryId(self.last_request_id),
-                host,
-                port,
-            });
-        }
     }
 
     /// Performs the actions of the gossip state machine, and returns the events for the control
@@ -513,79 +334,6 @@ impl Cluster {
         Some(Event::IdTakenOver { node, previous: member.addr, successor })
     }
 
-    /// Ends an initial sync that waits for `records`, if they have arrived or the time is up.
-    pub(super) fn finish_join(
-        &mut self,
-        now: Instant,
-        records: &records::Machine,
-    ) -> Option<Event> {
-        let is_over = |_: &mut bool| records.is_synced() || self.join_deadline <= now;
-        let complete = self.awaiting_records.take_if(is_over)?;
-        Some(self.on_initial_sync_done(complete && records.is_synced()))
-    }
-
-    /// Returns whether this node is alone although its seeds may name another node.
-    pub(super) fn is_missing_peers(&self) -> bool {
-        self.peers.is_empty() && self.seeds.may_reach_other_node(self.gossip.me().addr)
-    }
-
-    /// Iterates over the seeds that name anything but this node and its live peers.
-    pub(super) fn unanswered_seeds(&self) -> impl Iterator<Item = String> {
-        let me = self.gossip.me();
-        self.seeds.unanswered(move |addr, responder| {
-            addr == me.addr
-                || responder.is_some_and(|node| node == me.boot || self.peers.contains_key(&node))
-                || self.peers.values().any(|peer| peer.addr == addr)
-        })
-    }
-
-    /// Describes the failure of each seed if this node is isolated (`spec/gossip.md`).
-    pub(super) fn join_failures(&self, now: Instant, records: &records::Machine) -> Vec<String> {
-        if !self.peers.is_empty() || self.expects_peers_from.is_none_or(|at| now < at) {
-            return Vec::new();
-        }
-        let me = self.gossip.me().addr;
-        let is_vacated = |address: &str| departures::is_vacated(records, address);
-        let failed = self.seeds.failures(me).filter(|(seed, why)| {
-            *why != JoinError::Oneself && !self.seeds.is_forgotten(seed, me, is_vacated)
-        });
-        failed.map(|(seed, why)| format!("{seed}: {why}")).collect()
-    }
-
-    /// Handles the end of the initial sync, which has either completed or timed out.
-    fn on_initial_sync_done(&mut self, complete: bool) -> Event {
-        if self.abort_if_join_fails && self.peers.is_empty() && !self.seeds.is_empty() {
-            let why = self.seeds.failure_log_events(self.gossip.me().addr).into_iter();
-            self.actions.extend(why.chain([LogEvent::Deserted]).map(Action::Note));
-            return Event::JoinFailed;
-        }
-        if self.join_log == JoinLogCondition::Sync {
-            self.log_join(complete);
-        } else {
-            self.join_log = JoinLogCondition::Rules;
-        }
-        Event::Ready
-    }
-
-    /// Logs the join if it has waited only for the cluster's rules, which the node now has.
-    pub(super) fn on_established(&mut self) {
-        if core::mem::replace(&mut self.join_log, JoinLogCondition::Sync) == JoinLogCondition::Rules
-        {
-            self.log_join(true);
-        }
-    }
-
-    fn log_join(&mut self, complete: bool) {
-        // Do not log the join if the node has started shutting down: it will never become ready.
-        if self.gossip.me().state == State::Alive {
-            // With no other node to sync from, the sync counts as complete.
-            let alone =
-                self.peers.is_empty() && !self.seeds.may_reach_other_node(self.gossip.me().addr);
-            let complete = complete || alone;
-            self.log(LogEvent::Joined { nodes: self.peers.len() + 1, complete });
-        }
-    }
-
     fn on_member_changed(&mut self, member: &gossip::Member, known: bool) {
         let id = || String::from(member.id.as_str());
         self.seeds.record_member(member.addr);
@@ -613,41 +361,6 @@ impl Cluster {
         self.peers.insert(member.boot, Peer { id: id(), addr: member.addr, standing });
     }
 
-    /// Advances each request to another node, and completes those that have finished.
-    fn pump_requests(&mut self, now: Instant) {
-        for conn in self.peer_requests.ids().collect::<Vec<_>>() {
-            while let Some(request) = self.peer_requests.get_mut(conn) {
-                match request.pump(now) {
-                    Progress::Pending => {
-                        let mut interest = request.interest;
-                        interest.update(
-                            conn,
-                            request.outbox(),
-                            request.read_capacity(),
-                            &mut self.actions,
-                        );
-                        request.interest = interest;
-                        break;
-                    }
-                    Progress::SendFin => self.actions.push_back(Action::Finish(conn)),
-                    Progress::Done(answer) => {
-                        let missing = request.join_error();
-                        self.actions.push_back(Action::Close(conn));
-                        self.complete_request(now, conn, answer, missing);
-                    }
-                }
-            }
-        }
-    }
-
-    pub(super) fn outbox(&self, conn: ConnId) -> Option<&Outbox> {
-        self.peer_requests.get(conn).and_then(PeerRequest::outbox)
-    }
-
-    pub(super) fn read_capacity(&self, conn: ConnId) -> usize {
-        self.peer_requests.get(conn).map_or(0, PeerRequest::read_capacity)
-    }
-
     pub(super) fn deadline(&self) -> Option<Instant> {
         let requests = self.peer_requests.iter().map(|(_, request)| request.deadline());
         let join = self.awaiting_records.map(|_| self.join_deadline);
@@ -655,6 +368,3 @@ impl Cluster {
         requests.chain(timers.into_iter().flatten()).chain(join).min()
     }
 }
-
-/// The number of concurrent requests to other nodes at which further status queries are refused.
-const REQUESTS_MAX: usize = 64;
