@@ -60,10 +60,17 @@ fn still_holds(run: &Run, entry: &Entry<'_>) -> bool {
         // These follow from the current clocks and rules alone.
         "clock_skew" | "blocked" => true,
         // Only the first agent of a private endpoint is private, so its replicas are on standby.
-        "open_standby" if shape.private => true,
+        "open_standby" if has_private_agent(run, entry.name) => true,
         // These describe the settings and agents that the users of sites have chosen.
         "offline" | "access_differs" | "open_standby" | "rule_overridden" | "rule_gap"
         | "plain_names_shared" => shape.init || shape.tenants,
         _ => false,
     }
+}
+
+/// Returns whether a private agent of the endpoint is connected.
+fn has_private_agent(run: &Run, endpoint: &str) -> bool {
+    connected_agents(run).iter().any(|(agent, _)| {
+        run.case.shape.is_private(agent.member.at) && run.endpoint_of(agent.member) == endpoint
+    })
 }
