@@ -42,12 +42,20 @@ pub(super) struct AdminConnection {
     last_active: Instant,
     /// Whether any request on this connection has been answered.
     has_responded: bool,
-    is_node_ready: bool,
+    readiness: Readiness,
     state: State,
     unix_time: Option<UnixTime>,
     closed: bool,
     admission: Admission,
     renderer: Renderer,
+}
+
+/// The state of the node that `/ready` reports.
+#[derive(Clone, Copy, Default, Debug)]
+pub(super) struct Readiness {
+    pub(super) is_ready: bool,
+    /// Whether the node knows of other nodes, but none of them responds.
+    pub(super) is_cut_off: bool,
 }
 
 /// The progress of the current request.
@@ -64,14 +72,19 @@ enum State {
 
 impl AdminConnection {
     /// Creates the state for a newly accepted connection.
-    pub(super) fn new(now: Instant, ready: bool, admission: Admission, renderer: Renderer) -> Self {
+    pub(super) fn new(
+        now: Instant,
+        readiness: Readiness,
+        admission: Admission,
+        renderer: Renderer,
+    ) -> Self {
         Self {
             http: http1::Machine::new(now, Arc::clone(&admission.config.limits)),
             actions: VecDeque::new(),
             clock: Monotonic::starting_at(now),
             last_active: now,
             has_responded: false,
-            is_node_ready: ready,
+            readiness,
             state: State::Idle,
             unix_time: None,
             closed: false,
@@ -81,8 +94,21 @@ impl AdminConnection {
     }
 
     /// Sets the readiness that `/ready` reports.
-    pub(super) fn set_ready(&mut self, ready: bool) {
-        self.is_node_ready = ready;
+    pub(super) fn set_readiness(&mut self, readiness: Readiness) {
+        self.readiness = readiness;
+    }
+
+    fn readiness_reply(&self, requires_peers: bool) -> Reply {
+        if !self.readiness.is_ready {
+            let awaits_rules = self.admission.snapshot.registry.is_pending
+                && self.admission.config.security_level >= super::config::SecurityLevel::Two;
+            let text = if awaits_rules { AWAITS_RULES_TEXT } else { "not ready\n" };
+            local_response::plain_text(503, text)
+        } else if requires_peers && self.readiness.is_cut_off {
+            local_response::plain_text(503, "not ready: no other node responds\n")
+        } else {
+            local_response::plain_text(200, "ready\n")
+        }
     }
 
     fn pump(&mut self) {
@@ -130,14 +156,8 @@ impl AdminConnection {
                 self.http.handle(now, http1::Input::Credit(credit));
             }
             NextStep::Reply(reply) => self.send_reply(reply),
-            NextStep::ReportReadiness if self.is_node_ready => {
-                self.send_reply(local_response::plain_text(200, "ready\n"));
-            }
-            NextStep::ReportReadiness => {
-                let awaits_rules = self.admission.snapshot.registry.is_pending
-                    && self.admission.config.security_level >= super::config::SecurityLevel::Two;
-                let text = if awaits_rules { AWAITS_RULES_TEXT } else { "not ready\n" };
-                self.send_reply(local_response::plain_text(503, text));
+            NextStep::ReportReadiness { requires_peers } => {
+                self.send_reply(self.readiness_reply(requires_peers));
             }
             NextStep::Page(page) => self.send_reply(self.renderer.render_page(page)),
             NextStep::Run(request) => {

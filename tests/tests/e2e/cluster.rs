@@ -12,6 +12,7 @@ pico_sim::on_each_pair!(
     draining_a_node_loses_no_request,
     older_node_exits_when_two_nodes_have_the_same_id,
 );
+pico_sim::on_each_runtime!(a_node_that_is_cut_off_fails_only_the_check_that_requires_peers);
 
 /// Starts a node that joins the nodes in `join`, and waits until it is ready.
 pub(crate) fn node(runtime: &Runtime, id: &str, join: &[&Server]) -> Server {
@@ -116,4 +117,19 @@ fn older_node_exits_when_two_nodes_have_the_same_id(on: Pair) {
     let service = Service::start("by the newer one");
     let _agent = Agent::start(on.agent, &newer, "web", &service.target());
     wait_until_served(entry.proxy, "web");
+}
+
+fn a_node_that_is_cut_off_fails_only_the_check_that_requires_peers(on: &Runtime) {
+    let first = node(on, "n1", &[]);
+    let status = |path| Client::connect(first.admin).call("GET", path, "", "").status;
+    until("a single server to pass", || status("/ready?peers") == 200);
+
+    let second = node(on, "n2", &[&first]);
+    until("the nodes to meet", || first.admin("/status/nodes").contains("n2"));
+    second.process.pause();
+    until("the check to fail", || status("/ready?peers") == 503);
+    assert_eq!(status("/ready"), 200);
+
+    second.process.resume();
+    until("the check to pass again", || status("/ready?peers") == 200);
 }

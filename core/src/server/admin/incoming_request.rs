@@ -47,7 +47,9 @@ pub(in crate::server) enum NextStep {
     ReadBody(Option<ResponseHead>, usize),
     Reply(Reply),
     /// Respond with the node's readiness.
-    ReportReadiness,
+    ReportReadiness {
+        requires_peers: bool,
+    },
     Page(AdminPage<'static>),
     /// Pass the request to the control plane.
     Run(Box<Request>),
@@ -75,7 +77,7 @@ impl IncomingRequest {
         let (head, is_admin) = (&self.request.head, self.port == Port::Admin);
         let route = route(head, unix_time);
         // Probes are exempt, because some load balancers send a name of their own as `Host`.
-        let is_probe = matches!(route, Ok(Route::Health | Route::Ready));
+        let is_probe = matches!(route, Ok(Route::Health | Route::Ready { .. }));
         if is_admin && !is_probe && !admission.allows_admin_host(head) {
             return refuse(Reason::Forbidden, UNKNOWN_HOST_MESSAGE);
         } else if is_probe && !is_admin {
@@ -190,7 +192,7 @@ impl IncomingRequest {
     fn dispatch(&mut self, route: Result<Route, Reply>, caller: Caller) -> NextStep {
         match route {
             Ok(Route::Health) => NextStep::Reply(local_response::plain_text(200, "ok\n")),
-            Ok(Route::Ready) => NextStep::ReportReadiness,
+            Ok(Route::Ready { requires_peers }) => NextStep::ReportReadiness { requires_peers },
             Ok(Route::Page(page)) => NextStep::Page(page),
             Ok(Route::WhoAmI) => {
                 let json = format!("{:#}\n", json!(caller.identity()));

@@ -38,7 +38,7 @@ const ROUTES: &[(&str, &str, Parser)] = &[
     ("GET", "/page.css", |_| Ok(Route::Page(AdminPage::Style))),
     ("GET", "/openapi.json", |_| Ok(Route::Page(AdminPage::OpenApi))),
     ("GET", "/health", |_| Ok(Route::Health)),
-    ("GET", "/ready", |_| Ok(Route::Ready)),
+    ("GET", "/ready", |to| Ok(readiness_route(to))),
     ("GET", "/whoami", |_| Ok(Route::WhoAmI)),
     ("GET", "/metrics", |to| Ok(metrics_route(to))),
     ("GET", "/status/nodes", |to| parse_list(to, Query::Nodes, is_node_id)),
@@ -109,7 +109,10 @@ type Parser = fn(&RouteMatch<'_>) -> Result<Route, Reason>;
 #[derive(Debug)]
 pub(super) enum Route {
     Health,
-    Ready,
+    Ready {
+        /// Whether a node that is cut off from the other nodes fails the check.
+        requires_peers: bool,
+    },
     Page(AdminPage<'static>),
     /// Describe the caller.
     WhoAmI,
@@ -217,11 +220,17 @@ pub(in crate::server) fn parse_peer_request(target: &[u8]) -> Result<Request, Re
             Reason::InvalidQuery
         }
         Route::Refuse(reply) => return Err(reply),
-        Route::Health | Route::Ready | Route::Page(_) | Route::WhoAmI | Route::Run(_) => {
+        Route::Health | Route::Ready { .. } | Route::Page(_) | Route::WhoAmI | Route::Run(_) => {
             Reason::NotFound
         }
     };
     Err(local_response::error_response(reason, ""))
+}
+
+fn readiness_route(target: &RouteMatch<'_>) -> Route {
+    let mut parameters = target.query.split('&');
+    let requires_peers = parameters.any(|it| matches!(it, "peers" | "peers=" | "peers=true"));
+    Route::Ready { requires_peers }
 }
 
 #[expect(clippy::unnecessary_wraps, reason = "all parsers have one signature")]
@@ -384,6 +393,7 @@ mod tests {
     enum Parsed {
         Health,
         Ready,
+        ReadyWithPeers,
         Home,
         Metrics(Format),
         Status(Query, Option<String>),
@@ -404,7 +414,8 @@ mod tests {
         });
         Ok(match route? {
             Route::Health => Parsed::Health,
-            Route::Ready => Parsed::Ready,
+            Route::Ready { requires_peers: false } => Parsed::Ready,
+            Route::Ready { requires_peers: true } => Parsed::ReadyWithPeers,
             Route::Page(AdminPage::Home) => Parsed::Home,
             Route::Run(Operation::Query(Job::Status(status), node)) => {
                 if let Query::Revoke(revocation) = status.query {
@@ -470,6 +481,9 @@ mod tests {
             ("/status/revocations", status(Query::Revocations(Paging::default()), None)),
             ("/", Ok(Parsed::Home)),
             ("/ready?x", Ok(Parsed::Ready)),
+            ("/ready?peers", Ok(Parsed::ReadyWithPeers)),
+            ("/ready?x&peers=true", Ok(Parsed::ReadyWithPeers)),
+            ("/ready?peers=false", Ok(Parsed::Ready)),
         ];
         for (target, expected) in cases {
             assert_eq!(asked(Method::GET, target, "*/*"), expected, "{target}");

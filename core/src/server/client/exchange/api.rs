@@ -145,7 +145,7 @@ impl Exchange {
                 client.call_actions.extend(events.map(call::Action::ToCaller));
             }
             NextStep::Reply(reply) => self.send_local_response(client, reply, None),
-            NextStep::ReportReadiness => self.refuse(client, Reason::NotFound),
+            NextStep::ReportReadiness { .. } => self.refuse(client, Reason::NotFound),
             NextStep::Page(page) => {
                 let check = Check::RenderPage(self.next_serial(), page);
                 self.suspend(client, check, SuspendedRequest::ApiResponse);
