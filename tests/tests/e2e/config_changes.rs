@@ -6,6 +6,7 @@ use pico_sim::e2e::{Client, Runtime, Server, until};
 
 pico_sim::once!(
     changed_keys_are_named_until_the_change_is_undone,
+    invalid_files_are_named_until_they_are_corrected,
     sighup_stops_a_server_without_other_files_only_if_it_can_start_again,
 );
 
@@ -44,6 +45,7 @@ fn changed_keys_are_named_until_the_change_is_undone(on: &Runtime) {
     server.process.hang_up();
     server.process.wait_for("the error", |line| line.contains("proxi.via").then_some(()));
     until("the invalid file", || problems(&server).contains("reload_failed"));
+    until("the error", || problems(&server).contains("proxi.via"));
 
     folder.write("pico.yaml", &format!("# A comment\n{original}"));
     server.process.hang_up();
@@ -51,6 +53,34 @@ fn changed_keys_are_named_until_the_change_is_undone(on: &Runtime) {
         let text = problems(&server);
         !text.contains("restart_needed") && !text.contains("reload_failed")
     });
+}
+
+fn invalid_files_are_named_until_they_are_corrected(on: &Runtime) {
+    let folder = Folder::new();
+    let keys = folder.write("agent-keys", KEY);
+    folder.write("shop-users", "ann:one\n");
+    folder.write("shop-denylist", "192.0.2.1\n");
+    let rule = "- {endpoint: a, users-file: shop-users, deny-networks-file: shop-denylist}\n";
+    let rules = folder.write("shop-rules", rule);
+    let server =
+        Server::start(on, &["--upstream.auth.keys-file", &keys, "--proxy.endpoints-file", &rules]);
+    // The node handles SIGHUP by the time it serves requests.
+    assert!(!problems(&server).contains("reload_failed"));
+
+    let names = ["agent-keys", "shop-users", "shop-denylist", "shop-rules"];
+    for name in names {
+        folder.write(name, "wrong\n");
+    }
+    server.process.hang_up();
+    until("the names", || {
+        let text = problems(&server);
+        names.iter().all(|name| text.contains(name))
+    });
+
+    folder.write("agent-keys", KEY);
+    server.process.hang_up();
+    until("the corrected file", || !problems(&server).contains("agent-keys"));
+    assert!(problems(&server).contains("shop-rules"));
 }
 
 fn sighup_stops_a_server_without_other_files_only_if_it_can_start_again(on: &Runtime) {

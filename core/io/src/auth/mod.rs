@@ -166,6 +166,14 @@ impl AuthPort {
         })
     }
 
+    /// Returns the errors of the last reload, each starting with the configuration key.
+    pub(crate) fn reload_errors(&self) -> Vec<String> {
+        let policy = self.policy.get();
+        let of_sources = policy.sources.iter().filter_map(|source| source.reload_error());
+        let errors = self.policy.reload_error().into_iter().chain(of_sources);
+        errors.map(|why| format!("{}.auth: {why}", self.name)).collect()
+    }
+
     /// Returns the number of invalid files, including key files that the rules refer to.
     fn invalid_file_count(&self) -> u64 {
         let sources = &self.policy.get().sources;

@@ -133,6 +133,20 @@ impl EndpointsFile {
         denylists.chain(users.map(|why| format!("{USERS_FILE}: {why}"))).collect()
     }
 
+    /// Returns the errors of the last reload, apart from those of [`Self::unloaded_files`].
+    pub(crate) fn reload_errors(&self) -> Vec<String> {
+        let mut errors = Vec::new();
+        errors.extend(self.parsed.reload_error().map(|why| format!("proxy.endpoints-file: {why}")));
+        let parsed = self.parsed.get();
+        for list in parsed.denylists.values().filter(|list| list.networks.has_loaded()) {
+            errors.extend(list.networks.reload_error().map(|why| format!("{DENY_FILE}: {why}")));
+        }
+        let users = lock(&self.users);
+        let of_users = users.values().filter_map(UsersFile::reload_error);
+        errors.extend(of_users.map(|why| format!("{USERS_FILE}: {why}")));
+        errors
+    }
+
     /// Reloads the files that changed and passes the new rules to `apply`. Returns the number of
     /// invalid files.
     pub(crate) fn reload_if_changed(&self, apply: impl FnOnce(Rules)) -> u64 {

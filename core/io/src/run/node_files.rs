@@ -61,6 +61,7 @@ pub(super) fn watch(
     let mut monitors: Vec<_> = ports.iter().map(|_| ExpiryMonitor::default()).collect();
     let mut unusable = 0;
     let mut report_status = status_reporter();
+    let reload_errors = error_collector(server, login.clone());
     // If passthrough is already in use, the node has logged this warning at startup.
     let mut bypass = server
         .passthrough_bypass_warning()
@@ -116,7 +117,8 @@ pub(super) fn watch(
         unusable += auth::reload_if_changed(&auth_ports, &mailboxes);
         config.iter_mut().for_each(ConfigMonitor::poll);
         let unloaded = endpoints.as_ref().map_or(0, |file| file.unloaded_files().len());
-        report_status(&mailboxes, (unusable, unloaded), config.as_ref());
+        let invalid = InvalidFiles { count: unusable, unloaded, errors: reload_errors() };
+        report_status(&mailboxes, invalid, config.as_ref());
         // An invalid file is logged only after two polls have seen the same contents, so poll again
         // soon after finding a new one.
         let is_settling = config.as_ref().is_some_and(|config| config.file().is_settling());
@@ -135,7 +137,7 @@ fn watch_only_config(
     let mut report_status = status_reporter();
     Watcher::spawn_with_reload_flag(Duration::ZERO, move |is_requested| {
         config.poll();
-        report_status(&mailboxes, (0, 0), Some(&config));
+        report_status(&mailboxes, InvalidFiles::default(), Some(&config));
         if config.file().is_settling() {
             return RECHECK_DELAY;
         }
@@ -146,23 +148,74 @@ fn watch_only_config(
     })
 }
 
-/// Returns a function that reports the state of the files if it has changed. The function takes
-/// the numbers of invalid and of never loaded files, apart from the configuration file.
-fn status_reporter() -> impl FnMut(&Mailboxes<Message>, (u64, usize), Option<&ConfigMonitor>) {
+/// The invalid files of a node, apart from the configuration file.
+#[derive(Default)]
+struct InvalidFiles {
+    count: u64,
+    /// The number of these files that have never loaded.
+    unloaded: usize,
+    /// The errors of the other files.
+    errors: Vec<String>,
+}
+
+/// Returns a function that lists the errors of the last reload of the node's files.
+fn error_collector(
+    server: &Server,
+    login: Option<Arc<Service>>,
+) -> impl Fn() -> Vec<String> + use<> {
+    let tls_ports = server.tls_ports.clone();
+    let auth_ports = server.auth_ports.clone();
+    let endpoints = server.endpoints.clone();
+    let cluster_keys = server.cluster_keys.clone();
+    let error_page = server.error_page.clone();
+    move || {
+        let mut errors: Vec<_> = tls_ports.iter().filter_map(|port| port.reload_error()).collect();
+        errors.extend(auth_ports.iter().flat_map(|port| port.reload_errors()));
+        if let Some(file) = &endpoints {
+            errors.extend(file.reload_errors());
+        }
+        if let Some(file) = &cluster_keys {
+            errors.extend(file.reload_error().map(|why| format!("cluster.keys-file: {why}")));
+        }
+        if let Some(file) = &error_page {
+            errors.extend(file.reload_error().map(|why| format!("proxy.error-page: {why}")));
+        }
+        if let Some(login) = &login {
+            errors.extend(login.reload_error());
+        }
+        errors
+    }
+}
+
+/// Returns a function that reports the state of the files if it has changed.
+fn status_reporter() -> impl FnMut(&Mailboxes<Message>, InvalidFiles, Option<&ConfigMonitor>) {
     let mut reported_unusable = 0;
     let mut reported_status = FileStatus::default();
-    move |mailboxes, (unusable, unloaded_files), config| {
-        let unusable = unusable + u64::from(config.is_some_and(|it| it.file().is_invalid()));
+    move |mailboxes, invalid, config| {
+        let unusable = invalid.count + u64::from(config.is_some_and(|it| it.file().is_invalid()));
         if replace(&mut reported_unusable, unusable) != unusable {
             mailboxes.send_to_worker(WorkerId(0), ToWorker::UnusableFiles(unusable));
         }
         let keys = config.map_or(&[][..], ConfigMonitor::changed_keys);
         let changed_keys = keys.iter().map(|key| (*key).to_owned()).collect();
-        let status = FileStatus { unloaded_files, changed_keys };
+        let config_error = config.and_then(|config| config.file().reload_error());
+        let errors = config_error.into_iter().chain(invalid.errors).take(ERRORS_MAX);
+        let reload_errors = errors.map(|why| shorten_error(&why)).collect();
+        let status = FileStatus { unloaded_files: invalid.unloaded, changed_keys, reload_errors };
         if replace(&mut reported_status, status.clone()) != status {
             mailboxes.send_to_control_plane(ToControlPlane::FileStatus(status));
         }
     }
+}
+
+/// Turns an error into a single line of bounded length.
+fn shorten_error(why: &str) -> String {
+    let mut line = why.replace('\n', "; ");
+    if let Some((end, _)) = line.char_indices().nth(ERROR_CHARS_MAX) {
+        line.truncate(end);
+        line.push_str("...");
+    }
+    line
 }
 
 /// Returns a function that sends the digests of the login settings if they have changed.
@@ -256,4 +309,7 @@ impl ExpiryMonitor {
 
 /// Delay before a newly invalid file is checked a second time.
 const RECHECK_DELAY: Duration = Duration::from_secs(1);
+/// The maximum number of errors in the list of problems. The log has all errors in full.
+const ERRORS_MAX: usize = 5;
+const ERROR_CHARS_MAX: usize = 400;
 const DAY: u64 = 24 * 60 * 60;

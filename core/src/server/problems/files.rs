@@ -13,6 +13,8 @@ pub struct FileStatus {
     pub unloaded_files: usize,
     /// The keys whose values in the configuration file are not in effect.
     pub changed_keys: Vec<String>,
+    /// The errors of the first invalid files, apart from the files in `unloaded_files`.
+    pub reload_errors: Vec<String>,
 }
 
 /// Adds the problems of each node's files.

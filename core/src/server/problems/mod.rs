@@ -153,8 +153,7 @@ impl Problems {
         crashes::check_crashes(&mut list, node, cx);
         part.conditions.check(&mut list);
         for (name, health) in &part.health {
-            let unloaded_files = part.files.get(name).map_or(0, |status| status.unloaded_files);
-            nodes::check_health(&mut list, name, health, to_u64(unloaded_files), unix);
+            nodes::check_health(&mut list, name, health, part.files.get(name), unix);
         }
         nodes::check_missing_rules(&mut list, &part.rules_missing);
         nodes::check_denylists(&mut list, &part.empty_denylists);

@@ -1,7 +1,9 @@
 //! The problems of nodes and their certificates.
 
+use super::FileStatus;
 use super::list::List;
 use crate::basics::prelude::*;
+use crate::basics::varint::to_u64;
 use crate::cluster::api::problems::{AffectedResource, Problem};
 use crate::server::certificates::Row;
 use crate::server::cluster_query::Context;
@@ -57,13 +59,12 @@ pub(super) fn check_membership(list: &mut List, node: &ControlPlane, cx: &Contex
     }
 }
 
-/// Adds the problems that the node `name` reports about itself. `unloaded_files` is the number of
-/// its invalid files that are reported as `file_not_loaded` instead.
+/// Adds the problems that the node `name` reports about itself. Older nodes report no `files`.
 pub(super) fn check_health(
     list: &mut List,
     name: &str,
     health: &Health,
-    unloaded_files: u64,
+    files: Option<&FileStatus>,
     unix: u64,
 ) {
     let mut add = |problem: Problem, hint| {
@@ -83,10 +84,13 @@ pub(super) fn check_health(
         let problem = Problem::error("storage_failing", STORAGE_MESSAGE);
         add(problem, STORAGE_HINT);
     }
-    if health.unusable_files > unloaded_files {
-        let message =
-            "a changed file is invalid, so its previous contents, if any, remain in effect";
-        add(Problem::warning("reload_failed", message), "the node's log names the file");
+    // Files that have never loaded are reported as `file_not_loaded` instead.
+    if health.unusable_files > to_u64(files.map_or(0, |files| files.unloaded_files)) {
+        let mut message = String::from(RELOAD_MESSAGE);
+        if let Some(files) = files.filter(|files| !files.reload_errors.is_empty()) {
+            message = format!("{message} ({})", files.reload_errors.join("; "));
+        }
+        add(Problem::warning("reload_failed", message), RELOAD_HINT);
     }
     for Certificate { port, expires, renew_by } in health.certificates.iter().take(PORTS_MAX) {
         let renew_by = renew_by.unwrap_or(*expires);
@@ -150,6 +154,9 @@ pub(super) fn check_renewals(list: &mut List, all: &BTreeMap<String, FailedRenew
 
 const DEAD_HINT: &str = "restart the node, or check its network and its cluster keys; if the node \
     is gone for good, run pico node forget NAME";
+const RELOAD_MESSAGE: &str =
+    "a changed file is invalid, so its previous contents, if any, remain in effect";
+const RELOAD_HINT: &str = "correct the file; the node's log has the details";
 const STORAGE_MESSAGE: &str = "the node cannot store its state, because writes fail or hang";
 const STORAGE_HINT: &str = "check the disk, the free space and the permissions of state-dir and of \
     any cluster.revocations-file; the node's log has the details";
