@@ -12,6 +12,7 @@ use std::{fs, thread};
 
 pico_sim::once!(
     working_setup_passes_on_the_server_and_on_the_client,
+    probes_are_recognizable_among_the_failures,
     first_missing_dns_record_is_reported,
     cluster_certificate_and_port_failures_are_reported,
     clock_skew_is_reported,
@@ -113,6 +114,18 @@ fn working_setup_passes_on_the_server_and_on_the_client(on: &'static Runtime) {
     fs::write(laptop.path("pico.yaml"), "login.clientid: pico\n").expect("the file is written");
     doctor(&laptop, dns).refused("login.client-id");
     assert!(laptop.run("status").err.contains("login.client-id"));
+}
+
+fn probes_are_recognizable_among_the_failures(on: &'static Runtime) {
+    let host = Machine::new(on, "probe-host");
+    let _server = host.serve("pico.test", "");
+    doctor(&host, dns(&[DOMAIN, WILDCARD])).ok();
+    let mut failures = String::new();
+    until("the probes to be listed", || {
+        failures = host.run("status failures --json").ok();
+        failures.contains("/pico-doctor")
+    });
+    assert!(!failures.contains("\"/\""), "{failures}");
 }
 
 fn first_missing_dns_record_is_reported(on: &'static Runtime) {

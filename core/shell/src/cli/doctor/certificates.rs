@@ -46,7 +46,7 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
             let prefix = if origin.record_name.starts_with("*.") { "x" } else { "" };
             let origin =
                 Origin { addresses, host: format!("{prefix}{}", origin.host), ..origin.clone() };
-            let Err(error) = cx.requester.get_root(&origin, &[]) else { continue };
+            let Err(error) = cx.requester.probe(&origin) else { continue };
             if cx.target.tls.cert.is_some() || !requires_mtls(&error) {
                 let problem = handshake_problem(&cx.target, &origin, &error);
                 return Err(

@@ -14,7 +14,7 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
         Some(_) => ("the CA", fetch_acme_directory(cx)?),
         None => {
             let origin = cx.origins[0].clone();
-            let response = cx.requester.get_root(&origin, &[]);
+            let response = cx.requester.probe(&origin);
             if response.is_err() && cx.lacks_client_certificate {
                 return Ok(Outcome::Skipped(NEEDS_MTLS.into()));
             }

@@ -20,17 +20,32 @@ impl Requester {
         Self { client, has_on_demand_certificates: false }
     }
 
+    /// Sends a request that only tests whether `origin` responds.
+    pub(super) fn probe(&mut self, origin: &Origin) -> Result<Response, Error> {
+        self.get(origin, PROBE_PATH, &[])
+    }
+
     /// Requests the root path of `origin` from its known addresses.
     pub(super) fn get_root(
         &mut self,
         origin: &Origin,
         headers: &[(&str, &str)],
     ) -> Result<Response, Error> {
-        let response = self.get_path(origin, "", headers);
+        self.get(origin, "", headers)
+    }
+
+    /// Like [`Self::get_path`], but detects a server that gets its certificates on demand.
+    fn get(
+        &mut self,
+        origin: &Origin,
+        path: &str,
+        headers: &[(&str, &str)],
+    ) -> Result<Response, Error> {
+        let response = self.get_path(origin, path, headers);
         let is_refused = response.as_ref().is_err_and(web_server::lacks_certificate);
         if is_refused && origin.record_name.starts_with("*.") && !self.has_on_demand_certificates {
             self.has_on_demand_certificates = true;
-            return self.get_path(origin, "", headers);
+            return self.get_path(origin, path, headers);
         }
         response
     }
@@ -81,5 +96,7 @@ pub(super) fn request_problem(cx: &Context, origin: &Origin, error: &Error) -> P
     Problem::new(what, cx.target.connection_fix(origin.port, "check the server's log"))
 }
 
+/// The path of a probe, by which an operator recognizes the probe in the list of failed requests.
+pub(super) const PROBE_PATH: &str = "/pico-doctor";
 pub(super) const NEEDS_MTLS: &str =
     "the server requires a client certificate; pass --tls.cert and --tls.key";

@@ -4,6 +4,7 @@
 use super::context::Context;
 use super::origin::Origin;
 use super::probe::check_tcp_connect;
+use super::requests::PROBE_PATH;
 use super::target::TargetServer;
 use super::{Outcome, Problem, certificates};
 use http::Method;
@@ -80,7 +81,7 @@ impl WebServer {
             let Some(ip) = origin.addresses.iter().find(is_open) else { continue };
             let host = probe_host(origin);
             client.host_overrides.insert(host.clone(), vec![*ip]);
-            let url = Url::parse(&(Origin { host, ..origin.clone() }.url() + "/pico-doctor"));
+            let url = Url::parse(&(Origin { host, ..origin.clone() }.url() + PROBE_PATH));
             let url = url.map_err(|why| Error::Io(io::Error::other(why)));
             let response = url.and_then(|url| client.send(Request::new(Method::GET, url)));
             match self.describe_foreign_response(origin, &response)? {
