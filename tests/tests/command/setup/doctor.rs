@@ -22,6 +22,7 @@ pico_sim::once!(
     program_on_a_port_of_a_stopped_node_is_reported,
     cdn_other_web_server_and_nat_are_reported_as_causes,
     a_broken_custom_domain_fails_after_all_other_checks,
+    custom_domain_that_a_certificate_file_covers_passes,
     custom_domain_behind_a_cdn_is_a_note,
     failed_cluster_join_postpones_acme_orders_and_is_reported,
     generated_config_passes_unless_acme_validation_fails,
@@ -172,6 +173,14 @@ fn a_broken_custom_domain_fails_after_all_other_checks(on: &'static Runtime) {
     let elsewhere = dns(&[DOMAIN, WILDCARD, ("*.shop.test", A, &[127, 0, 0, 2])]);
     fails(&doctor(&host, elsewhere), "Domains", "127.0.0.2");
     let run = doctor(&host, dns(&[DOMAIN, WILDCARD, ("*.shop.test", A, &[127, 0, 0, 1])]));
+    fails(&run, "Domains", "no certificate file covers a.shop.test, b.shop.test");
+}
+
+fn custom_domain_that_a_certificate_file_covers_passes(on: &'static Runtime) {
+    let host = Machine::new(on, "covered-host");
+    fs::write(host.path("rules.yaml"), "- { endpoint: shop, hosts: [www.pico.test] }").unwrap();
+    let _server = host.serve("pico.test", "proxy.endpoints-file: rules.yaml");
+    let run = doctor(&host, dns(&[DOMAIN, WILDCARD]));
     assert!(checks(&run, "ok").contains(&"Domains") && run.code == Some(0), "{run:?}");
 }
 

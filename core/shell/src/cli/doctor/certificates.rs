@@ -24,6 +24,10 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
     let all = cx.admin.as_mut().map(fetch).unwrap_or_default();
     let (known, custom): (Vec<_>, _) =
         all.into_iter().partition(|row| is_server_certificate(cx, row));
+    if custom.is_empty() && known.iter().all(|row| row.file.is_some()) {
+        let files = known.iter().filter(|row| row.ports.iter().any(|port| port == "proxy"));
+        cx.custom_domains.names_in_files = files.flat_map(|row| row.names.clone()).collect();
+    }
     cx.custom_domains.certificates = custom;
     if let Some((row, problem)) =
         known.iter().find_map(|row| Some((row, certificate_problem(row, &cx.resolver)?)))

@@ -2,12 +2,17 @@
 
 use super::context::Context;
 use super::dns::{Resolver, resolver_problem};
+use super::origin::Origin;
 use super::path_diagnostics::PathDiagnostics;
+use super::probe::ACCESS_DENIED_ALERT;
 use super::web_server::WebServer;
 use super::{Outcome, Problem, caa, certificates, join_with_commas};
 use crate::cli::admin::Session;
+use pico_core::host::Fault;
 use pico_core::internal::api::management::Domain;
 use pico_core::internal::certificates::Row;
+use pico_core::log_event::TlsError;
+use pico_io::http_client::Error;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -35,7 +40,46 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
     if let Some(front) = WebServer::detect(&cx.target) {
         front.check_certificates(cx.custom_domains.hosts.iter().take(LOOKUPS_MAX).cloned())?;
     }
+    check_certificate_files(cx)?;
     Ok(outcome)
+}
+
+/// Checks that clients get a certificate for each host, if the server has only certificate files.
+fn check_certificate_files(cx: &mut Context) -> Result<(), Problem> {
+    let profile = &cx.target.profile;
+    let has_proxy_url = profile.public_url.is_some() || profile.proxy_url.is_some();
+    let proxy = cx.public_origin().clone();
+    let domains = &cx.custom_domains;
+    if !has_proxy_url || !proxy.uses_tls || domains.names_in_files.is_empty() {
+        return Ok(());
+    }
+    let mut uncovered = Vec::new();
+    for host in domains.hosts.iter().take(LOOKUPS_MAX).filter(|host| !domains.is_in_files(host)) {
+        // A CDN, a web server or a service with TLS passthrough can have its own certificate.
+        let addresses = cx.resolver.lookup_addresses(host).unwrap_or_default();
+        let origin =
+            Origin { host: host.clone(), record_name: host.clone(), addresses, ..proxy.clone() };
+        if cx.requester.probe(&origin).is_err_and(|error| is_wrong_name(&error)) {
+            uncovered.push(host.replace("pico-doctor.", "*."));
+        }
+    }
+    if uncovered.is_empty() {
+        return Ok(());
+    }
+    let names = join_with_commas(uncovered);
+    Err(Problem::new(
+        format!("no certificate file covers {names}, so HTTPS clients get a certificate error"),
+        cx.target.operator_fix(
+            "add a certificate for each name to proxy.tls.cert and its key to proxy.tls.key, \
+             because the server orders none",
+        ),
+    ))
+}
+
+/// Returns whether a handshake failed because the server has no certificate for the name.
+const fn is_wrong_name(error: &Error) -> bool {
+    let (Error::Connect(fault) | Error::Transport(fault)) = error else { return false };
+    matches!(fault, Fault::Tls(TlsError::WrongName | TlsError::Refused(ACCESS_DENIED_ALERT)))
 }
 
 /// The custom domains of a server.
@@ -45,6 +89,8 @@ pub(super) struct CustomDomains {
     pub(super) hosts: Vec<String>,
     /// The automatic certificates of custom domains.
     pub(super) certificates: Vec<Row>,
+    /// The names in the proxy port's certificate files. Empty if the server orders certificates.
+    pub(super) names_in_files: Vec<String>,
 }
 
 impl CustomDomains {
@@ -67,6 +113,12 @@ impl CustomDomains {
             }
         }
         Ok(())
+    }
+
+    /// Returns whether a certificate file covers `host`. A wildcard covers one label.
+    fn is_in_files(&self, host: &str) -> bool {
+        let wildcard = host.split_once('.').map(|(_, parent)| format!("*.{parent}"));
+        self.names_in_files.iter().any(|name| name == host || Some(name) == wildcard.as_ref())
     }
 
     /// Checks that every host resolves to a CDN or to addresses in `server`, unless that is empty,
