@@ -34,6 +34,7 @@ pico_sim::once!(
     a_service_is_controlled_without_changing_its_files,
     a_service_depends_only_on_directories_that_it_uses,
     login_and_logout_name_the_affected_services,
+    an_endpoint_that_the_token_does_not_cover_causes_a_warning,
     a_new_token_does_not_rename_a_service,
     status_follows_the_endpoints_of_a_supervised_agent,
     a_service_stops_although_a_response_never_ends,
@@ -639,6 +640,15 @@ fn login_and_logout_name_the_affected_services(on: &'static Runtime) {
         let out = run(command);
         assert!(out.contains(advice), "{out}");
         assert!(!out.contains("pico-tcp-22"), "{out}");
+    }
+}
+
+fn an_endpoint_that_the_token_does_not_cover_causes_a_warning(on: &'static Runtime) {
+    let host = Host::new(on, "uncovered");
+    for (endpoint, is_covered) in [("alice-shop", true), ("bob-shop", false)] {
+        let run = host.run(&format!("install --user agent http {endpoint} 3000"));
+        assert_eq!(run.err.contains(&format!("not for {endpoint}")), !is_covered, "{run:?}");
+        run.ok();
     }
 }
 

@@ -13,12 +13,14 @@ use crate::cli::watch::ConfigWatch;
 use crate::cli::{cert::shell_quote_path, daemon, endpoint_name, forward};
 use clap::ArgMatches;
 use pico_core::agent::ListenerOptions;
+use pico_io::auth::token;
 use pico_io::config::{
     AGENT_KEYS, Agent, FORWARD_KEYS, Forward, Kind, OUTPUT_FILE_KEYS, ProfileSelection, Refusal,
     Setting, Warning, parse_positive_duration,
 };
 use pico_io::log;
 use pico_io::run::Failure;
+use pico_io::sys::clock::Clock;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::io;
@@ -233,6 +235,7 @@ fn agent_requirements(
     }
     ConfigWatch::from_matches(matches)?;
     agent.warnings().iter().for_each(Warning::print);
+    warn_about_uncovered_endpoints(&agent);
     let profile = agent.login.as_ref().map(|login| login.name.clone());
     let url = profile.clone().filter(|_| name == "http").and_then(|profile| {
         let pattern = ProfileSelection::Variable(profile).load().ok()??.1.public_url?;
@@ -256,6 +259,27 @@ fn agent_requirements(
         ..Requirements::default()
     };
     Ok((settings, needs))
+}
+
+/// Warns about each endpoint that the agent's token does not cover. This is not an error, because
+/// the token can be replaced after the installation.
+fn warn_about_uncovered_endpoints(agent: &Agent) {
+    let Some(presented) = agent.settings.token.as_deref() else { return };
+    let patterns = endpoint_name::allowed_patterns(Some(presented));
+    // Only the server can determine what a token without a list of endpoints allows.
+    if patterns.is_empty() {
+        return;
+    }
+    for listener in &agent.settings.listeners {
+        let endpoint = &listener.endpoint;
+        if !patterns.iter().any(|pattern| pattern.fits(endpoint))
+            && let Some(why) = token::diagnose(presented, endpoint.as_str(), Clock::unix_now())
+        {
+            log::write_stderr(&log::escape(&format!(
+                "warning: the server will refuse {endpoint}: {why}; change the name or the token"
+            )));
+        }
+    }
 }
 
 /// Returns the host of a listener's service and of each route, and the path of a folder or socket.
