@@ -104,6 +104,20 @@ impl Site {
         self.say(stream, UNREACHABLE);
     }
 
+    /// Sends a request whose first tunnel breaks after `lost`, and which a replica then answers
+    /// after `service`.
+    fn serve_after_retry(&mut self, endpoint: &str, id: &str, lost: Duration, service: Duration) {
+        self.send(endpoint, id);
+        self.called();
+        self.pass(lost);
+        let replica = Agent::online(&mut self.rig, 0, endpoint);
+        let first = std::mem::replace(&mut self.agent, replica);
+        self.rig.lose(first.at);
+        let stream = self.called();
+        self.pass(service);
+        self.say(stream, head(200, true));
+    }
+
     fn get(&mut self, path: &str) -> Value {
         json(&mut self.rig, path)
     }
@@ -194,21 +208,34 @@ fn hung_service_is_reported_as_slow_before_and_after_its_client_disconnects() {
 fn time_lost_in_a_failed_attempt_is_not_attributed_to_the_service() {
     for (lost, service, is_delayed) in [(5, 0, true), (2, 5, false)] {
         let mut site = Site::new(&["a"]);
-        site.send("a", "retried");
-        site.called();
-        site.pass(lost * SECOND);
-        let replica = Agent::online(&mut site.rig, 0, "a");
-        let first = std::mem::replace(&mut site.agent, replica);
-        site.rig.lose(first.at);
-        let stream = site.called();
-        site.pass(service * SECOND);
-        site.say(stream, head(200, true));
+        site.serve_after_retry("a", "retried", lost * SECOND, service * SECOND);
         for found in [site.explain("retried"), site.endpoint("a")] {
             assert_eq!(found["cause"], "slow");
             let diagnosis = found["diagnosis"].as_str().unwrap();
             assert_eq!(diagnosis.contains("failed attempt"), is_delayed, "{found}");
             assert_eq!(diagnosis.contains("service"), !is_delayed, "{found}");
         }
+    }
+}
+
+#[test]
+fn service_that_responds_in_time_is_not_blamed_after_a_short_delay() {
+    let mut site = Site::new(&["a"]);
+    site.serve_after_retry("a", "retried", Duration::from_millis(500), Duration::from_millis(700));
+    for found in [site.explain("retried"), site.endpoint("a")] {
+        assert_eq!(found["cause"], "slow");
+        assert!(!found["diagnosis"].as_str().unwrap().contains("service"), "{found}");
+    }
+}
+
+#[test]
+fn delay_is_reported_even_if_it_explains_only_part_of_the_slowness() {
+    let mut site = Site::new(&["a"]);
+    site.serve_after_retry("a", "delayed", 3 * SECOND, Duration::ZERO);
+    site.serve_after_retry("a", "both", SECOND, 2 * SECOND);
+    for found in [site.explain("both"), site.endpoint("a")] {
+        assert_eq!(found["cause"], "slow");
+        assert!(found["diagnosis"].as_str().unwrap().contains("delayed"), "{found}");
     }
 }
 

@@ -133,7 +133,9 @@ impl Call {
             let latency = self.latency(now, slow);
             sample.latency = latency.map(|one| u32::try_from(one.as_micros()).unwrap_or(u32::MAX));
             sample.slow = latency.filter(|latency| *latency >= slow).map(|latency| {
-                if self.stats.delay(now) > latency / 2 {
+                let delay = self.stats.delay(now);
+                let was_answered_in_time = has_response && latency.saturating_sub(delay) < slow;
+                if delay > latency / 2 || was_answered_in_time {
                     Slowness::Delayed
                 } else {
                     Slowness::LastAttempt

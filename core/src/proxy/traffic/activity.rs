@@ -1,6 +1,6 @@
 //! An endpoint's traffic within a window, and the diagnosis that follows from it.
 
-use super::cause::{DELAYED_REMEDY, SLOW_REMEDY, UNANSWERED_REMEDY};
+use super::cause::{DELAYED_REMEDY, PARTLY_DELAYED_REMEDY, SLOW_REMEDY, UNANSWERED_REMEDY};
 use super::series::Series;
 use super::{Cause, Counts, STEP_SECONDS, SparseCounts};
 use crate::basics::prelude::*;
@@ -181,6 +181,11 @@ impl Activity {
             {
                 Diagnosis::unanswered(slow)
             }
+            State::Slow if is_significant(latest.delayed(), self.slow_count(&latest)) => {
+                let text = "some requests were delayed by failed attempts, missing agents or \
+                            authentication, and others waited for the response";
+                Diagnosis::partly_delayed(text.into())
+            }
             State::Slow => Diagnosis::slow(slow),
             State::Unhealthy => Diagnosis {
                 cause: "unavailable",
@@ -266,6 +271,10 @@ impl Diagnosis {
 
     pub(super) const fn delayed(text: String) -> Self {
         Self { cause: "slow", text, remedy: DELAYED_REMEDY }
+    }
+
+    pub(super) const fn partly_delayed(text: String) -> Self {
+        Self { cause: "slow", text, remedy: PARTLY_DELAYED_REMEDY }
     }
 }
 

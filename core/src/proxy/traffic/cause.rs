@@ -129,6 +129,10 @@ impl Cause {
 /// The advice for a slow request.
 pub(super) const SLOW_REMEDY: &str = "Check the service's load and its log. If the RTT in pico \
     status tunnels is also high, the agent's network is slow.";
+/// The advice if both a delay and the wait for the response have made requests slow.
+pub(super) const PARTLY_DELAYED_REMEDY: &str = "Check the service's load, and pico status history \
+    for lost tunnels and nodes. Requests that have waited for an agent reach the service at once, \
+    and can overflow its listen backlog.";
 /// The advice for a request without a response, whose cause a node cannot determine.
 pub(super) const UNANSWERED_REMEDY: &str = "Check whether the service hangs, for example in its \
     log. If pico status history shows a lost tunnel or node at that time, check the network.";

@@ -51,7 +51,7 @@ pub(crate) struct Sample {
     pub(crate) trace: Option<Box<Trace>>,
 }
 
-/// Where a slow request spent most of its time.
+/// Where a slow request lost its time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Slowness {
     /// In the attempt that was answered, or is still pending.

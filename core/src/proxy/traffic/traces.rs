@@ -104,8 +104,13 @@ impl Trace {
             self.diagnose_delay()
         } else if self.responded_at.is_none() {
             Diagnosis::unanswered(threshold)
-        } else if service_time >= threshold {
+        } else if service_time >= threshold && delay <= latency / 10 {
             Diagnosis::slow(threshold)
+        } else if service_time >= threshold {
+            Diagnosis::partly_delayed(format!(
+                "the request was delayed by {delay:.1?}, and the service then took \
+                 {service_time:.1?} to accept and answer it"
+            ))
         } else {
             Diagnosis::delayed(format!(
                 "the response took {service_time:.1?}, and the request was delayed by {delay:.1?} \
