@@ -254,6 +254,36 @@ fn endpoint_state_follows_the_latest_requests() {
 }
 
 #[test]
+fn advice_for_a_failing_endpoint_changes_while_its_requests_succeed() {
+    let mut site = Site::new(&["a", "b"]);
+    let hint = |site: &mut Site| site.get("/status/problems")["problems"][0]["hint"].clone();
+    site.serve("a", 503, 3);
+    let failing = hint(&mut site);
+    site.serve("a", 200, 3);
+    let found = site.endpoint("a");
+    assert_eq!(pick(&found, &["state", "cause"]), json!(["failing", "service_5xx"]));
+    assert!(found["diagnosis"].as_str().unwrap().contains("succeeded"), "{found}");
+    assert_ne!(hint(&mut site), failing);
+    // Both endpoints are one problem, which has the advice for the one that still fails.
+    site.serve("b", 503, 1);
+    assert_eq!(hint(&mut site), failing);
+    site.serve("a", 503, 1);
+    assert_eq!(site.endpoint("a")["remedy"], site.endpoint("b")["remedy"]);
+}
+
+#[test]
+fn successes_between_intermittent_errors_are_not_a_recovery() {
+    let mut site = Site::new(&["a"]);
+    site.serve("a", 200, 4);
+    for _ in 0..5 {
+        site.serve("a", 503, 1);
+        let after_error = pick(&site.endpoint("a"), &["state", "remedy"]);
+        site.serve("a", 200, 4);
+        assert_eq!(pick(&site.endpoint("a"), &["state", "remedy"]), after_error);
+    }
+}
+
+#[test]
 fn rate_limited_requests_do_not_mark_an_endpoint_as_failing() {
     let quotas = Quotas { most: [(Quota::EndpointRequests, 1)].into(), workers: 1 };
     let mut site =

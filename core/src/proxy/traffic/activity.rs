@@ -1,6 +1,8 @@
 //! An endpoint's traffic within a window, and the diagnosis that follows from it.
 
-use super::cause::{DELAYED_REMEDY, PARTLY_DELAYED_REMEDY, SLOW_REMEDY, UNANSWERED_REMEDY};
+use super::cause::{
+    DELAYED_REMEDY, PARTLY_DELAYED_REMEDY, RECOVERED_REMEDY, SLOW_REMEDY, UNANSWERED_REMEDY,
+};
 use super::series::Series;
 use super::{Cause, Counts, STEP_SECONDS, SparseCounts};
 use crate::basics::prelude::*;
@@ -23,6 +25,8 @@ pub(crate) struct Activity {
     latest: SparseCounts,
     /// How many steps ago the last request was counted.
     age: u64,
+    /// Whether the errors among the latest requests have stopped, at every node that had any.
+    have_errors_stopped: bool,
     /// Whether a node cannot reach one of the nodes that have the endpoint's tunnels.
     pub(crate) is_cut_off: bool,
 }
@@ -43,7 +47,7 @@ pub(crate) enum State {
 }
 
 /// What is wrong with an endpoint or a request.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Diagnosis {
     pub(crate) cause: &'static str,
     pub(crate) text: String,
@@ -75,6 +79,16 @@ impl Activity {
         activity
     }
 
+    /// Decides whether the errors have stopped, given the number of `successes` since the last one.
+    pub(super) fn detect_recovery(&mut self, successes: u64) {
+        let latest = self.latest.counts();
+        let errors = latest.errors();
+        let earlier_requests = latest.requests().saturating_sub(successes).max(errors);
+        // The mean distance between the errors was `earlier_requests / errors`.
+        self.have_errors_stopped = errors == 0
+            || successes.saturating_mul(errors) >= earlier_requests.saturating_mul(RECOVERY_FACTOR);
+    }
+
     /// Adds the activity at another node.
     pub(crate) fn add(&mut self, other: Self) {
         self.counts.add(&other.counts);
@@ -88,9 +102,11 @@ impl Activity {
         // What one node saw long before the other's latest requests is outdated.
         if self.latest.is_empty() || other.age.saturating_add(DIAGNOSIS_LOOKBACK_STEPS) < self.age {
             (self.latest, self.age) = (other.latest, other.age);
+            self.have_errors_stopped = other.have_errors_stopped;
         } else if other.age <= self.age.saturating_add(DIAGNOSIS_LOOKBACK_STEPS) {
             self.latest.add(&other.latest);
             self.age = self.age.min(other.age);
+            self.have_errors_stopped &= other.have_errors_stopped;
         }
     }
 
@@ -107,6 +123,11 @@ impl Activity {
     /// Returns whether the latest errors were mainly caused by the lack of an agent.
     pub(crate) fn lacks_upstream(&self) -> bool {
         matches!(self.latest.counts().most_frequent_error(), Some(Cause::Pico(Reason::NoUpstream)))
+    }
+
+    /// Returns whether a failing endpoint serves its requests again.
+    pub(crate) fn has_recovered(&self) -> bool {
+        self.have_errors_stopped && self.waiting == 0 && !is_hanging(&self.latest.counts())
     }
 
     /// Returns the number of requests in the window that were errors, or that a hanging service has
@@ -193,6 +214,12 @@ impl Activity {
                 remedy: "Check the service and its health check, or resume the agent.",
             },
         };
+        if state == State::Failing && self.has_recovered() {
+            let cause = diagnosis.cause;
+            diagnosis.text =
+                format!("the latest requests succeeded, but earlier ones failed with {cause}");
+            diagnosis.remedy = RECOVERED_REMEDY;
+        }
         let Diagnosis { text, .. } = &diagnosis;
         if state == State::Failing {
             let failed = if is_hanging(&latest) { latest.abandoned() } else { latest.errors() };
@@ -296,6 +323,9 @@ fn percent(part: u64, whole: u64) -> u64 {
 
 /// The number of abandoned requests from which a service can count as hanging.
 const HANGING_REQUESTS_MIN: u64 = 3;
+/// How many times longer than the mean distance between errors a run of successes must be to count
+/// as a recovery. With random errors, the chance of such a run is below e^-3, or 5%.
+const RECOVERY_FACTOR: u64 = 3;
 /// The number of requests that suffices for a diagnosis.
 const DIAGNOSIS_REQUESTS: u64 = 100;
 /// How many steps a diagnosis looks back from the last request, if there are fewer requests.

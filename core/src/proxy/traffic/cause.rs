@@ -126,6 +126,9 @@ impl Cause {
     }
 }
 
+/// The advice for a failing endpoint whose latest requests have succeeded.
+pub(super) const RECOVERED_REMEDY: &str = "The state clears if requests keep succeeding. \
+    pico status failures lists the failed requests.";
 /// The advice for a slow request.
 pub(super) const SLOW_REMEDY: &str = "Check the service's load and its log. If the RTT in pico \
     status tunnels is also high, the agent's network is slow.";

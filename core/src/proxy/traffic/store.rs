@@ -44,6 +44,8 @@ struct Entry {
     last_active_step: u64,
     /// When a request last failed with `no_upstream`, or zero.
     no_upstream_at: Instant,
+    /// The number of responses since the last reading that had an error or an abandoned request.
+    successes: u64,
     open_calls: u32,
     overdue_calls: u32,
     scores: Scores,
@@ -362,12 +364,18 @@ impl Entry {
         }
         self.no_upstream_at = self.no_upstream_at.max(reading.no_upstream_at);
         self.series.add(step, counts);
+        let errors = counts.errors();
+        if errors > 0 || counts.abandoned() > 0 {
+            self.successes = 0;
+        } else {
+            self.successes = self.successes.saturating_add(counts.latency_samples());
+        }
         let add = |score: u64, more: u64| score.saturating_add(more.saturating_mul(SCORE_UNIT));
         let (old, (received, sent)) = (self.scores_at(step), counts.bytes());
         let micros = u64::try_from(counts.latency_sum().as_micros()).unwrap_or(u64::MAX);
         self.scores = Scores {
             requests: add(old.requests, counts.requests()),
-            errors: add(old.errors, counts.errors()),
+            errors: add(old.errors, errors),
             slow: add(old.slow, counts.slow()),
             latency: add(old.latency, micros),
             bytes: add(add(old.bytes, received), sent),
@@ -376,7 +384,11 @@ impl Entry {
     }
 
     fn activity(&self, now: u64, window: u64) -> Activity {
-        Activity::new(&self.series, now, window, self.open_calls.into(), self.overdue_calls.into())
+        let open = self.open_calls.into();
+        let waiting = self.overdue_calls.into();
+        let mut activity = Activity::new(&self.series, now, window, open, waiting);
+        activity.detect_recovery(self.successes);
+        activity
     }
 
     fn steps_by_age(&self, now: u64) -> BTreeMap<u8, SparseCounts> {

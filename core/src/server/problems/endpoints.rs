@@ -42,10 +42,15 @@ pub(super) fn check_endpoints(
             return;
         }
         count += usize::from(state == State::Offline);
-        let remedy = diagnosis.remedy;
-        let new = Group { keys: Vec::new(), failed_requests: 0, diagnosis };
-        let group = groups.entry((state, new.diagnosis.cause)).or_insert(new);
-        if state == State::Slow && group.diagnosis.remedy != remedy {
+        let group = groups.entry((state, diagnosis.cause)).or_insert_with(|| Group {
+            diagnosis: diagnosis.clone(),
+            keys: Vec::new(),
+            failed_requests: 0,
+        });
+        if state == State::Failing && !activity.has_recovered() {
+            // An endpoint that has recovered must not hide the advice for one that still fails.
+            group.diagnosis = diagnosis;
+        } else if state == State::Slow && group.diagnosis.remedy != diagnosis.remedy {
             group.diagnosis.text = "requests are slow for different reasons".into();
             group.diagnosis.remedy = "Run pico status top with an endpoint to see its reason.";
         }
