@@ -85,6 +85,17 @@ fn a_lost_endpoint_is_listed_once_with_or_without_traffic_until_it_returns() {
 }
 
 #[test]
+fn an_agent_that_stops_responding_may_be_frozen_or_have_lost_its_network() {
+    let mut rig = rig();
+    let _frozen = Agent::online(&mut rig, 0, "shop");
+    rig.pass(SECOND * 60);
+    let (_, body) = get(&mut rig, PATH);
+    assert_eq!(lines(&body), ["offline network_lost shop"]);
+    let message = body["problems"][0]["message"].as_str().unwrap();
+    assert!(message.contains("network") && message.contains("frozen"), "{message}");
+}
+
+#[test]
 fn without_a_history_the_traffic_shows_lost_endpoints() {
     let mut rig = Rig::with(1, settings(0)).with_details();
     let agent = serve(&mut rig, "shop", 200);

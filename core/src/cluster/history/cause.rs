@@ -48,8 +48,9 @@ causes! {
         Some("check whether the agent was killed or crashed, or a load balancer or proxy stopped");
     ConnectionReset = 4, "connection_reset", "the connection was closed while the agent ran",
         Some("check the proxies, firewalls and load balancers between the agent and the node");
-    NetworkLost = 5, "network_lost", "the network was lost",
-        Some("check the agent's network, and that its machine is not off or suspended");
+    NetworkLost = 5, "network_lost",
+        "the network was lost, or the agent was frozen or suspended",
+        Some("check the agent's network and process, and that its machine is not off or suspended");
     NodeDied = 6, "node_died", "the node died", Some("check the node's log, process and machine");
     NodeDrained = 7, "node_drained", "the node shut down", None;
     TokenExpired = 8, "token_expired", "the token expired", Some("give the agent a new token");
