@@ -223,6 +223,29 @@ fn a_pause_is_logged_once_and_does_not_count_as_a_hanging_write() {
 }
 
 #[test]
+fn a_write_that_starts_right_after_a_pause_does_not_count_as_hanging() {
+    let settings = Settings { tokens: vec![Port::Admin], ..settings(0) };
+    let mut rig = managed(Rig::among(1, settings).with_storage());
+    let problems = |rig: &mut Rig| lines(&call(rig, "GET /status/problems", "").1);
+    rig.pass(SECOND * 2);
+    while rig.batches.pop().is_some() {
+        rig.write_to(Address::Node, Message::ControlPlane(ToControlPlane::Stored(true)));
+    }
+    // The request arrives before any timer runs, so the records still have the earlier time.
+    let resumed_at = rig.now + SECOND * 35;
+    rig.now = resumed_at;
+    let _waiting = management_kit::send(&mut rig, "PUT /rules/a", "", "{}");
+    assert_eq!(rig.batches.len(), 1);
+    management_kit::set_clock(&mut rig, management_kit::UNIX + 37);
+    assert_eq!(problems(&mut rig), [""; 0]);
+    while let Some(event) = rig.node.poll_event() {
+        assert_ne!(event, Event::StorageStalled);
+    }
+    rig.pass(SECOND * 11);
+    assert_eq!(problems(&mut rig), ["storage_failing n0"]);
+}
+
+#[test]
 fn many_failing_certificates_are_one_problem() {
     for (count, expected) in [(2, 2), (50, 1)] {
         let row = |number| {
