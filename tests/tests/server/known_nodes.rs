@@ -1,6 +1,7 @@
 //! Missing nodes in warnings and problems, and how to forget them (`spec/known-nodes.md`).
 
 use crate::server::isolation::joining;
+use crate::server::kit::Agent;
 use crate::server::mesh::{Mesh, address};
 use crate::server::problems::lines;
 use pico_core::Machine as _;
@@ -58,6 +59,32 @@ fn a_forgotten_node_causes_no_warning_and_no_problem() {
         assert_eq!(mesh.request(0, "GET /status/cluster").1["missing"], json!([]));
         assert!(!mesh.metrics(0).contains("pico_problems{"));
     }
+}
+
+#[test]
+fn a_request_without_an_agent_is_explained_with_the_missing_nodes() {
+    let mut mesh = Mesh::with(&[0, 0], |node| {
+        node.management = true;
+        node.history = Some(pico_core::internal::history::Options::default());
+    });
+    mesh.nodes.pop();
+    mesh.pass(40);
+    // A name that no agent has served has another explanation.
+    let agent = Agent::online(&mut mesh.nodes[0], 0, "shop");
+    mesh.pass(1);
+    mesh.nodes[0].lose(agent.at);
+    mesh.pass(3);
+    let request = "GET / HTTP/1.1\r\nhost: x\r\nx-pico-endpoint: shop\r\nx-request-id: r\r\n\r\n";
+    mesh.nodes[0].ask(0, request);
+    mesh.pass(3);
+    let names_missing_nodes = |mesh: &mut Mesh| {
+        let (_, found) = mesh.request(0, "GET /status/requests/r");
+        assert_eq!(found["requests"][0]["cause"], "no_upstream", "{found}");
+        found["requests"][0]["remedy"].to_string().contains("missing nodes")
+    };
+    assert!(names_missing_nodes(&mut mesh));
+    assert_eq!(mesh.request(0, "DELETE /nodes/n1").0, 200);
+    assert!(!names_missing_nodes(&mut mesh));
 }
 
 #[test]
