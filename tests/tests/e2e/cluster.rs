@@ -121,11 +121,12 @@ fn older_node_exits_when_two_nodes_have_the_same_id(on: Pair) {
 
 fn a_node_that_is_cut_off_fails_only_the_check_that_requires_peers(on: &Runtime) {
     let first = node(on, "n1", &[]);
-    let status = |path| Client::connect(first.admin).call("GET", path, "", "").status;
+    let get = |path| Client::connect(first.admin).call("GET", path, "", "");
+    let status = |path| get(path).status;
     until("a single server to pass", || status("/ready?peers") == 200);
 
     let second = node(on, "n2", &[&first]);
-    until("the nodes to meet", || first.admin("/status/nodes").contains("n2"));
+    until("the nodes to meet", || get("/status/nodes").text().contains("\"n2\""));
     second.process.pause();
     until("the check to fail", || status("/ready?peers") == 503);
     assert_eq!(status("/ready"), 200);
