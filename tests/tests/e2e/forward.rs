@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::tokens::{Folder, KEY, now, sign};
+use crate::tokens::{Folder, KEY, now, sign, sign_with};
 use pico_sim::e2e::{
     Answer, Check, ConnectProxy, PATIENCE, Pattern, Process, Runtime, Server, dead_address, until,
 };
@@ -29,6 +29,7 @@ mod sockets {
 pico_sim::once!(
     stdio_reports_failures_only_on_standard_error,
     ports_from_a_config_file_use_tls_an_http_proxy_and_a_reloaded_token,
+    connection_survives_a_key_rotation_only_with_a_new_token,
     stdio_writes_the_data_that_precedes_a_reset,
     stdio_fails_writes_after_a_reset_while_output_is_unread,
     local_port_listens_on_both_loopback_addresses,
@@ -295,6 +296,31 @@ fn ports_from_a_config_file_use_tls_an_http_proxy_and_a_reloaded_token(on: &'sta
     transfer(&ends[0], finish, &ends[1]);
     forward.kill();
     assert!(is_reset(&ends[0]));
+}
+
+fn connection_survives_a_key_rotation_only_with_a_new_token(on: &'static Runtime) {
+    const NEW_KEY: &str = "AQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQE=";
+    let folder = Folder::new();
+    let keys = folder.write("keys", &format!("{KEY}\n{NEW_KEY}\n"));
+    let server = Server::start(on, &["--proxy.auth.keys-file", &keys]);
+    let (_agent, service) = agent(on, &server, "db");
+    let claims = json!({"aud": "pico-proxy", "exp": now() + 600, "endpoints": ["db"]});
+    let url = format!("http://{}", server.proxy);
+    let start = |name: &str| {
+        let token = folder.write(name, &sign(&claims));
+        on.run(&["forward", "db", "0", "--url", &url, "--token-file", &token])
+    };
+    let mut renewed = start("renewed");
+    let mut outdated = start("outdated");
+    let surviving = connect(port(&mut renewed, "db"), &service);
+    let ending = connect(port(&mut outdated, "db"), &service);
+
+    folder.write("renewed", &sign_with(&[1; 32], &claims));
+    folder.write("keys", NEW_KEY);
+    server.process.hang_up();
+    assert!(is_reset(&ending[0]));
+    transfer(&surviving[0], finish, &surviving[1]);
+    transfer(&surviving[1], finish, &surviving[0]);
 }
 
 fn local_port_listens_on_both_loopback_addresses(on: &'static Runtime) {

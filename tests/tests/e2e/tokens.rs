@@ -403,7 +403,11 @@ pub(super) fn own(audience: &str, endpoints: &[&str], ends: i64) -> String {
 
 /// Returns a token with the given claims, signed with `KEY`.
 pub(crate) fn sign(claims: &Value) -> String {
-    let key = EncodingKey::from_secret(&[0; 32]).expect("a secret");
+    sign_with(&[0; 32], claims)
+}
+
+pub(crate) fn sign_with(secret: &[u8], claims: &Value) -> String {
+    let key = EncodingKey::from_secret(secret).expect("a secret");
     encode(&Header::new(Algorithm::HS256), claims, &key).expect("a token")
 }
 

@@ -7,6 +7,7 @@ use crate::access::quotas::{Owner, Quota};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::interface::host::Port;
+use crate::protocols::resume::ResumeReason;
 use crate::routing::EndpointId;
 use crate::server::access::Access;
 use crate::server::check::Check;
@@ -140,8 +141,23 @@ impl Exchange {
             Err(Reason::VerifierUnavailable) => {}
             // Another request with this token has timed out, and the result is still to come.
             Err(Reason::Overloaded) => presented.freshness = Freshness::Rechecking,
+            Err(Reason::Unauthenticated) if self.may_resume_with_new_token() => {
+                let reason = ResumeReason::MovedToNewCall.to_wire();
+                if let Some(call) = &mut self.request.call {
+                    call.cancel(reason, &mut client.call_actions);
+                }
+                self.refuse(client, reason);
+            }
             Err(reason) => self.refuse(client, reason),
         }
+    }
+
+    /// Returns whether the call carries a resumable connection that a signed token has opened. After
+    /// a key rotation, its forwarder has a new token, which the next call must present.
+    fn may_resume_with_new_token(&self) -> bool {
+        let access = self.request.token.as_ref().and_then(|token| token.access());
+        access.is_some_and(|access| access.principal().tenant().is_none())
+            && self.request.call.as_ref().is_some_and(|call| call.record.is_resumable)
     }
 
     /// Aborts the request in flight if `revocation` applies to it, even if its token has since
