@@ -209,7 +209,7 @@ const MISSING_NODE_REMEDY: &str = "Run pico status, which names the missing node
     connected to one of them, repair the network, or remove this node from the load balancer.";
 const LINK_REMEDY: &str = "Run pico status, which names unreachable nodes, and search that node's \
     log for the request ID.";
-const UNKNOWN_NAME_REMEDY: &str =
-    "Check the spelling of the name. Crawlers try many names, which needs no action.";
+const UNKNOWN_NAME_REMEDY: &str = "Check the spelling of the name, and whether pico status lists a \
+    refused agent. Crawlers try many names, which needs no action.";
 /// The maximum number of requests that are listed for one ID.
 const SAME_ID_MAX: usize = 10;
