@@ -1,10 +1,13 @@
 //! End-to-end tests of cluster keys: requests over encrypted links, and peers that lack the keys.
 
 use crate::cluster::wait_until_served;
+use crate::tokens::Folder;
 use pico_core::Seed;
 use pico_core::gossip::{Key, seal::Seal};
 use pico_core::id::InstanceId;
-use pico_sim::e2e::{Agent, Client, PATIENCE, Pair, Pattern, Process, Runtime, Server, Service};
+use pico_sim::e2e::{
+    Agent, Client, PATIENCE, Pair, Pattern, Process, Runtime, Server, Service, until,
+};
 use std::io::{Read as _, Write as _};
 use std::net::{TcpStream, UdpSocket};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -19,6 +22,7 @@ pico_sim::once!(
     nodes_with_and_without_keys_cannot_join_each_other,
     keys_are_rotated_and_no_request_is_lost,
     a_reloaded_keys_file_applies_to_gossip_and_links,
+    a_node_that_has_not_reordered_its_keys_is_reported,
     peer_without_the_cluster_key_gets_no_response,
 );
 
@@ -185,6 +189,25 @@ fn a_reloaded_keys_file_applies_to_gossip_and_links(on: &'static Runtime) {
     distrusts(&mut first.process, "cannot decrypt the peer's datagram");
     let mut old = start(on, "old", &[ONE], &[&first]);
     distrusts(&mut old.process, "the peer aborted the handshake");
+}
+
+fn a_node_that_has_not_reordered_its_keys_is_reported(on: &'static Runtime) {
+    let folder = Folder::new();
+    let reordered = format!("{TWO}\n{ONE}\n");
+    let file = folder.write("first", &reordered);
+    let first = Server::start(on, &["--cluster.keys-file", &file]);
+    let file = folder.write("second", &format!("{ONE}\n{TWO}\n"));
+    let join = first.gossip.to_string();
+    let second = Server::start(on, &["--cluster.keys-file", &file, "--cluster.join", &join]);
+    let is_reported = || {
+        let problems = Client::connect(second.admin).call("GET", "/status/problems", "", "");
+        problems.text().contains("the first cluster keys differ")
+    };
+    until("the problem", is_reported);
+
+    folder.write("second", &reordered);
+    second.process.hang_up();
+    until("the problem to end", || !is_reported());
 }
 
 fn peer_without_the_cluster_key_gets_no_response(on: &'static Runtime) {

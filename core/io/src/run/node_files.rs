@@ -48,6 +48,9 @@ pub(super) fn watch(
     let error_page = server.error_page.clone();
     mailboxes.send_to_control_plane(endpoints_digest(&server.node.endpoints.rules()));
     mailboxes.send_to_control_plane(cluster_keys_digest(&server.ring));
+    if cluster_keys.is_some() {
+        mailboxes.send_to_control_plane(first_cluster_key_digest(&server.ring));
+    }
     auth_ports
         .iter()
         .flat_map(|port| port.digest_messages())
@@ -87,6 +90,7 @@ pub(super) fn watch(
                 let count = keys.len();
                 transports.set_cluster_keys(&keys);
                 mailboxes.send_to_control_plane(cluster_keys_digest(&keys));
+                mailboxes.send_to_control_plane(first_cluster_key_digest(&keys));
                 mailboxes.send(Address::Node, Message::set_cluster_keys(keys));
                 log::file_reloaded(key, Some(count));
             };
@@ -242,6 +246,15 @@ fn endpoints_digest(rules: &Rules) -> ToControlPlane {
 fn cluster_keys_digest(keys: &Keyring) -> ToControlPlane {
     let keys: BTreeSet<_> = keys.iter().map(Key::bytes).collect();
     ToControlPlane::ConfigDigest("cluster.keys".into(), Some(digest(&serde_json::json!(keys))))
+}
+
+/// Reports the key with which the node encrypts, which is all that one step of a rotation changes.
+fn first_cluster_key_digest(keys: &Keyring) -> ToControlPlane {
+    let first = keys.first().map(Key::bytes);
+    ToControlPlane::ConfigDigest(
+        "cluster.keys-file".into(),
+        Some(digest(&serde_json::json!(first))),
+    )
 }
 
 /// Lists the certificate files for the status API.

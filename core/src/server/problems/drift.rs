@@ -21,7 +21,8 @@ pub(super) fn check_settings(list: &mut List, nodes: &BTreeMap<String, Digests>)
         others.into_iter().filter(|key| COMPARED_FILE_KEYS.iter().all(|(file, _)| file != key));
     for key in others.take(OTHER_KEYS_MAX) {
         let digests = nodes.iter().filter_map(|(name, all)| Some((name, all.get(key)?.as_ref())));
-        check_digests(list, (key, "settings", SAME_VALUE_HINT), &digests.collect::<Vec<_>>());
+        let contents = if key == "cluster.keys-file" { "first cluster keys" } else { "settings" };
+        check_digests(list, (key, contents, SAME_VALUE_HINT), &digests.collect::<Vec<_>>());
     }
 }
 
