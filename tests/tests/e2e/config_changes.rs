@@ -45,7 +45,8 @@ fn changed_keys_are_named_until_the_change_is_undone(on: &Runtime) {
     server.process.hang_up();
     server.process.wait_for("the error", |line| line.contains("proxi.via").then_some(()));
     until("the invalid file", || problems(&server).contains("reload_failed"));
-    until("the error", || problems(&server).contains("proxi.via"));
+    until("the name", || problems(&server).contains("invalid (the configuration file)"));
+    assert!(!problems(&server).contains("proxi.via"), "an error can quote a secret");
 
     folder.write("pico.yaml", &format!("# A comment\n{original}"));
     server.process.hang_up();
@@ -67,11 +68,11 @@ fn invalid_files_are_named_until_they_are_corrected(on: &Runtime) {
     // The node handles SIGHUP by the time it serves requests.
     assert!(!problems(&server).contains("reload_failed"));
 
-    let names = ["agent-keys", "shop-users", "shop-denylist", "shop-rules"];
-    for name in names {
+    for name in ["agent-keys", "shop-users", "shop-denylist", "shop-rules"] {
         folder.write(name, "wrong\n");
     }
     server.process.hang_up();
+    let names = ["upstream.auth", "users-file", "deny-networks-file", "proxy.endpoints-file"];
     until("the names", || {
         let text = problems(&server);
         names.iter().all(|name| text.contains(name))
@@ -79,8 +80,8 @@ fn invalid_files_are_named_until_they_are_corrected(on: &Runtime) {
 
     folder.write("agent-keys", KEY);
     server.process.hang_up();
-    until("the corrected file", || !problems(&server).contains("agent-keys"));
-    assert!(problems(&server).contains("shop-rules"));
+    until("the corrected file", || !problems(&server).contains("upstream.auth"));
+    assert!(problems(&server).contains("proxy.endpoints-file"));
 }
 
 fn sighup_stops_a_server_without_other_files_only_if_it_can_start_again(on: &Runtime) {

@@ -166,19 +166,12 @@ impl AuthPort {
         })
     }
 
-    /// Returns the errors of the last reload, each starting with the configuration key.
-    pub(crate) fn reload_errors(&self) -> Vec<String> {
-        let policy = self.policy.get();
-        let of_sources = policy.sources.iter().filter_map(|source| source.reload_error());
-        let errors = self.policy.reload_error().into_iter().chain(of_sources);
-        errors.map(|why| format!("{}.auth: {why}", self.name)).collect()
-    }
-
-    /// Returns the number of invalid files, including key files that the rules refer to.
-    fn invalid_file_count(&self) -> u64 {
-        let sources = &self.policy.get().sources;
-        let unusable = sources.iter().map(|source| u64::from(source.is_unusable()));
-        unusable.sum::<u64>() + u64::from(self.policy.is_unusable())
+    /// Returns the configuration key of each invalid file, including key files that the rules refer
+    /// to.
+    fn invalid_files(&self) -> impl Iterator<Item = String> {
+        let sources = self.policy.get().sources.iter().filter(|it| it.is_unusable()).count();
+        let count = sources + usize::from(self.policy.is_unusable());
+        std::iter::repeat_n(format!("{}.auth", self.name), count)
     }
 }
 
@@ -210,9 +203,12 @@ pub fn explain_token<P: Platform>(
     policy.explain(token, now).ok_or_else(|| "expected exactly one JSON Web Token (JWT)".into())
 }
 
-/// Reloads the files of all ports and notifies the verifier of changes. Returns the number of
-/// invalid files.
-pub(crate) fn reload_if_changed(ports: &[Arc<AuthPort>], mailboxes: &Mailboxes<Message>) -> u64 {
+/// Reloads the files of all ports and notifies the verifier of changes. Returns the configuration
+/// key of each invalid file.
+pub(crate) fn reload_if_changed(
+    ports: &[Arc<AuthPort>],
+    mailboxes: &Mailboxes<Message>,
+) -> Vec<String> {
     if ports.iter().fold(false, |any, port| port.reload() | any) {
         mailboxes.send_to_verifier(ToVerifier::VerifyAgain);
         ports
@@ -220,7 +216,7 @@ pub(crate) fn reload_if_changed(ports: &[Arc<AuthPort>], mailboxes: &Mailboxes<M
             .flat_map(|port| port.digest_messages())
             .for_each(|digest| mailboxes.send_to_control_plane(digest));
     }
-    ports.iter().map(|port| port.invalid_file_count()).sum()
+    ports.iter().flat_map(|port| port.invalid_files()).collect()
 }
 
 /// Returns whether a file of keys or rules contains only blank lines and comments.

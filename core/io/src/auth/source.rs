@@ -54,6 +54,7 @@ pub(super) struct Remote {
 }
 
 #[derive(Default)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 struct State {
     keys: Option<Arc<KeySet>>,
     /// The raw bytes that the keys were parsed from.
@@ -68,8 +69,8 @@ struct State {
     fetched: bool,
     /// The start times of the latest fetch and of the latest successful fetch.
     fetch_starts: [Option<Instant>; 2],
-    /// Why the key file is invalid. Only the first of consecutive errors is logged.
-    error: Option<String>,
+    /// Whether the key file is invalid and the error has been reported.
+    error_reported: bool,
 }
 
 impl Keys {
@@ -153,32 +154,24 @@ impl KeySource {
         let mut state = lock(&self.state);
         match taken {
             Ok(()) => {
-                state.error = None;
+                state.error_reported = false;
                 Ok(state.changed)
             }
-            Err(why) => {
-                let why = format!("{}: {why}", file.display());
-                let is_logged = state.error.replace(why.clone()).is_some();
-                if is_logged { Ok(false) } else { Err(why) }
-            }
+            Err(_) if std::mem::replace(&mut state.error_reported, true) => Ok(false),
+            Err(why) => Err(format!("{}: {why}", file.display())),
         }
     }
 
     /// Returns whether the key file was invalid at the last reload.
     pub(super) fn is_unusable(&self) -> bool {
-        lock(&self.state).error.is_some()
-    }
-
-    /// Returns why the key file was invalid at the last reload.
-    pub(super) fn reload_error(&self) -> Option<String> {
-        lock(&self.state).error.clone()
+        lock(&self.state).error_reported
     }
 
     /// Parses and stores keys that were read or fetched.
     pub(super) fn store_keys(&self, text: Vec<u8>) -> Result<(), String> {
         let (is_same, had_keys, was_invalid) = {
             let state = lock(&self.state);
-            (state.raw_keys == text, state.keys.is_some(), state.error.is_some())
+            (state.raw_keys == text, state.keys.is_some(), state.error_reported)
         };
         if !(is_same && had_keys) {
             let public = matches!(self.location, Location::Url(_));

@@ -133,25 +133,15 @@ impl EndpointsFile {
         denylists.chain(users.map(|why| format!("{USERS_FILE}: {why}"))).collect()
     }
 
-    /// Returns the errors of the last reload, apart from those of [`Self::unloaded_files`].
-    pub(crate) fn reload_errors(&self) -> Vec<String> {
-        let mut errors = Vec::new();
-        errors.extend(self.parsed.reload_error().map(|why| format!("proxy.endpoints-file: {why}")));
-        let parsed = self.parsed.get();
-        for list in parsed.denylists.values().filter(|list| list.networks.has_loaded()) {
-            errors.extend(list.networks.reload_error().map(|why| format!("{DENY_FILE}: {why}")));
-        }
-        let users = lock(&self.users);
-        let of_users = users.values().filter_map(UsersFile::reload_error);
-        errors.extend(of_users.map(|why| format!("{USERS_FILE}: {why}")));
-        errors
-    }
-
-    /// Reloads the files that changed and passes the new rules to `apply`. Returns the number of
-    /// invalid files.
-    pub(crate) fn reload_if_changed(&self, apply: impl FnOnce(Rules)) -> u64 {
+    /// Reloads the files that changed and passes the new rules to `apply`. Returns the key of each
+    /// invalid file.
+    pub(crate) fn reload_if_changed(&self, apply: impl FnOnce(Rules)) -> Vec<&'static str> {
         let change = self.parsed.reload_if_changed();
-        let (mut has_new_list, mut unusable) = (false, u64::from(self.parsed.is_unusable()));
+        let mut has_new_list = false;
+        let mut invalid = Vec::new();
+        if self.parsed.is_unusable() {
+            invalid.push("proxy.endpoints-file");
+        }
         for (path, Denylist { networks: list, .. }) in &self.parsed.get().denylists {
             let kept =
                 if list.has_loaded() { "the previous networks remain denied" } else { CLOSED };
@@ -163,7 +153,9 @@ impl EndpointsFile {
                 }
                 has_new_list = true;
             };
-            unusable += u64::from(list.poll(apply, report));
+            if list.poll(apply, report) {
+                invalid.push(DENY_FILE);
+            }
         }
         if self.reload_users() || has_new_list || change == Some(Change::Applied) {
             apply(self.rules());
@@ -175,8 +167,9 @@ impl EndpointsFile {
         if let Some(Change::Invalid(why)) = change {
             log::endpoints_unusable(&why);
         }
-        let users: u64 = lock(&self.users).values().map(|file| u64::from(file.is_unusable())).sum();
-        users + unusable
+        let users = lock(&self.users);
+        invalid.extend(users.values().filter(|file| file.is_unusable()).map(|_| USERS_FILE));
+        invalid
     }
 
     /// Reloads the users files that the current rules name. Returns `true` if any users changed.

@@ -24,8 +24,6 @@ pub(crate) struct UsersFile {
     applied_hash: Option<u64>,
     /// Whether those contents had errors.
     invalid: bool,
-    /// The errors that a poll has found in those contents.
-    error: Option<String>,
     /// Whether the last poll found errors or no users, which a second poll must confirm.
     needs_second_poll: bool,
     /// Whether the file was a pipe at startup, which can be read only once.
@@ -69,11 +67,6 @@ impl UsersFile {
     /// Returns the error at startup, unless the file has loaded since.
     pub(crate) fn startup_error(&self) -> Option<&str> {
         self.startup_error.as_deref()
-    }
-
-    /// Returns the errors of a changed file, unless the file has not loaded since the start.
-    pub(crate) fn reload_error(&self) -> Option<&str> {
-        self.error.as_deref().filter(|_| self.startup_error.is_none())
     }
 
     /// Reads a file that a reloaded rule has introduced. Errors are logged.
@@ -127,7 +120,6 @@ impl UsersFile {
         }
         let is_first = mem::replace(&mut self.applied_hash, hash).is_none();
         let was_invalid = mem::replace(&mut self.invalid, errors.is_some());
-        self.error.clone_from(&errors);
         self.startup_error.take_if(|_| errors.is_none());
         match errors {
             Some(why) if self.startup_error.is_some() => {

@@ -73,12 +73,6 @@ impl Service {
         };
         self.shared.provider.secret_file.poll(apply, |why| log::file_unusable(key, kept, why))
     }
-
-    /// Returns why the last reload of the secret file failed, starting with the configuration key.
-    pub(crate) fn reload_error(&self) -> Option<String> {
-        let why = self.shared.provider.secret_file.reload_error()?;
-        Some(format!("login.client-secret-file: {why}"))
-    }
 }
 
 impl Shared {

@@ -62,9 +62,8 @@ pub(super) fn watch(
         return config.map(|config| watch_only_config(config, mailboxes)).transpose();
     }
     let mut monitors: Vec<_> = ports.iter().map(|_| ExpiryMonitor::default()).collect();
-    let mut unusable = 0;
+    let mut invalid_count = 0;
     let mut report_status = status_reporter();
-    let reload_errors = error_collector(server, login.clone());
     // If passthrough is already in use, the node has logged this warning at startup.
     let mut bypass = server
         .passthrough_bypass_warning()
@@ -72,9 +71,12 @@ pub(super) fn watch(
     let mut no_provider =
         server.missing_provider_warning().filter(|_| !server.node.endpoints.rules().uses_login());
     let poll = move || {
-        let before = replace(&mut unusable, 0);
+        // The configuration key of each invalid file.
+        let mut invalid = Vec::new();
         for (port, monitor) in ports.iter().zip(&mut monitors) {
-            unusable += u64::from(port.reload());
+            if port.reload() {
+                invalid.push(format!("{}.tls", port.name()));
+            }
             monitor.check(port, &mailboxes);
         }
         invites.reload_root_cas();
@@ -94,10 +96,12 @@ pub(super) fn watch(
                 mailboxes.send(Address::Node, Message::set_cluster_keys(keys));
                 log::file_reloaded(key, Some(count));
             };
-            unusable += u64::from(file.poll(apply, |why| log::file_unusable(key, kept, why)));
+            if file.poll(apply, |why| log::file_unusable(key, kept, why)) {
+                invalid.push(key.into());
+            }
         }
         if let Some(file) = &endpoints {
-            unusable += file.reload_if_changed(|rules| {
+            let keys = file.reload_if_changed(|rules| {
                 if let Some(warning) = bypass.take_if(|_| rules.uses_passthrough()) {
                     log::suspicious_setting(&warning);
                 }
@@ -107,6 +111,7 @@ pub(super) fn watch(
                 mailboxes.send_to_control_plane(endpoints_digest(&rules));
                 mailboxes.send(Address::Node, Message::set_rules(rules));
             });
+            invalid.extend(keys.into_iter().map(String::from));
         }
         if let Some(file) = &error_page {
             let (key, kept) = ("proxy.error-page", "the previous page remains in use");
@@ -114,19 +119,23 @@ pub(super) fn watch(
                 mailboxes.send_to_control_plane(ToControlPlane::ErrorPage(page));
                 log::file_reloaded(key, None);
             };
-            unusable += u64::from(file.poll(apply, |why| log::file_unusable(key, kept, why)));
+            if file.poll(apply, |why| log::file_unusable(key, kept, why)) {
+                invalid.push(key.into());
+            }
         }
-        unusable += u64::from(login.as_ref().is_some_and(|login| login.reload_if_changed()));
+        if login.as_ref().is_some_and(|login| login.reload_if_changed()) {
+            invalid.push("login.client-secret-file".into());
+        }
         report_login(&mailboxes);
-        unusable += auth::reload_if_changed(&auth_ports, &mailboxes);
+        invalid.extend(auth::reload_if_changed(&auth_ports, &mailboxes));
         config.iter_mut().for_each(ConfigMonitor::poll);
         let unloaded = endpoints.as_ref().map_or(0, |file| file.unloaded_files().len());
-        let invalid = InvalidFiles { count: unusable, unloaded, errors: reload_errors() };
-        report_status(&mailboxes, invalid, config.as_ref());
+        let has_new_invalid_file = replace(&mut invalid_count, invalid.len()) < invalid.len();
+        report_status(&mailboxes, invalid, unloaded, config.as_ref());
         // An invalid file is logged only after two polls have seen the same contents, so poll again
         // soon after finding a new one.
         let is_settling = config.as_ref().is_some_and(|config| config.file().is_settling());
-        if unusable > before || is_settling { RECHECK_DELAY } else { POLL_INTERVAL }
+        if has_new_invalid_file || is_settling { RECHECK_DELAY } else { POLL_INTERVAL }
     };
     Watcher::spawn(Duration::ZERO, poll).map(Some)
 }
@@ -141,7 +150,7 @@ fn watch_only_config(
     let mut report_status = status_reporter();
     Watcher::spawn_with_reload_flag(Duration::ZERO, move |is_requested| {
         config.poll();
-        report_status(&mailboxes, InvalidFiles::default(), Some(&config));
+        report_status(&mailboxes, Vec::new(), 0, Some(&config));
         if config.file().is_settling() {
             return RECHECK_DELAY;
         }
@@ -152,74 +161,28 @@ fn watch_only_config(
     })
 }
 
-/// The invalid files of a node, apart from the configuration file.
-#[derive(Default)]
-struct InvalidFiles {
-    count: u64,
-    /// The number of these files that have never loaded.
-    unloaded: usize,
-    /// The errors of the other files.
-    errors: Vec<String>,
-}
-
-/// Returns a function that lists the errors of the last reload of the node's files.
-fn error_collector(
-    server: &Server,
-    login: Option<Arc<Service>>,
-) -> impl Fn() -> Vec<String> + use<> {
-    let tls_ports = server.tls_ports.clone();
-    let auth_ports = server.auth_ports.clone();
-    let endpoints = server.endpoints.clone();
-    let cluster_keys = server.cluster_keys.clone();
-    let error_page = server.error_page.clone();
-    move || {
-        let mut errors: Vec<_> = tls_ports.iter().filter_map(|port| port.reload_error()).collect();
-        errors.extend(auth_ports.iter().flat_map(|port| port.reload_errors()));
-        if let Some(file) = &endpoints {
-            errors.extend(file.reload_errors());
-        }
-        if let Some(file) = &cluster_keys {
-            errors.extend(file.reload_error().map(|why| format!("cluster.keys-file: {why}")));
-        }
-        if let Some(file) = &error_page {
-            errors.extend(file.reload_error().map(|why| format!("proxy.error-page: {why}")));
-        }
-        if let Some(login) = &login {
-            errors.extend(login.reload_error());
-        }
-        errors
-    }
-}
-
-/// Returns a function that reports the state of the files if it has changed.
-fn status_reporter() -> impl FnMut(&Mailboxes<Message>, InvalidFiles, Option<&ConfigMonitor>) {
+/// Returns a function that reports the state of the files if it has changed. The function takes
+/// the configuration key of each invalid file, and the number of those that have never loaded.
+fn status_reporter() -> impl FnMut(&Mailboxes<Message>, Vec<String>, usize, Option<&ConfigMonitor>)
+{
     let mut reported_unusable = 0;
     let mut reported_status = FileStatus::default();
-    move |mailboxes, invalid, config| {
-        let unusable = invalid.count + u64::from(config.is_some_and(|it| it.file().is_invalid()));
+    move |mailboxes, mut invalid, unloaded_files, config| {
+        if config.is_some_and(|it| it.file().is_invalid()) {
+            invalid.push("the configuration file".into());
+        }
+        let unusable = invalid.len() as u64;
         if replace(&mut reported_unusable, unusable) != unusable {
             mailboxes.send_to_worker(WorkerId(0), ToWorker::UnusableFiles(unusable));
         }
         let keys = config.map_or(&[][..], ConfigMonitor::changed_keys);
         let changed_keys = keys.iter().map(|key| (*key).to_owned()).collect();
-        let config_error = config.and_then(|config| config.file().reload_error());
-        let errors = config_error.into_iter().chain(invalid.errors).take(ERRORS_MAX);
-        let reload_errors = errors.map(|why| shorten_error(&why)).collect();
-        let status = FileStatus { unloaded_files: invalid.unloaded, changed_keys, reload_errors };
+        let invalid_keys = invalid.into_iter().collect();
+        let status = FileStatus { unloaded_files, changed_keys, invalid_keys };
         if replace(&mut reported_status, status.clone()) != status {
             mailboxes.send_to_control_plane(ToControlPlane::FileStatus(status));
         }
     }
-}
-
-/// Turns an error into a single line of bounded length.
-fn shorten_error(why: &str) -> String {
-    let mut line = why.replace('\n', "; ");
-    if let Some((end, _)) = line.char_indices().nth(ERROR_CHARS_MAX) {
-        line.truncate(end);
-        line.push_str("...");
-    }
-    line
 }
 
 /// Returns a function that sends the digests of the login settings if they have changed.
@@ -322,7 +285,4 @@ impl ExpiryMonitor {
 
 /// Delay before a newly invalid file is checked a second time.
 const RECHECK_DELAY: Duration = Duration::from_secs(1);
-/// The maximum number of errors in the list of problems. The log has all errors in full.
-const ERRORS_MAX: usize = 5;
-const ERROR_CHARS_MAX: usize = 400;
 const DAY: u64 = 24 * 60 * 60;

@@ -70,12 +70,6 @@ impl WatchedFile {
     pub(super) const fn is_invalid(&self) -> bool {
         matches!(self.state, State::Invalid(_))
     }
-
-    /// Returns why the contents have failed to load.
-    pub(super) fn reload_error(&self) -> Option<String> {
-        let State::Invalid(why) = &self.state else { return None };
-        Some(format!("the configuration file: {why}"))
-    }
 }
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);

@@ -31,8 +31,6 @@ struct State {
     loaded_hash: Option<u64>,
     /// The hash of contents that failed to load, and whether that failure has been reported.
     failed_hash: Option<(u64, bool)>,
-    /// The error of the last poll, if it failed.
-    error: Option<String>,
 }
 
 /// A change detected while polling the files.
@@ -50,8 +48,7 @@ impl<T: Clone + 'static> Reloadable<T> {
         files: Vec<PathBuf>,
         make: impl Fn() -> Result<T, Vec<String>> + Send + Sync + 'static,
     ) -> Result<Self, Vec<String>> {
-        let state =
-            State { loaded_hash: Some(hash_contents(&files)), failed_hash: None, error: None };
+        let state = State { loaded_hash: Some(hash_contents(&files)), failed_hash: None };
         let value = RwLock::new(make()?);
         Ok(Self { files, loader: Box::new(make), value, state: Mutex::new(state) })
     }
@@ -83,7 +80,6 @@ impl<T: Clone + 'static> Reloadable<T> {
         let state = State {
             loaded_hash: error.is_none().then_some(hash),
             failed_hash: error.is_some().then_some((hash, true)),
-            error: None,
         };
         let loader = Box::new(make);
         (Self { files, loader, value: RwLock::new(value), state: Mutex::new(state) }, error)
@@ -96,7 +92,7 @@ impl<T: Clone + 'static> Reloadable<T> {
 
     /// Wraps a value that is not backed by any file.
     pub(crate) fn fixed(value: T) -> Self {
-        let state = State { loaded_hash: Some(hash_contents(&[])), failed_hash: None, error: None };
+        let state = State { loaded_hash: Some(hash_contents(&[])), failed_hash: None };
         let loader = Box::new(|| Err(Vec::new()));
         Self { files: Vec::new(), loader, value: RwLock::new(value), state: Mutex::new(state) }
     }
@@ -115,7 +111,6 @@ impl<T: Clone + 'static> Reloadable<T> {
     pub(crate) fn reload_if_changed(&self) -> Option<Change> {
         let mut state = lock(&self.state);
         let hash = hash_contents(&self.files);
-        state.error = None;
         if Some(hash) == state.loaded_hash {
             // The files again have the contents that the current value was loaded from. If a load
             // failure was reported in between, report that it is resolved.
@@ -128,7 +123,7 @@ impl<T: Clone + 'static> Reloadable<T> {
         match (self.loader)() {
             Ok(value) => {
                 self.set(value);
-                *state = State { loaded_hash: Some(hash), failed_hash: None, error: None };
+                *state = State { loaded_hash: Some(hash), failed_hash: None };
                 Some(Change::Applied)
             }
             // Related files are usually updated one after another, so report a failure only when a
@@ -139,9 +134,7 @@ impl<T: Clone + 'static> Reloadable<T> {
                     .filter(|(seen, _)| *seen == hash)
                     .map(|(_, reported)| reported);
                 state.failed_hash = Some((hash, reported.is_some()));
-                let why = errors.join("; ");
-                state.error = Some(why.clone());
-                (reported == Some(false)).then_some(Change::Invalid(why))
+                (reported == Some(false)).then(|| Change::Invalid(errors.join("; ")))
             }
         }
     }
@@ -160,11 +153,6 @@ impl<T: Clone + 'static> Reloadable<T> {
     /// Returns whether the files failed to load at the last poll.
     pub(crate) fn is_unusable(&self) -> bool {
         lock(&self.state).failed_hash.is_some()
-    }
-
-    /// Returns the error of the last poll, if it failed.
-    pub(crate) fn reload_error(&self) -> Option<String> {
-        lock(&self.state).error.clone()
     }
 }
 
@@ -274,7 +262,6 @@ mod tests {
             [None, Some(why), None]
         );
         assert_eq!((reloaded.get(), reloaded.is_unusable()), (2, true));
-        assert_eq!(reloaded.reload_error().as_deref(), Some("half is not a number"));
         write("2");
         assert_eq!(
             [reloaded.reload_if_changed(), reloaded.reload_if_changed()],
@@ -282,7 +269,7 @@ mod tests {
         );
         write("3");
         assert_eq!((reloaded.reload_if_changed(), reloaded.get()), (Some(Change::Applied), 3));
-        assert!(!reloaded.is_unusable() && reloaded.reload_error().is_none());
+        assert!(!reloaded.is_unusable());
         fs::remove_file(&file).unwrap();
         assert_eq!((reloaded.reload_if_changed(), reloaded.get()), (None, 3));
         write("3");

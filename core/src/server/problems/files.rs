@@ -13,8 +13,9 @@ pub struct FileStatus {
     pub unloaded_files: usize,
     /// The keys whose values in the configuration file are not in effect.
     pub changed_keys: Vec<String>,
-    /// The errors of the first invalid files, apart from the files in `unloaded_files`.
-    pub reload_errors: Vec<String>,
+    /// The configuration keys of the invalid files. Their errors can quote a secret, so only the log
+    /// has those.
+    pub invalid_keys: BTreeSet<String>,
 }
 
 /// Adds the problems of each node's files.

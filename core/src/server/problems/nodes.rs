@@ -86,9 +86,10 @@ pub(super) fn check_health(
     }
     // Files that have never loaded are reported as `file_not_loaded` instead.
     if health.unusable_files > to_u64(files.map_or(0, |files| files.unloaded_files)) {
-        let mut message = String::from(RELOAD_MESSAGE);
-        if let Some(files) = files.filter(|files| !files.reload_errors.is_empty()) {
-            message = format!("{message} ({})", files.reload_errors.join("; "));
+        let mut message = String::from("a changed file is invalid");
+        if let Some(files) = files.filter(|files| !files.invalid_keys.is_empty()) {
+            let keys: Vec<_> = files.invalid_keys.iter().map(String::as_str).collect();
+            message = format!("{message} ({})", keys.join(", "));
         }
         add(Problem::warning("reload_failed", message), RELOAD_HINT);
     }
@@ -154,9 +155,7 @@ pub(super) fn check_renewals(list: &mut List, all: &BTreeMap<String, FailedRenew
 
 const DEAD_HINT: &str = "restart the node, or check its network and its cluster keys; if the node \
     is gone for good, run pico node forget NAME";
-const RELOAD_MESSAGE: &str =
-    "a changed file is invalid, so its previous contents, if any, remain in effect";
-const RELOAD_HINT: &str = "correct the file; the node's log has the details";
+const RELOAD_HINT: &str = "correct the file; the node's log has the error, and what is in effect";
 const STORAGE_MESSAGE: &str = "the node cannot store its state, because writes fail or hang";
 const STORAGE_HINT: &str = "check the disk, the free space and the permissions of state-dir and of \
     any cluster.revocations-file; the node's log has the details";

@@ -130,11 +130,6 @@ impl TlsPort {
         self.loaded.poll(|_| log::certificates_reloaded(self.name()), report)
     }
 
-    /// Returns why the last reload failed, starting with the configuration key.
-    pub(crate) fn reload_error(&self) -> Option<String> {
-        self.loaded.reload_error().map(|why| format!("{}.tls: {why}", self.name))
-    }
-
     /// Returns each certificate file and its summary.
     pub(crate) fn certificate_summaries(&self) -> Vec<(PathBuf, CertificateSummary)> {
         self.loaded.get().files.clone()
