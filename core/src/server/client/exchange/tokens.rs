@@ -152,11 +152,12 @@ impl Exchange {
         }
     }
 
-    /// Returns whether the call carries a resumable connection that a signed token has opened. After
-    /// a key rotation, its forwarder has a new token, which the next call must present.
+    /// Returns whether the call carries a resumable connection whose token the cluster has signed.
+    /// Such a token becomes invalid when its key is removed. After a rotation, the forwarder has a new
+    /// token, which the next call must present.
     fn may_resume_with_new_token(&self) -> bool {
         let access = self.request.token.as_ref().and_then(|token| token.access());
-        access.is_some_and(|access| access.principal().tenant().is_none())
+        access.is_some_and(|access| access.grant().issuer() == TokenName::no_issuer())
             && self.request.call.as_ref().is_some_and(|call| call.record.is_resumable)
     }
 
