@@ -92,7 +92,7 @@ fn an_agent_that_stops_responding_may_be_frozen_or_have_lost_its_network() {
     let (_, body) = get(&mut rig, PATH);
     assert_eq!(lines(&body), ["offline network_lost shop"]);
     let message = body["problems"][0]["message"].as_str().unwrap();
-    assert!(message.contains("network") && message.contains("frozen"), "{message}");
+    assert!(message.contains("network") && message.contains("froze"), "{message}");
 }
 
 #[test]

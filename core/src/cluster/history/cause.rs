@@ -49,7 +49,7 @@ causes! {
     ConnectionReset = 4, "connection_reset", "the connection was closed while the agent ran",
         Some("check the proxies, firewalls and load balancers between the agent and the node");
     NetworkLost = 5, "network_lost",
-        "the network was lost, or the agent was frozen or suspended",
+        "the network was lost or the agent froze",
         Some("check the agent's network and process, and that its machine is not off or suspended");
     NodeDied = 6, "node_died", "the node died", Some("check the node's log, process and machine");
     NodeDrained = 7, "node_drained", "the node shut down", None;
