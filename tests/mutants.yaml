@@ -1698,13 +1698,13 @@
   killed-by: { tests: [server::isolation] }
 - name: cut-off-node-passes-the-check-for-peers
   file: core/src/server/admin.rs
-  find: "requires_peers && self.readiness.is_cut_off"
-  replace: "requires_peers && self.readiness.is_cut_off && false"
+  find: "requires_peers && self.admission.snapshot.is_cut_off"
+  replace: "requires_peers && self.admission.snapshot.is_cut_off && false"
   killed-by: { tests: [e2e::cluster] }
 - name: cut-off-node-is-not-ready
   file: core/src/server/admin.rs
-  find: "if !self.readiness.is_ready {"
-  replace: "if !self.readiness.is_ready || self.readiness.is_cut_off {"
+  find: "if !self.is_node_ready {"
+  replace: "if !self.is_node_ready || self.admission.snapshot.is_cut_off {"
   killed-by: { tests: [e2e::cluster] }
 - name: clean-shutdown-counts-as-lost
   file: core/src/cluster/history/view/lost_endpoints.rs

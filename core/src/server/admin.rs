@@ -42,20 +42,12 @@ pub(super) struct AdminConnection {
     last_active: Instant,
     /// Whether any request on this connection has been answered.
     has_responded: bool,
-    readiness: Readiness,
+    is_node_ready: bool,
     state: State,
     unix_time: Option<UnixTime>,
     closed: bool,
     admission: Admission,
     renderer: Renderer,
-}
-
-/// The state of the node that `/ready` reports.
-#[derive(Clone, Copy, Default, Debug)]
-pub(super) struct Readiness {
-    pub(super) is_ready: bool,
-    /// Whether the node knows of other nodes, but none of them responds.
-    pub(super) is_cut_off: bool,
 }
 
 /// The progress of the current request.
@@ -72,19 +64,14 @@ enum State {
 
 impl AdminConnection {
     /// Creates the state for a newly accepted connection.
-    pub(super) fn new(
-        now: Instant,
-        readiness: Readiness,
-        admission: Admission,
-        renderer: Renderer,
-    ) -> Self {
+    pub(super) fn new(now: Instant, ready: bool, admission: Admission, renderer: Renderer) -> Self {
         Self {
             http: http1::Machine::new(now, Arc::clone(&admission.config.limits)),
             actions: VecDeque::new(),
             clock: Monotonic::starting_at(now),
             last_active: now,
             has_responded: false,
-            readiness,
+            is_node_ready: ready,
             state: State::Idle,
             unix_time: None,
             closed: false,
@@ -94,17 +81,17 @@ impl AdminConnection {
     }
 
     /// Sets the readiness that `/ready` reports.
-    pub(super) fn set_readiness(&mut self, readiness: Readiness) {
-        self.readiness = readiness;
+    pub(super) fn set_ready(&mut self, ready: bool) {
+        self.is_node_ready = ready;
     }
 
     fn readiness_reply(&self, requires_peers: bool) -> Reply {
-        if !self.readiness.is_ready {
+        if !self.is_node_ready {
             let awaits_rules = self.admission.snapshot.registry.is_pending
                 && self.admission.config.security_level >= super::config::SecurityLevel::Two;
             let text = if awaits_rules { AWAITS_RULES_TEXT } else { "not ready\n" };
             local_response::plain_text(503, text)
-        } else if requires_peers && self.readiness.is_cut_off {
+        } else if requires_peers && self.admission.snapshot.is_cut_off {
             local_response::plain_text(503, "not ready: no other node responds\n")
         } else {
             local_response::plain_text(200, "ready\n")

@@ -397,8 +397,6 @@ pub enum ToWorker {
     Query(u64, Arc<Request>),
     /// The readiness that the admin port reports.
     Ready(bool),
-    /// Whether the node knows of other nodes, but none of them responds.
-    CutOff(bool),
     /// Whether a draining worker must keep serving, because agents are still moving to other nodes.
     AwaitAgents(bool),
     /// Start the graceful shutdown of a single server, which serves until [`Self::ClosePorts`].

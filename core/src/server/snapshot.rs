@@ -36,6 +36,8 @@ pub struct Snapshot {
     pub(crate) server_names: ServerNames,
     /// Whether the proxy port requires tokens.
     pub(crate) requires_tokens: bool,
+    /// Whether a node is missing, and no other node responds.
+    pub(crate) is_cut_off: bool,
 }
 
 impl Snapshot {
@@ -52,6 +54,7 @@ impl Snapshot {
             error_page: config.error_page.clone(),
             login: config.login.clone(),
             requires_tokens: config.token_ports.contains(&Port::Proxy),
+            is_cut_off: false,
             server_names: ServerNames {
                 public_domain: public_host.map(|host| host.to_ascii_lowercase().into()),
                 acme_domains: config.acme_domains.as_slice().into(),
@@ -85,6 +88,7 @@ impl Snapshot {
             challenges,
             error_page,
             login,
+            is_cut_off,
             rules: _,
             registry: _,
             certificate_files: _,
@@ -94,6 +98,7 @@ impl Snapshot {
         Arc::ptr_eq(file_rules, &other.file_rules)
             && *challenges == other.challenges
             && *error_page == other.error_page
+            && *is_cut_off == other.is_cut_off
             && login.as_ref().map(Arc::as_ptr) == other.login.as_ref().map(Arc::as_ptr)
     }
 

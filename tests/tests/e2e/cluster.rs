@@ -127,9 +127,17 @@ fn a_node_that_is_cut_off_fails_only_the_check_that_requires_peers(on: &Runtime)
 
     let second = node(on, "n2", &[&first]);
     until("the nodes to meet", || get("/status/nodes").text().contains("\"n2\""));
+    let is_closed_after_failure = || {
+        let response = first.client().call("GET", "/", "absent", "");
+        assert_eq!(response.code(), "no_upstream");
+        response.head.get("connection") == Some("close")
+    };
+    assert!(!is_closed_after_failure());
+
     second.process.pause();
     until("the check to fail", || status("/ready?peers") == 503);
     assert_eq!(status("/ready"), 200);
+    until("clients to be sent to another node", is_closed_after_failure);
 
     second.process.resume();
     until("the check to pass again", || status("/ready?peers") == 200);

@@ -2,9 +2,11 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
+use crate::server::http2::{frame, request};
 use crate::server::mesh::{Mesh, address};
 use pico_core::Machine as _;
-use pico_core::host::{Fault, Input};
+use pico_core::host::{Fault, Input, Port};
+use pico_core::http2::PREFACE;
 use pico_core::log_event::JoinError;
 use serde_json::json;
 use std::net::SocketAddr;
@@ -72,4 +74,20 @@ fn empty_nodes_that_reach_only_each_other_warn_at_level_one() {
         assert_eq!((status, &response["warning_codes"][0]), (200, &json!("node_isolated")));
     }
     assert!(mesh.request(0, "GET /status/problems").1.to_string().contains("rules_missing"));
+}
+
+#[test]
+fn an_isolated_node_sends_goaway_after_a_request_without_an_upstream() {
+    let gets_goaway = |mut mesh: Mesh| {
+        let client = mesh.nodes[0].accept(0, Port::Proxy);
+        let bytes = [PREFACE, &frame(4, 0, 0, &[]), &request(1, "GET", &[], true)].concat();
+        mesh.nodes[0].receive(client, &bytes);
+        mesh.pass(5);
+        let output = mesh.nodes[0].bytes(client);
+        assert!(String::from_utf8_lossy(&output).contains("no_upstream"));
+        // The type, the flags and the stream ID of a GOAWAY frame, after a length of 8.
+        output.windows(9).any(|header| header == [0, 0, 8, 7, 0, 0, 0, 0, 0])
+    };
+    assert!(gets_goaway(joining(1, &[address(1)], Fault::Refused)));
+    assert!(!gets_goaway(Mesh::new(&[0])));
 }

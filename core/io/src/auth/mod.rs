@@ -303,7 +303,8 @@ mod tests {
         fs::write(&path, rule("missing.json")).unwrap();
         assert!(port.reload());
         let sources = &port.policy.get().sources;
-        assert!(sources.len() == 1 && sources[0].is_unusable() && port.invalid_file_count() == 1);
+        assert!(sources.len() == 1 && sources[0].is_unusable());
+        assert_eq!(port.invalid_files().count(), 1);
         fs::remove_dir_all(&folder).unwrap();
     }
 }

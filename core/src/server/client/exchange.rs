@@ -158,6 +158,16 @@ impl Exchange {
         self.request.call.as_ref().is_some_and(|call| call.is_duplex())
     }
 
+    /// Returns whether the request has failed for lack of an upstream while this node is cut off.
+    /// The client should then reconnect, so that a TCP load balancer can choose another node.
+    #[inline]
+    pub(super) fn needs_another_node(&self, client: &Client) -> bool {
+        client.admission.snapshot.is_cut_off
+            && self.request.call.as_ref().is_some_and(|call| {
+                matches!(call.record.reason, Some(Reason::NoUpstream | Reason::UpstreamLost))
+            })
+    }
+
     /// Returns whether a request is in flight.
     pub(super) const fn has_request_in_flight(&self) -> bool {
         self.request.call.is_some()

@@ -187,7 +187,12 @@ impl Http1Connection {
         self.http.set_duplex(self.client.clock.now(), self.exchange.is_duplex());
         while let Some(event) = self.exchange.poll(&mut self.client) {
             let input = match event {
-                StreamEvent::Response { head, end } => http1::Input::Respond { head, end },
+                StreamEvent::Response { head, end } => {
+                    if self.exchange.needs_another_node(&self.client) {
+                        self.handle_http_input(http1::Input::Last);
+                    }
+                    http1::Input::Respond { head, end }
+                }
                 StreamEvent::Data { bytes, end } => http1::Input::Data { bytes, end },
                 StreamEvent::Trailers(fields) => http1::Input::Trailers(fields),
                 StreamEvent::Credit(more) => http1::Input::Credit(more),

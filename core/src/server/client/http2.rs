@@ -201,7 +201,13 @@ impl Http2Connection {
         while let Some(event) = exchange.poll(client) {
             let cut = matches!(event, StreamEvent::Reset(_));
             let input = match event {
-                StreamEvent::Response { head, end } => http2::Input::Respond { stream, head, end },
+                StreamEvent::Response { head, end } => {
+                    if exchange.needs_another_node(client) {
+                        self.goaway_deadline
+                            .get_or_insert(now + client.config.limits.linger_timeout);
+                    }
+                    http2::Input::Respond { stream, head, end }
+                }
                 StreamEvent::Data { bytes, end } => http2::Input::Data { stream, bytes, end },
                 StreamEvent::Trailers(fields) => http2::Input::Trailers(stream, fields),
                 StreamEvent::Credit(more) => http2::Input::Credit(stream, more),

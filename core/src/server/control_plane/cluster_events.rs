@@ -32,7 +32,6 @@ impl ControlPlane {
         let events = cluster.pump(self.clock.now());
         self.actions.append(&mut cluster.actions);
         let distances = cluster.gossip.take_distances();
-        let cut_off_change = cluster.update_cut_off(self.clock.now(), &self.records);
         if events.iter().any(|event| matches!(event, Event::MemberChanged(_))) {
             let peers = Arc::new(cluster.peers.clone());
             self.rebalancer.set_peers(self.clock.now(), peers.keys().copied().collect());
@@ -45,9 +44,6 @@ impl ControlPlane {
         }
         if let Some(distances) = distances {
             self.broadcast(&ToWorker::NodeDistances(Arc::new(distances)));
-        }
-        if let Some(is_cut_off) = cut_off_change {
-            self.broadcast(&ToWorker::CutOff(is_cut_off));
         }
         for event in events {
             self.handle_cluster_event(event);

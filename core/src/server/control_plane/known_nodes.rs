@@ -21,6 +21,16 @@ impl ControlPlane {
         cluster.map(|cluster| cluster.roster(self.clock.now(), &self.records)).unwrap_or_default()
     }
 
+    /// Tells the workers when this node has lost or regained contact with all other nodes.
+    pub(super) fn publish_cut_off(&mut self) {
+        let is_serving = matches!(self.lifecycle, Lifecycle::Serving);
+        let Some(cluster) = self.cluster.as_ref().filter(|_| is_serving) else { return };
+        let is_cut_off = cluster.is_cut_off(self.clock.now(), &self.records);
+        if is_cut_off != self.snapshot.is_cut_off {
+            self.publish_snapshot(|snapshot| snapshot.is_cut_off = is_cut_off);
+        }
+    }
+
     /// Returns the names of the live nodes that reject this node's handshakes.
     pub(in crate::server) fn nodes_rejecting_handshakes(&self) -> BTreeSet<String> {
         let Some(cluster) = &self.cluster else { return BTreeSet::new() };

@@ -539,6 +539,7 @@ impl Machine for ControlPlane {
             self.records.tick(now);
             self.pump_records();
             self.pump();
+            self.publish_cut_off();
             self.resolve_deferred_claims();
         }
         self.rebalance();

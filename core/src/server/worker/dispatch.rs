@@ -167,7 +167,6 @@ impl Worker {
             ToWorker::AdminResponse(ask, response) => self.finish_admin_request(ask, response),
             ToWorker::Query(query, request) => self.answer_query(query, &request),
             ToWorker::Ready(ready) => self.set_ready(ready),
-            ToWorker::CutOff(is_cut_off) => self.set_cut_off(is_cut_off),
             ToWorker::SuspectTunnel(target) => self.suspect_tunnel(target),
             ToWorker::ProbeTunnel(conn) => self.with_agent(conn, AgentConnection::probe_urgently),
             ToWorker::ClearSuspicion(target) => self.loads.trust(target),

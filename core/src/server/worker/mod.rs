@@ -34,7 +34,7 @@ mod udp_flows;
 mod udp_sessions;
 mod waits;
 
-use super::admin::{AdminConnection, OpenRequests, Readiness, Renderer};
+use super::admin::{AdminConnection, OpenRequests, Renderer};
 use super::admit::{self, Admission};
 use super::bandwidth::Shaper;
 use super::check::Decision;
@@ -157,7 +157,7 @@ pub struct Worker {
     workers: u16,
     admin_requests: OpenRequests,
     renderer: Renderer,
-    readiness: Readiness,
+    ready: bool,
     /// The connections that wait until a single server with stored rules first reports its
     /// readiness.
     early_connections: Option<Vec<AcceptedConnection>>,
@@ -243,7 +243,7 @@ impl Worker {
             workers: config.workers,
             admin_requests: OpenRequests::default(),
             renderer: config.renderer,
-            readiness: Readiness::default(),
+            ready: false,
             early_connections: (config.starts_single() && config.starts_pending()).then(Vec::new),
             listening: true,
             lifecycle: Lifecycle::Serving,
@@ -298,7 +298,7 @@ impl Worker {
                 Kind::Agent(Box::new(AgentConnection::new(now, peer, seed, admission)))
             }
             Port::Admin => {
-                let admin = AdminConnection::new(now, self.readiness, admission, self.renderer);
+                let admin = AdminConnection::new(now, self.ready, admission, self.renderer);
                 Kind::Admin(Box::new(admin))
             }
             Port::Gossip => {
@@ -388,9 +388,8 @@ impl Worker {
 
     /// Calls the authorizer with the parts of the worker that it uses.
     fn with_authorizer(&mut self, act: impl FnOnce(&mut Authorizer, &mut Context<'_>)) {
-        let Self { id, conns, actions, snapshot, config, unix_time, readiness, .. } = self;
-        let (worker, now, unix_time) = (*id, self.clock.now(), *unix_time);
-        let is_ready = readiness.is_ready;
+        let Self { id, conns, actions, snapshot, config, unix_time, ready, .. } = self;
+        let (worker, now, unix_time, is_ready) = (*id, self.clock.now(), *unix_time, *ready);
         let mut cx = Context {
             worker,
             now,

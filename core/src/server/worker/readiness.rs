@@ -36,27 +36,17 @@ impl Worker {
     }
 
     pub(super) fn set_ready(&mut self, ready: bool) {
-        self.readiness.is_ready = ready;
-        self.publish_readiness();
+        self.ready = ready;
+        self.for_each_connection(|entry, _| {
+            if let Kind::Admin(admin) = &mut entry.kind {
+                admin.set_ready(ready);
+            }
+        });
         for accepted in self.early_connections.take().unwrap_or_default() {
             if let Some(entry) = self.conns.get_mut(accepted.conn) {
                 entry.quota_state = QuotaState::Uncounted;
                 self.admit_connection(accepted);
             }
         }
-    }
-
-    pub(super) fn set_cut_off(&mut self, is_cut_off: bool) {
-        self.readiness.is_cut_off = is_cut_off;
-        self.publish_readiness();
-    }
-
-    fn publish_readiness(&mut self) {
-        let readiness = self.readiness;
-        self.for_each_connection(|entry, _| {
-            if let Kind::Admin(admin) = &mut entry.kind {
-                admin.set_readiness(readiness);
-            }
-        });
     }
 }

@@ -36,8 +36,6 @@ pub(super) struct Cluster {
     pub(super) reachability: Reachability,
     /// When this node last regained contact with a node whose changes it may have missed.
     pub(super) reunited_at: Option<Instant>,
-    /// Whether the workers have been told that no other node responds.
-    is_cut_off: bool,
     /// When this node last ran. Gossip's timers wake it several times per second.
     active_at: Instant,
     conn_ids: ConnIds,
@@ -119,7 +117,6 @@ impl Cluster {
             peer_requests: ConnMap::new(),
             reachability: Reachability::default(),
             reunited_at: None,
-            is_cut_off: false,
             active_at: now,
             conn_ids: ConnIds::new(Side::Dialed),
             sync_requests: BTreeMap::new(),
@@ -208,23 +205,10 @@ impl Cluster {
             && self.reachability.unreachable_since(node).is_none()
     }
 
-    /// Returns whether this node knows of other nodes, but none of them responds (`spec/admin.md`).
-    fn lacks_responsive_peer(&self, now: Instant, records: &records::Machine) -> bool {
+    /// Returns whether a node is missing, and no other node responds (`spec/admin.md`).
+    pub(super) fn is_cut_off(&self, now: Instant, records: &records::Machine) -> bool {
         !self.peers.keys().any(|node| self.is_responsive(*node))
-            && (self.gossip.members().any(|member| member.state != State::Left)
-                || !self.join_failures(now, records).is_empty())
-    }
-
-    /// Determines whether this node is cut off from the other nodes. Returns the result if it has
-    /// changed.
-    pub(super) fn update_cut_off(
-        &mut self,
-        now: Instant,
-        records: &records::Machine,
-    ) -> Option<bool> {
-        let was_cut_off = self.is_cut_off;
-        self.is_cut_off = self.lacks_responsive_peer(now, records);
-        (self.is_cut_off != was_cut_off).then_some(self.is_cut_off)
+            && !self.roster(now, records).is_complete()
     }
 
     /// Returns which of the known nodes are missing.
