@@ -60,7 +60,7 @@ fn an_endpoint_stays_online_when_one_of_two_nodes_dies() {
 fn duplicate_tunnel_to_the_same_node_is_closed_before_hello_and_retried() {
     let (mut rig, mut first) = at_one_of_two();
     let mut waits = Vec::new();
-    for _ in 0..12 {
+    for _ in 0..16 {
         let mut same = rig.reach(1);
         same.pump(&mut rig);
         assert!(rig.closed.contains(&same.conn));
@@ -71,7 +71,7 @@ fn duplicate_tunnel_to_the_same_node_is_closed_before_hello_and_retried() {
         }
         waits.push(rig.now - since);
     }
-    assert!(waits[..2].iter().all(|wait| *wait <= Duration::from_secs(5)), "{waits:?}");
+    assert!(waits[..6].iter().all(|wait| *wait <= Duration::from_secs(5)), "{waits:?}");
     assert!(waits.iter().any(|wait| *wait > Duration::from_secs(30)), "{waits:?}");
     assert_eq!(rig.take_log_events(), [], "duplicate tunnels are not logged");
     rig.reach(2).pump(&mut rig);

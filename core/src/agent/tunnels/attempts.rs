@@ -290,6 +290,10 @@ impl Tunnels {
             // This tunnel was just online, so the cluster has a node for it. Cap the failure count
             // to keep the reconnect delay short.
             registration.consecutive_failures = registration.consecutive_failures.min(3);
+            registration.quick_retries = 0;
+        }
+        if failure.is_duplicate_node && served == ListenerAvailability::Online {
+            registration.keep_backoff_short();
         }
         let retry =
             if registration.rejected_token_generation.is_some_and(|token| token != generation) {

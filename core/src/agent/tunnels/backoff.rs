@@ -18,6 +18,15 @@ pub(super) enum ListenerAvailability {
 }
 
 impl Registration {
+    /// Keeps the next delay short after an attempt has reached a node that already has a tunnel. A
+    /// load balancer does that by chance, so the backoff grows only if it keeps happening.
+    pub(super) fn keep_backoff_short(&mut self) {
+        if self.quick_retries < QUICK_RETRIES_MAX {
+            self.quick_retries += 1;
+            self.consecutive_failures = 0;
+        }
+    }
+
     /// Returns the delay before the next connection attempt, and counts a failure.
     ///
     /// The delay is exponential backoff with full jitter, which spreads out the agents that lost
@@ -64,6 +73,9 @@ impl Registration {
         least + jitter(rng, least.min(most.saturating_sub(least)))
     }
 }
+
+/// With three nodes behind a load balancer, one listener in 243 reaches the same node this often.
+const QUICK_RETRIES_MAX: u8 = 5;
 
 /// The maximum factor by which backoff multiplies a server's `Retry-After`. It is small because the
 /// server chose that delay, and the next attempt may reach another node that has capacity.

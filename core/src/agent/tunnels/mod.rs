@@ -601,7 +601,9 @@ impl Tunnels {
         }
         for at in self.groups.at(listener).registrations_to_connect() {
             let registration = self.registration_mut(at);
-            (registration.consecutive_failures, registration.is_extra_tunnel) = (0, false);
+            registration.consecutive_failures = 0;
+            registration.quick_retries = 0;
+            registration.is_extra_tunnel = false;
             let wait = jitter(&mut io.rng, JITTER_WINDOW);
             self.schedule_retry(io, at, wait);
         }

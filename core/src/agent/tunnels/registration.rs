@@ -30,6 +30,9 @@ pub(super) struct Registration {
     /// The number of consecutive failures, which determines the backoff. It is reset once a tunnel
     /// has stayed up for `backoff_reset`.
     pub(super) consecutive_failures: u32,
+    /// The number of attempts that have reached a node with a tunnel of this listener, and were
+    /// repeated without increasing the backoff.
+    pub(super) quick_retries: u8,
     /// The number of consecutive attempts to replace a tunnel that a quota has refused.
     pub(super) refused_replacements: u8,
     /// The time until which a stalled tunnel is not replaced, because an earlier one recovered.
