@@ -19,7 +19,7 @@ use pico_core::host::{Action, Address, DATAGRAM_MAX, Fault, Host as _, Input, Po
 use pico_core::id::{ConnId, ConnIds, InstanceId, QueryId, Side, WorkerId};
 use pico_core::internal::revocations::Index;
 use pico_core::internal::server::{PendingCall, ToControlPlane, ToVerifier, ToWorker};
-use pico_core::node::{ControlPlane as Machine, Message, NodeConfig};
+use pico_core::node::{ControlPlane as Machine, DriverRequest, Message, NodeConfig};
 use pico_core::routing::{Change, EndpointId, Routes, Target, Upstream};
 use pico_core::server::CallId;
 use pico_core::{Instant, Outbox, Seed};
@@ -142,6 +142,8 @@ impl Node {
                 update.changes.iter().for_each(|change| self.revoked.apply(change));
             }
             Message::Worker(_) => assert!(matches!(to, Address::Worker(_))),
+            // The node publishes a snapshot when it is cut off.
+            Message::Driver(DriverRequest::PassthroughRules(_)) => {}
             Message::ControlPlane(_) | Message::Verifier(_) | Message::Driver(_) | _ => {
                 panic!("unexpected {message:?} from a node")
             }

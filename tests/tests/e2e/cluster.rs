@@ -28,9 +28,9 @@ pub(crate) fn node(runtime: &Runtime, id: &str, join: &[&Server]) -> Server {
 
 /// Waits until the node with the proxy address `at` has a route to the endpoint.
 pub(crate) fn wait_until_served(at: SocketAddr, endpoint: &str) {
-    let mut client = Client::connect(at);
+    // A node that is cut off closes the connection after a failure.
     until(&format!("a route to {endpoint}"), || {
-        client.call("GET", "/", endpoint, "").status == 200
+        Client::connect(at).call("GET", "/", endpoint, "").status == 200
     });
 }
 

@@ -148,7 +148,7 @@ fn node_joins_once_the_seed_host_name_resolves(on: &'static Runtime) {
     wait_until(&mut second, "alone");
     let _agent = pico_sim::e2e::Agent::start(on, &first, "a", &service.target());
     hosts.say("127.0.0.1 nodes.test\n");
-    answered(&mut Client::connect(proxy), "one");
+    wait_for_route(proxy);
 }
 
 /// The node looks up the SRV records on a DNS server that the test runs.
@@ -181,7 +181,13 @@ fn join(on: &'static Runtime, hosts: &Hosts, ip: &str, publish: impl Fn(u16)) {
     wait_until(&mut second, "alone");
     let _agent = pico_sim::e2e::Agent::start(on, &first, "a", &service.target());
     publish(first.gossip.port());
-    answered(&mut Client::connect(proxy), "one");
+    wait_for_route(proxy);
+}
+
+/// Repeats a request until the service responds. An isolated node closes the connection after each
+/// failure.
+fn wait_for_route(proxy: SocketAddr) {
+    until("a response", || Client::connect(proxy).call("GET", "/", "a", "").text() == "one");
 }
 
 /// SRV targets, each as the first label of a name under `.test` and a port.
