@@ -28,7 +28,7 @@ impl Principal {
         };
         let matches_all = grant.endpoints.last().is_some_and(|pattern| pattern.as_str() == "*");
         let plain_names = grant.is_credential() && matches_all;
-        Self { role, grant, covers_plain_names: plain_names }
+        Self { covers_plain_names: plain_names, ..Self::new(role, grant) }
     }
 
     pub(super) fn to_grant(&self) -> Grant {

@@ -25,6 +25,7 @@ pico_sim::once!(
     agent_can_register_only_endpoints_that_its_token_allows,
     expiring_token_is_reported_and_renewed_without_a_reconnect,
     removing_a_signing_key_closes_the_tunnels_it_authorized,
+    an_agent_with_an_old_key_is_listed_until_its_token_is_replaced,
     removing_a_key_from_the_jwks_closes_the_tunnels_it_authorized,
 );
 
@@ -324,6 +325,30 @@ fn removing_a_signing_key_closes_the_tunnels_it_authorized(on: Pair) {
     folder.write("keys", &KEY.replacen('A', "B", 1));
     server.process.hang_up();
     wait_for(&mut agent, " offline ");
+}
+
+fn an_agent_with_an_old_key_is_listed_until_its_token_is_replaced(on: &Runtime) {
+    const NEW_KEY: &str = "AQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQE=";
+    let folder = Folder::new();
+    let service = Service::start("one");
+    let keys = folder.write("keys", &format!("{KEY}\n{NEW_KEY}\n"));
+    let server = Server::start(on, &["--upstream.auth.keys-file", &keys]);
+    let claims = json!({"aud": "pico-upstream", "endpoints": ["a"], "exp": now() + 600});
+    let token = folder.write("token", &sign(&claims));
+    let mut agent = agent(on, &server, "a", &service, &["--connect.token-file", &token]);
+    wait_for(&mut agent, " online ");
+    let is_listed = || {
+        let problems = Client::connect(server.admin).call("GET", "/status/problems", "", "");
+        problems.text().contains("old_key")
+    };
+    assert!(!is_listed());
+
+    folder.write("keys", &format!("{NEW_KEY}\n{KEY}\n"));
+    server.process.hang_up();
+    until("the problem", is_listed);
+
+    folder.write("token", &sign_with(&[1; 32], &claims));
+    until("the problem to end", || !is_listed());
 }
 
 fn removing_a_key_from_the_jwks_closes_the_tunnels_it_authorized(on: Pair) {

@@ -114,12 +114,21 @@ impl KeySet {
 
     /// Verifies the token's signature and returns its claims.
     pub(crate) fn verify(&self, header: &Header, token: &[u8]) -> Result<Claims, VerifyError> {
-        let named = |key: &&Key| match (&header.kid, &key.id) {
+        self.verify_with_position(header, token).map(|(claims, _)| claims)
+    }
+
+    /// Like [`Self::verify`], but also returns the position of the signing key in this set.
+    pub(super) fn verify_with_position(
+        &self,
+        header: &Header,
+        token: &[u8],
+    ) -> Result<(Claims, usize), VerifyError> {
+        let named = |key: &Key| match (&header.kid, &key.id) {
             (Some(wanted), Some(id)) => wanted == id,
             (Some(_) | None, _) => true,
         };
-        let fitting = self.keys.iter().filter(|key| key.algorithms.contains(&header.alg));
-        let mut fitting = fitting.filter(named).peekable();
+        let fits = |key: &Key| key.algorithms.contains(&header.alg) && named(key);
+        let mut fitting = self.keys.iter().enumerate().filter(|(_, key)| fits(key)).peekable();
         if fitting.peek().is_none() {
             return Err(VerifyError::UnknownKey);
         }
@@ -127,8 +136,10 @@ impl KeySet {
         let mut rules = Validation::new(header.alg);
         (rules.validate_exp, rules.validate_aud) = (false, false);
         rules.required_spec_claims = HashSet::new();
-        let claims = fitting.find_map(|key| decode::<Claims>(token, &key.material, &rules).ok());
-        claims.map(|token| token.claims).ok_or(VerifyError::InvalidSignature)
+        let verified = fitting.find_map(|(position, key)| {
+            Some((decode::<Claims>(token, &key.material, &rules).ok()?.claims, position))
+        });
+        verified.ok_or(VerifyError::InvalidSignature)
     }
 }
 

@@ -172,10 +172,11 @@ impl Policy {
             Ok(Some(TokenName::new(&id)))
         };
         if let Some((keys, audience)) = &self.cluster_keys {
-            match keys.verify(&header, token.as_bytes()) {
-                Ok(claims) => {
+            match keys.verify_with_position(&header, token.as_bytes()) {
+                Ok((claims, position)) => {
                     let mut holder = check_cluster_token(&claims, audience, context)?;
                     holder.grant.id = unrevoked_id(&claims)?;
+                    holder.has_old_key = position > 0;
                     return Ok(holder);
                 }
                 // Fall through to the rules: an external issuer may also use symmetric keys.

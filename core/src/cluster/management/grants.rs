@@ -89,7 +89,10 @@ impl CredentialCheck<'_> {
             let role =
                 if credential.scope == Scope::Read { Role::TenantReader } else { Role::Tenant };
             let grant = self.grant(tenant, &id, credential);
-            Ok(Principal { role, grant, covers_plain_names: credential.plain_names })
+            Ok(Principal {
+                covers_plain_names: credential.plain_names,
+                ..Principal::new(role, grant)
+            })
         }
     }
 

@@ -11,6 +11,7 @@ mod files;
 mod limits;
 mod list;
 mod nodes;
+mod old_keys;
 mod ports;
 mod tenants;
 
@@ -58,6 +59,7 @@ pub(super) struct Part {
     digests: BTreeMap<String, Digests>,
     /// The status of each node's files.
     files: BTreeMap<String, FileStatus>,
+    old_keys: old_keys::OldKeys,
     limits: limits::RecentHits,
     conditions: conditions::Conditions,
 }
@@ -79,7 +81,8 @@ impl ClusterQuery for Problems {
         }
         let health = Overview::ALL.gather_worker(worker, cx);
         let conditions = conditions::Conditions::gather_worker(worker, cx);
-        Part { health, limits, conditions, ..Part::default() }
+        let old_keys = old_keys::OldKeys::gather(worker);
+        Part { health, old_keys, limits, conditions, ..Part::default() }
     }
 
     fn gather_node(&self, node: &ControlPlane, cx: &Context<'_>, part: &mut Part) {
@@ -116,6 +119,7 @@ impl ClusterQuery for Problems {
         part.traffic.add(other.traffic);
         part.replicas.add(other.replicas);
         part.degraded.add(other.degraded);
+        part.old_keys.add(other.old_keys);
         part.limits.add(other.limits);
         part.conditions.add(other.conditions);
         part.usage_full.extend(other.usage_full);
@@ -160,6 +164,7 @@ impl Problems {
         files::check_files(&mut list, &part.files);
         nodes::check_usage_storage(&mut list, &part.usage_full);
         nodes::check_renewals(&mut list, &part.renewals, unix);
+        part.old_keys.check(&mut list);
         drift::check_settings(&mut list, &part.digests);
         drift::check_object_support(&mut list, node);
         tenants::check_plain_names(&mut list, node, unix);

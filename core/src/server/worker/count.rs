@@ -9,7 +9,7 @@ use crate::cluster::management::owning_tenant;
 use crate::interface::event;
 use crate::interface::host::{Action, Event, Port};
 use crate::interface::log_event::LogEvent;
-use crate::routing::Target;
+use crate::routing::{EndpointId, Target};
 use crate::server::connection::{self, Role};
 use crate::server::counters::{Counters, LinkState, PortCounters, Relayed, Requests};
 use crate::server::counts::Counts;
@@ -147,6 +147,15 @@ impl Worker {
             counters.tunnels.ending = to_u64(ending.count());
         }
         counters
+    }
+
+    /// Iterates over the endpoints of the tunnels whose token has an old key.
+    pub(in crate::server) fn endpoints_with_old_key(&self) -> impl Iterator<Item = &EndpointId> {
+        let agents = self.serving_tunnels.values().filter_map(|conn| self.conns.agent(*conn));
+        agents.filter_map(|agent| {
+            let (endpoint, _, access) = agent.credentials()?;
+            access.principal().has_old_key.then_some(endpoint)
+        })
     }
 
     /// Updates the metrics for an event and logs it, unless log throttling suppresses it.

@@ -42,6 +42,7 @@ function fullListLink({ kind, reason }) {
     open_standby: href("endpoints"),
     blocked: href("endpoints"),
     degraded: href("endpoints"),
+    old_key: href("endpoints"),
     token_expiring: href("agents", "", { show: "expiring" }),
     outdated: href("agents", "", { show: "outdated" }),
   }[kind] ?? href("nodes");
