@@ -539,7 +539,10 @@ impl Machine for ControlPlane {
             self.records.tick(now);
             self.pump_records();
             self.pump();
-            self.publish_cut_off();
+            // An early tick must have no effect, and gossip's timers are frequent enough.
+            if due.is_some_and(|due| due <= now) {
+                self.publish_cut_off();
+            }
             self.resolve_deferred_claims();
         }
         self.rebalance();
