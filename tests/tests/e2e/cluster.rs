@@ -139,6 +139,9 @@ fn a_node_that_is_cut_off_fails_only_the_check_that_requires_peers(on: &Runtime)
     assert_eq!(status("/ready"), 200);
     until("clients to be sent to another node", is_closed_after_failure);
 
+    until("the node to be declared dead", || get("/status/problems").text().contains("node_dead"));
     second.process.resume();
     until("the check to pass again", || status("/ready?peers") == 200);
+    let endpoints = get("/status/endpoints").text();
+    assert!(!endpoints.contains("catching_up"), "the check passed too early: {endpoints}");
 }

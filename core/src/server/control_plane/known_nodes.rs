@@ -25,7 +25,9 @@ impl ControlPlane {
     pub(super) fn publish_cut_off(&mut self) {
         let is_serving = matches!(self.lifecycle, Lifecycle::Serving);
         let Some(cluster) = self.cluster.as_ref().filter(|_| is_serving) else { return };
-        let is_cut_off = cluster.is_cut_off(self.clock.now(), &self.records);
+        // A node that has just regained contact still lacks the routes of the other nodes.
+        let is_rejoining = self.snapshot.is_cut_off && self.is_catching_up();
+        let is_cut_off = is_rejoining || cluster.is_cut_off(self.clock.now(), &self.records);
         if is_cut_off != self.snapshot.is_cut_off {
             self.publish_snapshot(|snapshot| snapshot.is_cut_off = is_cut_off);
         }
