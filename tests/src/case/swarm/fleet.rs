@@ -10,7 +10,9 @@ pub(super) fn apply(root: &Seed, case: &mut Case) {
     let first = Span(case.warm_up.0 + Span::millis(rng.between(5_000, 10_000)).0);
     let second = Span(first.0 + Span::millis(rng.between(0, 25_000)).0);
     let fits = (2..=4).contains(&shape.nodes) && !shape.gossip_only && !shape.acme;
-    if !(fits && second < case.heal && rng.chance(1, 2)) {
+    // Without a warm-up, the limit would also delay the agents' first connections.
+    let has_warm_up = !case.warm_up.0.is_zero();
+    if !(fits && has_warm_up && second < case.heal && rng.chance(1, 2)) {
         return;
     }
     shape.agents = 6 + rng.index(10);
