@@ -2042,6 +2042,11 @@
   find: self.encrypted_bytes == unsent
   replace: self.encrypted_bytes > unsent
   killed-by: { tests: [wire::tls, wire::nested_tls] }
+- name: close-notify-waits-for-a-full-socket
+  file: core/io/src/transport/stream/channel.rs
+  find: socket.write_last(session.outbox())
+  replace: socket.write(session.outbox())
+  killed-by: { tests: [wire::tls] }
 
 # Announcing a close
 - name: refusal-at-a-connection-limit-omits-connection-close

@@ -430,6 +430,13 @@ impl stream::Socket for Stream<'_> {
         }
     }
 
+    fn write_last(&mut self, outbox: &Outbox) -> Result<usize, Stop> {
+        if let Medium::Tcp(socket) = self.medium {
+            self.out.net.make_room(self.now, socket, outbox.len());
+        }
+        self.write(outbox)
+    }
+
     fn finish(&mut self) {
         let Shared { net, events, .. } = &mut *self.out;
         match &mut self.medium {

@@ -21,6 +21,8 @@ struct Narrow {
     came: VecDeque<u8>,
     gone: Vec<u8>,
     ended: bool,
+    /// Whether closing records are accepted without blocking.
+    has_reserve: bool,
 }
 
 impl Socket for Narrow {
@@ -41,6 +43,13 @@ impl Socket for Narrow {
         let before = self.gone.len();
         self.gone.extend(outbox.pieces().flatten().take(self.most));
         Ok(self.gone.len() - before)
+    }
+
+    fn write_last(&mut self, outbox: &Outbox) -> Result<usize, Stop> {
+        if self.has_reserve {
+            self.calls = 0;
+        }
+        self.write(outbox)
     }
 
     fn finish(&mut self) {
@@ -123,14 +132,14 @@ fn tls_through_an_https_proxy_delivers_all_data_before_either_layer_closes() {
         Profile::ready(Arc::new(config), name.try_into().unwrap())
     };
     let text: Vec<u8> = (0..=250_u8).cycle().take(300_000).collect();
-    for most in [1_000, 70_000] {
+    for (most, has_reserve) in [(1_000, false), (70_000, false), (1_000, true)] {
         let request = ConnectRequest::new("pico.test:443", None, Some(profile("pico.test")));
         let connect = Connect::new(request.by_tls(profile("proxy.test")));
         let origin = Origin::Dialled("192.0.2.1:443".parse().unwrap());
         let mut channel = Channel::new(origin, Transport::Connect(Box::new(connect)));
         assert_eq!(channel.connected(), Event::Open);
         let (came, gone) = (VecDeque::new(), Vec::new());
-        let mut socket = Narrow { most, calls: 0, came, gone, ended: false };
+        let mut socket = Narrow { most, calls: 0, came, gone, ended: false, has_reserve };
         let (proxy, server) = (accept("proxy.test"), accept("pico.test"));
         let (asked, heard, ends) = (Vec::new(), Vec::new(), Vec::new());
         let mut far = Far { proxy, server, asked, back: Outbox::new(), heard, ends };
@@ -145,6 +154,10 @@ fn tls_through_an_https_proxy_delivers_all_data_before_either_layer_closes() {
             }
             if said.is_empty() {
                 channel.finish();
+                if has_reserve {
+                    assert_eq!(channel.write(&mut socket, None), Err(Stop::Pending));
+                    assert!(socket.ended, "the closing records must not wait for the socket");
+                }
             }
             far.step(&mut socket);
         }

@@ -408,6 +408,8 @@ struct Slow {
     breaks: bool,
     /// Whether the socket commits all offered bytes, as the outer TLS layer to an HTTPS proxy does.
     seals: bool,
+    /// How many more bytes the socket accepts for the closing record.
+    reserve: usize,
 }
 
 impl Socket for Slow {
@@ -425,6 +427,11 @@ impl Socket for Slow {
         let stop =
             if self.breaks { Stop::Broken(pico_core::host::Fault::Reset) } else { Stop::Pending };
         if all.is_empty() { Err(stop) } else { Ok(all.len()) }
+    }
+
+    fn write_last(&mut self, outbox: &Outbox) -> Result<usize, Stop> {
+        self.takes += std::mem::take(&mut self.reserve);
+        self.write(outbox)
     }
 
     fn finish(&mut self) {
@@ -465,6 +472,20 @@ fn last_write_completes_only_when_the_socket_has_accepted_close_notify() {
         channel.write(&mut socket, Some(&data)).ok()
     });
     assert_eq!((result, socket.fin), (Some(100), true));
+    one.received(BytesMut::from(&socket.took[..]));
+    assert_eq!(heard(&mut one), [bytes(&[7; 100]), Event::End]);
+}
+
+#[test]
+fn close_notify_does_not_wait_for_a_full_socket() {
+    let (mut one, two) = pair(&TLS13);
+    let origin = Origin::Accepted(Port::Proxy, "127.0.0.1:9".parse().unwrap());
+    let mut channel = Channel::new(origin, Transport::Tls(Box::new(two)));
+    let mut socket = Slow { takes: 1_000, reserve: 100, ..Slow::default() };
+    assert_eq!(channel.write(&mut socket, Some(&outbox(&[7; 100]))), Ok(100));
+    socket.takes = 0;
+    channel.finish();
+    assert_eq!((channel.end(&mut socket), socket.fin), (Ok(()), true));
     one.received(BytesMut::from(&socket.took[..]));
     assert_eq!(heard(&mut one), [bytes(&[7; 100]), Event::End]);
 }

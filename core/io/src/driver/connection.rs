@@ -9,7 +9,7 @@ use super::udp::{ServiceSocket, Udp};
 use crate::sys::platform::{Platform, Stream};
 use crate::sys::retransmit_limit::RetransmitLimit;
 use crate::sys::send_tuning::SendTuning;
-use crate::sys::{listen, notsent_lowat};
+use crate::sys::{last_write, listen, notsent_lowat};
 use crate::transport::stream::{self, Channel, Event, Origin, Stop};
 use bytes::{Buf as _, BytesMut};
 use pico_core::host::Fault;
@@ -333,6 +333,18 @@ impl<S: Stream> stream::Socket for StreamIo<'_, S> {
             self.tuning.record_blocked();
         }
         written
+    }
+
+    fn write_last(&mut self, outbox: &Outbox) -> Result<usize, Stop> {
+        let written = self.write(outbox);
+        if written != Err(Stop::Pending) {
+            return written;
+        }
+        // Bypass the runtime, which would wait for a readiness event.
+        retry_interrupted(|| match last_write::send(&self.stream.socket(), outbox.chunk()) {
+            Err(error) if error.kind() == ErrorKind::WouldBlock => Poll::Pending,
+            sent => Poll::Ready(sent),
+        })
     }
 
     fn finish(&mut self) {

@@ -8,6 +8,7 @@ pub(crate) mod half_open;
 #[cfg(unix)]
 pub(crate) mod hangup;
 pub mod interfaces;
+pub(crate) mod last_write;
 pub mod listen;
 pub(crate) mod memory;
 pub(crate) mod notsent_lowat;

@@ -303,7 +303,7 @@ impl Flow {
     /// Applies the window updates that have reached the sender by `now`.
     pub(super) fn apply_window_updates(&mut self, now: Instant) {
         while let Some((_, send_limit)) = self.window_updates.pop_front_if(|(at, _)| *at <= now) {
-            self.send_limit = send_limit;
+            self.send_limit = self.send_limit.max(send_limit);
         }
     }
 

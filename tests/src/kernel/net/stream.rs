@@ -95,6 +95,14 @@ impl Net {
         Ok(count)
     }
 
+    /// Makes a socket accept `count` more bytes even if it is full, as a larger send buffer does.
+    pub(in crate::kernel) fn make_room(&mut self, now: Instant, socket: Socket, count: usize) {
+        let Some(link) = self.links.get_mut(socket.link) else { return };
+        let flow = link.flow_mut(socket.way);
+        flow.apply_window_updates(now);
+        flow.send_limit = flow.send_limit.max(flow.sent + count as u64);
+    }
+
     /// Injects the faults that are planned for the byte offset that the stream has now reached.
     fn inject_faults(&mut self, now: Instant, socket: Socket, cause: u64, events: EventQueue<'_>) {
         loop {

@@ -45,6 +45,10 @@ impl<S: Socket> Socket for MeteredSocket<'_, S> {
         self.0.write(outbox).inspect(|count| self.1.written += count)
     }
 
+    fn write_last(&mut self, outbox: &Outbox) -> Result<usize, Stop> {
+        self.0.write_last(outbox)
+    }
+
     fn finish(&mut self) {
         self.0.finish();
     }

@@ -8,13 +8,13 @@ use crate::sys::listen;
 use crate::transport::stream::preface::{ConnectionMetadata, Preface, Verdict};
 use crate::transport::tls::TlsPort;
 use bytes::Buf as _;
-use mock_platform::{ARRIVED, MockPlatform, READ};
+use mock_platform::{ARRIVED, IS_FULL, MockPlatform, READ};
 use pico_core::host::{Port, Transport};
 use pico_core::id::WorkerId;
 use pico_core::{Machine, drive};
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::pki_types::PrivateKeyDer;
-use rustls::{ClientConfig, ClientConnection, RootCertStore, ServerConfig};
+use rustls::{ClientConfig, ClientConnection, RootCertStore, ServerConfig, StreamOwned};
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::os::fd::AsRawFd as _;
@@ -78,6 +78,26 @@ fn port_is_reported_closed_after_its_last_handshake_completes() {
     node.until(|node| node.workers[0].host.port_events.len() == 2);
     assert_eq!(node.workers[0].host.port_events, [PortEvent::Accepted, PortEvent::Unlistened]);
     handshake.join().unwrap().unwrap();
+}
+
+#[test]
+fn full_socket_sends_close_notify_before_it_is_closed() {
+    let (server, client) = tls();
+    let transports =
+        TransportFactory::plain().with_tls(vec![TlsPort::ready(Port::Proxy, server)], LIMIT);
+    let mut node = Node::new(1, &transports);
+    let stream = TcpStream::connect(node.ports[PROXY].1.local_addr().unwrap()).unwrap();
+    let session = ClientConnection::new(client, NAME.try_into().unwrap()).unwrap();
+    let reader = thread::spawn(|| StreamOwned::new(session, stream).read_to_end(&mut Vec::new()));
+    node.until(|node| node.accepted() == [1]);
+
+    IS_FULL.set(true);
+    let Worker { sockets, host } = &mut node.workers[0];
+    let conn = host.accepted[0];
+    for action in [Action::Finish(conn), Action::Close(conn)] {
+        sockets.act(host, action);
+    }
+    assert_eq!(reader.join().unwrap().unwrap(), 0);
 }
 
 /// Consumes one byte, which becomes the client's port.

@@ -27,6 +27,12 @@ pub trait Socket {
     /// one.
     fn write(&mut self, outbox: &Outbox) -> Result<usize, Stop>;
 
+    /// Writes the transport's closing record, such as `close_notify`. The connection may be closed
+    /// next, so a full socket should accept these few bytes if it can.
+    fn write_last(&mut self, outbox: &Outbox) -> Result<usize, Stop> {
+        self.write(outbox)
+    }
+
     /// Shuts down the write side by sending a FIN. Errors are ignored: they are caused by a reset
     /// from the peer, which the next read reports.
     fn finish(&mut self);
@@ -586,7 +592,11 @@ impl Channel {
             if self.write_error.is_some() {
                 return Err(Stop::Pending);
             }
-            let written = socket.write(session.outbox());
+            let written = if self.write_shutdown == WriteShutdown::Queued {
+                socket.write_last(session.outbox())
+            } else {
+                socket.write(session.outbox())
+            };
             session.sent(written.inspect_err(|stop| self.write_error = stop.fault())?);
         }
         Ok(())

@@ -16,6 +16,8 @@ pub(super) struct ProxyTls {
     /// The number of plaintext bytes that are encrypted but not yet fully written to the socket.
     encrypted_bytes: usize,
     write_shutdown: WriteShutdown,
+    /// Whether only closing records remain to be written.
+    is_closing: bool,
     /// Whether an [`Event::Expiring`] from this session still has to be passed to the state
     /// machine.
     pub(super) has_pending_expiry: bool,
@@ -33,6 +35,7 @@ impl ProxyTls {
             tls,
             encrypted_bytes: 0,
             write_shutdown: WriteShutdown::NotRequested,
+            is_closing: false,
             has_pending_expiry: false,
         }
     }
@@ -58,7 +61,11 @@ impl ProxyTls {
 impl<S: Socket> TlsSocket<'_, S> {
     fn flush(&mut self) -> Result<(), Stop> {
         while !self.proxy.tls.outbox().is_empty() {
-            let written = self.socket.write(self.proxy.tls.outbox())?;
+            let written = if self.proxy.is_closing {
+                self.socket.write_last(self.proxy.tls.outbox())?
+            } else {
+                self.socket.write(self.proxy.tls.outbox())?
+            };
             self.proxy.tls.sent(written);
         }
         if self.proxy.write_shutdown == WriteShutdown::Requested {
@@ -116,8 +123,14 @@ impl<S: Socket> Socket for TlsSocket<'_, S> {
         }
     }
 
+    fn write_last(&mut self, outbox: &Outbox) -> Result<usize, Stop> {
+        self.proxy.is_closing = true;
+        self.write(outbox)
+    }
+
     fn finish(&mut self) {
         if self.proxy.write_shutdown == WriteShutdown::NotRequested {
+            self.proxy.is_closing = true;
             self.proxy.tls.finish();
             self.proxy.write_shutdown = WriteShutdown::Requested;
             let _ = self.flush();

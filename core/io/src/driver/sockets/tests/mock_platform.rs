@@ -3,7 +3,7 @@
 use crate::sys::platform::{self, Platform, SockRef};
 use bytes::BytesMut;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::future::{Future, pending};
 use std::io::{self, ErrorKind, IoSlice, Read as _, Write as _};
@@ -92,6 +92,8 @@ fn or_wait<T>(
 pub(super) const READ: usize = 4096;
 
 thread_local! {
+    /// Whether the runtime reports all sockets as not writable.
+    pub(super) static IS_FULL: Cell<bool> = const { Cell::new(false) };
     static WAITING: RefCell<Vec<(Weak<dyn AsFd>, Waker)>> = const { RefCell::new(Vec::new()) };
     /// For each peer address, the number of `READ`-byte reads still to simulate. This lets a test
     /// supply a large input regardless of the kernel's socket buffer size.
@@ -118,6 +120,9 @@ impl platform::Stream for Rc<TcpStream> {
     }
 
     fn poll_write(&mut self, _: &mut Context<'_>, from: &[IoSlice<'_>]) -> Poll<io::Result<usize>> {
+        if IS_FULL.get() {
+            return Poll::Pending;
+        }
         Poll::Ready((&**self).write_vectored(from))
     }
 }
