@@ -243,9 +243,13 @@ impl Cluster {
     }
 
     pub(super) fn tick(&mut self, now: Instant) {
+        let is_gossip_due = self.gossip.deadline().is_some_and(|due| due <= now);
         self.gossip.tick(now);
         self.peer_requests.values_mut().for_each(|request| request.tick(now));
-        self.probe_seeds(now);
+        // An early tick must have no effect, so the probes share gossip's timers.
+        if is_gossip_due {
+            self.probe_seeds(now);
+        }
     }
 
     /// Performs the actions of the gossip state machine, and returns the events for the control
