@@ -74,6 +74,7 @@ impl Far {
         if !socket.gone.is_empty() {
             self.proxy.received(BytesMut::from(&std::mem::take(&mut socket.gone)[..]));
         }
+        let mut has_proxy_ended = false;
         while let Some(event) = self.proxy.poll().unwrap() {
             match event {
                 Event::Bytes(bytes) if self.asked.ends_with(b"\r\n\r\n") => {
@@ -85,7 +86,7 @@ impl Far {
                         self.back.put(b"HTTP/1.1 200 OK\r\n\r\n");
                     }
                 }
-                Event::End => self.ends.push("proxy"),
+                Event::End => has_proxy_ended = true,
                 Event::Open
                 | Event::Negotiated(_)
                 | Event::Plain(_)
@@ -104,6 +105,8 @@ impl Far {
                 | Event::Expiring => {}
             }
         }
+        // The server has now read everything that preceded the proxy's `close_notify`.
+        self.ends.extend(has_proxy_ended.then_some("proxy"));
         let said: Vec<u8> = self.server.outbox().pieces().flatten().copied().collect();
         self.server.sent(said.len());
         self.back.put(&said);
