@@ -1599,6 +1599,11 @@
   find: "entry.generation.max(generation)"
   replace: "entry.generation.min(generation)"
   killed-by: { tests: [server::ownership] }
+- name: late-clock-dates-a-rule-before-its-tenant
+  file: core/src/server/management/transaction.rs
+  find: "T::KIND != Kind::RULE"
+  replace: "true"
+  killed-by: { tests: [server::ownership] }
 - name: tenant-extends-any-credential
   file: core/src/server/management/credentials.rs
   find: "expires == current.expires"

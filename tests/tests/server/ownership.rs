@@ -85,6 +85,19 @@ fn rule_that_a_partition_hid_from_the_takeover_is_closed_too() {
 }
 
 #[test]
+fn rule_from_a_late_clock_is_deleted_with_its_tenant() {
+    let [mut late, mut other] = [0, 1].map(|number| node(number, SecurityLevel::Two));
+    create(&mut late, PLAIN);
+    set_clock(&mut other, UNIX + 10);
+    ok(&mut other, "PUT /tenants/git", "");
+    exchange(&mut late, &mut other);
+    ok(&mut late, "PUT /rules/git-own", PASSWORD);
+    assert_eq!(warning(&ok(&mut late, "DELETE /tenants/git", ""), "rule_closed"), None);
+    assert_eq!(call(&mut late, "GET /rules/git-own", "").0, 404);
+    ok(&mut late, "PUT /tenants/git", "");
+}
+
+#[test]
 fn takeover_warns_and_needs_adopt_at_level_two() {
     let uses: [fn(&mut Rig); 7] = [
         |rig| {

@@ -9,7 +9,7 @@ use crate::basics::seed::{Rng, fnv1a};
 use crate::basics::unix_time::UnixTime;
 use crate::cluster::api::management::{AuditEntry, CommonFields};
 use crate::cluster::management::{
-    Entry, Index, Object, Registry, grants, owner_epoch, owning_tenant,
+    Entry, Index, Object, Registry, Tenant, grants, owner_epoch, owning_tenant,
 };
 use crate::cluster::records::{self, Kind, NEVER_EXPIRES, Record};
 use crate::interface::host::Port;
@@ -343,10 +343,20 @@ impl<'a> Transaction<'a> {
         if object.is_none() {
             entry.deleted = entry.deleted.max(unix);
         } else if entry.object.is_none() {
-            entry.created = unix;
+            entry.created = unix.max(self.earliest_creation::<T>(key));
         }
         (entry.object, entry.updated, entry.etag) = (object, unix, None);
         self.store(key, entry, expires)
+    }
+
+    /// Returns the earliest creation time for a new object. A rule that is older than its tenant
+    /// counts as taken over, so a late clock must not date a rule before its tenant.
+    fn earliest_creation<T: Object>(&self, key: &str) -> u64 {
+        if T::KIND != Kind::RULE {
+            return 0;
+        }
+        let tenant = Entry::<Tenant>::read(self.records, owning_tenant(key));
+        if tenant.object.is_some() { tenant.created } else { 0 }
     }
 
     /// Writes an unchanged tenant or rule again. Another node may have granted access that this
