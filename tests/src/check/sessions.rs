@@ -80,9 +80,8 @@ impl Checker {
             let Some((site, entry)) = run.udp_player(client) else { continue };
             arrivals.sort_by_key(|(at, _)| *at);
             let mut last_move = None;
-            // The third datagram shows that the session was established.
-            for window in arrivals.windows(4) {
-                let [.., (before, old), (at, new)] = *window else { continue };
+            for (index, pair) in arrivals.windows(2).enumerate() {
+                let [(before, old), (at, new)] = *pair else { continue };
                 if old == new {
                     continue;
                 }
@@ -101,7 +100,10 @@ impl Checker {
                     answered: at,
                     ended: at,
                 };
-                let is_established = window[..3].iter().all(|(_, host)| *host == old);
+                // The third datagram shows that the session was established.
+                let last_three = arrivals[..=index].last_chunk::<3>();
+                let is_established =
+                    last_three.is_some_and(|it| it.iter().all(|(_, host)| *host == old));
                 if is_established && run.verdicts.judge_unless(dependencies.excuse(run)) {
                     let (old, new) = (old.name(), new.name());
                     let detail = format!("client {client} moved from {old} to {new}");
