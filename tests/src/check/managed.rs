@@ -99,7 +99,7 @@ fn must_have(run: &Run, node: &Instance, change: &Query, at: Instant) -> bool {
     let is_calm = run.is_fault_free() && !run.has_short_warm_up();
     let is_at_rest = run.phase == Phase::Idle && at == run.world.now();
     has_copy(node) && at > ended
-        || is_calm && at > ended + Duration::from_secs(2)
+        || is_calm && at > ended.max(node.started) + Duration::from_secs(2)
         || is_at_rest
             && gossipers::is_one_cluster(run)
             && gossipers::running(run).into_iter().any(has_copy)
