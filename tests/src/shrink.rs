@@ -51,7 +51,8 @@ impl<F: FnMut(&Case) -> bool> Search<F> {
             .retain(|fault| fault.names().iter().all(|name| shape.is_valid_selector(name)));
         // Do not leave an endpoint without an agent: that would cause a different failure.
         let served = shape.endpoints <= shape.agents || self.case.shape.endpoints > shape.agents;
-        if smaller == self.case || !served || self.tried >= self.budget {
+        let is_valid = served && smaller.check().is_ok();
+        if smaller == self.case || !is_valid || self.tried >= self.budget {
             return false;
         }
         self.tried += 1;

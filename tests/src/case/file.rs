@@ -105,7 +105,7 @@ impl Case {
     }
 
     /// Checks that the values of the case are in range and consistent.
-    fn check(&self) -> Result<(), String> {
+    pub(crate) fn check(&self) -> Result<(), String> {
         let shape = &self.shape;
         let counts = [
             ("nodes", shape.nodes),

@@ -44,6 +44,14 @@ fn shrinking_keeps_only_what_the_failure_requires() {
 }
 
 #[test]
+fn shrinking_tries_only_valid_cases() {
+    let mut cases = (0..).map(|seed| Case::swarm(seed, &Swarm::with_faults()));
+    let case = cases.find(|case| case.shape.udp).unwrap();
+    let shrunk = shrink(case, 2_000, |case| Case::parse(&case.text()).unwrap().shape.udp);
+    assert!(shrunk.minimal && shrunk.case.shape.init);
+}
+
+#[test]
 fn shrinking_stops_at_its_budget() {
     let case = Case::swarm(3, &Swarm::with_faults());
     let mut calls = 0;
