@@ -3,7 +3,7 @@
 use super::dependencies::{Dependencies, replicas_of};
 use super::{Cursor, Excuse, InvariantChecker, Violation};
 use crate::actors::{Client, Outcome, Plan, Record};
-use crate::case::{Kind, Role};
+use crate::case::{Fault, Kind, Role};
 use crate::explain::describe;
 use crate::kernel::MachineId;
 use crate::run::Run;
@@ -89,10 +89,24 @@ impl FinishedRequest<'_> {
         Excuse::HalfClosed
             .when(plan.is_half_closed() && is_slow)
             .or(Excuse::CloseRace.when(self.has_lost_close_race(run)))
+            .or(Excuse::Network.when(self.has_blackholed_connection(run)))
             .or(Excuse::Quota.when(run.may_be_over_quota(&visit)))
             .or_else(|| super::budgeted::excuse(run, self))
             .or(Excuse::AccessChanged.when(run.has_access_changed(&visit, record.ended)))
             .or_else(|| dependencies.single_server_exit(run).filter(|_| record.status == Some(101)))
+    }
+
+    /// Returns whether the request has waited for a connection attempt that a fault has blackholed.
+    /// A pipelined request can join such an attempt long after its start.
+    pub(super) fn has_blackholed_connection(&self, run: &Run) -> bool {
+        let is_blackhole = |fault: &Fault| {
+            matches!(fault, Fault::Blackhole { who, .. }
+                if run.case.shape.selects(who, self.dependencies.client))
+        };
+        let mut conns = self.record.tried.iter().chain([&self.record.conn]);
+        self.record.outcome == Outcome::Unreachable
+            && run.case.faults.iter().any(is_blackhole)
+            && conns.any(|conn| run.was_hit(self.machine, *conn))
     }
 
     /// Returns whether a draining node has closed a connection that was idle or not yet accepted.
