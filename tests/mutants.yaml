@@ -1283,7 +1283,7 @@
   file: core/src/server/worker/links.rs
   find: if self.links.node_count() != before {
   replace: if self.links.node_count() < before {
-  killed-by: { simulator: swarm --seeds 0..20 --faults off }
+  killed-by: { tests: [server::links] }
 - name: unreachable-service-is-not-avoided
   file: core/src/routing/choose.rs
   find: self.avoided.push_back((now + AVOID_DURATION, target));
@@ -1950,12 +1950,12 @@
   file: core/src/server/control_plane/write_lock.rs
   find: "(request.ticket, request.from) < own"
   replace: "(request.ticket, request.from) != own"
-  killed-by: { simulator: run --scenario tenants }
+  killed-by: { simulator: run --scenario tenants --faults off }
 - name: change-does-not-wait-for-the-write-lock
   file: core/src/server/control_plane/write_lock.rs
   find: "is_over = false"
   replace: "is_over = true"
-  killed-by: { simulator: run --scenario tenants }
+  killed-by: { simulator: run --scenario tenants --faults off }
 - name: node-serves-without-the-objects
   file: core/src/server/management/machine.rs
   find: lacks_copy = is_used && !self.has_complete_copy;
@@ -1998,7 +1998,7 @@
   find: '!head.fields.all("origin").all(is_own)'
   replace: '!head.fields.all("origin").all(|it| is_own(it) || !it.is_empty())'
   killed-by: { tests: [server::login] }
-- name: websocket-outlives-the-removal-of-its-user
+- name: future-dated-session-outlives-its-revocation
   file: core/src/server/worker/authorizer/holders.rs
   find: self.session_conns.insert(conn);
   replace: ""
@@ -2392,7 +2392,7 @@
 - name: token-needs-no-valid-signature
   file: core/io/src/auth/keys.rs
   find: .ok_or(VerifyError::InvalidSignature)
-  replace: .or(jsonwebtoken::dangerous::insecure_decode_claims(token).ok()).ok_or(VerifyError::InvalidSignature)
+  replace: .or(jsonwebtoken::dangerous::insecure_decode_claims(token).ok().map(|claims| (claims, 0))).ok_or(VerifyError::InvalidSignature)
   killed-by: { tests: [e2e::token_checks] }
 - name: expired-token-is-accepted
   file: core/src/access/auth/claims.rs
@@ -2667,7 +2667,7 @@
   file: core/src/server/problems/conditions.rs
   find: own.unreachable_nodes = unreachable.map(|it| it.name.clone()).collect();
   replace: own.unreachable_nodes = unreachable.take(0).map(|it| it.name.clone()).collect();
-  killed-by: { simulator: run --scenario blocked-link }
+  killed-by: { tests: [server::known_nodes] }
 - name: restarted-node-stays-dead
   file: core/src/server/roster.rs
   find: if absence != Absence::Unreachable && is_replaced || is_forgotten {

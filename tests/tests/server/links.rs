@@ -38,6 +38,17 @@ fn request_reaches_an_agent_on_another_node_from_any_worker() {
 }
 
 #[test]
+fn agent_is_notified_when_a_node_leaves_or_joins() {
+    let mut c = Cluster::new(&[1, 1]);
+    let agent = c.online(0, 0, "a");
+    let mut removed = None;
+    c.know(0, |peers| removed = peers.remove_entry(&instance_id(1)));
+    assert_eq!(c.agents[agent].1.node_count, Some(1));
+    c.know(0, |peers| peers.extend(removed));
+    assert_eq!(c.agents[agent].1.node_count, Some(2));
+}
+
+#[test]
 fn chunked_bodies_interim_responses_and_trailers_cross_a_link() {
     let mut c = Cluster::new(&[1, 2]);
     let agent = c.agent(1, 1, "a");

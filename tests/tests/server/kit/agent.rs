@@ -21,6 +21,8 @@ pub struct Agent {
     /// The shortcut offers received: a node's instance ID, and whether the agent should open or
     /// close a direct tunnel to that node.
     pub offers: Vec<(InstanceId, bool)>,
+    /// The number of nodes that the node has last announced.
+    pub node_count: Option<usize>,
     pub peer_drains: bool,
     pub closed: Option<Reason>,
     finished: bool,
@@ -95,9 +97,10 @@ impl Agent {
         let seed = Seed::from_u64(1);
         let mut tunnel = tunnel::Machine::new(rig.now, role, &me, &seed, limits, outbox);
         tunnel.handle(rig.now, tunnel::Input::Received(early));
-        let (called, said, offers) = Default::default();
+        let (called, said, offers, node_count) = Default::default();
         let (peer_drains, closed, finished) = (false, None, false);
-        let mut agent = Self { at, tunnel, called, said, offers, peer_drains, closed, finished };
+        let mut agent =
+            Self { at, tunnel, called, said, offers, node_count, peer_drains, closed, finished };
         agent.pump(rig);
         agent
     }
@@ -132,6 +135,7 @@ impl Agent {
                 tunnel::Action::Rpc(rpc::Action::Said { stream, word: event, .. }) => {
                     self.said.push((stream, event));
                 }
+                tunnel::Action::Rpc(rpc::Action::Nodes(count)) => self.node_count = Some(count),
                 tunnel::Action::Rpc(rpc::Action::PeerDrains) => self.peer_drains = true,
                 tunnel::Action::Rpc(rpc::Action::Shortcut(first, wanted)) => {
                     self.offers.push((first, wanted));
