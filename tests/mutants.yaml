@@ -2663,6 +2663,11 @@
   find: if roster.is_isolated || !silent.is_empty() {
   replace: if roster.is_isolated {
   killed-by: { simulator: run --scenario blocked-link }
+- name: crash-in-the-future-never-ages
+  file: core/src/cluster/history/view/lost_endpoints.rs
+  find: Duration::from_millis(at.saturating_sub(until)) <= within
+  replace: "true"
+  killed-by: { simulator: replay ../found/crash-dated-in-the-future.yaml }
 - name: unreachable-node-is-not-listed
   file: core/src/server/problems/conditions.rs
   find: own.unreachable_nodes = unreachable.map(|it| it.name.clone()).collect();

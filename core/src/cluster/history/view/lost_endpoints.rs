@@ -66,7 +66,9 @@ impl View<'_> {
         self.nodes.stopped().filter_map(move |(instance, cause)| {
             let at = instance.last_seen.max(instance.started);
             let age = Duration::from_millis(until.saturating_sub(at));
-            (cause == Cause::NodeDied && at >= from).then_some((instance.name.as_str(), age))
+            // A node with a wrong date can record a time far in the future, which would not age.
+            let is_recent = at >= from && Duration::from_millis(at.saturating_sub(until)) <= within;
+            (cause == Cause::NodeDied && is_recent).then_some((instance.name.as_str(), age))
         })
     }
 
