@@ -83,14 +83,12 @@ impl Schedule {
                     let meant = |host: &&Member| case.shape.selects(of, **host);
                     let Some(of) = hosts.iter().find(meant).copied() else { continue };
                     // The original node may exit when it detects the duplicate of its node ID.
-                    // Restart it once the duplicate is gone.
-                    let over = at(*from) + lasts.0 + Duration::from_secs(1);
-                    schedule.add(
-                        over.min(at(case.heal)),
-                        of,
-                        ProcessAction::Start { renamed: false },
-                        None,
-                    );
+                    // Restart it once the duplicate is gone. Its exit can take some seconds, so try
+                    // twice.
+                    for delay in [1, 5].map(Duration::from_secs) {
+                        let over = (at(*from) + lasts.0 + delay).min(at(case.heal));
+                        schedule.add(over, of, ProcessAction::Start { renamed: false }, None);
+                    }
                     (who, ProcessAction::RestartAs(StartAs::Of(of)))
                 }
                 Fault::Turnover { who, at: from, lasts, every } => {
