@@ -70,7 +70,7 @@ fn is_clean(run: &Run, request: &FinishedRequest<'_>) -> bool {
                 || request.has_lost_close_race(run)
                 || is_disrupted()
         }
-        Outcome::Unreachable => request.has_blackholed_connection(run) || is_disrupted(),
+        Outcome::Unreachable => request.has_dead_connection(run) || is_disrupted(),
         // An HTTP/2 client keeps reconnecting to a load balancer without nodes.
         Outcome::Silence if record.to.is_none() => is_disrupted(),
         // A client can time out only if Pico had no way to notify it.

@@ -89,24 +89,25 @@ impl FinishedRequest<'_> {
         Excuse::HalfClosed
             .when(plan.is_half_closed() && is_slow)
             .or(Excuse::CloseRace.when(self.has_lost_close_race(run)))
-            .or(Excuse::Network.when(self.has_blackholed_connection(run)))
+            .or(Excuse::Network.when(self.has_dead_connection(run)))
             .or(Excuse::Quota.when(run.may_be_over_quota(&visit)))
             .or_else(|| super::budgeted::excuse(run, self))
             .or(Excuse::AccessChanged.when(run.has_access_changed(&visit, record.ended)))
             .or_else(|| dependencies.single_server_exit(run).filter(|_| record.status == Some(101)))
     }
 
-    /// Returns whether the request has waited for a connection attempt that a fault has blackholed.
-    /// A pipelined request can join such an attempt long after its start.
-    pub(super) fn has_blackholed_connection(&self, run: &Run) -> bool {
-        let is_blackhole = |fault: &Fault| {
-            matches!(fault, Fault::Blackhole { who, .. }
-                if run.case.shape.selects(who, self.dependencies.client))
+    /// Returns whether the request has used a connection that a fault has blackholed or stalled for
+    /// good. A request can join such a connection long after the fault.
+    pub(super) fn has_dead_connection(&self, run: &Run) -> bool {
+        let is_cause = |fault: &Fault| match (fault, &self.record.outcome) {
+            (Fault::Blackhole { who, .. }, Outcome::Unreachable)
+            | (Fault::Stall { who, lasts: None, .. }, Outcome::Silence) => {
+                run.case.shape.selects(who, self.dependencies.client)
+            }
+            _ => false,
         };
         let mut conns = self.record.tried.iter().chain([&self.record.conn]);
-        self.record.outcome == Outcome::Unreachable
-            && run.case.faults.iter().any(is_blackhole)
-            && conns.any(|conn| run.was_hit(self.machine, *conn))
+        run.case.faults.iter().any(is_cause) && conns.any(|conn| run.was_hit(self.machine, *conn))
     }
 
     /// Returns whether a draining node has closed a connection that was idle or not yet accepted.
