@@ -98,7 +98,13 @@ fn excuse(run: &Run, visit: &FinishedVisit<'_>, site: Site, is_admitted: bool) -
     };
     // A change can cut only a visit that lasts.
     let lasts = record.visit.kind.is_session() || record.visit.kind == VisitKind::Download;
-    let was_open = record.status.is_some_and(|status| status < 300) || !visit.arrivals.is_empty();
+    // The reset can discard the response to a CONNECT, before the service has received any data.
+    let may_have_connected = record.visit.kind == VisitKind::Connect
+        && record.status.is_none()
+        && visit.decisions(run, record.began).iter().any(|decision| decision.is_admitted());
+    let was_open = record.status.is_some_and(|status| status < 300)
+        || !visit.arrivals.is_empty()
+        || may_have_connected;
     let has_changed = !is_admitted && was_open && (lasts || !record.is_complete)
         || run
             .administration
