@@ -113,12 +113,14 @@ func TestExternalModuleServesThroughHTTPSProxyVariable(t *testing.T) {
 	n, dir := startNode(t, "--upstream.tls.cert="+file, requireTokens(t)), t.TempDir()
 	checkout, err := os.Getwd()
 	check(t, err)
+	// Go cannot vendor a module whose replacement path contains a space.
+	check(t, os.Symlink(checkout, filepath.Join(dir, "pico")))
 	source, err := os.ReadFile("testdata/shop/main.go")
 	check(t, err)
 	check(t, os.WriteFile(filepath.Join(dir, "main.go"), source, 0o600))
 	for _, args := range [][]string{
 		{"mod", "init", "shop"},
-		{"mod", "edit", "-replace", "pico.invalid/pico=" + checkout},
+		{"mod", "edit", "-replace", "pico.invalid/pico=./pico"},
 		{"mod", "tidy"},
 		{"mod", "vendor"},
 		{"build", "-buildvcs=false"},
