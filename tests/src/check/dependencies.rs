@@ -361,10 +361,15 @@ fn node_periods(run: &Run, start: impl Fn(&Instance) -> Instant) -> Vec<Range<In
 /// A single server accepts both until it closes its ports, and invariant 44 judges when it does so.
 fn accepting_period(run: &Run, node: &Instance, drain_delay: Duration) -> Range<Instant> {
     let shape = &run.case.shape;
-    if shape.nodes > 1 || shape.balancer {
-        return serving_period(node, drain_delay);
+    let closed = || run.world.proxy_port_closed_at(node.workers()).or(node.ended).unwrap_or(NEVER);
+    if shape.nodes == 1 && !shape.balancer {
+        return node.started..closed();
     }
-    node.started..run.world.proxy_port_closed_at(node.workers()).or(node.ended).unwrap_or(NEVER)
+    let period = serving_period(node, drain_delay);
+    // The first of two nodes is a single server until the second one is added.
+    let is_single = shape.nodes == 2
+        && node.stop_requested.is_some_and(|stop| stop < Instant::ZERO + shape.node_added_at.0);
+    if is_single { period.start..period.end.min(closed()) } else { period }
 }
 
 /// Returns the excuse of a request or agent that no running node has accepted.
