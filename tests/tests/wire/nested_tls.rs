@@ -105,8 +105,10 @@ impl Far {
                 | Event::Expiring => {}
             }
         }
-        // The server has now read everything that preceded the proxy's `close_notify`.
-        self.ends.extend(has_proxy_ended.then_some("proxy"));
+        // Record the proxy's end last, because both `close_notify` alerts can arrive in one step.
+        if has_proxy_ended {
+            self.ends.push("proxy");
+        }
         let said: Vec<u8> = self.server.outbox().pieces().flatten().copied().collect();
         self.server.sent(said.len());
         self.back.put(&said);

@@ -383,12 +383,14 @@ fn revocation_ends_earlier_sessions_and_their_websockets_on_all_nodes() {
 
 #[test]
 fn revocation_closes_the_websocket_of_a_session_from_a_clock_that_is_ahead() {
-    let (mut ahead, mut world) = (World::new(), World::new());
+    let mut ahead = World::new();
     ahead.jump(10);
     ahead.log_in(APP, &ann());
+    let mut world = World::new();
     world.jar = ahead.jar;
     let socket = world.open_websocket(APP);
-    let (name, at) = (TokenName::new("ann@example.com"), START.try_into().unwrap());
+    let name = TokenName::new("ann@example.com");
+    let at = START.try_into().unwrap();
     let revocation = Revocation { of: Revoked::Subject, name, at, until: u32::MAX };
     world.tell_nodes(&ToControlPlane::Revoked(revocation));
     assert!(!world.is_open(&socket));
