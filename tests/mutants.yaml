@@ -2668,6 +2668,11 @@
   find: Duration::from_millis(at.saturating_sub(until)) <= within
   replace: "true"
   killed-by: { simulator: replay ../found/crash-dated-in-the-future.yaml }
+- name: stop-in-the-future-hides-later-stops
+  file: core/src/cluster/history/nodes.rs
+  find: stops.filter(|at| *at < now + AHEAD_MAX).max()
+  replace: stops.filter(|_| now + AHEAD_MAX > 0).max()
+  killed-by: { simulator: replay ../found/stop-dated-in-the-future.yaml }
 - name: unreachable-node-is-not-listed
   file: core/src/server/problems/conditions.rs
   find: own.unreachable_nodes = unreachable.map(|it| it.name.clone()).collect();

@@ -3,7 +3,7 @@
 use super::entry::{Agent, Entry, Kind, TokenTimes};
 use super::nodes::Nodes;
 use super::notification::Notification;
-use super::{Cause, Millis, Outage, millis};
+use super::{AHEAD_MAX, Cause, Millis, Outage, millis};
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 
@@ -51,7 +51,7 @@ impl Author {
 
 impl Log {
     /// Returns the time for a change of a tunnel. As with a Lamport clock, the change follows the
-    /// recorded disconnections even if this node's clock is late.
+    /// recorded disconnections even if this node's clock is behind.
     pub(super) fn ordered_timestamp(&self, now: Millis) -> Millis {
         let tunnels = self.entries.iter().filter(|entry| entry.kind == Kind::Tunnel);
         let ends = tunnels.filter_map(|entry| entry.end);
@@ -269,4 +269,4 @@ impl Entry {
 const FLAP_THRESHOLD: Millis = 60_000;
 /// The clock skew that [`Log::ordered_timestamp`] covers. Closer clocks agree (`spec/clocks.md`),
 /// and the upper limit keeps a clock that is far ahead from affecting the entries of other nodes.
-const CLOCK_SKEW_MAX: core::ops::Range<Millis> = 5_000..3_600_000;
+const CLOCK_SKEW_MAX: core::ops::Range<Millis> = 5_000..AHEAD_MAX;

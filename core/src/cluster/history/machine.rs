@@ -155,7 +155,7 @@ impl History {
     /// Iterates over the endpoints that went offline because the previous process of a single
     /// server stopped or died.
     pub(crate) fn online_at_last_stop(&self) -> impl Iterator<Item = &EndpointId> {
-        let last_stop = self.nodes.last_stop();
+        let last_stop = self.nodes.last_stop(self.now().unix);
         self.store.iter(TenantFilter::ALL).filter_map(move |(endpoint, summary)| {
             let (at, cause) = summary.last_close_or_refusal(&self.nodes)?;
             let is_recent = at + millis(RESTART_SERIES) >= last_stop;
@@ -166,7 +166,7 @@ impl History {
     /// Returns the endpoints that have been offline since all nodes of the cluster stopped or died.
     /// There are none if a live node has kept running.
     pub(crate) fn offline_since_outage(&self) -> BTreeSet<EndpointId> {
-        let last_stop = self.nodes.last_stop();
+        let last_stop = self.nodes.last_stop(self.now().unix);
         let restart = self.nodes.first_peer_ready().unwrap_or(Millis::MAX);
         if restart <= last_stop {
             return BTreeSet::new();

@@ -2,7 +2,7 @@
 
 use super::codec::{Reader, Writer, optional_cause};
 use super::entry::Entry;
-use super::{Cause, Millis};
+use super::{AHEAD_MAX, Cause, Millis};
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 
@@ -167,9 +167,11 @@ impl Nodes {
         stopped.map(|(_, instance)| (instance, instance.stop_cause.unwrap_or(Cause::NodeDied)))
     }
 
-    /// Returns the latest time at which a stopped instance was seen, or 0.
-    pub(super) fn last_stop(&self) -> Millis {
-        self.stopped().map(|(instance, _)| instance.last_seen).max().unwrap_or(0)
+    /// Returns the latest time at which a stopped instance was seen, or 0. Ignores the times that
+    /// were recorded with a wrong date, which would hide all later stops.
+    pub(super) fn last_stop(&self, now: Millis) -> Millis {
+        let stops = self.stopped().map(|(instance, _)| instance.last_seen);
+        stops.filter(|at| *at < now + AHEAD_MAX).max().unwrap_or(0)
     }
 
     /// Returns whether `node` has stopped after `since`, and no node has recorded its end.
