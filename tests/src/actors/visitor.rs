@@ -36,6 +36,8 @@ pub struct VisitOrder {
 pub struct VisitRecord {
     /// The visit.
     pub visit: Visit,
+    /// The visit's connection, or `None` for a datagram.
+    pub conn: Option<ConnId>,
     /// When the visit started.
     pub began: Instant,
     /// When the first response arrived.
@@ -89,6 +91,7 @@ impl Visitor {
         let index = self.records.len();
         self.records.push(VisitRecord {
             visit: visit.clone(),
+            conn: None,
             began: self.now(),
             answered: None,
             resumed: None,
@@ -113,6 +116,7 @@ impl Visitor {
         }
         let conn =
             self.io.reserve(socket, Connection { index, reader, received: 0, is_paused: false });
+        self.records[index].conn = Some(conn);
         self.io.actions.push_back(Action::Dial { conn, to, wire: transport });
         self.io.timers.set(Timer::Close(conn), self.io.clock.now() + visit.pause + GIVE_UP);
     }

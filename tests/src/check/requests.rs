@@ -3,7 +3,7 @@
 use super::dependencies::{Dependencies, replicas_of};
 use super::{Cursor, Excuse, InvariantChecker, Violation};
 use crate::actors::{Client, Outcome, Plan, Record};
-use crate::case::{Fault, Kind, Role};
+use crate::case::{Kind, Role};
 use crate::explain::describe;
 use crate::kernel::MachineId;
 use crate::run::Run;
@@ -96,18 +96,12 @@ impl FinishedRequest<'_> {
             .or_else(|| dependencies.single_server_exit(run).filter(|_| record.status == Some(101)))
     }
 
-    /// Returns whether the request has used a connection that a fault has blackholed or stalled for
-    /// good. A request can join such a connection long after the fault.
+    /// Returns whether the request has timed out on a connection that a fault has blackholed or
+    /// stalled permanently. A request can join such a connection long after the fault.
     pub(super) fn has_dead_connection(&self, run: &Run) -> bool {
-        let is_cause = |fault: &Fault| match (fault, &self.record.outcome) {
-            (Fault::Blackhole { who, .. }, Outcome::Unreachable)
-            | (Fault::Stall { who, lasts: None, .. }, Outcome::Silence) => {
-                run.case.shape.selects(who, self.dependencies.client)
-            }
-            _ => false,
-        };
         let mut conns = self.record.tried.iter().chain([&self.record.conn]);
-        run.case.faults.iter().any(is_cause) && conns.any(|conn| run.was_hit(self.machine, *conn))
+        matches!(self.record.outcome, Outcome::Unreachable | Outcome::Silence)
+            && conns.any(|conn| run.world.net().was_silenced(self.machine, *conn))
     }
 
     /// Returns whether a draining node has closed a connection that was idle or not yet accepted.

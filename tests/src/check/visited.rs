@@ -99,12 +99,14 @@ fn excuse(run: &Run, visit: &FinishedVisit<'_>, site: Site, is_admitted: bool) -
     // A change can cut only a visit that lasts.
     let lasts = record.visit.kind.is_session() || record.visit.kind == VisitKind::Download;
     // The reset can discard the response to a CONNECT, before the service has received any data.
-    let may_have_connected = record.visit.kind == VisitKind::Connect
+    let visitor = run.visitor_of(record.visit.client);
+    let has_lost_response = record.visit.kind == VisitKind::Connect
         && record.status.is_none()
+        && record.conn.is_some_and(|conn| run.world.net().was_truncated(visitor, conn))
         && visit.decisions(run, record.began).iter().any(|decision| decision.is_admitted());
     let was_open = record.status.is_some_and(|status| status < 300)
         || !visit.arrivals.is_empty()
-        || may_have_connected;
+        || has_lost_response;
     let has_changed = !is_admitted && was_open && (lasts || !record.is_complete)
         || run
             .administration

@@ -74,6 +74,9 @@ impl Net {
             self.counts.hits += 1;
             self.hit.insert(from);
         }
+        if conn_faults.blackholed.is_some() {
+            self.silenced.insert(from);
+        }
         if hit && let Some(target) = target {
             self.record_incident([process, target], now, refused.then_some(Duration::ZERO));
         }

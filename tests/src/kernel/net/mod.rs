@@ -52,6 +52,11 @@ pub struct Net {
     accept_every: (Duration, Instant),
     rng: Rng,
     hit: BTreeSet<(MachineId, ConnId)>,
+    /// The sockets whose connection attempt a fault has blackholed, or whose connection a fault has
+    /// stalled permanently.
+    silenced: BTreeSet<(MachineId, ConnId)>,
+    /// The sockets for which a reset has discarded data that the peer had written.
+    truncated: BTreeSet<(MachineId, ConnId)>,
     /// The sockets whose peers have sent data that will never be acknowledged.
     unacknowledging: BTreeSet<(MachineId, ConnId)>,
     /// Indexes of the case's faults that have affected a connection or connection attempt.
@@ -137,6 +142,8 @@ impl Net {
             accept_every: (case.shape.accept_every.0, Instant::ZERO + case.warm_up.0),
             rng: rng.fork(2),
             hit: BTreeSet::new(),
+            silenced: BTreeSet::new(),
+            truncated: BTreeSet::new(),
             unacknowledging: BTreeSet::new(),
             triggered_faults: BTreeSet::new(),
             peers: BTreeMap::new(),
@@ -208,6 +215,16 @@ impl Net {
     /// Returns whether an injected fault or packet loss affected this connection.
     pub fn was_hit(&self, machine: MachineId, conn: ConnId) -> bool {
         self.hit.contains(&(machine, conn))
+    }
+
+    /// Returns whether an injected fault has blackholed this connection or stalled it permanently.
+    pub fn was_silenced(&self, machine: MachineId, conn: ConnId) -> bool {
+        self.silenced.contains(&(machine, conn))
+    }
+
+    /// Returns whether a reset has discarded data that the peer had written to this socket.
+    pub fn was_truncated(&self, machine: MachineId, conn: ConnId) -> bool {
+        self.truncated.contains(&(machine, conn))
     }
 
     /// Returns whether the peer of a socket is left retransmitting, which suspends its keepalive.

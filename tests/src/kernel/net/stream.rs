@@ -134,6 +134,7 @@ impl Net {
                 }
                 StreamFault::Stall(None) => {
                     flow.silent = true;
+                    self.silenced.extend(link.owners());
                     self.record_incident(ends, now, None);
                 }
             }
@@ -384,6 +385,9 @@ impl Net {
                     if purge {
                         flow.arrived.clear();
                         flow.held = 0;
+                    }
+                    if flow.read + (flow.held as u64) < flow.sent {
+                        self.truncated.extend(owner);
                     }
                     flow.flights.clear();
                     link.flow_mut(far).cancel_unsent(now);
