@@ -366,10 +366,15 @@ fn accepting_period(run: &Run, node: &Instance, drain_delay: Duration) -> Range<
         return node.started..closed();
     }
     let period = serving_period(node, drain_delay);
-    // The first of two nodes is a single server until the second one is added.
+    // The first of two nodes is a single server until the second one is added. A single server has
+    // a shorter default drain delay.
     let is_single = shape.nodes == 2
         && node.stop_requested.is_some_and(|stop| stop < Instant::ZERO + shape.node_added_at.0);
-    if is_single { period.start..period.end.min(closed()) } else { period }
+    if !is_single {
+        return period;
+    }
+    let required = serving_period(node, super::restarted::drain_delay(run).start);
+    period.start..period.end.min(closed().max(required.end))
 }
 
 /// Returns the excuse of a request or agent that no running node has accepted.

@@ -149,7 +149,7 @@ fn other_transfers(run: &Run) -> Vec<Transfer> {
 }
 
 /// Returns the shortest and the longest drain delay.
-fn drain_delay(run: &Run) -> Range<Duration> {
+pub(super) fn drain_delay(run: &Run) -> Range<Duration> {
     let shape = &run.case.shape;
     let delay = shape.drain_delay.0;
     if !shape.is_drain_delay_set() {
