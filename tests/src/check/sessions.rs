@@ -85,7 +85,7 @@ impl Checker {
                 if old == new {
                     continue;
                 }
-                // After an excused move, two replicas have a session until the older one expires.
+                // After a move, two replicas have a session until the older one expires.
                 let has_two =
                     last_move.replace(at).is_some_and(|it| at.since(it) < 2 * SESSION_TIMEOUT);
                 if has_two || at.since(before) >= RETURN_TIME {

@@ -350,7 +350,7 @@ impl<'a> Transaction<'a> {
     }
 
     /// Returns the earliest creation time for a new object. A rule that is older than its tenant
-    /// counts as taken over, so a late clock must not date a rule before its tenant.
+    /// counts as taken over, so a clock that is behind must not date a rule before its tenant.
     fn earliest_creation<T: Object>(&self, key: &str) -> u64 {
         if T::KIND != Kind::RULE {
             return 0;
