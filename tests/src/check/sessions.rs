@@ -3,10 +3,11 @@
 use super::dependencies::Dependencies;
 use super::{Excuse, Invariant, InvariantChecker, Violation};
 use crate::actors::UdpArrival;
-use crate::case::{Member, Role};
+use crate::case::{Fault, Member, Role};
 use crate::run::{Instance, Phase, Run};
 use crate::sometimes;
 use core::time::Duration;
+use pico_core::Instant;
 use std::collections::BTreeMap;
 
 /// Checks the source ports that the UDP services have recorded.
@@ -117,11 +118,24 @@ impl Checker {
 
 /// Returns whether one run of the agent for the service on `host` has sent both datagrams.
 fn has_one_agent(run: &Run, host: Member, first: &UdpArrival, second: &UdpArrival) -> bool {
+    let received = earliest_receipt(run, host, first.at);
     run.instances.of(Role::Agent).any(|agent| {
         agent.member.at == host.at
-            && agent.started + TRANSIT <= first.at
+            && agent.started + TRANSIT <= received
             && agent.ended.is_none_or(|ended| second.at <= ended)
     })
+}
+
+/// Returns since when a datagram can have been in the socket of a service that read it at `read`.
+/// A paused service reads its datagrams only after the pause.
+fn earliest_receipt(run: &Run, service: Member, read: Instant) -> Instant {
+    let pause_start = |fault: &Fault| {
+        let Fault::Pause { who, at, lasts } = fault else { return None };
+        let start = Instant::ZERO + at.0;
+        let is_waiting = (start..start + lasts.0 + TRANSIT).contains(&read);
+        (is_waiting && run.case.shape.selects(who, service)).then_some(start)
+    };
+    run.case.faults.iter().filter_map(pause_start).min().unwrap_or(read)
 }
 
 /// The silence that a session must survive: the idle timeout, less a margin for delays.
