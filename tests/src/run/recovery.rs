@@ -48,11 +48,14 @@ impl Run {
     /// Records which nodes are ready, and which endpoints are fully connected now.
     pub(super) fn observe_recovery(&mut self) {
         let now = self.world.now();
+        let ready_before = self.recoveries.ready.len();
         for node in self.instances.alive() {
             if self.node(node).is_some_and(ControlPlane::is_ready) {
                 self.recoveries.ready.entry(node.machines[0]).or_insert(now);
             }
         }
+        // A node can start and become ready between two observations.
+        let has_new_node = self.recoveries.ready.len() > ready_before;
         let before = core::mem::replace(&mut self.recoveries.last_update, now);
         let is_needed = !self.case.shape.gossip_only && now < at(self.case.heal) + OBSERVATION;
         if !is_needed || self.world.net().has_damaged_connection(now) || !self.is_cluster_intact() {
@@ -61,7 +64,7 @@ impl Run {
         for endpoint in self.tunnel_history.online_endpoints(&self.world) {
             let periods = self.recoveries.periods.entry(endpoint.into()).or_default();
             match periods.last_mut() {
-                Some(period) if period.end == before => period.end = now,
+                Some(period) if period.end == before && !has_new_node => period.end = now,
                 _ => periods.push(now..now),
             }
         }
