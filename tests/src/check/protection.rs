@@ -5,9 +5,10 @@
 
 use super::visits::{self, FinishedVisit};
 use super::{Excuse, Invariant, InvariantChecker, Violation};
+use crate::actors::SiteArrival;
 use crate::case::{Answer, Fault, Role, Traffic};
 use crate::run::Run;
-use crate::sites::{Decision, HostName, Site};
+use crate::sites::{Decision, HostName, PolicyVersion, Site};
 use pico_core::Instant;
 
 /// The checker of one law.
@@ -66,8 +67,7 @@ impl InvariantChecker for Law {
                 continue;
             }
             let wrong = arrival.filter(|arrival| {
-                let seen = Decision::Admitted { site: arrival.site, is_routed: arrival.is_routed };
-                !decisions.contains(&seen) || is_for_displaced_agent(run, &visit)
+                !is_permitted(run, &visit, arrival) || is_for_displaced_agent(run, &visit)
             });
             // Only a visit that must be refused counts as a test.
             if wrong.is_none()
@@ -111,6 +111,19 @@ impl Law {
             (_, Decision::UnknownHost | Decision::NotOwned | Decision::Closed) => Self::Owned,
         })
     }
+}
+
+/// Returns whether a policy has admitted a visit to the site of `arrival`. The agent chooses the path
+/// route when the visit reaches it, so the route can be that of a later policy.
+fn is_permitted(run: &Run, visit: &FinishedVisit<'_>, arrival: &SiteArrival) -> bool {
+    let planned = &visit.record.visit;
+    let is_refused = |version: &&PolicyVersion| {
+        let decision = version.policy.decide(version.policy.site(planned.host), planned);
+        !matches!(decision, Decision::Admitted { site, .. } if site == arrival.site)
+    };
+    let versions = run.administration.in_force(planned.node, visit.record.began, arrival.at);
+    let mut since_admission = versions.iter().skip_while(is_refused);
+    since_admission.any(|it| it.policy.is_routed(arrival.site, planned) == arrival.is_routed)
 }
 
 fn is_for_displaced_agent(run: &Run, visit: &FinishedVisit<'_>) -> bool {

@@ -149,8 +149,12 @@ impl Policy {
         {
             return Decision::RestrictedByAgent;
         }
-        let is_routed = site == Site::Wiki && self.has_route && visit.path.starts_with("/api");
-        Decision::Admitted { site, is_routed }
+        Decision::Admitted { site, is_routed: self.is_routed(site, visit) }
+    }
+
+    /// Returns whether the agent's path route applies to a visit of `site`.
+    pub fn is_routed(&self, site: Site, visit: &Visit) -> bool {
+        site == Site::Wiki && self.has_route && visit.path.starts_with("/api")
     }
 
     /// Returns whether the policy requires credentials that an `earlier` one did not verify.
