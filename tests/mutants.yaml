@@ -2664,9 +2664,9 @@
   replace: if roster.is_isolated {
   killed-by: { simulator: run --scenario blocked-link }
 - name: crash-in-the-future-never-ages
-  file: core/src/cluster/history/view/lost_endpoints.rs
-  find: Duration::from_millis(at.saturating_sub(until)) <= within
-  replace: "true"
+  file: core/src/server/problems/crashes.rs
+  find: history.crashed_nodes(cx.now, WINDOW)
+  replace: history.crashed_nodes(cx.now, Duration::from_hours(365 * 24))
   killed-by: { simulator: replay ../found/crash-dated-in-the-future.yaml }
 - name: stop-in-the-future-hides-later-stops
   file: core/src/cluster/history/nodes.rs
