@@ -213,6 +213,12 @@ impl<S: Subject> Run<S> {
     }
 
     fn wait(&mut self, span: Duration) -> RunResult<()> {
+        // A driver writes the first bytes of a new machine at once. If an extra tick queued them
+        // instead, the socket would seem to have blocked for the rest of the wait.
+        if self.trace_hashes.is_empty() {
+            self.drain()?;
+            self.pump_io()?;
+        }
         let until = self.now + span;
         for wake in 0..WAKES_MAX {
             self.eager = wake < EAGER || wake.is_multiple_of(EAGER);
