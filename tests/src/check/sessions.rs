@@ -126,8 +126,8 @@ fn has_one_agent(run: &Run, host: Member, first: &UdpArrival, second: &UdpArriva
     })
 }
 
-/// Returns since when a datagram can have been in the socket of a service that read it at `read`.
-/// A paused service reads its datagrams only after the pause.
+/// Returns the earliest time at which a datagram can have arrived, if the service read it at `read`.
+/// A paused service reads its datagrams only after the pause, so they can be as old as the pause.
 fn earliest_receipt(run: &Run, service: Member, read: Instant) -> Instant {
     let pause_start = |fault: &Fault| {
         let Fault::Pause { who, at, lasts } = fault else { return None };

@@ -49,5 +49,5 @@ fn millis(duration: Duration) -> Millis {
 
 /// The latest time that a record can hold, which is after the year 9999.
 const MILLIS_MAX: Millis = 1 << 48;
-/// A recorded time that is further ahead of this node's clock is attributed to a wrong date.
+/// How far a recorded time may be ahead of this node's clock. A later time comes from a wrong date.
 const AHEAD_MAX: Millis = 3_600_000;
