@@ -14,7 +14,7 @@ import (
 )
 
 // Version is the version of this library.
-const Version = "0.1.5"
+const Version = "0.1.6"
 
 // Config configures a [Client]. Only Server is required.
 type Config struct {

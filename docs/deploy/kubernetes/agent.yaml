@@ -60,7 +60,7 @@ spec:
       terminationGracePeriodSeconds: 75
       containers:
         - name: pico
-          image: registry.example.com/pico:0.1.5
+          image: registry.example.com/pico:0.1.6
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

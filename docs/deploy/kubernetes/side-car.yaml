@@ -28,7 +28,7 @@ spec:
             preStop:
               sleep: { seconds: 10 }
         - name: pico
-          image: registry.example.com/pico:0.1.5
+          image: registry.example.com/pico:0.1.6
           args:
             - agent
             - http
