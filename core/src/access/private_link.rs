@@ -65,9 +65,6 @@ impl PrivateLink {
 pub(crate) fn redact_key(mut path: String) -> String {
     /// The shortest remainder of a key that is removed.
     const PART: usize = 16;
-    if path.len() <= PART {
-        return path;
-    }
     let bytes = path.split('?').next().unwrap_or_default().as_bytes();
     let after = |at: usize, marker: &str| {
         let (start, rest) = bytes.get(at..)?.split_at_checked(marker.len())?;

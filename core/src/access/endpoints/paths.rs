@@ -42,16 +42,8 @@ impl PathPattern {
 
 /// Returns whether a pattern matches the request's path. An invalid or ambiguous path matches none.
 pub(super) fn any_matches(patterns: &[PathPattern], head: &RequestHead) -> bool {
-    let Some(path) = path_of(head) else { return false };
-    let matches = |path: &[u8]| patterns.iter().any(|pattern| pattern.matches_normalized(path));
-    if is_plain(path) { matches(path) } else { normalize(path).is_some_and(|path| matches(&path)) }
-}
-
-/// Returns whether a path has neither escapes nor a segment that starts with a dot, and therefore
-/// needs no normalization.
-fn is_plain(path: &[u8]) -> bool {
-    path.iter().all(|byte| byte.is_ascii_graphic() && !matches!(byte, b'%' | b'\\'))
-        && !path.windows(2).any(|pair| pair == b"/.")
+    let path = path_of(head).and_then(normalize);
+    path.is_some_and(|path| patterns.iter().any(|pattern| pattern.matches_normalized(&path)))
 }
 
 /// Returns the path of the request target, or `None` if the target is not a path, as in `OPTIONS
@@ -209,15 +201,5 @@ mod tests {
     fn deeply_nested_percent_encoding_is_fully_decoded() {
         let path = ["/%", &"25".repeat(30_000), "2e"].concat();
         assert_eq!(percent_decode_fully(path.as_bytes()), b"/.");
-    }
-
-    #[test]
-    fn plain_paths_are_already_normalized() {
-        let alphabet = b"a./\\%2; #\t\xff";
-        for number in 0..alphabet.len().pow(4) {
-            let byte = |digit| alphabet[number / alphabet.len().pow(digit) % alphabet.len()];
-            let path = vec![b'/', byte(0), byte(1), byte(2), byte(3)];
-            assert!(!is_plain(&path) || normalize(&path).as_ref() == Some(&path), "{path:?}");
-        }
     }
 }
