@@ -10,10 +10,10 @@ use http::StatusCode;
 use pico_core::head::{Fields, ResponseHead};
 use pico_core::host::{Action, Address, Host as _, Input, Port};
 use pico_core::http1::client;
-use pico_core::id::{ConnId, ConnIds, Side, StreamId, WorkerId};
+use pico_core::id::{ConnId, ConnIds, InstanceId, Side, StreamId, WorkerId};
 use pico_core::node::{ControlPlane, Message, NodeConfig, Worker};
 use pico_core::rpc::{self, StreamEvent};
-use pico_core::{Instant, Limits, Machine as _, Seed, tunnel, ws};
+use pico_core::{Instant, Limits, Machine as _, Seed, gossip, tunnel, ws};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -43,7 +43,9 @@ struct Stage {
 
 impl Stage {
     fn new() -> Self {
-        let mut config = NodeConfig::minimal();
+        let name = "bench".parse().expect("a valid node ID");
+        let address = ([127, 0, 0, 1], 8004).into();
+        let mut config = NodeConfig::new(gossip::Settings::new(name, InstanceId(1), address, 1));
         config.log_requests = false;
         let seed = Seed::from_u64(1);
         let node = ControlPlane::new(NOW, &config, &seed).expect("a valid configuration");

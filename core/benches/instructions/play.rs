@@ -9,7 +9,6 @@ use crate::seat::Driver;
 use bytes::BytesMut;
 use core::time::Duration;
 use http::Method;
-use pico_core::agent;
 use pico_core::agent::{AgentMachine, ListenerOptions, Options};
 use pico_core::auth::{EndpointPattern, Grant};
 use pico_core::endpoints::{Access, EndpointRule, EndpointRules, PathPattern};
@@ -21,7 +20,7 @@ use pico_core::node::{Message, NodeConfig, Worker};
 use pico_core::quotas::{Quota, Quotas};
 use pico_core::routing::{Change, Hosts, Peer, PeerHealth, Peers, Routes, Target, Upstream};
 use pico_core::rpc::Identity;
-use pico_core::{Instant, Seed, UnixTime};
+use pico_core::{Instant, Seed, UnixTime, agent, gossip};
 use std::collections::HashMap;
 use std::fmt::Write as _;
 use std::hash::{BuildHasherDefault, DefaultHasher};
@@ -102,8 +101,10 @@ impl Scenario {
         Self { scale, ..GET }
     }
 
-    fn config(&self) -> NodeConfig {
-        let mut config = NodeConfig::minimal();
+    /// Returns the configuration of the node with index `at`.
+    fn config(&self, at: usize) -> NodeConfig {
+        let name = format!("node-{at}").parse().expect("valid node ID");
+        let mut config = NodeConfig::new(gossip::Settings::new(name, instance_id(at), NODE, 1));
         match self.check {
             AccessCheck::Nothing => {}
             AccessCheck::Token => config.token_ports.push(Port::Proxy),
@@ -112,7 +113,7 @@ impl Scenario {
                     endpoint: EndpointPattern::parse(endpoint).expect("valid endpoint pattern"),
                     access: Access::Public,
                     methods: vec![Method::GET],
-                    paths: vec![PathPattern::parse("/small").expect("valid path pattern")],
+                    paths: vec![PathPattern::parse("/api/*").expect("valid path pattern")],
                     networks: vec!["192.0.2.0/24".parse().expect("valid network")],
                 };
                 let rules = ["other-*", "bench"].map(rule).into();
@@ -167,10 +168,7 @@ impl Setup {
     pub(crate) fn new(kind: &Scenario) -> Self {
         let now = Instant::ZERO;
         let worker = |at: usize| {
-            let mut config = kind.config();
-            config.node_id = format!("node-{at}");
-            config.instance_id = instance_id(at);
-            Driver::new(Worker::new(now, WorkerId(0), &config, &Seed::from_u64(1)))
+            Driver::new(Worker::new(now, WorkerId(0), &kind.config(at), &Seed::from_u64(1)))
         };
         let mut accepted = vec![ConnIds::new(Side::Accepted); kind.nodes];
         let client = accepted[0].issue();
@@ -367,9 +365,7 @@ fn instance_id(at: usize) -> InstanceId {
 }
 
 fn request(body: usize, with_token: bool, fields: usize) -> Vec<u8> {
-    let mut head =
-        "Host: 127.0.0.1:8001\r\nUser-Agent: bench/1\r\nAccept: */*\r\nX-Pico-Endpoint: bench"
-            .to_owned();
+    let mut head = BROWSER_HEADERS.to_owned();
     if with_token {
         head.push_str("\r\nX-Pico-Authorization: Bearer ");
         head.push_str(&"abcdefghijklmnop".repeat(20));
@@ -378,8 +374,8 @@ fn request(body: usize, with_token: bool, fields: usize) -> Vec<u8> {
         write!(head, "\r\nX-Field-{at}: some value").expect("writing to a String cannot fail");
     }
     match body {
-        0 => format!("GET /small HTTP/1.1\r\n{head}\r\n\r\n").into_bytes(),
-        length => with_body(&format!("POST /small HTTP/1.1\r\n{head}"), length),
+        0 => format!("GET {TARGET} HTTP/1.1\r\n{head}\r\n\r\n").into_bytes(),
+        length => with_body(&format!("POST {TARGET} HTTP/1.1\r\n{head}"), length),
     }
 }
 
@@ -401,6 +397,20 @@ fn pieces(bytes: &[u8]) -> impl Iterator<Item = BytesMut> {
     bytes.chunks(64 * 1024).map(BytesMut::from)
 }
 
+/// The target of the measured request.
+const TARGET: &str = "/api/v1/orders/48151623/items?page=2&sort=created_at";
+/// The headers that a browser sends when a page calls its own API.
+const BROWSER_HEADERS: &str = "Host: bench.example.com\r\n\
+    User-Agent: Mozilla/5.0 (X11; Linux x86_64; rv:140.0) Gecko/20100101 Firefox/140.0\r\n\
+    Accept: application/json, text/plain, */*\r\n\
+    Accept-Language: en-US,en;q=0.5\r\n\
+    Accept-Encoding: gzip, deflate, br, zstd\r\n\
+    Referer: https://bench.example.com/orders/48151623\r\n\
+    Cookie: session=8f14e45fceea167a5a36dedd4bea2543; theme=dark\r\n\
+    Connection: keep-alive\r\n\
+    Sec-Fetch-Dest: empty\r\n\
+    Sec-Fetch-Mode: cors\r\n\
+    Sec-Fetch-Site: same-origin";
 /// A request that the service never answers.
 const UNANSWERED: &[u8] = b"GET /never HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: bench\r\n\r\n";
 /// The marker that ends every body and no other data.
