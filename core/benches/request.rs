@@ -43,7 +43,7 @@ struct Stage {
 
 impl Stage {
     fn new() -> Self {
-        let name = "bench".parse().expect("a valid node ID");
+        let name = gossip::NodeId::parse(b"bench").expect("a valid node ID");
         let address = ([127, 0, 0, 1], 8004).into();
         let mut config = NodeConfig::new(gossip::Settings::new(name, InstanceId(1), address, 1));
         config.log_requests = false;

@@ -103,7 +103,7 @@ impl Scenario {
 
     /// Returns the configuration of the node with index `at`.
     fn config(&self, at: usize) -> NodeConfig {
-        let name = format!("node-{at}").parse().expect("valid node ID");
+        let name = gossip::NodeId::parse(format!("node-{at}").as_bytes()).expect("valid node ID");
         let mut config = NodeConfig::new(gossip::Settings::new(name, instance_id(at), NODE, 1));
         match self.check {
             AccessCheck::Nothing => {}
