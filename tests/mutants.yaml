@@ -161,7 +161,7 @@
   replace: "if false {"
   killed-by: { tests: [agent::outages] }
 - name: retired-tunnel-keeps-its-quota
-  file: core/src/server/worker/agents.rs
+  file: core/src/node/worker/agents.rs
   find: self.release_quota(conn, reserved);
   replace: ""
   killed-by: { tests: [server::outages] }
@@ -389,12 +389,12 @@
   replace: self.conn.wants_body()
   killed-by: { tests: [http1::conformance::expect::client_waiting_for_100_continue_from_a_silent_service_gets_504] }
 - name: request-without-a-call-shares-the-next-request-id
-  file: core/src/server/client/mod.rs
+  file: core/src/node/connections/client/mod.rs
   find: self.request_id_salt.wrapping_add(self.request_count)
   replace: self.request_id_salt
   killed-by: { tests: [http1::conformance::requests::every_request_on_a_connection_gets_a_distinct_id] }
 - name: request-aborted-by-a-drain-is-not-logged
-  file: core/src/server/worker/count.rs
+  file: core/src/node/worker/count.rs
   find: connection::Action::Log(log_event) => self.log(*log_event),
   replace: connection::Action::Log(_) => {}
   killed-by: { tests: [server::drain] }
@@ -523,7 +523,7 @@
 
 # The server
 - name: invite-is-revoked-as-a-token-id
-  file: core/src/server/admin/routes.rs
+  file: core/src/node/api/admin/routes.rs
   find: "|| contains_invite(&value)"
   replace: "|| contains_invite(\"\")"
   killed-by: { tests: [command::setup::invite::tokio::pasted_invite_works] }
@@ -551,44 +551,44 @@
   replace: "endpoint, failed_attempt: None, head"
   killed-by: { tests: [server::calls] }
 - name: call-leaks-when-its-client-disconnects
-  file: core/src/server/client/exchange.rs
+  file: core/src/node/connections/client/exchange.rs
   find: call.on_client_disconnect(&mut client.call_actions);
   replace: let _ = Call::on_client_disconnect;
   killed-by: { tests: [server::calls] }
 - name: health-check-of-a-fixed-port-reaches-the-service
-  file: core/src/server/client/tcp.rs
+  file: core/src/node/connections/client/tcp.rs
   find: "Event::Eof => self.stream.refuse(now),"
   replace: Event::Eof => self.begin_admission(now),
   killed-by: { tests: [server::tcp] }
 - name: agent-on-the-proxy-port-escapes-its-connection-quota
-  file: core/src/server/tunnel/agent/opening.rs
+  file: core/src/node/connections/tunnel/agent/opening.rs
   find: "connection.filter(|_| admitted.origin.on_proxy_port)"
   replace: "connection.filter(|_| false)"
   killed-by: { tests: [server::quotas] }
 - name: a-route-stays-when-its-tunnel-dies
-  file: core/src/server/tunnel/agent.rs
+  file: core/src/node/connections/tunnel/agent.rs
   find: |-
     self.unregister(reason);
             self.stage
   replace: self.stage
   killed-by: { tests: [server::calls] }
 - name: message-to-another-worker-is-lost
-  file: core/src/server/worker/calls.rs
+  file: core/src/node/worker/calls.rs
   find: "self.actions.push_back(message.send(worker));"
   replace: let _ = (worker, message);
   killed-by: { tests: [server::calls] }
 - name: response-from-another-worker-is-lost
-  file: core/src/server/worker/dispatch.rs
+  file: core/src/node/worker/dispatch.rs
   find: self.on_callee_event(call, event);
   replace: _ = call;
   killed-by: { tests: [server::calls] }
 - name: a-call-to-a-tunnel-that-is-gone-is-not-answered
-  file: core/src/server/worker/calls.rs
+  file: core/src/node/worker/calls.rs
   find: self.send_to_caller(call, StreamEvent::Reset(reset));
   replace: let _ = reset;
   killed-by: { tests: [server::calls] }
 - name: internal-headers-reach-the-client
-  file: core/src/server/client/forward.rs
+  file: core/src/node/connections/client/forward.rs
   find: |-
     rules::upgrades(head.status),
             rules::is_pico_header
@@ -600,22 +600,22 @@
   replace: let _ = (target, count);
   killed-by: { tests: [server::calls] }
 - name: drain-ignores-its-delay
-  file: core/src/server/worker/drain.rs
+  file: core/src/node/worker/drain.rs
   find: Lifecycle::DrainDelay(now + delay, last)
   replace: Lifecycle::DrainDelay(now, last)
   killed-by: { tests: [server::drain] }
 - name: drain-does-not-wait-for-agents
-  file: core/src/server/worker/drain.rs
+  file: core/src/node/worker/drain.rs
   find: "self.awaits_agents = waits;"
   replace: "self.awaits_agents &= waits;"
   killed-by: { tests: [simulator::fleet] }
 - name: drain-waits-although-all-nodes-stop
-  file: core/src/server/control_plane/evacuation.rs
+  file: core/src/node/control_plane/evacuation.rs
   find: "(Duration::ZERO, StrandedCause::NoOtherNode)"
   replace: "(STALL_TIMEOUT, StrandedCause::NoOtherNode)"
   killed-by: { tests: [simulator::fleet] }
 - name: returning-agent-is-asked-to-move-forever
-  file: core/src/server/control_plane/move_retries.rs
+  file: core/src/node/control_plane/move_retries.rs
   find: "*left -= 1"
   replace: "*left = 1"
   killed-by: { tests: [server::shed] }
@@ -625,12 +625,12 @@
   replace: history.is_unresponsive = false;
   killed-by: { tests: [server::health] }
 - name: accepted-and-reset-counts-as-a-success
-  file: core/src/server/worker/outcome.rs
+  file: core/src/node/worker/outcome.rs
   find: self.end(AttemptOutcome::Failure, AttemptEnd::FastFailure)
   replace: self.end(AttemptOutcome::Success, AttemptEnd::FastFailure)
   killed-by: { tests: [server::early_ends] }
 - name: lost-link-ejects-a-tcp-replica
-  file: core/src/server/worker/outcome.rs
+  file: core/src/node/worker/outcome.rs
   find: self.end(AttemptOutcome::Unknown, AttemptEnd::FastFailure)
   replace: self.end(AttemptOutcome::Failure, AttemptEnd::FastFailure)
   killed-by: { tests: [server::early_ends] }
@@ -640,52 +640,52 @@
   replace: "or_insert(Rank::Normal)"
   killed-by: { tests: [server::early_ends] }
 - name: drain-does-not-notify-agents
-  file: core/src/server/tunnel/agent.rs
+  file: core/src/node/connections/tunnel/agent.rs
   find: if self.admission.mark_draining() {
   replace: if self.admission.mark_draining() && self.stage.is_closed() {
   killed-by: { tests: [server::drain] }
 - name: drain-aborts-calls-after-its-delay
-  file: core/src/server/control_plane/shutdown.rs
+  file: core/src/node/control_plane/shutdown.rs
   find: self.clock.now() + self.config.grace_period
   replace: self.clock.now() + self.config.drain_delay
   killed-by: { tests: [server::drain] }
 - name: drain-does-not-wait-for-every-worker
-  file: core/src/server/control_plane/lifecycle.rs
+  file: core/src/node/control_plane/lifecycle.rs
   find: drain.busy_workers.is_empty()
   replace: drain.busy_workers.len() < 2
   killed-by: { tests: [server::drain] }
 - name: a-drain-never-ends
-  file: core/src/server/worker/drain.rs
+  file: core/src/node/worker/drain.rs
   find: self.send_to_control_plane(ToControlPlane::WorkerIdle(self.id));
   replace: ""
   killed-by: { tests: [server::drain] }
 - name: single-server-drains-like-a-cluster-node
-  file: core/src/server/control_plane/shutdown.rs
+  file: core/src/node/control_plane/shutdown.rs
   find: let is_single = self.is_single_server();
   replace: let is_single = self.is_single_server() && self.workers == 0;
   killed-by: { simulator: run --scenario single-restart }
 - name: restarted-server-holds-no-requests
-  file: core/src/server/control_plane/restart.rs
+  file: core/src/node/control_plane/restart.rs
   find: self.pending_calls.expect(expected);
   replace: drop(expected);
   killed-by: { simulator: run --scenario single-restart }
 - name: former-single-server-waits-for-its-seeds
-  file: core/src/server/control_plane/cluster/mod.rs
+  file: core/src/node/control_plane/cluster/mod.rs
   find: if config.seeds.is_empty() || config.starts_single() {
   replace: if config.seeds.is_empty() {
   killed-by: { tests: [e2e::restart] }
 - name: drain-ignores-the-grace-period
-  file: core/src/server/control_plane/shutdown.rs
+  file: core/src/node/control_plane/shutdown.rs
   find: self.clock.now() + self.config.grace_period
   replace: self.clock.now() + self.config.grace_period * 100
   killed-by: { tests: [server::drain] }
 - name: draining-node-stops-answering-sync-requests
-  file: core/src/server/worker/drain.rs
+  file: core/src/node/worker/drain.rs
   find: self.stop_listening(&[Port::Proxy, Port::Upstream, Port::Admin]);
   replace: self.stop_listening(&[Port::Proxy, Port::Upstream, Port::Admin, Port::Gossip]);
   killed-by: { tests: [server::gossip_sync] }
 - name: drain-ignores-the-accept-backlog
-  file: core/src/server/worker/drain.rs
+  file: core/src/node/worker/drain.rs
   find: self.unsent_bodies.is_empty() && !self.listening;
   replace: self.unsent_bodies.is_empty();
   killed-by: { tests: [server::drain] }
@@ -853,12 +853,12 @@
   replace: limit.refill_interval() > now + SECOND * 2 {
   killed-by: { tests: [server::quotas] }
 - name: closed-connection-keeps-its-quota
-  file: core/src/server/worker/mod.rs
+  file: core/src/node/worker/mod.rs
   find: self.release_quota(conn, entry.quota_state);
   replace: let _ = entry.quota_state;
   killed-by: { tests: [server::quotas] }
 - name: workers-do-not-share-quota-usage
-  file: core/src/server/worker/rates.rs
+  file: core/src/node/worker/rates.rs
   find: self.send_to_control_plane(ToControlPlane::RateUsage(self.id, usage));
   replace: drop(usage);
   killed-by: { tests: [server::quotas] }
@@ -868,19 +868,19 @@
   replace: self.unreported_usage
   killed-by: { tests: [server::quotas] }
 - name: abandoned-call-is-refused-late
-  file: core/src/server/worker/rates.rs
+  file: core/src/node/worker/rates.rs
   find: "!call.is_some_and(Call::is_routing)"
   replace: "!call.is_some_and(Call::is_routing) && false"
   killed-by: { tests: [server::quotas] }
 - name: deferred-requests-are-unbounded
-  file: core/src/server/worker/rates.rs
+  file: core/src/node/worker/rates.rs
   find: |-
     self.total < DEFERRED_MAX
                 &&
   replace: self.total < DEFERRED_MAX * 2 &&
   killed-by: { tests: [server::quotas] }
 - name: deferred-request-is-counted-twice
-  file: core/src/server/worker/rates.rs
+  file: core/src/node/worker/rates.rs
   find: Verdict::Allowed => *slot = None,
   replace: Verdict::Allowed => {}
   killed-by: { tests: [server::quotas] }
@@ -924,57 +924,57 @@
 
 # Links between nodes
 - name: forwarded-request-is-forwarded-again
-  file: core/src/server/worker/selection.rs
+  file: core/src/node/worker/selection.rs
   find: if forwarded { None }
   replace: if false { None }
   killed-by: { tests: [server::links::forwarded_request_is_not_forwarded] }
 - name: link-accepts-the-wrong-instance-id
-  file: core/src/server/tunnel/outbound.rs
+  file: core/src/node/connections/tunnel/outbound.rs
   find: if node::read_instance_id(&head.fields) != Some(self.instance) {
   replace: if node::read_instance_id(&head.fields).is_none() {
   killed-by: { tests: [server::link_handshake, server::link_failures] }
 - name: calls-wait-forever-for-a-link
-  file: core/src/server/tunnel/outbound.rs
+  file: core/src/node/connections/tunnel/outbound.rs
   find: if self.open_deadline.is_some_and(|due| due <= now) {
   replace: if self.open_deadline.is_some_and(|due| due > now) {
   killed-by: { tests: [server::link_failures] }
 - name: the-end-of-a-request-that-waits-for-a-link-is-lost
-  file: core/src/server/tunnel/streams.rs
+  file: core/src/node/connections/tunnel/streams.rs
   find: waiting.end_event = Some(event);
   replace: drop(event);
   killed-by: { tests: [server::link_failures] }
 - name: lost-link-is-not-reported-to-the-node
-  file: core/src/server/worker/links.rs
+  file: core/src/node/worker/links.rs
   find: self.send_to_control_plane(ToControlPlane::LinkLost(instance));
   replace: ""
   killed-by: { tests: [server::link_failures] }
 - name: a-full-link-gets-no-extra-link
-  file: core/src/server/worker/links.rs
+  file: core/src/node/worker/links.rs
   find: is_some_and(|link| !link.is_full())
   replace: is_some_and(|link| !link.is_full() || link.is_up())
   killed-by: { tests: [server::fairness] }
 - name: link-is-not-shared-fairly-between-endpoints
-  file: core/src/server/tunnel/inbound.rs
+  file: core/src/node/connections/tunnel/inbound.rs
   find: party.as_bytes().into()
   replace: party.as_bytes()[..0].into()
   killed-by: { tests: [server::fairness] }
 - name: each-unknown-endpoint-gets-a-share-of-the-verifier
-  file: core/src/server/worker/dispatch.rs
+  file: core/src/node/worker/dispatch.rs
   find: "if !is_routed(id))"
   replace: "if !is_routed(id) && port != Port::Proxy)"
   killed-by: { tests: [server::fairness] }
 - name: a-node-that-failed-is-not-avoided
-  file: core/src/server/worker/links.rs
+  file: core/src/node/worker/links.rs
   find: let avoided = self.backoffs.get(&instance).is_some_and(|avoided| now < avoided.until);
   replace: let avoided = self.backoffs.get(&instance).is_some_and(|avoided| now > avoided.until);
   killed-by: { tests: [server::link_failures] }
 - name: avoidance-period-does-not-grow
-  file: core/src/server/worker/links.rs
+  file: core/src/node/worker/links.rs
   find: avoided.delay.saturating_mul(2)
   replace: avoided.delay
   killed-by: { tests: [server::link_failures] }
 - name: open-link-does-not-end-avoidance
-  file: core/src/server/worker/links.rs
+  file: core/src/node/worker/links.rs
   find: (avoided.until, avoided.up_since) = (now, Some(now));
   replace: avoided.up_since = Some(now);
   killed-by: { tests: [server::link_failures] }
@@ -989,12 +989,12 @@
   replace: if !whole && !self.response_body.is_finished()
   killed-by: { tests: [server::links] }
 - name: node-to-node-headers-reach-the-agent
-  file: core/src/server/tunnel/inbound.rs
+  file: core/src/node/connections/tunnel/inbound.rs
   find: "!rules::is_pico_header(name) || rules::is_header_for_agent(name)"
   replace: rules::is_pico_header(name) || !rules::is_pico_header(name) || rules::is_header_for_agent(name)
   killed-by: { tests: [server::links] }
 - name: drain-does-not-notify-other-nodes
-  file: core/src/server/tunnel/inbound.rs
+  file: core/src/node/connections/tunnel/inbound.rs
   find: |-
     (ShutdownStep::FinishCalls, Stage::Open(_)) => {
                     self.stage.handle_rpc_input(now, rpc::Input::Drain);
@@ -1026,7 +1026,7 @@
   replace: return self.record_suspicion(member.boot, member.incarnation, from.instance);
   killed-by: { tests: [gossip::messages] }
 - name: stopped-node-keeps-sending
-  file: core/src/server/control_plane/mod.rs
+  file: core/src/node/control_plane/mod.rs
   find: |-
     if self.lifecycle.is_stopped() {
                 return None;
@@ -1208,7 +1208,7 @@
 # Calls between nodes
 
 - name: link-timeout-ignores-the-round-trip-time
-  file: core/src/server/tunnel/outbound.rs
+  file: core/src/node/connections/tunnel/outbound.rs
   find: self.open_deadline.max(Some(since + trips))
   replace: self.open_deadline.or(Some(since + trips))
   killed-by: { tests: [server::link_handshake, server::link_dialing] }
@@ -1218,17 +1218,17 @@
   replace: "first.unwrap_or(Reset { reason: route_error, started: true })"
   killed-by: { tests: [server::links, server::link_failures] }
 - name: calls-are-routed-to-a-leaving-node
-  file: core/src/server/worker/links.rs
+  file: core/src/node/worker/links.rs
   find: PeerHealth::Alive if self.draining_nodes.contains(&instance) => PeerHealth::Leaving,
   replace: PeerHealth::Alive if self.draining_nodes.contains(&instance) => PeerHealth::Alive,
   killed-by: { tests: [server::link_failures] }
 - name: link-to-a-removed-node-stays-open
-  file: core/src/server/worker/links.rs
+  file: core/src/node/worker/links.rs
   find: self.with_link(conn, |link| link.close(now, Reason::Closed));
   replace: let _ = (conn, now);
   killed-by: { tests: [server::links, server::link_failures] }
 - name: failure-during-avoidance-counts-again
-  file: core/src/server/worker/links.rs
+  file: core/src/node/worker/links.rs
   find: Some(avoided) if now < avoided.until => return false,
   replace: Some(avoided) if now > avoided.until => return false,
   killed-by: { tests: [server::link_failures] }
@@ -1280,7 +1280,7 @@
   replace: self.active_count() > self.cluster_size() + 100
   killed-by: { tests: [agent::redundancy] }
 - name: agents-are-not-notified-of-a-new-node
-  file: core/src/server/worker/links.rs
+  file: core/src/node/worker/links.rs
   find: if self.links.node_count() != before {
   replace: if self.links.node_count() < before {
   killed-by: { tests: [server::links] }
@@ -1290,17 +1290,17 @@
   replace: let _ = now;
   killed-by: { tests: [server::health] }
 - name: silent-upstream-keeps-its-rank
-  file: core/src/server/worker/health.rs
+  file: core/src/node/worker/health.rs
   find: Rank::Normal | Rank::Limited | Rank::Silent => Rank::Silent,
   replace: Rank::Normal | Rank::Limited | Rank::Silent => Rank::Normal,
   killed-by: { simulator: run --scenario silent-agent }
 - name: silence-is-not-gossiped
-  file: core/src/server/control_plane/health.rs
+  file: core/src/node/control_plane/health.rs
   find: has_silent.then_some(responsive)
   replace: has_silent.then_some(responsive).and(None)
   killed-by: { tests: [simulator::silence] }
 - name: unused-tunnels-are-not-tested-after-a-silence
-  file: core/src/server/control_plane/silence.rs
+  file: core/src/node/control_plane/silence.rs
   find: tunnels.take(PROBED_MAX)
   replace: tunnels.take(PROBED_MAX).filter(|_| false)
   killed-by: { tests: [server::silent_tunnels] }
@@ -1317,7 +1317,7 @@
 
 # Shortcuts
 - name: shortcut-calls-do-not-count-as-load-of-the-holder
-  file: core/src/server/worker/calls.rs
+  file: core/src/node/worker/calls.rs
   find: self.loads.begin_for(target, holder, load_tag);
   replace: self.loads.begin_for(target, None, load_tag);
   killed-by: { tests: [server::shortcuts] }
@@ -1327,7 +1327,7 @@
   replace: all.clone().count() == 0
   killed-by: { tests: [server::shortcuts] }
 - name: the-link-to-a-silent-agent-is-not-avoided
-  file: core/src/server/worker/shortcuts.rs
+  file: core/src/node/worker/shortcuts.rs
   find: is_doubted(*target) || !self.is_healthy(*target)
   replace: "!self.is_healthy(*target)"
   killed-by: { tests: [server::shortcuts] }
@@ -1337,22 +1337,22 @@
   replace: self.is_lost() && !shared
   killed-by: { tests: [server::shortcuts] }
 - name: a-splice-reads-without-a-bound
-  file: core/src/server/shortcuts/splice.rs
+  file: core/src/node/connections/shortcuts/splice.rs
   find: self.limits.outbox_bytes.saturating_sub(self.bytes_in_flight)
   replace: self.limits.outbox_bytes
   killed-by: { tests: [server::shortcuts] }
 - name: a-splice-outlives-a-dead-node
-  file: core/src/server/worker/links.rs
+  file: core/src/node/worker/links.rs
   find: any(|instance| !peers.contains_key(instance))
   replace: all(|instance| peers.contains_key(instance))
   killed-by: { tests: [server::shortcuts] }
 - name: call-lost-on-a-shortcut-is-retried-without-waiting
-  file: core/src/server/worker/shortcuts.rs
+  file: core/src/node/worker/shortcuts.rs
   find: waited || better
   replace: "true"
   killed-by: { tests: [server::shortcuts] }
 - name: call-lost-on-a-shortcut-is-retried-on-the-dead-holder
-  file: core/src/server/worker/shortcuts.rs
+  file: core/src/node/worker/shortcuts.rs
   find: (better || !self.is_healthy(target))
   replace: better
   killed-by: { tests: [server::shortcuts] }
@@ -1369,7 +1369,7 @@
   replace: "!probe.is_dialing()"
   killed-by: { tests: [agent::tcp] }
 - name: lost-tunnel-is-blamed-on-the-service
-  file: core/src/server/tunnel/streams.rs
+  file: core/src/node/connections/tunnel/streams.rs
   find: "&& tunnel.is_open()"
   replace: "&& (tunnel.is_open() || true)"
   killed-by: { tests: [server::tcp] }
@@ -1379,7 +1379,7 @@
   replace: "&& reset == STOP_SENDING && stream.outbound"
   killed-by: { tests: [agent::tcp] }
 - name: tcp-reset-overtakes-data-in-a-relay
-  file: core/src/server/tunnel/deferred_resets.rs
+  file: core/src/node/connections/tunnel/deferred_resets.rs
   find: "is_by_peer && call"
   replace: "!is_by_peer && call"
   killed-by: { tests: [server::tcp] }
@@ -1409,27 +1409,27 @@
   replace: self.machine.send(Kind::Binary, END_MESSAGE.into());
   killed-by: { simulator: run --scenario tcp-ways }
 - name: bytes-that-follow-connect-are-dropped
-  file: core/src/server/client/tcp.rs
+  file: core/src/node/connections/client/tcp.rs
   find: let (input, outbox) = http.into_raw();
   replace: let (input, outbox) = (BytesMut::new(), http.into_raw().1);
   killed-by: { simulator: run --scenario tcp-ways }
 - name: open-connections-keep-the-old-rules
-  file: core/src/server/worker/connections.rs
+  file: core/src/node/worker/connections.rs
   find: "admission.snapshot = Arc::clone(snapshot);"
   replace: "let _ = admission;"
   killed-by: { simulator: run --scenario changing-rules }
 - name: open-connections-keep-the-old-registry
-  file: core/src/server/worker/connections.rs
+  file: core/src/node/worker/connections.rs
   find: self.registry_serial != snapshot.registry.serial
   replace: self.registry_serial > snapshot.registry.serial
   killed-by: { tests: [server::managed_rules] }
 - name: older-entry-nodes-bypass-managed-rules
-  file: core/src/server/admit/forwarded.rs
+  file: core/src/node/connections/admit/forwarded.rs
   find: headers.get(OBJECTS_HEADER).is_some()
   replace: "true"
   killed-by: { tests: [server::managed_rules] }
 - name: any-endpoint-proves-a-claim
-  file: core/src/server/domains/cluster_names.rs
+  file: core/src/node/api/domains/cluster_names.rs
   find: owning_tenant(it.as_str()) == tenant
   replace: owning_tenant(it.as_str()).len() + tenant.len() > 0
   killed-by: { tests: [server::domains] }
@@ -1439,22 +1439,22 @@
   replace: saturating_sub(is_claim.into())
   killed-by: { tests: [server::domains] }
 - name: certificates-are-ordered-before-dns-is-ready
-  file: core/src/server/acme_client/names.rs
+  file: core/src/node/acme_client/names.rs
   find: registry.verified_domains.iter()
   replace: registry.domains.iter()
   killed-by: { tests: [server::domains] }
 - name: the-preface-keeps-the-old-rules
-  file: core/src/server/control_plane/publication.rs
+  file: core/src/node/control_plane/publication.rs
   find: self.actions.push_back(DriverRequest::PassthroughRules(Arc::clone(&snapshot)).send());
   replace: let _ = DriverRequest::PassthroughRules(Arc::clone(&snapshot));
   killed-by: { simulator: run --scenario tcp-ways }
 - name: names-from-new-rules-get-no-certificate
-  file: core/src/server/acme_client/mod.rs
+  file: core/src/node/acme_client/mod.rs
   find: new.changes_certificate_names(&old)
   replace: "false"
   killed-by: { simulator: run --scenario certificates }
 - name: a-closed-connection-keeps-its-quota
-  file: core/src/server/control_plane/quotas.rs
+  file: core/src/node/control_plane/quotas.rs
   find: self.reservations.release(who);
   replace: let _ = &self.reservations;
   killed-by: { simulator: run --scenario changing-rules }
@@ -1578,39 +1578,39 @@
   replace: Self::Unspecified => false,
   killed-by: { tests: [server::precedence] }
 - name: private-endpoint-admits-any-user
-  file: core/src/server/tunnel/registration.rs
+  file: core/src/node/connections/tunnel/registration.rs
   find: fields.get(rules::USER_HEADER) == Some(lease.access().user_digest().as_bytes())
   replace: fields.get(rules::USER_HEADER).is_some() && !lease.has_ended()
   killed-by: { tests: [server::tcp] }
 - name: wildcard-covers-foreign-subdomains
-  file: core/src/server/access.rs
+  file: core/src/node/model/access.rs
   find: self.has_subdomains && self.principal
   replace: false && self.has_subdomains && self.principal
   killed-by: { tests: [server::tokens] }
 
 # Credentials
 - name: plain-names-include-other-tenants
-  file: core/src/server/access.rs
+  file: core/src/node/model/access.rs
   find: "&& !is_taken"
   replace: "&& (!is_taken || true)"
   killed-by: { tests: [server::credentials] }
 - name: deleted-tenant-erases-the-rules-that-it-took-over
-  file: core/src/server/management/ownership.rs
+  file: core/src/node/api/management/ownership.rs
   find: "entry.generation.max(generation)"
   replace: "entry.generation.min(generation)"
   killed-by: { tests: [server::ownership] }
 - name: late-clock-dates-a-rule-before-its-tenant
-  file: core/src/server/management/transaction.rs
+  file: core/src/node/api/management/transaction.rs
   find: "T::KIND != Kind::RULE"
   replace: "true"
   killed-by: { tests: [server::ownership] }
 - name: tenant-extends-any-credential
-  file: core/src/server/management/credentials.rs
+  file: core/src/node/api/management/credentials.rs
   find: "expires == current.expires"
   replace: "(expires == current.expires || true)"
   killed-by: { tests: [server::ownership] }
 - name: plain-names-are-not-charged
-  file: core/src/server/access.rs
+  file: core/src/node/model/access.rs
   find: "is_plain.then(|| self.name())"
   replace: "(is_plain && false).then(|| self.name())"
   killed-by: { tests: [server::ownership] }
@@ -1620,12 +1620,12 @@
   replace: "!tenant.suspended || true"
   killed-by: { tests: [server::ownership] }
 - name: recovered-tenant-is-not-suspended
-  file: core/src/server/management/recovery.rs
+  file: core/src/node/api/management/recovery.rs
   find: "Tenant { suspended: true, ..tenant }"
   replace: "Tenant { suspended: false, ..tenant }"
   killed-by: { tests: [server::recovery] }
 - name: recovered-credential-escapes-revocations
-  file: core/src/server/management/recovery.rs
+  file: core/src/node/api/management/recovery.rs
   find: "saved.created"
   replace: "self.tx.request.received_at"
   killed-by: { tests: [server::recovery] }
@@ -1635,12 +1635,12 @@
   replace: "credential.hash.as_bytes()"
   killed-by: { tests: [server::credentials] }
 - name: credential-outlives-its-creator
-  file: core/src/server/management/credentials.rs
+  file: core/src/node/api/management/credentials.rs
   find: "chain(parent.expires).min()"
   replace: "chain(parent.expires).max()"
   killed-by: { tests: [server::credentials] }
 - name: new-credential-escapes-a-revocation
-  file: core/src/server/management/credentials.rs
+  file: core/src/node/api/management/credentials.rs
   find: "Some(parent.issued)"
   replace: "None"
   killed-by: { tests: [server::credentials] }
@@ -1665,49 +1665,49 @@
   replace: issued < tenant.deleted_at
   killed-by: { tests: [server::credentials] }
 - name: deleted-credential-stays-cached
-  file: core/src/server/worker/authorizer/tokens.rs
+  file: core/src/node/worker/authorizer/tokens.rs
   find: "!is_match(access.grant())"
   replace: "!is_match(access.grant()) || true"
   killed-by: { tests: [server::credentials] }
 - name: suspension-misses-tunnels-without-tokens
-  file: core/src/server/worker/authorizer/tenants.rs
+  file: core/src/node/worker/authorizer/tenants.rs
   find: self.token_holders.add_tunnel(conn, endpoint);
   replace: ""
   killed-by: { tests: [server::credentials] }
 - name: tenant-limit-ignores-handshakes
-  file: core/src/server/control_plane/quotas.rs
+  file: core/src/node/control_plane/quotas.rs
   find: tenants.reserve(key, target_of(who));
   replace: tenants.reserve(key, target_of(who)); tenants.release(target_of(who));
   killed-by: { tests: [server::credentials] }
 
 # Clocks and problems
 - name: revocation-ignores-other-clocks
-  file: core/src/server/control_plane/clocks.rs
+  file: core/src/node/control_plane/clocks.rs
   find: "revocation.at.saturating_add(shift)"
   replace: "revocation.at.saturating_add(shift.min(1))"
   killed-by: { tests: [server::clocks] }
 - name: doubtful-revocation-is-confirmed
-  file: core/src/server/control_plane/revocations/requests.rs
+  file: core/src/node/control_plane/revocations/requests.rs
   find: clocks.uncovered_skew(&revocation)
   replace: clocks.uncovered_skew(&revocation).filter(|_| false)
   killed-by: { tests: [server::clocks] }
 - name: half-of-the-clocks-is-a-majority
-  file: core/src/server/control_plane/clocks.rs
+  file: core/src/node/control_plane/clocks.rs
   find: "agreeing > half"
   replace: "agreeing >= half"
   killed-by: { tests: [server::clocks] }
 - name: node-that-lists-itself-is-isolated
-  file: core/src/server/control_plane/cluster/join.rs
+  file: core/src/node/control_plane/cluster/join.rs
   find: "*why != JoinError::Oneself && !self.seeds.is_forgotten"
   replace: "*why != JoinError::Other && !self.seeds.is_forgotten"
   killed-by: { tests: [server::isolation] }
 - name: cut-off-node-passes-the-check-for-peers
-  file: core/src/server/admin.rs
+  file: core/src/node/api/admin.rs
   find: "requires_peers && self.admission.snapshot.is_cut_off"
   replace: "requires_peers && self.admission.snapshot.is_cut_off && false"
   killed-by: { tests: [e2e::cluster] }
 - name: cut-off-node-is-not-ready
-  file: core/src/server/admin.rs
+  file: core/src/node/api/admin.rs
   find: "if !self.is_node_ready {"
   replace: "if !self.is_node_ready || self.admission.snapshot.is_cut_off {"
   killed-by: { tests: [e2e::cluster] }
@@ -1717,24 +1717,24 @@
   replace: "cause != Cause::Unknown"
   killed-by: { tests: [server::problems] }
 - name: killed-previews-hide-a-customer
-  file: core/src/server/problems/endpoints.rs
+  file: core/src/node/api/problems/endpoints.rs
   find: ".or_default() += 1"
   replace: ".or_default() = 1"
   killed-by: { tests: [server::problems] }
 
 # Resumable connections
 - name: ticket-reaches-any-agent
-  file: core/src/server/tunnel/registration.rs
+  file: core/src/node/connections/tunnel/registration.rs
   find: self.origin.listener_digest != Some(ticket.listener_digest)
   replace: self.origin.listener_digest.or(Some(ticket.listener_digest)).is_none()
   killed-by: { tests: [server::tcp] }
 - name: replica-counts-as-a-successor
-  file: core/src/server/tunnel/registration.rs
+  file: core/src/node/connections/tunnel/registration.rs
   find: "uptime < silence"
   replace: "uptime != silence"
   killed-by: { tests: [server::tcp] }
 - name: attempt-takes-the-stream-of-any-connection
-  file: core/src/server/tunnel/streams.rs
+  file: core/src/node/connections/tunnel/streams.rs
   find: "open.content == content"
   replace: "open.content == content || open.content != Content::Http"
   killed-by: { tests: [server::tcp] }
@@ -1804,7 +1804,7 @@
   replace: "self.is_pinned_to_call &="
   killed-by: { tests: [server::tcp] }
 - name: every-tcp-connection-passes-the-quota
-  file: core/src/server/client/exchange/admission.rs
+  file: core/src/node/connections/client/exchange/admission.rs
   find: resume::is_resume_attempt(request)
   replace: resume::is_resume_attempt(request) || is_tcp
   killed-by: { tests: [server::tcp] }
@@ -1821,34 +1821,34 @@
   replace: add(totals)
   killed-by: { tests: [server::usage] }
 - name: last-usage-is-not-reported
-  file: core/src/server/worker/drain.rs
+  file: core/src/node/worker/drain.rs
   find: self.report_final_traffic();
   replace: _ = Self::report_final_traffic;
   killed-by: { tests: [server::usage] }
 - name: usage-is-not-handed-over
-  file: core/src/server/control_plane/usage.rs
+  file: core/src/node/control_plane/usage.rs
   find: take(HANDOVER_RECIPIENTS)
   replace: skip(HANDOVER_RECIPIENTS)
   killed-by: { tests: [server::usage] }
 - name: workers-do-not-share-bandwidth
-  file: core/src/server/bandwidth/scheduler.rs
+  file: core/src/node/worker/shaper/scheduler.rs
   find: bucket.full_at.max(now) + *used
   replace: bucket.full_at.min(now + *used)
   killed-by: { tests: [server::bandwidth] }
 - name: reset-overtakes-delayed-data
-  file: core/src/server/bandwidth/downloads.rs
+  file: core/src/node/worker/shaper/downloads.rs
   find: follows_data || download
   replace: follows_data && download
   killed-by: { tests: [server::bandwidth] }
 
 # Scopes
 - name: read-only-token-can-make-changes
-  file: core/src/server/admin/incoming_request.rs
+  file: core/src/node/api/admin/incoming_request.rs
   find: caller.is_read_only() && self.is_mutating()
   replace: "caller.is_read_only() && false"
   killed-by: { tests: [server::scopes] }
 - name: tenant-can-use-every-route
-  file: core/src/server/admin/incoming_request.rs
+  file: core/src/node/api/admin/incoming_request.rs
   find: "is_tenant && !is_for_tenants(head)"
   replace: "false && !is_for_tenants(head)"
   killed-by: { tests: [server::scopes] }
@@ -1858,12 +1858,12 @@
   replace: "name == id.tenant_name() || true"
   killed-by: { tests: [server::scopes] }
 - name: other-nodes-get-no-tenant-filter
-  file: core/src/server/cluster_query/job.rs
+  file: core/src/node/api/cluster_query/job.rs
   find: "&job.peer_request_target, Some(name)"
   replace: "&job.peer_request_target, None"
   killed-by: { tests: [server::scopes] }
 - name: tenant-api-is-served-at-every-host
-  file: core/src/server/client/exchange/api.rs
+  file: core/src/node/connections/client/exchange/api.rs
   find: "by_name == Err(Reason::MissingEndpoint)"
   replace: "by_name != Err(Reason::Internal)"
   killed-by: { tests: [server::scopes] }
@@ -1895,7 +1895,7 @@
   replace: limit * TENANT_SHARE_DIVISOR
   killed-by: { tests: [server::audit_budget] }
 - name: usage-ignores-the-watermarks
-  file: core/src/server/management/completeness.rs
+  file: core/src/node/api/management/completeness.rs
   find: "fold(day_at(0), u64::min)"
   replace: "fold(day_at(0), u64::max)"
   killed-by: { tests: [server::usage] }
@@ -1917,7 +1917,7 @@
   replace: if found.is_none() { reading.counts.add_sample(&sample) }
   killed-by: { simulator: swarm --seeds 0..20 }
 - name: objects-merge-by-clock
-  file: core/src/server/control_plane/mod.rs
+  file: core/src/node/control_plane/mod.rs
   find: "records.reconcile = crate::cluster::management::reconcile;"
   replace: "records.reconcile = |_, _| None;"
   killed-by: { tests: [server::management] }
@@ -1932,7 +1932,7 @@
   replace: "let rule = Some((later.unwrap_or_default(), earlier.unwrap_or_default()))"
   killed-by: { tests: [server::management] }
 - name: unchanged-object-is-not-written
-  file: core/src/server/management/transaction.rs
+  file: core/src/node/api/management/transaction.rs
   find: return self.rewrite_unchanged(key, entry);
   replace: "return Ok(());"
   killed-by: { tests: [server::management] }
@@ -1942,22 +1942,22 @@
   replace: "it.epoch >= entry.generation"
   killed-by: { tests: [server::management] }
 - name: change-is-confirmed-before-workers-enforce-it
-  file: core/src/server/control_plane/confirmations.rs
+  file: core/src/node/control_plane/confirmations.rs
   find: "self.objects >= required.objects && "
   replace: ""
   killed-by: { tests: [server::management] }
 - name: two-nodes-hold-the-write-lock
-  file: core/src/server/control_plane/write_lock.rs
+  file: core/src/node/control_plane/write_lock.rs
   find: "(request.ticket, request.from) < own"
   replace: "(request.ticket, request.from) != own"
   killed-by: { simulator: run --scenario tenants --faults off }
 - name: change-does-not-wait-for-the-write-lock
-  file: core/src/server/control_plane/write_lock.rs
+  file: core/src/node/control_plane/write_lock.rs
   find: "is_over = false"
   replace: "is_over = true"
   killed-by: { simulator: run --scenario tenants --faults off }
 - name: node-serves-without-the-objects
-  file: core/src/server/management/machine.rs
+  file: core/src/node/api/management/machine.rs
   find: lacks_copy = is_used && !self.has_complete_copy;
   replace: "lacks_copy = false;"
   killed-by: { tests: [server::records_cluster] }
@@ -1969,37 +1969,37 @@
 
 # Browser login
 - name: session-opens-every-site
-  file: core/src/server/login/site.rs
+  file: core/src/node/model/login/site.rs
   find: 'format!("{purpose} {} {}", self.origin, self.endpoint)'
   replace: 'format!("{purpose} {}", self.is_secure())'
   killed-by: { tests: [server::login, simulator::login] }
 - name: ticket-is-sent-to-the-host-of-another-endpoint
-  file: core/src/server/login/site.rs
+  file: core/src/node/model/login/site.rs
   find: ".contains(host);"
   replace: ".contains(host) || true;"
   killed-by: { tests: [server::login] }
 - name: ticket-works-in-any-browser
-  file: core/src/server/login/flow.rs
+  file: core/src/node/model/login/flow.rs
   find: other[..].ct_eq(&binding[..])
   replace: other[..0].ct_eq(&binding[..0])
   killed-by: { tests: [server::login, simulator::login] }
 - name: login-returns-to-another-host
-  file: core/src/server/login/target.rs
+  file: core/src/node/model/login/target.rs
   find: "it.starts_with('/')"
   replace: "!it.is_empty()"
   killed-by: { tests: [server::login] }
 - name: session-never-expires
-  file: core/src/server/login/session.rs
+  file: core/src/node/model/login/session.rs
   find: now.saturating_sub(self.issued)
   replace: self.issued.saturating_sub(now)
   killed-by: { tests: [server::login, simulator::login] }
 - name: sibling-host-uses-the-session
-  file: core/src/server/login/site.rs
+  file: core/src/node/model/login/site.rs
   find: '!head.fields.all("origin").all(is_own)'
   replace: '!head.fields.all("origin").all(|it| is_own(it) || !it.is_empty())'
   killed-by: { tests: [server::login] }
 - name: future-dated-session-outlives-its-revocation
-  file: core/src/server/worker/authorizer/holders.rs
+  file: core/src/node/worker/authorizer/holders.rs
   find: self.session_conns.insert(conn);
   replace: ""
   killed-by: { tests: [server::login] }
@@ -2055,179 +2055,179 @@
 
 # Announcing a close
 - name: refusal-at-a-connection-limit-omits-connection-close
-  file: core/src/server/client/http1.rs
+  file: core/src/node/connections/client/http1.rs
   find: ConnectionReuse::OverLimit => self.handle_http_input(http1::Input::Drain),
   replace: ConnectionReuse::OverLimit => { self.forward_response(); self.handle_http_input(http1::Input::Drain) }
   killed-by: { tests: [server::quotas] }
 - name: refused-handshake-omits-connection-close
-  file: core/src/server/tunnel/handshake.rs
+  file: core/src/node/connections/tunnel/handshake.rs
   find: self.http.handle(now, http1::Input::Last);
   replace: ""
   killed-by: { tests: [server::quotas] }
 - name: registration-at-a-connection-limit-stays-open
-  file: core/src/server/client/http1.rs
+  file: core/src/node/connections/client/http1.rs
   find: if client.admission.is_over_limit() {
   replace: if false {
   killed-by: { tests: [server::quotas] }
 
 # Admission
 - name: admin-port-serves-every-host
-  file: core/src/server/admit.rs
+  file: core/src/node/connections/admit.rs
   find: rebinding::is_host_allowed(head, names)
   replace: rebinding::is_host_allowed(head, names) || true
   killed-by: { tests: [server::ways_in] }
 - name: port-requires-no-token
-  file: core/src/server/admit.rs
+  file: core/src/node/connections/admit.rs
   find: "is_required.then("
   replace: "(is_required && false).then("
   killed-by: { tests: [server::ways_in] }
 - name: link-accepts-every-path
-  file: core/src/server/admit.rs
+  file: core/src/node/connections/admit.rs
   find: "request.head.target() != LINK_PATH.as_bytes()"
   replace: "false && (request.head.target() != LINK_PATH.as_bytes())"
   killed-by: { tests: [server::link_handshake] }
 - name: link-needs-no-instance-id
-  file: core/src/server/admit.rs
+  file: core/src/node/connections/admit.rs
   find: node::read_instance_id(&request.head.fields).ok_or(Reason::BadRequest)?;
   replace: ""
   killed-by: { tests: [server::link_handshake] }
 - name: browser-can-query-a-node
-  file: core/src/server/admit.rs
+  file: core/src/node/connections/admit.rs
   find: "let allowed = if is_browser {"
   replace: "let allowed = if is_browser && false {"
   killed-by: { tests: [server::admission] }
 - name: node-queries-are-unlimited
-  file: core/src/server/admit.rs
+  file: core/src/node/connections/admit.rs
   find: self.over_limit_reason.is_some() || self.is_query_limit_reached
   replace: self.over_limit_reason.is_some()
   killed-by: { tests: [server::gossip_sync] }
 - name: browser-can-open-a-tunnel
-  file: core/src/server/admit.rs
+  file: core/src/node/connections/admit.rs
   find: "if fields.get(\"origin\").is_some() {"
   replace: "if false {"
   killed-by: { tests: [server::register] }
 - name: tunnel-handshake-can-have-a-body
-  file: core/src/server/admit.rs
+  file: core/src/node/connections/admit.rs
   find: "framing::upgrade_body_length(fields) > 0"
   replace: "false && (framing::upgrade_body_length(fields) > 0)"
   killed-by: { tests: [server::register] }
 - name: draining-node-accepts-tunnels
-  file: core/src/server/admit.rs
+  file: core/src/node/connections/admit.rs
   find: "} else if self.draining {"
   replace: "} else if false {"
   killed-by: { tests: [server::drain] }
 - name: full-node-accepts-tunnels
-  file: core/src/server/admit.rs
+  file: core/src/node/connections/admit.rs
   find: self.over_limit_reason.map_or(Ok(answer), Err)
   replace: "Ok(answer)"
   killed-by: { tests: [server::link_handshake] }
 - name: relayed-call-can-name-two-endpoints
-  file: core/src/server/admit.rs
+  file: core/src/node/connections/admit.rs
   find: "(Some(value), None) =>"
   replace: "(Some(value), _) =>"
   killed-by: { tests: [server::links] }
 - name: relayed-call-can-change-its-protocol
-  file: core/src/server/admit.rs
+  file: core/src/node/connections/admit.rs
   find: "if is_match {"
   replace: "if is_match || true {"
   killed-by: { tests: [server::tcp] }
 - name: connections-are-never-dropped
-  file: core/src/server/admit.rs
+  file: core/src/node/connections/admit.rs
   find: "&& port != Port::Admin {"
   replace: "&& false {"
   killed-by: { tests: [server::eviction] }
 - name: private-endpoint-needs-no-tokens
-  file: core/src/server/admit/registration.rs
+  file: core/src/node/connections/admit/registration.rs
   find: "if is_private && !self"
   replace: "if false && is_private && !self"
   killed-by: { tests: [server::tcp] }
 - name: registration-path-hides-the-endpoint-header
-  file: core/src/server/admit/registration.rs
+  file: core/src/node/connections/admit/registration.rs
   find: "&& !self.config.selects_by_header(&head.fields)"
   replace: ""
   killed-by: { tests: [server::register] }
 - name: full-node-serves-requests
-  file: core/src/server/admit/endpoint.rs
+  file: core/src/node/connections/admit/endpoint.rs
   find: match self.over_limit_reason {
   replace: match self.over_limit_reason.filter(|_| false) {
   killed-by: { tests: [server::ways_in] }
 - name: pending-node-serves-requests
-  file: core/src/server/admit/endpoint.rs
+  file: core/src/node/connections/admit/endpoint.rs
   find: "self.snapshot.registry.is_pending"
   replace: "false && (self.snapshot.registry.is_pending)"
   killed-by: { tests: [server::managed_rules] }
 - name: suspended-endpoint-serves-requests
-  file: core/src/server/admit/endpoint.rs
+  file: core/src/node/connections/admit/endpoint.rs
   find: self.snapshot.registry.is_endpoint_suspended(endpoint)
   replace: false && (self.snapshot.registry.is_endpoint_suspended(endpoint))
   killed-by: { tests: [server::managed_rules] }
 - name: passthrough-endpoint-serves-plain-requests
-  file: core/src/server/admit/endpoint.rs
+  file: core/src/node/connections/admit/endpoint.rs
   find: "!is_tcp && self.snapshot"
   replace: "false && self.snapshot"
   killed-by: { tests: [server::ways_in] }
 - name: tcp-client-passes-methods-and-paths
-  file: core/src/server/admit/endpoint.rs
+  file: core/src/node/connections/admit/endpoint.rs
   find: "return rule.check_tcp().map_err(Refusal::ByList);"
   replace: "return Ok(());"
   killed-by: { tests: [server::ways_in] }
 - name: override-headers-pass-a-path-rule
-  file: core/src/server/admit/endpoint.rs
+  file: core/src/node/connections/admit/endpoint.rs
   find: strip_override_headers(&mut head.fields);
   replace: ""
   killed-by: { tests: [e2e::access] }
 - name: addresses-have-no-rate-limit
-  file: core/src/server/admit/endpoint.rs
+  file: core/src/node/connections/admit/endpoint.rs
   find: "self.config.quotas.get(Quota::AddressRequests)?;"
   replace: "None::<()>?;"
   killed-by: { tests: [server::ways_in] }
 - name: every-path-is-public
-  file: core/src/server/admit/credentials.rs
+  file: core/src/node/connections/admit/credentials.rs
   find: "is_preflight || effective.has_public_path(head)"
   replace: "is_preflight || effective.has_public_paths()"
   killed-by: { tests: [server::managed_rules] }
 - name: public-path-receives-the-password
-  file: core/src/server/admit/credentials.rs
+  file: core/src/node/connections/admit/credentials.rs
   find: "rule.strip_password(&mut head.fields);"
   replace: ""
   killed-by: { tests: [server::managed_rules] }
 - name: wrong-password-is-accepted
-  file: core/src/server/admit/credentials.rs
+  file: core/src/node/connections/admit/credentials.rs
   find: "Err(Refusal::ByRule(basic_challenge(endpoint.as_str())))"
   replace: "Ok(Credentials::NotRequired)"
   killed-by: { tests: [server::ways_in] }
 - name: service-receives-the-password
-  file: core/src/server/admit/credentials.rs
+  file: core/src/node/connections/admit/credentials.rs
   find: "if !is_own {"
   replace: "if false {"
   killed-by: { tests: [e2e::access] }
 - name: tcp-client-passes-a-login
-  file: core/src/server/admit/credentials.rs
+  file: core/src/node/connections/admit/credentials.rs
   find: "if let Credentials::Login(token) = required {"
   replace: "if let Credentials::Login(None) = required {\n return Ok(Credentials::NotRequired);\n }\n if let Credentials::Login(token) = required {"
   killed-by: { tests: [server::login] }
 - name: login-accepts-tokens-only-if-the-port-requires-them
-  file: core/src/server/admit/credentials.rs
+  file: core/src/node/connections/admit/credentials.rs
   find: "*port != Port::Admin"
   replace: "*port == Port::Proxy"
   killed-by: { tests: [e2e::access] }
 - name: browser-can-open-a-tcp-connection
-  file: core/src/server/admit/tcp.rs
+  file: core/src/node/connections/admit/tcp.rs
   find: "request.head.fields.get(\"origin\").is_some()"
   replace: "false && (request.head.fields.get(\"origin\").is_some())"
   killed-by: { tests: [server::admission] }
 - name: other-origin-can-use-a-session
-  file: core/src/server/admit/login.rs
+  file: core/src/node/connections/admit/login.rs
   find: "session.filter(|_| !is_foreign)"
   replace: "session"
   killed-by: { tests: [server::login] }
 - name: other-origin-can-log-a-user-out
-  file: core/src/server/admit/login.rs
+  file: core/src/node/connections/admit/login.rs
   find: Some(site)) if site.is_cross_origin(head) =>
   replace: Some(site)) if site.is_cross_origin(head) && false =>
   killed-by: { tests: [server::login] }
 - name: service-receives-the-session-cookie
-  file: core/src/server/admit/login.rs
+  file: core/src/node/connections/admit/login.rs
   find: "cookie::strip_request(&mut head.fields);"
   replace: ""
   killed-by: { tests: [server::login] }
@@ -2252,7 +2252,7 @@
   replace: "true || self.methods.contains(method)"
   killed-by: { tests: [server::ways_in] }
 - name: new-rule-replaces-the-wider-rule-at-level-2
-  file: core/src/server/management/rule_effects.rs
+  file: core/src/node/api/management/rule_effects.rs
   find: "is_strict && old.is_none()"
   replace: "false"
   killed-by: { tests: [server::inherit] }
@@ -2262,7 +2262,7 @@
   replace: "false"
   killed-by: { tests: [server::inherit] }
 - name: rule-change-hides-the-tcp-endpoint-that-it-opens
-  file: core/src/server/management/rule_effects.rs
+  file: core/src/node/api/management/rule_effects.rs
   find: '" (TCP)", true'
   replace: '" (TCP)", false'
   killed-by: { tests: [server::effective_access] }
@@ -2272,17 +2272,17 @@
   replace: "false"
   killed-by: { tests: [server::inherit] }
 - name: any-rule-opens-a-tcp-endpoint
-  file: core/src/server/config.rs
+  file: core/src/node/model/config.rs
   find: "rule.is_none_or(|rule| !rule.authenticating_rule().states_access())"
   replace: "rule.is_none()"
   killed-by: { tests: [server::tcp_tokens] }
 - name: older-entry-node-bypasses-inherit
-  file: core/src/server/admit/forwarded.rs
+  file: core/src/node/connections/admit/forwarded.rs
   find: "entry.level.is_none()"
   replace: "false"
   killed-by: { tests: [server::inherit] }
 - name: shortcut-takes-a-tenants-tunnel
-  file: core/src/server/tunnel/agent/opening.rs
+  file: core/src/node/connections/tunnel/agent/opening.rs
   find: "|it| it.tunnels.is_some()"
   replace: "|_| false"
   killed-by: { tests: [server::credentials] }
@@ -2343,12 +2343,12 @@
   replace: ">= u32::MAX {"
   killed-by: { tests: [server::credentials] }
 - name: revocation-misses-a-postdated-credential
-  file: core/src/server/management/machine.rs
+  file: core/src/node/api/management/machine.rs
   find: "|it| it.issued > at"
   replace: "|_| false"
   killed-by: { tests: [server::credentials] }
 - name: revocation-is-confirmed-before-workers-enforce-it
-  file: core/src/server/control_plane/confirmations.rs
+  file: core/src/node/control_plane/confirmations.rs
   find: " && self.revocations >= required.revocations"
   replace: ""
   killed-by: { tests: [server::revocations] }
@@ -2435,17 +2435,17 @@
   replace: "[name]"
   killed-by: { tests: [e2e::token_checks] }
 - name: verifier-trusts-the-driver-despite-a-revocation
-  file: core/src/server/verifier.rs
+  file: core/src/node/verifier.rs
   find: claims.find_revocation(&self.revocations, self.unix_time).is_some()
   replace: "false"
   killed-by: { tests: [server::verifier] }
 - name: read-only-claims-have-full-access
-  file: core/src/server/verifier.rs
+  file: core/src/node/verifier.rs
   find: else if claims.read_only
   replace: else if false
   killed-by: { tests: [server::verifier] }
 - name: verifier-starts-without-the-stored-revocations
-  file: core/src/server/verifier.rs
+  file: core/src/node/verifier.rs
   find: control_plane.active_revocations()
   replace: Index::default()
   killed-by: { tests: [server::verifier] }
@@ -2490,12 +2490,12 @@
   replace: "destination: source"
   killed-by: { tests: [agent::udp] }
 - name: returning-udp-client-gets-any-replica
-  file: core/src/server/worker/udp_sessions.rs
+  file: core/src/node/worker/udp_sessions.rs
   find: "core::mem::take(&mut flow.must_search)"
   replace: "core::mem::take(&mut flow.must_search) && false"
   killed-by: { tests: [server::tcp] }
 - name: refused-udp-flow-counts-as-a-success
-  file: core/src/server/worker/health.rs
+  file: core/src/node/worker/health.rs
   find: "endpoint.protocol != Protocol::Http"
   replace: "endpoint.protocol == Protocol::Tcp"
   killed-by: { tests: [server::tcp] }
@@ -2520,12 +2520,12 @@
   replace: owner_epoch(registry, name) < self.name_epoch
   killed-by: { tests: [server::ports] }
 - name: released-port-does-not-rest
-  file: core/src/server/management/reservations.rs
+  file: core/src/node/api/management/reservations.rs
   find: "!reservation.used && !tx.node.has_unreachable_nodes"
   replace: "!reservation.used || !tx.node.has_unreachable_nodes"
   killed-by: { tests: [server::ports] }
 - name: tenant-takes-a-port-that-is-not-reserved
-  file: core/src/server/management/ports.rs
+  file: core/src/node/api/management/ports.rs
   find: "if kept.is_none() {"
   replace: if kept.is_none() && tx.caller_tenant().is_none() {
   killed-by: { tests: [server::ports] }
@@ -2535,7 +2535,7 @@
   replace: "self.epoch != other.epoch"
   killed-by: { tests: [server::ports] }
 - name: change-is-confirmed-before-its-port-is-open
-  file: core/src/server/worker/public_ports.rs
+  file: core/src/node/worker/public_ports.rs
   find: self.changes_in_flight > 0 || !self.changes.is_empty()
   replace: self.changes_in_flight > 0 && !self.changes.is_empty()
   killed-by: { tests: [server::ports] }
@@ -2545,7 +2545,7 @@
   replace: "self.hash.is_some()"
   killed-by: { tests: [server::withdrawal] }
 - name: port-disconnects-later-connections
-  file: core/src/server/client/tcp/entrance.rs
+  file: core/src/node/connections/client/tcp/entrance.rs
   find: "> *disconnected"
   replace: ">= *disconnected"
   killed-by: { tests: [server::withdrawal] }
@@ -2570,17 +2570,17 @@
   replace: ""
   killed-by: { tests: [server::wildcards] }
 - name: site-receives-the-api
-  file: core/src/server/client/exchange/api.rs
+  file: core/src/node/connections/client/exchange/api.rs
   find: "&Hosts::default()"
   replace: "&Hosts::clone(&self.admission.snapshot.rules.hosts)"
   killed-by: { tests: [server::scopes] }
 - name: empty-node-ignores-a-silent-seed
-  file: core/src/server/control_plane/bootstrap.rs
+  file: core/src/node/control_plane/bootstrap.rs
   find: "cluster.unanswered_seeds().next().is_some()"
   replace: "cluster.unanswered_seeds().nth(9).is_some()"
   killed-by: { tests: [server::records_cluster] }
 - name: open-agent-inherits-a-protected-generated-name
-  file: core/src/server/control_plane/precedence.rs
+  file: core/src/node/control_plane/precedence.rs
   find: "&& agent.protection.yields_to(best)"
   replace: "&& best.yields_to(agent.protection)"
   killed-by: { tests: [server::precedence] }
@@ -2600,12 +2600,12 @@
   replace: "yields && group.role == Some(Role::Fallback)"
   killed-by: { tests: [agent::standby] }
 - name: generated-name-is-shared-by-two-machines
-  file: core/src/server/control_plane/generated_names.rs
+  file: core/src/node/control_plane/generated_names.rs
   find: "*holder == Some(machine)"
   replace: "holder.or(Some(machine)).is_some()"
   killed-by: { tests: [server::precedence] }
 - name: port-in-use-is-not-retried
-  file: core/src/server/worker/public_ports.rs
+  file: core/src/node/worker/public_ports.rs
   find: "if error.is_some() {"
   replace: "if error.is_none() {"
   killed-by: { tests: [server::ports] }
@@ -2615,14 +2615,14 @@
   replace: "[parent].contains(&public_domain)"
   killed-by: { tests: [server::wildcards] }
 - name: any-alias-delegates-the-challenges
-  file: core/src/server/domains/checker.rs
+  file: core/src/node/api/domains/checker.rs
   find: "it.eq_ignore_ascii_case(&target)"
   replace: "!it.is_empty() && !target.is_empty()"
   killed-by: { tests: [server::wildcards] }
 
 # The laws of protection, each with the behavior of version 0.1.4
 - name: added-rule-replaces-the-other-rules
-  file: core/src/server/management/rule_effects.rs
+  file: core/src/node/api/management/rule_effects.rs
   find: "new.inherit = should_inherit;"
   replace: "new.inherit = false;"
   killed-by: { simulator: swarm --scenario sites --seeds 0..20 --set shape.security-level=1 }
@@ -2632,39 +2632,39 @@
   replace: "protection.yields_to(Protection::Password) && false"
   killed-by: { simulator: swarm --scenario sites --seeds 0..20 }
 - name: empty-node-serves-after-its-join-timeout
-  file: core/src/server/control_plane/bootstrap.rs
+  file: core/src/node/control_plane/bootstrap.rs
   find: "self.config.security_level >= SecurityLevel::Two"
   replace: "false"
   killed-by: { simulator: swarm --scenario sites --seeds 0..20 }
 - name: rule-change-spares-open-calls
-  file: core/src/server/snapshot.rs
+  file: core/src/node/model/snapshot.rs
   find: "|| !new.rules.changes_since(&old.rules).is_empty()"
   replace: ""
   killed-by: { simulator: swarm --scenario sites --seeds 0..20 }
 - name: takeover-needs-no-adopt
-  file: core/src/server/management/ownership.rs
+  file: core/src/node/api/management/ownership.rs
   find: "!adopt"
   replace: "(!adopt && false)"
   killed-by: { simulator: swarm --scenario sites --seeds 0..20 }
 - name: wait-for-the-control-plane-never-ends
-  file: core/src/server/worker/waits.rs
+  file: core/src/node/worker/waits.rs
   find: "Some(now + timeout)"
   replace: "Some(now + timeout * 1_000)"
   killed-by: { tests: [server::stalled_threads] }
 
 # Known nodes and problems
 - name: missing-nodes-cause-no-doubt
-  file: core/src/server/control_plane/pushes.rs
+  file: core/src/node/control_plane/pushes.rs
   find: self.roster.is_complete() && self.unanswered.is_empty()
   replace: self.unanswered.is_empty()
   killed-by: { simulator: run --scenario blocked-link }
 - name: reads-ignore-missing-nodes
-  file: core/src/server/control_plane/known_nodes.rs
+  file: core/src/node/control_plane/known_nodes.rs
   find: if roster.is_isolated || !silent.is_empty() {
   replace: if roster.is_isolated {
   killed-by: { simulator: run --scenario blocked-link }
 - name: crash-in-the-future-never-ages
-  file: core/src/server/problems/crashes.rs
+  file: core/src/node/api/problems/crashes.rs
   find: history.crashed_nodes(cx.now, WINDOW)
   replace: history.crashed_nodes(cx.now, Duration::from_hours(365 * 24))
   killed-by: { simulator: replay ../found/crash-dated-in-the-future.yaml }
@@ -2674,12 +2674,12 @@
   replace: stops.filter(|_| now + AHEAD_MAX > 0).max()
   killed-by: { simulator: replay ../found/stop-dated-in-the-future.yaml }
 - name: unreachable-node-is-not-listed
-  file: core/src/server/problems/conditions.rs
+  file: core/src/node/api/problems/conditions.rs
   find: own.unreachable_nodes = unreachable.map(|it| it.name.clone()).collect();
   replace: own.unreachable_nodes = unreachable.take(0).map(|it| it.name.clone()).collect();
   killed-by: { tests: [server::known_nodes] }
 - name: restarted-node-stays-dead
-  file: core/src/server/roster.rs
+  file: core/src/node/model/roster.rs
   find: if absence != Absence::Unreachable && is_replaced || is_forgotten {
   replace: if absence == Absence::Suspect && is_replaced || is_forgotten {
   killed-by: { simulator: run --scenario hanging-service }

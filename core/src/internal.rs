@@ -4,7 +4,7 @@ pub use crate::access::auth::claims::{ClaimsError, expiry_warning_period};
 pub use crate::access::auth::principal::{Principal, Role, TokenError};
 pub use crate::basics::backoff::Backoff;
 pub use crate::interface::resource_limit::ResourceLimit;
-pub use crate::server::problems::FileStatus;
+pub use crate::node::api::problems::FileStatus;
 
 /// The ACME client.
 pub mod acme {
@@ -17,10 +17,11 @@ pub mod acme {
 
 /// The requests of the admin API.
 pub mod admin {
-    pub use crate::server::admin::{Caller, Operation, Renderer, Request, RequestId, Response};
-    pub use crate::server::cluster_query::{ClusterJob, Job, Parameters};
-    pub use crate::server::control_plane::revocations::Edit;
-    pub use crate::server::status::query::StatusQuery;
+    pub use crate::node::api::admin::Edit;
+    pub use crate::node::api::admin::{Caller, Operation, Request, RequestId, Response};
+    pub use crate::node::api::cluster_query::{ClusterJob, Job, Parameters};
+    pub use crate::node::api::status_query::StatusQuery;
+    pub use crate::node::model::status::Renderer;
 }
 
 /// The parts of an agent that only Pico's own driver supports.
@@ -47,10 +48,11 @@ pub mod api {
 
 /// A node's certificates, and its ACME client.
 pub mod certificates {
-    pub use crate::server::acme_client::{
-        AcmeClient, Action, CertificateUpdate, NamePolicy, ToAcme,
+    pub use crate::node::acme_client::{AcmeClient, Action, NamePolicy};
+    pub use crate::node::message::{CertificateUpdate, ToAcme};
+    pub use crate::node::model::certificates::{
+        AcmeReport, Entry, Page, RenewalReceipt, Row, STATES,
     };
-    pub use crate::server::certificates::{AcmeReport, Entry, Page, RenewalReceipt, Row, STATES};
 }
 
 /// The responses to ACME challenges.
@@ -105,7 +107,7 @@ pub mod index {
 /// Browser login.
 pub mod login {
     pub use crate::access::login::{AllowList, Identity};
-    pub use crate::server::login::{
+    pub use crate::node::model::login::{
         CodeExchange, Failure, Keys, LoginEvent, Provider, SECRET_MIN, Settings, callback_url,
     };
 }
@@ -119,13 +121,13 @@ pub mod management {
         ActiveCredential, Creator, Credential, Domain, Index, OpenPort, Registry, Scope, Tenant,
         TenantLimits, TenantState, owning_tenant, parse_tenant_name, reconcile,
     };
-    pub use crate::proxy::traffic::Totals;
-    pub use crate::server::management::Command;
-    pub use crate::server::management::backup::{decode_page, is_bookkeeping};
-    pub use crate::server::management::recovery::recovery_pages;
-    pub use crate::server::management::remaining_access::{
+    pub use crate::node::api::management::Command;
+    pub use crate::node::api::management::backup::{decode_page, is_bookkeeping};
+    pub use crate::node::api::management::recovery::recovery_pages;
+    pub use crate::node::api::management::remaining_access::{
         ADMIN_INVITE_DESCRIPTION, INVITE_DESCRIPTION,
     };
+    pub use crate::proxy::traffic::Totals;
 }
 
 /// The secrets of private links in HTTP messages.
@@ -167,24 +169,24 @@ pub mod proxy_protocol {
 /// The contents of a node's opaque messages.
 pub mod server {
     pub use crate::access::quotas::rates::RateReceipt;
+    pub use crate::node::message::{
+        EnforcedVersion, PendingCall, ToControlPlane, ToVerifier, ToWorker,
+    };
+    pub use crate::node::model::directory_entry::DirectoryEntry;
+    pub use crate::node::model::snapshot::Snapshot;
     pub use crate::proxy::error_page::{ErrorPage, InvalidTemplate, escape_html};
     pub use crate::proxy::traffic::Counts as TrafficCounts;
     pub use crate::routing::key::{Protocol, RouteKey};
     pub use crate::routing::routes::RouteChange;
-    pub use crate::server::directory_entry::DirectoryEntry;
-    pub use crate::server::message::{
-        EnforcedVersion, PendingCall, ToControlPlane, ToVerifier, ToWorker,
-    };
-    pub use crate::server::snapshot::Snapshot;
 }
 
 /// The results of the status queries to a single node.
 pub mod status {
-    pub use crate::server::status::entries::{
+    pub use crate::node::model::status::entries::{
         AvoidedUpstreams, EndpointDetail, EndpointEntry, NodeEntry, TargetEntry, TunnelEntry,
         TunnelHealth,
     };
-    pub use crate::server::status::report::{
+    pub use crate::node::model::status::report::{
         AdminPage, ControlPlaneMetrics, HealthMetrics, Receipt, Render, StatusReport,
     };
 }
@@ -226,7 +228,7 @@ pub mod revocations {
     pub use crate::access::auth::index::{CLOCK_SKEW, Change, Index, Update};
     pub use crate::access::auth::jwt::contains_jwt;
     pub use crate::access::auth::revocation::PERMANENT_SECONDS;
-    pub use crate::server::control_plane::revocations::list::{
+    pub use crate::node::control_plane::revocations::list::{
         CAPACITY_WARNING_THRESHOLD, REVOCATIONS_MAX,
     };
 }

@@ -328,11 +328,11 @@ mod cluster;
 
 pub mod agent;
 
-pub mod server;
-
 pub mod node;
 
 mod compat;
+
+pub mod server;
 
 #[doc(hidden)]
 pub mod internal;

@@ -25,18 +25,18 @@ pub use crate::interface::log_event::DisconnectReason as Why;
 pub use crate::interface::log_event::HandshakeError as Distrust;
 pub use crate::interface::log_event::JoinError as Missing;
 pub use crate::interface::log_event::LogEvent as Note;
+pub use crate::node::model::status::GossipStatus as GossipNumbers;
+pub use crate::node::model::status::NodeStatus as Numbers;
 pub use crate::protocols::rpc::StreamEvent as Word;
 pub use crate::protocols::tunnel::HandshakeEvent as Shaken;
+pub use crate::proxy::exposition::BuildInfo as About;
+pub use crate::proxy::exposition::RenderedPage as Written;
 pub use crate::routing::FailedAttempt as Tried;
 pub use crate::routing::PeerHealth as Standing;
 pub use crate::routing::Target as Place;
 pub use crate::server::Counters as Tally;
 pub use crate::server::LinkCounters as LinkTally;
 pub use crate::server::PortCounters as PortTally;
-pub use crate::server::status::BuildInfo as About;
-pub use crate::server::status::GossipStatus as GossipNumbers;
-pub use crate::server::status::NodeStatus as Numbers;
-pub use crate::server::status::RenderedPage as Written;
 
 /// The former name of [`crate::host::Interest`].
 #[deprecated(note = "renamed to `Interest`")]

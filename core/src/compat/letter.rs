@@ -1,6 +1,7 @@
 //! The released message type of a node, and its conversion to and from [`Message`].
 
 use super::quotas::{Ruling, Usage};
+use super::status_types::{Inquiry, Part};
 use crate::access::auth::principal::{Principal, TokenError};
 use crate::access::auth::{Grant, Revocation, Token};
 use crate::access::endpoints::EndpointRules;
@@ -8,12 +9,11 @@ use crate::basics::id::{ConnId, InstanceId, QueryId, WorkerId};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::interface::host::{Address, Port};
+use crate::node::message::{self, CallId, Message, ToControlPlane, ToVerifier, ToWorker};
+use crate::node::model::snapshot::Snapshot;
 use crate::protocols::head::RequestHead;
 use crate::protocols::rpc::StreamEvent;
 use crate::routing::{Change, EndpointId, FailedAttempt, Peers, RouteKey, Routes, Target};
-use crate::server::message::{self, CallId, Message, ToControlPlane, ToVerifier, ToWorker};
-use crate::server::snapshot::Snapshot;
-use crate::server::status::{Inquiry, Part};
 
 /// The messages of 0.1.1. Use [`node::Message`](crate::node::Message) in new code.
 ///

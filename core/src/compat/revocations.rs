@@ -6,8 +6,8 @@ use crate::basics::machine::Machine as _;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::interface::host::{Action, Input};
-use crate::server::control_plane::ControlPlane;
-use crate::server::message::{EnforcedVersion, Message, ToControlPlane, ToVerifier, ToWorker};
+use crate::node::control_plane::ControlPlane;
+use crate::node::message::{EnforcedVersion, Message, ToControlPlane, ToVerifier, ToWorker};
 
 /// Converts a control plane's revocation updates to the released messages.
 #[derive(Debug)]

@@ -12,10 +12,14 @@ use crate::basics::seed::Seed;
 use crate::basics::time::Instant;
 use crate::cluster::gossip;
 use crate::interface::host::Action;
+use crate::node::message::{Message, ToControlPlane};
+use crate::node::model::config::NodeConfig;
+use crate::node::worker;
 use crate::routing::Routes;
-use crate::server::config::NodeConfig;
-use crate::server::message::{Message, ToControlPlane};
-use crate::server::{Counters, Counts, Membership, Settings, worker};
+use crate::server::Counters;
+use crate::server::Counts;
+use crate::server::Membership;
+use crate::server::Settings;
 
 /// A worker with the features of 0.1.1. Use [`node::Worker`](crate::node::Worker) in new code.
 ///
@@ -92,7 +96,7 @@ pub(super) fn poll_worker(worker: &mut worker::Worker) -> Option<Action<Message>
 /// It collects the upstreams of its own workers and of other nodes, and distributes the resulting
 /// routing table to all workers.
 #[derive(Debug)]
-pub struct Node(crate::server::control_plane::ControlPlane, WholeList);
+pub struct Node(crate::node::control_plane::ControlPlane, WholeList);
 
 wrap_host!(
     Node,
@@ -112,7 +116,7 @@ impl Node {
     /// Creates a standalone node with `workers` workers. It is ready immediately.
     pub fn new(now: Instant, workers: u16, settings: Arc<Settings>) -> Self {
         let config = NodeConfig { workers, ..Arc::unwrap_or_clone(settings).into() };
-        let node = crate::server::control_plane::ControlPlane::new_unchecked(
+        let node = crate::node::control_plane::ControlPlane::new_unchecked(
             now,
             &config,
             &Seed::from_u64(0),
@@ -138,7 +142,7 @@ impl Node {
             ..Arc::unwrap_or_clone(settings).into()
         };
         Self(
-            crate::server::control_plane::ControlPlane::new_unchecked(now, &config, seed),
+            crate::node::control_plane::ControlPlane::new_unchecked(now, &config, seed),
             WholeList::new(workers),
         )
     }

@@ -7,10 +7,10 @@ use crate::basics::limits::Limits;
 use crate::basics::prelude::*;
 use crate::cluster::gossip;
 use crate::interface::host::Port;
+use crate::node::model::config::{NodeConfig, Rebalance};
+use crate::node::model::status::Renderer;
+use crate::node::model::status::{BuildInfo, Write};
 use crate::routing::PublicUrl;
-use crate::server::admin::Renderer;
-use crate::server::config::{NodeConfig, Rebalance};
-use crate::server::status::{BuildInfo, Write};
 use ipnet::IpNet;
 
 /// The settings that a node had in 0.1.1. Use [`NodeConfig`] in new code.

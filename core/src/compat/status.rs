@@ -13,14 +13,14 @@ use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::cluster::management::Registry;
 use crate::interface::host::{Action, Address, Input};
+use crate::node::api::admin::{Caller, Operation, Request, Response};
+use crate::node::api::cluster_query::Job;
+use crate::node::api::status_query::{StatusQuery, WorkerCounters};
+use crate::node::control_plane::ControlPlane;
+use crate::node::message::{Message, ToControlPlane, ToWorker};
+use crate::node::worker::Worker;
 use crate::routing::TenantFilter;
 use crate::server::Settings;
-use crate::server::admin::{Caller, Operation, Request, Response};
-use crate::server::cluster_query::Job;
-use crate::server::control_plane::ControlPlane;
-use crate::server::message::{Message, ToControlPlane, ToWorker};
-use crate::server::status::query::{StatusQuery, WorkerCounters};
-use crate::server::worker::Worker;
 
 /// The queries for which a released worker is collecting parts.
 #[derive(Debug)]

@@ -8,15 +8,15 @@ use super::status_types::{
     Write,
 };
 use crate::basics::prelude::*;
-use crate::routing::RouteKey;
-use crate::server::status::entries::{
+use crate::node::model::status::entries::{
     AvoidedUpstreams, EndpointDetail, EndpointEntry, NodeEntry, TargetEntry, TunnelEntry,
     TunnelHealth,
 };
-use crate::server::status::report::{
+use crate::node::model::status::report::{
     AdminPage, ControlPlaneData, ControlPlaneMetrics, Render, StatusReport, WorkerData,
 };
-use crate::server::status::{Listing, RenderedPage};
+use crate::node::model::status::{Listing, RenderedPage};
+use crate::routing::RouteKey;
 
 impl AdminPage<'_> {
     /// Renders the page with a function that takes the released form.

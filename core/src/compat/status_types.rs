@@ -5,11 +5,11 @@ use crate::basics::id::{InstanceId, QueryId, WorkerId};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::cluster::gossip::State;
-use crate::protocols::rpc::Identity;
-use crate::routing::{EndpointId, PeerHealth};
-use crate::server::status::{
+use crate::node::model::status::{
     Format, Listing, Metrics, NodeStatus, Query, RenderedPage, ShortcutKind,
 };
+use crate::protocols::rpc::Identity;
+use crate::routing::{EndpointId, PeerHealth};
 use crate::server::{Counters, LinkState};
 
 /// A status query in progress, as a worker sends it to the control plane and the other workers.

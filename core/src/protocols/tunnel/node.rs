@@ -1,4 +1,4 @@
-//! The `x-pico-node` handshake header, which carries a node's instance ID.
+//! The handshake between nodes: its paths, and the `x-pico-node` header with the instance ID.
 
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
@@ -24,3 +24,9 @@ pub(crate) fn push_instance_id(fields: &mut Fields, instance: InstanceId) {
 
 /// The name of the header in which a node sends its instance ID.
 const NODE_HEADER: &str = "x-pico-node";
+
+/// The path on which nodes open links to each other.
+pub(crate) const LINK_PATH: &str = "/pico/v1/node";
+
+/// The path to which nodes send gossip sync requests.
+pub(crate) const SYNC_PATH: &str = "/pico/v1/gossip";

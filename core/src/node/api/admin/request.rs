@@ -1,0 +1,144 @@
+//! The requests that a worker passes to the control plane, and their responses.
+
+use crate::access::auth::principal::Principal;
+use crate::access::auth::{Revocation, Revoked, TokenName};
+use crate::basics::id::{QueryId, WorkerId};
+use crate::basics::prelude::*;
+use crate::basics::reason::Reason;
+use crate::basics::time::Instant;
+use crate::cluster::api::management::Warnings;
+use crate::node::api::cluster_query::Job;
+use crate::node::api::management::Command;
+use crate::node::model::status::report::StatusReport;
+use crate::proxy::local_response::Reply;
+
+/// Identifies a request by the worker that received it and that worker's ID for it.
+pub type RequestId = (WorkerId, QueryId);
+
+/// An authorized request to the admin API, as every handler receives it.
+#[derive(Clone, Debug)]
+pub struct Request {
+    /// The recipient of the response.
+    pub id: RequestId,
+    /// Who sent the request.
+    pub caller: Caller,
+    /// The meaning of the method, path and query string.
+    pub operation: Operation,
+    /// The request body. It is empty for GET and HEAD.
+    pub body: Bytes,
+    /// When the request reached this node, in Unix seconds.
+    pub received_at: u64,
+    /// When the worker stops waiting for the response.
+    pub deadline: Instant,
+}
+
+/// The sender of a request.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Caller {
+    /// A client of an admin port that requires no token.
+    Anonymous,
+    /// The holder of an admin token, or of a credential whose scope is `read` or `manage`.
+    Authenticated(Arc<Principal>),
+    /// Another node, which receives only this node's data.
+    Peer,
+}
+
+/// What a request asks the control plane to do.
+#[derive(Clone, Debug)]
+pub enum Operation {
+    /// Run a query, on the named node only if there is one.
+    Query(Job, Option<String>),
+    /// Change the revocations.
+    EditRevocations(Edit),
+    /// Renew the automatic certificate with this name now.
+    RenewCertificate(String),
+    /// Read or change managed objects.
+    Manage(Box<Command>),
+}
+
+/// The control plane's response to a [`Request`].
+#[derive(Clone, Debug)]
+pub enum Response {
+    /// An HTTP status code and a JSON body.
+    Json(u16, Bytes),
+    /// A response with headers of its own.
+    Http(Box<Reply>),
+    /// A result that the worker renders.
+    Report(Box<StatusReport>),
+    /// The standard error response for this reason.
+    Error(Reason),
+    /// Another response, whose JSON object gets these warnings.
+    Uncertain(Box<Self>, Warnings),
+}
+
+impl Caller {
+    /// Returns the caller's name, if the caller is a tenant.
+    pub fn tenant(&self) -> Option<&str> {
+        self.principal()?.tenant()
+    }
+
+    pub(in crate::node) const fn principal(&self) -> Option<&Arc<Principal>> {
+        if let Self::Authenticated(principal) = self { Some(principal) } else { None }
+    }
+}
+
+impl Request {
+    /// Creates a request without a body. The worker sets the ID and the times.
+    pub fn new(caller: Caller, operation: Operation) -> Self {
+        let (id, body) = ((WorkerId(0), QueryId(0)), Bytes::new());
+        Self { id, caller, operation, body, received_at: 0, deadline: Instant::ZERO }
+    }
+
+    /// Returns the query, without any parts, if the request is one.
+    pub const fn job(&self) -> Option<&Job> {
+        if let Operation::Query(job, _) = &self.operation { Some(job) } else { None }
+    }
+
+    /// Returns the tenant whose share of the concurrency limits the request uses. Another node asks
+    /// for a filtered part mostly on behalf of that tenant.
+    pub(in crate::node) fn charged_tenant(&self) -> Option<&str> {
+        if self.is_from_peer() { self.job()?.tenant() } else { self.caller.tenant() }
+    }
+
+    pub(in crate::node) fn is_from_peer(&self) -> bool {
+        self.caller == Caller::Peer
+    }
+}
+
+impl Response {
+    /// Adds warnings to the response's JSON object.
+    pub(in crate::node) fn with_warnings(self, warnings: Warnings) -> Self {
+        if warnings.codes.is_empty() { self } else { Self::Uncertain(Box::new(self), warnings) }
+    }
+
+    /// Returns the result that the worker renders, if there is one.
+    pub(in crate::node) fn report_mut(&mut self) -> Option<&mut StatusReport> {
+        match self {
+            Self::Report(report) => Some(report),
+            Self::Uncertain(response, _) => response.report_mut(),
+            Self::Json(..) | Self::Http(_) | Self::Error(_) => None,
+        }
+    }
+}
+
+impl From<(u16, Bytes)> for Response {
+    fn from((status, json): (u16, Bytes)) -> Self {
+        Self::Json(status, json)
+    }
+}
+
+/// An operator's change to the revocations.
+#[derive(Clone, Debug)]
+pub enum Edit {
+    /// Add a revocation.
+    Add {
+        /// The revocation.
+        revocation: Revocation,
+        /// The number of this node's tunnels that the revocation closes.
+        tunnels: usize,
+        /// The issuers of those tunnels, if the operator has named none. Several are an error.
+        issuers: BTreeSet<TokenName>,
+    },
+    /// Remove all revocations of exactly this kind and name.
+    Remove(Revoked, TokenName),
+}

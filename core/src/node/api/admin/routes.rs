@@ -1,0 +1,587 @@
+//! The routes of the admin API (`spec/admin.md`).
+
+use super::scopes::allows_tenants;
+use super::{Caller, Operation, Request};
+use crate::access::auth::invite::contains_invite;
+use crate::access::auth::jwt::contains_jwt;
+use crate::access::auth::{Revocation, Revoked, TokenName};
+use crate::basics::prelude::*;
+use crate::basics::reason::Reason;
+use crate::basics::unix_time::UnixTime;
+use crate::cluster::acme::parse_certificate_name;
+use crate::cluster::gossip::NodeId;
+use crate::node::api::admin::Edit;
+use crate::node::api::cluster_query::{
+    ClusterJob, ClusterQuery, Job, PART_PREFIX, Parameters, certificates, history, overview,
+    percent_decoded,
+};
+use crate::node::api::management::{
+    Command, Handler, audit, backup, credentials, domains, nodes, ports, recovery, restore, rules,
+    tenants, usage,
+};
+use crate::node::api::problems::Problems;
+use crate::node::api::status_query::StatusQuery;
+use crate::node::api::traffic;
+use crate::node::model::status::report::AdminPage;
+use crate::node::model::status::{Paging, Query, parse_tunnel_cursor};
+use crate::protocols::head::{Fields, RequestHead};
+use crate::proxy::exposition::negotiate_format;
+use crate::proxy::local_response::{self, Reply};
+use crate::routing::EndpointId;
+use http::Method;
+
+/// The method, path and parser of each route. GET includes HEAD, `*` matches the rest of a path, and
+/// `{}` matches one segment. Tenants can use only the routes that `scopes.rs` lists.
+const ROUTES: &[(&str, &str, Parser)] = &[
+    ("GET", "/", |_| Ok(Route::Page(AdminPage::Home))),
+    ("GET", "/page.js", |_| Ok(Route::Page(AdminPage::Script))),
+    ("GET", "/page.css", |_| Ok(Route::Page(AdminPage::Style))),
+    ("GET", "/openapi.json", |_| Ok(Route::Page(AdminPage::OpenApi))),
+    ("GET", "/health", |_| Ok(Route::Health)),
+    ("GET", "/ready", |to| Ok(readiness_route(to))),
+    ("GET", "/whoami", |_| Ok(Route::WhoAmI)),
+    ("GET", "/metrics", |to| Ok(metrics_route(to))),
+    ("GET", "/status/nodes", |to| parse_list(to, Query::Nodes, is_node_id)),
+    ("GET", "/status/endpoints", |to| parse_list(to, Query::Endpoints, is_endpoint_id)),
+    ("GET", "/status/endpoints/*", |to| {
+        parse_status_query(to, |_| Ok(Query::Endpoint(to.wildcard_suffix.parse()?)))
+    }),
+    ("GET", "/status/tunnels", |to| {
+        parse_list(to, Query::Tunnels, |key| parse_tunnel_cursor(key).is_some())
+    }),
+    ("GET", "/status/gossip", |to| parse_status_query(to, |_| Ok(Query::Gossip))),
+    ("GET", "/status/revocations", |to| parse_list(to, Query::Revocations, is_revocation_cursor)),
+    ("GET", "/status/problems", parse_cluster_query::<Problems>),
+    ("GET", "/status/cluster", parse_cluster_query::<overview::Overview>),
+    ("GET", "/status/certificates", parse_cluster_query::<certificates::CertificatesQuery>),
+    ("GET", "/status/agents", parse_cluster_query::<history::AgentsQuery>),
+    ("GET", "/status/offline", parse_cluster_query::<history::OfflineQuery>),
+    ("GET", "/status/history", parse_cluster_query::<history::UnattributedQuery>),
+    ("GET", "/status/history/*", parse_cluster_query::<history::EndpointQuery>),
+    ("GET", "/status/traffic", parse_cluster_query::<traffic::SummaryQuery>),
+    ("GET", "/status/traffic/endpoints", parse_cluster_query::<traffic::ListQuery>),
+    ("GET", "/status/traffic/endpoints/*", parse_cluster_query::<traffic::DetailQuery>),
+    ("GET", "/status/failures", parse_cluster_query::<traffic::FailuresQuery>),
+    ("GET", "/status/requests/*", parse_cluster_query::<traffic::RequestTraceQuery>),
+    ("POST", "/certificates/renew", parse_renewal),
+    ("POST", "/revocations", |to| parse_revocation(to, Revoked::Endpoint)),
+    ("DELETE", "/revocations", |to| parse_revocation(to, Revoked::Endpoint)),
+    ("POST", "/disconnect", |to| parse_revocation(to, Revoked::Tunnels)),
+    ("GET", "/status/audit", |to| parse_management(to, audit::list)),
+    ("GET", "/usage", |to| parse_management(to, usage::list)),
+    ("GET", "/usage.csv", parse_usage_csv),
+    ("GET", "/credentials", |to| parse_management(to, credentials::list)),
+    ("GET", "/tenants", |to| parse_management(to, tenants::list)),
+    ("GET", "/tenants/{}", |to| parse_management(to, tenants::get)),
+    ("PUT", "/tenants/{}", |to| parse_management(to, tenants::put)),
+    ("PATCH", "/tenants/{}", |to| parse_management(to, tenants::put)),
+    ("DELETE", "/tenants/{}", |to| parse_management(to, tenants::delete)),
+    ("GET", "/tenants/{}/credentials", |to| parse_management(to, credentials::list)),
+    ("POST", "/tenants/{}/credentials", |to| parse_management(to, credentials::create)),
+    ("GET", "/tenants/{}/credentials/{}", |to| parse_management(to, credentials::get)),
+    ("PATCH", "/tenants/{}/credentials/{}", |to| parse_management(to, credentials::patch)),
+    ("DELETE", "/tenants/{}/credentials/{}", |to| parse_management(to, credentials::delete)),
+    ("GET", "/rules", |to| parse_management(to, rules::list)),
+    ("GET", "/rules/{}", |to| parse_management(to, rules::get)),
+    ("PUT", "/rules/{}", |to| parse_management(to, rules::put)),
+    ("PATCH", "/rules/{}", |to| parse_management(to, rules::put)),
+    ("DELETE", "/rules/{}", |to| parse_management(to, rules::delete)),
+    ("GET", "/domains", |to| parse_management(to, domains::list)),
+    ("GET", "/domains/{}", |to| parse_management(to, domains::get)),
+    ("PUT", "/domains/{}", |to| parse_management(to, domains::put)),
+    ("PATCH", "/domains/{}", |to| parse_management(to, domains::put)),
+    ("DELETE", "/domains/{}", |to| parse_management(to, domains::delete)),
+    ("GET", "/ports", |to| parse_management(to, ports::list)),
+    ("POST", "/ports", |to| parse_management(to, ports::create)),
+    ("GET", "/ports/{}", |to| parse_management(to, ports::get)),
+    ("PUT", "/ports/{}", |to| parse_management(to, ports::put)),
+    ("PATCH", "/ports/{}", |to| parse_management(to, ports::put)),
+    ("DELETE", "/ports/{}", |to| parse_management(to, ports::delete)),
+    ("DELETE", "/nodes/{}", |to| parse_management(to, nodes::forget)),
+    ("POST", "/backup", |to| parse_management(to, backup::export)),
+    ("POST", "/restore", |to| parse_management(to, restore::merge)),
+    ("POST", "/tenants/{}/restore", |to| parse_management(to, recovery::recover)),
+];
+
+type Parser = fn(&RouteMatch<'_>) -> Result<Route, Reason>;
+
+/// How to respond to a request. The first three variants expose no node data, and need no token.
+#[derive(Debug)]
+pub(in crate::node) enum Route {
+    Health,
+    Ready {
+        /// Whether a node that is cut off from the other nodes fails the check.
+        requires_peers: bool,
+    },
+    Page(AdminPage<'static>),
+    /// Describe the caller.
+    WhoAmI,
+    /// Pass the request to the control plane.
+    Run(Operation),
+    /// Send this error, but only to an authorized caller.
+    Refuse(Reply),
+}
+
+/// The input of a route's parser.
+struct RouteMatch<'a> {
+    head: &'a RequestHead,
+    /// The path and the query string.
+    path_and_query: &'a str,
+    /// The part of the path that `*` has matched.
+    wildcard_suffix: &'a str,
+    /// The segments that `{}` has matched.
+    path_params: Vec<&'a str>,
+    query: &'a str,
+    unix_time: Option<UnixTime>,
+    /// Whether tenants may use the route. A query then has the parameter `tenant`.
+    for_tenants: bool,
+}
+
+/// Determines the route of a request. Anybody may receive the error.
+pub(in crate::node) fn route(
+    head: &RequestHead,
+    unix_time: Option<UnixTime>,
+) -> Result<Route, Reply> {
+    let mut allowed = Vec::new();
+    for (method, parse, target) in matching_routes(head, unix_time) {
+        if has_method(head, method) {
+            return parse(&target).map_err(|reason| local_response::error_response(reason, ""));
+        }
+        allowed.push(if method == "GET" { "GET, HEAD" } else { method });
+    }
+    if allowed.is_empty() {
+        return Err(local_response::error_response(Reason::NotFound, ""));
+    }
+    let mut reply = local_response::error_response(Reason::MethodNotAllowed, "");
+    reply.0.fields.set(b"allow", allowed.join(", ").as_bytes());
+    Err(reply)
+}
+
+/// Returns whether tenants may use the route of a request.
+pub(in crate::node) fn is_for_tenants(head: &RequestHead) -> bool {
+    let found = matching_routes(head, None).find(|(method, ..)| has_method(head, method));
+    found.is_some_and(|(.., target)| target.for_tenants)
+}
+
+/// Iterates over the routes for the path of a request, with their methods.
+fn matching_routes(
+    head: &RequestHead,
+    unix_time: Option<UnixTime>,
+) -> impl Iterator<Item = (&'static str, Parser, RouteMatch<'_>)> {
+    let text = core::str::from_utf8(head.target()).unwrap_or_default();
+    let (path, query) = text.split_once('?').unwrap_or((text, ""));
+    ROUTES.iter().filter_map(move |&(method, pattern, parse)| {
+        let rest = pattern.strip_suffix('*').and_then(|prefix| path.strip_prefix(prefix));
+        let found = rest.map(|rest| (rest, Vec::new()));
+        let (rest, path_params) = found.or_else(|| Some(("", match_segments(pattern, path)?)))?;
+        let for_tenants = allows_tenants(method, pattern);
+        Some((
+            method,
+            parse,
+            RouteMatch {
+                head,
+                path_and_query: text,
+                wildcard_suffix: rest,
+                path_params,
+                query,
+                unix_time,
+                for_tenants,
+            },
+        ))
+    })
+}
+
+fn has_method(head: &RequestHead, method: &str) -> bool {
+    head.method.as_str() == method || head.method == Method::HEAD && method == "GET"
+}
+
+/// Returns the segments of `path` in the places of `{}`, if the other segments match.
+fn match_segments<'a>(pattern: &str, path: &'a str) -> Option<Vec<&'a str>> {
+    let (mut segments, mut names) = (path.split('/'), Vec::new());
+    for expected in pattern.split('/') {
+        let segment = segments.next()?;
+        if expected == "{}" && !segment.is_empty() {
+            names.push(segment);
+        } else if expected != segment {
+            return None;
+        }
+    }
+    segments.next().is_none().then_some(names)
+}
+
+/// Parses the target of another node's GET request, which starts with `/status/`.
+pub(in crate::node) fn parse_peer_request(target: &[u8]) -> Result<Request, Reply> {
+    let text = core::str::from_utf8(target).unwrap_or_default();
+    let part = text.strip_prefix(PART_PREFIX).map(|rest| format!("/status/{rest}"));
+    let target = part.as_deref().unwrap_or(text).as_bytes();
+    let reason = match route(&RequestHead::new(Method::GET, target, Fields::new()), None)? {
+        Route::Run(Operation::Query(job, node)) if job.is_cluster_wide() == part.is_some() => {
+            // A forwarded query must not be forwarded again.
+            if part.is_some() || node.is_none() {
+                return Ok(Request::new(Caller::Peer, Operation::Query(job, None)));
+            }
+            Reason::InvalidQuery
+        }
+        Route::Refuse(reply) => return Err(reply),
+        Route::Health | Route::Ready { .. } | Route::Page(_) | Route::WhoAmI | Route::Run(_) => {
+            Reason::NotFound
+        }
+    };
+    Err(local_response::error_response(reason, ""))
+}
+
+fn readiness_route(target: &RouteMatch<'_>) -> Route {
+    let mut parameters = target.query.split('&');
+    let requires_peers = parameters.any(|it| matches!(it, "peers" | "peers=" | "peers=true"));
+    Route::Ready { requires_peers }
+}
+
+#[expect(clippy::unnecessary_wraps, reason = "all parsers have one signature")]
+fn parse_cluster_query<Q: ClusterQuery>(target: &RouteMatch<'_>) -> Result<Route, Reason> {
+    Ok(
+        match ClusterJob::parse::<Q>(
+            target.path_and_query,
+            target.wildcard_suffix,
+            target.for_tenants,
+        ) {
+            Ok(operation) => Route::Run(operation),
+            Err(refusal) => {
+                let (status, json) = refusal.response();
+                Route::Refuse(local_response::json(status, &json))
+            }
+        },
+    )
+}
+
+fn parse_management(target: &RouteMatch<'_>, handler: Handler) -> Result<Route, Reason> {
+    let names: Option<_> = target.path_params.iter().map(|name| percent_decoded(name)).collect();
+    let command = Command::new(handler, target.head, names.ok_or(Reason::NotFound)?, target.query);
+    Ok(Route::Run(Operation::Manage(Box::new(command))))
+}
+
+/// Generated clients parse only one media type for each operation, so CSV also has its own path.
+fn parse_usage_csv(target: &RouteMatch<'_>) -> Result<Route, Reason> {
+    let mut head = target.head.clone();
+    head.fields.set(b"accept", b"text/csv");
+    parse_management(&RouteMatch { head: &head, path_params: Vec::new(), ..*target }, usage::list)
+}
+
+fn status_query_route(query: StatusQuery, node: Option<String>) -> Route {
+    Route::Run(Operation::Query(Job::Status(Box::new(query)), node))
+}
+
+fn metrics_route(target: &RouteMatch<'_>) -> Route {
+    let mut query = StatusQuery::new(Query::Metrics);
+    query.format = negotiate_format(target.head);
+    status_query_route(query, None)
+}
+
+/// Parses a query that the `node` parameter can forward to another node.
+fn parse_status_query(
+    target: &RouteMatch<'_>,
+    parse: impl FnOnce(&mut Parameters) -> Result<Query, Reason>,
+) -> Result<Route, Reason> {
+    let mut parameters = Parameters::from_query(target.query)?;
+    let (node, query) = (parameters.take_node()?, parse(&mut parameters));
+    let tenant = parameters.take_tenant(target.for_tenants)?;
+    parameters.reject_unknown()?;
+    // No valid value needs encoding, and older nodes do not decode these queries.
+    if target.query.contains(['%', '+']) {
+        return Err(Reason::InvalidQuery);
+    }
+    let mut query = StatusQuery::new(query?);
+    query.tenant = tenant;
+    Ok(status_query_route(query, node))
+}
+
+/// Parses a query for one page of a list.
+fn parse_list(
+    target: &RouteMatch<'_>,
+    query: fn(Paging) -> Query,
+    is_cursor: fn(&str) -> bool,
+) -> Result<Route, Reason> {
+    parse_status_query(target, |parameters| {
+        let paging = Paging { after: parameters.take("after"), limit: parameters.take_limit()? };
+        let is_valid = paging.after.as_deref().is_none_or(is_cursor);
+        if is_valid { Ok(query(paging)) } else { Err(Reason::InvalidQuery) }
+    })
+}
+
+fn is_node_id(text: &str) -> bool {
+    NodeId::parse(text.as_bytes()).is_ok()
+}
+
+fn is_endpoint_id(text: &str) -> bool {
+    text.parse::<EndpointId>().is_ok()
+}
+
+fn is_revocation_cursor(text: &str) -> bool {
+    Revocation::from_key(text.as_bytes()).is_some() || is_endpoint_id(text)
+}
+
+fn parse_renewal(target: &RouteMatch<'_>) -> Result<Route, Reason> {
+    let mut parameters = Parameters::from_query(target.query)?;
+    let name = parameters.take_with("name", |name| parse_certificate_name(name).ok())?;
+    parameters.reject_unknown()?;
+    Ok(Route::Run(Operation::RenewCertificate(name.ok_or(Reason::InvalidQuery)?)))
+}
+
+/// Parses a request to add or remove a revocation. `endpoint` is the meaning of that parameter.
+fn parse_revocation(target: &RouteMatch<'_>, endpoint: Revoked) -> Result<Route, Reason> {
+    let (removes, disconnects) =
+        (target.head.method == Method::DELETE, endpoint == Revoked::Tunnels);
+    let (mut names, mut issuer) = (Vec::new(), None);
+    let mut lasts =
+        if disconnects { DISCONNECT_RETENTION_SECONDS } else { REVOCATION_RETENTION_SECONDS };
+    for (key, value) in Parameters::from_query(target.query)?.into_pairs() {
+        match key.as_str() {
+            _ if contains_jwt(&value) || contains_invite(&value) => {
+                let reply = local_response::error_with_message(
+                    Reason::InvalidQuery,
+                    &TOKEN_AS_NAME_MESSAGE,
+                    "",
+                );
+                return Ok(Route::Refuse(reply));
+            }
+            _ if value.is_empty() => return Err(Reason::InvalidQuery),
+            "endpoint" => names.push((endpoint, value.parse::<EndpointId>()?.to_string())),
+            _ if disconnects => return Err(Reason::InvalidQuery),
+            "token" => names.push((Revoked::Token, value)),
+            // The hash that ends a truncated name depends on the letter case.
+            "subject" if value.contains('@') && TokenName::new(&value).is_truncated() => {
+                names.push((Revoked::Subject, value.to_ascii_lowercase()));
+            }
+            "subject" => names.push((Revoked::Subject, value)),
+            "issuer" => issuer = Some(value),
+            "lasts" if !removes => lasts = value.parse().unwrap_or(0),
+            _ => return Err(Reason::InvalidQuery),
+        }
+    }
+    let (&[(of, ref name)], 1..) = (&names[..], lasts) else { return Err(Reason::InvalidQuery) };
+    let name = match issuer.as_deref() {
+        Some(_) if !of.supports_issuer() => return Err(Reason::InvalidQuery),
+        Some("*") | None => TokenName::new(name),
+        Some(issuer) => TokenName::new(name).with_issuer(&TokenName::new(issuer)),
+    };
+    if removes {
+        return Ok(Route::Run(Operation::EditRevocations(Edit::Remove(of, name))));
+    }
+    let Some(unix_time) = target.unix_time else {
+        return Ok(Route::Refuse(local_response::error_response(Reason::Internal, "")));
+    };
+    let at = u32::try_from(unix_time.as_unix()).unwrap_or(u32::MAX);
+    // The workers first report the tunnels that the revocation affects.
+    let mut query = StatusQuery::new(Query::Revoke(Revocation::with_duration(of, name, at, lasts)));
+    query.affected_issuers = (of.supports_issuer() && issuer.is_none()).then(BTreeSet::new);
+    Ok(status_query_route(query, None))
+}
+
+/// The default retention of a revocation, in seconds. It is ten years, because the lifetime of the
+/// revoked tokens is unknown.
+const REVOCATION_RETENTION_SECONDS: u32 = 10 * 366 * 24 * 60 * 60;
+/// The retention of a disconnect request, in seconds: long enough for gossip to reach all nodes.
+const DISCONNECT_RETENTION_SECONDS: u32 = 60;
+/// The error message for a token in place of a name. It must not repeat the token.
+const TOKEN_AS_NAME_MESSAGE: &str = "nothing was changed, because a parameter contains a token or \
+    an invite instead of a name: pass the ID that pico token show prints, or use pico revoke \
+    token";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::model::status::{Format, PREFIX};
+
+    /// The comparable form of a route.
+    #[derive(PartialEq, Debug)]
+    enum Parsed {
+        Health,
+        Ready,
+        ReadyWithPeers,
+        Home,
+        Metrics(Format),
+        Status(Query, Option<String>),
+        /// A revocation, and whether it is refused if it affects several issuers.
+        Revoke(Revocation, bool),
+        Unrevoke(Revoked, TokenName),
+        TokenAsName,
+    }
+
+    fn asked(method: Method, target: &str, accept: &str) -> Result<Parsed, Reason> {
+        let mut fields = Fields::new();
+        fields.push(b"accept", accept.as_bytes());
+        let head = RequestHead::new(method, target.as_bytes(), fields);
+        let route = route(&head, Some(UnixTime::from_unix(0))).map_err(|reply| {
+            let is_sent =
+                |reason: &Reason| local_response::error_response(*reason, "").1 == reply.1;
+            Reason::ALL.into_iter().find(is_sent).expect("a standard error")
+        });
+        Ok(match route? {
+            Route::Health => Parsed::Health,
+            Route::Ready { requires_peers: false } => Parsed::Ready,
+            Route::Ready { requires_peers: true } => Parsed::ReadyWithPeers,
+            Route::Page(AdminPage::Home) => Parsed::Home,
+            Route::Run(Operation::Query(Job::Status(status), node)) => {
+                if let Query::Revoke(revocation) = status.query {
+                    Parsed::Revoke(revocation, status.affected_issuers.is_some())
+                } else if status.query == Query::Metrics {
+                    Parsed::Metrics(status.format)
+                } else {
+                    Parsed::Status(status.query, node)
+                }
+            }
+            Route::Run(Operation::EditRevocations(Edit::Remove(of, name))) => {
+                Parsed::Unrevoke(of, name)
+            }
+            Route::Refuse((_, body))
+                if String::from_utf8_lossy(&body).contains(TOKEN_AS_NAME_MESSAGE) =>
+            {
+                Parsed::TokenAsName
+            }
+            other @ (Route::Page(_) | Route::WhoAmI | Route::Run(_) | Route::Refuse(_)) => {
+                panic!("{other:?}")
+            }
+        })
+    }
+
+    #[test]
+    fn admin_paths_and_query_parameters_are_parsed_strictly() {
+        let paging = |after: Option<&str>, limit| Paging { after: after.map(Into::into), limit };
+        let status = |query, node: Option<&str>| Ok(Parsed::Status(query, node.map(Into::into)));
+        let cases = [
+            ("/status/nodes", status(Query::Nodes(Paging::default()), None)),
+            ("/status/nodes?node=n-1", status(Query::Nodes(Paging::default()), Some("n-1"))),
+            (
+                "/status/endpoints?limit=1000&after=a.b~c",
+                status(Query::Endpoints(paging(Some("a.b~c"), 1_000)), None),
+            ),
+            (
+                "/status/tunnels?after=a:0:1&",
+                status(Query::Tunnels(paging(Some("a:0:1"), 100)), None),
+            ),
+            (
+                "/status/endpoints/A?node=x",
+                status(Query::Endpoint("a".parse().expect("valid endpoint ID")), Some("x")),
+            ),
+            ("/status/endpoints/", Err(Reason::InvalidEndpoint)),
+            ("/status/endpoints/a/b", Err(Reason::InvalidEndpoint)),
+            ("/status/gossip", status(Query::Gossip, None)),
+            ("/status/gossip?limit=1", Err(Reason::InvalidQuery)),
+            ("/status/nodes?limit=0", Err(Reason::InvalidQuery)),
+            ("/status/nodes?limit=1001", Err(Reason::InvalidQuery)),
+            ("/status/nodes?limit=+1", Err(Reason::InvalidQuery)),
+            ("/status/nodes?limit=1&limit=1", Err(Reason::InvalidQuery)),
+            ("/status/nodes?node=a&node=a", Err(Reason::InvalidQuery)),
+            ("/status/nodes?node=", Err(Reason::InvalidQuery)),
+            ("/status/nodes?after=%41", Err(Reason::InvalidQuery)),
+            ("/status/tunnels?after=a", Err(Reason::InvalidQuery)),
+            ("/status/tunnels?after=a:65536:1", Err(Reason::InvalidQuery)),
+            ("/status/nodes?other=1", Err(Reason::InvalidQuery)),
+            ("/status/nodes?limit", Err(Reason::InvalidQuery)),
+            ("/status", Err(Reason::NotFound)),
+            ("/status/", Err(Reason::NotFound)),
+            ("/status/nodes/", Err(Reason::NotFound)),
+            ("/statusnodes", Err(Reason::NotFound)),
+            ("/status/revocations", status(Query::Revocations(Paging::default()), None)),
+            ("/", Ok(Parsed::Home)),
+            ("/ready?x", Ok(Parsed::Ready)),
+            ("/ready?peers", Ok(Parsed::ReadyWithPeers)),
+            ("/ready?x&peers=true", Ok(Parsed::ReadyWithPeers)),
+            ("/ready?peers=false", Ok(Parsed::Ready)),
+        ];
+        for (target, expected) in cases {
+            assert_eq!(asked(Method::GET, target, "*/*"), expected, "{target}");
+        }
+        assert_eq!(asked(Method::HEAD, "/health", ""), Ok(Parsed::Health));
+        assert_eq!(asked(Method::POST, "/metrics", ""), Err(Reason::MethodNotAllowed));
+        assert_eq!(asked(Method::POST, "/nothing", ""), Err(Reason::NotFound));
+    }
+
+    #[test]
+    fn revocation_request_must_name_exactly_one_target() {
+        let revoke = |of, name, lasts, issuer_omitted| {
+            Ok(Parsed::Revoke(Revocation::with_duration(of, name, 0, lasts), issuer_omitted))
+        };
+        let ended = |of, name, lasts| revoke(of, TokenName::new(name), lasts, of.supports_issuer());
+        let name = TokenName::new("a");
+        let scoped = name.with_issuer(&TokenName::new("b"));
+        let removal = asked(Method::DELETE, "/revocations?token=a&issuer=b", "");
+        assert_eq!(removal, Ok(Parsed::Unrevoke(Revoked::Token, scoped.clone())));
+        for (target, expected) in [
+            (
+                "/revocations?issuer=b&token=a",
+                revoke(Revoked::Token, scoped, REVOCATION_RETENTION_SECONDS, false),
+            ),
+            (
+                "/revocations?token=a&issuer=*",
+                revoke(Revoked::Token, name, REVOCATION_RETENTION_SECONDS, false),
+            ),
+            ("/revocations?endpoint=a&issuer=b", Err(Reason::InvalidQuery)),
+            ("/revocations?token=eyJhbGciOiJIUzI1NiJ9.e30.c2ln", Ok(Parsed::TokenAsName)),
+            ("/revocations?subject=Bearer+eyJhbGciOiJIUzI1NiJ9.e3", Ok(Parsed::TokenAsName)),
+            (
+                "/revocations?subject=a%3Ab",
+                ended(Revoked::Subject, "a:b", REVOCATION_RETENTION_SECONDS),
+            ),
+            ("/revocations?token=X&lasts=60", ended(Revoked::Token, "X", 60)),
+            (
+                "/revocations?endpoint=Shop",
+                ended(Revoked::Endpoint, "shop", REVOCATION_RETENTION_SECONDS),
+            ),
+            (
+                "/disconnect?endpoint=shop",
+                ended(Revoked::Tunnels, "shop", DISCONNECT_RETENTION_SECONDS),
+            ),
+            ("/revocations", Err(Reason::InvalidQuery)),
+            ("/revocations?subject=", Err(Reason::InvalidQuery)),
+            ("/revocations?subject=a&token=b", Err(Reason::InvalidQuery)),
+            ("/revocations?subject=%4", Err(Reason::InvalidQuery)),
+            ("/revocations?subject=%+4", Err(Reason::InvalidQuery)),
+            ("/revocations?subject=%ff", Err(Reason::InvalidQuery)),
+            ("/revocations?subject=a&lasts=0", Err(Reason::InvalidQuery)),
+            ("/revocations?endpoint=a/b", Err(Reason::InvalidEndpoint)),
+            ("/disconnect?subject=a", Err(Reason::InvalidQuery)),
+        ] {
+            assert_eq!(asked(Method::POST, target, ""), expected, "{target}");
+            assert_eq!(asked(Method::GET, target, ""), Err(Reason::MethodNotAllowed), "{target}");
+        }
+    }
+
+    #[test]
+    fn metrics_format_is_negotiated_from_the_accept_header() {
+        let prometheus = "application/openmetrics-text;version=1.0.0;q=0.5,\
+            application/openmetrics-text;version=0.0.1;q=0.4,text/plain;version=0.0.4;q=0.3,*/*;q=0.2";
+        let cases = [
+            ("", Format::Prometheus),
+            ("*/*", Format::Prometheus),
+            ("text/plain", Format::Prometheus),
+            (prometheus, Format::OpenMetrics),
+            ("application/openmetrics-text", Format::OpenMetrics),
+            ("Application/OpenMetrics-Text; version=\"1.0.0\"", Format::OpenMetrics),
+            ("application/openmetrics-text; version=0.0.1", Format::Prometheus),
+            ("application/openmetrics-text;q=0", Format::Prometheus),
+            ("application/openmetrics-text;q=0.2, text/plain;q=0.25", Format::Prometheus),
+            ("application/openmetrics-text;q=x", Format::Prometheus),
+        ];
+        for (accept, format) in cases {
+            assert_eq!(
+                asked(Method::GET, "/metrics", accept),
+                Ok(Parsed::Metrics(format)),
+                "{accept}"
+            );
+        }
+    }
+
+    #[test]
+    fn status_query_round_trips_when_forwarded_to_another_node() {
+        for path in
+            ["nodes?limit=7&after=n", "tunnels?limit=1&after=a:1:2", "endpoints/a", "gossip"]
+        {
+            let path = format!("/status/{path}");
+            let request = parse_peer_request(path.as_bytes()).expect("valid status query");
+            assert_eq!(
+                request.job().map(Job::peer_request_target),
+                Some(format!("{PREFIX}{path}"))
+            );
+        }
+    }
+}

@@ -1,0 +1,36 @@
+//! The rate limit of each tenant's requests to the API (`spec/scopes.md`).
+
+use super::Request;
+use crate::basics::prelude::*;
+use crate::basics::time::Instant;
+
+/// A token bucket for each recently active tenant, stored as the time at which it is full (GCRA).
+#[derive(Default, Debug)]
+pub(in crate::node) struct TenantRateLimiter {
+    full_at: BTreeMap<String, Instant>,
+    next_sweep: Instant,
+}
+
+impl TenantRateLimiter {
+    /// Counts a request, and returns whether it is allowed. Only tenants have a limit.
+    pub(in crate::node) fn try_acquire(&mut self, now: Instant, request: &Request) -> bool {
+        let Some(name) = request.caller.tenant() else { return true };
+        if self.next_sweep <= now {
+            self.next_sweep = now + REFILL_TIME;
+            self.full_at.retain(|_, full| *full > now);
+        }
+        let full = self.full_at.entry(name.into()).or_insert(now);
+        let next = now.max(*full) + if request.job().is_some() { QUERY_COST } else { OTHER_COST };
+        let is_allowed = next <= now + REFILL_TIME;
+        if is_allowed {
+            *full = next;
+        }
+        is_allowed
+    }
+}
+
+/// The time in which an empty bucket refills.
+const REFILL_TIME: Duration = Duration::from_secs(10);
+/// The cost of a status query, which can involve all nodes. A dashboard sends about three a second.
+const QUERY_COST: Duration = Duration::from_millis(50);
+const OTHER_COST: Duration = Duration::from_millis(20);

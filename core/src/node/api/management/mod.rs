@@ -1,0 +1,82 @@
+//! The routes that read and change managed objects (`spec/management.md`).
+//!
+//! The control plane runs each request as one [`Transaction`]. A handler validates everything
+//! before its first write. [`Management`] then holds the response until the change is in effect.
+
+pub(in crate::node) mod audit;
+pub(crate) mod backup;
+mod body;
+mod completeness;
+pub(in crate::node) mod credentials;
+pub(in crate::node) mod domains;
+mod filter;
+mod last_use;
+mod machine;
+pub(in crate::node) mod nodes;
+mod output;
+mod ownership;
+mod peers;
+pub(in crate::node) mod ports;
+pub(crate) mod recovery;
+pub(crate) mod remaining_access;
+mod reservations;
+pub(in crate::node) mod restore;
+mod rule_effects;
+pub(in crate::node) mod rules;
+pub(in crate::node) mod tenants;
+mod transaction;
+pub(in crate::node) mod usage;
+mod users;
+
+pub(in crate::node) use last_use::LastUse;
+pub(in crate::node) use machine::{Action, Context, Management};
+
+use crate::basics::prelude::*;
+use crate::protocols::head::RequestHead;
+use body::Body;
+pub(in crate::node) use output::{Error, Output, summarize};
+use transaction::Transaction;
+
+/// A request to the management API.
+#[derive(Clone)]
+pub struct Command {
+    handler: Handler,
+    head: RequestHead,
+    /// The percent-decoded path segments that the route's `{}` have matched.
+    path_params: Vec<String>,
+    query: String,
+}
+
+/// The function that runs a route.
+pub(in crate::node) type Handler = fn(&mut Transaction<'_>) -> Result<Output, Error>;
+
+impl Command {
+    pub(in crate::node) fn new(
+        handler: Handler,
+        head: &RequestHead,
+        path_params: Vec<String>,
+        query: &str,
+    ) -> Self {
+        let mut head = head.clone();
+        head.fields.retain(|name, _| HEADERS.iter().any(|it| name.eq_ignore_ascii_case(it)));
+        Self { handler, head, path_params, query: query.into() }
+    }
+
+    pub(in crate::node) fn is_read(&self) -> bool {
+        self.head.method.is_safe()
+    }
+}
+
+/// Omits the handler's address, which would make a simulation's trace differ between runs.
+impl core::fmt::Debug for Command {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.debug_tuple("Command").field(&self.head).finish()
+    }
+}
+
+/// The headers that handlers read. Others are dropped, because they include the token.
+const HEADERS: [&[u8]; 5] = [b"accept", b"host", b"idempotency-key", b"if-match", b"if-none-match"];
+/// The first version whose nodes acquire the write lock to change objects.
+pub(in crate::node) const WRITE_LOCK_SINCE: [u32; 3] = [0, 1, 4];
+/// The first version with public ports and wildcard domains.
+pub(in crate::node) const PORTS_MIN_VERSION: [u32; 3] = [0, 1, 4];

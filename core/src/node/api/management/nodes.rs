@@ -1,0 +1,56 @@
+//! `DELETE /nodes/NAME`: forgets a node that is gone for good (`spec/known-nodes.md`).
+
+use super::{Error, Output, Transaction, summarize};
+use crate::basics::prelude::*;
+use crate::basics::reason::Reason;
+use crate::cluster::api::management::AuditEntry;
+use crate::cluster::departures;
+use crate::cluster::records::NEVER_EXPIRES;
+use crate::node::model::roster::{Absence, MissingNode};
+
+pub(in crate::node) fn forget(tx: &mut Transaction<'_>) -> Result<Output, Error> {
+    tx.require_operator()?;
+    tx.parameters()?.reject_unknown()?;
+    let name = tx.path_param(0);
+    let candidates = tx.node.roster.missing.iter().filter(|node| node.is_forgettable());
+    let named: Vec<&MissingNode> =
+        candidates.clone().filter(|node| node.name == name || node.address == name).collect();
+    if named.is_empty() {
+        if is_live(tx, name) {
+            let why = format!("node {name} is running, or has not been declared dead yet");
+            return Err(Error::conflict(format!("nothing was changed: {why}")));
+        }
+        // A repeated request must reach the nodes that the first one has missed.
+        tx.required_records.extend(departures::find(tx.records, name).cloned());
+        if tx.required_records.is_empty() {
+            return Err(not_missing(name, candidates));
+        }
+    }
+    for node in named {
+        let id = if node.absence == Absence::SilentSeed { "" } else { &node.name };
+        let changed = departures::record(tx.records, &node.address, id, NEVER_EXPIRES)
+            .map_err(|why| Error::new(409, "limit_reached", format!("{why}")))?;
+        tx.required_records.extend(changed);
+        let object = format!("node {}", node.name);
+        tx.audit_entry = Some(AuditEntry { action: "delete".into(), object, ..Default::default() });
+    }
+    Ok(Output::deleted())
+}
+
+fn is_live(tx: &Transaction<'_>, name: &str) -> bool {
+    let mut members = tx.node.gossip.into_iter().flat_map(|it| it.members().chain([it.me()]));
+    members.any(|it| it.state.is_live() && (it.id.as_str() == name || it.addr.to_string() == name))
+}
+
+fn not_missing<'a>(name: &str, missing: impl Iterator<Item = &'a MissingNode>) -> Error {
+    let describe = |MissingNode { name, address, .. }: &MissingNode| {
+        if name == address { name.clone() } else { format!("{name} ({address})") }
+    };
+    let names: Vec<String> = missing.map(describe).collect();
+    let others = if names.is_empty() {
+        "no node is missing".into()
+    } else {
+        format!("the missing nodes are {}", summarize(&names))
+    };
+    Error::from_reason(Reason::NotFound, format!("there is no missing node {name:.80}; {others}"))
+}

@@ -1,0 +1,426 @@
+//! The routes under `/ports` (`spec/ports.md`).
+
+use super::filter::Filter;
+use super::transaction::common_fields;
+use super::{Body, Error, Output, Transaction, reservations};
+use crate::basics::prelude::*;
+use crate::basics::reason::Reason;
+use crate::basics::varint::{to_u64, to_usize};
+use crate::cluster::api::management as api;
+use crate::cluster::management::port::{PublicPort, Reservation, Target, format_ranges, key};
+use crate::cluster::management::{Entry, PortIndex};
+use crate::cluster::records::{Kind, NEVER_EXPIRES, Record};
+use crate::routing::{EndpointId, Peers, Protocol, RouteKey, port_url};
+use serde_json::{Value, json};
+
+/// The body of a request that assigns a port.
+struct Assignment {
+    target: Target,
+    /// Whether the operator takes a port that is resting or has another holder.
+    force: bool,
+}
+
+pub(in crate::node) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error> {
+    let filter = Filter::parse_with_endpoint(tx, &["active", "failed"])?;
+    let tenant = filter.page_request.tenant.as_deref();
+    let is_listed = |number| {
+        is_assigned(tx, number)
+            && tenant.is_none_or(|_| {
+                reservation(tx, number).and_then(|it| it.tenant.as_deref()) == tenant
+            })
+    };
+    let keys = tx
+        .records
+        .iter_after(Kind::PORT, filter.page_request.after.as_bytes())
+        .map(Record::key_text);
+    Ok(filter.build_page("ports", keys.filter(|key| key.parse().is_ok_and(is_listed)), |key| {
+        let port = to_api(tx, key.parse().ok()?, Entry::read(tx.records, key));
+        Some((port.status.clone(), json!(port)))
+    }))
+}
+
+pub(in crate::node) fn get(tx: &mut Transaction<'_>) -> Result<Output, Error> {
+    let number = port_from_path(tx)?;
+    is_assigned(tx, number).then_some(()).ok_or_else(|| not_found(number))?;
+    Ok(Output::new(&to_api(tx, number, read_entry(tx, number))))
+}
+
+/// Gives an endpoint a port for some protocols, unless it has one. Takes nothing from any endpoint.
+pub(in crate::node) fn create(tx: &mut Transaction<'_>) -> Result<Output, Error> {
+    tx.parameters()?.reject_unknown()?;
+    let mut body = tx.body(&())?;
+    let given = body.take_positive("port", u16::MAX.into())?.and_then(|it| u16::try_from(it).ok());
+    let mut assignment = Assignment::parse(tx, body)?;
+    let number = given.map_or_else(|| choose_port(tx, &assignment.target), Ok)?;
+    let (target, current) = (&mut assignment.target, current_target(tx, number));
+    match current {
+        Some(old) if old.endpoint == target.endpoint => {
+            (target.tcp, target.udp) = (target.tcp || old.tcp, target.udp || old.udp);
+        }
+        Some(old) if !assignment.force => {
+            return Err(Error::conflict(format!(
+                "port {number} belongs to {}; delete the port first, or give a TCP and a UDP \
+                 listener the same name to let them share it",
+                old.endpoint
+            )));
+        }
+        Some(_) | None => {}
+    }
+    assign(tx, number, assignment)
+}
+
+/// Handles PUT and PATCH.
+pub(in crate::node) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> {
+    let number = port_from_path(tx)?;
+    let current = current_target(tx, number);
+    if current.is_none() && tx.is_patch() {
+        return Err(not_found(number));
+    }
+    tx.check_preconditions(&visible_entry(tx, number))?;
+    let fields =
+        current.map(|it| json!({ "endpoint": it.endpoint, "protocols": protocol_names(it) }));
+    let mut body = tx.body(&fields)?;
+    if body.take_positive("port", u16::MAX.into())?.is_some_and(|it| it != u64::from(number)) {
+        return Err(Error::invalid("port", "expected the same number as in the path"));
+    }
+    let assignment = Assignment::parse(tx, body)?;
+    assign(tx, number, assignment)
+}
+
+pub(in crate::node) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Error> {
+    let number = port_from_path(tx)?;
+    let (mut entry, own) = (read_entry(tx, number), reservation(tx, number));
+    let is_known = tx.caller_tenant().is_none() && entry.updated > 0 && own.is_none();
+    if !is_known && !own.is_some_and(|it| it.used) {
+        return Err(not_found(number));
+    }
+    let disconnects = wants_disconnect(tx)?;
+    tx.check_entity_tags(&visible_entry(tx, number))?;
+    tx.require_on_all_nodes(Kind::PORT, &key(number));
+    if disconnects {
+        let next = tx.registry().last_disconnection(number).saturating_add(1);
+        entry.disconnected = Some(next.max(tx.request.received_at));
+    }
+    if is_assigned(tx, number) {
+        let rest = own.cloned().and_then(Reservation::without_target);
+        save(tx, number, &mut entry, rest, "delete")?;
+    } else if disconnects {
+        // An earlier request has deleted the port, and has left its connections to finish.
+        tx.store(&key(number), &mut entry, NEVER_EXPIRES)?;
+        let tenant = own.and_then(|own| own.tenant.clone());
+        let mut change = tx.new_audit_entry(
+            "delete",
+            format!("port {number}"),
+            tenant.as_deref().unwrap_or_default(),
+        );
+        change.tenant = tenant;
+        tx.audit_entry = Some(change);
+    }
+    Ok(Output::deleted())
+}
+
+/// Returns whether a deletion asks to end the port's connections, which all nodes must support.
+fn wants_disconnect(tx: &Transaction<'_>) -> Result<bool, Error> {
+    let mut parameters = tx.parameters()?;
+    let is_wanted = parameters.take_parsed("disconnect")?.unwrap_or(false);
+    parameters.reject_unknown()?;
+    if is_wanted && tx.node.oldest_version.is_some_and(|version| version < DISCONNECT_MIN_VERSION) {
+        return Err(Error::new(409, "unsupported_node", CANNOT_DISCONNECT_MESSAGE));
+    }
+    Ok(is_wanted)
+}
+
+/// Marks the port in a response as failed, if a node has since failed to listen on it.
+pub(in crate::node) fn mark_bind_failure<'a>(
+    output: &mut Output,
+    failures: impl Iterator<Item = (&'a str, &'a str, &'a BTreeSet<u16>)>,
+) {
+    let number = output.fields.get("port").and_then(Value::as_u64);
+    if let Some(why) = number.and_then(|it| bind_failure_message(u16::try_from(it).ok()?, failures))
+    {
+        output.fields.extend([("status".into(), "failed".into()), ("message".into(), why.into())]);
+    }
+}
+
+/// Iterates over the nodes that cannot listen on a port, with each cause and its ports. Only this
+/// node and its live peers count.
+pub(in crate::node) fn live_bind_failures<'a>(
+    ports: &'a PortIndex,
+    (me, peers): (&'a str, Option<&'a Peers>),
+) -> impl Iterator<Item = (&'a str, &'a str, &'a BTreeSet<u16>)> {
+    let is_live =
+        move |id: &str| id == me || peers.is_some_and(|it| it.values().any(|it| it.id == id));
+    let nodes = ports.bind_failures.iter().filter(move |(node, _)| is_live(node));
+    nodes
+        .flat_map(|(node, all)| all.iter().map(|(why, ports)| (node.as_str(), why.as_str(), ports)))
+}
+
+impl Assignment {
+    fn parse(tx: &Transaction<'_>, mut body: Body) -> Result<Self, Error> {
+        let expected = "the ID of a TCP or UDP endpoint, such as acme-db";
+        let text: Option<String> = body.take("endpoint", expected)?;
+        let protocols = body.take_list_or("protocols", INVALID_PROTOCOLS_MESSAGE)?;
+        let force = body.take("force", "true or false")?.unwrap_or(false);
+        body.reject_unknown(&["tenant", "urls", "status", "message"])?;
+        let key = text.and_then(|it| RouteKey::new(Protocol::Tcp, it.parse().ok()?).ok());
+        let key = key.ok_or_else(|| Error::invalid("endpoint", format!("expected {expected}")))?;
+        if protocols.iter().any(|it| it != "tcp" && it != "udp") {
+            return Err(Error::invalid("protocols", INVALID_PROTOCOLS_MESSAGE));
+        }
+        tx.require_owner(key.id.as_str())?;
+        if force {
+            tx.require_operator()?;
+        }
+        let has = |name: &str| protocols.iter().any(|it| it == name);
+        let (tcp, udp) = (has("tcp") || protocols.is_empty(), has("udp"));
+        Ok(Self { target: Target { endpoint: key.id.as_str().into(), tcp, udp }, force })
+    }
+}
+
+/// Returns the port that the endpoint has, or else an idle port of its tenant. Only the operator
+/// can go on to a free port.
+fn choose_port(tx: &mut Transaction<'_>, target: &Target) -> Result<u16, Error> {
+    let open = tx.registry().ports_by_endpoint.get(&target.endpoint).into_iter().flatten();
+    let open = open.filter_map(|number| Some((*number, current_target(tx, *number)?)));
+    let lacks = |it: &Target| target.tcp && !it.tcp || target.udp && !it.udp;
+    if let Some((number, _)) = open.min_by_key(|(_, it)| lacks(it)) {
+        return Ok(number);
+    }
+    let range = &reservations::port_range(tx)?.numbers;
+    let tenant = owning_tenant(tx, target);
+    let own: Vec<_> =
+        tenant.iter().flat_map(|it| tx.index.ports.reserved_for(it, tx.registry())).collect();
+    let mut idle: Vec<_> =
+        own.iter().filter(|(n, it)| it.target.is_none() && range.contains(n)).collect();
+    // The clients of a deleted port should not reach the tenant's next service.
+    if idle.iter().any(|(_, it)| !it.used) {
+        idle.retain(|(_, it)| !it.used);
+    }
+    let choices = match (tx.caller_tenant(), own.len()) {
+        _ if !idle.is_empty() => idle.iter().map(|(number, _)| *number).collect(),
+        (None, _) => reservations::free_ports(tx)?,
+        (Some(name), count) => {
+            let cause = if count == 0 {
+                format!("{name} has no public ports; ")
+            } else {
+                format!("{name} has no idle public port; delete one with pico port delete, or ")
+            };
+            let more = count + SUGGESTED_PORT_COUNT;
+            let why = format!(
+                "{cause}ask the server's operator to run: pico tenant set {name} --ports {more}"
+            );
+            return Err(Error::new(409, "limit_reached", why));
+        }
+    };
+    // An unreachable node would choose the lowest number too.
+    let at = if tx.node.has_unreachable_nodes {
+        to_usize(tx.rng.below(to_u64(choices.len())))
+    } else {
+        0
+    };
+    Ok(*choices.get(at).expect("there is a choice"))
+}
+
+fn assign(tx: &mut Transaction<'_>, number: u16, assignment: Assignment) -> Result<Output, Error> {
+    let (Assignment { target, force }, old) = (assignment, current_target(tx, number));
+    if old != Some(&target) {
+        let range = &reservations::port_range(tx)?.numbers;
+        if tx.caller_tenant().is_none() && !range.contains(&number) {
+            let why = format!(
+                "expected a number within proxy.ports, which is {}; to use another port, add it to \
+                 that key and restart the nodes",
+                format_ranges(range.iter().copied())
+            );
+            return Err(Error::invalid("port", why));
+        }
+        tx.require_feature_support("public ports")?;
+    }
+    let (tenant, mut entry) = (owning_tenant(tx, &target), read_entry(tx, number));
+    // A name without a tenant can belong to anybody, so only its own port is certain to be its own.
+    let is_same = tenant.is_none() && old.is_some_and(|it| it.endpoint == target.endpoint);
+    let kept =
+        reservation(tx, number).filter(|it| is_same || tenant.is_some() && it.tenant == tenant);
+    if kept.is_none() {
+        require_available(tx, number, force)?;
+    }
+    let tenant = kept.map_or(tenant, |it| it.tenant.clone());
+    let epoch = tenant.as_deref().map_or(0, |it| tx.owner_epoch(it));
+    let name_epoch = tx.owner_epoch(&target.endpoint);
+    let port = PublicPort::Reserved(Reservation {
+        tenant,
+        epoch,
+        name_epoch,
+        used: true,
+        target: Some(target),
+        conflict: false,
+    });
+    save(tx, number, &mut entry, Some(port), if old.is_some() { "update" } else { "create" })?;
+    Ok(Output::new(&to_api(tx, number, entry)).with_created_status(old.is_none()))
+}
+
+/// Fails unless the caller may give a port to another holder. The error reveals nothing to a tenant.
+fn require_available(tx: &Transaction<'_>, number: u16, force: bool) -> Result<(), Error> {
+    let (ports, registry) = (&tx.index.ports, tx.registry());
+    if let Some(name) = tx.caller_tenant() {
+        let own = format_ranges(ports.reserved_for(name, registry).map(|(number, _)| number));
+        let own = if own.is_empty() { "no public ports" } else { &own };
+        let why = format!(
+            "port {number} is not reserved for {name}, who has {own}; only the server's operator \
+             can assign it, with pico port add"
+        );
+        return Err(Error::from_reason(Reason::Forbidden, why));
+    }
+    let state = match reservation(tx, number) {
+        _ if force || ports.is_free(number, registry, tx.request.received_at) => return Ok(()),
+        Some(Reservation { tenant: Some(name), .. }) => {
+            format!("is reserved for the tenant {name}")
+        }
+        Some(_) => "is assigned outside of any tenant".into(),
+        None => "was released less than 30 days ago".into(),
+    };
+    Err(Error::conflict(format!(
+        "port {number} {state}, so other clients may still connect to it; choose another port, or \
+         take this one with force (pico port add --force)"
+    )))
+}
+
+/// Saves an entry, and describes the change to the audit log in the terms of the API.
+fn save(
+    tx: &mut Transaction<'_>,
+    number: u16,
+    entry: &mut Entry<PublicPort>,
+    port: Option<PublicPort>,
+    action: &str,
+) -> Result<(), Error> {
+    let [old, new] = [&entry.object, &port].map(|it| match it {
+        Some(PublicPort::Reserved(it)) => (it.tenant.clone(), it.target.clone()),
+        Some(PublicPort::Free | PublicPort::Contested) | None => (None, None),
+    });
+    let tenant = if port.is_some() { new.0 } else { old.0 };
+    tx.save_and_audit((&key(number), tenant.as_deref().unwrap_or_default()), entry, port)?;
+    if let Some(change) = &mut tx.audit_entry {
+        let differs = |(a, b): (Target, Target)| {
+            [
+                ("endpoint", a.endpoint != b.endpoint),
+                ("protocols", protocol_names(&a) != protocol_names(&b)),
+            ]
+        };
+        let fields = old.1.zip(new.1).filter(|_| action == "update").into_iter().flat_map(differs);
+        change.fields = fields.filter(|it| it.1).map(|it| it.0.into()).collect();
+        (change.action, change.object) = (action.into(), format!("port {number}"));
+        change.tenant = tenant;
+    }
+    Ok(())
+}
+
+fn port_from_path(tx: &Transaction<'_>) -> Result<u16, Error> {
+    let number = tx.path_param(0).parse().ok().filter(|it| *it > 0);
+    number.ok_or_else(|| Error::invalid("port", "expected a number from 1 to 65535"))
+}
+
+/// Returns the tenant who would hold a new port for `target`.
+fn owning_tenant(tx: &Transaction<'_>, target: &Target) -> Option<String> {
+    let owner = || Some(String::from(&*tx.registry().tenant_of(&target.endpoint)?));
+    tx.caller_tenant().map(String::from).or_else(owner)
+}
+
+/// Returns a port's reservation, if the caller may see it.
+fn reservation<'a>(tx: &Transaction<'a>, number: u16) -> Option<&'a Reservation> {
+    let found = tx.index.ports.reservation(number, tx.registry());
+    found.filter(|it| tx.caller_tenant().is_none_or(|name| it.tenant.as_deref() == Some(name)))
+}
+
+fn current_target<'a>(tx: &Transaction<'a>, number: u16) -> Option<&'a Target> {
+    reservation(tx, number)?.target.as_ref()
+}
+
+/// Returns whether the port exists as an object of the caller's API.
+fn is_assigned(tx: &Transaction<'_>, number: u16) -> bool {
+    let is_visible = tx.caller_tenant().is_none() || reservation(tx, number).is_some();
+    current_target(tx, number).is_some()
+        || is_visible && tx.index.ports.has_conflict(number, tx.registry(), tx.request.received_at)
+}
+
+/// Returns a port's entry, without an object unless the port exists for the caller.
+fn visible_entry(tx: &Transaction<'_>, number: u16) -> Entry<PublicPort> {
+    let mut entry = read_entry(tx, number);
+    entry.object.take_if(|_| !is_assigned(tx, number));
+    entry
+}
+
+fn read_entry(tx: &Transaction<'_>, number: u16) -> Entry<PublicPort> {
+    Entry::read(tx.records, &key(number))
+}
+
+fn protocol_names(target: &Target) -> Vec<String> {
+    target.protocols().map(|it| it.name().into()).collect()
+}
+
+fn not_found(number: u16) -> Error {
+    Error::not_found("port", &number.to_string())
+}
+
+fn to_api(tx: &Transaction<'_>, port: u16, entry: Entry<PublicPort>) -> api::Port {
+    let mut view = api::Port { port, common: common_fields(&entry), ..api::Port::default() };
+    view.tenant = reservation(tx, port).and_then(|it| it.tenant.clone());
+    let mut problem = Some(CONFLICT_MESSAGE.into());
+    if let Some(PublicPort::Reserved(reservation)) = entry.object
+        && let Some(target) = &reservation.target
+        && let Ok(id) = target.endpoint.parse::<EndpointId>()
+    {
+        let (public, keys) = (tx.node.config.public_url.as_ref(), RouteKey::for_all_protocols(&id));
+        let keys = keys.iter().filter(|key| target.protocols().any(|it| it == key.protocol));
+        view.urls = keys.map(|key| port_url(public, key, port)).collect();
+        problem = unreachable_reason(tx, port, &reservation, &id);
+        (view.protocols, view.endpoint) = (protocol_names(target), Some(target.endpoint.clone()));
+        view.tenant = reservation.tenant;
+    }
+    view.status = if problem.is_some() { "failed" } else { "active" }.into();
+    view.message = problem.unwrap_or_else(|| "the port is open".into());
+    view
+}
+
+/// Returns why some or all clients of a port do not reach its endpoint.
+fn unreachable_reason(
+    tx: &Transaction<'_>,
+    number: u16,
+    port: &Reservation,
+    id: &EndpointId,
+) -> Option<String> {
+    let nodes = (&*tx.node.config.node_id, Some(tx.node.peers));
+    if port.is_endpoint_taken_over(tx.registry()) {
+        Some(format!(
+            "the port is closed, because a new tenant has taken the name {id}; to reopen it, the \
+             operator runs pico port add {id} {number} --force"
+        ))
+    } else if tx.registry().is_endpoint_suspended(id) || port.is_plain_name_suspended(tx.registry())
+    {
+        Some("the port rejects all clients, because its tenant is suspended".into())
+    } else if tx.node.snapshot.rules.closes_ports(id, &tx.node.config.token_ports) {
+        Some(format!(
+            "the port rejects all clients, because it cannot check tokens, passwords, methods or \
+             paths; give {id} a rule with only access: public and networks"
+        ))
+    } else if tx.has_older_node() {
+        Some("the port is closed on the nodes that are older than 0.1.4".into())
+    } else {
+        bind_failure_message(number, live_bind_failures(&tx.index.ports, nodes))
+    }
+}
+
+fn bind_failure_message<'a>(
+    number: u16,
+    mut all: impl Iterator<Item = (&'a str, &'a str, &'a BTreeSet<u16>)>,
+) -> Option<String> {
+    let (node, why, _) = all.find(|(.., numbers)| numbers.contains(&number))?;
+    Some(format!("node {node} cannot listen on port {number}: {why}"))
+}
+
+/// The number of further ports that an error suggests.
+const SUGGESTED_PORT_COUNT: usize = 16;
+const DISCONNECT_MIN_VERSION: [u32; 3] = [0, 1, 5];
+const CANNOT_DISCONNECT_MESSAGE: &str = "nothing was changed: a node is too old to end a port's \
+    connections; omit disconnect, or upgrade all nodes to 0.1.5 or later";
+const INVALID_PROTOCOLS_MESSAGE: &str = "expected tcp, udp or both";
+const CONFLICT_MESSAGE: &str = "the port is closed, because the sides of a partition gave it to \
+    different endpoints or tenants; assign it again, or delete it";

@@ -1,0 +1,10 @@
+//! The admin API: its routes, the queries that read a node's state, and the commands that change
+//! the managed objects.
+
+pub(crate) mod admin;
+pub(crate) mod cluster_query;
+pub(crate) mod domains;
+pub(crate) mod management;
+pub(crate) mod problems;
+pub(crate) mod status_query;
+pub(super) mod traffic;

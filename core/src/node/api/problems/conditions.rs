@@ -1,0 +1,188 @@
+//! The faults that a node can only observe in itself: its workers, its links and its tunnels.
+
+use super::limits::RecentHits;
+use super::list::List;
+use crate::basics::prelude::*;
+use crate::cluster::api::problems::{AffectedResource, Problem};
+use crate::interface::resource_limit::ResourceLimit;
+use crate::node::api::cluster_query::Context;
+use crate::node::api::management::summarize;
+use crate::node::control_plane::ControlPlane;
+use crate::node::model::roster::{Absence, Takeover};
+use crate::node::worker::Worker;
+use serde::{Deserialize, Serialize};
+
+/// The conditions of one or more nodes, by name.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Conditions(BTreeMap<String, NodeConditions>);
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct NodeConditions {
+    responding_workers: u16,
+    has_stuck_worker: bool,
+    tunnels: u64,
+    lost_tunnels: u64,
+    /// The live nodes to which this node's TCP connections fail.
+    unreachable_nodes: Vec<String>,
+    /// The live nodes that accept this node's connections, but reject its handshakes.
+    rejecting_nodes: BTreeSet<String>,
+    /// The entries of `cluster.join` at which no node answers.
+    silent_seeds: Vec<String>,
+    /// The entries of `silent_seeds` whose node ID is now used at another address.
+    takeovers: BTreeMap<String, Takeover>,
+    has_outdated_routes: bool,
+    is_near_revocation_limit: bool,
+}
+
+impl Conditions {
+    pub(super) fn gather_worker(worker: &Worker, cx: &Context<'_>) -> Self {
+        let conditions = NodeConditions {
+            responding_workers: 1,
+            tunnels: worker.serving_tunnel_count(),
+            lost_tunnels: worker.tunnel_losses.ongoing(cx.now),
+            ..NodeConditions::default()
+        };
+        Self(BTreeMap::from([(cx.node_name.into(), conditions)]))
+    }
+
+    /// Completes the merged conditions of a node's workers.
+    pub(super) fn gather_node(
+        &mut self,
+        node: &ControlPlane,
+        cx: &Context<'_>,
+        limits: &RecentHits,
+    ) {
+        let own = self.0.entry(cx.node_name.into()).or_default();
+        own.has_stuck_worker = node.is_ready() && own.responding_workers < node.worker_count();
+        let roster = node.roster();
+        let unreachable = roster.silent(cx.now).filter(|it| it.absence == Absence::Unreachable);
+        // Without file descriptors, connections fail although the other nodes are reachable.
+        if !limits.includes(ResourceLimit::Descriptors) {
+            own.unreachable_nodes = unreachable.map(|it| it.name.clone()).collect();
+            own.rejecting_nodes = node.nodes_rejecting_handshakes();
+        }
+        // The problems `not_joined` and `rules_missing` name the silent seeds too.
+        if !roster.is_isolated && node.missing_rules_warning().is_none() {
+            let seeds = roster.missing.iter().filter(|it| it.absence == Absence::SilentSeed);
+            own.silent_seeds = seeds.map(|it| it.name.clone()).collect();
+            own.takeovers.clone_from(&roster.takeovers);
+        }
+        own.has_outdated_routes = node.has_outdated_routes();
+        own.is_near_revocation_limit = node.is_near_revocation_limit();
+    }
+
+    /// Adds the part of a worker or of another node, either of which reports on only one node.
+    pub(super) fn add(&mut self, other: Self) {
+        let Some((name, mut other)) = other.0.into_iter().next() else { return };
+        other.unreachable_nodes.truncate(NAMES_MAX);
+        other.rejecting_nodes.retain(|node| other.unreachable_nodes.contains(node));
+        other.silent_seeds.truncate(NAMES_MAX);
+        other.takeovers.retain(|seed, _| other.silent_seeds.contains(seed));
+        let Some(own) = self.0.get_mut(&name) else { return drop(self.0.insert(name, other)) };
+        own.responding_workers = own.responding_workers.saturating_add(other.responding_workers);
+        own.tunnels = own.tunnels.saturating_add(other.tunnels);
+        own.lost_tunnels = own.lost_tunnels.saturating_add(other.lost_tunnels);
+    }
+
+    pub(super) fn check(&self, list: &mut List) {
+        let mut sources_by_node: BTreeMap<(&str, bool), Vec<String>> = BTreeMap::new();
+        let mut sources_by_seed: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+        for (name, conditions) in &self.0 {
+            for seed in &conditions.silent_seeds {
+                sources_by_seed.entry(seed).or_default().push(name.clone());
+            }
+            for problem in conditions.problems() {
+                list.add(problem, AffectedResource::new("node", name));
+            }
+            for node in &conditions.unreachable_nodes {
+                let is_rejected = conditions.rejecting_nodes.contains(node);
+                sources_by_node.entry((node.as_str(), is_rejected)).or_default().push(name.clone());
+            }
+        }
+        for ((node, is_rejected), sources) in sources_by_node {
+            let problem = unreachable_problem(&summarize(&sources), is_rejected);
+            list.add(problem, AffectedResource::new("node", node));
+        }
+        for (seed, sources) in sources_by_seed {
+            let takeover = self.0.values().find_map(|conditions| conditions.takeovers.get(seed));
+            let problem = seed_problem(seed, &summarize(&sources), takeover);
+            list.add(problem, AffectedResource::new("address", seed));
+        }
+    }
+}
+
+impl NodeConditions {
+    fn problems(&self) -> Vec<Problem> {
+        let mut problems = Vec::new();
+        if self.has_stuck_worker {
+            let message = "a worker does not respond, so its connections are stalled";
+            problems.push(Problem::error("worker_stuck", message).with_hint(WORKER_HINT));
+        }
+        // On average, a tunnel lasts less than five minutes.
+        if self.tunnels > 0 && self.lost_tunnels > self.tunnels.saturating_mul(2).max(LOSSES_MIN) {
+            let message = "agents keep losing their tunnels";
+            problems.push(Problem::warning("tunnels_cut", message).with_hint(TUNNELS_HINT));
+        }
+        if self.has_outdated_routes {
+            let message = "the node has been missing changes of the other nodes' endpoints";
+            let hint = "check the node's load, and its network for packet loss";
+            problems.push(Problem::warning("routes_outdated", message).with_hint(hint));
+        }
+        if self.is_near_revocation_limit {
+            let message = "the revocation list is nearly full";
+            let hint = "use pico revoke remove for revocations whose tokens have expired";
+            problems.push(Problem::warning("revocations_full", message).with_hint(hint));
+        }
+        problems
+    }
+}
+
+/// Describes a node that `sources` cannot connect to, or whose handshakes it rejects.
+fn unreachable_problem(sources: &str, is_rejected: bool) -> Problem {
+    if is_rejected {
+        let message = format!(
+            "the node aborts the handshakes of {sources}, probably because its cluster keys \
+             differ, so requests and changes cannot be forwarded"
+        );
+        Problem::error("node_unreachable", message).with_reason("handshake").with_hint(KEYS_HINT)
+    } else {
+        let message = format!(
+            "the node is running, but TCP connections from {sources} to its gossip port fail, so \
+             requests and changes cannot be forwarded"
+        );
+        Problem::error("node_unreachable", message).with_hint(UNREACHABLE_HINT)
+    }
+}
+
+/// Describes an entry in the `cluster.join` of `sources` at which no node answers.
+fn seed_problem(seed: &str, sources: &str, takeover: Option<&Takeover>) -> Problem {
+    let message = format!("no node answers at this cluster.join entry of {sources}");
+    let Some(Takeover { node, successor }) = takeover else {
+        return Problem::warning("seed_silent", message).with_hint(SEED_HINT);
+    };
+    let message = format!("{message} since the node ID {node} moved from {seed} to {successor}");
+    let hint = format!(
+        "if {seed} and {successor} are different nodes, give each node a unique cluster.node-id, \
+         and start the node at {seed} again; if the node has moved, run pico node forget {seed} on \
+         a node that has the entry, and update the entry"
+    );
+    Problem { hint: Some(hint.into()), ..Problem::warning("seed_silent", message) }
+}
+
+/// The number of broken tunnels that a few short-lived agents can explain.
+const LOSSES_MIN: u64 = 4;
+/// The maximum number of unreachable nodes, and of seeds, that are accepted from one part.
+const NAMES_MAX: usize = 100;
+
+const UNREACHABLE_HINT: &str = "open the gossip port between all nodes for TCP as well as UDP; if it \
+    is open, check the routes, and the node's log for a lack of file descriptors";
+const KEYS_HINT: &str = "give all nodes the same cluster.keys or cluster.keys-file, including any \
+    node that a key rotation has skipped; if the keys match, check for a proxy or firewall that \
+    resets the connections";
+const SEED_HINT: &str = "start the node, or check its network; if the node is gone for good, run \
+    pico node forget ADDRESS on a node that has the entry, and remove the entry";
+const WORKER_HINT: &str =
+    "check the node's CPU load; if the node is idle, restart it and report a bug with its log";
+const TUNNELS_HINT: &str = "pico status history shows why; a proxy or load balancer in front of the \
+    node may close connections after a fixed time";

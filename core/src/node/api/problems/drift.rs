@@ -1,0 +1,89 @@
+//! The problems of nodes that would decide differently on the same request.
+
+use super::list::List;
+use crate::basics::prelude::*;
+use crate::cluster::api::problems::{AffectedResource, Problem};
+use crate::node::control_plane::ControlPlane;
+
+/// The digest of what each configuration key has loaded on one node. Digests depend on secrets, so
+/// only other nodes may receive them.
+pub(in crate::node) type Digests = BTreeMap<String, Option<String>>;
+
+/// Adds a problem for each configuration key whose digests differ.
+pub(super) fn check_settings(list: &mut List, nodes: &BTreeMap<String, Digests>) {
+    for (key, contents) in COMPARED_FILE_KEYS {
+        let digests = nodes.iter().map(|(name, all)| (name, all.get(key).and_then(Option::as_ref)));
+        check_digests(list, (key, contents, SAME_CONTENT_HINT), &digests.collect::<Vec<_>>());
+    }
+    // Any other key is compared only among the nodes that report it, which older versions do not.
+    let others: BTreeSet<_> = nodes.values().flat_map(BTreeMap::keys).map(String::as_str).collect();
+    let others =
+        others.into_iter().filter(|key| COMPARED_FILE_KEYS.iter().all(|(file, _)| file != key));
+    for key in others.take(OTHER_KEYS_MAX) {
+        let digests = nodes.iter().filter_map(|(name, all)| Some((name, all.get(key)?.as_ref())));
+        let contents = if key == "cluster.keys-file" { "first cluster keys" } else { "settings" };
+        check_digests(list, (key, contents, SAME_VALUE_HINT), &digests.collect::<Vec<_>>());
+    }
+}
+
+/// Adds the nodes whose digest differs from the majority's or, without a majority, all nodes.
+fn check_digests(
+    list: &mut List,
+    (key, contents, hint): (&str, &str, &'static str),
+    nodes: &[(&String, Option<&String>)],
+) {
+    let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for &(name, digest) in nodes {
+        groups.entry(digest).or_default().push(name);
+    }
+    // The order of the groups must not reveal anything about the digests.
+    let mut odd: Vec<_> =
+        groups.values().filter(|it| it.len() <= nodes.len() / 2).flatten().collect();
+    odd.sort();
+    let message = format!("the {contents} differ between nodes ({key})");
+    let mut problem = Problem::warning("config_differs", message).with_hint(hint);
+    problem.reason = Some(String::from(key).into());
+    list.add_all(problem, odd.len(), odd.iter().map(|name| AffectedResource::new("node", name)));
+}
+
+/// Adds the live nodes that do not enforce this node's managed objects.
+pub(super) fn check_object_support(list: &mut List, node: &ControlPlane) {
+    let registry = &node.snapshot().registry;
+    let problem = Problem::error(
+        "objects_not_enforced",
+        "the node predates public ports and wildcard domains",
+    )
+    .with_hint("upgrade the node to 0.1.4 or later");
+    for name in node
+        .nodes_without_port_support()
+        .filter(|_| registry.ports.len() + registry.wildcards.len() > 0)
+    {
+        list.add(problem.clone(), AffectedResource::new("node", name));
+    }
+    if registry.tenants.is_empty() && registry.rules.is_empty() && registry.domains.is_empty() {
+        return;
+    }
+    let message = "the node does not enforce tenants, credentials, rules and domains";
+    let problem = Problem::error("objects_not_enforced", message)
+        .with_hint("upgrade the node to 0.1.3 or later, and set cluster.keys-file on all nodes");
+    for name in node.nodes_without_object_support() {
+        list.add(problem.clone(), AffectedResource::new("node", name));
+    }
+}
+
+/// The configuration keys that all versions compare, and what they load. A node may omit an unset one.
+const COMPARED_FILE_KEYS: [(&str, &str); 8] = [
+    ("proxy.endpoints-file", "rules in the endpoints file"),
+    ("proxy.auth.keys-file", "token keys"),
+    ("proxy.auth.rules-file", "token rules"),
+    ("upstream.auth.keys-file", "token keys"),
+    ("upstream.auth.rules-file", "token rules"),
+    ("admin.auth.keys-file", "token keys"),
+    ("admin.auth.rules-file", "token rules"),
+    ("cluster.keys", "cluster keys"),
+];
+/// Bounds the problems that the keys from other nodes can cause.
+const OTHER_KEYS_MAX: usize = 256;
+const SAME_VALUE_HINT: &str = "give all nodes the same value or, for a file, the same contents";
+const SAME_CONTENT_HINT: &str =
+    "give all nodes the same contents, also in the files that this one names";

@@ -1,0 +1,29 @@
+//! The problems of public ports.
+
+use super::list::List;
+use crate::basics::prelude::*;
+use crate::cluster::api::problems::{AffectedResource, Problem};
+use crate::cluster::management::port::format_ranges;
+use crate::node::control_plane::ControlPlane;
+
+/// Adds the nodes that cannot listen on a port, and the ports that a partition has closed.
+pub(super) fn check_ports(list: &mut List, node: &ControlPlane, unix: u64) {
+    for (name, cause, numbers) in node.unavailable_ports() {
+        let numbers = format_ranges(numbers.iter().copied());
+        let message =
+            format!("the node cannot listen on the public ports {numbers:.200}: {cause:.200}");
+        let problem = Problem::error("port_unavailable", message).with_hint(
+            "stop the program that uses the port, and give all nodes the same proxy.ports",
+        );
+        list.add(problem, AffectedResource::new("node", name));
+    }
+    let Some(ports) = node.ports() else { return };
+    let message =
+        "the sides of a partition gave the port to different endpoints or tenants, so it is closed";
+    let problem = Problem::error("port_contested", message).with_hint(
+        "assign or delete the port with pico port; pico tenant list shows who lacks ports",
+    );
+    for number in ports.numbers().filter(|it| ports.has_conflict(*it, node.registry(), unix)) {
+        list.add(problem.clone(), AffectedResource::new("port", &number.to_string()));
+    }
+}

@@ -1,0 +1,17 @@
+//! The problems of tenants.
+
+use super::list::List;
+use crate::cluster::api::problems::{AffectedResource, Problem};
+use crate::node::control_plane::ControlPlane;
+
+/// Adds the tenants that share the plain names. A partition can cause that at any security level.
+pub(super) fn check_plain_names(list: &mut List, node: &ControlPlane, unix: u64) {
+    let holders = node.plain_name_holders(unix);
+    if holders.len() > 1 {
+        let message = "several tenants have the plain names, and can take each other's endpoints";
+        let problem = Problem::warning("plain_names_shared", message)
+            .with_hint("delete the credentials with plain names of all but one tenant");
+        let affected = holders.iter().map(|name| AffectedResource::new("tenant", name));
+        list.add_all(problem, holders.len(), affected);
+    }
+}

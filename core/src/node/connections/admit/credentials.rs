@@ -1,0 +1,176 @@
+//! Extracts the credentials that a client must present for an endpoint (`spec/access.md`).
+
+use super::{Admission, ConnectMethod, Refusal, TOKEN_HEADER, find_token};
+use crate::access::auth::Token;
+use crate::access::endpoints::passwords::PasswordCheck;
+use crate::access::endpoints::rule::strip_override_headers;
+use crate::access::endpoints::users::PresentedPassword;
+use crate::access::endpoints::{
+    Authentication, EffectiveRule, Rule, basic_challenge, basic_credentials,
+};
+use crate::access::login::wire;
+use crate::basics::prelude::*;
+use crate::basics::reason::Reason;
+use crate::interface::host::Port;
+use crate::protocols::head::{Fields, RequestHead, valid_value};
+use crate::routing::EndpointId;
+use http::Method;
+
+/// The credentials of a request that remain to be checked.
+#[derive(Debug)]
+pub(in crate::node) enum Credentials {
+    /// The request needs no credentials.
+    NotRequired,
+    /// The request is a CORS preflight that needs no credentials.
+    Preflight,
+    /// A bearer token, which must cover the endpoint.
+    Token(Token),
+    /// A token that the node does not require, but that can identify a private endpoint's owner.
+    OptionalToken(Token),
+    /// A token that must cover the endpoint, and with which its owner may also run agents.
+    AgentOrClientToken(Token),
+    /// A password, which is correct unless it remains to be compared with a hash.
+    Password(PresentedPassword, Option<Box<PasswordCheck>>),
+    /// The request needs a session or else this token from `Authorization`, which belongs to the
+    /// service if the request has a session.
+    Login(Option<Token>),
+}
+
+impl Admission {
+    /// Extracts the credentials of an HTTP request, and removes the passwords that are meant for the
+    /// node. `known` is the token that the connection presented last.
+    pub(in crate::node) fn http_credentials(
+        &self,
+        rule: Option<&EffectiveRule<'_>>,
+        endpoint: &EndpointId,
+        head: &mut RequestHead,
+        known: Option<&Token>,
+    ) -> Result<Credentials, Refusal> {
+        let Some(effective) = rule else { return self.port_credentials(&head.fields, known) };
+        let rule = effective.authenticating_rule();
+        if rule.allow_list().is_some() {
+            // Not even a trusted proxy can name the user of such an endpoint.
+            wire::set_forwarded_identity(&mut head.fields, None);
+        }
+        let is_preflight = effective.admits_preflight(head);
+        let credentials = if is_preflight || effective.has_public_path(head) {
+            strip_override_headers(&mut head.fields);
+            rule.strip_password(&mut head.fields);
+            Ok(if is_preflight { Credentials::Preflight } else { Credentials::NotRequired })
+        } else {
+            self.rule_credentials(rule, endpoint, &mut head.fields, known)
+        };
+        // The node's password must not reach the agent.
+        if matches!(rule.authentication, Authentication::Basic(_)) {
+            head.fields.retain(|name, _| !name.eq_ignore_ascii_case(TOKEN_HEADER.as_bytes()));
+        }
+        credentials
+    }
+
+    /// Extracts the credentials of a TCP connection, which has no session and is never exempt.
+    pub(in crate::node) fn tcp_credentials(
+        &self,
+        rule: Option<&EffectiveRule<'_>>,
+        endpoint: &EndpointId,
+        head: &mut RequestHead,
+        known: Option<&Token>,
+        method: ConnectMethod,
+    ) -> Result<Credentials, Refusal> {
+        let needs_token =
+            method != ConnectMethod::Direct && self.config.level_requires_tcp_token(rule);
+        let rule = rule.map(EffectiveRule::authenticating_rule);
+        let fields = &mut head.fields;
+        if head.method == Method::CONNECT {
+            let wants_password =
+                rule.is_some_and(|it| matches!(it.authentication, Authentication::Basic(_)));
+            use_proxy_credentials(fields, wants_password);
+        }
+        if needs_token {
+            if !self.config.token_ports.contains(&Port::Upstream) {
+                return Err(Refusal::Token(Reason::Unauthenticated));
+            }
+            let token = find_token(Port::Proxy, fields, known);
+            return token.map(Credentials::AgentOrClientToken).map_err(Refusal::Token);
+        }
+        let required = match rule {
+            Some(rule) => self.rule_credentials(rule, endpoint, fields, known)?,
+            None => self.port_credentials(fields, known)?,
+        };
+        if let Credentials::Login(token) = required {
+            return token
+                .map(Credentials::Token)
+                .ok_or(Refusal::ByRule((Reason::Unauthenticated, None)));
+        }
+        if matches!(required, Credentials::NotRequired)
+            && self.config.token_ports.contains(&Port::Upstream)
+            && let Some(Ok(token)) =
+                [TOKEN_HEADER, AUTHORIZATION].iter().find_map(|it| Token::find(fields, it))
+        {
+            return Ok(Credentials::OptionalToken(Token::new(token)));
+        }
+        Ok(required)
+    }
+
+    fn port_credentials(
+        &self,
+        fields: &Fields,
+        known: Option<&Token>,
+    ) -> Result<Credentials, Refusal> {
+        let token = self.extract_token(Port::Proxy, fields, known).map_err(Refusal::Token)?;
+        Ok(token.map_or(Credentials::NotRequired, Credentials::Token))
+    }
+
+    fn rule_credentials(
+        &self,
+        rule: &Rule,
+        endpoint: &EndpointId,
+        fields: &mut Fields,
+        known: Option<&Token>,
+    ) -> Result<Credentials, Refusal> {
+        match &rule.authentication {
+            Authentication::Public => Ok(Credentials::NotRequired),
+            Authentication::Token => self.port_credentials(fields, known),
+            Authentication::Basic(users) => {
+                let look_up = |text| PresentedPassword::look_up(users, text, &rule.endpoint);
+                match take_password(fields).and_then(look_up) {
+                    Some((password, check)) => Ok(Credentials::Password(password, check)),
+                    None => Err(Refusal::ByRule(basic_challenge(endpoint.as_str()))),
+                }
+            }
+            Authentication::Login(_) => {
+                // The verifier has the keys of the upstream port if the proxy port has none.
+                let can_verify = self.config.token_ports.iter().any(|port| *port != Port::Admin);
+                Ok(match find_token(Port::Proxy, fields, known).ok().filter(|_| can_verify) {
+                    Some(token) if fields.get(TOKEN_HEADER).is_some() => Credentials::Token(token),
+                    token => Credentials::Login(token),
+                })
+            }
+            Authentication::Link(_) => Err(Refusal::ByRule((Reason::Forbidden, None))),
+        }
+    }
+}
+
+/// Returns the Basic credentials, and removes `Authorization` unless it is meant for the service.
+fn take_password(fields: &mut Fields) -> Option<Vec<u8>> {
+    let is_own = fields.get(TOKEN_HEADER).is_some();
+    let text = basic_credentials(fields, if is_own { TOKEN_HEADER } else { AUTHORIZATION });
+    if !is_own {
+        fields.retain(|name, _| !name.eq_ignore_ascii_case(AUTHORIZATION.as_bytes()));
+    }
+    text
+}
+
+/// Makes `Proxy-Authorization` the header that authenticates the client. Most CONNECT clients
+/// support only the Basic scheme, so its password is the token unless the rule `wants_password`.
+fn use_proxy_credentials(fields: &mut Fields, wants_password: bool) {
+    const NAME: &str = "proxy-authorization";
+    let Some(value) = fields.get(NAME) else { return };
+    let basic = basic_credentials(fields, NAME).filter(|_| !wants_password);
+    let password = basic.as_ref().and_then(|text| text.splitn(2, |byte| *byte == b':').nth(1));
+    let value = password.map_or_else(|| value.to_vec(), |token| [b"Bearer ", token].concat());
+    // A repeated header or a malformed token is invalid, like an empty value.
+    let is_valid = fields.all(NAME).nth(1).is_none() && valid_value(&value);
+    fields.set(TOKEN_HEADER.as_bytes(), if is_valid { value.trim_ascii() } else { b"" });
+}
+
+const AUTHORIZATION: &str = "authorization";

@@ -1,0 +1,131 @@
+//! The single checks of a client request (`spec/access.md`). `Exchange::run_checks` has their
+//! order.
+
+use super::Admission;
+use crate::access::endpoints::rule::strip_override_headers;
+use crate::access::endpoints::{EffectiveRule, RuleRejection, Violation};
+use crate::access::quotas::{Limit, Quota};
+use crate::basics::prelude::*;
+use crate::basics::reason::Reason;
+use crate::cluster::challenges::Verdict;
+use crate::protocols::head::{Fields, RequestHead};
+use crate::proxy::local_response::{self, Reply};
+use crate::routing::{EndpointId, endpoint_by_header, endpoint_by_host};
+
+/// Why a client request is refused.
+#[derive(Debug)]
+pub(in crate::node) enum Refusal {
+    /// The response has the reason's usual message.
+    Plain(Reason),
+    WithMessage(Reason, &'static str),
+    Quota(Limit),
+    /// The request lacks the password or login of the endpoint's rule, which the log names.
+    ByRule(RuleRejection),
+    /// The request has no valid token. The log names the rule or the setting that requires one.
+    Token(Reason),
+    /// One of the lists of a rule excludes the request.
+    ByList(Box<Violation>),
+}
+
+impl Admission {
+    /// Returns the node's own response if the request is for the ACME challenge path of a name with
+    /// an automatic certificate.
+    pub(in crate::node) fn acme_challenge_response(
+        &self,
+        head: &RequestHead,
+    ) -> Option<Result<Reply, Reason>> {
+        let public = self.config.public_url.as_ref();
+        // A service behind TLS passthrough needs a certificate of its own.
+        let is_exempt = |host: &str| self.snapshot.rules.select_passthrough(public, host).is_some();
+        Some(match self.snapshot.challenges.as_ref()?.decide(head, is_exempt)? {
+            Verdict::Answer(text) => Ok(local_response::plain_text(200, text)),
+            Verdict::Refuse => Err(Reason::NotFound),
+        })
+    }
+
+    /// Returns the endpoint that a request selects by its header or else by its host.
+    pub(in crate::node) fn requested_endpoint(
+        &self,
+        head: &RequestHead,
+    ) -> Result<EndpointId, Reason> {
+        let named =
+            endpoint_by_header(&head.fields).filter(|_| !self.config.ignore_endpoint_header);
+        named.unwrap_or_else(|| self.endpoint_by_host(head))
+    }
+
+    pub(in crate::node) fn endpoint_by_host(
+        &self,
+        head: &RequestHead,
+    ) -> Result<EndpointId, Reason> {
+        endpoint_by_host(&self.snapshot.rules.hosts, self.config.public_url.as_ref(), head)
+    }
+
+    /// Checks that the connection is within the connection limit and its address's quota.
+    pub(in crate::node) const fn check_connection_limits(&self) -> Result<(), Refusal> {
+        match self.over_limit_reason {
+            None => Ok(()),
+            Some(Reason::QuotaExceeded) => {
+                Err(Refusal::Quota(Limit::Node(Quota::ClientConnections)))
+            }
+            Some(reason) => Err(Refusal::Plain(reason)),
+        }
+    }
+
+    /// Checks that the node can serve the endpoint to any client.
+    pub(in crate::node) fn check_endpoint_available(
+        &self,
+        endpoint: &EndpointId,
+        is_tcp: bool,
+    ) -> Result<(), Refusal> {
+        if self.snapshot.registry.is_pending {
+            Err(Refusal::WithMessage(Reason::Overloaded, NOT_READY_MESSAGE))
+        } else if self.snapshot.registry.is_endpoint_suspended(endpoint) {
+            Err(Refusal::WithMessage(Reason::Forbidden, SUSPENDED_MESSAGE))
+        } else if !is_tcp && self.snapshot.rules.is_passthrough(endpoint) {
+            // This precedes the rule's checks, because a client repeats the request only after 421.
+            Err(Refusal::Plain(Reason::Misdirected))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Checks the address of the client that has sent `head` through `peer`.
+    pub(in crate::node) fn check_client_address(
+        &self,
+        rule: Option<&EffectiveRule<'_>>,
+        head: &RequestHead,
+        peer: IpAddr,
+    ) -> Result<(), Refusal> {
+        let Some(rule) = rule else { return Ok(()) };
+        let client = self.config.client_address(peer, &head.fields);
+        rule.check_client_address(client).map_err(Refusal::ByList)
+    }
+
+    /// Returns the address whose rate limit a request counts against, or `None` if there is no
+    /// per-address rate limit. If a trusted proxy supplies no valid client address, the request
+    /// counts against the proxy's address.
+    pub(in crate::node) fn rate_limit_key(&self, fields: &Fields, peer: IpAddr) -> Option<IpAddr> {
+        self.config.quotas.get(Quota::AddressRequests)?;
+        Some(self.config.client_address(peer, fields).unwrap_or(peer))
+    }
+}
+
+/// Checks the path and the method. A TCP connection has neither, and so passes no such restriction.
+pub(in crate::node) fn check_path_and_method(
+    rule: Option<&EffectiveRule<'_>>,
+    head: &mut RequestHead,
+    is_tcp: bool,
+) -> Result<(), Refusal> {
+    let Some(rule) = rule.filter(|rule| rule.needs_http()) else { return Ok(()) };
+    if is_tcp {
+        return rule.check_tcp().map_err(Refusal::ByList);
+    }
+    let method = Some(&head.method).filter(|_| !rule.admits_preflight(head));
+    rule.check_request(head, method).map_err(Refusal::ByList)?;
+    strip_override_headers(&mut head.fields);
+    Ok(())
+}
+
+const NOT_READY_MESSAGE: &str =
+    "this node has not received the cluster's access rules yet; retry the request";
+const SUSPENDED_MESSAGE: &str = "the server's operator has suspended this endpoint";

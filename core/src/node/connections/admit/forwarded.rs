@@ -1,0 +1,79 @@
+//! Refuses the forwarded calls that their entry node cannot have checked (`spec/link.md`).
+
+use super::Admission;
+use crate::access::endpoints::EffectiveRule;
+use crate::node::model::config::SecurityLevel;
+use crate::protocols::head::{Fields, RequestHead};
+use crate::protocols::http1::rules::USER_HEADER;
+use crate::protocols::tcp::call::parse_addresses;
+use crate::routing::{Protocol, RouteKey};
+
+/// What an entry node enforces, as it states in the handshake of a link.
+#[derive(Clone, Copy, Default, Debug)]
+pub(in crate::node) struct EntryChecks {
+    /// Whether the node applies managed rules.
+    pub(in crate::node) has_objects: bool,
+    /// `None` for a node before version 0.1.5, which also lacks the rule key `inherit`.
+    pub(in crate::node) level: Option<SecurityLevel>,
+}
+
+impl EntryChecks {
+    pub(in crate::node) fn from_headers(headers: &Fields) -> Self {
+        let parse =
+            |text: &[u8]| if text == b"1" { SecurityLevel::One } else { SecurityLevel::Two };
+        Self {
+            has_objects: headers.get(OBJECTS_HEADER).is_some(),
+            level: headers.get(LEVEL_HEADER).map(parse),
+        }
+    }
+
+    pub(in crate::node) fn write_headers(self, headers: &mut Fields) {
+        if self.has_objects {
+            headers.push(OBJECTS_HEADER.as_bytes(), b"1");
+        }
+        match self.level {
+            Some(SecurityLevel::One) => headers.push(LEVEL_HEADER.as_bytes(), b"1"),
+            Some(SecurityLevel::Two) => headers.push(LEVEL_HEADER.as_bytes(), b"2"),
+            None => {}
+        }
+    }
+}
+
+impl Admission {
+    /// Returns whether the entry node of a call enforces everything that this node would.
+    pub(in crate::node) fn is_checked_by(
+        &self,
+        entry: EntryChecks,
+        key: &RouteKey,
+        head: &RequestHead,
+    ) -> bool {
+        let has_level = entry.level >= Some(self.config.security_level);
+        if has_level && (entry.has_objects || self.snapshot.registry.rules.is_empty()) {
+            return true;
+        }
+        let rule = self.snapshot.rules.of(&key.id);
+        let rule = rule.as_ref();
+        let misses_rule = !entry.has_objects && rule.is_some_and(EffectiveRule::has_managed_rule);
+        let misses_inherit =
+            entry.level.is_none() && rule.is_some_and(EffectiveRule::depends_on_inherit);
+        // An entry node names the user only after it has verified a token for the endpoint.
+        let misses_token = !has_level
+            && key.protocol == Protocol::Tcp
+            && self.config.level_requires_tcp_token(rule)
+            && head.fields.get(USER_HEADER).is_none()
+            && !self.may_be_direct(key, head);
+        !(misses_rule || misses_inherit || misses_token)
+    }
+
+    /// Returns whether a TCP client has connected to a port at which the endpoint needs no token.
+    fn may_be_direct(&self, key: &RouteKey, head: &RequestHead) -> bool {
+        let port = parse_addresses(head).destination.port();
+        let mut fixed_ports = self.config.fixed_ports.iter();
+        self.snapshot.rules.is_passthrough(&key.id)
+            || self.snapshot.registry.ports_of(key).any(|public| public == port)
+            || fixed_ports.any(|(address, id)| address.port() == port && *id == key.id)
+    }
+}
+
+const OBJECTS_HEADER: &str = "x-pico-objects";
+const LEVEL_HEADER: &str = "x-pico-security-level";

@@ -1,0 +1,152 @@
+//! The registration state of an agent's tunnel.
+
+use super::agent_distance::DistanceMeter;
+use super::silence::SilenceDetector;
+use crate::access::auth::Token;
+use crate::basics::id::InstanceId;
+use crate::basics::prelude::*;
+use crate::basics::reason::Reason;
+use crate::basics::time::Instant;
+use crate::cluster::history::Cause;
+use crate::interface::log_event::LogEvent;
+use crate::node::connections::admit::AgentOrigin;
+use crate::node::model::access::Lease;
+use crate::protocols::head::Fields;
+use crate::protocols::http1::rules;
+use crate::protocols::resume::ResumeReason;
+use crate::protocols::resume::handshake::{DurationHeaderName, Request};
+use crate::protocols::rpc;
+use crate::routing::{AgentState, RouteKey};
+
+/// The endpoint that a tunnel serves, and the tunnel's health and token.
+#[derive(Debug)]
+pub(super) struct Registration {
+    pub(super) key: RouteKey,
+    /// The node for which this tunnel substitutes, or `None` if the tunnel is an upstream.
+    pub(super) bypassed_node: Option<InstanceId>,
+    /// Whether the tunnel has been reported to the worker as serving.
+    pub(super) is_serving: bool,
+    /// Whether the agent has been asked to reconnect elsewhere.
+    pub(super) asked_to_move: bool,
+    /// Whether the agent's user has paused the tunnel, so that it rejects calls.
+    pub(super) paused: bool,
+    /// The agent's state, as the control plane knows it.
+    pub(super) reported_state: ReportedState,
+    /// When the tunnel started serving.
+    pub(super) serving_since: Instant,
+    /// The identity that the agent sent in its hello, until the tunnel is unregistered.
+    pub(super) agent_identity: Option<rpc::Identity>,
+    pub(super) rtt: Option<Duration>,
+    pub(super) silence: SilenceDetector,
+    pub(super) distance: DistanceMeter,
+    /// While the tunnel is suspected of being dead, the deadline for the agent to respond.
+    pub(super) suspicion_deadline: Option<Instant>,
+    /// The deadline for any data to arrive after a call was sent on a substitute.
+    pub(super) response_deadline: Option<Instant>,
+    /// The token that authorizes the tunnel, and the state of its expiry. `None` if the port
+    /// requires no token.
+    pub(super) lease: Option<Box<(Token, Lease)>>,
+    /// A replacement token that is being verified.
+    pub(super) replacement_token: Option<Box<Token>>,
+    pub(super) origin: AgentOrigin,
+    /// Why the tunnel stops serving, if its reason for closing does not show that.
+    pub(super) close_cause: Option<Cause>,
+}
+
+impl Registration {
+    /// Returns the subject of the tunnel's token, or an empty string if unknown.
+    pub(super) fn subject(&self) -> &str {
+        self.lease.as_deref().map_or("", |(_, lease)| lease.access().name())
+    }
+
+    /// Removes the user from the headers of a TCP call, and returns whether that user may connect.
+    pub(super) fn admit_user(&self, fields: &mut Fields) -> bool {
+        let is_owner = |(_, lease): &(Token, Lease)| {
+            fields.get(rules::USER_HEADER) == Some(lease.access().user_digest().as_bytes())
+        };
+        let is_admitted = !self.origin.private || self.lease.as_deref().is_some_and(is_owner);
+        fields.retain_by_name(|name| name != rules::USER_HEADER.as_bytes());
+        is_admitted
+    }
+
+    /// Refuses a TCP call that resumes a connection of another listener. Withdraws the offer of
+    /// resumption if no later call could find this listener.
+    pub(super) fn check_resumption_ticket(
+        &self,
+        now: Instant,
+        fields: &mut Fields,
+    ) -> Result<(), Reason> {
+        if let Some(Request::Resume(ticket, _)) = Request::from_headers(fields)
+            && self.origin.listener_digest != Some(ticket.listener_digest)
+        {
+            // An agent that ran beside the connection's agent is a replica, and not its successor.
+            let uptime =
+                self.origin.uptime.map(|it| it.saturating_add(now.since(self.serving_since)));
+            let ages = uptime.zip(DurationHeaderName::Silence.read(fields));
+            let is_successor = ages.is_some_and(|(uptime, silence)| uptime < silence);
+            return Err(if is_successor {
+                ResumeReason::AgentReplaced.to_wire()
+            } else {
+                Reason::NotMine
+            });
+        }
+        if self.origin.listener_digest.is_none() {
+            fields.retain_by_name(|name| name != rules::RESUME_HEADER.as_bytes());
+        }
+        Ok(())
+    }
+
+    /// Returns how long the agent may take to respond: two round trips plus 500 ms.
+    pub(super) fn ping_timeout(&self) -> Duration {
+        self.rtt.unwrap_or_default().saturating_mul(2).saturating_add(Duration::from_millis(500))
+    }
+
+    /// Records that a call is about to be sent. Returns `true` if the tunnel is a substitute that
+    /// has been silent for too long after an earlier call, so the new call needs another route.
+    pub(super) fn record_call(&mut self, now: Instant) -> bool {
+        if self.bypassed_node.is_some() && self.response_deadline.is_none() {
+            self.response_deadline = Some(now + self.ping_timeout());
+        }
+        self.is_serving && self.response_deadline.is_some_and(|due| due <= now)
+    }
+
+    /// Returns the event to log when the tunnel starts serving.
+    pub(super) fn serving_log_event(&self, peer: SocketAddr) -> LogEvent {
+        let (endpoint, subject) = (self.key.id.to_string(), self.subject());
+        if subject.is_empty() {
+            LogEvent::Registered { endpoint, peer }
+        } else {
+            LogEvent::RegisteredBy { endpoint, peer, subject: subject.into() }
+        }
+    }
+}
+
+/// The state of an agent that was last reported to the control plane.
+///
+/// Each report changes the routes of all nodes, so reports are rate limited.
+#[derive(Default, Debug)]
+pub(super) struct ReportedState {
+    state: AgentState,
+    /// The earliest time for the next report, while the last one is recent.
+    next_report_at: Option<Instant>,
+}
+
+impl ReportedState {
+    /// Returns `true` if the `current` state must be reported now.
+    pub(super) fn update(&mut self, now: Instant, current: AgentState) -> bool {
+        self.next_report_at.take_if(|until| *until <= now);
+        let is_due = current != self.state && self.next_report_at.is_none();
+        if is_due {
+            *self = Self { state: current, next_report_at: Some(now + REPORT_INTERVAL) };
+        }
+        is_due
+    }
+
+    /// Returns when [`update`](Self::update) must be called again.
+    pub(super) const fn deadline(&self) -> Option<Instant> {
+        self.next_report_at
+    }
+}
+
+/// The minimum time between two reports of an agent's state.
+const REPORT_INTERVAL: Duration = Duration::from_millis(100);

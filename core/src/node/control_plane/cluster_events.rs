@@ -1,0 +1,132 @@
+//! Drives gossip, and passes its events and the entries of other nodes' directories to the parts
+//! that use them.
+
+use super::cluster::Event;
+use super::revocations::Input as RevocationsInput;
+use super::{ControlPlane, Lifecycle};
+use crate::basics::id::InstanceId;
+use crate::basics::machine::Machine as _;
+use crate::basics::prelude::*;
+use crate::cluster::{gossip, records};
+use crate::interface::event::Event as HostEvent;
+use crate::node::api::admin::queries;
+use crate::node::message::ToWorker;
+use crate::node::model::directory_entry::DirectoryEntry;
+use crate::routing::{RouteChange, Target};
+
+impl ControlPlane {
+    pub(super) fn send_to_gossip(&mut self, input: gossip::Input) {
+        if let Some(cluster) = &mut self.cluster {
+            cluster.gossip.handle(self.clock.now(), input);
+        }
+    }
+
+    /// Changes an entry in this node's gossip directory.
+    pub(super) fn advertise(&mut self, entry: DirectoryEntry) {
+        self.send_to_gossip(entry.encode());
+    }
+
+    /// Drives the cluster state and handles its events.
+    pub(super) fn pump(&mut self) {
+        let Some(cluster) = &mut self.cluster else { return };
+        let events = cluster.pump(self.clock.now());
+        self.actions.append(&mut cluster.actions);
+        let distances = cluster.gossip.take_distances();
+        if events.iter().any(|event| matches!(event, Event::MemberChanged(_))) {
+            let peers = Arc::new(cluster.peers.clone());
+            self.rebalancer.set_peers(self.clock.now(), peers.keys().copied().collect());
+            if let Some(evacuation) = &mut self.evacuation {
+                evacuation.set_peers(self.clock.now(), &self.routes, &peers);
+            }
+            self.broadcast(&ToWorker::Peers(peers));
+            let me = &self.config.node_id;
+            self.acme.report_members(me, self.cluster.as_ref(), &mut self.actions);
+        }
+        if let Some(distances) = distances {
+            self.broadcast(&ToWorker::NodeDistances(Arc::new(distances)));
+        }
+        for event in events {
+            self.handle_cluster_event(event);
+        }
+        let Some(cluster) = &mut self.cluster else { return };
+        if !self.lifecycle.is_stopped()
+            && let Some(event) = cluster.finish_join(self.clock.now(), &self.records)
+        {
+            self.actions.append(&mut cluster.actions);
+            self.handle_cluster_event(event);
+        }
+    }
+
+    fn handle_cluster_event(&mut self, event: Event) {
+        match event {
+            Event::DirectoryChanged(node, entry) => self.handle_directory_entry(node, entry),
+            Event::Records(input) => self.send_to_records(input),
+            Event::WriteLockResponse(request, body) => self.on_write_lock_response(request, body),
+            Event::PushResponse(push, node, body) => self.on_push_response(push, node, body),
+            Event::MemberFound(addr) => self.on_member_found(addr),
+            Event::UsageHandedOver(to, success) => self.continue_handover(to, success),
+            Event::QueryPart(id, node, result) => {
+                self.send_to_queries(queries::Input::PeerPart(id, node, result));
+            }
+            Event::ForwardedResponse(id, response) => self.respond(id, response),
+            Event::MemberChanged(member) => {
+                self.unmark_single_server();
+                self.report_member(&member);
+                self.infer_peer_stage(&member);
+            }
+            Event::IdTakenOver { node, previous, successor } => {
+                self.events.push(HostEvent::NodeIdTakenOver { node, previous, successor });
+            }
+            Event::Ready => self.mark_ready(),
+            // A duplicate node ID normally stops the node immediately. A draining node is about to
+            // exit anyway, so let its calls finish.
+            Event::DuplicateId if matches!(self.lifecycle, Lifecycle::Draining(_)) => {}
+            Event::DuplicateId | Event::JoinFailed => self.close_all(),
+            Event::Left => {
+                if let Lifecycle::Leaving(cut) = self.lifecycle {
+                    self.finish_shutdown(cut);
+                }
+            }
+        }
+    }
+
+    /// Handles a change in the directory of another node.
+    fn handle_directory_entry(&mut self, node: InstanceId, entry: DirectoryEntry) {
+        let target = Target::Node(node);
+        match entry {
+            DirectoryEntry::Route(key, tunnels) => {
+                let change = RouteChange { key, target, weight: (tunnels > 0).then_some(tunnels) };
+                self.on_upstream_changed(&change, Self::on_remote_upstream_changed);
+            }
+            DirectoryEntry::Available(key, count) => {
+                self.routes.set_available(&key, target, count);
+                self.forget_failure(key, target);
+                self.has_route_changes = true;
+            }
+            DirectoryEntry::Responsive(key, count) => self.set_responsive(key, target, count),
+            DirectoryEntry::AgentDistance(key, distance) => {
+                self.has_route_changes |= self.routes.set_agent_distance(&key, target, distance);
+            }
+            DirectoryEntry::Protection(key, level) => {
+                self.on_peer_protection_changed(key, node, level);
+            }
+            DirectoryEntry::PlainName(tenant, name, is_set) => {
+                self.quotas.plain_names.set(&tenant, &name, target, is_set);
+            }
+            DirectoryEntry::NameClaim(claim, is_set) => self.on_peer_claim(node, claim, is_set),
+            DirectoryEntry::Records(summary, true) => {
+                self.send_to_records(records::Input::Advertised(node, summary));
+            }
+            DirectoryEntry::ObjectSupport(support) => {
+                self.management.iter_mut().for_each(|it| it.peers.update(node, support));
+            }
+            DirectoryEntry::Bootstrap(stage) => self.on_peer_stage(node, stage),
+            // A stand-in would widen its revocation to all issuers.
+            DirectoryEntry::Revocation(one, true) if !one.is_placeholder() => {
+                self.send_to_revocations(RevocationsInput::Import(one));
+            }
+            // A newer summary follows, and each node expires revocations on its own.
+            DirectoryEntry::Records(_, false) | DirectoryEntry::Revocation(..) => {}
+        }
+    }
+}

@@ -1,0 +1,617 @@
+//! The control plane of a node: routing table, cluster membership and shutdown.
+//!
+//! Each part queues its actions, and a `pump` method performs them. Some orders matter:
+//!
+//! 1. Every write to the records is followed by `pump_records`, which passes the changes to their
+//!    features. `pump_history` does that itself.
+//! 2. `pump` runs gossip, whose events change routes and records. `poll` calls it only while no
+//!    action is queued, so `tick` must call it too, after the parts that can advertise something.
+//! 3. `pump_management` follows both. It publishes the registry that `pump_records` has updated,
+//!    and only then can `confirm_changes` respond. `pump_write_lock` precedes both, because it runs
+//!    the changes. `pump_queries` follows each input of a query.
+//! 4. Routes and revocations are published last, once for any number of changes. Held calls return
+//!    to their workers after the routes that they have waited for.
+
+mod acme;
+mod admin;
+mod balance;
+mod bootstrap;
+mod clocks;
+mod cluster;
+mod cluster_events;
+mod confirmations;
+mod domains;
+mod effective_access;
+mod evacuation;
+mod generated_names;
+mod health;
+mod history;
+mod known_nodes;
+mod lifecycle;
+mod management;
+mod move_pacer;
+mod move_retries;
+mod peer_request;
+mod pending_calls;
+mod plain_names;
+mod ports;
+mod precedence;
+mod publication;
+mod pushes;
+mod quotas;
+mod reachability;
+mod replication;
+mod report;
+mod restart;
+pub(crate) mod revocations;
+mod seeds;
+mod shutdown;
+mod silence;
+mod silent_tunnels;
+mod single_drain;
+mod tenant_quotas;
+mod tenants;
+mod upstreams;
+mod usage;
+mod watchdog;
+mod write_lock;
+
+use crate::access::auth::index::Index;
+use crate::access::auth::{Revocation, Revoked};
+use crate::access::quotas::Quota;
+use crate::basics::id::{ConnId, WorkerId};
+use crate::basics::machine::Machine;
+use crate::basics::outbox::Outbox;
+use crate::basics::prelude::*;
+use crate::basics::seed::Seed;
+use crate::basics::time::{Instant, Monotonic};
+use crate::basics::varint::to_usize;
+use crate::cluster::history::{History, Input as HistoryInput};
+use crate::cluster::management::port::BindFailures;
+use crate::cluster::management::usage::Ledger;
+use crate::cluster::{gossip, records};
+use crate::interface::event::{self, Events};
+use crate::interface::host::{Action, Host, Input};
+use crate::interface::log_event::LogEvent;
+use crate::node::api::admin::TenantRateLimiter;
+use crate::node::api::admin::queries::{self, Queries};
+use crate::node::api::management::{LastUse, Management};
+use crate::node::message::{Message, ToControlPlane, ToWorker};
+use crate::node::model::config::{ConfigError, NodeConfig};
+use crate::node::model::snapshot::Snapshot;
+use crate::routing::{RouteKey, Routes, Target};
+use balance::Rebalancer;
+use clocks::{Clocks, SkewLog};
+use cluster::Cluster;
+use evacuation::Evacuation;
+use health::Health;
+use lifecycle::Lifecycle;
+use move_retries::MoveRetries;
+use pending_calls::PendingCalls;
+use precedence::Precedence;
+use quotas::Quotas;
+use revocations::{Input as RevocationsInput, Revocations};
+use single_drain::SingleDrain;
+
+/// The control plane of a node.
+///
+/// It runs gossip, owns the replicated tenants, rules and revocations, and sends the routing table
+/// to all workers. It owns the UDP socket of the gossip port. It accepts no connections, but dials
+/// other nodes and resolves the names of seeds.
+///
+/// Its address is [`Address::Node`](crate::host::Address::Node). The [module](crate::node)
+/// describes how to run it.
+#[derive(Debug)]
+pub struct ControlPlane {
+    workers: u16,
+    snapshot: Arc<Snapshot>,
+    /// For metrics: when a certificate's renewal is overdue, by port name.
+    renewal_deadlines: BTreeMap<&'static str, u64>,
+    /// The digests of the settings that all nodes should share.
+    pub(super) config_digests: crate::node::api::problems::Digests,
+    pub(super) file_status: crate::node::api::problems::FileStatus,
+    acme: acme::Acme,
+    routes: Routes,
+    rebalancer: Rebalancer,
+    move_retries: MoveRetries,
+    /// The earliest time at which an overloaded worker may move agents again.
+    move_agents_after: Instant,
+    /// Whether `routes` has changed since it was last sent to the workers.
+    has_route_changes: bool,
+    /// Calls for which a worker found no upstream. Each call is handed back to its worker once the
+    /// latest routes have been sent.
+    unrouted_calls: VecDeque<Action<Message>>,
+    /// Calls that are held because an upstream for them may appear soon.
+    pending_calls: PendingCalls,
+    /// Whether the node started as a member of a cluster, all of whose nodes may have stopped.
+    may_follow_outage: bool,
+    /// Tunnels that may be dead and have not yet answered a ping.
+    suspected_tunnels: BTreeSet<Target>,
+    precedence: Precedence,
+    health: Health,
+    traffic: crate::proxy::traffic::Store,
+    usage_ledger: Ledger,
+    usage_handover: usage::Handover,
+    /// The latency from which a request is slow.
+    pub(super) slow_request_threshold: core::time::Duration,
+    records: records::Machine,
+    bootstrap: bootstrap::Bootstrap,
+    history: Option<Box<History>>,
+    revocations: Revocations,
+    write_lock: write_lock::WriteLock,
+    pushes: pushes::Pushes,
+    confirmations: confirmations::Confirmations,
+    management: Option<Management>,
+    /// The public ports on which each worker cannot listen.
+    port_failures: BTreeMap<WorkerId, BindFailures>,
+    queries: Queries,
+    credential_last_use: LastUse,
+    api_rate_limiter: TenantRateLimiter,
+    quotas: Quotas,
+    lifecycle: Lifecycle,
+    /// The agents' moves to other nodes, while a member of a cluster drains.
+    evacuation: Option<Evacuation>,
+    /// Present while a single server drains with open ports.
+    single_drain: Option<SingleDrain>,
+    /// The cluster state, or `None` if the node is in no cluster.
+    cluster: Option<Cluster>,
+    clock: Monotonic,
+    skew_log: SkewLog,
+    watchdog: watchdog::Watchdog,
+    actions: VecDeque<Action<Message>>,
+    events: Events,
+    pub(super) config: Arc<NodeConfig>,
+}
+
+impl ControlPlane {
+    /// Creates the control plane, which starts to join its cluster when it is first polled.
+    ///
+    /// Take `seed` from the operating system at each start. The secrets of tenants' credentials and
+    /// the nonces of encrypted datagrams are derived from it.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the configuration cannot work, or would expose the gossip port.
+    pub fn new(now: Instant, config: &NodeConfig, seed: &Seed) -> Result<Self, ConfigError> {
+        config.validate()?;
+        Ok(Self::new_unchecked(now, config, seed))
+    }
+
+    /// Creates the control plane for the released constructors, which cannot fail.
+    pub(crate) fn new_unchecked(now: Instant, config: &NodeConfig, seed: &Seed) -> Self {
+        let workers = config.workers;
+        let shared = config.to_shared();
+        let gossip = config.gossip.as_ref();
+        let mut records =
+            records::Options::new(gossip.map_or(config.instance_id, |gossip| gossip.boot));
+        records.reconcile = crate::cluster::management::reconcile;
+        if let Some(gossip) = gossip {
+            records.share_secrets = !gossip.keys.is_empty();
+        }
+        let join = |gossip| Cluster::new(now, gossip, config, seed);
+        let history = |options| {
+            let elapsed = now.since(Instant::ZERO).as_millis().try_into().unwrap_or(0);
+            let me = (config.instance_id, &*config.node_id);
+            Box::new(History::new(now, config.build_info.started_ms + elapsed, me, options, seed))
+        };
+        let mut node = Self {
+            workers,
+            snapshot: Snapshot::initial(config),
+            renewal_deadlines: BTreeMap::new(),
+            config_digests: BTreeMap::new(),
+            file_status: crate::node::api::problems::FileStatus::default(),
+            acme: acme::Acme::new(config.acme),
+            routes: Routes::new(),
+            rebalancer: Rebalancer::new(config.rebalance, workers, seed.fork("balance").into_rng()),
+            move_retries: MoveRetries::default(),
+            move_agents_after: Instant::ZERO,
+            has_route_changes: false,
+            unrouted_calls: VecDeque::new(),
+            pending_calls: PendingCalls::default(),
+            may_follow_outage: gossip.is_some() && !config.starts_single(),
+            suspected_tunnels: BTreeSet::new(),
+            precedence: Precedence::default(),
+            health: Health::default(),
+            traffic: crate::proxy::traffic::Store::default(),
+            usage_ledger: Ledger::new(
+                seed.fork_at("usage", config.instance_id.0).into_rng().next_u32(),
+            ),
+            usage_handover: usage::Handover::default(),
+            slow_request_threshold: config.slow_request,
+            records: records::Machine::new(records),
+            bootstrap: bootstrap::Bootstrap::new(config),
+            history: config.history.clone().map(history),
+            write_lock: write_lock::WriteLock::new(records.instance),
+            pushes: pushes::Pushes::default(),
+            confirmations: confirmations::Confirmations::new(workers),
+            revocations: Revocations::new(config.token_ports.clone(), config.login.as_deref()),
+            management: config.management.then(|| Management::new(config, seed)),
+            port_failures: BTreeMap::new(),
+            queries: Queries::new(workers, Arc::clone(&shared)),
+            credential_last_use: LastUse::default(),
+            api_rate_limiter: TenantRateLimiter::default(),
+            quotas: Quotas::new(Arc::clone(&shared)),
+            lifecycle: Lifecycle::Joining,
+            evacuation: None,
+            single_drain: None,
+            cluster: config.gossip.clone().map(join),
+            clock: Monotonic::starting_at(now),
+            skew_log: SkewLog::default(),
+            watchdog: watchdog::Watchdog::default(),
+            actions: VecDeque::new(),
+            events: Events::default(),
+            config: shared,
+        };
+        let level = format!("{:?}", config.security_level);
+        node.config_digests.insert("security-level".into(), Some(level));
+        node.traffic.enable_endpoint_labels(config.endpoint_metrics);
+        if let Some(stored) = &config.storage {
+            node.records.enable_storage();
+            if stored.records.is_empty() && config.starts_empty() {
+                node.mark_storage_incomplete();
+            }
+            node.handle(now, Input::Wall(stored.now));
+            node.receive(now, ToControlPlane::Restore(stored.records.to_vec()));
+            node.publish_registry();
+            for revocation in &stored.revocations {
+                node.receive(now, ToControlPlane::Revoked(revocation.clone()));
+            }
+        }
+        node.resume_single_server(now, config);
+        if node.cluster.is_none() {
+            node.mark_ready();
+        }
+        node
+    }
+
+    /// Returns the current configuration.
+    #[doc(hidden)]
+    pub const fn snapshot(&self) -> &Arc<Snapshot> {
+        &self.snapshot
+    }
+
+    /// Returns the node's gossip state machine, or `None` for a standalone node.
+    pub fn gossip(&self) -> Option<&gossip::Machine> {
+        self.cluster.as_ref().map(|cluster| &cluster.gossip)
+    }
+
+    /// Returns the node's replicated records.
+    #[doc(hidden)]
+    pub fn records(&self) -> &records::Machine {
+        &self.records
+    }
+
+    /// Returns the node's current routing table.
+    pub fn routes(&self) -> &Routes {
+        &self.routes
+    }
+
+    /// Returns the number of units of a quota that the node's connections have reserved.
+    #[doc(hidden)]
+    pub fn reserved(&self, quota: Quota) -> u32 {
+        self.quotas.reserved(quota)
+    }
+
+    /// Returns the revocations of tokens, in the form that the verifier enforces.
+    pub(super) fn active_revocations(&self) -> Index {
+        let active = self.revocations.list.active.all().iter();
+        let of_tokens = active.filter(|revocation| revocation.of != Revoked::Tunnels);
+        of_tokens.map(Revocation::normalized).collect::<BTreeSet<_>>().into()
+    }
+
+    pub(super) const fn worker_count(&self) -> u16 {
+        self.workers
+    }
+
+    #[expect(clippy::too_many_lines, reason = "one arm for each message")]
+    fn receive(&mut self, now: Instant, message: ToControlPlane) {
+        match message {
+            ToControlPlane::UpstreamChanged(change) => {
+                self.on_upstream_changed(&change, Self::on_local_upstream_changed);
+            }
+            ToControlPlane::AgentRestricted(target, restrictions) => {
+                self.precedence.record_restrictions(target, restrictions);
+            }
+            ToControlPlane::AgentDeclared(target, declaration) => {
+                self.precedence.record_declaration(target, declaration);
+            }
+            ToControlPlane::Shortcut { endpoint, target, bypassed_node } => {
+                let endpoint = RouteKey::http(endpoint);
+                self.forget_health(&endpoint, target);
+                self.routes.set_shortcut(endpoint.clone(), target, bypassed_node);
+                self.update_shortcut_precedence(&endpoint, target, bypassed_node.is_some());
+                self.clear_suspicion(target);
+                self.has_route_changes = true;
+            }
+            ToControlPlane::AgentState { endpoint, target, state } => {
+                self.on_agent_state(&endpoint, target, state);
+            }
+            ToControlPlane::AgentDistance { endpoint, target, distance } => {
+                self.on_agent_distance(&endpoint, target, distance);
+            }
+            ToControlPlane::Ejection(ejection) => self.record_ejection(ejection),
+            ToControlPlane::LinkLost(instance) => {
+                self.cluster.iter_mut().for_each(|cluster| cluster.on_link_failure(now, instance));
+                self.send_to_gossip(gossip::Input::LinkLost(instance));
+                self.broadcast(&ToWorker::LinkLost(instance));
+            }
+            ToControlPlane::LinkSilence { node, is_silent } => {
+                self.on_link_silence(node, is_silent);
+            }
+            ToControlPlane::TunnelSilence { endpoint, target, is_silent } => {
+                self.on_tunnel_silence(&endpoint, target, is_silent);
+            }
+            ToControlPlane::SyncRequest { worker, conn, bytes } => {
+                self.on_sync_request(worker, conn, bytes);
+            }
+            ToControlPlane::AdminRequest(request) => self.admit_admin_request(request),
+            ToControlPlane::QueryResult(id, job) => {
+                self.send_to_queries(queries::Input::WorkerPart(id, job));
+            }
+            ToControlPlane::CertificateRenewal(port, 0) => _ = self.renewal_deadlines.remove(port),
+            ToControlPlane::CertificateRenewal(port, at) => {
+                _ = self.renewal_deadlines.insert(port, at);
+            }
+            ToControlPlane::Certificates(update) => self.update_certificates(update),
+            ToControlPlane::DomainLookedUp(id, answer) => self.finish_domain_lookup(id, &answer),
+            // Programs that use the released API send the same rules once per worker.
+            ToControlPlane::Rules(rules) if Arc::ptr_eq(&rules, &self.snapshot.file_rules) => {}
+            ToControlPlane::Rules(rules) => {
+                self.publish_snapshot(|snapshot| snapshot.set_file_rules(rules));
+                self.update_all_precedence();
+            }
+            ToControlPlane::ErrorPage(page) => {
+                self.publish_snapshot(|snapshot| snapshot.error_page = page);
+            }
+            ToControlPlane::Login(login) => {
+                self.publish_snapshot(|snapshot| snapshot.login = Some(login));
+            }
+            ToControlPlane::FileStatus(status) => self.file_status = status,
+            ToControlPlane::ConfigDigest(key, digest) => {
+                _ = self.config_digests.insert(key, digest);
+            }
+            ToControlPlane::Drain => self.drain(),
+            ToControlPlane::Draining(calls) => {
+                let total = self.lifecycle.add_worker_calls(calls).map(to_usize);
+                self.actions.extend(total.map(|calls| Action::Note(LogEvent::Draining { calls })));
+            }
+            ToControlPlane::Activity(activity) => {
+                self.advance_single_drain(|drain| drain.on_activity(now, activity));
+            }
+            ToControlPlane::AgentReturned(endpoint) => {
+                if let Some(evacuation) = &mut self.evacuation {
+                    evacuation.on_agent_returned(now, &self.routes, endpoint);
+                }
+            }
+            ToControlPlane::WorkerIdle(worker) => {
+                if self.lifecycle.on_worker_idle(worker) {
+                    self.close_all();
+                }
+            }
+            ToControlPlane::Closed(cut) => {
+                self.lifecycle
+                    .on_worker_closed(cut)
+                    .into_iter()
+                    .for_each(|all| self.leave_cluster(all));
+            }
+            ToControlPlane::FindUpstream(call) => self.find_upstream(call),
+            ToControlPlane::SuspectTunnel(target) => self.suspect_tunnel(target),
+            ToControlPlane::ClearSuspicion(target) => {
+                self.clear_suspicion(target);
+                self.resolve_deferred_claims();
+            }
+            ToControlPlane::TargetBusy(target) => self.broadcast(&ToWorker::TargetBusy(target)),
+            ToControlPlane::AskedToMove(endpoints) => self.move_retries.extend(now, endpoints),
+            ToControlPlane::MoveAgents { worker, since } => {
+                if now >= self.move_agents_after {
+                    self.move_agents_after = now + MOVE_AGENTS_INTERVAL;
+                    self.send_to_worker(worker, ToWorker::MoveAgents(since));
+                }
+            }
+            ToControlPlane::Revoked(extension) => {
+                self.confirmations.extend_revocation(&extension);
+                self.send_to_revocations(RevocationsInput::Import(extension));
+            }
+            ToControlPlane::PortFailures(worker, failures) => {
+                self.on_port_failures(worker, failures);
+            }
+            ToControlPlane::Enforced(worker, enforced) => {
+                self.confirmations.record_enforced(worker, enforced);
+            }
+            ToControlPlane::TrustedIssuers(all) => {
+                self.send_to_revocations(RevocationsInput::Issuers(all));
+            }
+            ToControlPlane::CredentialUsed(key) => self.credential_last_use.on_used(now, key),
+            ToControlPlane::CredentialsInUse(keys) => {
+                self.credential_last_use.on_survey_response(now, keys);
+            }
+            ToControlPlane::ClusterKeys(keys) => {
+                if let Some(cluster) = &mut self.cluster {
+                    cluster.gossip.set_keys(keys);
+                }
+            }
+            ToControlPlane::Restore(records) => {
+                self.send_to_records(records::Input::Restore(records));
+            }
+            ToControlPlane::Stored(success) => {
+                self.send_to_records(records::Input::Stored(success));
+            }
+            ToControlPlane::History(input) => self.send_to_history(*input),
+            ToControlPlane::Traffic(batch) => self.count_traffic(now, batch),
+            ToControlPlane::Quota(request) => self.handle_quota_request(now, request),
+            ToControlPlane::RateUsage(worker, usage) => {
+                let receipts = self.count_rate_usage(now, usage);
+                self.send_to_worker(worker, ToWorker::RateReceipts(receipts));
+            }
+        }
+    }
+
+    fn mark_ready(&mut self) {
+        // The ACME client must have the domains before it confirms their certificates.
+        self.publish_registry();
+        let (me, cluster) = (&self.config.node_id, self.cluster.as_ref());
+        let is_joining = matches!(self.lifecycle, Lifecycle::Joining);
+        if is_joining && !self.acme.finish_join(me, cluster, &mut self.actions) {
+            self.lifecycle = Lifecycle::Serving;
+            self.send_to_history(HistoryInput::Ready);
+            if self.may_follow_outage {
+                self.resume_after_outage();
+            }
+            self.publish_revocations();
+            self.pump_management();
+            self.log_missing_rules();
+            self.broadcast(&ToWorker::Ready(!self.snapshot.registry.is_pending));
+        }
+    }
+
+    fn send_to_worker(&mut self, to: WorkerId, message: ToWorker) {
+        self.actions.push_back(message.send(to));
+    }
+
+    fn broadcast(&mut self, message: &ToWorker) {
+        for worker in (0..self.workers).map(WorkerId) {
+            self.send_to_worker(worker, message.clone());
+        }
+    }
+}
+
+impl Machine for ControlPlane {
+    type Input = Input<Message>;
+    type Action = Action<Message>;
+
+    fn handle(&mut self, now: Instant, input: Input<Message>) {
+        self.detect_pause(now);
+        let now = self.clock.advance(now);
+        if self.lifecycle.is_stopped() {
+            return;
+        }
+        if let Input::Wall(unix_time) = input {
+            self.traffic.align_to_wall_clock(now, unix_time);
+            let before = self.records.unix_time();
+            self.send_to_records(records::Input::UnixTime(unix_time));
+            self.set_history_time(before, unix_time);
+            if let Some(Cluster { gossip, .. }) = &mut self.cluster {
+                gossip.set_unix_time(unix_time);
+                let clocks = Clocks::new(now, &self.config.node_id, Some(gossip));
+                self.skew_log.update(now, &clocks, &mut self.events);
+            }
+            let unix =
+                unix_time.as_unix().saturating_add_signed(self.clocks().local_clock_correction());
+            self.send_to_revocations(RevocationsInput::Time(unix));
+            self.run_watchdog(now);
+        } else if let Input::Letter(message) = input {
+            let Message::ControlPlane(message) = message else {
+                return message.report_misaddressed();
+            };
+            self.receive(now, message);
+        } else if let Some(cluster) = &mut self.cluster {
+            cluster.handle(now, input);
+        }
+    }
+
+    fn tick(&mut self, now: Instant) {
+        self.detect_pause(now);
+        // Use the gossip deadline to detect that the process was suspended, for example by SIGSTOP.
+        // That deadline is always set in the near future, so it is long overdue only after a
+        // suspension.
+        let due = self.gossip().and_then(Machine::deadline);
+        let now = self.clock.advance(now);
+        self.pending_calls.tick(now, due);
+        self.traffic.tick(now);
+        if self.lifecycle.deadline().is_some_and(|until| until <= now) {
+            if let Lifecycle::Closing(_, cut, _) = self.lifecycle {
+                self.leave_cluster(cut);
+            } else {
+                self.close_all();
+            }
+        }
+        if let Some(cluster) = &mut self.cluster {
+            cluster.tick(now);
+        }
+        // Finish the work that was due now, so that `deadline` does not return a time in the past.
+        if !self.lifecycle.is_stopped() {
+            self.queries.tick(now);
+            self.pump_queries();
+            self.tick_management();
+            self.tick_history(now);
+            self.tick_usage(now);
+            self.tick_last_use(now);
+            self.records.tick(now);
+            self.pump_records();
+            self.pump();
+            // An early tick must have no effect, and gossip's timers are frequent enough.
+            if due.is_some_and(|due| due <= now) {
+                self.publish_cut_off();
+            }
+            self.resolve_deferred_claims();
+        }
+        self.rebalance();
+        self.advance_evacuation();
+        self.advance_single_drain(|drain| drain.tick(now));
+        self.release_pending_calls();
+    }
+
+    fn poll(&mut self) -> Option<Action<Message>> {
+        if self.actions.is_empty() && !self.lifecycle.is_stopped() {
+            self.pump();
+        }
+        if !self.lifecycle.is_stopped() {
+            self.pump_write_lock();
+            self.pump_management();
+            self.confirm_changes();
+        }
+        // `Done` must be the last action that the driver receives.
+        if !self.lifecycle.is_stopped() {
+            self.publish_routes();
+            self.publish_revocations();
+            self.advance_evacuation();
+            self.actions.append(&mut self.unrouted_calls);
+        }
+        self.actions.pop_front()
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        let cluster = self.cluster.as_ref();
+        let balances = cluster.is_some() && matches!(self.lifecycle, Lifecycle::Serving);
+        let parts = [
+            self.lifecycle.deadline(),
+            self.evacuation.as_ref().and_then(Evacuation::deadline),
+            self.single_drain.as_ref().map(SingleDrain::deadline),
+            self.pending_calls.deadline(),
+            self.quotas.deadline(),
+            self.credential_last_use.deadline(),
+            self.records.deadline(),
+            self.queries.deadline(),
+            self.management.as_ref().and_then(Management::deadline),
+            self.history().and_then(Machine::deadline),
+            self.traffic.deadline(),
+            self.usage_ledger.deadline(),
+            cluster.and_then(Cluster::deadline),
+            self.rebalancer.deadline().filter(|_| balances),
+        ];
+        parts.into_iter().flatten().min().filter(|_| !self.lifecycle.is_stopped())
+    }
+}
+
+impl Host for ControlPlane {
+    type Letter = Message;
+
+    fn outbox(&self, conn: ConnId) -> Option<&Outbox> {
+        if self.lifecycle.is_stopped() {
+            return None;
+        }
+        self.cluster.as_ref()?.outbox(conn)
+    }
+
+    fn room(&self, conn: ConnId) -> usize {
+        self.cluster.as_ref().map_or(0, |cluster| cluster.read_capacity(conn))
+    }
+
+    fn poll_event(&mut self) -> Option<event::Event> {
+        self.events.poll()
+    }
+}
+
+/// Minimum interval between two rounds of moving agents away from an overloaded worker. Each move
+/// leaves the old tunnel open until its long-running calls finish.
+const MOVE_AGENTS_INTERVAL: core::time::Duration = core::time::Duration::from_mins(10);

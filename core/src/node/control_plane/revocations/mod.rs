@@ -1,0 +1,172 @@
+//! Keeps the enforced revocations in step with the replicated records. Each revocation is a record
+//! whose key is the revocation's [key](Revocation::key) and whose value is empty.
+
+mod legacy;
+pub(crate) mod list;
+mod requests;
+
+pub(super) use requests::AppliedEdit;
+
+use crate::access::auth::index::{Change, Update};
+use crate::access::auth::{Revocation, Revoked, TokenName};
+use crate::basics::prelude::*;
+use crate::basics::unix_time::UnixTime;
+use crate::cluster::records::{self, Kind, Record};
+use crate::interface::event::Event;
+use crate::interface::host::Port;
+use crate::interface::log_event::LogEvent;
+use crate::node::model::directory_entry::DirectoryEntry;
+use crate::routing::EndpointId;
+use legacy::LegacyEntries;
+use list::{CAPACITY_WARNING_THRESHOLD, List, REVOCATIONS_MAX};
+
+/// The revocations that the node enforces, decoded from its records.
+#[derive(Default, Debug)]
+pub(super) struct Revocations {
+    pub(super) list: List,
+    legacy_entries: LegacyEntries,
+    /// The changes that have not been sent to the verifier yet.
+    unsent_changes: Vec<Change>,
+    /// The serial number of the last update that was sent.
+    last_sent_serial: u64,
+    /// Whether the node has warned that the list is filling up.
+    capacity_warning_logged: bool,
+    /// The issuers that this node's token rules name.
+    trusted_issuers: BTreeSet<TokenName>,
+    /// The ports that require tokens.
+    token_ports: Vec<Port>,
+    /// The issuer of the login provider, if the node has one.
+    login_issuer: Option<TokenName>,
+    actions: VecDeque<Action>,
+}
+
+/// An input to [`Revocations`].
+#[derive(Debug)]
+pub(super) enum Input {
+    /// The time of most nodes, in Unix seconds, by which revocations expire.
+    Time(u64),
+    /// A record has changed, possibly during the node's initial sync.
+    Record { record: Record, is_joining: bool },
+    /// A revocation from an older node, from the revocations file, or from a worker that has
+    /// extended one to a later time. A removal takes precedence.
+    Import(Revocation),
+    /// The issuers that the token rules name.
+    Issuers(BTreeSet<TokenName>),
+}
+
+/// An action of [`Revocations`].
+#[derive(Debug)]
+pub(super) enum Action {
+    /// Publish or withdraw an entry for older nodes.
+    Advertise(DirectoryEntry),
+    /// Close all tunnels of this endpoint.
+    Disconnect(EndpointId),
+    Log(LogEvent),
+    Event(Event),
+}
+
+impl Revocations {
+    pub(super) fn new(
+        token_ports: Vec<Port>,
+        login: Option<&crate::node::model::login::Settings>,
+    ) -> Self {
+        let login_issuer = login.map(|login| TokenName::new(&login.issuer));
+        Self { token_ports, login_issuer, ..Self::default() }
+    }
+
+    /// Handles an input. The parent must then pass back the records that have changed.
+    pub(super) fn handle(&mut self, input: Input, records: &mut records::Machine) {
+        match input {
+            Input::Time(unix) => {
+                for revocation in self.list.set_time(unix) {
+                    self.publish(&revocation);
+                }
+            }
+            Input::Record { record, is_joining } => match Revocation::from_key(&record.key) {
+                Some(revocation) if record.value.is_some() => self.enforce(&revocation, is_joining),
+                Some(revocation) => self.stop_enforcing(&revocation),
+                None => {}
+            },
+            Input::Import(revocation) => {
+                let (key, expires) =
+                    (revocation.key(), UnixTime::from_unix(revocation.until.into()));
+                // Ignore a full list here: the node that received the request reports it.
+                _ = records.import_unversioned(Kind::REVOCATION, key.as_bytes(), &[], expires);
+            }
+            Input::Issuers(issuers) => self.trusted_issuers = issuers,
+        }
+    }
+
+    /// Returns the serial number of the update that covers all changes so far.
+    pub(super) fn serial(&self) -> u64 {
+        self.last_sent_serial + u64::from(!self.unsent_changes.is_empty())
+    }
+
+    pub(super) fn poll(&mut self) -> Option<Action> {
+        self.actions.pop_front()
+    }
+
+    /// Returns the changes that the verifier lacks, if there are any.
+    pub(super) fn take_update(&mut self) -> Option<Update> {
+        self.unsent_changes.first()?;
+        self.last_sent_serial += 1;
+        Some(Update {
+            serial: self.last_sent_serial,
+            changes: core::mem::take(&mut self.unsent_changes),
+        })
+    }
+
+    fn enforce(&mut self, revocation: &Revocation, is_joining: bool) {
+        if !self.list.insert(revocation) {
+            return;
+        }
+        self.publish(revocation);
+        if let Some(expired) = self.list.eviction_candidate() {
+            self.list.remove(&expired);
+        }
+        self.warn_if_nearly_full();
+        // A node that is still joining the cluster has nothing to close: all its connections were
+        // opened after the revocation was issued.
+        if is_joining || !self.list.contains(revocation) {
+            return;
+        }
+        let (what, name) = (revocation.of.name(), revocation.name.text());
+        if revocation.of == Revoked::Tunnels {
+            self.actions.extend(name.parse().map(Action::Disconnect));
+        }
+        self.actions.push_back(Action::Log(LogEvent::Revoked { what, name }));
+    }
+
+    fn stop_enforcing(&mut self, revocation: &Revocation) {
+        if self.list.remove(revocation) {
+            self.publish(revocation);
+            let (what, name) = (revocation.of.name(), revocation.name.text());
+            self.actions.push_back(Action::Event(Event::RevocationRemoved { what, name }));
+        }
+    }
+
+    /// Tells older nodes and the verifier whether a revocation is active. There is no verifier if
+    /// no port requires tokens and the node has no login.
+    fn publish(&mut self, revocation: &Revocation) {
+        let is_active = self.list.contains(revocation);
+        self.actions.extend(
+            self.legacy_entries.set(revocation, is_active).into_iter().map(Action::Advertise),
+        );
+        let has_verifier = !self.token_ports.is_empty() || self.login_issuer.is_some();
+        if revocation.of != Revoked::Tunnels && has_verifier {
+            let change = if is_active { Change::Add } else { Change::Remove };
+            self.unsent_changes.push(change(revocation.normalized()));
+        }
+    }
+
+    fn warn_if_nearly_full(&mut self) {
+        let (count, limit) = (self.list.len(), REVOCATIONS_MAX);
+        // Warn again only after the list has become clearly shorter.
+        self.capacity_warning_logged &= count > CAPACITY_WARNING_THRESHOLD / 10 * 9;
+        if count >= CAPACITY_WARNING_THRESHOLD
+            && !core::mem::replace(&mut self.capacity_warning_logged, true)
+        {
+            self.actions.push_back(Action::Event(Event::RevocationsNearlyFull { count, limit }));
+        }
+    }
+}

@@ -1,0 +1,299 @@
+//! Operators' requests to add or remove revocations (`spec/admin.md`).
+
+use super::Revocations;
+use super::legacy::nodes_without_records;
+use super::list::REVOCATIONS_MAX;
+use crate::access::auth::{CREDENTIAL_ISSUER, Revocation, Revoked, TokenName};
+use crate::basics::prelude::*;
+use crate::basics::reason::Reason;
+use crate::basics::unix_time::UnixTime;
+use crate::cluster::api::management::Warnings;
+use crate::cluster::management::Registry;
+use crate::cluster::records::{self, Kind};
+use crate::interface::host::Port;
+use crate::node::api::admin::Edit;
+use crate::node::api::admin::{Request, Response};
+use crate::node::api::management::remaining_access;
+use crate::node::control_plane::ControlPlane;
+use crate::node::control_plane::confirmations::Outcome;
+use crate::node::control_plane::pushes::PUSHES_SINCE;
+use crate::node::model::status::report::{Receipt, StatusReport};
+use crate::node::model::status::{Paging, listing};
+use crate::proxy::local_response;
+
+/// A change that has been made.
+#[derive(Debug)]
+pub(in crate::node::control_plane) enum AppliedEdit {
+    /// A new revocation, and the number of tunnels that it closes.
+    Add(Revocation, usize),
+    Remove(Vec<Revocation>),
+}
+
+impl ControlPlane {
+    /// Makes an operator's change, and responds once it is in effect.
+    pub(in crate::node::control_plane) fn edit_revocations(
+        &mut self,
+        request: &Request,
+        mut edit: Edit,
+    ) {
+        if let Edit::Add { revocation, .. } = &mut edit {
+            let meant = self
+                .config
+                .endpoint_at(&revocation.name.text())
+                .filter(|_| !revocation.of.supports_issuer());
+            let why = misspelling_hint(revocation, &self.snapshot.registry)
+                .map(|why| why + ", or name an issuer to keep this spelling");
+            if let Some(why) = why.or(meant.map(|id| format!("expected {id}, not its host name"))) {
+                let why = format!("nothing was revoked: {why}");
+                return self.respond(request.id, refusal(Reason::InvalidQuery, &why));
+            }
+            *revocation = self.clocks().adjust_revocation_time(revocation);
+        }
+        let (action, of, name) = match &edit {
+            Edit::Add { revocation, .. } => ("revoke", revocation.of, &revocation.name),
+            Edit::Remove(of, name) => ("unrevoke", *of, name),
+        };
+        let object = format!("{} {}", of.name(), name.without_issuer().text());
+        let before = self.records.summary();
+        let is_removal = matches!(edit, Edit::Remove(..));
+        match self.revocations.edit(edit, &mut self.records) {
+            Ok(requested) => {
+                let changed = match &requested {
+                    AppliedEdit::Add(added, _) => core::slice::from_ref(added),
+                    AppliedEdit::Remove(all) => all,
+                };
+                let record = |it: &Revocation| {
+                    self.records.record(Kind::REVOCATION, it.key().as_bytes()).cloned()
+                };
+                let mut written: Vec<_> = changed.iter().filter_map(record).collect();
+                if let (AppliedEdit::Add(added, _), Some(objects)) = (&requested, &self.management)
+                {
+                    written.extend(objects.backdate_credentials(added, &mut self.records));
+                }
+                self.await_confirmation(request, Outcome::Revocation(requested), written);
+                self.push_changes(None);
+            }
+            // A missing node may still have the revocation, or may have received it meanwhile.
+            Err(response) if is_removal => {
+                let warnings = self.missing_node_warnings(&request.caller);
+                self.respond(request.id, response.with_warnings(warnings));
+            }
+            Err(response) => self.respond(request.id, response),
+        }
+        self.pump_revocations();
+        self.pump_records();
+        if self.records.summary() != before {
+            self.audit(request, action, object);
+        }
+    }
+
+    /// Returns the response to a change that this node enforces and has stored. It is an error if
+    /// a new revocation may miss tokens.
+    pub(in crate::node::control_plane) fn revocation_receipt(
+        &self,
+        change: AppliedEdit,
+        partial: Option<&str>,
+    ) -> Response {
+        let Revocations {
+            list,
+            legacy_entries: legacy,
+            token_ports,
+            trusted_issuers,
+            login_issuer,
+            ..
+        } = &self.revocations;
+        let gossip = self.gossip();
+        let older = || {
+            gossip
+                .into_iter()
+                .flat_map(|it| nodes_without_records(it).map(move |instance| (it, instance)))
+        };
+        let is_isolated =
+            !self.join_failures().is_empty() || self.missing_rules_warning().is_some();
+        let mut receipt = Receipt {
+            added: None,
+            revocations: list.len(),
+            stored: self.records.has_storage(),
+            unauthenticated_ports: [Port::Upstream, Port::Proxy].into(),
+            older_nodes: older().count(),
+            unknown_issuer: false,
+            warnings: Warnings::default(),
+        };
+        receipt.warnings.add("node_isolated", is_isolated.then_some(ISOLATED_MESSAGE));
+        receipt.warnings.add("nodes_unreachable", partial.filter(|_| !is_isolated));
+        if receipt.older_nodes == 0 && self.oldest_version().is_some_and(|it| it < PUSHES_SINCE) {
+            receipt.warnings.add("unsupported_node", [UNCONFIRMED_MESSAGE]);
+        }
+        receipt.unauthenticated_ports.retain(|port| !token_ports.contains(port));
+        let report = match change {
+            AppliedEdit::Add(revocation, tunnels) => {
+                let clocks = self.clocks();
+                if !older().all(|node| legacy.can_replicate_to(&revocation, node, list.now())) {
+                    return refusal(Reason::Overloaded, OLDER_NODES_FULL_MESSAGE);
+                } else if let Some(skew) = clocks.uncovered_skew(&revocation) {
+                    let why = format!(
+                        "the revocation is in effect but may miss recent tokens, because {}: \
+                         correct the clocks and repeat the request, or revoke the tokens by ID",
+                        skew.describe()
+                    );
+                    return refusal(Reason::Internal, &why);
+                }
+                let is_address =
+                    revocation.of == Revoked::Subject && revocation.name.text().contains('@');
+                if is_address && self.oldest_version().is_some_and(|it| it < [0, 1, 4]) {
+                    receipt.warnings.add("unsupported_node", [EXACT_CASE_MESSAGE]);
+                }
+                let named = list.find_by_name(revocation.of, &revocation.name);
+                if named
+                    .iter()
+                    .any(|it| it.until > revocation.until && revocation.expires_at() < u64::MAX)
+                {
+                    receipt.warnings.add("revocation_outlasted", [LONGER_REVOCATION_MESSAGE]);
+                }
+                let worst = clocks.skews().max_by_key(|skew| skew.seconds.abs());
+                let skew = worst.map(|it| it.describe() + "; synchronize the clocks");
+                receipt.warnings.add("clock_skew", skew);
+                receipt.unknown_issuer = revocation.name.issuer().is_some_and(|issuer| {
+                    let own = [TokenName::no_issuer(), TokenName::new(CREDENTIAL_ISSUER)];
+                    !own.iter().chain(trusted_issuers).chain(login_issuer).any(|it| *it == issuer)
+                });
+                let has_keys = token_ports.contains(&Port::Upstream);
+                if login_issuer.is_some() && (revocation.of != Revoked::Token || has_keys) {
+                    // Logins accept sessions and tokens, even if the proxy port requires no tokens.
+                    receipt.unauthenticated_ports.retain(|port| *port != Port::Proxy);
+                }
+                remaining_access::after_revocation(
+                    &revocation,
+                    &self.snapshot.registry,
+                    &list.active,
+                    &self.records,
+                    &mut receipt.warnings,
+                );
+                receipt.added = Some(revocation.clone());
+                StatusReport::Revoked(revocation, tunnels, Some(receipt))
+            }
+            AppliedEdit::Remove(all) => {
+                let removed = listing(all.len(), all.into_iter(), Paging::MOST, Revocation::key);
+                StatusReport::RevocationsRemoved(removed, receipt)
+            }
+        };
+        Response::Report(Box::new(report))
+    }
+}
+
+impl Revocations {
+    /// Writes an operator's change. Returns the response instead if there is nothing to confirm.
+    fn edit(
+        &mut self,
+        edit: Edit,
+        records: &mut records::Machine,
+    ) -> Result<AppliedEdit, Response> {
+        match edit {
+            Edit::Add { issuers, .. } if issuers.len() > 1 => Err(ambiguous_issuer_error(&issuers)),
+            Edit::Add { revocation, tunnels, .. } => {
+                let (key, expires) =
+                    (revocation.key(), UnixTime::from_unix(revocation.until.into()));
+                let is_new = !self.list.is_expired(&revocation) && !self.list.contains(&revocation);
+                let disconnects = revocation.of == Revoked::Tunnels;
+                if is_new
+                    && (self.list.len() >= REVOCATIONS_MAX && !disconnects
+                        || records.put(Kind::REVOCATION, key.as_bytes(), &[], expires).is_err())
+                {
+                    return Err(refusal(Reason::Overloaded, FULL_MESSAGE));
+                } else if disconnects {
+                    // Closing tunnels has no lasting effect.
+                    let report = StatusReport::Revoked(revocation, tunnels, None);
+                    return Err(Response::Report(Box::new(report)));
+                }
+                Ok(AppliedEdit::Add(revocation, tunnels))
+            }
+            Edit::Remove(of, name) => {
+                let found = self.list.find_by_name(of, &name);
+                found.first().ok_or_else(|| refusal(Reason::NotFound, NOT_REVOKED_MESSAGE))?;
+                // An expired tombstone stays in force until its space is needed. Letting it expire
+                // early thus changes nothing, except that removals make room in a full list.
+                let expires = UnixTime::from_unix(self.list.now() + TOMBSTONE_SECONDS);
+                for revocation in &found {
+                    records
+                        .delete_until(Kind::REVOCATION, revocation.key().as_bytes(), expires)
+                        .map_err(|_| Response::Error(Reason::Internal))?;
+                    // The record of an expired revocation may have been evicted already.
+                    self.stop_enforcing(revocation);
+                }
+                Ok(AppliedEdit::Remove(found))
+            }
+        }
+    }
+}
+
+/// Returns advice if a revocation without an issuer evidently misses what it is meant to revoke.
+fn misspelling_hint(
+    Revocation { of, name, .. }: &Revocation,
+    objects: &Registry,
+) -> Option<String> {
+    let text = Some(name.text()).filter(|_| of.supports_issuer() && name.issuer().is_none())?;
+    let is_entry = ["*@", "@", "group:", "user:"].iter().any(|start| text.starts_with(start));
+    if *of == Revoked::Subject
+        && (is_entry || text.split([',', ';', ' ']).filter(|it| it.contains('@')).count() > 1)
+    {
+        return Some("name one address or subject, without the syntax of an allow list".into());
+    }
+    let is_wrapper = |c: char| c.is_whitespace() || "\"'<>,;“”‘’\u{200b}\u{feff}".contains(c);
+    let last = text.trim_end_matches(is_wrapper).rsplit(['<', ':']).next()?;
+    let plain = last.trim_matches(is_wrapper).trim_end_matches('.');
+    let lowercase = plain.to_ascii_lowercase();
+    let is_id = |key: &str| key.split_once('/').is_some_and(|(_, id)| id == lowercase);
+    let meant = match of {
+        // Identity providers put prefixes such as `system:` in subjects.
+        _ if text.contains(':') && !text.starts_with("mailto:") => return None,
+        Revoked::Subject if objects.tenant(&lowercase).is_some() => &lowercase,
+        _ if objects.credentials.iter().any(|it| is_id(it.0)) => {
+            let is_right = *of == Revoked::Token && text == lowercase;
+            return (!is_right).then(|| format!("revoke the token {lowercase} instead"));
+        }
+        Revoked::Subject if plain.contains('@') => plain,
+        Revoked::Token | Revoked::Subject | Revoked::Endpoint | Revoked::Tunnels => {
+            text.trim_matches(is_wrapper)
+        }
+    };
+    (meant != text).then(|| format!("revoke {meant} instead"))
+}
+
+/// Returns an error response with the message `why`.
+fn refusal(reason: Reason, why: &str) -> Response {
+    let (head, body) = local_response::error_with_message(reason, &why, "");
+    Response::Json(head.status.as_u16(), body.freeze())
+}
+
+/// Returns the response to a request that would close the tunnels of several issuers.
+fn ambiguous_issuer_error(issuers: &BTreeSet<TokenName>) -> Response {
+    let names = issuers.iter().take(LISTED_ISSUERS_MAX).map(TokenName::text);
+    let why = format!(
+        "nothing was revoked, because tokens of {} issuers have this name ({}): choose one with \
+         --issuer (the issuer parameter), or all with --issuer '*'",
+        issuers.len(),
+        names.collect::<Vec<_>>().join(", ")
+    );
+    refusal(Reason::InvalidQuery, &why)
+}
+
+/// The maximum number of issuers in an error message.
+const LISTED_ISSUERS_MAX: usize = 8;
+
+const ISOLATED_MESSAGE: &str = "this node cannot join the cluster, so the other nodes lack this \
+    change: repeat it on one of them, and see pico status";
+const UNCONFIRMED_MESSAGE: &str =
+    "nodes older than 0.1.3 do not confirm changes, and may apply this one a few seconds later";
+const EXACT_CASE_MESSAGE: &str = "nodes older than 0.1.4 compare addresses exactly: upgrade them, \
+    or also revoke the address in lowercase and as its provider spells it";
+const LONGER_REVOCATION_MESSAGE: &str =
+    "an earlier revocation of this name lasts longer: see pico revoke remove";
+const FULL_MESSAGE: &str = "nothing was revoked, because the revocation list is full: remove \
+    entries with pico revoke remove, or rotate the signing key";
+const NOT_REVOKED_MESSAGE: &str =
+    "no revocation has this type, name and issuer: see pico status revocations";
+const OLDER_NODES_FULL_MESSAGE: &str = "the revocation is not in effect on nodes older than 0.1.2, \
+    which hold at most 4096 revocations: upgrade or stop them. The other nodes enforce it";
+/// The minimum time for which a removed revocation is remembered, so that all nodes learn of the
+/// removal.
+const TOMBSTONE_SECONDS: u64 = 60 * 60;

@@ -1,0 +1,453 @@
+//! The configuration of a node.
+
+mod proxies;
+mod validate;
+
+pub use validate::ConfigError;
+
+use crate::access::endpoints::{EffectiveRule, Rules};
+use crate::access::quotas::Quotas;
+use crate::basics::id::InstanceId;
+use crate::basics::limits::Limits;
+use crate::basics::memory::MemoryBudget;
+use crate::basics::prelude::*;
+use crate::cluster::management::token::InviteWriter;
+use crate::cluster::{gossip, history};
+use crate::interface::host::Port;
+use crate::node::model::certificates::Row;
+use crate::node::model::status::BuildInfo;
+use crate::node::model::status::Renderer;
+use crate::node::model::stored_state::StoredState;
+use crate::protocols::head::Fields;
+use crate::protocols::{rpc, udp};
+use crate::proxy::error_page::ErrorPage;
+use crate::proxy::traffic::DEFAULT_SLOW_THRESHOLD;
+use crate::routing::{EndpointId, HEADER, PublicUrl};
+use ipnet::IpNet;
+
+/// The configuration of a node. Create all state machines of one node from the same value.
+///
+/// Start with [`NodeConfig::new`], and then assign the fields that you need. The configuration has
+/// no listen addresses, because the driver owns the sockets.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+#[expect(clippy::struct_excessive_bools, reason = "the options are independent")]
+pub struct NodeConfig {
+    /// The number of workers that the driver runs, at least 1. The default is 1.
+    pub workers: u16,
+    /// Size limits and timeouts.
+    pub limits: Arc<Limits>,
+    /// What earlier runs have stored. With `None`, the default, the node never asks its driver to
+    /// store anything, and keeps tenants, rules and revocations only in memory.
+    pub storage: Option<StoredState>,
+
+    /// The gossip ports of nodes through which this node joins its cluster, as host names or IP
+    /// addresses with ports. Port 0 marks the name of a DNS SRV record. With the default, an empty
+    /// list, the node starts a new cluster.
+    pub seeds: Vec<(String, u16)>,
+    /// Whether the node finishes if it finds no seed in time. With `false`, the default, it keeps
+    /// trying. Meanwhile it serves alone, unless it has no stored state at [`SecurityLevel::Two`].
+    pub abort_if_join_fails: bool,
+    /// Confirms that only the cluster's nodes can use the TCP connections of the gossip port: either
+    /// the driver authenticates and encrypts them, or the network is trusted. With `false`, the
+    /// default, the node refuses cluster keys and any gossip address other than loopback.
+    pub gossip_port_is_secured: bool,
+
+    /// Which safe defaults and refusals apply. The default is [`SecurityLevel::One`], and
+    /// [`SecurityLevel::Two`] is recommended. Use the same level on all nodes of a cluster.
+    pub security_level: SecurityLevel,
+    /// The ports that require a token: any of [`Port::Proxy`], [`Port::Upstream`] and
+    /// [`Port::Admin`]. By default, no port does. The admin API is read-only unless its port
+    /// requires a token.
+    pub token_ports: Vec<Port>,
+    /// The initial access rules for the proxy port. They take precedence over the rules of the
+    /// management API.
+    pub rules: Arc<Rules>,
+    /// Quotas and rate limits per address, token and endpoint. If [`Quotas::workers`] is 0, the
+    /// node uses [`workers`](Self::workers).
+    pub quotas: Quotas,
+    /// The host names that the admin port accepts besides IP addresses and `localhost`, without
+    /// trailing dots. The default is an empty list, which prevents DNS rebinding. `None` accepts
+    /// every name.
+    pub admin_hosts: Option<Vec<String>>,
+
+    /// The public URL of endpoints, such as `https://*.example.com`. The node sends it to agents.
+    pub public_url: Option<PublicUrl>,
+    /// The port number in the HTTPS redirects of [`Port::Redirect`]. A node with that port must set
+    /// this field.
+    pub https_port: Option<u16>,
+    /// Whether agents may also register on the proxy port. The default is `false`.
+    pub agents_on_proxy_port: bool,
+    /// Whether the proxy port serves the tenants' part of the admin API. The default is `false`.
+    pub tenant_api: bool,
+    /// Whether clients may use HTTP/2. The default is `true`.
+    pub http2: bool,
+    /// Whether to ignore the `x-pico-endpoint` header of clients, and route by host name only. The
+    /// default is `false`.
+    pub ignore_endpoint_header: bool,
+
+    /// The networks of proxies in front of this node whose `X-Forwarded-*` headers are trusted.
+    pub trusted_proxies: Vec<IpNet>,
+    /// The networks of proxies that forward TCP connections unchanged. Their HTTP headers come from
+    /// clients, and so are not trusted.
+    pub layer4_proxies: Vec<IpNet>,
+    /// Whether `X-Forwarded-For` names only the client, and not the trusted proxies. The default is
+    /// `false`.
+    pub forwards_only_client: bool,
+    /// Whether to forward the client certificate to services in the `Client-Cert` header. The
+    /// default is `false`.
+    pub forward_client_cert: bool,
+    /// Whether to add a `Via` header to forwarded messages. With `false`, the default, requests get
+    /// a `CDN-Loop` header instead, so that loops are still detected.
+    pub via: bool,
+
+    /// The address to which the proxy port is bound. TCP services receive it as the destination of
+    /// a connection for which the driver reports no other.
+    pub proxy_address: Option<SocketAddr>,
+    /// The numbers that the management API can assign as public ports. The driver must then call
+    /// [`Host::poll_port_change`](crate::host::Host::poll_port_change). Error messages call this
+    /// setting `proxy.ports`.
+    pub public_ports: Option<PortRange>,
+    /// How long a connection to a TCP endpoint may carry no data before it is reset. By default,
+    /// there is no limit.
+    pub tcp_idle_timeout: Option<Duration>,
+    /// How long a UDP flow may carry no datagram. The default is two minutes.
+    pub udp_idle_timeout: Duration,
+
+    /// How long the node keeps accepting requests after a graceful shutdown starts, so that load
+    /// balancers have time to deregister it. Each new request restarts the delay, up to half of the
+    /// grace period. The default is 5 seconds. A node without peers or seeds also keeps accepting
+    /// requests while a long one is in flight.
+    pub drain_delay: Duration,
+    /// The maximum duration of a graceful shutdown. The default is one minute.
+    pub grace_period: Duration,
+    /// When to ask agents to move to other nodes of the cluster.
+    pub rebalance: Rebalance,
+    /// The threshold for offering an agent a shortcut, which is a direct tunnel to the node that
+    /// forwards its calls. The offer is made once one node forwards this many calls to one tunnel
+    /// within 10 seconds. The default is 1,000, and 0 disables shortcuts on this node.
+    pub shortcut_requests: u32,
+
+    /// Whether to emit a log event for every request. The default is `true`.
+    pub log_requests: bool,
+    /// Whether `refused_by` in request events includes the rule's key, for `split_refusal`.
+    #[doc(hidden)]
+    pub log_refused_keys: bool,
+    /// The latency from which a request counts as slow. The default is one second.
+    pub slow_request: Duration,
+    /// The maximum number of endpoints that get metrics of their own. The default is 0.
+    pub endpoint_metrics: usize,
+
+    // The remaining fields are not part of the stable API. Most describe features that need the
+    // TLS and HTTP clients of Pico's own driver.
+    /// The node's name, which appears in logs, in gossip and in the `Via` header.
+    #[doc(hidden)]
+    pub node_id: String,
+    /// The ID of this run of the node. With ID 0, the node is in no cluster and accepts no links.
+    #[doc(hidden)]
+    pub instance_id: InstanceId,
+    /// The gossip settings, or `None` for a standalone node.
+    #[doc(hidden)]
+    pub gossip: Option<gossip::Settings>,
+    /// The version, runtime and start time of the running program.
+    #[doc(hidden)]
+    pub build_info: BuildInfo,
+    /// Whether the node enforces managed objects, for which the driver must deliver all messages.
+    #[doc(hidden)]
+    pub management: bool,
+    /// The settings of the history, if the node keeps one.
+    #[doc(hidden)]
+    pub history: Option<history::Options>,
+    /// Formats the pages and reports of the admin port.
+    #[doc(hidden)]
+    pub renderer: Renderer,
+    /// The initial template of the error pages for browsers.
+    #[doc(hidden)]
+    pub error_page: ErrorPage,
+    /// The initial settings for browser login, if the node has a provider.
+    #[doc(hidden)]
+    pub login: Option<Arc<crate::node::model::login::Settings>>,
+    /// Writes the invites of new credentials.
+    #[doc(hidden)]
+    pub invites: Option<Arc<dyn InviteWriter>>,
+    /// Whether the driver runs an ACME client.
+    #[doc(hidden)]
+    pub acme: bool,
+    /// The names in `acme.domains`, which tenants cannot claim.
+    #[doc(hidden)]
+    pub acme_domains: Vec<String>,
+    /// The zone of the DNS responder, such as `_acme-challenge.example.com`.
+    #[doc(hidden)]
+    pub challenge_zone: Option<String>,
+    /// The certificates from files, at startup.
+    #[doc(hidden)]
+    pub certificate_files: Arc<Vec<Row>>,
+    /// Whether the proxy port requires client certificates, for the agents' access reports.
+    #[doc(hidden)]
+    pub proxy_requires_certificate: bool,
+    /// Whether the gossip port accepts only queries for an IP address or `localhost`.
+    #[doc(hidden)]
+    pub check_gossip_host: bool,
+    /// The address and the TCP endpoint of each fixed port, for the status API and the metrics.
+    #[doc(hidden)]
+    pub fixed_ports: Vec<(SocketAddr, EndpointId)>,
+    /// The endpoints that have a fixed UDP port.
+    #[doc(hidden)]
+    pub udp_endpoints: Vec<EndpointId>,
+    /// The limit on UDP replies to one address, in bytes per second.
+    #[doc(hidden)]
+    pub udp_reply_rate: usize,
+    /// The memory for data in transit, which all clones of this configuration share.
+    #[doc(hidden)]
+    pub memory: MemoryBudget,
+    /// Whether a node without peers or seeds restarts as a single server, for which the driver must
+    /// deliver all messages.
+    #[doc(hidden)]
+    pub may_be_single: bool,
+    /// Whether the user has chosen `drain_delay`. Otherwise, a single server uses a shorter delay.
+    #[doc(hidden)]
+    pub is_drain_delay_set: bool,
+    /// How long after its start a single server holds the calls that have no upstream, if it has no
+    /// stored history of its endpoints.
+    #[doc(hidden)]
+    pub startup_hold: Duration,
+}
+
+impl NodeConfig {
+    /// Creates the configuration of a node with one worker.
+    ///
+    /// The node takes its name and instance ID from the gossip settings. A single server is a
+    /// cluster of one, without [`seeds`](Self::seeds).
+    pub fn new(gossip: gossip::Settings) -> Self {
+        Self {
+            node_id: gossip.id.to_string(),
+            instance_id: gossip.boot,
+            build_info: BuildInfo { started_ms: gossip.generation, ..BuildInfo::default() },
+            admin_hosts: Some(Vec::new()),
+            check_gossip_host: gossip.addr.ip().to_canonical().is_loopback(),
+            via: false,
+            management: true,
+            history: Some(history::Options::default()),
+            gossip_port_is_secured: false,
+            gossip: Some(gossip),
+            may_be_single: true,
+            is_drain_delay_set: true,
+            ..Self::minimal()
+        }
+    }
+
+    /// Describes a standalone node that needs nothing from its driver but sockets and time.
+    #[doc(hidden)]
+    pub fn minimal() -> Self {
+        Self {
+            workers: 1,
+            limits: Arc::default(),
+            storage: None,
+            seeds: Vec::new(),
+            abort_if_join_fails: false,
+            gossip_port_is_secured: true,
+            security_level: SecurityLevel::One,
+            token_ports: Vec::new(),
+            rules: Arc::default(),
+            quotas: Quotas::default(),
+            admin_hosts: None,
+            public_url: None,
+            https_port: None,
+            agents_on_proxy_port: false,
+            tenant_api: false,
+            http2: true,
+            ignore_endpoint_header: false,
+            trusted_proxies: Vec::new(),
+            layer4_proxies: Vec::new(),
+            forwards_only_client: false,
+            forward_client_cert: false,
+            via: true,
+            proxy_address: None,
+            public_ports: None,
+            tcp_idle_timeout: None,
+            udp_idle_timeout: udp::IDLE_TIMEOUT,
+            drain_delay: Duration::from_secs(5),
+            grace_period: Duration::from_mins(1),
+            rebalance: Rebalance::default(),
+            shortcut_requests: 1_000,
+            log_requests: true,
+            log_refused_keys: false,
+            slow_request: DEFAULT_SLOW_THRESHOLD,
+            endpoint_metrics: 0,
+            node_id: "pico".into(),
+            instance_id: InstanceId(0),
+            gossip: None,
+            build_info: BuildInfo::default(),
+            management: false,
+            history: None,
+            renderer: Renderer::Legacy(None),
+            error_page: ErrorPage::default(),
+            login: None,
+            invites: None,
+            acme: false,
+            acme_domains: Vec::new(),
+            challenge_zone: None,
+            certificate_files: Arc::default(),
+            proxy_requires_certificate: false,
+            check_gossip_host: false,
+            fixed_ports: Vec::new(),
+            udp_endpoints: Vec::new(),
+            udp_reply_rate: udp::Flows::DEFAULT_REPLY_RATE,
+            memory: MemoryBudget::default(),
+            may_be_single: false,
+            is_drain_delay_set: false,
+            startup_hold: Duration::ZERO,
+        }
+    }
+
+    /// Returns the copy that a state machine keeps. It omits the stored records, which are large
+    /// and only needed at startup.
+    pub(in crate::node) fn to_shared(&self) -> Arc<Self> {
+        let mut config = self.clone();
+        config.storage = None;
+        if config.quotas.workers == 0 {
+            config.quotas.workers = config.workers;
+        }
+        Arc::new(config)
+    }
+
+    /// Returns whether the node restores managed objects, which workers must wait for.
+    pub(in crate::node) fn has_stored_objects(&self) -> bool {
+        self.management && self.storage.as_ref().is_some_and(StoredState::has_objects)
+    }
+
+    /// Returns whether the node joins a cluster whose records it has never had.
+    pub(in crate::node) fn starts_empty(&self) -> bool {
+        let joins = self.management && self.gossip.is_some() && !self.seeds.is_empty();
+        joins && !self.storage.as_ref().is_some_and(StoredState::is_established)
+    }
+
+    /// Returns whether the node is a single server, or was one until this start. No other node can
+    /// then have newer records, so it waits for none.
+    pub(in crate::node) fn starts_single(&self) -> bool {
+        let was_single = || {
+            self.storage.as_ref().is_some_and(|it| it.was_single() && it.is_established())
+                && !self.abort_if_join_fails
+        };
+        self.may_be_single && (self.seeds.is_empty() || was_single())
+    }
+
+    /// Returns whether workers must admit nobody until the control plane has sent them the rules.
+    pub(in crate::node) fn starts_pending(&self) -> bool {
+        self.has_stored_objects() || self.must_obtain_rules()
+    }
+
+    /// Returns whether the node admits nobody until it has the records of its cluster.
+    pub(in crate::node) fn must_obtain_rules(&self) -> bool {
+        self.security_level >= SecurityLevel::Two && self.starts_empty()
+    }
+
+    /// Returns whether the node receives and enforces the managed objects of other nodes.
+    pub(in crate::node) fn shares_objects(&self) -> bool {
+        self.management && self.gossip.as_ref().is_none_or(|gossip| !gossip.keys.is_empty())
+    }
+
+    /// Returns the endpoint that `host` names under the public URL.
+    pub(in crate::node) fn endpoint_at(&self, host: &str) -> Option<EndpointId> {
+        self.public_url.as_ref()?.endpoint(host.as_bytes())?.ok()
+    }
+
+    /// Returns whether the `x-pico-endpoint` header selects the endpoint of a client request.
+    pub(in crate::node) fn selects_by_header(&self, fields: &Fields) -> bool {
+        !self.ignore_endpoint_header && fields.get(HEADER).is_some()
+    }
+
+    /// Returns the address of the public port with this number, if `proxy.ports` includes it.
+    pub(in crate::node) fn public_address(&self, number: u16) -> Option<SocketAddr> {
+        let range = self.public_ports.as_ref()?;
+        if !range.numbers.contains(&number) {
+            return None;
+        }
+        let ip = match range.ip {
+            Some(ip) => ip,
+            None => self.proxy_address?.ip(),
+        };
+        Some(SocketAddr::new(ip, number))
+    }
+
+    /// Returns the identity that the node sends in a tunnel's hello.
+    pub(in crate::node) fn identity(&self) -> rpc::Identity {
+        let agent = concat!("pico/", env!("CARGO_PKG_VERSION")).into();
+        rpc::Identity { id: self.node_id.clone(), agent }
+    }
+
+    /// Returns whether only the security level makes CONNECT and `pico forward` need a token for an
+    /// endpoint with this rule. A rule without `access` must not open the endpoint, or a ban would.
+    pub(crate) fn level_requires_tcp_token(&self, rule: Option<&EffectiveRule<'_>>) -> bool {
+        self.security_level >= SecurityLevel::Two
+            && !self.token_ports.contains(&Port::Proxy)
+            && rule.is_none_or(|rule| !rule.authenticating_rule().states_access())
+    }
+}
+
+/// Selects what a node does where a mistake and a deliberate use are the same input.
+///
+/// A higher level adds defaults and refusals. Stored rules mean the same at every level.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[non_exhaustive]
+pub enum SecurityLevel {
+    /// Assumes the deliberate use, as version 0.1.4 does.
+    #[default]
+    One,
+    /// Assumes the mistake, and requires an explicit request for the deliberate use.
+    Two,
+}
+
+/// Rebalancing settings: when and how fast a node with more than its share of the cluster's
+/// upstreams asks agents to move.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Rebalance {
+    /// How far a node may exceed its share, in thousandths of the share. `None` disables
+    /// rebalancing.
+    pub threshold_permille: Option<u32>,
+    /// The fraction of its upstreams that a node asks to move per second, in thousandths. Rounded
+    /// up to at least one upstream.
+    pub rate_permille: u32,
+    /// A node with this many upstreams or fewer asks none to move.
+    pub least: u64,
+}
+
+impl Default for Rebalance {
+    fn default() -> Self {
+        Self { threshold_permille: Some(200), rate_permille: 5, least: 50 }
+    }
+}
+
+/// The port numbers that a node can assign to TCP and UDP endpoints.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct PortRange {
+    /// The IP address to listen on. `None` stands for that of the proxy port.
+    #[doc(hidden)]
+    pub ip: Option<IpAddr>,
+    /// The port numbers.
+    #[doc(hidden)]
+    pub numbers: BTreeSet<u16>,
+}
+
+impl PortRange {
+    /// Creates a set of ports on `ip`, or on the IP address of [`NodeConfig::proxy_address`]. The
+    /// numbers can be a range, such as `20000..=29999`, or any other collection.
+    pub fn new(ip: Option<IpAddr>, numbers: impl IntoIterator<Item = u16>) -> Self {
+        Self { ip, numbers: numbers.into_iter().collect() }
+    }
+
+    /// Returns the numbers from which a node chooses unless a request names one, in ascending order.
+    /// A number without a neighbor is some service's standard port, so it is left out, unless there
+    /// are no others.
+    #[doc(hidden)]
+    pub fn pool(&self) -> Vec<u16> {
+        let has_neighbor = |number: &u16| {
+            let mut neighbors =
+                [number.checked_sub(1), number.checked_add(1)].into_iter().flatten();
+            neighbors.any(|neighbor| self.numbers.contains(&neighbor))
+        };
+        let pool: Vec<u16> = self.numbers.iter().copied().filter(has_neighbor).collect();
+        if pool.is_empty() { self.numbers.iter().copied().collect() } else { pool }
+    }
+}

@@ -1,0 +1,239 @@
+//! The cluster state that a node publishes in its gossip directory.
+//!
+//! A directory maps names to weights, and the weight 0 removes a name. Everything but a route uses
+//! a reserved name, which nodes that do not know it only relay.
+
+use crate::access::auth::Revocation;
+use crate::basics::prelude::*;
+use crate::basics::varint;
+use crate::cluster::gossip::{self, directory::Op};
+use crate::cluster::records::Summary;
+use crate::protocols::protection::Protection;
+use crate::routing::{AgentDistance, Protocol, RouteKey, ShortKey};
+
+/// A change to one entry of a node's directory. `None` and `false` remove the entry.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum DirectoryEntry {
+    /// The number of the node's tunnels for an endpoint, which gossip rounds down.
+    Route(RouteKey, u32),
+    /// How many of those tunnels are available, unless all are (`spec/routing.md`).
+    Available(ShortKey, Option<u32>),
+    /// How many of those tunnels are available and respond, if any is silent (`spec/routing.md`).
+    Responsive(ShortKey, Option<u32>),
+    /// The distance of the nearest agent of those tunnels (`spec/routing.md`).
+    AgentDistance(ShortKey, AgentDistance),
+    /// The strongest protection among the agents of those tunnels (`spec/precedence.md`).
+    Protection(ShortKey, Option<Protection>),
+    /// This tenant has a tunnel for this plain name on the node (`spec/credentials.md`).
+    PlainName(Arc<str>, String, bool),
+    /// A machine serves a generated name through this node (`spec/precedence.md`).
+    NameClaim(NameClaim, bool),
+    /// The state of the node's records (`spec/records.md`).
+    Records(Summary, bool),
+    /// The node enforces managed objects (`spec/objects.md`).
+    ObjectSupport(Option<ObjectSupport>),
+    /// Whether the node has had the cluster's records (`spec/objects.md`).
+    Bootstrap(Option<BootstrapStage>),
+    /// A revocation, for nodes that predate records (`spec/tokens.md`).
+    Revocation(Revocation, bool),
+}
+
+/// The claim of a machine on a generated endpoint name.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct NameClaim {
+    /// The digest of the routing key.
+    pub(in crate::node) name: u128,
+    pub(in crate::node) machine: u64,
+}
+
+/// What a node that enforces managed objects advertises.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ObjectSupport {
+    /// The node has no objects.
+    Empty,
+    /// The node has objects, which a new node must receive before it admits anybody.
+    InUse,
+}
+
+/// How far a node is in obtaining its first copy of the cluster's records.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum BootstrapStage {
+    /// The node started empty, and one of its seeds has not answered.
+    Searching,
+    /// The node started empty, and all of its seeds are live members.
+    SeedsAnswered,
+    /// The node has had the cluster's records, or has founded the cluster.
+    Established,
+}
+
+impl DirectoryEntry {
+    /// Returns the input that makes this change in the node's own directory.
+    pub fn encode(self) -> gossip::Input {
+        let name = |parts: &[&str]| parts.concat().parse().expect("the name is a valid ID");
+        let (endpoint, upstreams) = match self {
+            Self::Route(key, tunnels) => (key.encode().into_owned(), tunnels),
+            Self::Available(key, count) => (
+                name(&[AVAILABLE_PREFIX, key.0.as_str()]),
+                count.map_or(0, |count| count.saturating_add(1)),
+            ),
+            Self::Responsive(key, count) => (
+                name(&[RESPONSIVE_PREFIX, key.0.as_str()]),
+                count.map_or(0, |count| count.saturating_add(1)),
+            ),
+            Self::AgentDistance(key, distance) => {
+                (name(&[DISTANCE_PREFIX, key.0.as_str()]), distance.0)
+            }
+            Self::Protection(key, level) => (
+                name(&[PROTECTION_PREFIX, key.0.as_str()]),
+                encode_as_weight(&PROTECTION_LEVELS, level),
+            ),
+            Self::PlainName(tenant, endpoint, is_set) => {
+                (name(&[PLAIN_NAME_PREFIX, &tenant, ".", &endpoint]), is_set.into())
+            }
+            Self::Records(Summary { sequence, digest }, is_set) => {
+                (name(&[RECORDS_PREFIX, &format!("{sequence:016x}.{digest:016x}")]), is_set.into())
+            }
+            Self::ObjectSupport(support) => {
+                (name(&[OBJECT_SUPPORT_KEY]), encode_as_weight(&SUPPORT_LEVELS, support))
+            }
+            Self::NameClaim(claim, is_set) => {
+                let text = format!("{:032x}.{:016x}", claim.name, claim.machine);
+                (name(&[CLAIM_PREFIX, &text]), is_set.into())
+            }
+            Self::Bootstrap(stage) => (name(&[BOOTSTRAP_KEY]), encode_as_weight(&STAGES, stage)),
+            Self::Revocation(revocation, is_set) => (revocation.entry(), is_set.into()),
+        };
+        gossip::Input::Serve { endpoint, upstreams }
+    }
+
+    /// Decodes a change in another node's directory. Returns `None` for an unknown reserved name.
+    pub fn decode(Op { endpoint, weight }: Op) -> Option<Self> {
+        let (key, index) = (RouteKey::decode(endpoint), usize::from(weight).checked_sub(1));
+        let name = key.id.as_str();
+        let after = |prefix| name.strip_prefix(prefix)?.parse().ok().map(ShortKey);
+        Some(if key.id.is_public() || key.protocol != Protocol::Http {
+            Self::Route(key, weight.into())
+        } else if let Some(key) = after(AVAILABLE_PREFIX) {
+            Self::Available(key, u32::from(weight).checked_sub(1))
+        } else if let Some(key) = after(RESPONSIVE_PREFIX) {
+            Self::Responsive(key, u32::from(weight).checked_sub(1))
+        } else if let Some(key) = after(DISTANCE_PREFIX) {
+            Self::AgentDistance(key, AgentDistance(weight.into()))
+        } else if let Some(key) = after(PROTECTION_PREFIX) {
+            Self::Protection(key, index.and_then(|at| PROTECTION_LEVELS.get(at).copied()))
+        } else if let Some(rest) = name.strip_prefix(PLAIN_NAME_PREFIX) {
+            let (tenant, endpoint) = rest.split_once('.')?;
+            Self::PlainName(tenant.into(), endpoint.into(), weight > 0)
+        } else if let Some(summary) = name.strip_prefix(RECORDS_PREFIX) {
+            let (sequence, digest) = summary.split_once('.')?;
+            let hex = |text: &str| u64::from_str_radix(text, 16).ok().filter(|_| text.len() == 16);
+            let sequence = hex(sequence).filter(|sequence| *sequence < varint::VALUE_LIMIT)?;
+            Self::Records(Summary { sequence, digest: hex(digest)? }, weight > 0)
+        } else if let Some(claim) = name.strip_prefix(CLAIM_PREFIX) {
+            let (name, machine) = claim.split_once('.')?;
+            let name = u128::from_str_radix(name, 16).ok().filter(|_| name.len() == 32)?;
+            let machine = u64::from_str_radix(machine, 16).ok().filter(|_| machine.len() == 16)?;
+            Self::NameClaim(NameClaim { name, machine }, weight > 0)
+        } else if name == BOOTSTRAP_KEY {
+            Self::Bootstrap(index.and_then(|at| STAGES.get(at).copied()))
+        } else if name == OBJECT_SUPPORT_KEY {
+            Self::ObjectSupport(
+                index.map(|at| SUPPORT_LEVELS.get(at).copied().unwrap_or(ObjectSupport::InUse)),
+            )
+        } else {
+            Self::Revocation(Revocation::read(&key.id)?, weight > 0)
+        })
+    }
+}
+
+/// Returns the position of `value` in `all`, counted from 1, or 0 if it has none.
+fn encode_as_weight<T: Copy + PartialEq>(all: &[T], value: Option<T>) -> u32 {
+    (1..).zip(all).find(|(_, one)| Some(**one) == value).map_or(0, |(weight, _)| weight)
+}
+
+const AVAILABLE_PREFIX: &str = "~up.";
+const RESPONSIVE_PREFIX: &str = "~ok.";
+const DISTANCE_PREFIX: &str = "~ms.";
+const PROTECTION_PREFIX: &str = "~pw.";
+const PLAIN_NAME_PREFIX: &str = "~pn.";
+const CLAIM_PREFIX: &str = "~machine.";
+const RECORDS_PREFIX: &str = "~records.";
+const OBJECT_SUPPORT_KEY: &str = "~objects.1";
+const BOOTSTRAP_KEY: &str = "~bootstrap";
+const STAGES: [BootstrapStage; 3] =
+    [BootstrapStage::Searching, BootstrapStage::SeedsAnswered, BootstrapStage::Established];
+/// The protections in the order of their weights. The first stands for tunnels on standby.
+/// Nodes before 0.1.5 read the last as no entry.
+const PROTECTION_LEVELS: [Protection; 4] =
+    [Protection::Unspecified, Protection::Password, Protection::Exclusive, Protection::Filtered];
+const SUPPORT_LEVELS: [ObjectSupport; 2] = [ObjectSupport::Empty, ObjectSupport::InUse];
+
+#[cfg(test)]
+mod tests {
+    use super::DirectoryEntry as Entry;
+    use super::*;
+
+    fn op(name: &str, weight: u8) -> Op {
+        Op { endpoint: name.parse().unwrap(), weight }
+    }
+
+    fn encode(entry: Entry) -> Op {
+        let gossip::Input::Serve { endpoint, upstreams } = entry.encode() else { unreachable!() };
+        Op { endpoint, weight: gossip::directory::weight_of(upstreams) }
+    }
+
+    #[test]
+    fn entries_round_trip_through_their_released_encoding() {
+        let [http, tcp]: [RouteKey; 2] = ["a", "~tcp~a"].map(|key| key.parse().unwrap());
+        let protection = |level| Entry::Protection(ShortKey::from_route_key(&http), level);
+        let (summary, records) =
+            (Summary { sequence: 1, digest: 0xab }, "~records.0000000000000001.00000000000000ab");
+        let revoked = "~.s.694a5880.f4865700.ci";
+        let revocation = Revocation::read(&revoked.parse().unwrap()).unwrap();
+        for (entry, name, weight) in [
+            (Entry::Route(http.clone(), 3), "a", 3),
+            (Entry::Route(tcp.clone(), 0), "~tcp~a", 0),
+            (Entry::Available(ShortKey::from_route_key(&http), None), "~up.a", 0),
+            (Entry::Available(ShortKey::from_route_key(&tcp), Some(0)), "~up.~tcp~a", 1),
+            (Entry::Responsive(ShortKey::from_route_key(&http), Some(1)), "~ok.a", 2),
+            (Entry::AgentDistance(ShortKey::from_route_key(&http), AgentDistance(8)), "~ms.a", 8),
+            (protection(None), "~pw.a", 0),
+            (protection(Some(Protection::Unspecified)), "~pw.a", 1),
+            (protection(Some(Protection::Password)), "~pw.a", 2),
+            (protection(Some(Protection::Exclusive)), "~pw.a", 3),
+            (protection(Some(Protection::Filtered)), "~pw.a", 4),
+            (Entry::PlainName("ann".into(), "git".into(), true), "~pn.ann.git", 1),
+            (Entry::Records(summary, false), records, 0),
+            (Entry::Records(summary, true), records, 1),
+            (Entry::ObjectSupport(None), "~objects.1", 0),
+            (Entry::ObjectSupport(Some(ObjectSupport::Empty)), "~objects.1", 1),
+            (Entry::ObjectSupport(Some(ObjectSupport::InUse)), "~objects.1", 2),
+            (Entry::Revocation(revocation.clone(), false), revoked, 0),
+            (Entry::Revocation(revocation, true), revoked, 1),
+        ] {
+            assert_eq!(encode(entry.clone()), op(name, weight));
+            assert_eq!(Entry::decode(op(name, weight)), Some(entry));
+        }
+    }
+
+    #[test]
+    fn keys_of_any_length_have_distinct_entries() {
+        for prefix in ["", "~tcp~"] {
+            for length in [6, 123, 124, 125, 128] {
+                let [this, other] = ["a", "b"].map(|last| {
+                    let key = format!("{prefix}{}{last}", "x".repeat(length - prefix.len() - 1));
+                    Entry::Available(ShortKey::from_route_key(&key.parse().unwrap()), Some(1))
+                });
+                assert_ne!(encode(this.clone()), encode(other));
+                assert_eq!(Entry::decode(encode(this.clone())), Some(this));
+            }
+        }
+    }
+
+    #[test]
+    fn unknown_reserved_names_are_ignored() {
+        for name in ["~", "~new.a", "~up.", "~objects.2", "~records.1.2", "~.s"] {
+            assert_eq!(Entry::decode(op(name, 1)), None, "{name}");
+        }
+    }
+}

@@ -1,0 +1,168 @@
+//! The part of a node's configuration that can change at run time.
+
+use crate::access::endpoints::Rules;
+use crate::basics::prelude::*;
+use crate::cluster::challenges::HttpChallenges;
+use crate::cluster::management::{Registry, owning_tenant};
+use crate::interface::host::Port;
+use crate::node::model::certificates::Row;
+use crate::node::model::config::NodeConfig;
+use crate::proxy::error_page::ErrorPage;
+use crate::routing::{ManagedHosts, Protocol, PublicUrl, RouteKey, ServerNames, port_url};
+
+/// The configuration that can change while a node runs.
+///
+/// The control plane owns it. After each change, the control plane sends the same snapshot to the
+/// workers, the preface and the ACME client. A field that has not changed keeps its `Arc`, so that
+/// a recipient can skip it by comparing pointers.
+#[derive(Clone, Default, Debug)]
+#[non_exhaustive]
+pub struct Snapshot {
+    /// The endpoint rules for the proxy port: those of the file, and then those of the registry.
+    pub rules: Arc<Rules>,
+    /// The rules of the endpoints file alone.
+    pub file_rules: Arc<Rules>,
+    /// The tenants, credentials, rules and domains of the management API.
+    pub registry: Arc<Registry>,
+    /// The names with automatic certificates and their pending HTTP challenges, if the node has an
+    /// ACME client.
+    pub challenges: Option<Arc<HttpChallenges>>,
+    /// The certificates from files.
+    pub certificate_files: Arc<Vec<Row>>,
+    /// The template of the error pages for browsers.
+    pub error_page: ErrorPage,
+    /// The settings for browser login, if the node has a provider.
+    pub login: Option<Arc<crate::node::model::login::Settings>>,
+    pub(crate) server_names: ServerNames,
+    /// Whether the proxy port requires tokens.
+    pub(crate) requires_tokens: bool,
+    /// Whether a node is missing, and no other node responds.
+    pub(crate) is_cut_off: bool,
+}
+
+impl Snapshot {
+    /// Returns the snapshot with which all parts of a node start.
+    pub(in crate::node) fn initial(config: &NodeConfig) -> Arc<Self> {
+        let registry = Registry { is_pending: config.starts_pending(), ..Registry::default() };
+        let public_host = config.public_url.as_ref().map(PublicUrl::bare_host);
+        Arc::new(Self {
+            rules: Arc::clone(&config.rules),
+            file_rules: Arc::clone(&config.rules),
+            registry: Arc::new(registry),
+            challenges: None,
+            certificate_files: Arc::clone(&config.certificate_files),
+            error_page: config.error_page.clone(),
+            login: config.login.clone(),
+            requires_tokens: config.token_ports.contains(&Port::Proxy),
+            is_cut_off: false,
+            server_names: ServerNames {
+                public_domain: public_host.map(|host| host.to_ascii_lowercase().into()),
+                acme_domains: config.acme_domains.as_slice().into(),
+            },
+        })
+    }
+
+    pub(in crate::node) fn set_file_rules(&mut self, rules: Arc<Rules>) {
+        self.file_rules = rules;
+        self.combine_rules();
+    }
+
+    pub(in crate::node) fn set_registry(&mut self, registry: Arc<Registry>) {
+        self.registry = registry;
+        self.combine_rules();
+    }
+
+    /// Returns the URLs at which clients reach an endpoint.
+    pub(in crate::node) fn urls(&self, public: Option<&PublicUrl>, key: &RouteKey) -> Vec<String> {
+        if key.protocol == Protocol::Http {
+            return public.map(|it| it.urls_for(&key.id, &self.rules.hosts)).unwrap_or_default();
+        }
+        self.registry.ports_of(key).map(|number| port_url(public, key, number)).collect()
+    }
+
+    /// Returns whether workers handle all requests in the same way with either snapshot, apart from
+    /// the effects of the registry.
+    pub(in crate::node) fn is_equivalent_for_workers(&self, other: &Self) -> bool {
+        let Self {
+            file_rules,
+            challenges,
+            error_page,
+            login,
+            is_cut_off,
+            rules: _,
+            registry: _,
+            certificate_files: _,
+            server_names: _,
+            requires_tokens: _,
+        } = self;
+        Arc::ptr_eq(file_rules, &other.file_rules)
+            && *challenges == other.challenges
+            && *error_page == other.error_page
+            && *is_cut_off == other.is_cut_off
+            && login.as_ref().map(Arc::as_ptr) == other.login.as_ref().map(Arc::as_ptr)
+    }
+
+    /// Returns whether a call that `before` admits may have to end.
+    pub(in crate::node) fn changes_access(&self, before: &Self) -> bool {
+        let new = &self.registry;
+        let old = &before.registry;
+        !Arc::ptr_eq(&self.file_rules, &before.file_rules)
+            || self.login.as_ref().map(Arc::as_ptr) != before.login.as_ref().map(Arc::as_ptr)
+            || !new.rules.changes_since(&old.rules).is_empty()
+            || !new.port_disconnections.changes_since(&old.port_disconnections).is_empty()
+            || new
+                .tenants
+                .changes_since(&old.tenants)
+                .into_iter()
+                .any(|name| !new.is_tenant_active(name))
+    }
+
+    /// Returns whether other names may need automatic certificates than with `before`.
+    pub(in crate::node) fn changes_certificate_names(&self, before: &Self) -> bool {
+        let (new, old) = (&self.registry, &before.registry);
+        // An endpoint's own rule can override the passthrough of its pattern.
+        let is_exception =
+            |key| new.passthrough_rules.get(&[owning_tenant(key), "-*"].concat()).is_some();
+        !Arc::ptr_eq(&self.file_rules, &before.file_rules)
+            || self.certificate_files != before.certificate_files
+            || new.verified_domains != old.verified_domains
+            || new.passthrough_rules != old.passthrough_rules
+            || new.rules.changes_since(&old.rules).into_iter().any(is_exception)
+    }
+
+    fn combine_rules(&mut self) {
+        let Registry {
+            rules,
+            passthrough_rules: passthrough,
+            domains,
+            domains_by_endpoint: hosts,
+            wildcards,
+            ..
+        } = &*self.registry;
+        self.rules = if rules.is_empty() && domains.is_empty() {
+            Arc::clone(&self.file_rules)
+        } else {
+            let hosts = self.file_rules.hosts.with_managed(ManagedHosts {
+                domains: domains.clone(),
+                names_by_endpoint: hosts.clone(),
+                wildcards: wildcards.clone(),
+                server_names: self.server_names.clone(),
+            });
+            let all = self.file_rules.with_managed(rules.clone(), !passthrough.is_empty(), hosts);
+            Arc::new(all.with_tokens(self.requires_tokens))
+        };
+    }
+
+    /// Returns whether clients can reach an endpoint without HTTP: by a port or TLS passthrough.
+    pub(in crate::node) fn has_direct_way(&self, key: &RouteKey, config: &NodeConfig) -> bool {
+        let is_configured = match key.protocol {
+            Protocol::Http => return false,
+            Protocol::Tcp => {
+                self.rules.is_passthrough(&key.id)
+                    || config.fixed_ports.iter().any(|(_, id)| *id == key.id)
+            }
+            Protocol::Udp => config.udp_endpoints.contains(&key.id),
+        };
+        is_configured || self.registry.ports_of(key).next().is_some()
+    }
+}
