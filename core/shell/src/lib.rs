@@ -5,20 +5,11 @@
 //!
 //! The default `cli` feature adds the `pico` program, whose entry point is `main`.
 
-// This crate contains the program, and lists the items of `pico-io` that are stable.
-
-// The layers, lowest first. A module imports only from the modules above it in this list, which
-// `.ci/purity` checks. Blank lines keep rustfmt from sorting them.
-#[cfg(feature = "cli")]
-mod inspector;
-
-#[cfg(feature = "cli")]
-mod cli;
+// This crate is a facade, which lists the stable items of the inner crates. The code is in
+// `pico/io` and `pico/cli`.
 
 mod compat;
 
-#[cfg(feature = "cli")]
-pub use cli::main;
 #[doc(hidden)]
 pub use compat::aliases::{Notes, Post, Wires, Wiring};
 #[cfg(feature = "cli")]
@@ -26,6 +17,9 @@ pub use compat::aliases::{Notes, Post, Wires, Wiring};
 pub use compat::paths::bench;
 #[doc(hidden)]
 pub use compat::paths::{admin, auth, balancer, command, tls, wire};
+#[cfg(feature = "cli")]
+#[doc(inline)]
+pub use pico_cli::main;
 #[doc(inline)]
 pub use pico_io::{
     driver::{Driver, DriverConfig, LogSink, mail::Mailboxes},
@@ -109,9 +103,5 @@ pub mod run {
 #[cfg(feature = "cli")]
 #[doc(hidden)]
 pub mod internal {
-    /// The state machine of the request inspector, and the commands that it prints.
-    pub mod inspector {
-        pub use crate::inspector::powershell::{CurlOption, powershell_command};
-        pub use crate::inspector::server::{Client, Options, Server};
-    }
+    pub use pico_cli::inspector;
 }

@@ -1,7 +1,12 @@
 //! The released module paths.
 
+/// The load generator of `pico bench`.
 #[cfg(feature = "cli")]
-pub use crate::cli::bench;
+pub mod bench {
+    #[doc(hidden)]
+    pub use crate::compat::aliases::{Tally, Word};
+    pub use pico_cli::bench::{Control, Counters, Late, Load, Plan, Report, Share};
+}
 
 /// The load balancer of local clusters.
 pub mod balancer {
@@ -20,9 +25,9 @@ pub mod auth {
 
 /// The entry point of the `pico` program, and the former paths of the items in [`run`](crate::run).
 pub mod command {
-    #[cfg(feature = "cli")]
-    pub use crate::cli::main;
     pub use crate::run::{Failure, agent, server};
+    #[cfg(feature = "cli")]
+    pub use pico_cli::main;
 }
 
 /// TLS configuration: server certificates, client certificates and trusted CAs.

@@ -1,7 +1,7 @@
 //! `pico config`: validates a configuration, prints its effective values, or prints the reference.
 
 use super::{flag, option};
-use crate::cli::table::Table;
+use crate::commands::table::Table;
 use clap::builder::PossibleValuesParser;
 use clap::{Arg, ArgMatches, Command, ValueHint};
 use pico_io::config::{Kind, Refusal, Setting, reference};

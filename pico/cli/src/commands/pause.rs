@@ -1,6 +1,6 @@
 //! Pauses and resumes an agent. A paused agent rejects requests.
 
-use crate::cli::screen::Screen;
+use crate::commands::screen::Screen;
 use pico_core::agent::Message;
 use pico_io::driver::mail::Mailboxes;
 use pico_io::log;

@@ -9,10 +9,10 @@ mod filter;
 mod json;
 mod mask;
 mod parts;
-pub(crate) mod powershell;
+mod powershell;
 mod reply;
 mod route;
-pub(crate) mod server;
+mod server;
 mod store;
 
 use pico_core::agent::ListenerOptions;
@@ -29,7 +29,8 @@ use pico_io::run::server::bind;
 use pico_io::sys::clock::Clock;
 use pico_io::sys::listen;
 use pico_io::sys::platform::Platform;
-use server::{Options, Server};
+pub use powershell::{CurlOption, powershell_command};
+pub use server::{Client, Options, Server};
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 

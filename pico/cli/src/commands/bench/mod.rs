@@ -27,9 +27,6 @@ use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::channel;
 
-#[doc(hidden)]
-pub use crate::compat::aliases::{Tally, Word};
-
 /// Defines `pico bench` and its subcommands.
 pub(crate) fn command() -> Command {
     Command::new("bench")

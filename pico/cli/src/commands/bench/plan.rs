@@ -1,6 +1,6 @@
 //! The command-line options of `pico bench http`.
 
-use crate::cli::{flag, option, tls};
+use crate::commands::{flag, option, tls};
 use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint};
 use http::Method;
 use pico_core::head::{Fields, RequestHead};

@@ -33,6 +33,6 @@ fn create_world_readable(file: &Path) -> io::Result<File> {
 }
 
 /// Quotes a path for use in a shell command, if necessary.
-pub(in crate::cli) fn shell_quote_path(file: &Path) -> String {
+pub(in crate::commands) fn shell_quote_path(file: &Path) -> String {
     Shell::NATIVE.quote(&file.display().to_string())
 }

@@ -1,7 +1,7 @@
 //! `pico cert renew`: orders a new automatic certificate now, and reports the result.
 
-use crate::cli::admin::{self, Session};
-use crate::cli::option;
+use crate::commands::admin::{self, Session};
+use crate::commands::option;
 use clap::{Arg, ArgMatches, Command};
 use pico_core::Instant;
 use pico_core::internal::acme::{RenewalState, parse_certificate_name};

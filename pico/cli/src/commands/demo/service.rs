@@ -12,14 +12,14 @@ use std::sync::Arc;
 /// A web server with a home page, an echo route, a stream of two server-sent events, and a protocol
 /// upgrade. Any message in its mailbox stops it.
 #[derive(Default)]
-pub(in crate::cli) struct Service {
+pub(in crate::commands) struct Service {
     io: Io<Self>,
     limits: Arc<Limits>,
 }
 
 /// The response in progress on a connection.
 #[derive(Clone, Copy, PartialEq)]
-pub(in crate::cli) enum ResponseState {
+pub(in crate::commands) enum ResponseState {
     None,
     /// The connection is echoing the data that it receives.
     Echo,

@@ -247,7 +247,7 @@ impl Agent {
 }
 
 /// Starts a service and returns its address and handle.
-pub(in crate::cli) fn start_service<P: Platform, S: App<Letter = ()> + Default + 'static>(
+pub(in crate::commands) fn start_service<P: Platform, S: App<Letter = ()> + Default + 'static>(
     name: &str,
 ) -> io::Result<(SocketAddr, MachineThread<()>)> {
     let socket = listen::bind(ephemeral_address())?;

@@ -1,6 +1,6 @@
 //! The demo's TCP check: an agent for a TCP endpoint, `pico forward`, and a client.
 
-use crate::cli::forward::BoundPorts;
+use crate::commands::forward::BoundPorts;
 use pico_io::config::{Forward, parse_tcp_endpoint};
 use pico_io::sys::platform::Platform;
 use pico_io::sys::thread::spawn;

@@ -3,7 +3,7 @@
 use super::context::Context;
 use super::dns::Resolver;
 use super::{Outcome, Problem, problems};
-use crate::cli::admin::Session;
+use crate::commands::admin::Session;
 use pico_io::admin::json::{Node, Nodes};
 use pico_io::config::Server;
 use std::io;

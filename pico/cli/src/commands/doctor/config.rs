@@ -3,7 +3,7 @@
 use super::context::Context;
 use super::web_server::WebServer;
 use super::{Outcome, Problem};
-use crate::cli::cert::shell_quote_path;
+use crate::commands::cert::shell_quote_path;
 
 /// Checks that the node would start with its configuration.
 pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {

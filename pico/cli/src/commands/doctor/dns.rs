@@ -4,7 +4,7 @@ use super::context::Context;
 use super::origin::Origin;
 use super::probe::check_tcp_connect;
 use super::{Outcome, Problem, caa, join_with_commas};
-use crate::cli::local_node::reachable_address;
+use crate::commands::local_node::reachable_address;
 use pico_io::driver::resolver::resolve_blocking;
 use pico_io::driver::srv;
 use pico_io::sys::platform::Platform;

@@ -7,7 +7,7 @@ use super::path_diagnostics::PathDiagnostics;
 use super::probe::ACCESS_DENIED_ALERT;
 use super::web_server::WebServer;
 use super::{Outcome, Problem, caa, certificates, join_with_commas};
-use crate::cli::admin::Session;
+use crate::commands::admin::Session;
 use pico_core::host::Fault;
 use pico_core::internal::api::management::Domain;
 use pico_core::internal::certificates::Row;

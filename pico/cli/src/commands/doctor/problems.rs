@@ -2,8 +2,8 @@
 
 use super::context::Context;
 use super::{Outcome, Problem};
-use crate::cli::admin::Session;
-use crate::cli::status::problems::{fetch, headline};
+use crate::commands::admin::Session;
+use crate::commands::status::problems::{fetch, headline};
 use pico_core::internal::api::{self, Envelope};
 use std::io;
 

@@ -3,7 +3,7 @@
 use super::context::Context;
 use super::origin::Origin;
 use super::{Problem, web_server};
-use crate::cli::local_node::LocalNode;
+use crate::commands::local_node::LocalNode;
 use http::Method;
 use pico_io::http_client::{Client, Error, Request, Response, Url};
 use std::io;

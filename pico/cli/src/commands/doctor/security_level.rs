@@ -2,8 +2,8 @@
 
 use super::context::Context;
 use super::{Outcome, Problem, join_with_commas};
-use crate::cli::admin::Session;
-use crate::cli::cert::shell_quote_path;
+use crate::commands::admin::Session;
+use crate::commands::cert::shell_quote_path;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::io;

@@ -1,8 +1,8 @@
 //! The server that `pico doctor` checks.
 
-use crate::cli::admin_target::AdminTarget;
-use crate::cli::local_node::LocalNode;
-use crate::cli::token::issue_token;
+use crate::commands::admin_target::AdminTarget;
+use crate::commands::local_node::LocalNode;
+use crate::commands::token::issue_token;
 use clap::ArgMatches;
 use pico_io::auth::token::audience;
 use pico_io::config::{Profile, ProfileSelection, Refusal};

@@ -20,7 +20,7 @@ use std::pin::Pin;
 use std::time::Duration;
 
 /// The bound ports of `pico forward`. Each has its own state machine, and all share one thread.
-pub(in crate::cli) struct BoundPorts {
+pub(in crate::commands) struct BoundPorts {
     config: Forward,
     sockets: Vec<(EndpointId, Vec<TcpListener>)>,
     mailboxes: Mailboxes<Message>,
@@ -28,7 +28,7 @@ pub(in crate::cli) struct BoundPorts {
 
 impl BoundPorts {
     /// Binds the addresses of every listener.
-    pub(in crate::cli) fn bind(config: Forward) -> io::Result<Self> {
+    pub(in crate::commands) fn bind(config: Forward) -> io::Result<Self> {
         let count = u16::try_from(config.listeners.len())
             .map_err(|_| io::Error::other("cannot listen on more than 65535 ports"))?;
         let bind = |(endpoint, all): &(EndpointId, Vec<_>)| Ok((endpoint.clone(), bind_all(all)?));
@@ -37,19 +37,19 @@ impl BoundPorts {
     }
 
     /// Returns the first bound address of each listener.
-    pub(in crate::cli) fn addresses(&self) -> io::Result<Vec<SocketAddr>> {
+    pub(in crate::commands) fn addresses(&self) -> io::Result<Vec<SocketAddr>> {
         self.sockets.iter().map(|(_, sockets)| sockets[0].local_addr()).collect()
     }
 
     /// Returns a function that starts a graceful shutdown.
-    pub(in crate::cli) fn drain_trigger(&self) -> impl Fn() + Send + use<> {
+    pub(in crate::commands) fn drain_trigger(&self) -> impl Fn() + Send + use<> {
         let mailboxes = self.mailboxes.clone();
         move || mailboxes.send_to_workers(Message::Drain)
     }
 
     /// Forwards connections until a shutdown has completed. If `signals` is set, the first shutdown
     /// signal starts one, and the second exits the process.
-    pub(in crate::cli) fn run<P: Platform>(self, signals: bool) -> io::Result<()> {
+    pub(in crate::commands) fn run<P: Platform>(self, signals: bool) -> io::Result<()> {
         let (_watcher, drain) = (watch_token(&self.config, &self.mailboxes)?, self.drain_trigger());
         let Self { config, sockets, mailboxes } = self;
         let server = &config.server_name();

@@ -1,6 +1,6 @@
 //! Creates the files of a new server: either all of them, or none.
 
-use crate::cli::sudo;
+use crate::commands::sudo;
 use pico_io::config::{Refusal, create_private};
 use std::fs::{self, File};
 use std::io::{self, Write as _};

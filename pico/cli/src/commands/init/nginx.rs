@@ -5,7 +5,7 @@ use super::files::NewFile;
 use super::plan::{Plan, indent};
 use super::web_server::{HTTP_PORT, HTTPS_PORT, ListeningSockets};
 use super::{PROXY_ADDRESS_KEY, REDIRECT_ADDRESS_KEY};
-use crate::cli::cert::shell_quote_path;
+use crate::commands::cert::shell_quote_path;
 use std::fmt::Write as _;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;

@@ -6,9 +6,9 @@ use super::{
     DNS_COMMAND_KEY, GOSSIP_ADDRESS_KEY, PROXY_ADDRESS_KEY, PROXY_PORTS_KEY, REDIRECT_ADDRESS_KEY,
     SECURITY_LEVEL_KEY, UPSTREAM_ADDRESS_KEY, caddy, machine, nginx,
 };
-use crate::cli::cert::shell_quote_path;
-use crate::cli::local_node::{FILE_NAME, SYSTEM_DIRECTORY, https_url};
-use crate::cli::sudo;
+use crate::commands::cert::shell_quote_path;
+use crate::commands::local_node::{FILE_NAME, SYSTEM_DIRECTORY, https_url};
+use crate::commands::sudo;
 use std::collections::BTreeMap;
 use std::env;
 use std::fmt::Write as _;

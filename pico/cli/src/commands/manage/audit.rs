@@ -3,13 +3,13 @@
 use super::output::{self, Row, format_time};
 use super::requests::fetch_pages;
 use super::{api_command, row_limit_flag, tenant_filter_flag};
-use crate::cli::admin::Session;
-use crate::cli::flag;
+use crate::commands::admin::Session;
+use crate::commands::flag;
 use clap::{ArgMatches, Command};
 use pico_core::internal::api::management::AuditEntry;
 use pico_io::run::Failure;
 
-pub(in crate::cli) fn command() -> Command {
+pub(in crate::commands) fn command() -> Command {
     let limit = row_limit_flag().help("Maximum number of rows").default_value("100");
     let watch = flag("watch", "Refresh every two seconds until Ctrl-C");
     api_command(
@@ -21,7 +21,7 @@ pub(in crate::cli) fn command() -> Command {
 }
 
 /// Returns the text to print.
-pub(in crate::cli) fn fetch(
+pub(in crate::commands) fn fetch(
     matches: &ArgMatches,
     session: &mut Session,
 ) -> Result<String, Failure> {

@@ -3,8 +3,8 @@
 use super::backup_file::{self, Writer};
 use super::requests::{collect_warnings, parse, send_unconditional, warn, warnings};
 use super::{adopt_flag, api_command, arg_value, output, positional_arg, with_adopt};
-use crate::cli::admin::Session;
-use crate::cli::{creatable_path_parser, flag, option, path_parser};
+use crate::commands::admin::Session;
+use crate::commands::{creatable_path_parser, flag, option, path_parser};
 use clap::{ArgMatches, Command, ValueHint};
 use data_encoding::HEXLOWER;
 use http::Method;

@@ -3,9 +3,9 @@
 use super::output::{self, Row, format_details, format_time};
 use super::requests::{get, parse, send_unconditional, update, warn};
 use super::{api_command, arg_value, command_group, list_command, positional_arg};
-use crate::cli::admin::Session;
-use crate::cli::token::{parse_lifetime, parse_pattern};
-use crate::cli::{flag, option};
+use crate::commands::admin::Session;
+use crate::commands::token::{parse_lifetime, parse_pattern};
+use crate::commands::{flag, option};
 use clap::{ArgAction, ArgGroup, ArgMatches, Command};
 use http::Method;
 use pico_core::auth::EndpointPattern;

@@ -5,9 +5,9 @@ use super::requests::{get, get_if_exists, parse, replace_if_match, warn_if_uncha
 use super::{
     api_command, arg_value, command_group, list_command, positional_arg, tenant_filter_flag,
 };
-use crate::cli::admin::Session;
-use crate::cli::flag;
-use crate::cli::table::Table;
+use crate::commands::admin::Session;
+use crate::commands::flag;
+use crate::commands::table::Table;
 use clap::{ArgMatches, Command};
 use pico_core::internal::api::management::Domain;
 use pico_core::internal::management::{owning_tenant, parse_tenant_name};

@@ -2,7 +2,7 @@
 
 use super::requests::send_unconditional;
 use super::{api_command, arg_value, command_group, output, positional_arg};
-use crate::cli::admin::Session;
+use crate::commands::admin::Session;
 use clap::{ArgMatches, Command};
 use http::Method;
 use pico_io::folder::target::percent_encode;

@@ -1,8 +1,8 @@
 //! Prints the responses of the management API, as text or as JSON.
 
 use super::requests::{self, get_if_exists, parse, send_unconditional, warn, warnings};
-use crate::cli::admin::Session;
-use crate::cli::table::{Table, format_key_values, terminal_width};
+use crate::commands::admin::Session;
+use crate::commands::table::{Table, format_key_values, terminal_width};
 use clap::ArgMatches;
 use http::Method;
 use pico_io::log;

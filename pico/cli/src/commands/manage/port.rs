@@ -5,8 +5,8 @@ use super::requests::{get, send_unconditional};
 use super::{
     api_command, arg_value, command_group, list_command, positional_arg, tenant_filter_flag,
 };
-use crate::cli::admin::Session;
-use crate::cli::flag;
+use crate::commands::admin::Session;
+use crate::commands::flag;
 use clap::{ArgMatches, Command};
 use http::Method;
 use pico_core::internal::api::management::Port;
@@ -85,7 +85,7 @@ fn disconnect(session: &mut Session, number: u16, matches: &ArgMatches) -> Resul
 }
 
 /// Sends `POST /ports`.
-pub(in crate::cli) fn create(session: &mut Session, body: &Value) -> io::Result<Value> {
+pub(in crate::commands) fn create(session: &mut Session, body: &Value) -> io::Result<Value> {
     send_unconditional(session, Method::POST, "/ports", body).map_err(|error| {
         if error.kind() == io::ErrorKind::NotFound {
             io::Error::other(NODE_TOO_OLD_MESSAGE)
@@ -95,7 +95,7 @@ pub(in crate::cli) fn create(session: &mut Session, body: &Value) -> io::Result<
     })
 }
 
-pub(in crate::cli) fn parse_port_number(text: &str) -> Result<u16, &'static str> {
+pub(in crate::commands) fn parse_port_number(text: &str) -> Result<u16, &'static str> {
     text.parse().ok().filter(|it| *it > 0).ok_or("expected a port from 1 to 65535")
 }
 

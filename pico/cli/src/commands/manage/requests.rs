@@ -1,7 +1,7 @@
 //! Requests to the management API (`spec/management.md`).
 
 use super::arg_value;
-use crate::cli::admin::{Session, error_code};
+use crate::commands::admin::{Session, error_code};
 use clap::ArgMatches;
 use http::Method;
 use pico_core::internal::api::management::Warnings;
@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use std::io;
 
 /// Sends a request without a condition. A null `body` is omitted.
-pub(in crate::cli) fn send_unconditional(
+pub(in crate::commands) fn send_unconditional(
     session: &mut Session,
     method: Method,
     target: &str,
@@ -26,7 +26,7 @@ pub(super) fn get(session: &mut Session, target: &str) -> io::Result<Value> {
 }
 
 /// Returns an object, or `None` if it does not exist.
-pub(in crate::cli) fn get_if_exists(
+pub(in crate::commands) fn get_if_exists(
     session: &mut Session,
     target: &str,
 ) -> io::Result<Option<Value>> {
@@ -68,7 +68,7 @@ pub(super) fn replace_if_match(
 
 /// Creates a tenant, or changes only the given fields of an existing one. Returns the tenant, and
 /// whether it is new.
-pub(in crate::cli) fn ensure_tenant(
+pub(in crate::commands) fn ensure_tenant(
     session: &mut Session,
     name: &str,
     fields: &Value,
@@ -121,7 +121,7 @@ pub(super) fn fetch_pages(
     }
 }
 
-pub(in crate::cli) fn parse<'a, T: Deserialize<'a>>(json: &'a Value) -> io::Result<T> {
+pub(in crate::commands) fn parse<'a, T: Deserialize<'a>>(json: &'a Value) -> io::Result<T> {
     T::deserialize(json).map_err(|_| io::Error::other(UNEXPECTED_RESPONSE_MESSAGE))
 }
 
@@ -134,7 +134,7 @@ pub(super) fn collect_warnings(all: &mut Vec<String>, response: &Value) {
     }
 }
 
-pub(in crate::cli) fn warnings(response: &Value) -> impl Iterator<Item = &str> {
+pub(in crate::commands) fn warnings(response: &Value) -> impl Iterator<Item = &str> {
     response["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str)
 }
 
@@ -142,7 +142,7 @@ pub(super) fn has_warning(response: &Value, code: &str) -> bool {
     response["warning_codes"].as_array().is_some_and(|codes| codes.iter().any(|own| own == code))
 }
 
-pub(in crate::cli) fn warn(warning: &str) {
+pub(in crate::commands) fn warn(warning: &str) {
     log::write_stderr(&format!("warning: {}", log::escape(warning)));
 }
 

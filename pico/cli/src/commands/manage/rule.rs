@@ -8,8 +8,8 @@ use super::{
     api_command, arg_value, command_group, flag_values, list_command, positional_arg,
     tenant_filter_flag,
 };
-use crate::cli::admin::Session;
-use crate::cli::{flag, option};
+use crate::commands::admin::Session;
+use crate::commands::{flag, option};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Arg, ArgAction, ArgGroup, ArgMatches, Command, ValueHint};
 use console::Term;

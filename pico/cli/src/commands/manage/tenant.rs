@@ -9,8 +9,8 @@ use super::{
     adopt_flag, api_command, arg_value, command_group, flag_values, list_command, positional_arg,
     with_adopt,
 };
-use crate::cli::admin::Session;
-use crate::cli::{flag, option};
+use crate::commands::admin::Session;
+use crate::commands::{flag, option};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use http::Method;
 use pico_core::internal::api::management::Tenant;

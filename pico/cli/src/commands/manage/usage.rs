@@ -3,8 +3,8 @@
 use super::output::{self, Row};
 use super::requests::{fetch_pages, parse};
 use super::{api_command, row_limit_flag, tenant_filter_flag};
-use crate::cli::admin::Session;
-use crate::cli::{flag, option};
+use crate::commands::admin::Session;
+use crate::commands::{flag, option};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use pico_core::internal::api::management::Usage;
 use pico_io::log::{escape, units};

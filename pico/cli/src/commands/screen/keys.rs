@@ -5,7 +5,7 @@ pub(super) use unix::{restore, spawn_listener};
 
 #[cfg(unix)]
 mod unix {
-    use crate::cli::screen::is_foreground;
+    use crate::commands::screen::is_foreground;
     use pico_io::sys::thread::{lock, spawn};
     use rustix::event::{PollFd, PollFlags, Timespec, poll};
     use rustix::io::{Errno, read};
@@ -30,7 +30,7 @@ mod unix {
     static MODES: Mutex<TerminalModes> = Mutex::new(TerminalModes::Untouched);
 
     /// Calls `pressed` for each key press, on a dedicated thread, until the terminal is closed.
-    pub(in crate::cli::screen) fn spawn_listener(pressed: impl Fn(char) + Send + 'static) {
+    pub(in crate::commands::screen) fn spawn_listener(pressed: impl Fn(char) + Send + 'static) {
         if stdin().is_terminal() {
             restore_on_abnormal_exit();
             // If the thread cannot be spawned, the agent runs without keyboard input.
@@ -99,7 +99,7 @@ mod unix {
     }
 
     /// Restores the original terminal modes.
-    pub(in crate::cli::screen) fn restore() {
+    pub(in crate::commands::screen) fn restore() {
         let before = std::mem::replace(&mut *lock(&MODES), TerminalModes::Restored);
         if let TerminalModes::Changed(before) = before
             && is_foreground()

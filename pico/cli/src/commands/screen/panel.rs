@@ -8,7 +8,7 @@ use super::{
     AmbiguousListeners, DisplayedListener, access, describe_outage, describe_rejection, millis,
     node_only_log_events, plain, service_url,
 };
-use crate::cli::table::wrap_indented;
+use crate::commands::table::wrap_indented;
 use console::{Style, measure_text_width, truncate_str};
 use pico_core::event::{ListenerAccess, Restriction};
 use pico_core::log_event::{LogEvent, Request};

@@ -1,7 +1,7 @@
 //! The status file, from which `pico service` learns what the screen of a service would show.
 
 use super::{DisplayedListener, access, describe_outage, describe_rejection};
-use crate::cli::{daemon, service};
+use crate::commands::{daemon, service};
 use pico_core::event::{Event, ListenerAccess};
 use pico_core::log_event::LogEvent;
 use pico_io::log::outage::describe_service_error;

@@ -100,7 +100,7 @@ impl Account {
 }
 
 /// Returns whether this process runs as root.
-pub(in crate::cli) fn is_root() -> bool {
+pub(in crate::commands) fn is_root() -> bool {
     user_id() == 0
 }
 

@@ -5,7 +5,7 @@ use super::record::Record;
 use super::status::{self, InstalledService};
 use super::step::{Step, pause, wait_until};
 use super::{DRY_RUN_ARG, NAME_ARG, check, protection};
-use crate::cli::screen::report::{Endpoint, Status};
+use crate::commands::screen::report::{Endpoint, Status};
 use clap::ArgMatches;
 use pico_io::config::Refusal;
 use pico_io::log;

@@ -2,7 +2,7 @@
 
 use super::manager::Service;
 use super::record::Record;
-use crate::cli::cert::shell_quote_path;
+use crate::commands::cert::shell_quote_path;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 

@@ -10,8 +10,8 @@ use super::{
     CONFIG_ARG, ENV_ARG, REMOVE_PROTECTION_ARG, REPLACE_ARG, RUN_AS_ARG, SERVICE_NAME_ARG, check,
     dropped, protection, windows,
 };
-use crate::cli::daemon;
-use crate::cli::screen::report::Endpoint;
+use crate::commands::daemon;
+use crate::commands::screen::report::Endpoint;
 use clap::{ArgMatches, Command};
 use pico_io::config::{FILE_NAME, Kind, ProfileSelection, Refusal, SYSTEM_DIRECTORY};
 use pico_io::log;

@@ -41,9 +41,9 @@ pub(super) fn parse(pico: &Command, words: &[String]) -> Result<ArgMatches, Refu
         if !error.use_stderr() {
             error.exit();
         }
-        crate::cli::usage_error(&error, &parser)
+        crate::commands::usage_error(&error, &parser)
     })?;
-    crate::cli::reject_misplaced_invite("", &matches)?;
+    crate::commands::reject_misplaced_invite("", &matches)?;
     Ok(matches)
 }
 

@@ -3,7 +3,7 @@
 use super::account::user_id;
 use super::manager::{Manager, OWNERSHIP_MARKER, Scope, Service, State, check_ownership_marker};
 use super::step::{Step, program_output, wait_until};
-use crate::cli::{cert::shell_quote_path, sudo};
+use crate::commands::{cert::shell_quote_path, sudo};
 use pico_io::config::Refusal;
 use pico_io::log;
 use std::io;

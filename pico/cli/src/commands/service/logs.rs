@@ -3,7 +3,7 @@
 use super::control::with_service;
 use super::step::pause;
 use super::{FOLLOW_ARG, LINES_ARG};
-use crate::cli::sudo;
+use crate::commands::sudo;
 use clap::ArgMatches;
 use pico_io::log;
 use pico_io::run::Failure;

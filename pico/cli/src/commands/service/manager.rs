@@ -8,7 +8,7 @@ use super::step::Step;
 use super::systemd::{self, Systemd};
 use super::windows::{self, Windows};
 use super::{DRY_RUN_ARG, MANAGER_ARG, ROOT_ARG, SYSTEM_ARG, USER_ARG};
-use crate::cli::sudo;
+use crate::commands::sudo;
 use clap::ArgMatches;
 use pico_io::config::Refusal;
 use std::collections::BTreeMap;

@@ -2,7 +2,7 @@
 
 use super::protection::Protection;
 use super::step::Step;
-use crate::cli::cert::shell_quote_path;
+use crate::commands::cert::shell_quote_path;
 use pico_io::config::Refusal;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

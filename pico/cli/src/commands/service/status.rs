@@ -3,9 +3,9 @@
 use super::manager::{Flags, Manager, Scope, State};
 use super::record::{Record, full_name};
 use super::{CONFIG_ARG, JSON_ARG, NAME_ARG};
-use crate::cli::screen::report::{Endpoint, HEALTH_CHECK_FAILS, Report, Status};
-use crate::cli::sudo;
-use crate::cli::table::Table;
+use crate::commands::screen::report::{Endpoint, HEALTH_CHECK_FAILS, Report, Status};
+use crate::commands::sudo;
+use crate::commands::table::Table;
 use clap::ArgMatches;
 use pico_io::config::{ProfileSelection, Refusal};
 use pico_io::log;
@@ -128,7 +128,7 @@ pub(super) fn find_installed<'a>(
 
 /// Returns the services that use a profile, each with the command that applies `verb` to it, and
 /// with whether it is an agent.
-pub(in crate::cli) fn services_using_profile(
+pub(in crate::commands) fn services_using_profile(
     profile: &str,
     verb: &str,
 ) -> Vec<(String, String, bool)> {
@@ -140,7 +140,7 @@ pub(in crate::cli) fn services_using_profile(
 
 /// Lists the services that derive their endpoint from a profile's token, and whether each has
 /// pinned the result.
-pub(in crate::cli) fn services_deriving_endpoints(profile: &str) -> Vec<(String, bool)> {
+pub(in crate::commands) fn services_deriving_endpoints(profile: &str) -> Vec<(String, bool)> {
     filter_map_installed(|service, record| {
         (record.derives_endpoint() && record.flag_value(ProfileSelection::FLAG)? == profile)
             .then(|| (service.name.clone(), record.has_pinned_endpoint))
@@ -149,7 +149,7 @@ pub(in crate::cli) fn services_deriving_endpoints(profile: &str) -> Vec<(String,
 
 /// Returns the configuration file and the working directory of the server, if exactly one is
 /// installed.
-pub(in crate::cli) fn installed_server_config() -> Option<(PathBuf, PathBuf)> {
+pub(in crate::commands) fn installed_server_config() -> Option<(PathBuf, PathBuf)> {
     let mut all = filter_map_installed(|_, record| {
         let file = record.flag_value(CONFIG_ARG).filter(|_| record.arguments[0] == "server")?;
         Some((file.into(), record.directory.clone()))

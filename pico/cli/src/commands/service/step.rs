@@ -1,6 +1,6 @@
 //! The changes that install, control or remove a service. `--dry-run` prints them instead.
 
-use crate::cli::cert::shell_quote_path;
+use crate::commands::cert::shell_quote_path;
 use pico_io::log;
 use pico_io::sys::private;
 use std::collections::BTreeMap;
@@ -123,7 +123,7 @@ impl Step {
 }
 
 /// Creates or atomically replaces a file that all users can read.
-pub(in crate::cli) fn write_world_readable(file: &Path, text: &str) -> io::Result<()> {
+pub(in crate::commands) fn write_world_readable(file: &Path, text: &str) -> io::Result<()> {
     replace_file(file, text, |new| set_mode(new, 0o644))
 }
 

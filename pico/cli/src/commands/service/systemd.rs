@@ -5,8 +5,8 @@ use super::manager::{
     Manager, OWNERSHIP_MARKER, Scope, Service, State, check_ownership_marker, not_managed_error,
 };
 use super::step::{Step, program_output};
-use crate::cli::cert::shell_quote_path;
-use crate::cli::sudo;
+use crate::commands::cert::shell_quote_path;
+use crate::commands::sudo;
 use pico_io::config::Refusal;
 use pico_io::log;
 use std::collections::BTreeMap;

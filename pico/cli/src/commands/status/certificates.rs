@@ -3,7 +3,7 @@
 use super::units::format_omitted_count;
 use super::view::{FetchPage, parse_response};
 use super::{PAGE_ROWS_MAX, missing};
-use crate::cli::table::{Table, wrap_indented};
+use crate::commands::table::{Table, wrap_indented};
 use pico_core::internal::api::Envelope;
 use pico_core::internal::certificates::{Entry, Page, Row};
 use pico_io::log;

@@ -1,7 +1,7 @@
 //! The URLs of endpoints, and who may connect to them (`spec/traffic.md`).
 
 use super::{PAGE_ROWS_MAX, view};
-use crate::cli::admin::Session;
+use crate::commands::admin::Session;
 use pico_core::internal::api::traffic::{List, Row};
 use std::collections::BTreeMap;
 

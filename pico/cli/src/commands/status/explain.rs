@@ -2,9 +2,9 @@
 
 use super::units::{format_age, format_size};
 use super::{missing, traffic, view};
-use crate::cli::admin::{self, Session};
-use crate::cli::flag;
-use crate::cli::table::{format_key_values, terminal_width};
+use crate::commands::admin::{self, Session};
+use crate::commands::flag;
+use crate::commands::table::{format_key_values, terminal_width};
 use clap::{Arg, ArgMatches, Command};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use pico_core::internal::api::Envelope;
@@ -17,7 +17,7 @@ use pico_io::sys::clock::Clock;
 use pico_io::sys::platform::Platform;
 use std::io;
 
-pub(in crate::cli) fn command() -> Command {
+pub(in crate::commands) fn command() -> Command {
     let id = "The X-Request-Id header of the request, or the request_id of an error response";
     Command::new("explain")
         .about("Show the route, timings and cause of a recent failed or slow request")
@@ -27,7 +27,7 @@ pub(in crate::cli) fn command() -> Command {
         .args(admin::arguments())
 }
 
-pub(in crate::cli) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
+pub(in crate::commands) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     let id = matches.get_one::<String>("id").map_or("", |id| id.trim());
     if !(1..=128).contains(&id.len()) {
         return Err(Refusal("expected a request ID of 1 to 128 characters".into()).into());

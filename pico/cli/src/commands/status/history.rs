@@ -3,9 +3,9 @@
 use super::units::format_omitted_count;
 use super::view::parse_response;
 use super::{PAGE_ROWS_MAX, missing};
-use crate::cli::admin::Session;
-use crate::cli::table::Table;
-use crate::cli::{flag, option};
+use crate::commands::admin::Session;
+use crate::commands::table::Table;
+use crate::commands::{flag, option};
 use clap::{Arg, ArgMatches, Command};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use pico_core::internal::api::history::{

@@ -14,7 +14,7 @@ mod view;
 use super::admin::{self, Session};
 use super::manage::audit;
 use super::{flag, option};
-use crate::cli::table::terminal_width;
+use crate::commands::table::terminal_width;
 use clap::{Arg, ArgMatches, Command};
 use endpoint_access::EndpointAccess;
 use pico_io::config::Refusal;

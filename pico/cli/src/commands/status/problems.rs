@@ -2,8 +2,8 @@
 
 use super::units::format_omitted_count;
 use super::view::{self, with_protocol};
-use crate::cli::admin::Session;
-use crate::cli::table::wrap_indented;
+use crate::commands::admin::Session;
+use crate::commands::table::wrap_indented;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use pico_core::internal::api::Envelope;
 use pico_core::internal::api::problems::{AffectedResource, Problem, Problems};
@@ -13,7 +13,7 @@ use serde_json::{Map, Value};
 use std::io;
 
 /// Requests the list of problems. Returns `None` if the node is too old to have one.
-pub(in crate::cli) fn fetch(
+pub(in crate::commands) fn fetch(
     session: &mut Session,
     node: Option<&str>,
 ) -> io::Result<Option<String>> {
@@ -54,7 +54,7 @@ pub(super) fn format_problems(found: &Envelope<Problems>, width: Option<usize>) 
 }
 
 /// Describes a problem in one line. `now` is the node's time in Unix seconds.
-pub(in crate::cli) fn headline(problem: &Problem, now: u64) -> String {
+pub(in crate::commands) fn headline(problem: &Problem, now: u64) -> String {
     let Problem { kind, message, total, affected, .. } = problem;
     let names = affected.iter().map(resource_name).collect::<Vec<_>>().join(", ");
     let more = format_omitted_count(total.saturating_sub(affected.len()));

@@ -1,10 +1,10 @@
 //! `pico status` without a subcommand: a summary for an operator or for a user.
 
 use super::{DEFAULT_ROWS, Query, traffic, view};
-use crate::cli::admin::Session;
-use crate::cli::admin_target::UrlSource;
-use crate::cli::login::describe_token;
-use crate::cli::table::terminal_width;
+use crate::commands::admin::Session;
+use crate::commands::admin_target::UrlSource;
+use crate::commands::login::describe_token;
+use crate::commands::table::terminal_width;
 use clap::ArgMatches;
 use pico_core::internal::api::Identity;
 use pico_io::admin::json::Endpoints;

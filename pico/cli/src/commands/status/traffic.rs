@@ -2,9 +2,9 @@
 
 use super::units::{format_age, format_latency, format_percent, format_rate, format_size};
 use super::{endpoint_access, is_name_byte, missing, problems, view};
-use crate::cli::admin::Session;
-use crate::cli::option;
-use crate::cli::table::{Table, format_key_values, wrap_indented};
+use crate::commands::admin::Session;
+use crate::commands::option;
+use crate::commands::table::{Table, format_key_values, wrap_indented};
 use pico_io::config::{Refusal, parse_count, parse_positive_duration};
 
 use clap::{Arg, ArgMatches, Command};

@@ -4,7 +4,7 @@ use super::PAGE_ROWS_MAX;
 use super::endpoint_access::{self, EndpointAccess};
 use super::traffic::EndpointProblems;
 use super::units::format_omitted_count;
-use crate::cli::table::{Table, format_key_values};
+use crate::commands::table::{Table, format_key_values};
 use pico_core::internal::api::management::Warnings;
 use pico_io::admin::json::{
     Cluster, Endpoint, Endpoints, Gossip, Links, Nodes, Revocations, Tunnels,

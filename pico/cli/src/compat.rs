@@ -1,6 +1,9 @@
-//! The released constructor of a benchmark's settings.
+//! Keeps programs written for earlier releases working.
+//!
+//! Nothing in this crate uses these methods. `pico-shell` exports them, but only the crate that
+//! defines a type can add a method to it.
 
-use crate::cli::bench::Plan;
+use crate::commands::bench::Plan;
 use http::Method;
 use std::time::Duration;
 
