@@ -215,12 +215,12 @@
   replace: let _ = left;
   killed-by: { tests: [rpc::slow_link] }
 - name: light-traffic-shortens-the-kernel-queue
-  file: core/io/src/sys/send_tuning.rs
+  file: pico/io/src/sys/send_tuning.rs
   find: if self.blocked {
   replace: if self.blocked || count > 0 {
   killed-by: { tests: [driver::send_tuning] }
 - name: loopback-tunnel-is-tuned
-  file: core/io/src/sys/send_tuning.rs
+  file: pico/io/src/sys/send_tuning.rs
   find: peer.to_canonical().is_loopback()
   replace: peer.is_unspecified()
   killed-by: { tests: [driver::send_tuning] }
@@ -1389,7 +1389,7 @@
   replace: has_ended && !tcp::is_callee_disconnect
   killed-by: { tests: [server::tcp] }
 - name: departed-tcp-peer-is-never-reported
-  file: core/io/src/driver/sockets.rs
+  file: pico/io/src/driver/sockets.rs
   find: waited >= how.stall_timeout(has_ended)
   replace: waited < how.stall_timeout(has_ended)
   killed-by: { tests: [e2e::forward::sockets::tokio::peer_that_leaves] }
@@ -1875,12 +1875,12 @@
 
 # Management commands
 - name: restore-ignores-a-missing-page
-  file: core/shell/src/cli/manage/backup_file.rs
+  file: pico/cli/src/commands/manage/backup_file.rs
   find: ") != expected ||"
   replace: ").is_null() != expected.is_null() ||"
   killed-by: { tests: [command::setup::management::tokio::lists_and_backups] }
 - name: backup-replaces-a-more-complete-file
-  file: core/shell/src/cli/manage/backup.rs
+  file: pico/cli/src/commands/manage/backup.rs
   find: "if !required.is_empty()"
   replace: "if false"
   killed-by: { tests: [command::setup::management::tokio::lists_and_backups] }
@@ -1900,7 +1900,7 @@
   replace: "fold(day_at(0), u64::max)"
   killed-by: { tests: [server::usage] }
 - name: rule-set-drops-the-other-lists
-  file: core/shell/src/cli/manage/rule.rs
+  file: pico/cli/src/commands/manage/rule.rs
   find: "!unset.contains(&key.as_str())"
   replace: "!unset.contains(&key.as_str()) && key != \"paths\""
   killed-by: { tests: [command::setup::management::tokio::rule_set_keeps] }
@@ -2043,12 +2043,12 @@
   replace: "if"
   killed-by: { tests: [server::outages] }
 - name: last-write-does-not-wait-for-close-notify
-  file: core/io/src/transport/stream/channel.rs
+  file: pico/io/src/transport/stream/channel.rs
   find: self.encrypted_bytes == unsent
   replace: self.encrypted_bytes > unsent
   killed-by: { tests: [wire::tls, wire::nested_tls] }
 - name: close-notify-waits-for-a-full-socket
-  file: core/io/src/transport/stream/channel.rs
+  file: pico/io/src/transport/stream/channel.rs
   find: socket.write_last(session.outbox())
   replace: socket.write(session.outbox())
   killed-by: { tests: [wire::tls] }
@@ -2355,42 +2355,42 @@
 
 # The verifier
 - name: own-token-needs-no-audience
-  file: core/io/src/auth/policy.rs
+  file: pico/io/src/auth/policy.rs
   find: (false, _) => return Err(Refusal::WrongAudience(audience.to_owned())),
   replace: "(false, _) => Role::User,"
   killed-by: { tests: [e2e::token_checks] }
 - name: read-only-audience-has-full-access
-  file: core/io/src/auth/policy.rs
+  file: pico/io/src/auth/policy.rs
   find: "ADMIN_READ)) => Role::Reader"
   replace: "ADMIN_READ)) => Role::Operator"
   killed-by: { tests: [e2e::token_checks] }
 - name: read-only-rule-has-full-access
-  file: core/io/src/auth/rules.rs
+  file: pico/io/src/auth/rules.rs
   find: "=> Ok(Role::Reader)"
   replace: "=> Ok(Role::Operator)"
   killed-by: { tests: [e2e::token_checks] }
 - name: any-list-of-audiences-is-accepted
-  file: core/io/src/auth/policy.rs
+  file: pico/io/src/auth/policy.rs
   find: "one.as_str() == Some(audience)"
   replace: "one.as_str().is_some()"
   killed-by: { tests: [e2e::token_checks] }
 - name: rule-needs-no-audience
-  file: core/io/src/auth/policy.rs
+  file: pico/io/src/auth/policy.rs
   find: "if !self.audience.iter()"
   replace: "if false && !self.audience.iter()"
   killed-by: { tests: [e2e::token_checks] }
 - name: rule-allows-every-algorithm
-  file: core/io/src/auth/policy.rs
+  file: pico/io/src/auth/policy.rs
   find: "!self.algorithms.is_empty() &&"
   replace: "false &&"
   killed-by: { tests: [e2e::token_checks] }
 - name: rule-ignores-its-claims
-  file: core/io/src/auth/policy.rs
+  file: pico/io/src/auth/policy.rs
   find: "!claim.matches(is, claims)"
   replace: "!claim.matches(is, claims) && false"
   killed-by: { tests: [e2e::token_checks] }
 - name: token-needs-no-valid-signature
-  file: core/io/src/auth/keys.rs
+  file: pico/io/src/auth/keys.rs
   find: .ok_or(VerifyError::InvalidSignature)
   replace: .or(jsonwebtoken::dangerous::insecure_decode_claims(token).ok().map(|claims| (claims, 0))).ok_or(VerifyError::InvalidSignature)
   killed-by: { tests: [e2e::token_checks] }
@@ -2400,12 +2400,12 @@
   replace: "if false"
   killed-by: { tests: [e2e::token_checks] }
 - name: token-needs-no-expiry
-  file: core/io/src/auth/policy.rs
+  file: pico/io/src/auth/policy.rs
   find: numeric_date(claims, "exp").ok_or_else(expired)?
   replace: numeric_date(claims, "exp").unwrap_or(u64::MAX)
   killed-by: { tests: [e2e::token_checks] }
 - name: token-is-valid-before-nbf
-  file: core/io/src/auth/policy.rs
+  file: pico/io/src/auth/policy.rs
   find: "claims.contains_key(\"nbf\")"
   replace: "false && (claims.contains_key(\"nbf\"))"
   killed-by: { tests: [e2e::token_checks] }
@@ -2420,7 +2420,7 @@
   replace: "if false"
   killed-by: { tests: [e2e::token_checks] }
 - name: subject-can-have-any-type
-  file: core/io/src/auth/revocations.rs
+  file: pico/io/src/auth/revocations.rs
   find: Some(_) => Err(Refusal::InvalidIdentifier(claim)),
   replace: "Some(_) => Ok(None),"
   killed-by: { tests: [e2e::token_checks] }
@@ -2450,7 +2450,7 @@
   replace: Index::default()
   killed-by: { tests: [server::verifier] }
 - name: agent-token-passes-a-login
-  file: core/io/src/auth/policy.rs
+  file: pico/io/src/auth/policy.rs
   find: "token::audience(\"proxy\")"
   replace: "token::audience(\"upstream\")"
   killed-by: { tests: [e2e::access] }

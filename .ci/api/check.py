@@ -16,15 +16,16 @@ from crates import Crates
 from surface import Surface
 
 ROOT = Path(__file__).resolve().parents[2]
-# Each library, with its directory. An old release may lack some of them.
-CRATES = {
-    "pico": "pico",
-    "pico_core": "core",
-    "pico_io": "core/io",
-    "pico_shell": "core/shell",
-    "pico_runtime_tokio": "runtime-tokio",
-    "pico_runtime_async_std": "runtime-async-std",
-}
+# The libraries. An old release may lack some of them, or have them in other directories.
+CRATES = [
+    "pico",
+    "pico_cli",
+    "pico_core",
+    "pico_io",
+    "pico_shell",
+    "pico_runtime_tokio",
+    "pico_runtime_async_std",
+]
 # Version 0.1.3. Hidden items are part of the API of this release and of earlier ones.
 LAST_WITH_HIDDEN_ITEMS = "236c2452b90c4e5258b128080d02de194be35e31"
 # rustdoc's JSON output is unstable. Both APIs come from one toolchain, so its version does not
@@ -32,10 +33,19 @@ LAST_WITH_HIDDEN_ITEMS = "236c2452b90c4e5258b128080d02de194be35e31"
 RUSTDOC_FLAGS = ["-Zunstable-options", "--output-format=json", "--document-hidden-items"]
 
 
+def libraries(tree: Path) -> list[str]:
+    """Returns the `CRATES` that the workspace at `tree` has."""
+    command = ["cargo", "metadata", "--no-deps", "--format-version=1"]
+    packages = json.loads(subprocess.check_output(command, cwd=tree))["packages"]
+    targets = [target for package in packages for target in package["targets"]]
+    names = {target["name"] for target in targets if "lib" in target["kind"]}
+    return [crate for crate in CRATES if crate in names]
+
+
 def document(tree: Path) -> Crates:
     """Returns the rustdoc JSON of each library in the workspace at `tree`."""
     target = ROOT / os.environ.get("CARGO_TARGET_DIR", "target")
-    crates = [crate for crate, folder in CRATES.items() if (tree / folder / "src/lib.rs").exists()]
+    crates = libraries(tree)
     files = {crate: target / "unlinked/doc" / f"{crate}.json" for crate in crates}
     for file in files.values():
         file.unlink(missing_ok=True)

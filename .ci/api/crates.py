@@ -9,7 +9,7 @@ Definition = tuple[str, ...]
 
 # Crates that only Pico's own crates depend on. Their items are part of the API only where another
 # crate re-exports them.
-INNER_CRATES = {"pico_io"}
+INNER_CRATES = {"pico_cli", "pico_io"}
 
 
 class Export(NamedTuple):

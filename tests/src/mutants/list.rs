@@ -87,8 +87,8 @@ pub fn flaws(mutants: &[Mutant], root: &Path) -> Vec<String> {
         if mutant.name.is_empty() || !mutant.name.bytes().all(plain) {
             wrong("the name may only contain lowercase letters, digits and hyphens".into());
         }
-        if !mutant.file.starts_with("core/") {
-            wrong(format!("{} is not in core", mutant.file));
+        if !FOLDERS.iter().any(|folder| mutant.file.starts_with(folder)) {
+            wrong(format!("{} is not in core or the shell", mutant.file));
         }
         match fs::read_to_string(root.join(&mutant.file)) {
             Ok(source) => drop(instrument(&source, [mutant]).map_err(&mut wrong)),
@@ -152,6 +152,9 @@ impl Tests {
 
 /// The path of the list of mutants, relative to the repository root.
 const LIST: &str = "tests/mutants.yaml";
+
+/// The folders whose files can have mutants.
+const FOLDERS: [&str; 3] = ["core/src/", "pico/cli/src/", "pico/io/src/"];
 
 #[cfg(test)]
 mod tests {
