@@ -119,9 +119,9 @@ impl Flow {
     }
 }
 
-/// Idle time before the first keepalive probe. Matches the socket option that `core/shell` sets.
+/// Idle time before the first keepalive probe. Matches the socket option that `pico-io` sets.
 const KEEPALIVE_IDLE: Duration = Duration::from_mins(1);
-/// Interval between keepalive probes. Matches the socket option that `core/shell` sets.
+/// Interval between keepalive probes. Matches the socket option that `pico-io` sets.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 /// Number of unanswered keepalive probes after which the connection fails (the Linux default).
 const KEEPALIVE_PROBES: u32 = 9;
